@@ -142,11 +142,21 @@ print(nested.apply_async().get(timeout=60))
 fn results_may_come_in_the_order_of_their_ends() {
     let script = r#"
 app.conf.result_backend_transport_options = {'result_chord_ordered': False}
-for last in range(3):
-    header = [ours('sleep', .6 if n == last else n / 10) for n in range(3)]
-    expected = sorted((.6 if n == last else n / 10) for n in range(3))
-    seen = chord(header)(ours('echo')).get(timeout=60)
-    assert seen == expected, seen
+import itertools, uuid
+for order in itertools.permutations(range(3)):
+    # Each part waits in a queue of its own until the parts before it are counted.
+    queues = [str(uuid.uuid4()) for _ in order]
+    result = chord([to(queue)('echo', n) for n, queue in enumerate(queues)])(ours('echo'))
+    counted = app.backend.get_key_for_group(result.parent.id, '.j')
+    for before, n in enumerate(order):
+        until = time.time() + 60
+        while app.backend.client.llen(counted) < before:
+            assert time.time() < until, (order, before)
+            time.sleep(.01)
+        with app.connection() as broker:
+            assert broker.default_channel.client.rpoplpush(queues[n], 'rust')
+    seen = result.get(timeout=60)
+    assert seen == list(order), (seen, order)
 assert cleaned(), left()
 "#;
     run(&["result_chord_ordered=false"], script);
