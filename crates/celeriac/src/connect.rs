@@ -8,13 +8,7 @@
 //! | an SQLite file | `sqlite:file` | `sqlite` |
 //! | memory of this process | `memory://name` | |
 //!
-//! | result store | URL | features |
-//! |---|---|---|
-//! | Redis | as for the broker | `redis-results`, `tls` |
-//! | the broker | `rpc://` | |
-//! | an SQLite file | `sqlite:file` | `sqlite` |
-//! | memory of this process | `memory://name` | |
-//! | none | empty, or `disabled://` | |
+//! `docs/results.md` lists the result stores with their URLs and features.
 
 use std::sync::Arc;
 

@@ -40,7 +40,7 @@
 //!
 //! # What happens when …
 //!
-//! - **a worker dies**: the leader declares it lost after 2.4 of its heartbeat intervals without a heartbeat,
+//! - **a worker dies**: the leader declares it lost after [`SUSPICION_TIMEOUT`] intervals without a heartbeat,
 //!   and sends the change to all. With Celery's interval of 2 s, all know it within about 5.3 s.
 //! - **the leader stops**: its `worker-offline` reaches the second watcher, which takes over at once. Without
 //!   a second watcher the leader reports its own departure.
@@ -113,6 +113,7 @@ mod terms;
 pub use action::{Action, Input, Subscriptions};
 pub use config::{Config, Time};
 pub use error::MembershipError;
+pub use failure_detector::SUSPICION_TIMEOUT;
 pub use machine::Membership;
 pub use member::{Departure, Member, MemberChange, Reason};
 pub use roster::Roster;

@@ -21,8 +21,12 @@ pub fn register<S: ResultStore + 'static>(
         Ok(Arc::new(open(url, settings)?))
     };
     let mut openers = OPENERS.write().unwrap_or_else(PoisonError::into_inner);
-    let scheme = scheme.split(':').next().unwrap_or_default();
-    openers.insert(scheme.to_ascii_lowercase(), Arc::new(open));
+    openers.insert(self::scheme(scheme), Arc::new(open));
+}
+
+/// The scheme of a URL in lower case.
+pub(crate) fn scheme(url: &str) -> String {
+    url.split(':').next().unwrap_or_default().to_ascii_lowercase()
 }
 
 /// The function that opens the registered store of a scheme.

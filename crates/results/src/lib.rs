@@ -8,12 +8,6 @@
 //!
 //! [`open`] returns the store of a URL. All stores write the same format as Celery, so that Python's
 //! `AsyncResult` can read the results.
-//!
-//! ```text
-//!  worker ── store ──▶ ResultStore ◀── fetch, wait ── caller
-//!                          │
-//!       rpc    redis    sqlite    memory    disabled
-//! ```
 
 mod backoff;
 mod chord;

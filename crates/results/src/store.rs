@@ -22,18 +22,15 @@ pub struct ReplyTo {
 ///
 /// # How to add a store
 ///
-/// 1. **Write it.** Create `crates/results/src/stores/NAME.rs` with a type that implements this trait. The
-///    four methods without a default are enough to begin with. The whole suite also needs expiry and a
-///    [`close`](Self::close) that ends waits. `stores/sqlite.rs` has both; `stores/memory.rs` is shorter, but
-///    has nothing to close.
+/// 1. **Write it.** Copy `crates/results/src/stores/example.rs` to `NAME.rs`. It is a short, complete store with its
+///    tests.
 /// 2. **List it** in `crates/results/src/stores.rs`: a `mod` and a `pub use` line, and an entry with its
 ///    URLs.
-/// 3. **Test it** with the suite below. Run `cargo test -p celeriac-results --lib NAME`.
+/// 3. **Test it**: `cargo test -p celeriac-results --lib NAME`.
 /// 4. If it needs further crates, give it a **feature** in `crates/results/Cargo.toml`, and one in
 ///    `crates/celeriac/Cargo.toml` that enables it. `sqlite` shows how.
 ///
-/// Then describe it for users in `docs/results.md`, and name it where all stores are listed: `docs/overview.md`,
-/// `crates/celeriac/src/connect.rs` and `crates/results/src/lib.rs`.
+/// Then describe it for users in `docs/results.md`.
 ///
 /// A program can also bring its own store, without any change to celeriac: it calls
 /// [`register`](crate::register).
@@ -53,26 +50,6 @@ pub struct ReplyTo {
 /// # The conformance suite
 ///
 /// All stores pass the same tests. They open two handles of the store, like a worker and a caller:
-///
-/// ```ignore
-/// #[cfg(test)]
-/// mod tests {
-///     use super::*;
-///     use crate::conformance::{Fixture, Stores};
-///
-///     struct MyFixture;
-///
-///     #[async_trait]
-///     impl Fixture for MyFixture {
-///         async fn open(&self, settings: Settings) -> Stores {
-///             // … two handles of one empty store
-///             Stores { caller, worker }
-///         }
-///     }
-///
-///     crate::suite!(MyFixture);
-/// }
-/// ```
 ///
 /// | tests | what they check |
 /// |---|---|
@@ -211,81 +188,4 @@ pub trait ResultStore: Send + Sync {
 ///   have ended the task by then.
 pub fn can_replace(stored: &State, new: &State) -> bool {
     *stored != State::Success && (*new != State::Retry || !stored.is_ready())
-}
-
-#[cfg(test)]
-mod tests {
-    use std::collections::HashMap;
-    use std::sync::{Arc, Mutex};
-
-    use super::*;
-    use crate::Settings;
-    use crate::conformance::{Fixture, Stores};
-
-    type Results = Mutex<HashMap<String, (State, Vec<u8>)>>;
-
-    /// A store with the required methods only.
-    struct Minimal {
-        settings: Settings,
-        results: Arc<Results>,
-    }
-
-    #[async_trait]
-    impl ResultStore for Minimal {
-        fn name(&self) -> &'static str {
-            "minimal"
-        }
-
-        async fn store(&self, meta: &TaskMeta, _: Option<&ReplyTo>) -> Result<(), Error> {
-            let data = self.settings.encode(meta)?.to_vec();
-            let mut results = self.results.lock().unwrap();
-            if results.get(&meta.id).is_none_or(|(stored, _)| can_replace(stored, &meta.state)) {
-                results.insert(meta.id.clone(), (meta.state.clone(), data));
-            }
-            Ok(())
-        }
-
-        async fn fetch(&self, id: &str) -> Result<TaskMeta, Error> {
-            let data = self.results.lock().unwrap().get(id).map(|(_, data)| data.clone());
-            data.map_or_else(|| Ok(TaskMeta::pending(id)), |data| self.settings.decode(id, data))
-        }
-
-        async fn forget(&self, id: &str) -> Result<(), Error> {
-            self.results.lock().unwrap().remove(id);
-            Ok(())
-        }
-    }
-
-    struct MinimalFixture;
-
-    #[async_trait]
-    impl Fixture for MinimalFixture {
-        async fn open(&self, settings: Settings) -> Stores {
-            let results = Arc::<Results>::default();
-            let open = || Arc::new(Minimal { settings: settings.clone(), results: Arc::clone(&results) });
-            Stores { caller: open(), worker: open() }
-        }
-    }
-
-    // Without the tests that need more than the required methods: those of expiry and of `close`.
-    crate::suite!(
-        MinimalFixture,
-        unknown_ids_are_pending,
-        states_follow_each_other,
-        a_success_is_not_replaced,
-        a_failure_is_replaced,
-        a_retry_replaces_no_end,
-        forgotten_results_are_pending,
-        results_without_expiry_stay,
-        every_value_survives,
-        every_serializer_is_read_back,
-        other_serializers_are_refused,
-        waits_after_ready,
-        waits_before_ready,
-        unready_states_do_not_end_a_wait,
-        many_waiters_of_one_task,
-        a_dropped_wait_leaves_the_others,
-        many_tasks_at_once,
-        the_last_part_of_a_chord_gets_all
-    );
 }

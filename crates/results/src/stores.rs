@@ -1,6 +1,8 @@
 //! The list of all result stores, with their URLs and features. [`ResultStore`] describes how to add one.
 
 mod disabled;
+#[cfg(test)]
+mod example;
 mod memory;
 #[cfg(feature = "redis")]
 mod redis;
@@ -19,7 +21,8 @@ pub use self::redis::RedisStore;
 pub use self::rpc::RpcStore;
 #[cfg(feature = "sqlite")]
 pub use self::sqlite::SqliteStore;
-use crate::{Error, ResultStore, Settings, custom};
+use crate::custom::{self, scheme};
+use crate::{Error, ResultStore, Settings};
 
 /// All stores of this build. A program can [register](crate::register) others.
 const STORES: &[Entry] = &[
@@ -122,9 +125,4 @@ pub fn open(
     let urls: Vec<_> = urls.chain(custom::urls()).collect();
     let reason = format!("there is no such result store here; there is {}", urls.join(", "));
     Err(Error::Url { url: source.parse_url()?.to_string(), reason })
-}
-
-/// The scheme of a URL in lower case.
-fn scheme(url: &str) -> String {
-    url.split(':').next().unwrap_or_default().to_ascii_lowercase()
 }

@@ -41,17 +41,17 @@ use offline_log::OfflineLog;
 /// A member is lost after a silence of this many of its heartbeat intervals. In simulations where one of
 /// 10,000 heartbeats is 2.2 s late, 2.0 gave 26 false losses and 2.4 gave 5.
 ///
-/// [`WARM_UP`] must not be shorter: a watcher would claim to know who is alive while it still lists lost
-/// members, and these would be reported as joined again.
-const SUSPICION_TIMEOUT: f64 = 2.4;
+/// The simulations in `tests/membership` follow this value. `docs/cluster.md` tells it to users.
+pub const SUSPICION_TIMEOUT: f64 = 2.4;
 /// A replayed event of an unknown worker adds it unless the event is older than this many heartbeat
 /// intervals.
 const REPLAY_MAX_AGE: f64 = 2.4;
 /// A member can become a watcher while its last heartbeat is at most this many of its intervals old. Those that
 /// watch already go on.
 const WATCHER_MAX_SILENCE: f64 = 2.4;
-/// A watcher knows all members after it has listened for this many of Celery's heartbeat intervals.
-const WARM_UP: f64 = 2.4;
+/// A watcher knows all members after it has listened for this many of Celery's heartbeat intervals. If this were
+/// shorter, it would still list lost members then, and report them as joined again.
+const WARM_UP: f64 = SUSPICION_TIMEOUT;
 /// Clocks may differ by this many seconds without a warning, as in Celery.
 const MAX_DRIFT: f64 = 16.0;
 

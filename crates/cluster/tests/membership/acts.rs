@@ -5,7 +5,7 @@ use std::sync::Arc;
 use celeriac_cluster::gossip;
 use celeriac_cluster::heart;
 use celeriac_cluster::membership::message::{Key, Message};
-use celeriac_cluster::membership::{Action, MemberChange, Reason};
+use celeriac_cluster::membership::{Action, MemberChange, Reason, SUSPICION_TIMEOUT};
 use celeriac_protocol::Event;
 
 use super::process::{Outcome, Parcel, Role};
@@ -168,7 +168,7 @@ impl Sim {
         }
         let Some(&(last, gap)) = self.processes[from].heard.get(other) else { return };
         // A loss may be told a second after it was found.
-        let silence = 2.4 * self.settings.heartbeat;
+        let silence = SUSPICION_TIMEOUT * self.settings.heartbeat;
         if self.now - last < silence - 0.02 && self.now - gap > 1.6 {
             let name = self.processes[from].hostname.clone();
             let ago = self.now - last;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use celeriac_cluster::gossip;
 use celeriac_cluster::membership::message::{Key, Message};
-use celeriac_cluster::membership::{Input, Subscriptions};
+use celeriac_cluster::membership::{Input, SUSPICION_TIMEOUT, Subscriptions};
 use celeriac_protocol::Event;
 
 use super::process::{Kind, Parcel};
@@ -147,7 +147,7 @@ impl Sim {
     }
 
     fn hear(&mut self, to: usize, event: &Event) {
-        let silence = 2.4 * self.settings.heartbeat - 0.02;
+        let silence = SUSPICION_TIMEOUT * self.settings.heartbeat - 0.02;
         let now = self.now;
         let process = &mut self.processes[to];
         let wall = process.time(now).wall;

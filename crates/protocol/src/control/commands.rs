@@ -5,11 +5,12 @@
 //!
 //! 1. Describe it in [`COMMANDS`]. `own: true` says that Celery lacks it: `celeriac -b URL inspect` knows it,
 //!    Celery's command line refuses it.
-//! 2. Write its handler in `crates/worker/src/control`, and list it in `BUILTINS` of `builtin.rs` there. Test it
-//!    in `crates/worker/tests/control/inspect.rs`.
-//! 3. Give it a method in `crates/celeriac/src/control`: in `inspect.rs` if it reads state, in `commands.rs`
-//!    if it changes state.
+//! 2. Write its handler in `crates/worker/src/control/builtin.rs`, which shows how, and list it there.
+//! 3. Test it in `crates/worker/tests/control/inspect.rs`.
 //! 4. Run `UPDATE_DOCS=1 cargo test -p celeriac-cli --bin celeriac page`, which writes `docs/command-line.md`.
+//!
+//! Clients need no change: the command line reads this table, and programs send any command by its name
+//! (`Control::broadcast`).
 
 use Kind::{Control, Inspect};
 use Type::{Bool, Float, Int, Str};

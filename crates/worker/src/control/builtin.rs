@@ -1,5 +1,8 @@
 //! The table of built-in commands: their parameters, and the functions that carry them out.
 //! [`commands::COMMANDS`] has their kinds, aliases and help.
+//!
+//! A short handler stands here, like [`clock`]; longer ones are in the files of this folder, by subject. The
+//! [`Consumer`] gives a handler the state of the worker.
 
 use std::sync::Arc;
 
@@ -10,7 +13,7 @@ use futures_util::future::BoxFuture;
 
 use self::Call::{Async, Memory, Sync};
 use super::arguments::{Arguments, cut};
-use super::error::CommandError;
+use super::error::{CommandError, ok};
 use super::memory::MemorySamples;
 use super::{cluster, conf, events, inspect, memory, pool, queues, revoke, stats, tasks};
 use crate::consumer::Consumer;
@@ -93,14 +96,14 @@ const fn closed(name: &'static str, optional: Names, call: Call) -> Builtin {
 const BUILTINS: &[Builtin] = &[
     open("active", &[], Sync(inspect::active)),
     closed("active_queues", &[], Sync(queues::active_queues)),
-    open("clock", &[], Sync(inspect::clock)),
+    open("clock", &[], Sync(clock)),
     open("cluster", &[], Sync(cluster::cluster)),
     open("conf", &[], Sync(conf::conf)),
     open("hello", &["from_node"], Sync(inspect::hello)),
     open("memdump", &[], Memory(memory::memdump)),
     open("memsample", &[], Memory(memory::memsample)),
     closed("objgraph", &["num", "max_depth", "type"], Sync(memory::objgraph)),
-    open("ping", &[], Sync(inspect::ping)),
+    open("ping", &[], Sync(ping)),
     open("query_task", &["ids"], Sync(inspect::query_task)),
     open("registered", &[], Sync(tasks::registered)),
     closed("report", &[], Sync(conf::report)),
@@ -129,6 +132,14 @@ const BUILTINS: &[Builtin] = &[
     open("terminate", &["signal", "task_id"], Sync(revoke::terminate)),
     open("time_limit", &[], Sync(tasks::time_limit)),
 ];
+
+fn ping(_: &Arc<Consumer>, _: Arguments) -> Outcome {
+    ok("pong")
+}
+
+fn clock(consumer: &Arc<Consumer>, _: Arguments) -> Outcome {
+    Ok(Map::from_iter([("clock", Value::from(consumer.clock().value()))]).into())
+}
 
 #[cfg(test)]
 mod tests {

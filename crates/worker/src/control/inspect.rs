@@ -1,4 +1,4 @@
-//! Shows the requests of a worker, and answers `ping` and `hello`.
+//! Shows the requests of a worker, and answers `hello`.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -7,7 +7,7 @@ use celeriac_cluster::mingle;
 use celeriac_protocol::{Map, Value, time};
 
 use super::arguments::{Arguments, cut, maybe_list};
-use super::error::{CommandError, ok};
+use super::error::CommandError;
 use crate::cluster::{monotonic, watched};
 use crate::consumer::Consumer;
 use crate::request::{RequestInfo, Stage};
@@ -18,14 +18,6 @@ use crate::wall::now;
 const DECODED: usize = 16 << 20;
 /// The priority of all scheduled tasks (`celery/worker/strategy.py`).
 const PRIORITY: i64 = 6;
-
-pub(super) fn ping(_: &Arc<Consumer>, _: Arguments) -> Result<Value, CommandError> {
-    ok("pong")
-}
-
-pub(super) fn clock(consumer: &Arc<Consumer>, _: Arguments) -> Result<Value, CommandError> {
-    Ok(Map::from_iter([("clock", Value::from(consumer.clock().value()))]).into())
-}
 
 /// Answers a worker that starts with the revoked ids and the clock.
 pub(super) fn hello(consumer: &Arc<Consumer>, arguments: Arguments) -> Result<Value, CommandError> {
