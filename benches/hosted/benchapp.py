@@ -13,7 +13,7 @@ datagrams = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
 
 
 @app.task(name="tasks.noop")
-def noop(number):
+def noop(number, padding=None):
     return None
 
 

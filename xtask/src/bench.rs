@@ -6,10 +6,12 @@ pub mod cpu;
 mod earlier;
 mod events;
 mod fill;
+mod growth;
 mod hosted;
 mod options;
 mod programs;
 mod redis;
+mod sender;
 mod sqlite;
 mod startup;
 mod state;
@@ -30,6 +32,7 @@ pub fn bench(args: &[&str]) -> Result<()> {
         ["throughput", options @ ..] => throughput::throughput(&Options::parse(options)?),
         ["events", options @ ..] => events::events(&Options::parse(options)?),
         ["countdown", options @ ..] => countdown::countdown(&countdown::Plan::parse(options)?),
+        ["growth", options @ ..] => growth::growth(&Options::parse(options)?),
         ["startup", options @ ..] => startup::startup(&Options::parse(options)?),
         ["hosted", options @ ..] => hosted::hosted(&hosted::Plan::parse(options)?),
         ["earlier", options @ ..] => earlier::earlier(&earlier::Plan::parse(options)?),

@@ -20,8 +20,16 @@ use crate::test::build;
 
 const USAGE: &str = "usage: cargo xtask chaos [--minutes N] [--tasks N] [--times N] [--seed N] [--only FAULT,...] \
                      [--broker rabbitmq|redis] [--again SECONDS]";
-const HEAD: [&str; 8] =
-    ["", "faults", "late lost", "early twice", "early lost", "late twice", "again after", "memory"];
+const HEAD: [&str; 8] = [
+    "",
+    "faults",
+    "late lost",
+    "early twice",
+    "early lost",
+    "late twice",
+    "again after",
+    "MiB: first, half, last",
+];
 
 struct Plan {
     minutes: u64,
@@ -114,7 +122,9 @@ fn row(title: String, outcome: &Outcome) -> Vec<String> {
     let [early, late] = outcome.tallies;
     let again =
         outcome.again.iter().max().map_or("-".to_owned(), |time| format!("{:.2} s", time.as_secs_f64()));
-    let [before, after] = outcome.memory;
+    let last = outcome.memory.len().saturating_sub(1);
+    let memory = [0, last / 2, last]
+        .map(|at| outcome.memory.get(at).map_or("-".to_owned(), |size| format!("{size:.1}")));
     vec![
         title,
         outcome.again.len().to_string(),
@@ -123,6 +133,6 @@ fn row(title: String, outcome: &Outcome) -> Vec<String> {
         early.lost.to_string(),
         late.repeated.to_string(),
         again,
-        format!("{before:.0} to {after:.0} MiB"),
+        memory.join(", "),
     ]
 }

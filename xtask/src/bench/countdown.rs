@@ -1,7 +1,5 @@
 //! A queue full of tasks that wait for their time.
 
-mod sender;
-
 use std::collections::HashSet;
 use std::net::{Ipv4Addr, UdpSocket};
 use std::thread;
@@ -11,13 +9,14 @@ use anyhow::{Context, Result, bail, ensure};
 use celeriac_testkit::Process;
 use chrono::{DateTime, SecondsFormat, TimeDelta, Utc};
 
-use self::sender::Sender;
 use super::hosted::contender::{self, Contender};
 use super::options::USAGE;
+use super::sender::Sender;
 use super::table::{print, quantile};
 use super::{cpu, fill::QUEUE};
 use crate::broker::Broker;
 
+const TASK: &str = "tasks.ping";
 /// So many become due each second.
 const RATE: u32 = 500;
 /// Time between two tasks that have no time to wait for.
@@ -93,7 +92,12 @@ fn round(broker: &str, contender: Contender, count: u32, plan: &Plan) -> Result<
     let first = Utc::now() + TimeDelta::seconds(i64::from(30 + count / TAKEN));
     let due = |number: u32| first + TimeDelta::milliseconds(i64::from(number) * 1_000 / i64::from(RATE));
     for number in 0..count {
-        sender.send(number, Some(&due(number).to_rfc3339_opts(SecondsFormat::Micros, false)), &padding)?;
+        sender.send(
+            TASK,
+            number,
+            Some(&due(number).to_rfc3339_opts(SecondsFormat::Micros, false)),
+            &padding,
+        )?;
     }
     sender.flush()?;
     let reports = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0))?;
@@ -136,13 +140,18 @@ fn listen(
     let pace = TimeDelta::from_std(PACE)?;
     let sent = move |number: u32| first + pace * i32::try_from(number).unwrap_or(i32::MAX);
     let more = count / RATE * u32::try_from(1_000 / PACE.as_millis())?;
-    let sending = thread::spawn(move || -> Result<()> {
+    let sending = thread::spawn(move || -> Result<Duration> {
+        let mut slowest = Duration::ZERO;
         for number in 0..more {
             thread::sleep((sent(number) - Utc::now()).to_std().unwrap_or_default());
-            sender.send(OTHERS + number, None, "")?;
+            sender.send(TASK, OTHERS + number, None, "")?;
+            // No worker takes part in this: it tells a delay of the broker from one of the worker.
+            let asked = Instant::now();
             sender.flush()?;
+            sender.left()?;
+            slowest = slowest.max(asked.elapsed());
         }
-        Ok(())
+        Ok(slowest)
     });
     let (mut late, mut others, mut seen) = (Vec::new(), Vec::new(), HashSet::new());
     while late.len() < count as usize || others.len() < more as usize {
@@ -161,7 +170,8 @@ fn listen(
             late.push(since(due(number)));
         }
     }
-    sending.join().ok().context("the sender has failed")??;
+    let slowest = sending.join().ok().context("the sender has failed")??;
+    eprintln!("the broker took up to {slowest:.3?} to tell the length of the queue");
     if let Some((number, delay)) =
         others.iter().enumerate().max_by(|(_, one), (_, other)| one.total_cmp(other))
     {

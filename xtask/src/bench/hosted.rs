@@ -12,6 +12,7 @@ use celeriac_testkit::RabbitMq;
 use self::contender::Contender;
 use self::plan::Figures;
 pub use self::plan::Plan;
+use super::programs::Program;
 use super::table::{median, print};
 
 /// A part of a round: its name, and whether the client that runs nothing takes part.
@@ -42,6 +43,7 @@ fn parts(plan: &Plan, contender: Contender) -> impl Iterator<Item = Part> {
 /// When one does not build, does not start, or does no work.
 pub fn hosted(plan: &Plan) -> Result<()> {
     contender::build()?;
+    Program::Bare.build()?;
     let server = RabbitMq::start_plain();
     let mut rounds = [const { Vec::new() }; 3];
     for number in 1..=plan.rounds {

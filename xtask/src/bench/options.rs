@@ -13,8 +13,10 @@ cargo xtask bench hosted   [--count N] [--rounds N] [--seconds S] [--soak N] [--
                            one Python app by celeriac and by Celery: speed, cost, latency on an idle worker and at 100
                            tasks/s for S seconds, memory, start; --soak: the parent's memory while N tasks go through
 cargo xtask bench earlier  FOLDER [--count N] [--rounds N]
-                           no-op tasks by this build and by an earlier one, whose `celeriac` and `hello` FOLDER holds: a
-                           Python app and tasks in Rust, on RabbitMQ and on Redis
+                           this build and an earlier one, whose `celeriac` and `hello` FOLDER holds: no-op tasks of a Python
+                           app and in Rust, on RabbitMQ and on Redis; the start; an idle cluster of 100 workers
+cargo xtask bench growth   [--count N] [--rounds N]
+                           time and memory of N tasks, of ten times as many, and of ten times their size
 cargo xtask bench countdown [--count N] [--celery N] [--seconds S] [--size BYTES] [--broker rabbitmq|redis]
                            a queue of N tasks that wait for their time: the worker's memory, and how late those start that are
                            due, and others; Celery with fewer, and celeriac with as many

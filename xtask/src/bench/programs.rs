@@ -2,12 +2,16 @@
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::thread;
+use std::time::{Duration, Instant};
 
-use anyhow::{Result, bail};
-use celeriac_testkit::{Python, Vhost, workspace_root};
+use anyhow::{Result, bail, ensure};
+use celeriac_testkit::{Process, Python, Vhost, workspace_root};
 
 use crate::cargo::{cargo, run};
 use crate::setup::setup;
+
+const DEADLINE: Duration = Duration::from_secs(60);
 
 /// A worker, or what stands in for one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,9 +58,7 @@ impl Program {
     /// Builds it in release mode, or installs it.
     pub fn build(self) -> Result<()> {
         match self {
-            Self::Celeriac | Self::CeleriacEvents => {
-                run(&mut cargo(["build", "--release", "--workspace", "--example", "hello"]))
-            }
+            Self::Celeriac | Self::CeleriacEvents => build_release(),
             Self::Rusty | Self::Bare => {
                 let manifest =
                     ["--manifest-path", "benches/peers/Cargo.toml", "--target-dir", "target/peers"];
@@ -103,6 +105,24 @@ pub fn native_by(hello: &Path, url: &str, level: &str) -> Command {
     let mut command = Command::new(hello);
     command.args(["-b", url]).args(options(level)).args(["-c", "8", "--prefetch-multiplier", "125"]);
     command
+}
+
+/// Starts a worker. Returns it with the seconds until its line `ready.`.
+pub fn start_until_ready(worker: &Command) -> Result<(Process, f64)> {
+    let begun = Instant::now();
+    let process = Process::start(worker);
+    while !process.log().contains(" ready.") {
+        ensure!(process.exit_status().is_none(), "{worker:?} ended:\n{}", process.log());
+        ensure!(begun.elapsed() < DEADLINE, "{worker:?} is not ready:\n{}", process.log());
+        thread::sleep(Duration::from_millis(1));
+    }
+    Ok((process, begun.elapsed().as_secs_f64()))
+}
+
+/// Builds the command and the example `hello` in release mode. Built apart, they would not share their dependencies.
+pub fn build_release() -> Result<()> {
+    let packages = ["--package", "celeriac-cli", "--package", "celeriac"];
+    run(cargo(["build", "--release", "--bin", "celeriac", "--example", "hello"]).args(packages))
 }
 
 fn options(level: &str) -> [&str; 7] {

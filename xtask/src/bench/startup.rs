@@ -1,18 +1,17 @@
 //! How long a worker takes until it is ready, and what it holds when it has nothing to do.
 
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use anyhow::{Result, ensure};
-use celeriac_testkit::{Process, RabbitMq};
+use anyhow::Result;
+use celeriac_testkit::RabbitMq;
 
 use super::cpu;
 use super::options::Options;
-use super::programs::Program;
+use super::programs::{Program, start_until_ready};
 use super::table::{median, print};
 
 const IDLE: Duration = Duration::from_secs(5);
-const DEADLINE: Duration = Duration::from_secs(60);
 
 /// Starts each worker on a running broker, several rounds, and prints medians.
 ///
@@ -41,15 +40,8 @@ pub fn startup(options: &Options) -> Result<()> {
 /// Milliseconds until the line `ready.`, and MiB of the parent five seconds later.
 fn start(server: &RabbitMq, program: Program) -> Result<(f64, f64)> {
     let vhost = server.vhost();
-    let begun = Instant::now();
-    let process = Process::start(&program.worker(&vhost.url(), "info"));
-    while !process.log().contains(" ready.") {
-        ensure!(process.exit_status().is_none(), "{} ended:\n{}", program.name(), process.log());
-        ensure!(begun.elapsed() < DEADLINE, "{} is not ready:\n{}", program.name(), process.log());
-        thread::sleep(Duration::from_millis(1));
-    }
-    let ready = begun.elapsed().as_secs_f64() * 1e3;
+    let (process, seconds) = start_until_ready(&program.worker(&vhost.url(), "info"))?;
     // What it holds after a while is the figure itself; nothing is waited for.
     thread::sleep(IDLE);
-    Ok((ready, cpu::resident(process.id()).unwrap_or(f64::NAN)))
+    Ok((seconds * 1e3, cpu::resident(process.id()).unwrap_or(f64::NAN)))
 }

@@ -34,8 +34,8 @@ pub struct Outcome {
     pub tallies: [Tally; 2],
     /// How long after each fault the worker ran what it had taken since.
     pub again: Vec<Duration>,
-    /// The worker's memory in MiB, after the first fault and at the end.
-    pub memory: [f64; 2],
+    /// The worker's memory in MiB, after each fault.
+    pub memory: Vec<f64>,
     spares_processes: bool,
     limit: Duration,
 }
@@ -57,7 +57,7 @@ impl Round {
     pub fn play(&self, broker: &Broker, python: &Path) -> Result<Outcome> {
         let share = self.tasks / (self.times as usize + 1);
         let mut site = Site::start(broker, python.to_owned(), self.tasks, share)?;
-        let (mut dice, mut again, mut memory) = (Dice(self.seed), Vec::new(), f64::NAN);
+        let (mut dice, mut again, mut memory) = (Dice(self.seed), Vec::new(), Vec::new());
         for number in 0..self.times {
             let more = dice.below(share.saturating_sub(AHEAD).max(1));
             let begun = site.runs.count();
@@ -68,9 +68,7 @@ impl Round {
             // A worker that goes on during the fault may have run them all.
             wait(&site, |count| count >= (before + AHEAD).min(site.expected));
             again.push(over.elapsed());
-            if number == 0 {
-                memory = site.memory();
-            }
+            memory.push(site.memory());
         }
         let is_done = || site.runs.tally(&site.owed).iter().all(|tally| tally.lost == 0);
         // What is still in the queue may run once more.
@@ -80,7 +78,7 @@ impl Round {
         let outcome = Outcome {
             tallies,
             again,
-            memory: [memory, site.memory()],
+            memory,
             spares_processes: self.fault.spares_processes(),
             limit: self.limit,
         };

@@ -2,17 +2,12 @@
 
 use std::path::Path;
 use std::process::Command;
-use std::thread;
-use std::time::{Duration, Instant};
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use celeriac_testkit::{Process, Python, RabbitMq, Vhost, workspace_root};
 
-use crate::bench::programs::Program;
-use crate::cargo::{cargo, run};
+use crate::bench::programs::{Program, build_release, start_until_ready};
 use crate::setup::setup;
-
-const DEADLINE: Duration = Duration::from_secs(60);
 
 /// Who runs the app.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,8 +21,7 @@ pub enum Contender {
 /// Builds celeriac in release mode, and installs Celery.
 pub fn build() -> Result<()> {
     setup()?;
-    run(&mut cargo(["build", "--release", "--package", "celeriac-cli"]))?;
-    Program::Bare.build()
+    build_release()
 }
 
 /// The interpreter, where it finds the app.
@@ -84,14 +78,6 @@ impl Contender {
 
     /// The same, started and ready, and after how many seconds it was.
     pub fn start(self, url: &str, options: &[&str]) -> Result<(Process, f64)> {
-        let options = [options, &["-l", "info"]].concat();
-        let begun = Instant::now();
-        let process = Process::start(&self.worker(url, &options));
-        while !process.log().contains(" ready.") {
-            ensure!(process.exit_status().is_none(), "{} ended:\n{}", self.name(), process.log());
-            ensure!(begun.elapsed() < DEADLINE, "{} is not ready:\n{}", self.name(), process.log());
-            thread::sleep(Duration::from_millis(1));
-        }
-        Ok((process, begun.elapsed().as_secs_f64()))
+        start_until_ready(&self.worker(url, &[options, &["-l", "info"]].concat()))
     }
 }

@@ -31,12 +31,12 @@ impl Sender {
         })
     }
 
-    /// Sends `tasks.ping`; it may wait for the next [`flush`](Self::flush).
-    pub fn send(&mut self, number: u32, eta: Option<&str>, padding: &str) -> Result<()> {
+    /// Sends a task; it may wait for the next [`flush`](Self::flush).
+    pub fn send(&mut self, task: &str, number: u32, eta: Option<&str>, padding: &str) -> Result<()> {
         match self {
-            Sender::Amqp(probe) => publish_at(probe, "tasks.ping", number, eta, padding),
+            Sender::Amqp(probe) => publish_at(probe, task, number, eta, padding),
             Sender::Redis { commands, sent, .. } => {
-                let text = envelope(number, eta, padding);
+                let text = envelope(task, number, eta, padding);
                 write!(commands, "*3\r\n$5\r\nLPUSH\r\n$6\r\n{QUEUE}\r\n${}\r\n{text}\r\n", text.len())?;
                 *sent += 1;
                 if *sent == 1_000 {
@@ -79,12 +79,12 @@ impl Sender {
 }
 
 /// A message as kombu keeps it in Redis.
-fn envelope(number: u32, eta: Option<&str>, padding: &str) -> String {
+fn envelope(task: &str, number: u32, eta: Option<&str>, padding: &str) -> String {
     let (id, body) = (id(number), serde_json::Value::from(body(number, padding)));
     let eta = eta.map_or("null".to_owned(), |eta| format!("\"{eta}\""));
     format!(
         r#"{{"body": {body}, "content-encoding": "utf-8", "content-type": "application/json", "headers": {{"lang": "py",
- "task": "tasks.ping", "id": "{id}", "shadow": null, "eta": {eta}, "expires": null, "group": null, "group_index": null,
+ "task": "{task}", "id": "{id}", "shadow": null, "eta": {eta}, "expires": null, "group": null, "group_index": null,
  "retries": 0, "timelimit": [null, null], "root_id": "{id}", "parent_id": null, "argsrepr": "({number},)",
  "kwargsrepr": "{{}}", "origin": "gen19433@example", "ignore_result": true, "replaced_task_nesting": 0,
  "stamped_headers": null, "stamps": {{}}}}, "properties": {{"correlation_id": "{id}",
