@@ -215,6 +215,9 @@ pub use celeriac_worker::{
 pub use error::{ControlError, ResultError};
 pub use group_result::GroupResult;
 
+#[cfg(feature = "otel")]
+pub use celeriac_otel as otel;
+
 /// Used by the code that [`task`] generates.
 #[doc(hidden)]
 pub mod __private {

@@ -18,6 +18,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("celeriac-sqlite", TRANSPORTS),
     ("celeriac-results", REDIS),
     ("celeriac-worker", &["celeriac-broker", "celeriac-cluster", "celeriac-protocol", "celeriac-results"]),
+    ("celeriac-otel", &["celeriac-broker", "celeriac-protocol", "celeriac-worker"]),
     (
         "celeriac-python",
         &["celeriac-broker", "celeriac-cluster", "celeriac-protocol", "celeriac-results", "celeriac-worker"],
@@ -29,6 +30,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "celeriac-broker",
             "celeriac-cluster",
             "celeriac-macros",
+            "celeriac-otel",
             "celeriac-protocol",
             "celeriac-redis",
             "celeriac-results",
@@ -54,6 +56,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("celeriac-chatter", &["celeriac"]),
     ("celeriac-load", &["celeriac"]),
     ("celeriac-state-load", &["celeriac-cluster", "celeriac-protocol"]),
+    ("celeriac-operations", &[]),
     ("celeriac-released", &["celeriac", "celeriac-testkit"]),
     ("celeriac-testkit", &[]),
     ("xtask", &["celeriac-testkit"]),

@@ -11,7 +11,9 @@ use celeriac_results::ReplyTo;
 use super::time_limits::seconds;
 use super::tracer::Tracer;
 use crate::canvas::{ChordPart, after_failure, after_success};
+use crate::counters::TaskState;
 use crate::request::{Policy, Request, RequestInfo};
+use crate::spans::OptionalSpan;
 use crate::task::{Failure, Task, TaskOptions};
 
 /// A request whose arguments were passed to its task.
@@ -21,6 +23,7 @@ pub(super) struct Running {
     pub(super) request: Box<Request>,
     pub(super) embed: Embed,
     pub(super) extended: Option<Extended>,
+    pub(super) span: OptionalSpan,
     pub(super) started: Instant,
     /// Whether its result could not be stored or counted in its chord. Its message goes back to the queue
     /// then.
@@ -51,6 +54,7 @@ impl Running {
     /// order.
     pub(super) async fn succeed(&mut self, tracer: &Tracer, value: Value) {
         let runtime = self.started.elapsed().as_secs_f64();
+        self.info.record_runtime(runtime);
         let shown = (tracing::enabled!(tracing::Level::INFO) || tracer.events.wants_tasks())
             .then(|| repr::value(&value));
         let mut embed = std::mem::take(&mut self.embed);
@@ -63,7 +67,8 @@ impl Running {
                 return self.fail_and_settle(tracer, Failure::from_error(&error)).await;
             }
         };
-        tracer.counters.succeeded.count();
+        self.info.count(TaskState::Succeeded, &tracer.counters);
+        self.span.record(|span| span.set_state(&State::Success));
         let part = chord.map(|body| (body, value.clone()));
         if !self.policy().ignore_result {
             let mut meta = TaskMeta::success(self.task.id(), value);
@@ -128,7 +133,8 @@ impl Running {
 
     /// Handles a termination by remote control.
     pub(super) async fn terminate(&mut self, tracer: &Tracer, signal: i32) {
-        tracer.counters.revoked.count();
+        self.info.count(TaskState::Revoked, &tracer.counters);
+        self.span.record(|span| span.set_state(&State::Revoked));
         tracing::info!("Task {} terminated by remote control (signal {signal})", self.label());
         tracer.announce_revoked(&self.info, "terminated", Some(signal), false).await;
         self.request.ack();
@@ -136,7 +142,11 @@ impl Running {
 
     /// Handles a failure up to the settlement of the message. Returns the event to send after that.
     pub(super) async fn fail(&mut self, tracer: &Tracer, failure: Failure) -> FailedEvent {
-        tracer.counters.failed.count();
+        self.info.count(TaskState::Failed, &tracer.counters);
+        self.span.record(|span| {
+            span.set_state(&State::Failure);
+            span.set_failure(&failure);
+        });
         let (shown, traceback) = (failure.repr(), traceback(&self.label(), &tracer.hostname, &failure));
         tracing::error!("Task {} raised unexpected: {shown}\n{traceback}", self.label());
         let meta = TaskMeta::failure(self.task.id(), exception(&failure), Some(traceback.clone()));
@@ -214,7 +224,8 @@ impl Running {
 
     /// Handles `Ignore`: no state is stored.
     pub(super) fn ignore(&mut self, tracer: &Tracer) {
-        tracer.counters.rejected.count();
+        self.info.count(TaskState::Rejected, &tracer.counters);
+        self.span.record(|span| span.set_state(&State::from_name("IGNORED")));
         tracing::info!("Task {} ignored", self.label());
         self.request.ack();
     }

@@ -3,13 +3,14 @@
 use std::time::Duration;
 
 use celeriac_protocol::result::Exception;
-use celeriac_protocol::{TaskMessage, TaskMeta};
+use celeriac_protocol::{State, TaskMessage, TaskMeta};
 use chrono::{DateTime, Utc};
 
 use super::outcome::{Running, traceback};
 use super::time_limits::seconds;
 use super::tracer::Tracer;
 use crate::backoff::random;
+use crate::counters::TaskState;
 use crate::publish::{expiration, retry_until_sent};
 use crate::task::{Failure, RetryOptions};
 
@@ -60,17 +61,22 @@ impl Running {
             let event = self.fail(tracer, Failure::from_error(&error)).await;
             return self.reject_failed(tracer, event);
         }
-        tracer.counters.retried.count();
+        self.info.count(TaskState::Retried, &tracer.counters);
 
         let wait = seconds((eta - Utc::now()).to_std().unwrap_or_default());
         let traceback = options.cause.as_ref().map(|cause| traceback(&self.label(), &tracer.hostname, cause));
         let cause = options.cause.map(|cause| cause.repr());
         let reason = cause.as_ref().map(|cause| format!(": {cause}")).unwrap_or_default();
+        let reason = format!("Retry in {wait}s{reason}");
+        self.span.record(|span| {
+            span.set_state(&State::Retry);
+            span.set_retry_reason(&reason);
+        });
         if !self.policy().ignore_result {
-            let exception = Exception::new("Retry", "celery.exceptions", format!("Retry in {wait}s{reason}"));
+            let exception = Exception::new("Retry", "celery.exceptions", &reason);
             self.store(tracer, TaskMeta::retry(self.task.id(), exception, None)).await;
         }
-        tracing::info!("Task {} retry: Retry in {wait}s{reason}", self.label());
+        tracing::info!("Task {} retry: {reason}", self.label());
         if self.policy().acks_late {
             self.request.ack();
         }

@@ -1,9 +1,10 @@
 //! Runs a request: from the check for revokes to the outcome of its code.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::pin::pin;
 use std::time::Instant;
 
-use celeriac_protocol::TaskMeta;
+use celeriac_protocol::{State, TaskMeta};
 use chrono::Utc;
 use tokio::sync::watch;
 
@@ -11,17 +12,24 @@ use super::backend::Backend;
 use super::outcome::Running;
 use super::time_limits::{self, Ended};
 use super::tracer::Tracer;
+use crate::counters::TaskState;
 use crate::request::Request;
 use crate::revokes::Revocation;
+use crate::spans::OptionalSpan;
 use crate::task::{ArgumentError, Context, Failure, SoftLimit, Task, TaskError};
 use crate::wall::now;
 
 /// Runs a request and settles it.
 pub(super) async fn run(tracer: &Tracer, request: Box<Request>) {
-    let info = request.info.clone();
-    if let Some(revocation) = tracer.revokes.check(&info, Utc::now()) {
+    if let Some(revocation) = tracer.revokes.check(&request.info, Utc::now()) {
         return tracer.discard(request, revocation).await;
     }
+    let span = OptionalSpan::running(&request.info, &tracer.hostname);
+    span.around(pin!(run_in(span.clone(), tracer, request))).await;
+}
+
+async fn run_in(span: OptionalSpan, tracer: &Tracer, request: Box<Request>) {
+    let info = request.info.clone();
     let body = match info.body.decode(&tracer.accept) {
         Ok(body) => body,
         Err(error) => return tracer.reject_body(request, &error.to_string()).await,
@@ -44,9 +52,9 @@ pub(super) async fn run(tracer: &Tracer, request: Box<Request>) {
         .unwrap_or_else(|_| Err(ArgumentError::new("reading the arguments panicked")));
     let embed = body.embed;
     let mut running =
-        Running { task, info, request, embed, extended, started: Instant::now(), undone: false };
+        Running { task, info, request, embed, extended, span, started: Instant::now(), undone: false };
     let code = match prepared {
-        Ok(code) => code,
+        Ok(code) => running.span.around_blocking(code),
         Err(error) => {
             // It can never run here: it is rejected whatever its acknowledgement mode is, so that a
             // dead-letter exchange gets it.
@@ -63,7 +71,7 @@ pub(super) async fn run(tracer: &Tracer, request: Box<Request>) {
     }
     running.info.progress.start(now(), tracer.pid);
     running.info.task.count_run();
-    tracer.counters.started.count();
+    running.info.count(TaskState::Started, &tracer.counters);
     tracer.events.task("task-started", &running.info, |_| {});
     if running.info.policy.track_started {
         let meta = TaskMeta::started(running.task.id(), tracer.pid, &*tracer.hostname);
@@ -75,7 +83,8 @@ pub(super) async fn run(tracer: &Tracer, request: Box<Request>) {
         Ended::Returned(Err(TaskError::Failure(failure))) => running.fail_or_retry(tracer, failure).await,
         Ended::Returned(Err(TaskError::Retry(options))) => running.retry(tracer, *options).await,
         Ended::Returned(Err(TaskError::Reject { requeue, reason })) => {
-            tracer.counters.rejected.count();
+            running.info.count(TaskState::Rejected, &tracer.counters);
+            running.span.record(|span| span.set_state(&State::Rejected));
             tracing::info!("Task {} rejected: {reason}", running.info.label());
             running.reject(tracer, requeue);
         }

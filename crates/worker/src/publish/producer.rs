@@ -15,6 +15,8 @@ use super::settings::ProducerSettings;
 use crate::backoff::Backoff;
 use crate::error::SendError;
 use crate::request::Origin;
+use crate::spans::OptionalSpan;
+use crate::task::Failure;
 
 /// Sends calls.
 pub struct Producer {
@@ -122,10 +124,12 @@ impl Producer {
         self.deliver(Route { address, queue: None, delayed }, task).await
     }
 
-    async fn deliver(&self, route: Route, task: TaskMessage) -> Result<(), SendError> {
+    async fn deliver(&self, route: Route, mut task: TaskMessage) -> Result<(), SendError> {
         let events = self.settings.sent_events.as_ref();
         let event = events.map(|events| (events, sent_event::fields(&task.headers, &route.address)));
-        self.publish(&route, task.into_message()).await?;
+        let span = OptionalSpan::sending(&mut task, &route.address);
+        let published = self.publish(&route, task.into_message()).await;
+        published.inspect_err(|error| span.record(|span| span.set_failure(&Failure::from_error(error))))?;
         if let Some((events, fields)) = event {
             sent_event::publish(&self.publisher, events, &self.settings.origin, &self.clock, fields).await;
         }

@@ -1,0 +1,49 @@
+//! The HTTP client of the exporter. It blocks: the exporter has a thread of its own, without an async runtime.
+
+use std::env;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use opentelemetry_http::{Bytes, HttpClient, HttpError, Request, Response};
+use opentelemetry_otlp::{
+    OTEL_EXPORTER_OTLP_TIMEOUT, OTEL_EXPORTER_OTLP_TIMEOUT_DEFAULT, OTEL_EXPORTER_OTLP_TRACES_TIMEOUT,
+};
+use ureq::Agent;
+use ureq::tls::{Certificate, TlsConfig};
+
+#[derive(Debug)]
+pub(crate) struct Client(Agent);
+
+impl Client {
+    /// A client that trusts the certificates of the system.
+    pub(crate) fn new() -> Self {
+        let timeout = [OTEL_EXPORTER_OTLP_TRACES_TIMEOUT, OTEL_EXPORTER_OTLP_TIMEOUT]
+            .iter()
+            .find_map(|name| env::var(name).ok()?.parse::<u32>().ok())
+            .map_or(OTEL_EXPORTER_OTLP_TIMEOUT_DEFAULT, |millis| Duration::from_millis(millis.into()));
+        let roots = rustls_native_certs::load_native_certs().certs;
+        let roots = roots.iter().map(|root| Certificate::from_der(root).to_owned());
+        let config = Agent::config_builder()
+            .timeout_global(Some(timeout))
+            .http_status_as_error(false)
+            .tls_config(TlsConfig::builder().root_certs(roots.into()).build());
+        Self(config.build().into())
+    }
+
+    fn send(&self, request: Request<Bytes>) -> Result<Response<Bytes>, ureq::Error> {
+        let (head, mut body) = self.0.run(request.map(Vec::from))?.into_parts();
+        Ok(Response::from_parts(head, body.read_to_vec()?.into()))
+    }
+}
+
+#[async_trait]
+impl HttpClient for Client {
+    async fn send_bytes(&self, request: Request<Bytes>) -> Result<Response<Bytes>, HttpError> {
+        let response =
+            self.send(request).inspect_err(|error| tracing::warn!("Cannot export spans: {error}"))?;
+        if !response.status().is_success() {
+            tracing::warn!("Cannot export spans: the collector answers {}", response.status());
+        }
+        Ok(response)
+    }
+}

@@ -1,0 +1,15 @@
+//! The ways to run a worker, tested from outside: these tests start the programs and link none of their code.
+
+#![allow(clippy::unwrap_used, reason = "a test fails by a panic")]
+
+mod bootsteps;
+mod green_pools;
+mod health;
+mod instrumentation;
+mod metrics;
+mod multi;
+mod project;
+mod rust_traces;
+mod shutdown;
+mod start_commands;
+mod titles;
