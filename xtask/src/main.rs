@@ -27,7 +27,8 @@ cargo xtask chaos          kills, restarts and cuts off workers and brokers, and
 cargo xtask kills          a worker killed 1,000 times under load, with RabbitMQ and with Redis (--rounds N)
 cargo xtask parity         what becomes of tasks with celeriac and with Celery, side by side (--help)
 cargo xtask released       programs, files and workers of the released version work with this one (--cluster, --help)
-cargo xtask wheel          `pip install .` into a fresh venv, and a Python app run from there (--debug builds in debug mode)
+cargo xtask wheel          installs the checkout and its wheel by pip, and runs an app; --debug: a debug build; --git: from
+                           a git URL; --release: builds and tries a manylinux wheel, in target/dist
 
 CELERIAC_TEST_CELERY=5.7.0 tests with that Celery instead of the pinned one, in a venv of its own.
 CELERIAC_TEST_RABBITMQ=4   tests on RabbitMQ 4 instead of the machine's own; root only.
@@ -59,8 +60,7 @@ fn run(args: &[&str]) -> Result<ExitCode> {
         ["kills", args @ ..] => kills::kills(args),
         ["parity", args @ ..] => parity::parity(args),
         ["released", args @ ..] => released::released(args),
-        ["wheel"] => wheel::wheel(false).map(|()| ExitCode::SUCCESS),
-        ["wheel", "--debug"] => wheel::wheel(true).map(|()| ExitCode::SUCCESS),
+        ["wheel", args @ ..] => wheel::wheel(args).map(|()| ExitCode::SUCCESS),
         ["bench", args @ ..] => bench::bench(args).map(|()| ExitCode::SUCCESS),
         [] | ["help" | "-h" | "--help"] => {
             println!("{USAGE}\n\n{}", bench::USAGE);
