@@ -23,6 +23,12 @@ pub trait Step: Send {
         &[]
     }
 
+    /// The label of the step that it starts right before, as far as the required steps allow. By default, a
+    /// step of the program starts after all built-in ones.
+    fn precedes(&self) -> Option<&'static str> {
+        None
+    }
+
     /// The names of the transports that it supports; `None` for all.
     fn compatible_transports(&self) -> Option<&'static [&'static str]> {
         None

@@ -12,6 +12,8 @@ pub(crate) struct Inputs {
     pub concurrency: usize,
     /// `worker_prefetch_multiplier`; 0 is no limit.
     pub multiplier: u16,
+    /// The count that a step has set. It replaces the multiplier and the boost.
+    pub fixed: Option<u16>,
     /// `worker_disable_prefetch`, if the broker supports it: a message is only fetched when its task can run
     /// at once.
     pub is_disabled: bool,
@@ -74,8 +76,8 @@ impl Inputs {
 
     pub(super) fn plan(&self) -> Plan {
         let slots = self.concurrency.max(1);
-        let prefetched = slots.saturating_mul(self.multiplier.into());
-        let is_boosted = self.boost > 0 && prefetched > 0 && !self.is_disabled;
+        let prefetched = self.fixed.map_or(slots.saturating_mul(self.multiplier.into()), usize::from);
+        let is_boosted = self.boost > 0 && prefetched > 0 && !self.is_disabled && self.fixed.is_none();
         let (window, beside) = if self.is_disabled {
             // Tasks that wait for their rate limit take no slots from others, up to the usual number of
             // prefetched tasks.
@@ -108,6 +110,7 @@ mod tests {
     const WORKER: Inputs = Inputs {
         concurrency: 2,
         multiplier: 4,
+        fixed: None,
         is_disabled: false,
         eta_task_limit: 50_000,
         boost: 0,
@@ -126,6 +129,7 @@ mod tests {
         let disabled = Inputs { is_disabled: true, ..WORKER };
         for (inputs, expected) in [
             (WORKER, Session(8)),
+            (Inputs { fixed: Some(3), boost: 32, ..WORKER }, Session(3)),
             (Inputs { multiplier: 0, ..WORKER }, Unlimited),
             (Inputs { concurrency: 50_000, ..WORKER }, Session(50_000)),
             (Inputs { concurrency: 50_000, eta_task_limit: 100_000, ..WORKER }, Session(u16::MAX)),
@@ -161,6 +165,7 @@ mod tests {
             let inputs = Inputs {
                 concurrency: random(300),
                 multiplier: random(9) as u16,
+                fixed: None,
                 is_disabled: random(4) == 0,
                 eta_task_limit: random(3) * random(400),
                 boost: random(2) * random(5_000),

@@ -64,7 +64,8 @@ impl Step for ConsumeTasks {
             );
         }
         let inputs = Inputs::new(&consumer.settings, capabilities, consumer.pool.max_concurrency());
-        let plan = Inputs { orphaned: self.orphans.count(), ..inputs }.plan();
+        let fixed = consumer.queues.fixed_prefetch();
+        let plan = Inputs { fixed, orphaned: self.orphans.count(), ..inputs }.plan();
         let (session, inbox) = connection.open_session(plan.prefetch).await?;
         let acks = match is_prefetch_disabled {
             true => SessionAcks::keeping_slots(self.orphans.freed.clone()),

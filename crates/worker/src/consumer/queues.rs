@@ -13,6 +13,8 @@ pub(crate) struct ConsumedQueues {
     /// The channel to the delivery loop (`consume/delivery_loop.rs`), while it runs.
     changes: Mutex<Option<mpsc::UnboundedSender<Change>>>,
     prefetching: Mutex<Prefetching>,
+    /// The prefetch count that a step has set.
+    fixed_prefetch: Mutex<Option<u16>>,
 }
 
 /// What the prefetch limit depends on.
@@ -37,7 +39,7 @@ pub(crate) enum Change {
     AddQueue(Box<TaskQueue>),
     /// Stop consuming the queue with this name.
     CancelQueue(String),
-    /// Another number of tasks can run at once.
+    /// Another number of tasks can run at once, or be prefetched.
     Concurrency,
     /// The rate limit of this task has changed.
     RateLimit(String),
@@ -49,6 +51,7 @@ impl ConsumedQueues {
             queues: Mutex::new(queues),
             changes: Mutex::default(),
             prefetching: Mutex::default(),
+            fixed_prefetch: Mutex::default(),
         }
     }
 
@@ -74,6 +77,15 @@ impl ConsumedQueues {
         if let Some(changes) = &*lock(&self.changes) {
             let _ = changes.send(change);
         }
+    }
+
+    pub(crate) fn fixed_prefetch(&self) -> Option<u16> {
+        *lock(&self.fixed_prefetch)
+    }
+
+    pub(crate) fn set_fixed_prefetch(&self, count: Option<u16>) {
+        *lock(&self.fixed_prefetch) = count;
+        self.notify(Change::Concurrency);
     }
 
     pub(crate) fn prefetching(&self) -> Prefetching {

@@ -43,6 +43,18 @@ where
     }
 }
 
+/// Carries out a built-in command without a message from the broker, and returns its answer.
+///
+/// # Errors
+/// When there is no such command, or it fails.
+pub async fn call_builtin(
+    consumer: &Arc<Consumer>,
+    name: &str,
+    arguments: Map,
+) -> Result<Value, CommandError> {
+    Commands::default().call(consumer, name, arguments).await
+}
+
 /// The commands of a worker.
 #[derive(Default)]
 pub(crate) struct Commands {

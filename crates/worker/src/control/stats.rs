@@ -74,6 +74,7 @@ fn prefetching(consumer: &Consumer) -> Map {
 fn prefetch_limit(consumer: &Consumer) -> u16 {
     let capabilities = consumer.broker.transport.capabilities();
     let inputs = Inputs::new(&consumer.settings, capabilities, consumer.pool.max_concurrency());
+    let inputs = Inputs { fixed: consumer.queues.fixed_prefetch(), ..inputs };
     reported_limit(inputs, consumer.queues.prefetching().boosted_window)
 }
 

@@ -70,6 +70,8 @@ impl Blueprint {
             let step = &mut self.0[index];
             let state = match step.label() {
                 Connect::LABEL => State::Connecting,
+                // Otherwise each attempt to connect would reset the duration of that state.
+                _ if step.precedes() == Some(Connect::LABEL) => State::Connecting,
                 label => State::Starting(label),
             };
             consumer.lifecycle.enter(state);

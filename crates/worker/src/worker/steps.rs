@@ -23,7 +23,10 @@ pub(super) fn all(own: Vec<Box<dyn Step>>, commands: Commands, handlers: Handler
         Box::new(Gossip::new(handlers)),
         Box::<Heart>::default(),
     ];
-    steps.extend(own);
+    for step in own {
+        let next = steps.iter().position(|other| Some(other.label()) == step.precedes());
+        steps.insert(next.unwrap_or(steps.len()), step);
+    }
     steps.push(Box::<Ready>::default());
     steps
 }
