@@ -13,6 +13,7 @@ LATE = {"acks_late": True}
 COLD = "Nothing retries the task: only its state says RETRY."
 #: Long enough for a task that ends when it may.
 SOFT = {"worker_soft_shutdown_timeout": 3}
+ON_IDLE = {**SOFT, "worker_enable_soft_shutdown_on_idle": True}
 
 
 def worker(name: str, *steps: Step, **fields: Any) -> Worker:
@@ -76,6 +77,17 @@ SITUATIONS = [
         "soft shutdown, tasks do not end in time",
         "worker_soft_shutdown_timeout",
         worker("soft too late", sends("SIGQUIT"), ends, lets_tasks_end, settings=SOFT),
+    ),
+    Situation(
+        "soft shutdown of an idle worker: a task waits for its ETA",
+        "worker_enable_soft_shutdown_on_idle",
+        worker("soft on idle", sends("SIGQUIT"), logs("Initiating Soft Shutdown"), ends, settings=ON_IDLE),
+        returns,
+        {},
+        [{"countdown": 12}],
+        reach="received",
+        end="ended",
+        shows=["exit code"],
     ),
     *around("SIGKILL of the worker and its processes", "task_acks_late", worker("failed", is_killed, lets_tasks_end)),
 ]

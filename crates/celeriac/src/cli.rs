@@ -1,5 +1,6 @@
 //! The command line of a Rust program with tasks: `worker`, `call`, `result`, `purge`, `list`, `status`, `inspect`,
-//! `control`, `events` and `graph`, with the options, output and exit codes of Celery's command.
+//! `control`, `events` and `graph`, with the options, output and exit codes of Celery's command. `probe` checks the
+//! health of a worker that was started with `--http` or `--liveness-file`.
 //!
 //! ```no_run
 //! #[celeriac::task(name = "tasks.add")]
@@ -44,6 +45,7 @@ mod dump;
 mod error;
 mod events;
 mod format;
+mod health;
 mod json;
 mod level;
 mod list;
@@ -52,6 +54,7 @@ mod logfile;
 mod node;
 #[doc(hidden)]
 pub mod options;
+mod orphans;
 mod overrides;
 mod pidfile;
 mod pretty;
@@ -74,6 +77,7 @@ pub mod parts {
     pub use super::console::{Console, colours_allowed, plural};
     pub use super::error::Error;
     pub use super::format::Format;
+    pub use super::health::Health;
     pub use super::level::{CRITICAL, Level};
     pub use super::log::{Lines, Log, data, text};
     pub use super::node::file_name;
@@ -133,6 +137,13 @@ fn execute(app: App, parsed: Parsed) -> Result<ExitCode, Error> {
         std::env::set_current_dir(&folder).map_err(|error| Error::file(&folder, error))?;
     }
     let console = Console::new(global.flag("no-color"), global.flag("quiet"));
+    if let Command::Probe(probe) = command {
+        runtime::client()?.block_on(probe.run())?;
+        if !console.quiet {
+            console.say("ok");
+        }
+        return Ok(ExitCode::SUCCESS);
+    }
     let mut config = app.config().clone();
     overrides::global(&mut config, &global)?;
     if let Command::Worker(worker) = command {
@@ -141,7 +152,7 @@ fn execute(app: App, parsed: Parsed) -> Result<ExitCode, Error> {
     let app = app.with_config(config)?;
     runtime::client()?.block_on(async {
         let done = match command {
-            Command::Worker(_) => Ok(()),
+            Command::Worker(_) | Command::Probe(_) => Ok(()),
             Command::Call(options) => call::run(&app, console, *options).await,
             Command::Result(options) => result::run(&app, console, &options).await,
             Command::Purge(options) => purge::run(&app, console, &options).await,

@@ -82,6 +82,12 @@ impl ClusterTraffic {
         .into()
     }
 
+    /// The counts by kind, for `sent` and for `received`.
+    pub(crate) fn by_direction(&self) -> [(&'static str, BTreeMap<String, u64>); 2] {
+        let Counts { sent, received } = lock(&self.counts).clone();
+        [("sent", sent.0), ("received", received.0)]
+    }
+
     /// The log line about the messages since the last one; `None` if there were none.
     fn line(&self, now: Instant) -> Option<String> {
         let counts = lock(&self.counts).clone();

@@ -20,6 +20,7 @@ use crate::counters::Counters;
 use crate::events::{Dispatcher, Observer};
 use crate::execute::Pool;
 use crate::lifecycle::Lifecycle;
+use crate::metrics::TaskMetrics;
 use crate::publish::Producer;
 use crate::request::{HeldRequests, TaskEntries};
 use crate::revokes::{RevokedResults, Revokes};
@@ -46,6 +47,8 @@ pub struct Consumer {
     pub(crate) events: Arc<Dispatcher>,
     pub(crate) observer: Option<Arc<dyn Observer>>,
     pub(crate) counters: Arc<Counters>,
+    /// Only while metrics are served.
+    pub(crate) metrics: Option<Arc<TaskMetrics>>,
     pub(crate) traffic: Arc<ClusterTraffic>,
     /// Decodes and encodes control messages for which Rust has no serializer.
     pub(crate) codec: Option<Arc<dyn Codec>>,
@@ -90,6 +93,11 @@ impl Consumer {
     /// Requests its shutdown.
     pub fn shutdown(&self) -> &ShutdownHandle {
         &self.shutdown
+    }
+
+    /// Sets the prefetch count, where 0 is no limit. With `None` it follows the size of the pool again.
+    pub fn set_prefetch_count(&self, count: Option<u16>) {
+        self.queues.set_fixed_prefetch(count);
     }
 
     /// The connection that consumes.

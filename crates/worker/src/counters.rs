@@ -37,6 +37,56 @@ pub struct Counters {
     pub events_dropped: Counter,
 }
 
+/// A state of a task that is counted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum TaskState {
+    /// Its message was read.
+    Received,
+    /// It has started.
+    Started,
+    /// It has returned a value.
+    Succeeded,
+    /// It has failed, timed out or lost its process.
+    Failed,
+    /// It was scheduled for a retry.
+    Retried,
+    /// It expired before it ran.
+    Expired,
+    /// It was revoked before or while it ran.
+    Revoked,
+    /// It has ended with `Reject` or `Ignore`.
+    Rejected,
+}
+
+impl TaskState {
+    /// All states with their names in metrics.
+    pub(crate) const ALL: [(TaskState, &str); 8] = [
+        (TaskState::Received, "received"),
+        (TaskState::Started, "started"),
+        (TaskState::Succeeded, "succeeded"),
+        (TaskState::Failed, "failed"),
+        (TaskState::Retried, "retried"),
+        (TaskState::Expired, "expired"),
+        (TaskState::Revoked, "revoked"),
+        (TaskState::Rejected, "rejected"),
+    ];
+}
+
+impl Counters {
+    pub(crate) fn of(&self, state: TaskState) -> &Counter {
+        match state {
+            TaskState::Received => &self.received,
+            TaskState::Started => &self.started,
+            TaskState::Succeeded => &self.succeeded,
+            TaskState::Failed => &self.failed,
+            TaskState::Retried => &self.retried,
+            TaskState::Expired => &self.expired,
+            TaskState::Revoked => &self.revoked,
+            TaskState::Rejected => &self.rejected,
+        }
+    }
+}
+
 /// Lists every counter by name. A missing one is a compile error.
 macro_rules! counters {
     ($($counter:ident),* $(,)?) => {

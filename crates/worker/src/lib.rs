@@ -6,13 +6,13 @@
 //! | layer, from the top | contains |
 //! |---|---|
 //! | `worker` | [`Worker`], and the order in which its steps start and stop |
-//! | `control`, `cluster` | remote control; heartbeats, mingle and gossip |
+//! | `control`, `cluster`, `monitor` | remote control; heartbeats, mingle and gossip; health checks and scrapes |
 //! | `consume` | from a delivery to a request: prefetch limit, ETA, rate limits, watchdog |
 //! | `step`, `consumer` | the interface of steps, and the [`Consumer`] that they share |
 //! | `execute` | executors, time limits, outcomes and retries of native tasks |
 //! | `canvas`, `publish`, `events`, `revokes` | callbacks and chords; sending tasks; events; revoked tasks |
 //! | `connection`, `request`, `acks` | the connection that consumes; requests; settling deliveries |
-//! | `task`, `topology`, `settings` and the other files | plain data |
+//! | `task`, `topology`, `settings`, `metrics` and the other files | plain data |
 //!
 //! `lifecycle` describes the states of a worker, and where to look when one does not consume.
 //!
@@ -35,11 +35,14 @@ mod events;
 mod execute;
 mod lifecycle;
 mod lock;
+mod metrics;
+mod monitor;
 mod publish;
 mod request;
 mod revokes;
 pub mod settings;
 mod shutdown;
+pub mod spans;
 mod statedb;
 mod step;
 pub mod task;
@@ -51,10 +54,11 @@ pub use autoscale::Autoscale;
 pub use backoff::{Backoff, Reconnect};
 pub use cluster_traffic::ClusterTraffic;
 pub use consumer::{Cluster, Consumer};
-pub use counters::Counters;
+pub use counters::{Counters, TaskState};
 pub use error::{GraphError, SendError, WorkerError};
 pub use events::{Dispatcher, Observer};
 pub use execute::{Backend, Executor, ExecutorContext, HostedExecutor, PoolStats};
+pub use monitor::{ChildProcesses, Monitor, Probe};
 pub use publish::{Call, CallOptions, Expires, Producer, ProducerSettings};
 pub use request::{Origin, Policy, Progress, Request, RequestInfo, Stage, TaskEntry};
 pub use revokes::{Revocation, Revokes};

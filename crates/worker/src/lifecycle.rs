@@ -53,6 +53,11 @@ pub(crate) enum State {
 }
 
 impl State {
+    /// Whether the worker is subscribed to its queues.
+    pub(crate) fn consumes(self) -> bool {
+        matches!(self, State::Consuming | State::Stalled)
+    }
+
     /// The time after which it is logged that the state takes long.
     fn timeout(self) -> Option<Duration> {
         match self {
@@ -109,6 +114,10 @@ impl Lifecycle {
     /// The time since the start of the worker, by a monotonic clock.
     pub(crate) fn uptime(&self) -> Duration {
         self.created.elapsed()
+    }
+
+    pub(crate) fn state(&self) -> State {
+        self.current.borrow().state
     }
 
     /// Enters a state. If it is the current one, its duration continues.
@@ -178,10 +187,6 @@ impl Lifecycle {
 mod tests {
     use super::*;
 
-    fn state(lifecycle: &Lifecycle) -> State {
-        lifecycle.current.borrow().state
-    }
-
     #[tokio::test(start_paused = true)]
     async fn the_duration_of_a_state_continues_when_it_is_entered_again() {
         let lifecycle = Lifecycle::default();
@@ -199,14 +204,14 @@ mod tests {
     async fn only_a_consuming_worker_stalls_and_only_a_stalled_one_resumes() {
         let lifecycle = Lifecycle::default();
         lifecycle.stall();
-        assert_eq!(state(&lifecycle), State::Connecting);
+        assert_eq!(lifecycle.state(), State::Connecting);
         lifecycle.enter(State::Consuming);
         lifecycle.stall();
-        assert_eq!(state(&lifecycle), State::Stalled);
+        assert_eq!(lifecycle.state(), State::Stalled);
         lifecycle.resume();
-        assert_eq!(state(&lifecycle), State::Consuming);
+        assert_eq!(lifecycle.state(), State::Consuming);
         lifecycle.enter(State::Draining);
         lifecycle.resume();
-        assert_eq!(state(&lifecycle), State::Draining);
+        assert_eq!(lifecycle.state(), State::Draining);
     }
 }

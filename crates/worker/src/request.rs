@@ -9,6 +9,7 @@ mod invalid;
 mod policy;
 mod progress;
 mod registry;
+mod returned;
 mod task_entry;
 
 use std::sync::Arc;
@@ -85,6 +86,9 @@ impl Request {
     /// one. Returns false if it was settled before.
     pub fn refuse(&mut self, requeue: bool) -> bool {
         let first = !self.info.progress.acknowledged.swap(true, Ordering::Relaxed);
+        if first && requeue {
+            self.listing.returned();
+        }
         self.ack.refuse(requeue);
         if let Some(mut ack) = self.info.redelivered.settle() {
             ack.refuse(requeue);

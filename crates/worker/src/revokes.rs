@@ -12,7 +12,7 @@ use celeriac_protocol::{Revoked, Value, repr};
 use chrono::{DateTime, Utc};
 
 pub(crate) use self::results::RevokedResults;
-use crate::counters::Counters;
+use crate::counters::{Counters, TaskState};
 use crate::lock::lock;
 use crate::request::RequestInfo;
 use crate::wall;
@@ -68,8 +68,7 @@ impl Revocation {
 
     /// Counts and logs the discarded request.
     pub fn tell(&self, info: &RequestInfo, counters: &Counters) {
-        let counter = if self.is_expired() { &counters.expired } else { &counters.revoked };
-        counter.count();
+        info.count(if self.is_expired() { TaskState::Expired } else { TaskState::Revoked }, counters);
         tracing::info!("Discarding revoked task: {}{}", info.label(), self.reason());
     }
 

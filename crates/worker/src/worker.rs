@@ -27,6 +27,7 @@ use crate::counters::Counters;
 use crate::error::{GraphError, WorkerError};
 use crate::events::Observer;
 use crate::execute::{ExecutorContext, HostedExecutor};
+use crate::monitor::Monitor;
 use crate::publish::Producer;
 use crate::settings::Settings;
 use crate::shutdown::ShutdownHandle;
@@ -42,6 +43,7 @@ pub struct Worker {
     handlers: Handlers,
     steps: Vec<Box<dyn Step>>,
     revoked: Vec<String>,
+    monitor: Option<Arc<Monitor>>,
 }
 
 impl Worker {
@@ -66,6 +68,7 @@ impl Worker {
             executor: None,
             observer: None,
             tasks_apart: false,
+            measures_tasks: false,
         };
         Worker {
             assembly,
@@ -73,6 +76,7 @@ impl Worker {
             handlers: Handlers::default(),
             steps: Vec::new(),
             revoked: Vec::new(),
+            monitor: None,
         }
     }
 
@@ -122,6 +126,15 @@ impl Worker {
     #[must_use]
     pub fn observer(mut self, observer: Arc<dyn Observer>) -> Self {
         self.assembly.observer = Some(observer);
+        self
+    }
+
+    /// Sets what answers the health checks and scrapes of the command line.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn monitor(mut self, monitor: Arc<Monitor>) -> Self {
+        self.assembly.measures_tasks = monitor.measures_tasks;
+        self.monitor = Some(monitor);
         self
     }
 
@@ -191,7 +204,7 @@ impl Worker {
     /// When the broker cannot be used and no retry is left or would help, the state file cannot be used, or
     /// the steps cannot be ordered.
     pub async fn run(self) -> Result<(), WorkerError> {
-        let Worker { assembly, commands, handlers, steps, revoked } = self;
+        let Worker { assembly, commands, handlers, steps, revoked, monitor } = self;
         let mut blueprint = Blueprint::new(steps::all(steps, commands, handlers))?;
         let path = assembly.settings.statedb.clone();
         let (file, acknowledged) = statedb::open(path.as_deref()).await?.unzip();
@@ -209,7 +222,15 @@ impl Worker {
         }
         consumer.revokes.take_over(&revoked);
         blueprint.include(&consumer);
-        let outcome = run::run(&consumer, &mut blueprint, &mut disconnects).await;
+        let running = run::run(&consumer, &mut blueprint, &mut disconnects);
+        let outcome = match monitor {
+            Some(monitor) => tokio::select! {
+                biased;
+                never = monitor.watch(&consumer) => match never {},
+                outcome = running => outcome,
+            },
+            None => running.await,
+        };
         if let Some(statedb) = statedb {
             statedb.close().await;
         }

@@ -7,6 +7,7 @@ use celeriac_protocol::Map;
 use chrono::{DateTime, Utc};
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 
+use super::health::probe::Probe;
 use super::level::Level;
 use super::options::{self, Given};
 use super::values;
@@ -21,6 +22,8 @@ Environment:
   AUTOSCALE_KEEPALIVE    how many seconds a pool that has grown keeps its size, 30 by default
   CELERIAC_<SETTING>     any setting, for example CELERIAC_WORKER_CONCURRENCY=4; those of celeriac's own
                          have the prefix once: CELERIAC_GOSSIP=classic
+  CELERIAC_HTTP, CELERIAC_LIVENESS_FILE
+                         --http and --liveness-file, for worker and probe
   NO_COLOR               no colours, as -C";
 
 /// Runs workers, sends tasks and controls workers.
@@ -85,6 +88,8 @@ pub(super) enum Command {
     Control(Remote),
     /// Show events as they happen.
     Events(Events),
+    /// Check the health of a worker: exit code 0 if it passes, else 1.
+    Probe(Probe),
     /// Print a graph of a worker's steps, for `dot`.
     Graph {
         #[command(subcommand)]

@@ -1,4 +1,5 @@
 use std::io;
+use std::net::SocketAddr;
 use std::path::Path;
 
 /// Why a command failed.
@@ -40,6 +41,22 @@ pub enum Error {
     System {
         /// What was tried.
         what: &'static str,
+        /// Why.
+        error: io::Error,
+    },
+    /// The address of `--http` cannot be used; the worker has not started.
+    #[error("--http: cannot listen on {address}: {error}")]
+    Listen {
+        /// The address.
+        address: SocketAddr,
+        /// Why.
+        error: io::Error,
+    },
+    /// A worker has failed a health check, or has not answered it.
+    #[error("{address}: {error}")]
+    Probe {
+        /// The worker's endpoint.
+        address: SocketAddr,
         /// Why.
         error: io::Error,
     },
@@ -86,6 +103,9 @@ impl Error {
             Error::Send(crate::SendError::Results(error))
             | Error::Result(crate::ResultError::Store(error))
             | Error::Config(crate::ConfigError::Results(error)) => results(error),
+            Error::Probe { error, .. } if error.kind() == io::ErrorKind::ConnectionRefused => {
+                Some("Is the worker running, and was it started with --http?")
+            }
             _ => None,
         }
     }

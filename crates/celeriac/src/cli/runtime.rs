@@ -5,10 +5,10 @@ use std::{panic, thread};
 
 use tokio::runtime::{Builder, Runtime};
 
-use super::Error;
+use super::{Error, orphans};
 
 /// Runs a worker and its connections on one thread, so that messages are passed on without waking another. Its tasks run
-/// elsewhere.
+/// elsewhere. In process 1 of a container, the calling thread reaps orphaned processes meanwhile.
 ///
 /// # Errors
 /// When the runtime cannot be started.
@@ -30,6 +30,7 @@ pub fn on_one_thread<T: Send, F: Future<Output = T>>(work: impl FnOnce() -> F + 
         #[cfg(feature = "amqp")]
         let named = named.stack_size(celeriac_amqp::STACK);
         let running = named.spawn_scoped(scope, run).map_err(started)?;
+        orphans::reap_until(|| running.is_finished());
         running.join().unwrap_or_else(|panicked| panic::resume_unwind(panicked))
     })
 }

@@ -7,6 +7,7 @@ use super::banner::Banner;
 use super::console::{Console, plural};
 use super::error::Error;
 use super::format::Format;
+use super::health::Health;
 use super::level::Level;
 use super::options::Given;
 use super::pidfile::Pidfile;
@@ -57,6 +58,8 @@ async fn serve(
     console: Console,
 ) -> Result<ShutdownProgress, Error> {
     let signals = Signals::listen()?;
+    let mut health = Health::listen(|name| options.value(name)).await?;
+    health.announce(&settings.hostname)?;
     if options.flag("purge") {
         let connection = app.transport().connect().await?;
         let erased = control::purge(&*connection, settings.consumed()).await;
@@ -73,7 +76,7 @@ async fn serve(
     for note in unsupported::notes(options) {
         tracing::warn!("{note}");
     }
-    let worker = app.worker_with(settings).tasks_apart();
+    let worker = health.attach(app.worker_with(settings).tasks_apart());
     let (shutdown, counters) = (worker.shutdown_handle(), worker.counters());
     let work = async {
         let ended = worker.run().await;

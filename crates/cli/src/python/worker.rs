@@ -3,7 +3,7 @@
 //! This process has the sockets and the bookkeeping; the app's processes run the tasks. A worker starts in
 //! this order:
 //!
-//! 1. The zygote imports the app, and reports its settings ([`Report`]).
+//! 1. The port of `--http` opens. The zygote imports the app, and reports its settings ([`Report`]).
 //! 2. [`Setup`] combines them with the command line.
 //! 3. The process changes to the user of `--uid`, and creates the pidfile.
 //! 4. The log starts, then the handling of signals.
@@ -16,9 +16,10 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use anyhow::{Context, anyhow};
-use celeriac::cli::parts::{self, Console, Pidfile, ShutdownProgress, ShutdownSignal, Signals};
+use celeriac::cli::parts::{self, Console, Health, Pidfile, ShutdownProgress, ShutdownSignal, Signals};
 use celeriac_broker::{PublisherConnection, Transport};
 use celeriac_protocol::Value;
+use celeriac_python::bootsteps::Bootsteps;
 use celeriac_python::control::AppCodec;
 use celeriac_python::host::{Started, Zygote, find_python};
 use celeriac_python::pool::{Pool, PoolSettings, ZygoteSupervisor};
@@ -47,7 +48,7 @@ pub fn run(words: &[String], at: usize) -> Result<ExitCode, Stop> {
         return Ok(ExitCode::SUCCESS);
     }
     if given.flag("version") {
-        println!("celeriac {}", env!("CARGO_PKG_VERSION"));
+        println!("celeriac {}", crate::version::VERSION);
         return Ok(ExitCode::SUCCESS);
     }
     if let Some(code) = init::run()? {
@@ -83,6 +84,7 @@ fn start(given: &Given, words: &[String]) -> Result<ExitCode, Stop> {
 
 /// Starts the app and the worker, and waits for the worker's end.
 async fn serve(given: &Given, python: &Path, words: &[String]) -> Result<ShutdownProgress, Stop> {
+    let mut health = Health::listen(|name| given.text(&name.replace('-', "_")).map(str::to_owned)).await?;
     let message = start_message(given, words);
     let Started { zygote, events, report } = Zygote::start(python, &message, &[]).await?;
     let report = Report::read(&report).map_err(anyhow::Error::from)?;
@@ -91,6 +93,7 @@ async fn serve(given: &Given, python: &Path, words: &[String]) -> Result<Shutdow
     let _pidfile = setup.pidfile.as_deref().map(Pidfile::acquire).transpose()?;
     let supervisor = supervise(zygote, python, message);
     let log_relay = setup.start_log(given, &report, &supervisor)?;
+    health.announce(&setup.settings.hostname)?;
     let stacks_of = supervisor.clone();
     let signals =
         Signals::listen()?.on_status_request(move || drop(tokio::spawn(show_stacks(stacks_of.clone()))));
@@ -132,6 +135,9 @@ async fn serve(given: &Given, python: &Path, words: &[String]) -> Result<Shutdow
     if let Some(app_signals) = &app_signals {
         worker = worker.observer(app_signals.clone());
     }
+    health.include(supervisor.clone());
+    let worker = health.attach(worker);
+    let (worker, steps) = Bootsteps::attach(worker, &report, &supervisor, given.flag("ignore_unsupported"));
     let (handle, counters) = (worker.shutdown_handle(), worker.counters());
     let work = async {
         let ended = tokio::join!(worker.run(), shutdown::quiet_app(&supervisor, &handle)).0;
@@ -151,8 +157,9 @@ async fn serve(given: &Given, python: &Path, words: &[String]) -> Result<Shutdow
             app_signals.shutting_down(signal.signal, signal.how, signal.code);
         }
     };
-    let progress = signals.supervise(work, &handle, &counters, on_signal).await;
+    let mut progress = signals.supervise(work, &handle, &counters, on_signal).await;
     shutdown::flush_log(log_relay.as_ref()).await;
+    progress.code = steps.exit_code().unwrap_or(progress.code);
     Ok(progress)
 }
 

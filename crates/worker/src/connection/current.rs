@@ -52,6 +52,11 @@ impl BrokerConnection {
         *lock(&self.current) = Some(connection);
     }
 
+    /// The number of connections after the first.
+    pub(crate) fn reconnects(&self) -> u64 {
+        self.generation.load(Ordering::Acquire).saturating_sub(1)
+    }
+
     /// Reports the loss of the current connection.
     pub(crate) fn reporter(&self) -> DisconnectReporter {
         DisconnectReporter {

@@ -23,7 +23,7 @@ use crate::acks::SessionAcks;
 use crate::connection::DisconnectReporter;
 use crate::consumer::{Change, Prefetching};
 use crate::execute::Pool;
-use crate::request::{HeldRequests, Stage};
+use crate::request::{self, HeldRequests, Stage};
 
 /// The most events that are taken from the inbox at once.
 const BATCH: usize = 256;
@@ -145,9 +145,14 @@ impl DeliveryLoop {
     /// Stops consuming, and returns tasks that have not started to their queues.
     async fn quiet(mut self, mut inbox: Inbox) {
         self.parts.subscriber.unsubscribe_all(&*self.session).await;
+        let returned = &self.parts.requests.returned;
+        returned.add_unnamed(self.eta.parked());
         while let Ok(event) = inbox.try_recv() {
             if let Event::Delivery(delivery) = event {
                 drop(self.acks.deliver(delivery.tag));
+                if let (_, Ok(message)) = request::read(delivery, &self.parts.subscriber.settings.accept) {
+                    returned.add(&message.headers);
+                }
             }
         }
         self.give_back();
@@ -278,6 +283,7 @@ impl DeliveryLoop {
             pending_eta: if self.exempts_eta { 0 } else { self.eta.len() },
             rate_limited,
             orphaned: if self.acks.keeps_slots() { self.orphaned() } else { 0 },
+            fixed: subscriber.queues.fixed_prefetch(),
             ..Inputs::new(&subscriber.settings, *capabilities, pool.max_concurrency())
         }
     }

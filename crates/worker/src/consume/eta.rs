@@ -28,6 +28,11 @@ impl EtaTasks {
         self.requests.len() + self.parked.len()
     }
 
+    /// The number of tasks that the broker keeps.
+    pub(super) fn parked(&self) -> usize {
+        self.parked.len()
+    }
+
     pub(super) fn insert(&mut self, eta: DateTime<Utc>, request: Box<Request>) {
         self.note(request.info.origin.queue.clone(), 1);
         self.requests.insert(eta, request);

@@ -11,9 +11,10 @@ use tokio::task::JoinSet;
 use super::dead_letters::dead_letter_reason;
 use crate::acks::AckHandle;
 use crate::consumer::Consumer;
-use crate::counters::Counters;
+use crate::counters::{Counters, TaskState};
 use crate::events::{Dispatcher, Observer};
 use crate::execute::Backend;
+use crate::metrics::TaskMetrics;
 use crate::request::{
     self, HeldRequests, Origin, Request, RequestInfo, Stage, TaskEntries, label, log_invalid,
 };
@@ -30,6 +31,7 @@ pub(super) struct Receiver {
     requests: Arc<HeldRequests>,
     revokes: Arc<Revokes>,
     counters: Arc<Counters>,
+    metrics: Option<Arc<TaskMetrics>>,
     events: Arc<Dispatcher>,
     observer: Option<Arc<dyn Observer>>,
     backend: Arc<dyn Backend>,
@@ -59,6 +61,7 @@ impl Receiver {
             requests: consumer.requests.clone(),
             revokes: consumer.revokes.clone(),
             counters: consumer.counters.clone(),
+            metrics: consumer.metrics.clone(),
             events: consumer.events.clone(),
             observer: consumer.observer.clone(),
             backend: consumer.pool.backend.clone(),
@@ -103,8 +106,8 @@ impl Receiver {
             });
             return Received::Discarded;
         };
-        self.counters.received.count();
-        let info = RequestInfo::new(message, origin, task, &self.settings);
+        let info = RequestInfo::new(message, origin, task, &self.settings, self.metrics.as_deref());
+        info.count(TaskState::Received, &self.counters);
         let listing = self.requests.list(&info);
         let request = Request::new(info.clone(), ack, listing);
         log_received(&info);

@@ -11,11 +11,11 @@ use super::policy::Policy;
 use super::progress::{Progress, Termination};
 use super::task_entry::TaskEntry;
 use crate::acks::Redelivered;
+use crate::counters::{Counters, TaskState};
+use crate::metrics::{Measurement, TaskMetrics};
 use crate::settings::Settings;
 
 /// The details of a request, shared by all parts that deal with it.
-///
-/// How long it has waited in its queue is unknown: Celery's clients do not send the time.
 pub struct RequestInfo {
     /// The headers of the message.
     pub headers: Arc<TaskHeaders>,
@@ -35,6 +35,8 @@ pub struct RequestInfo {
     pub(crate) termination: Termination,
     /// A second delivery of its message, received while it runs.
     pub(crate) redelivered: Redelivered,
+    /// Boxed, so that a worker without metrics pays one word for it.
+    measurement: Option<Box<Measurement>>,
 }
 
 /// The delivery of a message.
@@ -56,7 +58,9 @@ impl RequestInfo {
         origin: Origin,
         task: Arc<TaskEntry>,
         settings: &Settings,
+        metrics: Option<&TaskMetrics>,
     ) -> Arc<Self> {
+        let measurement = metrics.map(|metrics| Box::new(metrics.measure(&message)));
         let TaskMessage { headers, properties, body } = message;
         let policy = Policy::new(&headers, &task, settings);
         Arc::new(RequestInfo {
@@ -69,12 +73,29 @@ impl RequestInfo {
             progress: Progress::default(),
             termination: Termination::default(),
             redelivered: Redelivered::default(),
+            measurement,
         })
     }
 
     /// Its name and id for log lines: `tasks.add[d9c7…]`.
     pub fn label(&self) -> String {
         label(&self.headers)
+    }
+
+    /// Counts that it has reached a state, in the counters of the worker and in the metrics of its task.
+    pub fn count(&self, state: TaskState, counters: &Counters) {
+        counters.of(state).count();
+        if let Some(measurement) = &self.measurement {
+            measurement.count(state, self.progress.started());
+        }
+    }
+
+    /// Records the run time that its process has measured, before its end is counted. Without that, metrics
+    /// take the time since [`Progress::started`].
+    pub fn record_runtime(&self, seconds: f64) {
+        if let Some(measurement) = &self.measurement {
+            measurement.record_runtime(seconds);
+        }
     }
 
     /// Whether it expired before `now`.

@@ -1,7 +1,7 @@
 //! The requests that a worker holds, for remote control and for messages that are delivered again.
 
 use std::borrow::Borrow;
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::hash::{Hash, Hasher};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
@@ -10,24 +10,37 @@ use celeriac_protocol::TaskHeaders;
 
 use super::info::RequestInfo;
 use super::progress::{Progress, Stage};
+use super::returned::ReturnedTasks;
 use crate::acks::{AckHistory, MessageKey};
 use crate::lock::lock;
 
 /// All requests that were received and have not ended, by id.
 pub(crate) struct HeldRequests {
     held: Mutex<HashSet<ById>>,
+    /// Requests whose id a later one has taken, by address. They still count: a long task must not vanish for
+    /// the liveness check. Locked after `held`.
+    replaced: Mutex<HashMap<usize, Arc<RequestInfo>>>,
     /// The messages that were acknowledged last.
     pub(crate) acknowledged: AckHistory,
+    pub(crate) returned: ReturnedTasks,
 }
 
 impl HeldRequests {
     pub(crate) fn new(acknowledged: AckHistory) -> Arc<Self> {
-        Arc::new(HeldRequests { held: Mutex::default(), acknowledged })
+        Arc::new(HeldRequests {
+            held: Mutex::default(),
+            replaced: Mutex::default(),
+            acknowledged,
+            returned: ReturnedTasks::default(),
+        })
     }
 
     /// Lists a request until the returned value is dropped. It replaces one with the same id.
     pub(crate) fn list(self: &Arc<Self>, info: &Arc<RequestInfo>) -> Listing {
-        lock(&self.held).replace(ById(info.clone()));
+        let mut held = lock(&self.held);
+        if let Some(ById(earlier)) = held.replace(ById(info.clone())) {
+            lock(&self.replaced).insert(Arc::as_ptr(&earlier).addr(), earlier);
+        }
         Listing { requests: self.clone(), info: info.clone() }
     }
 
@@ -61,7 +74,9 @@ impl HeldRequests {
 
     /// The number of requests at a stage.
     pub(crate) fn count(&self, stage: Stage) -> usize {
-        lock(&self.held).iter().filter(|entry| entry.0.progress.stage() == stage).count()
+        let (held, replaced) = (lock(&self.held), lock(&self.replaced));
+        let all = held.iter().map(|entry| &entry.0).chain(replaced.values());
+        all.filter(|info| info.progress.stage() == stage).count()
     }
 
     /// All requests at a stage, in no particular order.
@@ -82,6 +97,11 @@ pub(crate) struct Listing {
 }
 
 impl Listing {
+    /// Notes that its message goes back to the queue.
+    pub(crate) fn returned(&self) {
+        self.requests.returned.add(&self.info.headers);
+    }
+
     /// Adds its message to the history of acknowledgements; `is_lost` says that its connection is lost.
     pub(crate) fn acknowledged(&self, is_lost: bool) {
         let headers = &self.info.headers;
@@ -98,14 +118,17 @@ impl Listing {
 
 impl Drop for Listing {
     fn drop(&mut self) {
+        if !self.info.is_settled() {
+            self.returned();
+        }
         // Other parts may keep the details for longer, but must not keep the second delivery.
         drop(self.info.redelivered.settle());
         let mut requests = lock(&self.requests.held);
         // A new call may have replaced it.
-        if let Some(other) = requests.take(self.info.headers.id.as_str())
-            && !Arc::ptr_eq(&other.0, &self.info)
-        {
-            requests.insert(other);
+        let listed = requests.take(self.info.headers.id.as_str());
+        if listed.as_ref().is_none_or(|listed| !Arc::ptr_eq(&listed.0, &self.info)) {
+            requests.extend(listed);
+            lock(&self.requests.replaced).remove(&Arc::as_ptr(&self.info).addr());
         }
     }
 }

@@ -101,8 +101,6 @@ pub const OTHERS: &[Row] = &[
         "the prefetch count is not reduced after a lost connection"),
     row(Nobody, &["worker_detect_quorum_queues"],
         "every quorum queue has its own prefetch count"),
-    row(Nobody, &["worker_enable_soft_shutdown_on_idle"],
-        "an idle worker stops at once"),
     row(App, &["worker_deduplicate_successful_tasks"], ""),
     row(Clients, &["beat_max_loop_interval", "beat_schedule", "beat_scheduler", "beat_schedule_filename",
                    "beat_sync_every", "beat_cron_starting_deadline", "beat_enable_remote_control",

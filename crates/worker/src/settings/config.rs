@@ -114,6 +114,8 @@ settings! {
         worker_disable_prefetch: bool = false => disable_prefetch, Celeriac;
         /// How long running tasks may continue before a cold shutdown cancels them, in seconds.
         worker_soft_shutdown_timeout: Duration = Duration::ZERO => soft_shutdown_timeout, Celeriac;
+        /// Let a cold shutdown wait for `worker_soft_shutdown_timeout` even if no task runs.
+        worker_enable_soft_shutdown_on_idle: bool = false => soft_shutdown_on_idle, Celeriac;
         /// How many unacknowledged tasks a worker holds; none is 50,000. Beyond, the broker keeps those that wait for
         /// their ETA.
         worker_eta_task_limit: Option<usize> = None, Celeriac;

@@ -57,6 +57,8 @@ pub struct Settings {
     pub result_retry: Retry,
     /// `worker_soft_shutdown_timeout`: how long running tasks may continue before a cold shutdown cancels them.
     pub soft_shutdown_timeout: Duration,
+    /// `worker_enable_soft_shutdown_on_idle`: a cold shutdown waits for that time even if no task runs.
+    pub soft_shutdown_on_idle: bool,
     /// `broker_connection_retry_on_startup`.
     pub connection_retry_on_startup: bool,
     /// `broker_connection_max_retries`; `None` is no limit.
@@ -138,6 +140,7 @@ impl Default for Settings {
             result_chord_join_timeout: Duration::from_secs(3),
             result_retry: Retry::default(),
             soft_shutdown_timeout: Duration::ZERO,
+            soft_shutdown_on_idle: false,
             connection_retry_on_startup: true,
             connection_max_retries: Some(100),
             max_deliveries: None,

@@ -40,6 +40,8 @@ pub(super) struct Assembly {
     pub(super) observer: Option<Arc<dyn Observer>>,
     /// Whether native tasks run on separate threads.
     pub(super) tasks_apart: bool,
+    /// Whether tasks have metrics.
+    pub(super) measures_tasks: bool,
 }
 
 /// The components that the executor shares with the rest of the worker.
@@ -79,6 +81,7 @@ impl Assembly {
             events,
             observer: self.observer,
             counters: self.counters,
+            metrics: self.measures_tasks.then(Arc::default),
             traffic,
             codec: self.codec,
             settings,

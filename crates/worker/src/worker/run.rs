@@ -32,7 +32,8 @@ pub(super) async fn run(
             consumer.shutdown.request(Shutdown::Cold);
         }
         consumer.lifecycle.enter(State::Draining);
-        drain_and_stop(consumer, blueprint).await;
+        let waits_on_idle = outcome.is_ok() && consumer.settings.soft_shutdown_on_idle;
+        drain_and_stop(consumer, blueprint, waits_on_idle).await;
         consumer.lifecycle.enter(State::Stopped);
         outcome
     };
@@ -117,29 +118,38 @@ fn discard_undelivered(consumer: &Consumer) {
 }
 
 /// Ends the worker in this order: no new tasks, the running ones until the deadline, then all steps. The
-/// steps that send stop before those that receive.
-async fn drain_and_stop(consumer: &Consumer, blueprint: &mut Blueprint) {
+/// steps that send stop before those that receive. With `waits_on_idle`, a soft shutdown takes its whole time
+/// even if no task runs (`celery/worker/worker.py`, `wait_for_soft_shutdown`).
+async fn drain_and_stop(consumer: &Consumer, blueprint: &mut Blueprint, waits_on_idle: bool) {
     let executor: &dyn Executor = &*consumer.pool.executor;
+    let returned = &consumer.requests.returned;
+    returned.begin();
     blueprint.quiet().await;
     executor.discard_waiting();
+    returned.log();
+    let may_end_early = async {
+        executor.idle().await;
+        !waits_on_idle || consumer.shutdown.current() < Shutdown::Cold
+    };
     tokio::select! {
         biased;
-        () = executor.idle() => {}
-        () = deadline(consumer, executor) => {}
+        true = may_end_early => {}
+        () = deadline(consumer, waits_on_idle) => {}
     }
     executor.cancel().await;
     blueprint.stop().await;
+    returned.log();
     if tokio::time::timeout(STORE_TIMEOUT, consumer.revoked_results.settled()).await.is_err() {
         tracing::warn!("The result store does not answer: it is not told of all that was revoked");
     }
 }
 
 /// Waits until running tasks must be cancelled: on a cold shutdown, after `worker_soft_shutdown_timeout`.
-async fn deadline(consumer: &Consumer, executor: &dyn Executor) {
+async fn deadline(consumer: &Consumer, waits_on_idle: bool) {
     let shutdown = &consumer.shutdown;
     shutdown.reached(Shutdown::Cold).await;
     let timeout = consumer.settings.soft_shutdown_timeout;
-    if !timeout.is_zero() && executor.load() > 0 {
+    if !timeout.is_zero() && (waits_on_idle || consumer.pool.executor.load() > 0) {
         tracing::warn!("Initiating Soft Shutdown, terminating in {} seconds", timeout.as_secs_f64());
         tokio::select! {
             () = tokio::time::sleep(timeout) => {}

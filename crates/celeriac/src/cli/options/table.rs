@@ -93,6 +93,12 @@ pub const GROUPS: &[Group] = &[
     ] },
     Group { title: "Options of celeriac only", global: false, environment: Some("CELERIAC_"), options: &[
         option("gossip").takes(OneOf(&["watch", "classic", "stream"]), "MODE").setting("celeriac_gossip").read_by_worker(),
+        option("http").takes(Text, "IP:PORT").read_by_worker()
+            .help("Serve /livez, /readyz, /startupz and /metrics on this address, for example 127.0.0.1:9808."),
+        option("liveness-file").takes(Text, "FILE").read_by_worker()
+            .help("Rewrite this file every second while the worker is live. Expands as --hostname."),
+        option("liveness-timeout").takes(Text, "SECONDS").hidden().read_by_worker()
+            .help("Fail the liveness check when child processes do not respond for this long, 60 by default."),
         option("ignore-unsupported").python_only().read_by_worker()
             .help("Start even if the app uses features that do not run here."),
     ] },

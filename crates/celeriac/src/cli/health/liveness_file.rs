@@ -1,0 +1,93 @@
+//! A file that is rewritten every second while the worker is live, and removed otherwise.
+
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use celeriac_worker::{Monitor, Probe};
+use rustix::fs::{Mode, OFlags};
+
+use crate::cli::error::Error;
+
+const INTERVAL: Duration = Duration::from_secs(1);
+
+// The contents have one length and replace each other in place, so a reader never finds the file truncated.
+pub(super) const STARTING: &str = "start\n";
+pub(super) const ALIVE: &str = "alive\n";
+pub(super) const READY: &str = "ready\n";
+
+pub(super) struct LivenessFile {
+    path: PathBuf,
+    /// Locked during a write, which must not create the file again after the end.
+    is_closed: Mutex<bool>,
+}
+
+impl LivenessFile {
+    pub(super) fn create(path: PathBuf) -> Result<Self, Error> {
+        write(&path, STARTING).map_err(|error| Error::file(&path, error))?;
+        Ok(LivenessFile { path, is_closed: Mutex::new(false) })
+    }
+
+    /// Never returns.
+    pub(super) async fn keep_fresh(self: Arc<Self>, monitor: Arc<Monitor>) {
+        let mut has_failed = false;
+        loop {
+            tokio::time::sleep(INTERVAL).await;
+            let (file, content) = (self.clone(), content(&monitor));
+            // A slow disk must not block the event loop.
+            let updated = tokio::task::spawn_blocking(move || file.update(content)).await;
+            let error = updated.ok().and_then(Result::err);
+            if let Some(error) = &error
+                && !has_failed
+            {
+                tracing::error!("Cannot write the liveness file {}: {error}", self.path.display());
+            }
+            has_failed = error.is_some();
+        }
+    }
+
+    /// Removes the file for good.
+    pub(super) fn close(&self) {
+        *self.is_closed.lock().unwrap_or_else(PoisonError::into_inner) = true;
+        self.remove();
+    }
+
+    fn update(&self, content: Option<&str>) -> io::Result<()> {
+        let is_closed = self.is_closed.lock().unwrap_or_else(PoisonError::into_inner);
+        match content {
+            _ if *is_closed => {}
+            Some(content) => write(&self.path, content)?,
+            None => self.remove(),
+        }
+        Ok(())
+    }
+
+    fn remove(&self) {
+        let _ = fs::remove_file(&self.path); // if it stays, it fails the probe by its age
+    }
+}
+
+/// Opens a regular file. The path may be in a shared folder: a link is not followed, and a pipe does not block.
+pub(super) fn open(path: &Path, access: OFlags) -> io::Result<File> {
+    let flags = access | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
+    let file = File::from(rustix::fs::open(path, flags, Mode::from_raw_mode(0o644))?);
+    if file.metadata()?.is_file() { Ok(file) } else { Err(io::Error::other("not a regular file")) }
+}
+
+fn content(monitor: &Monitor) -> Option<&'static str> {
+    let passes = |probe| monitor.check(probe).is_ok();
+    passes(Probe::Live).then(|| match (passes(Probe::Startup), passes(Probe::Ready)) {
+        (false, _) => STARTING,
+        (true, false) => ALIVE,
+        (true, true) => READY,
+    })
+}
+
+/// Opens the file each time, because a cleaner of temporary folders may have removed it.
+fn write(path: &Path, content: &str) -> io::Result<()> {
+    let mut file = open(path, OFlags::WRONLY | OFlags::CREATE)?;
+    file.write_all(content.as_bytes())?;
+    file.set_len(content.len() as u64)
+}
