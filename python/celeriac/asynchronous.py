@@ -10,6 +10,7 @@ from concurrent.futures import CancelledError
 from inspect import isawaitable
 
 from celery._state import _task_stack
+from celery.utils.threads import get_ident  # the current greenlet, if that package is installed
 
 from . import limits
 from .child import say_begun
@@ -55,7 +56,7 @@ class Asyncio(Threads):
     def wait(self, coroutine):
         """In a tracer's thread: the result of a coroutine, or what its cancellation means."""
         flight = self.current.flight
-        flying = self.fly(flight, coroutine, threading.get_ident())
+        flying = self.fly(flight, coroutine, get_ident())
         flight.future = self.asyncio.run_coroutine_threadsafe(flying, self.loop)
         try:
             return flight.future.result()

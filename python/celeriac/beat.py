@@ -1,14 +1,13 @@
 """The embedded beat (`-B`): the app's own scheduler, in a process beside the children."""
 
 import os
-import select
 import signal
 import sys
 import time
 
 from billiard.context import ForkProcess
 
-from . import process
+from . import green, process, wire
 
 #: How long it may take to write its schedule, in milliseconds.
 PATIENCE = 3000
@@ -46,8 +45,8 @@ class Beat:
         if self.pid is not None:
             os.kill(self.pid, signal.SIGTERM)
             if pidfd is not None:
-                poll = select.poll()
-                poll.register(pidfd, select.POLLIN)
+                poll = wire.poll()
+                poll.register(pidfd, wire.POLLIN)
                 poll.poll(PATIENCE)
 
 
@@ -61,6 +60,7 @@ class Scheduling:
 
     def __call__(self):
         process.die_with(self.parent)
+        green.leave_greenlets(self.worker.pool_name)
         signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))
         time.sleep(self.pause)
         from celery.beat import Service

@@ -2,7 +2,8 @@ import sys
 package, *descriptors = map(int, sys.argv[1:])
 sys.path[:] = [f"/dev/fd/{package}"] + [entry for entry in sys.path if entry]
 try:
-    import celeriac.host
+    import celeriac.launch
+    main = celeriac.launch.prepare(package, *descriptors)
 except ModuleNotFoundError as error:
     if error.name not in ("billiard", "celery", "kombu"):
         raise
@@ -10,5 +11,6 @@ except ModuleNotFoundError as error:
         f"Error: {sys.executable} has no Celery ({error}).\n"
         "Activate the app's virtual environment, or name its interpreter: --python PATH."
     )
-sys.path_importer_cache.pop(sys.path.pop(0), None)
-celeriac.host.main(package, *descriptors)
+sys.path.remove(f"/dev/fd/{package}")
+sys.path_importer_cache.pop(f"/dev/fd/{package}", None)
+main()

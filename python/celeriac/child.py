@@ -1,5 +1,6 @@
 """A child of the pool: billiard's own loop, over a socket of its own."""
 
+import atexit
 import mmap
 import os
 import signal
@@ -13,10 +14,10 @@ from billiard.common import _should_have_exited
 from billiard.einfo import ExceptionInfo
 from celery import signals
 from celery._state import _set_task_join_will_block
-from celery.app.trace import build_tracer, fast_trace_task
-from celery.concurrency.prefork import process_destructor, process_initializer
+from celery.app import trace
+from celery.concurrency import prefork
 
-from . import answers, limits, process, versions, wire
+from . import answers, limits, process, titles, versions, wire
 from .notes import Notes
 from .request import complete
 
@@ -68,7 +69,7 @@ class Jobs:
             job = self.waiting.pop()
             if job[0] != self.page[limits.RECALLED]:
                 self.notes.begins(job)
-                return TASK, (job[0], None, fast_trace_task, job[1:], {})
+                return TASK, (job[0], None, trace.fast_trace_task, job[1:], {})
             self.give_back(job)
 
     def give_back(self, job):
@@ -140,8 +141,9 @@ class Worker(billiard_pool.Worker):
         self.app = settings.app
         self.maxtasks = settings.max_tasks_per_child or None
         self.max_memory_per_child = settings.max_memory_per_child or None
-        self.initializer, self.initargs = process_initializer, (settings.app, settings.hostname)
-        self.on_exit = process_destructor
+        # Celery's functions are looked up late, because instrumentation libraries replace them.
+        self.initializer, self.initargs = prefork.process_initializer, (settings.app, settings.hostname)
+        self.on_exit = prefork.process_destructor
         self.parent = parent
 
     def _make_child_methods(self, *_):
@@ -195,7 +197,7 @@ class Solo(Worker):
         self.hostname = settings.hostname
         self.maxtasks = self.max_memory_per_child = None
         self.initializer = in_main_process
-        self.on_exit = lambda pid, exitcode: None
+        self.on_exit = lambda pid, exitcode: exitcode or leave_main_process()
 
     def after_fork(self):
         super().after_fork()
@@ -209,6 +211,12 @@ def say_begun(hostname):
 
 def in_main_process(app, hostname):
     """What Celery's parent does where it runs tasks itself."""
+    titles.set_role(hostname, "Pool")
     _set_task_join_will_block(True)
     for name, task in app.tasks.items():
-        task.__trace__ = build_tracer(name, task, app.loader, hostname, app=app)
+        task.__trace__ = trace.build_tracer(name, task, app.loader, hostname, app=app)
+
+
+def leave_main_process():
+    """Runs the app's exit handlers where its tasks ran, as in Celery. Tracing libraries send their last spans there."""
+    atexit._run_exitfuncs()

@@ -1,33 +1,28 @@
-"""Where a process starts: `main` is what the bootstrap calls."""
+"""The main functions of the zygote and of a spawned child; `launch.py` chooses one."""
 
-import os
 import signal
 import sys
 import traceback
 
-from . import application, options, wire
-from . import process, report, spawn, versions, worker, zygote
+from . import application, options
+from . import process, report, spawn, titles, versions, worker, zygote
 
 #: What a terminal, or who stops a whole group, sends: it is the parent who acts on these.
 FOR_THE_PARENT = ("SIGINT", "SIGTERM", "SIGQUIT", "SIGHUP")
 
 
-def main(package, fd, *known):
-    """What this process is to be: the zygote, or a child with an interpreter of its own."""
+def follow(fd, *known):
+    """A child with an interpreter of its own."""
     leave_to_parent()
-    if known:
-        spawn.main(fd, *known)
-    else:
-        lead(package, fd)
+    titles.install()
+    spawn.main(fd, *known)
 
 
-def lead(package, fd):
+def lead(package, link, given):
     """The zygote: starts the app, says what it found, and serves the parent until its end."""
-    link = wire.Stream(fd)
-    message = link.receive()
-    if message is None:
-        os._exit(0)
-    (_, given), _ = message
+    leave_to_parent()
+    titles.install()
+    worker.install_request_sets()
     code, text = None, ""
     try:
         started = start(given)

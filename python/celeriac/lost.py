@@ -4,6 +4,7 @@ import ast
 import builtins
 import copy
 import logging
+import signal
 from contextlib import contextmanager, nullcontext
 
 from billiard.einfo import ExceptionInfo
@@ -16,6 +17,7 @@ from kombu.message import Message
 from kombu.serialization import prepare_accept_content
 
 from . import versions
+from .plain import plain
 from .request import complete, headers_of
 
 
@@ -29,7 +31,7 @@ class Actions:
 
     def send(self, event, **fields):
         """As Celery's event dispatcher."""
-        self.wanted.append(("event", event, fields))
+        self.wanted.append(("event", event, plain(fields)))
 
     def ack(self, *_):
         self.wanted.append(("ack",))
@@ -196,6 +198,8 @@ def rebuilt(text):
 
 
 def revoked(request, reason="revoked", terminated=False, signum=None, expired=False):
+    # Receivers of `task_revoked` read the signal's name.
+    signum = next((member for member in signal.Signals if member == signum), signum)
     request._announce_revoked(reason, terminated, signum, expired)
 
 

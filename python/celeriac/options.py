@@ -42,6 +42,8 @@ POOLS = {
     "threads": "threads",
     "solo": "solo",
     "asyncio": "asyncio",
+    "gevent": "gevent",
+    "eventlet": "eventlet",
 }
 
 

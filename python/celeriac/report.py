@@ -48,7 +48,8 @@ def report(worker, given):
         "tasks": {name: task_facts(task) for name, task in app.tasks.items()},
         "queues": queues(app),
         "connection": {"read": connection(app.connection_for_read()), "write": connection(app.connection_for_write())},
-        "signals": listened(app),
+        "signals": listened(),
+        "steps": steps.features(worker),
         "controls": controls(),
         "unsupported": list(unsupported(worker)),
         "versions": {
@@ -61,10 +62,9 @@ def report(worker, given):
     })  # fmt: skip
 
 
-def listened(app):
+def listened():
     """The signals that the parent is to send."""
-    named = {name for name, one in vars(signals).items() if isinstance(one, signals.Signal) and one.receivers}
-    return sorted(named | steps.SIGNALS if steps.of(app) else named)
+    return sorted(name for name, one in vars(signals).items() if isinstance(one, signals.Signal) and one.receivers)
 
 
 def worker_facts(worker, given):
@@ -76,8 +76,8 @@ def worker_facts(worker, given):
     )  # fmt: skip
     facts = {name: getattr(worker, name, None) for name in names}
     facts["pool"] = worker.pool_name
-    facts["processes"], facts["jobs"] = {"solo": (1, 1), "threads": (1, worker.concurrency),
-                                         "asyncio": (1, worker.concurrency)}.get(facts["pool"], (worker.concurrency, 1))
+    shapes = {"solo": (1, 1), **dict.fromkeys(("threads", "asyncio", "gevent", "eventlet"), (1, worker.concurrency))}
+    facts["processes"], facts["jobs"] = shapes.get(facts["pool"], (worker.concurrency, 1))
     facts["prefetch_is_open"] = prefetch_is_open(worker, given)
     facts["log_through_app"] = logs.level(worker)
     facts["identity"] = process.identity()
@@ -152,10 +152,7 @@ def unsupported(worker):
     app = worker.app
     if worker.pool_name not in POOLS:
         yield f"pool {worker.pool_name}: there are {', '.join(sorted(set(POOLS.values())))}"
-    for kind in ("worker", "consumer"):
-        here = steps.of(app) if kind == "worker" else ()
-        for step in sorted(str(step) for step in app.steps[kind] if step not in here):
-            yield f"{kind} bootstep {step}"
+    yield from sorted(worker.blueprint.refused + worker.consumer.blueprint.refused)
     for name, own in PARTS.items():
         value = app.conf[name]
         if value and value != own:

@@ -7,31 +7,35 @@ from celery import signals
 from celery.worker.control import Panel
 from kombu.utils import json
 
-from . import logs, lost, process, recode, statedb, steps, wire
+from . import green, logs, lost, parent, process, recode, statedb, steps, titles, wire
 from .plain import plain
 
 
 class Service:
     """Does what the parent asks for, one after the other."""
 
-    def __init__(self, worker, fd, parent):
+    def __init__(self, worker, fds, zygote):
         self.worker = worker
-        self.fd = fd
-        self.parent = parent
+        self.fds = fds
+        self.zygote = zygote
         self.main = os.getppid()  # still in the zygote, whose parent is what the app takes for the main process
         self.relaying = False
 
     def __call__(self):
-        process.die_with(self.parent)
+        process.die_with(self.zygote)
+        titles.set_role(self.worker.hostname, "Service")
+        green.leave_greenlets(self.worker.pool_name)
         # What Celery's commands log there, the parent has logged.
         logging.getLogger("celery.worker.control").addFilter(self.is_news)
-        link = wire.Stream(self.fd)
-        self.steps = steps.Steps(self.worker)
-        self.steps.start()
+        requests, calls = self.fds
+        link = wire.Stream(requests)
+        parent.connect(calls)
+        self.steps = steps.Steps(self.worker, requests)
         while True:
+            self.steps.run_until_message()
             message = link.receive()
             if message is None:
-                return self.steps.stop()
+                return self.steps.enter("stop", {})
             kind, *arguments = message[0]
             answer = getattr(self, "on_" + kind)(*arguments)
             if answer is not None:
@@ -44,7 +48,9 @@ class Service:
         """Receivers' exceptions are logged by Celery's dispatcher."""
         sender, arguments = lost.signalled(self.worker, name, arguments)
         getattr(signals, name).send(sender=sender, **arguments)
-        self.steps.hear(name, arguments)
+
+    def on_steps(self, seq, phase, arguments):
+        return seq, True, plain(self.steps.enter(phase, arguments))
 
     def on_lost(self, seq, *arguments):
         try:

@@ -7,7 +7,7 @@ from threading import Semaphore, Thread
 from time import monotonic_ns
 
 from billiard.einfo import ExceptionInfo
-from celery.app.trace import fast_trace_task
+from celery.app import trace
 
 from . import answers, child, process, wire
 from .notes import Notes
@@ -21,6 +21,7 @@ class Threads:
     """
 
     def __init__(self, settings, fds, parent):
+        self.settings = settings
         self.app = settings.app
         self.hostname = settings.hostname
         self.jobs = SimpleQueue()
@@ -39,11 +40,9 @@ class Threads:
         self.initialize()
         self.packets.send(("up", os.getpid()))
         self.take()
-        for _ in self.threads:
-            self.jobs.put(None)
-        for thread in self.threads:
-            thread.join()
+        self.join()
         self.packets.send(("bye", "exit"))
+        child.leave_main_process()
         for stream in (sys.__stdout__, sys.__stderr__):
             stream.flush()
         os._exit(0)
@@ -53,7 +52,7 @@ class Threads:
 
     def take(self):
         while True:
-            message = self.packets.receive()
+            message = self.receive()
             if message is None:
                 os._exit(0)  # the parent has gone, and nobody wants what still runs
             (kind, *arguments), fds = message
@@ -65,6 +64,16 @@ class Threads:
                     self.submit(job)
             elif kind == "cancel":
                 self.cancel(*arguments)
+
+    def receive(self):
+        return self.packets.receive()
+
+    def join(self):
+        """Waits for the jobs that run."""
+        for _ in self.threads:
+            self.jobs.put(None)
+        for thread in self.threads:
+            thread.join()
 
     def submit(self, job):
         self.jobs.put(job)
@@ -85,13 +94,16 @@ class Threads:
     def cancel(self, tokens, kind, argument):
         """A thread cannot be stopped."""
 
+    def call(self, job):
+        return trace.fast_trace_task(*job[1:])
+
     def trace(self, job):
         """Runs a job; returns the packets of its answer."""
         token, since = job[0], monotonic_ns()
         self.notes.begins(job)
         self.packets.send(("began", token, since))
         try:
-            returned, value = True, fast_trace_task(*job[1:])
+            returned, value = True, self.call(job)
         except BaseException:
             returned, value = False, ExceptionInfo()
         answer = answers.answer(token, returned, value, since, 0)

@@ -1,15 +1,23 @@
 """The process that has imported the app and forks those that run it."""
 
+import atexit
 import os
 import signal
 
 from billiard.context import ForkProcess
 from celery import signals
 
-from . import asynchronous, beat, child, process, service, spawn, threads, wire
+from . import asynchronous, beat, child, greenlets, process, service, spawn, threads, wire
 
 #: What runs in a forked child, by pool.
-POOLS = {"prefork": child.Worker, "solo": child.Solo, "threads": threads.Threads, "asyncio": asynchronous.Asyncio}
+POOLS = {
+    "prefork": child.Worker,
+    "solo": child.Solo,
+    "threads": threads.Threads,
+    "asyncio": asynchronous.Asyncio,
+    "gevent": greenlets.Greenlets,
+    "eventlet": greenlets.Greenlets,
+}
 
 
 class Zygote:
@@ -26,6 +34,8 @@ class Zygote:
         self.watched = {}
         self.beat = beat.Beat(worker, self.let_go) if given.get("beat") else None
         self.spawned = 0
+        #: The child of a pool that has only one, and how it has ended.
+        self.only_child = self.only_child_status = None
 
     def run(self):
         process.show_stacks_when_asked()
@@ -56,6 +66,8 @@ class Zygote:
                 if fd is not None:
                     wire.close(fd)
                 self.tell(("exited", pid, status))
+                if pid == self.only_child:
+                    self.only_child_status = status
                 if self.beat and pid == self.beat.pid:
                     self.beat.ended(status)
                     self.keep_beat()
@@ -74,12 +86,16 @@ class Zygote:
             self.tell(("forked", arguments[0], pid))
         elif kind == "service":
             self.watch(self.serve(*fds))
+        elif kind == "ping":
+            self.tell(("pong",))
         elif kind == "quiet":
             self.quiet()
         elif kind == "stop":
             self.quiet()
             self.kill()
             self.worker.app.loader.shutdown_worker()
+            if self.only_child_status == 0:
+                atexit._clear()  # they have run there, see `child.leave_main_process`
         return kind != "stop"
 
     def fork(self, index, *fds):
@@ -94,10 +110,10 @@ class Zygote:
         cls = POOLS[self.worker.pool_name]
         target = cls(self.worker, fds, os.getpid())
         if cls is child.Worker:
-            new = process.pool_process(ForkProcess, target, index)
-        else:
-            new = ForkProcess(target=target, name="MainProcess")
-        return process.forked(new, self.let_go)
+            return process.forked(process.pool_process(ForkProcess, target, index), self.let_go)
+        self.only_child_status = None
+        self.only_child = process.forked(ForkProcess(target=target, name="MainProcess"), self.let_go)
+        return self.only_child
 
     def spawn(self, index, sock, *fds):
         self.spawned += 1
@@ -107,11 +123,12 @@ class Zygote:
         finally:
             wire.close(known)
 
-    def serve(self, sock):
+    def serve(self, *fds):
         """Forks the service, whose log lines are those of Celery's main process."""
-        target = service.Service(self.worker, sock, os.getpid())
+        target = service.Service(self.worker, fds, os.getpid())
         pid = process.forked(ForkProcess(target=target, name="MainProcess"), self.let_go)
-        wire.close(sock)
+        for fd in fds:
+            wire.close(fd)
         return pid
 
     def tell(self, message):

@@ -172,7 +172,10 @@ class Host:
 
     def service(self):
         ours, theirs = socket.socketpair()
-        self.link.send(("service",), [theirs.fileno()])
+        # Nobody answers calls of the service here: they fail.
+        calls, unanswered = socket.socketpair()
+        with calls, unanswered:
+            self.link.send(("service",), [theirs.fileno(), calls.fileno()])
         theirs.close()
         return Link(ours)
 

@@ -254,19 +254,19 @@ class Recode(Service):
 
 
 class Steps(Service):
-    """Bootsteps of the worker, which need its timer alone."""
+    """Bootsteps of the worker."""
 
     app = "probed"
 
     def test_they_run_until_the_worker_ends(self):
-        self.assertEqual(self.host.report["unsupported"], ["worker bootstep probed.Hubbed"])
-        self.assertIn("worker_ready", self.host.report["signals"])
+        self.assertEqual(self.host.report["steps"], ["worker"])
+        self.ask("steps", "start", {})
         alive = self.host.log.parent / "alive"
         for _ in range(2):  # the first may be that of the start
             eventually(alive.exists, "a sign of life")
             alive.unlink()
         eventually(alive.exists, "another")
-        self.service.send(("signal", "worker_shutdown", {}))
+        self.ask("steps", "stop", {})
         self.ask("control", "ping", {})
         self.assertFalse(alive.exists())
 

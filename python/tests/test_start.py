@@ -178,12 +178,12 @@ class Report(unittest.TestCase):
             self.assertEqual(host.report["unsupported"], [])
 
     def test_what_does_not_run_here_is_named(self):
-        with Host("options", user=["--flavour", "sour", "--colour=blue"], pool="gevent") as host:
+        with Host("options", user=["--flavour", "sour", "--colour=blue"], pool="custom") as host:
             self.assertEqual(host.note("flavour"), "sour")
             self.assertIsNotNone(host.report["worker"]["log_through_app"])
             told = "\n".join(host.report["unsupported"])
             strategy = "task options.batched: Strategy = options:strategy"
-            for part in ("pool gevent", "worker bootstep options.Step", strategy):
+            for part in ("pool custom", "worker bootstep options.Step", strategy):
                 self.assertIn(part, told)
 
     def test_an_option_that_nobody_knows(self):

@@ -87,7 +87,6 @@ fn a_command_line_that_makes_no_sense_is_told() {
         (&["-A", "proj", "worker", "--umask", "9x"], 2, "--umask: expected a file mode"),
         (&["-A", "proj", "--python", "/no/python", "worker"], 1, "/no/python is no program"),
         (&["-A", "proj", "worker", "--workdir", "/no/where"], 1, "/no/where"),
-        (&["multi", "start", "w1"], 2, "celeriac has no `multi`"),
         (&["-A", "proj", "-b", "sqs://", "worker", "-q"], 1, ""),
     ] {
         let ended = folder.run(args);
@@ -136,8 +135,8 @@ fn help_shows_the_commands_that_others_run() {
 #[test]
 fn what_does_not_run_here_is_named() {
     let step = "
-from celery import bootsteps
-class Mine(bootsteps.StartStopStep):
+from celery.worker.consumer import Tasks
+class Mine(Tasks):
     pass
 app.steps['consumer'].add(Mine)
 ";
@@ -145,8 +144,8 @@ app.steps['consumer'].add(Mine)
     assert_eq!(ended.code, Some(1), "{ended:?}");
     assert!(ended.stderr.contains("celeriac: this does not run here: consumer bootstep"), "{ended:?}");
     assert!(ended.stderr.contains("--ignore-unsupported"), "{ended:?}");
-    let ended = Folder::new(APP).run(&["-A", "proj", "worker", "-P", "gevent"]);
-    assert!(ended.code != Some(0) && ended.stderr.contains("gevent"), "{ended:?}");
+    let ended = Folder::new(APP).run(&["-A", "proj", "worker", "-P", "custom"]);
+    assert!(ended.code != Some(0) && ended.stderr.contains("custom"), "{ended:?}");
 }
 
 #[test]
@@ -162,7 +161,7 @@ fn other_commands_are_celery_s() {
     let folder = Folder::new(APP);
     let ended = folder.run(&["-A", "proj", "report"]);
     assert!(ended.code == Some(0) && ended.stdout.contains("software -> celery:5."), "{ended:?}");
-    assert_eq!(ended.stderr.matches("is run by the app's own Celery").count(), 1, "{ended:?}");
+    assert_eq!(ended.stderr, "");
     assert!(folder.run(&["-A", "proj", "shell", "--help"]).stdout.starts_with("Usage: celery shell "));
     let ended = folder.run(&["-A", "proj", "purge", "-f"]);
     assert!(ended.code == Some(0) && ended.stdout.contains("No messages purged"), "{ended:?}");

@@ -25,5 +25,6 @@ pub use find::find_python;
 pub use message::{Answer, AnswerState, Bye, Message};
 pub use page::Running;
 pub use rustix::process::Signal;
+pub(crate) use service::CallHandler;
 pub use service::{About, Action, Lost, Service};
 pub use zygote::{Event, Events, Started, Zygote};

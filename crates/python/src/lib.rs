@@ -5,8 +5,10 @@
 //! - [`pool`] runs the worker's requests in them. What interrupts a task is in `pool/interrupt.rs`.
 //! - [`report`] has the app's settings, tasks and queues as Python reports them, and the worker's settings made from these.
 //! - [`signals`] sends the signals of Celery's main process to the app.
+//! - [`bootsteps`] starts and stops the app's own bootsteps.
 //! - [`control`] handles remote control in the app's own serializers.
 
+pub mod bootsteps;
 pub mod control;
 pub mod host;
 pub mod pool;

@@ -15,6 +15,7 @@ app.user_options["worker"].add(Option(["--colour"], default="red"))
 class Step(bootsteps.StartStopStep):
     def __init__(self, parent, colour="none", **_):
         super().__init__(parent)
+        parent.process_task = print
 
 
 app.steps["worker"].add(Step)

@@ -26,14 +26,7 @@ class Probe(bootsteps.StartStopStep):
         parent.timer.call_repeatedly(0.01, self.sign.touch)
 
     def stop(self, parent: Any) -> None:
-        parent.timer.stop()
         self.sign.unlink()
 
 
-class Hubbed(bootsteps.StartStopStep):
-    """Needs an event loop, which the service does not have."""
-
-    requires = {"celery.worker.components:Hub"}
-
-
-app.steps["worker"].update((Probe, Hubbed))
+app.steps["worker"].add(Probe)

@@ -1,5 +1,6 @@
 //! The service: a process that does for the parent what only Python can do. It answers requests in order.
 
+mod calls;
 mod messages;
 
 use std::collections::HashMap;
@@ -9,6 +10,7 @@ use celeriac_protocol::{EncodedBody, Map, Value};
 use tokio::net::UnixStream;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 
+pub use self::calls::CallHandler;
 pub use self::messages::{About, Action, Lost};
 use super::call::Call;
 use super::error::HostError;
@@ -33,6 +35,8 @@ pub struct Service {
     outbox: mpsc::Sender<Vec<u8>>,
     requests: Arc<Requests>,
     room: Arc<Semaphore>,
+    /// The socket of its calls, until a handler answers them.
+    calls: Mutex<Option<UnixStream>>,
 }
 
 #[derive(Debug, Default)]
@@ -46,12 +50,29 @@ struct State {
 
 impl Service {
     /// Starts the communication, which needs a runtime.
-    pub(super) fn new(stream: UnixStream) -> Self {
+    pub(super) fn new(stream: UnixStream, calls: UnixStream) -> Self {
         let (sender, receiver) = split(stream);
         let (outbox, messages) = mpsc::channel(QUEUE_SIZE);
         let requests = Arc::new(Requests::default());
         tokio::spawn(communicate(sender, receiver, messages, requests.clone()));
-        Service { outbox, requests, room: Arc::new(Semaphore::new(QUEUE_SIZE)) }
+        Service {
+            outbox,
+            requests,
+            room: Arc::new(Semaphore::new(QUEUE_SIZE)),
+            calls: Mutex::new(Some(calls)),
+        }
+    }
+
+    /// Answers the calls of the service from now on. Only the first handler counts.
+    pub(crate) fn answer_calls_by(&self, handler: &Arc<dyn CallHandler>) {
+        if let Some(stream) = self.calls.lock().unwrap_or_else(PoisonError::into_inner).take() {
+            tokio::spawn(calls::serve(stream, handler.clone()));
+        }
+    }
+
+    /// Carries out a phase of the app's bootsteps.
+    pub(crate) async fn steps(&self, phase: &str, arguments: &Map) -> Answer {
+        self.ask(|seq| messages::steps(seq, phase, arguments)).await
     }
 
     /// Sends one of the app's signals. Waits while the queue is full, but not until the receivers have run.

@@ -123,6 +123,14 @@ impl Zygote {
         self.ask(Request::Service).await
     }
 
+    /// Waits until the zygote answers.
+    ///
+    /// # Errors
+    /// [`HostError::Gone`].
+    pub async fn ping(&self) -> Result<(), HostError> {
+        self.ask(Request::Ping).await
+    }
+
     /// Ends the embedded beat, so that the app begins nothing new by itself.
     pub async fn quiet(&self) {
         // If this fails, the zygote has ended already.

@@ -106,7 +106,7 @@ impl ChildTracker {
         }
         // An interrupted request may have been settled already.
         let Some(mut held) = state.requests.remove(token) else { return };
-        match self.interrupts.revoked(&held, &answer).or_else(|| Unfinished::of(&answer)) {
+        match self.interrupts.interrupted(&held, &answer).or_else(|| Unfinished::of(&answer)) {
             Some(why) => self.settler.settle_soon(held, why),
             None => settle::answered(&self.parts, &mut held.request, answer),
         }

@@ -54,6 +54,11 @@
 //!   │ the service stores the revoke                                   │
 //! ```
 //!
+//! # Greenlets: `gevent`, `eventlet`
+//!
+//! Greenlets count as coroutines here, and get the same messages (`python/celeriac/greenlets.py`). A hard limit ends a
+//! greenlet together with its tracer, so it is answered by "ignore" like a revoke, and the service stores it.
+//!
 //! # Threads: `threads`
 //!
 //! A thread cannot be stopped. There are no time limits, a revoke is logged, and a cold shutdown kills the process.
@@ -65,7 +70,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use celeriac_protocol::repr;
-use celeriac_worker::{ExecutorContext, RequestInfo};
+use celeriac_worker::{ExecutorContext, RequestInfo, TaskState};
 use rustix::time::{ClockId, clock_gettime};
 
 use super::job::{ChildId, Interrupt, Token};
@@ -142,7 +147,7 @@ impl Interrupts {
         tracing::warn!("Soft time limit ({}s) exceeded for {}", repr::value(&limit), info.label());
         match self.kind {
             Kind::Prefork | Kind::Spawn | Kind::Solo => delivery::signal(state, id, token, Signal::USR1),
-            Kind::Asyncio => {
+            Kind::Asyncio | Kind::Gevent | Kind::Eventlet => {
                 cancel_coroutine(state, id, token, Interrupt::SoftLimit, Cancel::Soft);
             }
             Kind::Threads => {}
@@ -158,8 +163,12 @@ impl Interrupts {
                 delivery::end_process(state, id, token);
                 self.settle(state, token, Unfinished::TimedOut(limit));
             }
-            Kind::Asyncio => {
-                cancel_coroutine(state, id, token, Interrupt::HardLimit, Cancel::Hard(&limit));
+            Kind::Asyncio | Kind::Gevent | Kind::Eventlet => {
+                if cancel_coroutine(state, id, token, Interrupt::HardLimit, Cancel::Hard(&limit))
+                    && let Some(held) = state.requests.get_mut(token)
+                {
+                    held.timed_out = Some(Box::new(limit));
+                }
             }
             Kind::Threads => {}
         }
@@ -170,7 +179,7 @@ impl Interrupts {
         match self.kind {
             Kind::Prefork | Kind::Spawn | Kind::Solo => {
                 delivery::signal(state, id, token, Signal::from_named_raw(signal).unwrap_or(Signal::TERM));
-                self.parts.counters.revoked.count();
+                info.count(TaskState::Revoked, &self.parts.counters);
                 if signal == Signal::USR1.as_raw() {
                     // The task sees its soft time limit and answers by itself, as with Celery.
                     self.settler.announce_revoked(info, signal);
@@ -178,12 +187,12 @@ impl Interrupts {
                     self.settle(state, token, Unfinished::Terminated(signal));
                 }
             }
-            Kind::Asyncio => {
+            Kind::Asyncio | Kind::Gevent | Kind::Eventlet => {
                 let interrupt = Interrupt::Terminate(signal);
                 if cancel_coroutine(state, id, token, interrupt, Cancel::Revoke)
                     && let Some(held) = state.requests.get_mut(token)
                 {
-                    held.revoked_by = Some(signal); // settled by its answer, see `revoked`
+                    held.revoked_by = Some(signal); // settled by its answer, see `interrupted`
                 }
             }
             Kind::Threads => {
@@ -192,10 +201,15 @@ impl Interrupts {
         }
     }
 
-    /// Whether this answer is that of a coroutine which a revoke has ended. The service has to store that.
-    pub fn revoked(&self, held: &HeldRequest, answer: &Answer) -> Option<Unfinished> {
-        let signal = held.revoked_by.filter(|_| answer.state == AnswerState::Ignore)?;
-        self.parts.counters.revoked.count();
+    /// Whether this answer is that of a coroutine which a revoke or its hard limit has ended. The service stores that.
+    pub fn interrupted(&self, held: &HeldRequest, answer: &Answer) -> Option<Unfinished> {
+        if answer.state != AnswerState::Ignore {
+            return None;
+        }
+        let Some(signal) = held.revoked_by else {
+            return held.timed_out.as_deref().cloned().map(Unfinished::TimedOut);
+        };
+        held.request.info.count(TaskState::Revoked, &self.parts.counters);
         Some(Unfinished::Terminated(signal))
     }
 

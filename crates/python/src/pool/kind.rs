@@ -13,6 +13,10 @@ pub enum Kind {
     Threads,
     /// The event loop of one process.
     Asyncio,
+    /// The greenlets of one process that gevent has patched.
+    Gevent,
+    /// The greenlets of one process that eventlet has patched.
+    Eventlet,
 }
 
 impl Kind {
@@ -24,6 +28,8 @@ impl Kind {
             "solo" => Kind::Solo,
             "threads" => Kind::Threads,
             "asyncio" => Kind::Asyncio,
+            "gevent" => Kind::Gevent,
+            "eventlet" => Kind::Eventlet,
             _ => return None,
         })
     }
@@ -35,7 +41,12 @@ impl Kind {
 
     /// Whether one child runs all tasks at once.
     pub(super) fn is_shared(self) -> bool {
-        matches!(self, Kind::Threads | Kind::Asyncio)
+        self == Kind::Threads || self.is_cooperative()
+    }
+
+    /// Whether tasks share an event loop, and are interrupted by a message to it.
+    pub(super) fn is_cooperative(self) -> bool {
+        matches!(self, Kind::Asyncio | Kind::Gevent | Kind::Eventlet)
     }
 
     /// The highest concurrency that it can be resized to.
@@ -51,6 +62,8 @@ impl Kind {
             Kind::Solo => "celery.concurrency.solo:TaskPool",
             Kind::Threads => "celery.concurrency.thread:TaskPool",
             Kind::Asyncio => "celeriac:asyncio",
+            Kind::Gevent => "celery.concurrency.gevent:TaskPool",
+            Kind::Eventlet => "celery.concurrency.eventlet:TaskPool",
         }
     }
 
@@ -59,7 +72,9 @@ impl Kind {
         match self {
             Kind::Prefork => format!("ForkPoolWorker-{number}"),
             Kind::Spawn => format!("SpawnPoolWorker-{number}"),
-            Kind::Solo | Kind::Threads | Kind::Asyncio => "MainProcess".to_owned(),
+            Kind::Solo | Kind::Threads | Kind::Asyncio | Kind::Gevent | Kind::Eventlet => {
+                "MainProcess".to_owned()
+            }
         }
     }
 }

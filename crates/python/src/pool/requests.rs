@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use celeriac_protocol::Value;
 use celeriac_worker::{ExecutorContext, Request, RequestInfo, Stage};
 use tokio::sync::watch;
 
@@ -27,6 +28,8 @@ pub struct HeldRequest {
     pub is_started: bool,
     /// It runs as a coroutine and was revoked with this signal.
     pub revoked_by: Option<i32>,
+    /// It runs as a coroutine and was interrupted at this hard time limit, as Python shows it.
+    pub timed_out: Option<Box<Value>>,
     _load: LoadGuard,
 }
 
@@ -41,7 +44,13 @@ impl Requests {
     /// Counts a request until it is dropped.
     pub fn hold(&self, request: Box<Request>) -> HeldRequest {
         self.load.send_modify(|load| *load += 1);
-        HeldRequest { request, is_started: false, revoked_by: None, _load: LoadGuard(self.load.clone()) }
+        HeldRequest {
+            request,
+            is_started: false,
+            revoked_by: None,
+            timed_out: None,
+            _load: LoadGuard(self.load.clone()),
+        }
     }
 
     /// How many requests are not settled.

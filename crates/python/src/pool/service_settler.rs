@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use celeriac_protocol::{Map, Value};
-use celeriac_worker::{ExecutorContext, RequestInfo};
+use celeriac_worker::{ExecutorContext, RequestInfo, TaskState};
 
 use super::fatal_delivery::FatalDelivery;
 use super::kind::Kind;
@@ -35,7 +35,7 @@ impl ServiceSettler {
 
     /// Settles a request.
     pub async fn settle(&self, mut held: HeldRequest, why: Unfinished) {
-        self.count(&why);
+        self.count(&held.request.info, &why);
         let (parts, request) = (&self.parts, &mut held.request);
         // Of several tasks in one process, nobody knows which has killed it.
         let max_deliveries = parts.settings.max_deliveries.filter(|_| !self.kind.is_shared());
@@ -94,13 +94,13 @@ impl ServiceSettler {
         });
     }
 
-    fn count(&self, why: &Unfinished) {
+    fn count(&self, info: &RequestInfo, why: &Unfinished) {
         match why {
             Unfinished::Lost(_)
             | Unfinished::TimedOut(_)
             | Unfinished::Internal(..)
-            | Unfinished::Exited(..) => self.parts.counters.failed.count(),
-            Unfinished::Refused(..) => self.parts.counters.rejected.count(),
+            | Unfinished::Exited(..) => info.count(TaskState::Failed, &self.parts.counters),
+            Unfinished::Refused(..) => info.count(TaskState::Rejected, &self.parts.counters),
             // These are counted where they are decided.
             Unfinished::Terminated(_) | Unfinished::Revoked(_) | Unfinished::Cancelled => {}
         }

@@ -2,7 +2,7 @@
 //! (`celery/worker/request.py`).
 
 use celeriac_protocol::Value;
-use celeriac_worker::{ExecutorContext, Request, RequestInfo};
+use celeriac_worker::{ExecutorContext, Request, RequestInfo, TaskState};
 
 use crate::host::{Action, Answer, AnswerState};
 
@@ -15,7 +15,7 @@ pub fn start(parts: &ExecutorContext, request: &mut Request, pid: u32, at_once: 
     }
     info.progress.start(celeriac_worker::wall::now(), pid);
     info.task.count_run();
-    parts.counters.started.count();
+    info.count(TaskState::Started, &parts.counters);
     parts.events.task("task-started", &info, |_| {});
     tracing::debug!("Task accepted: {} pid:{pid}", info.label());
 }
@@ -24,9 +24,10 @@ pub fn start(parts: &ExecutorContext, request: &mut Request, pid: u32, at_once: 
 pub fn answered(parts: &ExecutorContext, request: &mut Request, answer: Answer) {
     let info = request.info.clone();
     let policy = &info.policy;
+    info.record_runtime(answer.runtime);
     match answer.state {
         AnswerState::Ok => {
-            parts.counters.succeeded.count();
+            info.count(TaskState::Succeeded, &parts.counters);
             if policy.acks_late {
                 request.ack();
             }
@@ -36,14 +37,14 @@ pub fn answered(parts: &ExecutorContext, request: &mut Request, answer: Answer) 
             });
         }
         AnswerState::Retry => {
-            parts.counters.retried.count();
+            info.count(TaskState::Retried, &parts.counters);
             if policy.acks_late {
                 request.ack();
             }
             raised(parts, &info, "task-retried", answer);
         }
         AnswerState::Failure => {
-            parts.counters.failed.count();
+            info.count(TaskState::Failed, &parts.counters);
             match (policy.acks_late, policy.acks_on_failure_or_timeout) {
                 (true, true) => request.ack(),
                 (true, false) => reject(parts, request, false),
@@ -52,11 +53,11 @@ pub fn answered(parts: &ExecutorContext, request: &mut Request, answer: Answer) 
             raised(parts, &info, "task-failed", answer);
         }
         AnswerState::Ignore => {
-            parts.counters.rejected.count();
+            info.count(TaskState::Rejected, &parts.counters);
             request.ack();
         }
         AnswerState::Reject { requeue } => {
-            parts.counters.rejected.count();
+            info.count(TaskState::Rejected, &parts.counters);
             reject(parts, request, requeue);
         }
         // The service stores these first, see `unfinished.rs`.

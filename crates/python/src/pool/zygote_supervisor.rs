@@ -5,14 +5,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
+use async_trait::async_trait;
 use celeriac_protocol::{EncodedBody, Map, Value};
-use celeriac_worker::Backoff;
+use celeriac_worker::{Backoff, ChildProcesses};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use tokio::time::timeout;
 
 use crate::host::{
-    About, Action, Call, Child, Events, HostError, Lost, Service, StartError, Started, Zygote,
+    About, Action, Call, CallHandler, Child, Events, HostError, Lost, Service, StartError, Started, Zygote,
 };
 
 /// How long the service may take for one request: receivers and the result store of an app may hang.
@@ -35,6 +36,7 @@ pub struct ZygoteSupervisor {
     revive: Revive,
     is_stopped: AtomicBool,
     children: OnceLock<ListChildren>,
+    call_handler: OnceLock<Arc<dyn CallHandler>>,
 }
 
 impl ZygoteSupervisor {
@@ -46,6 +48,7 @@ impl ZygoteSupervisor {
             revive,
             is_stopped: AtomicBool::new(false),
             children: OnceLock::new(),
+            call_handler: OnceLock::new(),
         })
     }
 
@@ -143,6 +146,20 @@ impl ZygoteSupervisor {
         }
     }
 
+    /// Sets the handler for the calls of every service. There is only one worker.
+    pub(crate) fn answer_calls_by(&self, handler: Arc<dyn CallHandler>) {
+        let _ = self.call_handler.set(handler);
+    }
+
+    /// The service, ready for requests that call back. It may have started before the handler was set, for the log.
+    pub(crate) async fn service(&self) -> Result<Arc<Service>, HostError> {
+        let service = self.live_service().await?;
+        if let Some(handler) = self.call_handler.get() {
+            service.answer_calls_by(handler);
+        }
+        Ok(service)
+    }
+
     /// Says how to list the children of the pool. There is only one pool.
     pub(super) fn list_children_by(
         &self,
@@ -191,7 +208,7 @@ impl ZygoteSupervisor {
     }
 
     /// The service, or a new one if it has ended.
-    async fn service(&self) -> Result<Arc<Service>, HostError> {
+    async fn live_service(&self) -> Result<Arc<Service>, HostError> {
         let mut slot = self.service.lock().await;
         if let Some(service) = slot.as_ref().filter(|service| service.ended().now_or_never().is_none()) {
             return Ok(service.clone());
@@ -232,5 +249,16 @@ impl ZygoteSupervisor {
             slot.take();
         }
         HostError::Busy
+    }
+}
+
+#[async_trait]
+impl ChildProcesses for ZygoteSupervisor {
+    fn started(&self) -> Vec<u32> {
+        self.children().iter().map(|(_, child)| child.pid().unsigned_abs()).collect()
+    }
+
+    async fn ping(&self) -> bool {
+        self.zygote().ping().await.is_ok()
     }
 }

@@ -37,6 +37,8 @@ pub struct Report {
     pub write: Broker,
     /// The signals that have receivers.
     pub signals: HashSet<String>,
+    /// What the app's bootsteps need: `worker`, `consumer`, `info` (`python/celeriac/steps.py`, `features`).
+    pub(crate) steps: HashSet<String>,
     /// The app's own remote control commands, by name.
     pub controls: HashMap<String, Command>,
     /// Features of the app that are not supported, one line each.
@@ -73,6 +75,7 @@ impl Report {
             read,
             write: Broker::read(&connection.part("write")?, &conf)?,
             signals: report.texts("signals").into_iter().collect(),
+            steps: report.texts("steps").into_iter().collect(),
             controls: controls
                 .parts()
                 .map(|(name, one)| Ok((name, Command::read(&one?))))

@@ -108,6 +108,12 @@ pub fn control(seq: u64, name: &str, arguments: &Map) -> Writer {
     writer
 }
 
+pub fn steps(seq: u64, phase: &str, arguments: &Map) -> Writer {
+    let mut writer = Writer::new();
+    writer.tuple(4).str("steps").uint(seq).str(phase).map(arguments);
+    writer
+}
+
 pub fn decode(seq: u64, body: &EncodedBody) -> Writer {
     let mut writer = Writer::new();
     writer

@@ -29,6 +29,8 @@ pub struct Driver {
     events: mpsc::UnboundedSender<Event>,
     /// The children that were requested and not forked yet, in order.
     forking: VecDeque<(u32, PendingChild, Reply<Child>)>,
+    /// The pings without an answer, in order.
+    pings: VecDeque<Reply<()>>,
     /// The pidfds of the children that have not ended.
     alive: HashMap<i32, AsyncFd<OwnedFd>>,
 }
@@ -40,7 +42,15 @@ impl Driver {
         receiver: Receiver,
         events: mpsc::UnboundedSender<Event>,
     ) -> Self {
-        Driver { process, sender, receiver, events, forking: VecDeque::new(), alive: HashMap::new() }
+        Driver {
+            process,
+            sender,
+            receiver,
+            events,
+            forking: VecDeque::new(),
+            pings: VecDeque::new(),
+            alive: HashMap::new(),
+        }
     }
 
     pub async fn run(mut self, mut requests: mpsc::Receiver<Request>) {
@@ -92,6 +102,7 @@ impl Driver {
     fn received(&mut self, message: &Value) -> Result<(), HostError> {
         match parts(message) {
             Some(("forked", [_, pid])) => self.forked(number(pid).ok_or_else(|| unexpected(message))?),
+            Some(("pong", [])) => drop(self.pings.pop_front().map(|reply| reply.send(Ok(())))),
             Some(("exited", [pid, status])) => {
                 let (pid, status) = number(pid).zip(number(status)).ok_or_else(|| unexpected(message))?;
                 // Any other process is a service, whose stream tells its end.
@@ -121,6 +132,10 @@ impl Driver {
                 Err(error) => drop(reply.send(Err(error))),
             },
             Request::Service(reply) => drop(reply.send(self.fork_service().await)),
+            Request::Ping(reply) => match self.send(Writer::new().tuple(1).str("ping"), &[]).await {
+                Ok(()) => self.pings.push_back(reply),
+                Err(error) => drop(reply.send(Err(error))),
+            },
             Request::Quiet => drop(self.send(Writer::new().tuple(1).str("quiet"), &[]).await),
             Request::Stop => drop(self.send(Writer::new().tuple(1).str("stop"), &[]).await),
         }
@@ -137,9 +152,11 @@ impl Driver {
 
     async fn fork_service(&self) -> Result<Service, HostError> {
         let (ours, theirs) = StdStream::pair()?;
+        let (calls, their_calls) = StdStream::pair()?;
         ours.set_nonblocking(true)?;
-        self.send(Writer::new().tuple(1).str("service"), &[theirs.as_fd()]).await?;
-        Ok(Service::new(UnixStream::from_std(ours)?))
+        calls.set_nonblocking(true)?;
+        self.send(Writer::new().tuple(1).str("service"), &[theirs.as_fd(), their_calls.as_fd()]).await?;
+        Ok(Service::new(UnixStream::from_std(ours)?, UnixStream::from_std(calls)?))
     }
 
     async fn send(&self, message: &mut Writer, fds: &[BorrowedFd<'_>]) -> Result<(), HostError> {

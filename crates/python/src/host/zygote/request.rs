@@ -17,6 +17,8 @@ pub enum Request {
     Fork(u32, Option<Arc<File>>, Reply<Child>),
     /// Fork a service.
     Service(Reply<Service>),
+    /// Answer, for a health check.
+    Ping(Reply<()>),
     /// End the embedded beat.
     Quiet,
     /// Kill everything that it has forked, and exit.

@@ -90,7 +90,7 @@ impl Cancellation {
     /// Whether this answer is that of a coroutine which began while all were cancelled. It is ignored, so that
     /// [`cancel_all`](Self::cancel_all) settles the request like the others.
     pub fn ignores(&self, state: &State, answer: &Answer) -> bool {
-        state.is_closed && self.kind == Kind::Asyncio && answer.state == AnswerState::Ignore
+        state.is_closed && self.kind.is_cooperative() && answer.state == AnswerState::Ignore
     }
 
     /// Interrupts the running tasks that `is_affected` is true of, and returns their requests.
@@ -115,11 +115,11 @@ impl Cancellation {
                             process.is_interrupted = true;
                         }
                     }
-                    Kind::Asyncio => coroutines.push(token),
+                    Kind::Asyncio | Kind::Gevent | Kind::Eventlet => coroutines.push(token),
                     Kind::Threads => {}
                 }
             }
-            if self.kind == Kind::Asyncio {
+            if self.kind.is_cooperative() {
                 // The process gives back the jobs that it has not begun. One that begins at this moment is cancelled, too.
                 let waiting = state.scheduler.assigned(id).filter(|token| {
                     let held = state.requests.get(*token);

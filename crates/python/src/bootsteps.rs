@@ -1,0 +1,100 @@
+//! The app's own bootsteps. They run in the service (`python/celeriac/steps.py`), in phases that follow the worker.
+//!
+//! | the worker | phase | worker steps | consumer steps |
+//! |---|---|---|---|
+//! | is about to connect for the first time | `start` | `start` | |
+//! | is connected, and about to receive tasks | `connected` | | `start` |
+//! | has lost its connection | `disconnected` | | `stop` |
+//! | begins to shut down | `close` | `close` | `close`, `stop` |
+//! | has no running tasks any more | `stop` | `stop` or `terminate` | `shutdown` |
+
+mod calls;
+mod phases;
+mod steps;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use celeriac_protocol::{Map, Value};
+use celeriac_worker::control::{Arguments, CommandError, call_builtin};
+use celeriac_worker::{Consumer, Worker};
+use tokio::sync::mpsc;
+use tokio::time::timeout;
+
+use self::calls::{Calls, member};
+use self::phases::Phases;
+use self::steps::{ConsumerSteps, WorkerSteps};
+use crate::pool::ZygoteSupervisor;
+use crate::report::Report;
+
+/// How long `inspect stats` waits for what the steps add to it.
+const INFO_TIMEOUT: Duration = Duration::from_secs(5);
+/// How many changes of the cluster may wait for the service.
+const GOSSIP_QUEUE_SIZE: usize = 10_000;
+
+/// The bootsteps of an app.
+pub struct Bootsteps(Arc<Calls>);
+
+impl Bootsteps {
+    /// Adds the app's steps to a worker, and lets the app's code in the service call that worker. Needs a runtime.
+    pub fn attach(
+        mut worker: Worker,
+        report: &Report,
+        supervisor: &Arc<ZygoteSupervisor>,
+        ignores_unsupported: bool,
+    ) -> (Worker, Self) {
+        let calls = Arc::new(Calls::new(worker.shutdown_handle()));
+        supervisor.answer_calls_by(calls.clone());
+        let phases = Arc::new(Phases {
+            supervisor: supervisor.clone(),
+            calls: calls.clone(),
+            ignores_unsupported,
+            is_connected: false.into(),
+        });
+        worker = worker.step(WorkerSteps::new(phases.clone(), !report.steps.is_empty()));
+        if report.steps.contains("consumer") {
+            worker = relay_gossip(worker.step(ConsumerSteps(phases.clone())), phases.clone());
+        }
+        if report.steps.contains("info") {
+            let command = move |consumer: Arc<Consumer>, _: Arguments| stats(consumer, phases.clone());
+            worker = worker.control_command("stats", command);
+        }
+        (worker, Bootsteps(calls))
+    }
+
+    /// The exit code, if a step has failed or has ended the worker with a code other than 0.
+    pub fn exit_code(&self) -> Option<u8> {
+        self.0.exit_code()
+    }
+}
+
+/// Passes changes of the cluster to the handlers in `consumer.gossip.on`.
+fn relay_gossip(worker: Worker, phases: Arc<Phases>) -> Worker {
+    let (queue, mut changes) = mpsc::channel(GOSSIP_QUEUE_SIZE);
+    tokio::spawn(async move {
+        while let Some(change) = changes.recv().await {
+            let _ = phases.enter("gossip", change).await; // the handlers have ended with their service
+        }
+    });
+    let [join, leave, lost] = ["node_join", "node_leave", "node_lost"].map(|change| {
+        let queue = queue.clone();
+        move |member: Value| {
+            if queue.try_send(Map::from_iter([("change", change.into()), ("member", member)])).is_err() {
+                tracing::warn!("The app's bootsteps are too slow: they miss a {change}");
+            }
+        }
+    });
+    worker
+        .on_node_join(move |node| join(member(&node.hostname, node.pid)))
+        .on_node_leave(move |node| leave(member(&node.hostname, node.pid)))
+        .on_node_lost(move |node| lost(member(&node.hostname, node.pid)))
+}
+
+/// `inspect stats`, with what the `info` methods of the steps return.
+async fn stats(consumer: Arc<Consumer>, phases: Arc<Phases>) -> Result<Value, CommandError> {
+    let info = timeout(INFO_TIMEOUT, phases.enter("info", Map::new())).await;
+    Ok(match (call_builtin(&consumer, "stats", Map::new()).await?, info) {
+        (Value::Map(stats), Ok(Ok(Value::Map(info)))) => Value::Map(stats.into_iter().chain(info).collect()),
+        (stats, _) => stats,
+    })
+}

@@ -1,0 +1,89 @@
+//! What the app's code in the service can ask of the worker (`python/celeriac/proxies.py`, `consumer.py`).
+
+use std::sync::{Arc, OnceLock, Weak};
+
+use async_trait::async_trait;
+use celeriac_protocol::{Map, Value};
+use celeriac_worker::control::call_builtin;
+use celeriac_worker::{Consumer, Shutdown, ShutdownHandle};
+
+use crate::host::CallHandler;
+
+/// Answers with the built-in remote control commands, and with four calls that remote control lacks.
+pub struct Calls {
+    pub shutdown: ShutdownHandle,
+    consumer: OnceLock<Weak<Consumer>>,
+    exit_code: OnceLock<u8>,
+}
+
+impl Calls {
+    pub fn new(shutdown: ShutdownHandle) -> Self {
+        Calls { shutdown, consumer: OnceLock::new(), exit_code: OnceLock::new() }
+    }
+
+    /// The worker has started.
+    pub fn bind(&self, consumer: &Arc<Consumer>) {
+        self.consumer.get_or_init(|| Arc::downgrade(consumer));
+    }
+
+    /// Ends the worker. The first code other than 0 counts.
+    pub fn exit(&self, code: u8, how: Shutdown) {
+        if code != 0 {
+            self.exit_code.get_or_init(|| code);
+        }
+        self.shutdown.request(how);
+    }
+
+    pub fn exit_code(&self) -> Option<u8> {
+        self.exit_code.get().copied()
+    }
+}
+
+#[async_trait]
+impl CallHandler for Calls {
+    async fn call(&self, method: &str, arguments: &Map) -> Result<Value, String> {
+        let consumer = || self.consumer.get().and_then(Weak::upgrade).ok_or("the worker does not run");
+        let argument = |name| arguments.get(name).unwrap_or(&Value::Null);
+        match method {
+            "exit" => {
+                let how = if argument("cold").is_true() { Shutdown::Now } else { Shutdown::Warm };
+                self.exit(exit_code(argument("code")), how);
+            }
+            "event" => {
+                let kind = argument("type").as_str().ok_or("the type is not a string")?;
+                let fields = argument("fields").as_map().cloned().unwrap_or_default();
+                consumer()?.events().send(kind.to_owned(), fields);
+            }
+            "prefetch" => consumer()?.set_prefetch_count(match argument("count") {
+                Value::Null => None,
+                Value::Int(count @ 0..) => Some(u16::try_from(*count).unwrap_or(u16::MAX)),
+                _ => return Err("the count is not an integer of 0 or more".to_owned()),
+            }),
+            "members" => {
+                let members = consumer()?.cluster().members();
+                return Ok(Value::List(members.iter().map(|one| member(&one.hostname, one.pid)).collect()));
+            }
+            command => {
+                let answer = call_builtin(&consumer()?, command, arguments.clone()).await;
+                let answer = answer.map_err(|error| error.to_string())?;
+                let refusal = answer.as_map().and_then(|answer| answer.get("error")?.as_str());
+                return refusal.map(str::to_owned).map_or(Ok(answer), Err);
+            }
+        }
+        Ok(Value::Null)
+    }
+}
+
+/// Another worker, as the arguments of `celery.events.state.Worker`.
+pub fn member(hostname: &str, pid: Option<i64>) -> Value {
+    Map::from_iter([("hostname", Value::from(hostname)), ("pid", pid.into())]).into()
+}
+
+/// The exit code for the argument of `SystemExit`, as the interpreter chooses it.
+fn exit_code(code: &Value) -> u8 {
+    match code {
+        Value::Null | Value::Bool(false) => 0,
+        Value::Int(code) => code.to_le_bytes()[0],
+        _ => 1,
+    }
+}

@@ -1,0 +1,143 @@
+"""The stand-in for Celery's consumer, which consumer steps, signal receivers and remote control commands get."""
+
+from __future__ import annotations
+
+import os
+from functools import partial
+from typing import Any
+
+from celery.utils.time import rate
+from kombu import Exchange, Queue
+from kombu.utils.limits import TokenBucket
+
+from . import parent, proxies
+from .blueprint import Blueprint, Missing, Unsupported
+
+
+class Consumer:
+    """What the guide "Extensions and Bootsteps" documents of `celery.worker.consumer.Consumer`."""
+
+    # Task messages go from the parent to the children, and never pass through this process.
+    strategies, update_strategies, apply_eta_task = Missing(), Missing(), Missing()
+    on_task_message, on_task_request, create_task_handler, loop = Missing(), Missing(), Missing(), Missing()
+    on_unknown_message, on_unknown_task, on_invalid_task, on_decode_error = Missing(), Missing(), Missing(), Missing()
+
+    #: The connection of the consumer steps, see `step_connection.py`.
+    connection: Any = None
+    connection_errors: tuple[type[Exception], ...] = ()
+    channel_errors: tuple[type[Exception], ...] = ()
+    restart_count = -1
+
+    def __init__(self, worker: Any) -> None:
+        options = worker.options
+        self.app, self.controller, self.hostname, self.pid = worker.app, worker, worker.hostname, os.getppid()
+        self.pool, self.hub, self.timer = worker.pool, worker.hub, worker.timer
+        self.conninfo = worker._conninfo
+        self.amqheartbeat = self.app.conf.broker_heartbeat
+        self.disable_rate_limits = worker.disable_rate_limits
+        self.prefetch_multiplier = worker.prefetch_multiplier
+        self.initial_prefetch_count = (worker.max_concurrency or worker.concurrency) * worker.prefetch_multiplier
+        self.qos = proxies.QoS(self.initial_prefetch_count)
+        self.event_dispatcher = proxies.EventDispatcher()
+        heart = proxies.Heart(self.event_dispatcher, options.get("heartbeat_interval"))
+        self.heart = None if options.get("without_heartbeat") else heart
+        self.gossip = proxies.Gossip(self.app)
+        self.task_consumer = TaskConsumer(self)
+        self.task_buckets = TaskBuckets(self)
+        self.steps: list[Any] = []
+        self.blueprint = Blueprint(self.app.steps["consumer"], name="Consumer")
+
+    def __repr__(self) -> str:
+        return f"<Consumer: {self.hostname} ({self.blueprint.human_state()})>"
+
+    def connection_for_read(self, heartbeat: float | None = None) -> Any:
+        return self.app.connection_for_read(heartbeat=heartbeat)
+
+    def connection_for_write(self, url: str | None = None, heartbeat: float | None = None) -> Any:
+        return self.app.connection_for_write(url=url, heartbeat=heartbeat)
+
+    def call_soon(self, callback: Any, *args: Any, **kwargs: Any) -> Any:
+        return self.hub.call_soon(partial(callback, *args, **kwargs))
+
+    def add_task_queue(
+        self, queue: Any, exchange: Any = None, exchange_type: Any = None, routing_key: Any = None, **options: Any
+    ) -> None:
+        if isinstance(queue, Queue):
+            options = {"queue_durable": queue.durable, "queue_auto_delete": queue.auto_delete, **options}
+            queue, exchange, routing_key = queue.name, queue.exchange, queue.routing_key
+        if isinstance(exchange, Exchange):
+            options = {"exchange_durable": exchange.durable, "exchange_auto_delete": exchange.auto_delete, **options}
+            exchange, exchange_type = exchange.name, exchange.type
+        options.update(exchange=exchange, exchange_type=exchange_type, routing_key=routing_key)
+        parent.call("add_consumer", queue=queue, **options)
+
+    def cancel_task_queue(self, queue: str) -> None:
+        parent.call("cancel_consumer", queue=queue)
+
+    def bucket_for_task(self, type: Any) -> Any:
+        limit = rate(getattr(type, "rate_limit", None))
+        return TokenBucket(limit, capacity=1) if limit else None
+
+    def reset_rate_limits(self) -> None:
+        """Applies the `rate_limit` of each task where the app has changed it."""
+        for name, task in self.app.tasks.items():
+            self.task_buckets.set_limit(name, task.rate_limit)
+
+
+class TaskBuckets:
+    """`consumer.task_buckets`. The parent counts the tokens, so only the rate of a bucket has an effect."""
+
+    def __init__(self, consumer: Consumer) -> None:
+        self.limits = {name: task.rate_limit for name, task in consumer.app.tasks.items()}
+
+    def __getitem__(self, name: str) -> Any:
+        limit = rate(self.limits.get(name))
+        return TokenBucket(limit, capacity=1) if limit else None
+
+    def __setitem__(self, name: str, bucket: Any) -> None:
+        is_plain = bucket is None or (type(bucket) is TokenBucket and bucket.capacity == 1)
+        if not (is_plain and parent.is_connected()):
+            raise Unsupported("consumer.task_buckets takes only None or a TokenBucket of capacity 1, from start() on")
+        self.set_limit(name, bucket and bucket.fill_rate)
+
+    def get(self, name: str, default: Any = None) -> Any:
+        return self[name] or default
+
+    def set_limit(self, name: str, limit: Any) -> None:
+        # The zygote needs no call: its report has the limits of all tasks.
+        if parent.is_connected() and limit != self.limits.get(name):
+            parent.call("rate_limit", task_name=name, rate_limit=limit)
+        self.limits[name] = limit
+
+
+class TaskConsumer:
+    """`consumer.task_consumer`: the methods of `kombu.Consumer` that choose queues."""
+
+    on_message, callbacks, register_callback, channel = Missing(), Missing(), Missing(), Missing()
+
+    def __init__(self, consumer: Consumer) -> None:
+        self.consumer = consumer
+        self.add_queue = consumer.add_task_queue
+        self.paused: list[Any] = []
+
+    @property
+    def queues(self) -> list[Any]:
+        return [Queue(**{**one, "exchange": Exchange(**one["exchange"])}) for one in parent.call("active_queues")]
+
+    def consuming_from(self, queue: Any) -> bool:
+        return getattr(queue, "name", queue) in (one.name for one in self.queues)
+
+    def cancel_by_queue(self, queue: Any) -> None:
+        self.consumer.cancel_task_queue(getattr(queue, "name", queue))
+
+    def cancel(self) -> None:
+        for queue in self.queues:
+            self.cancel_by_queue(queue)
+            self.paused.append(queue)
+
+    def consume(self) -> None:
+        while self.paused:
+            self.add_queue(self.paused.pop())
+
+    def qos(self, prefetch_size: int = 0, prefetch_count: int = 0, apply_global: bool = False) -> None:
+        parent.call("prefetch", count=prefetch_count)

@@ -1,0 +1,83 @@
+"""What differs between gevent and eventlet. Each library is imported when its class is first used."""
+
+from __future__ import annotations
+
+import os
+import warnings
+from select import epoll
+from typing import Any
+
+
+class Gevent:
+    """The operations on gevent's event loop, which it calls the hub."""
+
+    def __init__(self) -> None:
+        import gevent.monkey
+        import gevent.signal
+        import gevent.socket
+
+        self.gevent = gevent
+
+    def patch(self) -> None:
+        self.gevent.monkey.patch_all()
+
+    def keep_hub(self) -> None:
+        """After a fork: the greenlets that the app has started go on in this process."""
+        self.gevent.reinit()
+
+    def drop_hub(self) -> None:
+        """After a fork: the greenlets that the app has started never run in this process."""
+        self.gevent.reinit()
+        self.gevent.get_hub().destroy(destroy_loop=True)
+
+    def wait_readable(self, fd: int) -> None:
+        self.gevent.socket.wait_read(fd)
+
+    def throw(self, greenlet: Any, error: BaseException) -> None:
+        greenlet.kill(error, block=False)
+
+
+class Eventlet:
+    """The same operations for eventlet."""
+
+    def __init__(self) -> None:
+        import eventlet.debug
+        import eventlet.hubs
+
+        self.eventlet = eventlet
+
+    def patch(self) -> None:
+        self.eventlet.monkey_patch()
+        # The warning is about a hub that two processes share, which `keep_hub` and `drop_hub` prevent.
+        warnings.filterwarnings("ignore", r"Using fork\(\) is a bad idea")
+
+    def keep_hub(self) -> None:
+        hub = self.eventlet.hubs.get_hub()
+        if isinstance(getattr(hub, "poll", None), epoll):
+            hub.poll = epoll()
+            for fd in {*hub.listeners[hub.READ], *hub.listeners[hub.WRITE]}:
+                hub.register(fd, new=True)
+        if seconds := float(os.environ.get("EVENTLET_NOBLOCK", 0)):
+            self.eventlet.debug.hub_blocking_detection(seconds, seconds)
+
+    def drop_hub(self) -> None:
+        self.eventlet.hubs.use_hub()
+
+    def wait_readable(self, fd: int) -> None:
+        self.eventlet.hubs.trampoline(fd, read=True)
+
+    def throw(self, greenlet: Any, error: BaseException) -> None:
+        greenlet.kill(error)
+
+
+#: The libraries by the names of their pools.
+LIBRARIES: dict[str, type[Gevent | Eventlet]] = {"gevent": Gevent, "eventlet": Eventlet}
+
+
+def leave_greenlets(pool: str) -> None:
+    """In the service and in beat: greenlets survive a fork, but only the process of the pool may run them."""
+    from kombu.utils.compat import detect_environment
+
+    # An app may apply the patches itself, whatever its pool is.
+    if library := LIBRARIES.get(pool) or LIBRARIES.get(detect_environment()):
+        library().drop_hub()

@@ -1,0 +1,69 @@
+"""A child that runs many tasks at a time, each in a greenlet of Celery's gevent or eventlet pool."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from billiard.exceptions import SoftTimeLimitExceeded
+from celery._state import _set_task_join_will_block
+from celery.exceptions import Ignore
+
+from . import green
+from .threads import Threads
+
+#: The parent limits the concurrency. A full pool would keep this process from reading the next interrupt.
+UNLIMITED = 2**30
+
+
+class Greenlets(Threads):
+    """Takes jobs in the main greenlet. An interrupt is an exception in the greenlet of a job, where it waits."""
+
+    def initialize(self) -> None:
+        import greenlet
+
+        self.greenlet = greenlet
+        self.library = green.LIBRARIES[self.settings.pool_name]()
+        self.library.keep_hub()
+        super().initialize()
+        _set_task_join_will_block(False)
+        self.waiting: set[int] = set()
+        self.running: dict[int, Any] = {}
+        self.pool = self.settings.pool_cls(UNLIMITED, app=self.app)
+        self.pool.start()
+
+    def receive(self) -> Any:
+        self.library.wait_readable(self.packets.socket.fileno())
+        return super().receive()
+
+    def submit(self, job: tuple[Any, ...]) -> None:
+        self.waiting.add(job[0])
+        self.pool.apply_async(self.run, job, callback=lambda _: None)
+
+    def join(self) -> None:
+        self.pool.stop()
+
+    def run(self, *job: Any) -> None:
+        token = job[0]
+        if token not in self.waiting:
+            self.packets.send(("left", (token,)))
+            return
+        self.waiting.remove(token)
+        self.running[token] = self.greenlet.getcurrent()
+        packets = self.trace(job)
+        del self.running[token]
+        for packet in packets:
+            self.packets.socket.send(packet)
+
+    def call(self, job: tuple[Any, ...]) -> Any:
+        try:
+            return super().call(job)
+        except self.greenlet.GreenletExit:
+            raise Ignore() from None  # the parent knows the reason, and has the service store it
+
+    def cancel(self, tokens: tuple[int, ...], kind: str, argument: Any) -> None:
+        """Interrupts jobs. `GreenletExit` is no `Exception`, so neither the task nor its automatic retries catch it."""
+        self.waiting.difference_update(tokens)
+        error = SoftTimeLimitExceeded if kind == "soft" else self.greenlet.GreenletExit
+        for token in tokens:
+            if token in self.running:
+                self.library.throw(self.running[token], error())
