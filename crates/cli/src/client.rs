@@ -7,7 +7,7 @@ use celeriac::App;
 use celeriac::cli::options::{GROUPS, Takes};
 
 /// The commands and their descriptions in `--help`.
-pub const COMMANDS: [(&str, &str); 9] = [
+pub const COMMANDS: [(&str, &str); 10] = [
     ("status", "Show the workers that are online"),
     ("inspect", "Ask workers for information"),
     ("control", "Control workers"),
@@ -16,6 +16,7 @@ pub const COMMANDS: [(&str, &str); 9] = [
     ("call", "Call a task by name and print its id"),
     ("result", "Wait for a task and print its result"),
     ("purge", "Erase all messages from task queues"),
+    ("probe", "Check the health of a worker; needs no app and no broker"),
     ("graph", "Print a graph of a worker's steps, for dot; needs no broker"),
 ];
 
@@ -42,7 +43,8 @@ pub fn run(args: &[OsString]) -> Option<ExitCode> {
         options.iter().any(|option| option.starts_with(short) || option.starts_with(long))
     };
     let broker = given("-b", "--broker") || std::env::var_os("CELERY_BROKER_URL").is_some();
-    if given("-A", "--app") && !broker && command != "graph" {
+    let app = given("-A", "--app") || std::env::var_os("CELERY_APP").is_some_and(|name| !name.is_empty());
+    if app && !broker && !matches!(&*command, "graph" | "probe") {
         // Only the app knows its broker, so its own Celery runs the command.
         return None;
     }

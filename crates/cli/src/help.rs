@@ -8,6 +8,7 @@ use clap::Command;
 use crate::client;
 
 const WORKER: (&str, &str) = ("worker", "Run the tasks of a Python Celery app");
+const MULTI: (&str, &str) = ("multi", "Start and stop several workers in the background");
 
 /// The text at the end of `--help`.
 pub const FOOTER: &str = "\
@@ -32,5 +33,5 @@ pub fn rewrite_help(mut args: Vec<OsString>) -> Vec<OsString> {
 }
 
 fn commands() -> impl Iterator<Item = (&'static str, &'static str)> {
-    std::iter::once(WORKER).chain(client::COMMANDS)
+    [WORKER, MULTI].into_iter().chain(client::COMMANDS)
 }

@@ -18,6 +18,7 @@ mod page;
 mod python;
 mod redis;
 mod table;
+mod version;
 
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -32,7 +33,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// Celery's worker, rewritten in Rust.
 #[derive(Debug, Parser)]
-#[command(name = "celeriac", version, arg_required_else_help = true)]
+#[command(name = "celeriac", version = version::VERSION, arg_required_else_help = true)]
 #[command(override_usage = "celeriac [-A APP | -b URL] <COMMAND>", after_help = help::FOOTER)]
 struct Cli {
     /// The Celery app: a module, or module:name.

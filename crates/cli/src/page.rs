@@ -23,11 +23,12 @@ Rust program the same commands for its own tasks.
 ";
 
 const OTHERS: &str = "\
+| `multi` | [Start and stop several workers](multi.md); only `celeriac` has it |
 | `demo`, `redis` | See below; only `celeriac` has them |
 
 With `-A APP`, the app's own Celery runs all other commands, such as `beat`, `shell` and `flower`; `amqp`, `beat`, `graph`,
 `logtool`, `migrate`, `report`, `shell` and `upgrade` need no `-A`. It also runs those that need a broker if neither `-b` nor
-`CELERY_BROKER_URL` names one. There is no `multi`.
+`CELERY_BROKER_URL` names one.
 
 Exit codes: 0: success; 1: failure; 2: invalid command line; 69: no worker replied; 73: a live worker holds the pidfile.
 

@@ -8,6 +8,7 @@
 //! | `setup`, `start_message` | combine the command line with the app's settings |
 //! | `log`, `control`, `shutdown` | connect the worker with the app's logging, remote control and signals |
 //! | `detach`, `init`, `user`, `failover` | background, process 1 of a container, user, several brokers |
+//! | `multi` | starts and stops several workers |
 //! | `celery`, `broker` | every other command |
 
 mod broker;
@@ -18,6 +19,7 @@ mod error;
 mod failover;
 mod init;
 mod log;
+mod multi;
 mod options;
 mod parse;
 mod setup;
@@ -41,10 +43,7 @@ pub fn run(words: &[String]) -> Option<ExitCode> {
     let (at, command) = parse::command(words)?;
     let done = match command {
         "worker" => worker::run(words, at),
-        "multi" => Err(Stop::Usage(
-            "celeriac has no `multi`: start each worker by itself, with systemd or -D, -n and --pidfile."
-                .to_owned(),
-        )),
+        "multi" => multi::run(words, at),
         "demo" | "demo-worker" | "demo-python" | "help" | "redis" => return None,
         other if has_app(&words[..at]) || CELERYS.contains(&other) => celery::run(words, at),
         _ => return None,

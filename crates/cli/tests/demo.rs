@@ -123,7 +123,8 @@ fn what_is_no_command_is_told() {
             .unwrap()
             .into()
     };
-    assert_eq!(run(&["--version"]).stdout, format!("celeriac {}\n", env!("CARGO_PKG_VERSION")));
+    let version = format!("celeriac {} (compatible with Celery 5.", env!("CARGO_PKG_VERSION"));
+    assert!(run(&["--version"]).stdout.starts_with(&version));
     let ended = run(&["nonsense"]);
     assert!(ended.code == Some(2) && ended.stderr.contains("'nonsense'"), "{ended:?}");
 }

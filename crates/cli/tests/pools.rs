@@ -226,16 +226,15 @@ fn a_loss_of_the_connection_cancels_what_is_acknowledged_late_when_the_app_wants
 }
 
 #[test]
-fn green_threads_are_refused_with_a_word_of_what_there_is() {
+fn a_custom_pool_is_refused_with_a_list_of_the_pools() {
     let folder = Folder::new(APP);
     // `--ignore-unsupported` does not help if the pool itself is not supported.
-    let ways = [&[][..], &["--ignore-unsupported"]];
-    for (pool, way) in ["gevent", "eventlet"].into_iter().flat_map(|pool| ways.map(|way| (pool, way))) {
-        let mut command = folder.command(&[&["-A", "proj", "worker", "-P", pool], way].concat());
+    for way in [&[][..], &["--ignore-unsupported"]] {
+        let mut command = folder.command(&[&["-A", "proj", "worker", "-P", "custom"], way].concat());
         let out = command.env("BROKER", "memory://").output().unwrap();
         let told = String::from_utf8_lossy(&out.stderr);
-        let word = format!("pool {pool}: there are asyncio, prefork, solo, spawn, threads");
-        assert!(out.status.code() == Some(1) && told.contains(&word), "{told}");
+        let word = "pool custom: there are asyncio, eventlet, gevent, prefork, solo, spawn, threads";
+        assert!(out.status.code() == Some(1) && told.contains(word), "{told}");
         assert!(told.contains("Error: choose another pool"), "{told}");
     }
 }

@@ -34,7 +34,6 @@ pub fn run(words: &[String], at: usize) -> Result<ExitCode, Stop> {
     let (globals, rest) = words.split_at(at);
     let given = parse::parse(globals).map_err(Stop::Usage)?;
     let python = find_python(given.text("executable").map(Path::new))?;
-    eprintln!("celeriac: {:?} is run by the app's own Celery", rest[0]);
     let error =
         Command::new(&python).args(["-c", PROGRAM]).args(without_interpreter(globals)).args(rest).exec();
     Err(anyhow!("cannot run {}: {error}", python.display()).into())

@@ -15,7 +15,12 @@ use anyhow::{Context, Result};
 use rustix::stdio::{dup2_stderr, dup2_stdin, stdin};
 
 /// The environment variable that marks the process in the background.
-const MARK: &str = "CELERIAC_DETACHED";
+pub const MARK: &str = "CELERIAC_DETACHED";
+
+/// Whether `C_FAKEFORK` keeps the worker in the foreground, as `dryrun` of Celery's init script asks.
+pub fn is_faked() -> bool {
+    env::var_os("C_FAKEFORK").is_some_and(|value| !value.is_empty())
+}
 
 /// Starts the process in the background and waits until its worker has started or failed. Returns the exit
 /// code of this process; `None` in the process in the background. That process reports errors on the standard
@@ -24,6 +29,9 @@ const MARK: &str = "CELERIAC_DETACHED";
 /// # Errors
 /// When a system call fails.
 pub fn detach() -> Result<Option<ExitCode>> {
+    if is_faked() {
+        return Ok(None);
+    }
     if env::var_os(MARK).is_some() {
         // This fails after a restart by SIGHUP, because the process already leads its session.
         let _ = rustix::process::setsid();
@@ -48,6 +56,9 @@ pub fn detach() -> Result<Option<ExitCode>> {
 /// # Errors
 /// When a system call fails.
 pub fn started() -> io::Result<()> {
+    if is_faked() {
+        return Ok(());
+    }
     let nothing = File::options().read(true).write(true).open("/dev/null")?;
     dup2_stderr(&nothing)?;
     // After a restart by SIGHUP, no process waits for this.

@@ -1,5 +1,6 @@
 use celeriac_protocol::{Map, Value};
 
+use super::detach;
 use super::parse::Given;
 
 /// The message that starts the app's process, with the command line (`python/celeriac/options.py` reads it).
@@ -11,7 +12,7 @@ pub fn start_message(given: &Given, words: &[String]) -> Value {
         ("argv", texts(&argv)),
         ("settings", texts(&given.settings)),
         ("user", texts(&given.user)),
-        ("detach", given.flag("detach").into()),
+        ("detach", (given.flag("detach") && !detach::is_faked()).into()),
     ];
     let fixed = fixed.into_iter().map(|(name, value)| (name.to_owned(), value));
     let options = given.app.iter().map(|(name, value)| (name.to_owned(), value.clone()));
