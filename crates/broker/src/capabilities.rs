@@ -38,3 +38,30 @@ pub struct Capabilities {
     /// [`Prefetch::Nothing`](crate::Prefetch::Nothing).
     pub kept_places: bool,
 }
+
+/// What a broker can do unless [`Transport::supports`](crate::Transport::supports) denies it. The queue
+/// services of clouds lack several of these.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Capability {
+    /// Fanout exchanges, which events, remote control, mingle and gossip need.
+    Broadcast,
+    /// Topic exchanges. Without them, declaring one is [`Error::Unsupported`](crate::Error::Unsupported).
+    TopicExchanges,
+    /// An exchange returns a mandatory message that reaches no queue. Gossip by watchers needs this.
+    Returns,
+    /// The broker knows the consumers of a queue, so that queues can be exclusive or end with their last
+    /// consumer.
+    ConsumerTracking,
+    /// Declaring a queue with other arguments than it has is refused.
+    ArgumentChecks,
+    /// Messages are delivered in the order in which they were published, also after they were requeued.
+    Order,
+    /// A message that is delivered again is marked, and no other.
+    RedeliveryMarks,
+    /// The broker counts the messages of a queue. Without this,
+    /// [`queue_len`](crate::Connection::queue_len) is [`Error::Unsupported`](crate::Error::Unsupported).
+    QueueLengths,
+    /// A message may have 10 MiB. Without this, it is [`Error::TooLarge`](crate::Error::TooLarge).
+    LargeMessages,
+}

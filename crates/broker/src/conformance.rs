@@ -14,8 +14,9 @@
 //! | [`lifecycle`] | sessions and connections that close, are dropped, or lose their queue |
 //! | [`load`] | thousands of messages, each delivered once and in order |
 //!
-//! A property that needs one of the [`Capabilities`](crate::Capabilities) checks them first: without it the
-//! property is skipped, or the test expects that the transport refuses the operation.
+//! A property that needs one of the [`Capabilities`](crate::Capabilities) or a
+//! [`Capability`](crate::Capability) checks it first: without it the property is skipped, or the test expects
+//! that the transport refuses the operation.
 //!
 //! No test waits a while to show that nothing is delivered. It waits for a later event instead, by which the
 //! delivery would have arrived. Each test has a deadline, so that a hang is a failure.
@@ -49,6 +50,11 @@ pub trait Fixture: Send + Sync {
     fn counts_sessions(&self) -> bool {
         true
     }
+
+    /// The number of messages for a test that usually sends `usual`. A slow emulator may divide it by up to 20.
+    fn load(&self, usual: usize) -> usize {
+        usual
+    }
 }
 
 /// After this time a test counts as hung.
@@ -58,9 +64,14 @@ pub const DEADLINE: Duration = Duration::from_secs(120);
 /// Creates one test for each property. The argument is an expression that returns a new
 /// [`Fixture`](crate::conformance::Fixture). Each test evaluates it, and it may contain `await`. The calling
 /// crate needs tokio's features `macros`, `rt-multi-thread` and `time`.
+///
+/// After `@optional`, the expression returns an `Option`, and `None` skips the test.
 #[macro_export]
 macro_rules! conformance_suite {
     ($fixture:expr) => {
+        $crate::conformance_suite!(@optional Some($fixture));
+    };
+    (@optional $fixture:expr) => {
         $crate::conformance_suite! { @expand $fixture;
             content: headers_of_every_type, every_property, bodies_of_every_size;
             declaring: redeclaring_changes_nothing, other_arguments_are_refused,
@@ -87,7 +98,7 @@ macro_rules! conformance_suite {
             use super::*;
             $(#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
             async fn $name() {
-                let fixture = $fixture;
+                let Some(fixture) = $fixture else { return };
                 let property = $crate::conformance::$module::$name(&fixture);
                 tokio::time::timeout($crate::conformance::DEADLINE, property).await.expect("hung");
             })+

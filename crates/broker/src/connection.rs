@@ -31,6 +31,11 @@ pub trait Connection: Send + Sync {
         true
     }
 
+    /// Whether a queue can be bound after it was declared. If not, one topology has to contain both.
+    fn binds_existing_queues(&self) -> bool {
+        true
+    }
+
     /// Declares [native delayed delivery](crate::delayed), by which the broker holds messages until their
     /// ETA. `kind` is the type of its queues, unless they exist already. `queues` has queues that exist, with
     /// their exchanges and bindings: each of them receives delayed messages from then on.
@@ -66,7 +71,8 @@ pub trait Connection: Send + Sync {
     /// The number of messages that wait in a queue, without unsettled deliveries.
     ///
     /// # Errors
-    /// [`Error::NotFound`], [`Error::Lost`].
+    /// [`Error::NotFound`], [`Error::Lost`]; [`Error::Unsupported`] without
+    /// [`Capability::QueueLengths`](crate::Capability::QueueLengths).
     async fn queue_len(&self, queue: &str) -> Result<u64, Error>;
 
     /// Deletes the messages that wait in a queue, and returns their number.

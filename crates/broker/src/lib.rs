@@ -6,11 +6,11 @@
 //! | [`Connection`] | declares queues, publishes, opens sessions |
 //! | [`Session`] | consumes queues: deliveries come out of its [`Inbox`], and are settled by their tags |
 //! | [`Topology`] | exchanges, queues and bindings, as data |
-//! | [`Capabilities`] | what a broker may lack |
+//! | [`Capabilities`], [`Capability`] | what a broker may lack |
 //! | `conformance` | the test suite that every transport passes (feature `conformance`) |
 //! | [`MemoryTransport`] | a broker inside the process, for tests and for programs whose client and worker are one |
 //! | [`PublisherConnection`] | the connection that a program publishes over; it reconnects after a loss |
-//! | [`BrokerUrl`], [`Envelope`], [`Death`], [`delayed`], [`IoRuntime`] | parts that several transports share |
+//! | [`BrokerUrl`], [`Envelope`], [`Death`], [`delayed`], [`leased`], [`IoRuntime`] | parts that several transports share |
 //!
 //! No type of a broker's client library appears here.
 
@@ -26,6 +26,7 @@ mod delivery;
 pub mod envelope;
 mod error;
 mod io_runtime;
+pub mod leased;
 pub mod memory;
 mod old_names;
 mod prefetch;
@@ -38,7 +39,7 @@ mod transport;
 pub mod url;
 
 pub use address::{Address, Published};
-pub use capabilities::Capabilities;
+pub use capabilities::{Capabilities, Capability};
 pub use connection::Connection;
 pub use death::{Death, DeathReason};
 pub use delivery::{Delivery, Event, Inbox, Settlement};

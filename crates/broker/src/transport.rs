@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 
-use crate::{Capabilities, Connection, Error};
+use crate::{Capabilities, Capability, Connection, Error};
 
 /// One broker, and how to reach it. It opens nothing before [`connect`](Transport::connect).
 ///
@@ -23,9 +23,10 @@ use crate::{Capabilities, Connection, Error};
 /// 2. **Read the URL.** [`BrokerUrl`](crate::BrokerUrl) splits it and hides the password. Refuse parameters
 ///    that make no sense at once: a worker then ends with a clear message instead of trying to connect again
 ///    and again.
-/// 3. **Declare what the broker lacks** in [`Capabilities`], whose documentation says what is lost without
-///    each of them. These methods are optional too, and have a default: [`Connection::declare_delayed`],
-///    [`Connection::shares_transient_queues`],
+/// 3. **Declare what the broker lacks** in [`Capabilities`] and [`supports`](Transport::supports). Their
+///    documentation says what is lost without each of them.
+///    These methods are optional too, and have a default: [`Connection::declare_delayed`],
+///    [`Connection::shares_transient_queues`], [`Connection::binds_existing_queues`],
 ///    [`Session::exempt_from_prefetch`](crate::Session::exempt_from_prefetch),
 ///    [`Session::counts_by_queue`](crate::Session::counts_by_queue) and
 ///    [`is_reachable`](Transport::is_reachable). [`Connection::bindings`] may return [`Error::Unsupported`].
@@ -37,7 +38,8 @@ use crate::{Capabilities, Connection, Error};
 ///    [`Death`](crate::Death) writes RabbitMQ's `x-death` headers.
 /// 5. **Implement [`Session`](crate::Session)**. [`Prefetch::room`](crate::Prefetch::room) computes how many
 ///    deliveries fit. No message may be lost: until it is settled, the broker has to return it to its queue
-///    when the session, the connection or the process ends, however that happens.
+///    when the session, the connection or the process ends, however that happens. [`leased`](crate::leased)
+///    has the sessions of a broker that hides received messages for a limited time.
 /// 6. **Keep the connection alive** while tasks block the program's threads: run it on an
 ///    [`IoRuntime`](crate::IoRuntime).
 /// 7. **Run the conformance suite.** A `conformance::Fixture` provides an empty broker, or an unused part of
@@ -71,6 +73,11 @@ pub trait Transport: Send + Sync + fmt::Debug {
 
     /// What this broker can do.
     fn capabilities(&self) -> Capabilities;
+
+    /// Whether this broker has a capability that most brokers have. By default, it has all of them.
+    fn supports(&self, _capability: Capability) -> bool {
+        true
+    }
 
     /// Opens a connection.
     ///

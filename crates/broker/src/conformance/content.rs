@@ -5,7 +5,7 @@ use celeriac_protocol::{Map, Message, Properties, Value};
 
 use super::Fixture;
 use super::support::*;
-use crate::{Address, Prefetch};
+use crate::{Address, Capability, Error, Prefetch};
 
 /// Headers of all types that exist in the formats of all brokers.
 pub async fn headers_of_every_type(fixture: &impl Fixture) {
@@ -62,7 +62,11 @@ pub async fn bodies_of_every_size(fixture: &impl Fixture) {
 async fn round_trip(fixture: &impl Fixture, message: Message) {
     let connection = connect(fixture).await;
     let [queue] = queues(fixture, &connection, ["q"]).await;
-    connection.publish(&Address::queue(&queue), message.clone()).await.unwrap();
+    let published = connection.publish(&Address::queue(&queue), message.clone()).await;
+    if message.body.len() >= 10 << 20 && lacks(fixture, Capability::LargeMessages) {
+        return assert!(matches!(published, Err(Error::TooLarge { .. })), "{published:?}");
+    }
+    published.unwrap();
     let mut consumer = Consumer::new(&connection, Prefetch::Session(1), &[&queue]).await;
     let delivery = consumer.next().await;
     consumer.settle(&[crate::Settlement::Ack(delivery.tag)]).await;

@@ -3,8 +3,8 @@
 use super::Fixture;
 use super::support::*;
 use crate::{
-    Binding, Error, Exchange, ExchangeKind, Offset, Prefetch, Queue, QueueKind, Settlement, Subscription,
-    Topology,
+    Binding, Capability, Error, Exchange, ExchangeKind, Offset, Prefetch, Queue, QueueKind, Settlement,
+    Subscription, Topology,
 };
 
 /// Declaring an existing topology again leaves it as it is, with its messages.
@@ -16,11 +16,14 @@ pub async fn redeclaring_changes_nothing(fixture: &impl Fixture) {
     send(&connection, &name, 1).await;
     connection.declare(&topology).await.unwrap();
     connect(fixture).await.declare(&topology).await.unwrap();
-    until_len(&connection, &name, 1).await;
+    until_len(fixture, &connection, &name, 1).await;
 }
 
 /// Other arguments than those of the existing queue or exchange are refused, and the connection stays open.
 pub async fn other_arguments_are_refused(fixture: &impl Fixture) {
+    if lacks(fixture, Capability::ArgumentChecks) {
+        return;
+    }
     let connection = connect(fixture).await;
     let [queue] = queues(fixture, &connection, ["q"]).await;
     let exchange = Exchange::new(fixture.name("x"), ExchangeKind::Direct);
@@ -97,6 +100,9 @@ pub async fn bindings_are_listed(fixture: &impl Fixture) {
 
 /// No other connection can consume an exclusive queue, and it is deleted with its connection.
 pub async fn exclusive_queues_end_with_their_connection(fixture: &impl Fixture) {
+    if lacks(fixture, Capability::ConsumerTracking) {
+        return;
+    }
     let owner = connect(fixture).await;
     let other = connect(fixture).await;
     let name = fixture.name("q");
@@ -115,6 +121,9 @@ pub async fn exclusive_queues_end_with_their_connection(fixture: &impl Fixture) 
 
 /// An auto-delete queue exists until its last consumer ends, also before the first one.
 pub async fn auto_delete_queues_end_with_their_last_consumer(fixture: &impl Fixture) {
+    if lacks(fixture, Capability::ConsumerTracking) {
+        return;
+    }
     let connection = connect(fixture).await;
     let name = fixture.name("q");
     declare_queue(&connection, Queue { auto_delete: true, ..Queue::new(&name) }).await;

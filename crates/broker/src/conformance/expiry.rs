@@ -49,7 +49,7 @@ async fn expires_into_the_dead_letter_exchange(
         assert_eq!(body(&delivery), "late");
         assert_eq!(delivery.message.properties.expiration, None);
     }
-    until_len(&connection, &name, 0).await;
+    until_len(fixture, &connection, &name, 0).await;
 }
 
 /// An unused queue is deleted after its time. While it is consumed, it stays.

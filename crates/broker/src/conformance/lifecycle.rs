@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::Fixture;
 use super::support::*;
-use crate::{Error, Event, Prefetch, Settlement, Subscription};
+use crate::{Capability, Error, Event, Prefetch, Settlement, Subscription};
 
 /// Closing twice is allowed. `closed` returns, and every later call fails with `Lost`.
 pub async fn close_is_idempotent(fixture: &impl Fixture) {
@@ -41,8 +41,8 @@ pub async fn closed_sessions_requeue(fixture: &impl Fixture) {
     first.session.close().await;
     let mut second = Consumer::new(&connection, Prefetch::Session(3), &[&queue]).await;
     let again = second.take(2).await;
-    assert_eq!(again.iter().map(body).collect::<Vec<_>>(), ["0", "2"]);
-    assert!(again.iter().all(|delivery| delivery.redelivered));
+    assert_eq!(ordered(fixture, again.iter().map(body).collect()), ["0", "2"]);
+    again.iter().for_each(|delivery| assert_redelivered(fixture, delivery, true));
 }
 
 /// A connection that closes requeues its unsettled deliveries.
@@ -55,7 +55,7 @@ pub async fn closed_connections_requeue(fixture: &impl Fixture) {
     consumer.next().await;
     connection.close().await;
     let mut again = Consumer::new(&other, Prefetch::Session(1), &[&queue]).await;
-    assert!(again.next().await.redelivered);
+    assert_redelivered(fixture, &again.next().await, true);
 }
 
 /// A connection that is dropped without being closed does the same.
@@ -68,7 +68,7 @@ pub async fn dropped_connections_requeue(fixture: &impl Fixture) {
     consumer.next().await;
     drop((consumer, connection));
     let mut again = Consumer::new(&other, Prefetch::Session(1), &[&queue]).await;
-    assert!(again.next().await.redelivered);
+    assert_redelivered(fixture, &again.next().await, true);
 }
 
 /// After `unsubscribe` nothing more is delivered, and earlier deliveries can still be settled.
@@ -83,7 +83,7 @@ pub async fn unsubscribing_stops_deliveries(fixture: &impl Fixture) {
     send(&connection, &a, 2).await;
     send(&connection, &b, "marker").await;
     assert_eq!(consumer.bodies(1).await, ["marker"]);
-    until_len(&connection, &a, 1).await;
+    until_len(fixture, &connection, &a, 1).await;
     consumer.settle(&[Settlement::AckThrough(2)]).await;
     consumer.session.subscribe(&Subscription::new(&a)).await.unwrap();
     consumer.session.subscribe(&Subscription::new(&a)).await.unwrap();
@@ -108,7 +108,7 @@ pub async fn deleted_queues_cancel_consumers(fixture: &impl Fixture) {
     send(&connection, &b, "goes on").await;
     assert_eq!(consumer.bodies(1).await, ["goes on"]);
     let [again] = queues(fixture, &connection, ["a"]).await;
-    assert_eq!(connection.queue_len(&again).await, Ok(0));
+    assert_empty(fixture, &connection, &again).await;
 }
 
 /// An exclusive consumer keeps others out until it ends.
@@ -117,6 +117,9 @@ pub async fn exclusive_consumer(fixture: &impl Fixture) {
     let [queue] = queues(fixture, &connection, ["q"]).await;
     let alone = Subscription { exclusive: true, ..Subscription::new(&queue) };
     let (first, _inbox) = connection.open_session(Prefetch::Session(1)).await.unwrap();
+    if lacks(fixture, Capability::ConsumerTracking) {
+        return assert_unsupported(first.subscribe(&alone).await);
+    }
     first.subscribe(&alone).await.unwrap();
     let (second, _inbox) = connect(fixture).await.open_session(Prefetch::Session(1)).await.unwrap();
     let result = second.subscribe(&Subscription::new(&queue)).await;
@@ -140,20 +143,20 @@ pub async fn consumers_share_a_queue(fixture: &impl Fixture) {
         consumers.push((Consumer::new(&connection, Prefetch::Session(5), &[&queue]).await, connection));
     }
     let mut seen = BTreeSet::new();
-    for number in 0..200 {
+    for number in 0..fixture.load(200) {
         send(&connection, &queue, number).await;
     }
     let [(one, _first), (two, _second)] = consumers.as_mut_slice() else { panic!("two") };
-    for _ in 0..200 {
+    for _ in 0..fixture.load(200) {
         let (consumer, delivery) = tokio::select! {
             delivery = one.next() => (&*one, delivery),
             delivery = two.next() => (&*two, delivery),
         };
         assert!(seen.insert(body(&delivery)), "twice: {}", body(&delivery));
-        assert!(!delivery.redelivered);
+        assert_redelivered(fixture, &delivery, false);
         consumer.settle(&[Settlement::Ack(delivery.tag)]).await;
     }
-    assert_eq!(connection.queue_len(&queue).await, Ok(0));
+    assert_empty(fixture, &connection, &queue).await;
 }
 
 /// Deliveries without acknowledgements take no slots and are not requeued.
@@ -167,7 +170,7 @@ pub async fn without_acknowledgements(fixture: &impl Fixture) {
     session.subscribe(&Subscription { no_ack: true, ..Subscription::new(&queue) }).await.unwrap();
     let mut consumer = Consumer { session, inbox };
     let expected: Vec<String> = (0..20).map(|number| number.to_string()).collect();
-    assert_eq!(consumer.bodies(20).await, expected);
+    assert_eq!(ordered(fixture, consumer.bodies(20).await), expected);
     consumer.session.close().await;
     send(&connection, &queue, "marker").await;
     let mut again = Consumer::new(&connection, Prefetch::Session(9), &[&queue]).await;
@@ -190,7 +193,7 @@ pub async fn abandoned_calls_are_harmless(fixture: &impl Fixture) {
     consumer.session.subscribe(&Subscription::new(&other)).await.unwrap();
     send(&connection, &other, "n").await;
     assert_eq!(consumer.bodies(1).await, ["n"]);
-    assert_eq!(connection.queue_len(&queue).await, Ok(0));
+    assert_empty(fixture, &connection, &queue).await;
 }
 
 /// Starts a call, and drops it at its first `await` that waits.

@@ -52,14 +52,15 @@ pub async fn per_queue(fixture: &impl Fixture) {
 
 /// No limit.
 pub async fn unlimited(fixture: &impl Fixture) {
+    let count = fixture.load(500);
     let connection = connect(fixture).await;
     let [queue] = queues(fixture, &connection, ["q"]).await;
-    for number in 0..500 {
+    for number in 0..count {
         send(&connection, &queue, number).await;
     }
     let mut consumer = Consumer::new(&connection, Prefetch::Unlimited, &[&queue]).await;
-    let expected: Vec<String> = (0..500).map(|number| number.to_string()).collect();
-    assert_eq!(consumer.bodies(500).await, expected);
+    let expected: Vec<String> = (0..count).map(|number| number.to_string()).collect();
+    assert_eq!(ordered(fixture, consumer.bodies(count).await), expected);
 }
 
 /// An acknowledged delivery can keep its slot. It is not delivered again.
@@ -129,7 +130,7 @@ pub async fn changed(fixture: &impl Fixture) {
     consumer.take(2).await;
     consumer.session.set_prefetch(Prefetch::Session(5)).await.unwrap();
     consumer.take(3).await;
-    until_len(&connection, &queue, 5).await;
+    until_len(fixture, &connection, &queue, 5).await;
     consumer.session.set_prefetch(Prefetch::Session(1)).await.unwrap();
     consumer.settle(&[Settlement::AckThrough(5)]).await;
     consumer.take(1).await;
@@ -151,15 +152,15 @@ pub async fn exempt(fixture: &impl Fixture) {
         return;
     }
     let one = consumer.take(2).await.swap_remove(0);
-    until_len(&connection, &queue, 16).await;
+    until_len(fixture, &connection, &queue, 16).await;
     assert!(consumer.session.exempt_from_prefetch(&[(one.queue.clone(), 1)]).await.unwrap());
     consumer.take(1).await;
-    until_len(&connection, &queue, 15).await;
+    until_len(fixture, &connection, &queue, 15).await;
     let counting = [(waiting[0].queue.clone(), -2), (one.queue.clone(), -1)];
     assert!(consumer.session.exempt_from_prefetch(&counting).await.unwrap());
     consumer.settle(&[Settlement::AckThrough(5)]).await;
     consumer.take(2).await;
-    until_len(&connection, &queue, 13).await;
+    until_len(fixture, &connection, &queue, 13).await;
 }
 
 /// The deliveries of a queue count for the session when the limit changes from each queue to the session, and
@@ -174,7 +175,7 @@ pub async fn per_queue_then_per_session(fixture: &impl Fixture) {
     consumer.take(2).await;
     consumer.session.set_prefetch(Prefetch::Session(5)).await.unwrap();
     consumer.take(3).await;
-    until_len(&connection, &queue, 5).await;
+    until_len(fixture, &connection, &queue, 5).await;
     consumer.settle(&[Settlement::AckThrough(5)]).await;
     consumer.take(5).await;
     consumer.settle(&[Settlement::AckThrough(10)]).await;
@@ -183,5 +184,5 @@ pub async fn per_queue_then_per_session(fixture: &impl Fixture) {
         send(&connection, &queue, number).await;
     }
     consumer.take(1).await;
-    until_len(&connection, &queue, 1).await;
+    until_len(fixture, &connection, &queue, 1).await;
 }

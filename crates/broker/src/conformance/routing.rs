@@ -5,7 +5,8 @@ use std::sync::Arc;
 use super::Fixture;
 use super::support::*;
 use crate::{
-    Address, Binding, Connection, Exchange, ExchangeKind, Prefetch, Published, Queue, Settlement, Topology,
+    Address, Binding, Capability, Connection, Exchange, ExchangeKind, Prefetch, Published, Queue, Settlement,
+    Topology,
 };
 
 /// The default exchange takes the routing key for the name of a queue.
@@ -18,7 +19,7 @@ pub async fn default_exchange(fixture: &impl Fixture) {
     let delivery = consumer.next().await;
     assert_eq!((body(&delivery).as_str(), delivery.tag, delivery.redelivered), ("for a", 1, false));
     assert_eq!((delivery.exchange.as_str(), &delivery.routing_key, &*delivery.queue), ("", &a, a.as_str()));
-    until_len(&connection, &b, 1).await;
+    until_len(fixture, &connection, &b, 1).await;
 }
 
 /// A direct exchange compares the routing key with the binding key.
@@ -35,12 +36,17 @@ pub async fn direct(fixture: &impl Fixture) {
     assert_eq!(consumer.bodies(1).await, ["red"]);
     let mut other = Consumer::new(&connection, Prefetch::Unlimited, &[&blue]).await;
     assert_eq!(other.bodies(1).await, ["blue"]);
-    assert_eq!(connection.queue_len(&red).await, Ok(0));
-    assert_eq!(connection.queue_len(&blue).await, Ok(0));
+    assert_empty(fixture, &connection, &red).await;
+    assert_empty(fixture, &connection, &blue).await;
 }
 
 /// A topic exchange matches patterns of words.
 pub async fn topic(fixture: &impl Fixture) {
+    if lacks(fixture, Capability::TopicExchanges) {
+        let exchanges = vec![Exchange::new(fixture.name("x"), ExchangeKind::Topic)];
+        let topology = Topology { exchanges, ..Topology::default() };
+        return assert_unsupported(connect(fixture).await.declare(&topology).await);
+    }
     let (connection, x, [star, hash, exact]) = bound_queues(
         fixture,
         ExchangeKind::Topic,
@@ -55,13 +61,17 @@ pub async fn topic(fixture: &impl Fixture) {
     ] {
         let mut consumer = Consumer::new(&connection, Prefetch::Unlimited, &[&queue]).await;
         assert_eq!(consumer.bodies(expected.len()).await, expected);
-        assert_eq!(connection.queue_len(&queue).await, Ok(0));
+        assert_empty(fixture, &connection, &queue).await;
     }
 }
 
 /// A fanout exchange reaches all bound queues, whatever the keys, also those that another process has bound.
 pub async fn fanout(fixture: &impl Fixture) {
-    if !fixture.transport().capabilities().fanout_queues {
+    if lacks(fixture, Capability::Broadcast) {
+        return;
+    }
+    // A broker that does not know who consumes keeps the messages for each queue.
+    if !fixture.transport().capabilities().fanout_queues && !lacks(fixture, Capability::ConsumerTracking) {
         return fanout_to_listeners(fixture).await;
     }
     let (connection, x, [a, b]) = bound_queues(fixture, ExchangeKind::Fanout, [("a", "k"), ("b", "")]).await;
@@ -69,8 +79,9 @@ pub async fn fanout(fixture: &impl Fixture) {
     let mut consumer = Consumer::new(&connection, Prefetch::Unlimited, &[&a]).await;
     publish(&connect(fixture).await, &x, &["one", "two"]).await;
     assert_eq!(consumer.bodies(2).await, ["one", "two"]);
-    until_len(&connection, &b, 2).await;
-    assert_eq!(connection.queue_len(&unbound).await, Ok(0));
+    until_len(fixture, &connection, &b, 2).await;
+    assert_eq!(Consumer::new(&connection, Prefetch::Unlimited, &[&b]).await.bodies(2).await, ["one", "two"]);
+    assert_empty(fixture, &connection, &unbound).await;
 }
 
 /// Without `fanout_queues`, it reaches all sessions that consume at that moment and whose binding key
@@ -121,6 +132,9 @@ async fn fanout_to_listeners(fixture: &impl Fixture) {
 
 /// A queue receives a message once, even if several of its bindings match.
 pub async fn one_copy_per_queue(fixture: &impl Fixture) {
+    if lacks(fixture, Capability::TopicExchanges) {
+        return;
+    }
     let (connection, x, [queue, _]) =
         bound_queues(fixture, ExchangeKind::Topic, [("a", "worker.#"), ("a", "#")]).await;
     publish(&connection, &x, &["worker.online", "end"]).await;
@@ -133,11 +147,13 @@ pub async fn mandatory(fixture: &impl Fixture) {
     let (connection, x, [queue]) = bound_queues(fixture, ExchangeKind::Direct, [("a", "red")]).await;
     let publish = async |address: Address| connection.publish(&address, message("m")).await.unwrap();
     assert_eq!(publish(Address::exchange(&x, "red").mandatory()).await, Published::Accepted);
-    assert_eq!(publish(Address::exchange(&x, "green").mandatory()).await, Published::Returned);
+    let unroutable =
+        if lacks(fixture, Capability::Returns) { Published::Accepted } else { Published::Returned };
+    assert_eq!(publish(Address::exchange(&x, "green").mandatory()).await, unroutable);
     assert_eq!(publish(Address::exchange(&x, "green")).await, Published::Accepted);
     assert_eq!(publish(Address::queue(fixture.name("none")).mandatory()).await, Published::Returned);
     assert_eq!(publish(Address::queue(fixture.name("none"))).await, Published::Accepted);
-    until_len(&connection, &queue, 1).await;
+    until_len(fixture, &connection, &queue, 1).await;
     let missing = connection.publish(&Address::exchange(fixture.name("none"), "red"), message("m")).await;
     assert!(missing.is_err(), "{missing:?}");
     assert_eq!(publish(Address::exchange(&x, "red").mandatory()).await, Published::Accepted);
@@ -147,6 +163,9 @@ pub async fn mandatory(fixture: &impl Fixture) {
 /// connection has ended, mandatory messages for these keys are returned. The next reader that binds the same
 /// keys receives them.
 pub async fn mailboxes(fixture: &impl Fixture) {
+    if lacks(fixture, Capability::ConsumerTracking) {
+        return;
+    }
     let connection = connect(fixture).await;
     let exchange = fixture.name("x");
     let mailbox = |name: &str, keys: &[&str]| Topology {
@@ -203,12 +222,19 @@ async fn bound_queues<const N: usize>(
     bindings: [(&str, &str); N],
 ) -> (Arc<dyn Connection>, String, [String; N]) {
     let connection = connect(fixture).await;
-    let names = queues(fixture, &connection, bindings.map(|(queue, _)| queue)).await;
+    let names = bindings.map(|(queue, _)| fixture.name(queue));
+    let mut queues = names.iter().map(Queue::new).collect();
+    if connection.binds_existing_queues() {
+        connection
+            .declare(&Topology { queues: std::mem::take(&mut queues), ..Topology::default() })
+            .await
+            .unwrap();
+    }
     let exchange = fixture.name("x");
     let topology = Topology {
         exchanges: vec![Exchange::new(&exchange, kind)],
         bindings: bindings.map(|(queue, key)| Binding::new(fixture.name(queue), &exchange, key)).into(),
-        ..Topology::default()
+        queues,
     };
     connection.declare(&topology).await.unwrap();
     (connection, exchange, names)

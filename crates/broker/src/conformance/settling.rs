@@ -19,8 +19,8 @@ pub async fn acks_are_final(fixture: &impl Fixture) {
     consumer.settle(&[Settlement::Ack(3)]).await;
     consumer.session.close().await;
     let mut again = Consumer::new(&connection, Prefetch::Session(6), &[&queue]).await;
-    assert_eq!(again.bodies(3).await, ["1", "3", "5"]);
-    until_len(&connection, &queue, 0).await;
+    assert_eq!(ordered(fixture, again.bodies(3).await), ["1", "3", "5"]);
+    until_len(fixture, &connection, &queue, 0).await;
 }
 
 /// `AckThrough` settles all lower tags, of all queues, and no higher one.
@@ -43,8 +43,8 @@ pub async fn ack_through_several_queues(fixture: &impl Fixture) {
     kept.sort();
     found.sort();
     assert_eq!(found, kept);
-    until_len(&connection, &a, 0).await;
-    until_len(&connection, &b, 0).await;
+    until_len(fixture, &connection, &a, 0).await;
+    until_len(fixture, &connection, &b, 0).await;
 }
 
 /// A requeued message is delivered again and marked as redelivered.
@@ -55,13 +55,14 @@ pub async fn requeued_is_redelivered(fixture: &impl Fixture) {
     let mut consumer = Consumer::new(&connection, Prefetch::Session(1), &[&queue]).await;
     for tag in 1..=3 {
         let delivery = consumer.next().await;
-        assert_eq!((delivery.tag, delivery.redelivered), (tag, tag > 1));
+        assert_eq!(delivery.tag, tag);
+        assert_redelivered(fixture, &delivery, tag > 1);
         assert_eq!((body(&delivery).as_str(), &delivery.routing_key), ("m", &queue));
         consumer.settle(&[Settlement::Requeue(tag)]).await;
     }
     let last = consumer.next().await;
     consumer.settle(&[Settlement::Ack(last.tag)]).await;
-    until_len(&connection, &queue, 0).await;
+    until_len(fixture, &connection, &queue, 0).await;
 }
 
 /// Without a dead-letter exchange, a rejected message is deleted.
@@ -139,11 +140,11 @@ pub async fn purge_counts(fixture: &impl Fixture) {
     }
     let mut consumer = Consumer::new(&connection, Prefetch::Session(2), &[&queue]).await;
     consumer.take(2).await;
-    until_len(&connection, &queue, 3).await;
+    until_len(fixture, &connection, &queue, 3).await;
     assert_eq!(connection.purge(&queue).await, Ok(3));
-    assert_eq!(connection.queue_len(&queue).await, Ok(0));
+    assert_empty(fixture, &connection, &queue).await;
     consumer.session.close().await;
-    until_len(&connection, &queue, 2).await;
+    until_len(fixture, &connection, &queue, 2).await;
 }
 
 /// Messages with a higher priority are delivered first, those with the same one in their order. A priority

@@ -6,8 +6,8 @@ use celeriac_protocol::Message;
 
 use super::Fixture;
 use crate::{
-    Address, Connection, Delivery, Error, Event, Inbox, Prefetch, Published, Queue, Session, Settlement,
-    Subscription, Topology,
+    Address, Capability, Connection, Delivery, Error, Event, Inbox, Prefetch, Published, Queue, Session,
+    Settlement, Subscription, Topology,
 };
 
 /// A session with its inbox.
@@ -57,8 +57,38 @@ pub async fn until_gone(connection: &Arc<dyn Connection>, queue: &str) {
     until(|| async { matches!(connection.queue_len(queue).await, Err(Error::NotFound(_))) }).await;
 }
 
-pub async fn until_len(connection: &Arc<dyn Connection>, queue: &str, len: u64) {
+pub async fn until_len(fixture: &impl Fixture, connection: &Arc<dyn Connection>, queue: &str, len: u64) {
+    if lacks(fixture, Capability::QueueLengths) {
+        return assert_unsupported(connection.queue_len(queue).await);
+    }
     until(|| async { connection.queue_len(queue).await == Ok(len) }).await;
+}
+
+pub async fn assert_empty(fixture: &impl Fixture, connection: &Arc<dyn Connection>, queue: &str) {
+    if lacks(fixture, Capability::QueueLengths) {
+        return assert_eq!(connection.purge(queue).await, Ok(0));
+    }
+    assert_eq!(connection.queue_len(queue).await, Ok(0));
+}
+
+pub fn lacks(fixture: &impl Fixture, capability: Capability) -> bool {
+    !fixture.transport().supports(capability)
+}
+
+pub fn assert_unsupported<T: std::fmt::Debug>(result: Result<T, Error>) {
+    assert!(matches!(result, Err(Error::Unsupported { .. })), "{result:?}");
+}
+
+pub fn assert_redelivered(fixture: &impl Fixture, delivery: &Delivery, expected: bool) {
+    assert!(delivery.redelivered == expected || lacks(fixture, Capability::RedeliveryMarks), "{delivery:?}");
+}
+
+/// Sorts bodies that are numbers, if the broker keeps no order.
+pub fn ordered(fixture: &impl Fixture, mut bodies: Vec<String>) -> Vec<String> {
+    if lacks(fixture, Capability::Order) {
+        bodies.sort_by_key(|body| body.parse::<u64>().ok());
+    }
+    bodies
 }
 
 pub fn body(delivery: &Delivery) -> String {

@@ -1,0 +1,28 @@
+//! The parts that are common to brokers whose deliveries are leases, such as Amazon SQS and Google Pub/Sub.
+//!
+//! Such a broker hides a received message for some time, and delivers it again unless the receiver deletes it
+//! or extends the lease. It has no sessions, tags or prefetch limits. A transport implements [`LeasedQueue`],
+//! and [`Sessions`] adds the rest:
+//!
+//! ```text
+//!  receive ─▶ waiting ── a slot is free ─▶ held ── Ack, Keep ─▶ delete; Reject ─▶ reject
+//!                │                          │ │
+//!                │ no slot for a second     │ └─ a third of the lease has passed ─▶ extend
+//!                ▼                          │
+//!             release ◀── Requeue, close ───┘
+//! ```
+//!
+//! [`Routes`] has the exchanges of a broker that has none.
+
+mod driver;
+mod ledger;
+mod outbox;
+mod queue;
+mod routes;
+mod session;
+mod sessions;
+mod source;
+
+pub use queue::{Demand, Leased, LeasedQueue, LeasedQueues, Terms};
+pub use routes::Routes;
+pub use sessions::Sessions;

@@ -1,0 +1,212 @@
+//! The task of a session: it carries out what the ledger decides.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::{mpsc, oneshot, watch};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep_until, timeout};
+
+use super::ledger::Ledger;
+use super::outbox::Change;
+use super::queue::{Demand, DemandId, Leased, LeasedQueue};
+use super::source::Source;
+use crate::{Error, Event, Prefetch, Settlement, Subscription};
+
+/// Why the connection has ended; `None` while it is open.
+pub(super) type Ended = watch::Sender<Option<Error>>;
+
+/// Ends the connection. The first reason stays.
+pub(super) fn end(ended: &Ended, reason: Error) {
+    ended.send_modify(|first| *first = first.take().or(Some(reason)));
+}
+
+pub(super) enum Command {
+    Subscribe(Subscription, Arc<dyn LeasedQueue>),
+    /// The sender is dropped when this is done.
+    Unsubscribe(String, oneshot::Sender<()>),
+    SetPrefetch(Prefetch),
+    Settle(Vec<Settlement>),
+    Close,
+}
+
+/// A call to the transport.
+enum Call {
+    Receive(DemandId),
+    Change(u64, Change),
+    Unsubscribed,
+}
+
+pub(super) struct Driver {
+    ledger: Ledger,
+    events: mpsc::UnboundedSender<Event>,
+    calls: JoinSet<(Call, Result<(), Error>)>,
+    supplies: mpsc::UnboundedSender<(DemandId, Vec<Leased>)>,
+    supplied: mpsc::UnboundedReceiver<(DemandId, Vec<Leased>)>,
+    /// Numbers sources and demands.
+    counter: u64,
+}
+
+impl Driver {
+    pub fn new(prefetch: Prefetch, events: mpsc::UnboundedSender<Event>) -> Self {
+        let (supplies, supplied) = mpsc::unbounded_channel();
+        Driver {
+            ledger: Ledger::new(prefetch),
+            events,
+            calls: JoinSet::new(),
+            supplies,
+            supplied,
+            counter: 0,
+        }
+    }
+
+    /// Serves the session until it or its connection ends. Then it releases what the session holds.
+    pub async fn run(
+        mut self,
+        mut commands: mpsc::UnboundedReceiver<Command>,
+        ended: Ended,
+        close_timeout: Duration,
+    ) {
+        let mut connection = ended.subscribe();
+        loop {
+            if let Some(reason) = connection.borrow_and_update().clone() {
+                let _ = self.events.send(Event::Lost(reason));
+                break;
+            }
+            self.act();
+            tokio::select! {
+                command = commands.recv() => match command {
+                    None | Some(Command::Close) => break,
+                    Some(command) => self.obey(command),
+                },
+                outcome = self.progress() => outcome.unwrap_or_else(|error| end(&ended, error)),
+                _ = connection.changed() => {}
+            }
+        }
+        // Settlements that were accepted before the end still count.
+        commands.close();
+        while let Ok(command) = commands.try_recv() {
+            self.obey(command);
+        }
+        let _ = timeout(close_timeout, self.close()).await;
+    }
+
+    async fn close(&mut self) {
+        let subscribed = self.ledger.sources.values().filter(|source| source.is_subscribed);
+        let queues: Vec<_> = subscribed.map(|source| source.queue.clone()).collect();
+        self.ledger.close();
+        self.act();
+        while !self.calls.is_empty() {
+            // A lease that cannot be released expires.
+            let _ = self.progress().await;
+            self.act();
+        }
+        for queue in queues {
+            queue.unsubscribed().await;
+        }
+    }
+
+    fn obey(&mut self, command: Command) {
+        match command {
+            Command::Subscribe(subscription, queue) => {
+                if self.ledger.subscribed(&subscription.queue).is_none() {
+                    self.counter += 1;
+                    self.ledger
+                        .sources
+                        .insert(self.counter, Source::new(&subscription, queue, Instant::now()));
+                }
+            }
+            Command::Unsubscribe(name, done) => {
+                let Some(source) = self.ledger.subscribed(&name) else { return };
+                source.unsubscribe();
+                let queue = source.queue.clone();
+                self.calls.spawn(async move {
+                    queue.unsubscribed().await;
+                    drop(done);
+                    (Call::Unsubscribed, Ok(()))
+                });
+            }
+            Command::SetPrefetch(prefetch) => self.ledger.prefetch = prefetch,
+            Command::Settle(settlements) => settlements.into_iter().for_each(|one| self.ledger.settle(one)),
+            Command::Close => {}
+        }
+    }
+
+    /// Delivers messages, and starts the calls that are due.
+    fn act(&mut self) {
+        let now = Instant::now();
+        self.ledger.sources.retain(|_, source| !source.is_finished());
+        self.ledger.sources.values_mut().for_each(|source| source.advance(now));
+        while let Some(delivery) = self.ledger.next_delivery() {
+            let _ = self.events.send(Event::Delivery(delivery));
+        }
+        for (&key, source) in &mut self.ledger.sources {
+            while let Some((change, receipts)) = source.outbox.start(&source.terms) {
+                let (queue, lease) = (source.queue.clone(), source.terms.lease);
+                self.calls.spawn(async move {
+                    let outcome = match change {
+                        Change::Extend => queue.extend(&receipts, lease).await,
+                        Change::Delete => queue.delete(&receipts).await,
+                        Change::Reject => queue.reject(&receipts).await,
+                        Change::Release => queue.extend(&receipts, Duration::ZERO).await,
+                    };
+                    (Call::Change(key, change), outcome)
+                });
+            }
+        }
+        while let Some((key, count)) = self.ledger.next_demand()
+            && let Some(source) = self.ledger.sources.get_mut(&key)
+        {
+            self.counter += 1;
+            let id = DemandId { source: key, number: self.counter };
+            let withdrawn = source.open_demand(id.number, count, now);
+            let demand = Demand { id, count, supplies: self.supplies.clone(), withdrawn };
+            let queue = source.queue.clone();
+            self.calls.spawn(async move { (Call::Receive(id), queue.receive(&demand).await) });
+        }
+    }
+
+    /// Waits for messages, the end of a call or a deadline. It is safe to cancel.
+    async fn progress(&mut self) -> Result<(), Error> {
+        let deadline = self.ledger.sources.values().filter_map(Source::deadline).min();
+        tokio::select! {
+            Some((id, messages)) = self.supplied.recv() => self.on_supply(id, messages),
+            Some(joined) = self.calls.join_next() => {
+                let (call, outcome) = joined.map_err(|panic| Error::Lost(panic.to_string()))?;
+                return self.on_return(call, outcome);
+            }
+            () = sleep_until(deadline.unwrap_or_else(Instant::now)), if deadline.is_some() => {}
+        }
+        Ok(())
+    }
+
+    fn on_supply(&mut self, id: DemandId, messages: Vec<Leased>) {
+        if let Some(source) = self.ledger.sources.get_mut(&id.source) {
+            source.supply(id.number, messages, Instant::now());
+        }
+    }
+
+    fn on_return(&mut self, call: Call, outcome: Result<(), Error>) -> Result<(), Error> {
+        // The messages of a call count before its end.
+        while let Ok((id, messages)) = self.supplied.try_recv() {
+            self.on_supply(id, messages);
+        }
+        let is_deleted = matches!(outcome, Err(Error::NotFound(_)));
+        match call {
+            Call::Receive(id) => {
+                if let Some(source) = self.ledger.sources.get_mut(&id.source) {
+                    source.close_demand(id.number);
+                    if is_deleted && source.is_subscribed {
+                        source.unsubscribe();
+                        let _ = self.events.send(Event::Cancelled { queue: source.name.to_string() });
+                    }
+                }
+            }
+            Call::Change(key, change) => {
+                self.ledger.sources.entry(key).and_modify(|source| source.outbox.finish(change));
+            }
+            Call::Unsubscribed => {}
+        }
+        if is_deleted { Ok(()) } else { outcome }
+    }
+}

@@ -1,0 +1,123 @@
+//! The tags and slots of a session, and how its queues share them. No I/O.
+
+use std::collections::BTreeMap;
+
+use super::outbox::Change;
+use super::queue::Leased;
+use super::source::{Lease, Source};
+use crate::{Delivery, Envelope, Prefetch, Settlement};
+
+pub(super) struct Ledger {
+    pub prefetch: Prefetch,
+    pub sources: BTreeMap<u64, Source>,
+    /// By tag.
+    slots: BTreeMap<u64, Slot>,
+    last_tag: u64,
+}
+
+struct Slot {
+    source: u64,
+    /// `None` after [`Settlement::Keep`].
+    message_id: Option<String>,
+}
+
+impl Ledger {
+    pub fn new(prefetch: Prefetch) -> Self {
+        Ledger { prefetch, sources: BTreeMap::new(), slots: BTreeMap::new(), last_tag: 0 }
+    }
+
+    pub fn subscribed(&mut self, queue: &str) -> Option<&mut Source> {
+        self.sources.values_mut().find(|source| source.is_subscribed && *source.name == *queue)
+    }
+
+    /// Gives a slot to the message that has waited longest.
+    pub fn next_delivery(&mut self) -> Option<Delivery> {
+        loop {
+            let fits =
+                |source: &Source| source.no_ack || self.prefetch.room(self.slots.len(), source.slots) > 0;
+            let ready =
+                self.sources.iter_mut().filter(|(_, source)| !source.waiting.is_empty() && fits(source));
+            let (key, source) =
+                ready.min_by_key(|(_, source)| source.waiting.front().map(|(since, _)| *since))?;
+            let (since, Leased { id, receipt, envelope }) = source.waiting.pop_front()?;
+            let tag = self.last_tag + 1;
+            if source.no_ack {
+                source.outbox.push(Change::Delete, receipt);
+            } else if source.leases.insert(id.clone(), Lease { receipt, since }).is_some() {
+                // Two copies of one message were waiting.
+                continue;
+            } else {
+                source.slots += 1;
+                self.slots.insert(tag, Slot { source: *key, message_id: Some(id) });
+            }
+            self.last_tag = tag;
+            let Envelope { message, exchange, routing_key, redelivered, .. } = envelope;
+            return Some(Delivery {
+                tag,
+                redelivered,
+                exchange,
+                routing_key,
+                queue: source.name.clone(),
+                message,
+            });
+        }
+    }
+
+    /// The queue to ask next, and for how many messages.
+    pub fn next_demand(&self) -> Option<(u64, usize)> {
+        let reserved: usize = self.sources.values().map(Source::reserved).sum();
+        let asking = || self.sources.iter().filter(|(_, source)| source.may_demand());
+        let shares = match self.prefetch {
+            Prefetch::Session(_) => asking().filter(|(_, source)| source.is_busy).count().max(1),
+            _ => 1,
+        };
+        let demands = asking().filter_map(|(key, source)| {
+            let taken = self.slots.len() + reserved - source.reserved() + source.expected();
+            let count = match self.prefetch.room(taken, source.slots + source.expected()) {
+                room if room == usize::MAX || source.no_ack => source.terms.unlimited_batch,
+                room => room.div_ceil(shares).min(source.terms.receive_batch),
+            };
+            (count > 0).then_some((source.turn, *key, count))
+        });
+        demands.min().map(|(_, key, count)| (key, count))
+    }
+
+    /// Unknown tags are ignored.
+    pub fn settle(&mut self, settlement: Settlement) {
+        match settlement {
+            Settlement::Reject(tag) => self.free(tag, Change::Reject),
+            Settlement::Ack(tag) => self.free(tag, Change::Delete),
+            Settlement::Requeue(tag) => self.free(tag, Change::Release),
+            Settlement::Keep(tag) => self.end_lease(tag, Change::Delete),
+            Settlement::AckThrough(last) => self.free_through(last, Change::Delete),
+        }
+    }
+
+    /// Ends all subscriptions, and releases all messages.
+    pub fn close(&mut self) {
+        self.free_through(u64::MAX, Change::Release);
+        self.sources.values_mut().for_each(Source::unsubscribe);
+    }
+
+    fn free_through(&mut self, last: u64, change: Change) {
+        while let Some((&tag, _)) = self.slots.range(..=last).next() {
+            self.free(tag, change);
+        }
+    }
+
+    fn free(&mut self, tag: u64, change: Change) {
+        self.end_lease(tag, change);
+        if let Some(source) = self.slots.remove(&tag).and_then(|slot| self.sources.get_mut(&slot.source)) {
+            source.slots -= 1;
+        }
+    }
+
+    fn end_lease(&mut self, tag: u64, change: Change) {
+        if let Some(slot) = self.slots.get_mut(&tag)
+            && let Some(source) = self.sources.get_mut(&slot.source)
+            && let Some(lease) = slot.message_id.take().and_then(|id| source.leases.remove(&id))
+        {
+            source.outbox.push(change, lease.receipt);
+        }
+    }
+}

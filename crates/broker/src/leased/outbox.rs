@@ -1,0 +1,62 @@
+//! The receipts of one queue that wait to be sent to the broker, in batches.
+
+use std::collections::VecDeque;
+
+use super::queue::Terms;
+
+/// What happens to a lease.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Change {
+    Extend,
+    Delete,
+    Reject,
+    Release,
+}
+
+const BY_URGENCY: [Change; 4] = [Change::Extend, Change::Delete, Change::Reject, Change::Release];
+
+/// The receipts and the number of running requests, for each [`Change`].
+#[derive(Default)]
+pub(super) struct Outbox {
+    receipts: [VecDeque<String>; 4],
+    running: [usize; 4],
+}
+
+impl Outbox {
+    pub fn push(&mut self, change: Change, receipt: String) {
+        self.receipts[change as usize].push_back(receipt);
+    }
+
+    /// The next request, if one may start. It counts as running until [`finish`](Self::finish).
+    pub fn start(&mut self, terms: &Terms) -> Option<(Change, Vec<String>)> {
+        if self.running.iter().sum::<usize>() >= terms.settlers {
+            return None;
+        }
+        let change = BY_URGENCY.into_iter().find(|change| !self.receipts[*change as usize].is_empty())?;
+        // An extension that arrives after the release would hide the message again.
+        if matches!(change, Change::Reject | Change::Release) && self.has(Change::Extend) {
+            return None;
+        }
+        self.running[change as usize] += 1;
+        let receipts = &mut self.receipts[change as usize];
+        Some((change, receipts.drain(..receipts.len().min(terms.settle_batch)).collect()))
+    }
+
+    pub fn finish(&mut self, change: Change) {
+        self.running[change as usize] -= 1;
+    }
+
+    /// Whether such a change waits or runs.
+    pub fn has(&self, change: Change) -> bool {
+        self.running[change as usize] > 0 || !self.receipts[change as usize].is_empty()
+    }
+
+    pub fn is_idle(&self) -> bool {
+        !BY_URGENCY.into_iter().any(|change| self.has(change))
+    }
+
+    /// Whether the broker settles more slowly than it delivers. Receiving then pauses.
+    pub fn is_behind(&self, terms: &Terms) -> bool {
+        self.receipts.iter().map(VecDeque::len).sum::<usize>() > terms.settle_batch * terms.settlers
+    }
+}

@@ -1,0 +1,92 @@
+//! The sessions of a connection, and its end.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::runtime::Handle;
+use tokio::sync::{mpsc, watch};
+
+use super::driver::{Driver, Ended, end};
+use super::queue::LeasedQueues;
+use super::session::LeasedSession;
+use crate::{Error, Inbox, Prefetch, Session};
+
+/// The sessions of one [`Connection`](crate::Connection). They support
+/// [`kept_places`](crate::Capabilities::kept_places), and close when this is dropped.
+pub struct Sessions {
+    transport: &'static str,
+    runtime: Handle,
+    queues: Arc<dyn LeasedQueues>,
+    close_timeout: Duration,
+    ended: Ended,
+    /// The task of each session holds a receiver.
+    running: watch::Sender<()>,
+}
+
+impl Sessions {
+    /// `transport` is the name for errors. All calls of `queues` run on `runtime`. A session that closes waits
+    /// at most `close_timeout` for its last requests.
+    pub fn new(
+        transport: &'static str,
+        runtime: Handle,
+        queues: Arc<dyn LeasedQueues>,
+        close_timeout: Duration,
+    ) -> Self {
+        let (ended, running) = (Ended::new(None), watch::Sender::new(()));
+        Sessions { transport, runtime, queues, close_timeout, ended, running }
+    }
+
+    /// Opens a session.
+    ///
+    /// # Errors
+    /// Those of [`check`](Self::check).
+    pub fn open(&self, prefetch: Prefetch) -> Result<(Arc<dyn Session>, Inbox), Error> {
+        self.check()?;
+        let (events, inbox) = mpsc::unbounded_channel();
+        let (commands, received) = mpsc::unbounded_channel();
+        let running = watch::Sender::new(());
+        let guards = (running.subscribe(), self.running.subscribe());
+        let driver = Driver::new(prefetch, events).run(received, self.ended.clone(), self.close_timeout);
+        self.runtime.spawn(async move {
+            driver.await;
+            drop(guards);
+        });
+        let (runtime, queues) = (self.runtime.clone(), self.queues.clone());
+        Ok((Arc::new(LeasedSession { transport: self.transport, runtime, queues, commands, running }), inbox))
+    }
+
+    /// Checks that the connection is open.
+    ///
+    /// # Errors
+    /// [`Error::Lost`].
+    pub fn check(&self) -> Result<(), Error> {
+        match self.ended.borrow().clone() {
+            None => Ok(()),
+            Some(lost @ Error::Lost(_)) => Err(lost),
+            Some(other) => Err(Error::Lost(other.to_string())),
+        }
+    }
+
+    /// Waits until the connection is closed or a session has failed, and returns the reason.
+    pub async fn closed(&self) -> Error {
+        let mut ended = self.ended.subscribe();
+        let reason = ended.wait_for(Option::is_some).await;
+        reason.ok().and_then(|reason| reason.clone()).unwrap_or_else(closed)
+    }
+
+    /// Closes all sessions, and waits until they have released their messages.
+    pub async fn close(&self) {
+        end(&self.ended, closed());
+        self.running.closed().await;
+    }
+}
+
+impl Drop for Sessions {
+    fn drop(&mut self) {
+        end(&self.ended, closed());
+    }
+}
+
+fn closed() -> Error {
+    Error::Lost("the connection is closed".to_owned())
+}

@@ -1,0 +1,166 @@
+//! The state of one consumed queue.
+
+use std::collections::{HashMap, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+use super::outbox::{Change, Outbox};
+use super::queue::{Leased, LeasedQueue, Terms};
+use crate::Subscription;
+
+/// How long a message waits for a slot before other consumers may have it.
+const SURPLUS_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a demand keeps its slots from other queues. After that its queue is probably empty.
+const RESERVATION: Duration = Duration::from_millis(200);
+
+/// A queue of a session. It outlives its subscription until all its leases have ended.
+pub(super) struct Source {
+    pub name: Arc<str>,
+    pub queue: Arc<dyn LeasedQueue>,
+    pub terms: Terms,
+    pub no_ack: bool,
+    pub is_subscribed: bool,
+    /// Whether the last demand has found messages.
+    pub is_busy: bool,
+    /// The number of its last demand: the queue with the lowest one is asked first.
+    pub turn: u64,
+    /// The number of slots that its deliveries take.
+    pub slots: usize,
+    /// The leases of unsettled deliveries, by the ids of their messages.
+    pub leases: HashMap<String, Lease>,
+    /// Messages without a slot, and when they arrived.
+    pub waiting: VecDeque<(Instant, Leased)>,
+    pub outbox: Outbox,
+    demands: HashMap<u64, OpenDemand>,
+    next_renewal: Instant,
+}
+
+pub(super) struct Lease {
+    pub receipt: String,
+    pub since: Instant,
+}
+
+struct OpenDemand {
+    count: usize,
+    supplied: usize,
+    reserved_until: Option<Instant>,
+    withdraw: watch::Sender<bool>,
+}
+
+impl Source {
+    pub fn new(subscription: &Subscription, queue: Arc<dyn LeasedQueue>, now: Instant) -> Self {
+        Source {
+            name: subscription.queue.as_str().into(),
+            terms: queue.terms(),
+            queue,
+            no_ack: subscription.no_ack,
+            is_subscribed: true,
+            is_busy: true,
+            turn: 0,
+            slots: 0,
+            leases: HashMap::new(),
+            waiting: VecDeque::new(),
+            outbox: Outbox::default(),
+            demands: HashMap::new(),
+            next_renewal: now,
+        }
+    }
+
+    pub fn may_demand(&self) -> bool {
+        let receivers = if self.is_busy { self.terms.receivers } else { 1 };
+        self.is_subscribed && self.demands.len() < receivers && !self.outbox.is_behind(&self.terms)
+    }
+
+    /// Notes a demand, and returns the signal of its withdrawal.
+    pub fn open_demand(&mut self, number: u64, count: usize, now: Instant) -> watch::Receiver<bool> {
+        let (withdraw, withdrawn) = watch::channel(false);
+        let reserved_until = (self.is_busy && !self.no_ack).then(|| now + RESERVATION);
+        self.demands.insert(number, OpenDemand { count, supplied: 0, reserved_until, withdraw });
+        self.turn = number;
+        withdrawn
+    }
+
+    pub fn close_demand(&mut self, number: u64) {
+        self.is_busy = self.demands.remove(&number).is_some_and(|demand| demand.supplied > 0);
+    }
+
+    /// The number of messages that were asked for and have not arrived.
+    pub fn expected(&self) -> usize {
+        self.demands.values().map(|demand| demand.count.saturating_sub(demand.supplied)).sum()
+    }
+
+    /// The number of expected messages for which other queues leave room.
+    pub fn reserved(&self) -> usize {
+        let reserving = self.demands.values().filter(|demand| demand.reserved_until.is_some());
+        reserving.map(|demand| demand.count.saturating_sub(demand.supplied)).sum()
+    }
+
+    pub fn supply(&mut self, number: u64, messages: Vec<Leased>, now: Instant) {
+        if let Some(demand) = self.demands.get_mut(&number) {
+            demand.supplied += messages.len();
+        }
+        for message in messages {
+            match self.leases.get_mut(&message.id) {
+                // The broker repeats a message that is still held: only the newest receipt is sure to work.
+                Some(lease) => *lease = Lease { receipt: message.receipt, since: now },
+                None if self.is_subscribed => self.waiting.push_back((now, message)),
+                None => self.outbox.push(Change::Release, message.receipt),
+            }
+        }
+    }
+
+    pub fn unsubscribe(&mut self) {
+        self.is_subscribed = false;
+        self.release_surplus();
+    }
+
+    /// Whether nothing is left to do for this queue.
+    pub fn is_finished(&self) -> bool {
+        !self.is_subscribed && self.slots == 0 && self.demands.is_empty() && self.outbox.is_idle()
+    }
+
+    /// When [`advance`](Self::advance) has something to do.
+    pub fn deadline(&self) -> Option<Instant> {
+        let reservations = self.demands.values().filter_map(|demand| demand.reserved_until);
+        let renewal = (!self.leases.is_empty()).then_some(self.next_renewal);
+        reservations.chain(renewal).chain(self.surplus_deadline()).min()
+    }
+
+    /// Ends reservations, releases messages that have found no slot, and extends leases.
+    pub fn advance(&mut self, now: Instant) {
+        for demand in self.demands.values_mut() {
+            demand.reserved_until.take_if(|until| *until <= now);
+        }
+        if self.surplus_deadline().is_some_and(|deadline| deadline <= now) {
+            self.release_surplus();
+        }
+        if self.next_renewal <= now {
+            // Each lease is extended before half of it has passed, together with those of a similar age.
+            self.next_renewal = now + self.terms.lease / 6;
+            if !self.outbox.has(Change::Extend) {
+                for lease in
+                    self.leases.values_mut().filter(|lease| lease.since + self.terms.lease / 3 <= now)
+                {
+                    lease.since = now;
+                    self.outbox.push(Change::Extend, lease.receipt.clone());
+                }
+            }
+        }
+    }
+
+    fn surplus_deadline(&self) -> Option<Instant> {
+        self.waiting.front().map(|(since, _)| *since + SURPLUS_TIMEOUT.min(self.terms.lease / 3))
+    }
+
+    fn release_surplus(&mut self) {
+        for demand in self.demands.values() {
+            demand.withdraw.send_replace(true);
+        }
+        for (_, message) in self.waiting.drain(..) {
+            self.outbox.push(Change::Release, message.receipt);
+        }
+    }
+}
