@@ -12,7 +12,7 @@ from .pages import DOCS, ROOT, Snippet, pages, prose, snippets
 HELLO = "cargo run --release --example hello --"
 CELERIAC = "cargo run --release -p celeriac-cli --"
 #: Commands that the app's own Celery runs, with its options.
-CELERYS = ("beat", "flower", "shell")
+CELERYS = ("beat", "flower", "multi", "shell")
 
 
 def commands(text: str) -> Iterator[list[str]]:

@@ -6,6 +6,7 @@ pub mod cpu;
 mod earlier;
 mod events;
 mod fill;
+mod green;
 mod growth;
 mod hosted;
 mod options;
@@ -32,6 +33,7 @@ pub fn bench(args: &[&str]) -> Result<()> {
         ["throughput", options @ ..] => throughput::throughput(&Options::parse(options)?),
         ["events", options @ ..] => events::events(&Options::parse(options)?),
         ["countdown", options @ ..] => countdown::countdown(&countdown::Plan::parse(options)?),
+        ["green", options @ ..] => green::green(&Options::parse(options)?),
         ["growth", options @ ..] => growth::growth(&Options::parse(options)?),
         ["startup", options @ ..] => startup::startup(&Options::parse(options)?),
         ["hosted", options @ ..] => hosted::hosted(&hosted::Plan::parse(options)?),

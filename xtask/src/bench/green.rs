@@ -8,8 +8,8 @@ use anyhow::{Result, ensure};
 use celeriac_testkit::{Process, Python, RabbitMq, TempDir, workspace_root};
 
 use super::options::Options;
+use super::programs::build_release;
 use super::table::{median, print};
-use crate::cargo::{cargo, run};
 use crate::setup::setup;
 
 const DEADLINE: Duration = Duration::from_secs(120);
@@ -20,7 +20,7 @@ const DEADLINE: Duration = Duration::from_secs(120);
 /// When celeriac does not build, or the client fails.
 pub fn green(options: &Options) -> Result<()> {
     setup()?;
-    run(&mut cargo(["build", "--release", "--package", "celeriac-cli"]))?;
+    build_release()?;
     let server = RabbitMq::start_plain();
     let python = Python::find().command();
     let python = Path::new(python.get_program());

@@ -15,6 +15,8 @@ cargo xtask bench hosted   [--count N] [--rounds N] [--seconds S] [--soak N] [--
 cargo xtask bench earlier  FOLDER [--count N] [--rounds N]
                            this build and an earlier one, whose `celeriac` and `hello` FOLDER holds: no-op tasks of a Python
                            app and in Rust, on RabbitMQ and on Redis; the start; an idle cluster of 100 workers
+cargo xtask bench green    [--rounds N]
+                           1,000 tasks that each sleep 1 s, in the pools gevent and eventlet of celeriac and of Celery
 cargo xtask bench growth   [--count N] [--rounds N]
                            time and memory of N tasks, of ten times as many, and of ten times their size
 cargo xtask bench countdown [--count N] [--celery N] [--seconds S] [--size BYTES] [--broker rabbitmq|redis]
