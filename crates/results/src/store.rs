@@ -25,7 +25,7 @@ pub struct ReplyTo {
 /// 1. **Write it.** Copy `crates/results/src/stores/example.rs` to `NAME.rs`. It is a short, complete store with its
 ///    tests.
 /// 2. **List it** in `crates/results/src/stores.rs`: a `mod` and a `pub use` line, and an entry with its
-///    URLs.
+///    URLs. The crate exports what that file exports.
 /// 3. **Test it**: `cargo test -p celeriac-results --lib NAME`.
 /// 4. If it needs further crates, give it a **feature** in `crates/results/Cargo.toml`, and one in
 ///    `crates/celeriac/Cargo.toml` that enables it. `sqlite` shows how.
@@ -44,7 +44,7 @@ pub struct ReplyTo {
 /// - **Return [`TaskMeta::pending`]** for unknown, forgotten and expired tasks.
 /// - **Delete results** after [`Settings::expires`](method@crate::Settings::expires).
 /// - **Return [`Error::Unavailable`]** only if another attempt may succeed: workers then retry for as long as
-///   it takes.
+///   it takes. That includes what an operator can mend, such as a full disk or missing rights.
 /// - **Accept concurrent calls.** A caller may wait for thousands of results at once.
 ///
 /// # The conformance suite
