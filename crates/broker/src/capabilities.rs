@@ -62,6 +62,8 @@ pub enum Capability {
     /// The broker counts the messages of a queue. Without this,
     /// [`queue_len`](crate::Connection::queue_len) is [`Error::Unsupported`](crate::Error::Unsupported).
     QueueLengths,
+    /// [`purge`](crate::Connection::purge) spares unsettled deliveries.
+    SelectivePurge,
     /// A message may have 10 MiB. Without this, it is [`Error::TooLarge`](crate::Error::TooLarge).
     LargeMessages,
 }

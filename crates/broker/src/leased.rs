@@ -14,6 +14,7 @@
 //!
 //! [`Routes`] has the exchanges of a broker that has none.
 
+mod deleted;
 mod driver;
 mod ledger;
 mod outbox;
@@ -22,6 +23,8 @@ mod routes;
 mod session;
 mod sessions;
 mod source;
+#[cfg(test)]
+mod tests;
 
 pub use queue::{Demand, Leased, LeasedQueue, LeasedQueues, Terms};
 pub use routes::Routes;

@@ -115,9 +115,12 @@ impl Ledger {
     fn end_lease(&mut self, tag: u64, change: Change) {
         if let Some(slot) = self.slots.get_mut(&tag)
             && let Some(source) = self.sources.get_mut(&slot.source)
-            && let Some(lease) = slot.message_id.take().and_then(|id| source.leases.remove(&id))
+            && let Some((id, lease)) = slot.message_id.take().and_then(|id| source.leases.remove_entry(&id))
         {
             source.outbox.push(change, lease.receipt);
+            if change == Change::Delete {
+                source.deleted.insert(id);
+            }
         }
     }
 }

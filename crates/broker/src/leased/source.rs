@@ -7,6 +7,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use super::deleted::Deleted;
 use super::outbox::{Change, Outbox};
 use super::queue::{Leased, LeasedQueue, Terms};
 use crate::Subscription;
@@ -34,6 +35,7 @@ pub(super) struct Source {
     /// Messages without a slot, and when they arrived.
     pub waiting: VecDeque<(Instant, Leased)>,
     pub outbox: Outbox,
+    pub deleted: Deleted,
     demands: HashMap<u64, OpenDemand>,
     next_renewal: Instant,
 }
@@ -64,6 +66,7 @@ impl Source {
             leases: HashMap::new(),
             waiting: VecDeque::new(),
             outbox: Outbox::default(),
+            deleted: Deleted::default(),
             demands: HashMap::new(),
             next_renewal: now,
         }
@@ -106,6 +109,9 @@ impl Source {
             match self.leases.get_mut(&message.id) {
                 // The broker repeats a message that is still held: only the newest receipt is sure to work.
                 Some(lease) => *lease = Lease { receipt: message.receipt, since: now },
+                None if self.deleted.contains(&message.id) => {
+                    self.outbox.push(Change::Delete, message.receipt)
+                }
                 None if self.is_subscribed => self.waiting.push_back((now, message)),
                 None => self.outbox.push(Change::Release, message.receipt),
             }
@@ -125,7 +131,7 @@ impl Source {
     /// When [`advance`](Self::advance) has something to do.
     pub fn deadline(&self) -> Option<Instant> {
         let reservations = self.demands.values().filter_map(|demand| demand.reserved_until);
-        let renewal = (!self.leases.is_empty()).then_some(self.next_renewal);
+        let renewal = (!self.leases.is_empty() || !self.deleted.is_empty()).then_some(self.next_renewal);
         reservations.chain(renewal).chain(self.surplus_deadline()).min()
     }
 
@@ -140,6 +146,9 @@ impl Source {
         if self.next_renewal <= now {
             // Each lease is extended before half of it has passed, together with those of a similar age.
             self.next_renewal = now + self.terms.lease / 6;
+            if !self.outbox.has(Change::Delete) {
+                self.deleted.age();
+            }
             if !self.outbox.has(Change::Extend) {
                 for lease in
                     self.leases.values_mut().filter(|lease| lease.since + self.terms.lease / 3 <= now)

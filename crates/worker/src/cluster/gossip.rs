@@ -55,7 +55,7 @@ impl Step for Gossip {
     }
 
     fn compatible_transports(&self) -> Option<&'static [&'static str]> {
-        Some(&["amqp", "memory", "redis", "sqlite"])
+        Some(&["amqp", "gcpubsub", "memory", "redis", "sqlite"])
     }
 
     fn include(&self, consumer: &Consumer) -> Include {
@@ -67,9 +67,9 @@ impl Step for Gossip {
             GossipMode::Classic => classic(consumer).await?,
             GossipMode::Watch => watch(consumer, false).await?,
             GossipMode::Stream => {
-                let has_streams = consumer.broker.transport.capabilities().streams;
+                let has_streams = consumer.broker.control_transport().capabilities().streams;
                 if !has_streams && !std::mem::replace(&mut self.is_streamless_logged, true) {
-                    let name = consumer.broker.transport.name();
+                    let name = consumer.broker.control_transport().name();
                     tracing::warn!(
                         "gossip: the {name} transport has no streams: watchers have queues instead"
                     );

@@ -48,7 +48,7 @@ impl Step for Mingle {
     }
 
     fn compatible_transports(&self) -> Option<&'static [&'static str]> {
-        Some(&["amqp", "memory", "redis", "sqlite"])
+        Some(&["amqp", "gcpubsub", "memory", "redis", "sqlite"])
     }
 
     fn include(&self, consumer: &Consumer) -> Include {

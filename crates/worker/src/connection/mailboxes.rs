@@ -61,8 +61,10 @@ impl Mailboxes {
     ) -> Result<Mailbox, Error> {
         // Subscribed before it is bound: Celery's queues expire while nobody consumes them, and a broker on
         // which a thousand workers start may need seconds for each step.
-        let Topology { exchanges, queues, bindings } = topology.clone().exclusive_where_needed(connection);
-        connection.declare(&Topology { exchanges, queues, ..Topology::default() }).await?;
+        let mut first = topology.clone().exclusive_where_needed(connection);
+        let bindings =
+            if connection.binds_existing_queues() { std::mem::take(&mut first.bindings) } else { Vec::new() };
+        connection.declare(&first).await?;
         let (sender, deliveries) = mpsc::unbounded_channel();
         self.routes.lock().insert(subscription.queue.clone(), sender);
         if let Err(error) = self.session.subscribe(&subscription).await {

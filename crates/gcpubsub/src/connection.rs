@@ -1,0 +1,150 @@
+//! A connection: one gRPC channel, with its sessions and its publisher.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use celeriac_broker::leased::Sessions;
+use celeriac_broker::{
+    Address, Binding, Connection, Envelope, Error, Inbox, IoRuntime, Prefetch, Published, Session, Topology,
+};
+use celeriac_protocol::Message;
+use prost::Message as _;
+use tokio::runtime::Handle;
+use uuid::Uuid;
+
+use crate::api::{PubsubMessage, Subscription};
+use crate::client::Client;
+use crate::names::{self, ONLY_FOR, ROUTING_KEY};
+use crate::options::{NAME, Options};
+use crate::publisher::{MAX_BYTES, Publisher};
+use crate::resources::{Resources, unsupported};
+use crate::subscriber::{Subscriber, Subscribers};
+
+pub static IO: IoRuntime = IoRuntime::new("celeriac-pubsub", None);
+
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The service's limit for the value of an attribute, in bytes.
+const MAX_ATTRIBUTE: usize = 1024;
+
+pub struct PubsubConnection {
+    resources: Arc<Resources>,
+    publisher: Publisher,
+    sessions: Sessions,
+}
+
+impl PubsubConnection {
+    /// Call this on [`IO`].
+    pub async fn open(options: Options) -> Result<Self, Error> {
+        let client = Arc::new(Client::connect(options).await?);
+        let resources = Arc::new(Resources::new(client.clone()));
+        let subscribers = Arc::new(Subscribers(resources.clone()));
+        let sessions = Sessions::new(NAME, Handle::current(), subscribers, CLOSE_TIMEOUT);
+        Ok(PubsubConnection { resources, publisher: Publisher::start(client), sessions })
+    }
+
+    /// The resources, while the connection is open.
+    fn resources(&self) -> Result<Arc<Resources>, Error> {
+        self.sessions.check().map(|()| self.resources.clone())
+    }
+
+    async fn fetch(&self, queue: &str) -> Result<Arc<Subscription>, Error> {
+        let (resources, queue) = (self.resources()?, queue.to_owned());
+        IO.run(async move { resources.fetch(&queue).await }).await
+    }
+
+    /// The topic and the attributes that take a message to an address. `NotFound` is about a queue.
+    async fn route(&self, address: &Address) -> Result<(String, BTreeMap<String, String>), Error> {
+        let Address { exchange, routing_key, .. } = address;
+        let mut attributes = BTreeMap::from([(ROUTING_KEY.to_owned(), routing_key.clone())]);
+        if !exchange.is_empty() {
+            return Ok((self.resources.client.options.topic_path(exchange), attributes));
+        }
+        let subscription = match self.resources.cached(routing_key) {
+            Some(subscription) => subscription,
+            None => self.fetch(routing_key).await?,
+        };
+        if let Some(key) = names::filtered_key(&subscription.filter) {
+            attributes.insert(ROUTING_KEY.to_owned(), key.to_owned());
+            attributes.insert(ONLY_FOR.to_owned(), subscription.name.clone());
+        }
+        Ok((subscription.topic.clone(), attributes))
+    }
+}
+
+#[async_trait]
+impl Connection for PubsubConnection {
+    async fn declare(&self, topology: &Topology) -> Result<(), Error> {
+        let (resources, topology) = (self.resources()?, topology.clone());
+        IO.run(async move { resources.declare(&topology).await }).await
+    }
+
+    fn binds_existing_queues(&self) -> bool {
+        false
+    }
+
+    async fn publish(&self, address: &Address, message: Message) -> Result<Published, Error> {
+        self.sessions.check()?;
+        // The service would refuse the other messages of the request as well.
+        if address.routing_key.len() > MAX_ATTRIBUTE {
+            return Err(unsupported("publish with a routing key of more than 1024 bytes"));
+        }
+        let (topic, attributes) = match self.route(address).await {
+            Err(Error::NotFound(_)) if address.mandatory => return Ok(Published::Returned),
+            Err(Error::NotFound(_)) => return Ok(Published::Accepted),
+            route => route?,
+        };
+        let envelope = Envelope {
+            message,
+            exchange: address.exchange.clone(),
+            routing_key: address.routing_key.clone(),
+            redelivered: false,
+            delivery_tag: Uuid::new_v4().to_string(),
+        };
+        let data = envelope.encode().map_err(|error| Error::NotAccepted(error.to_string()))?.into();
+        let message = PubsubMessage { data, attributes, message_id: String::new() };
+        if message.encoded_len() > MAX_BYTES {
+            return Err(Error::TooLarge { size: message.encoded_len(), limit: MAX_BYTES });
+        }
+        self.publisher.publish(topic, message).await.map(|()| Published::Accepted)
+    }
+
+    async fn open_session(&self, prefetch: Prefetch) -> Result<(Arc<dyn Session>, Inbox), Error> {
+        self.sessions.open(prefetch)
+    }
+
+    async fn queue_len(&self, queue: &str) -> Result<u64, Error> {
+        // Workers ask regularly, and the service has a low quota for looking up subscriptions.
+        if self.resources()?.cached(queue).is_none() {
+            self.fetch(queue).await?;
+        }
+        Err(unsupported("count the messages of a queue"))
+    }
+
+    async fn purge(&self, queue: &str) -> Result<u64, Error> {
+        let opening = Subscriber::open(self.resources()?, queue.to_owned());
+        IO.run(async move { opening.await?.purge().await }).await
+    }
+
+    async fn delete_queue(&self, queue: &str) -> Result<(), Error> {
+        let (resources, queue) = (self.resources()?, queue.to_owned());
+        IO.run(async move { resources.delete(&queue).await }).await
+    }
+
+    async fn bindings(&self) -> Result<Vec<Binding>, Error> {
+        Err(unsupported("list bindings"))
+    }
+
+    async fn closed(&self) -> Error {
+        self.sessions.closed().await
+    }
+
+    async fn close(&self) {
+        self.sessions.close().await;
+        let resources = self.resources.clone();
+        if let Ok(runtime) = IO.handle() {
+            let _ = runtime.spawn(async move { resources.close().await }).await;
+        }
+    }
+}

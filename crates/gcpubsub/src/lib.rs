@@ -1,0 +1,21 @@
+//! Google Cloud Pub/Sub as a broker, with the names and messages of `kombu/transport/gcpubsub.py`.
+//!
+//! | Celery | Pub/Sub |
+//! |---|---|
+//! | exchange | a topic of the same name |
+//! | queue of a direct exchange | a subscription that filters by the attribute `routing_key` |
+//! | queue of a fanout exchange | a subscription for each connection, which ends with its consumer |
+//! | message | kombu's JSON [envelope](celeriac_broker::Envelope) |
+//! | unsettled delivery | a [lease](celeriac_broker::leased), whose deadline is extended |
+
+mod api;
+mod client;
+mod connection;
+mod names;
+mod options;
+mod publisher;
+mod resources;
+mod subscriber;
+mod transport;
+
+pub use transport::PubsubTransport;

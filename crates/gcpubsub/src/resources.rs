@@ -1,0 +1,270 @@
+//! Exchanges as topics, and queues as subscriptions (`Channel._queue_bind`).
+
+use std::collections::{HashMap, HashSet};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use celeriac_broker::leased::Routes;
+use celeriac_broker::{Binding, Error, ExchangeKind, Queue, QueueKind, Topology};
+use futures_util::future::join_all;
+use prost::Message;
+use uuid::Uuid;
+
+use crate::api::{
+    self, ExpirationPolicy, FieldMask, Resource, SeekRequest, Subscription, Topic, UpdateSubscriptionRequest,
+};
+use crate::client::Client;
+use crate::names;
+use crate::options::NAME;
+
+/// The shortest and the longest time that the service can keep a message.
+const RETENTION: (Duration, Duration) = (Duration::from_secs(600), Duration::from_secs(31 * 86_400));
+/// A temporary subscription that cannot be deleted in this time is left to expire.
+const CLEANUP_TIMEOUT: Duration = Duration::from_secs(5);
+/// Results go to one queue for each client, so the cache needs a limit.
+const MAX_CACHED: usize = 10_000;
+
+/// The topics and subscriptions, as one connection knows them.
+pub struct Resources {
+    pub client: Arc<Client>,
+    /// Makes the subscriptions of fanout exchanges unique.
+    id: Uuid,
+    known: Mutex<Known>,
+}
+
+#[derive(Default)]
+struct Known {
+    exchanges: Routes,
+    /// Queues of fanout exchanges. Each connection has a subscription of its own for them.
+    fanout: HashSet<String>,
+    /// Queues with a single reader, such as those for replies.
+    private: HashSet<String>,
+    cache: HashMap<String, Arc<Subscription>>,
+}
+
+impl Resources {
+    pub fn new(client: Arc<Client>) -> Self {
+        Resources { client, id: Uuid::new_v4(), known: Mutex::default() }
+    }
+
+    pub async fn declare(&self, topology: &Topology) -> Result<(), Error> {
+        check(topology)?;
+        let exchanges = topology.exchanges.clone();
+        self.known().exchanges.declare(&Topology { exchanges, ..Topology::default() })?;
+        for exchange in &topology.exchanges {
+            self.declare_topic(&exchange.name, exchange.kind).await?;
+        }
+        for binding in &topology.bindings {
+            let kind = self.known().exchanges.kind(&binding.exchange)?;
+            self.bind(binding, kind).await?;
+        }
+        for queue in &topology.queues {
+            if !topology.bindings.iter().any(|binding| binding.queue == queue.name) {
+                self.declare_unbound(&queue.name).await?;
+            }
+            if is_private(queue) {
+                self.known().private.insert(queue.name.clone());
+            }
+        }
+        Ok(())
+    }
+
+    /// Asks the service for the subscription of a queue.
+    pub async fn fetch(&self, queue: &str) -> Result<Arc<Subscription>, Error> {
+        self.known().cache.remove(queue);
+        let found = self.client.call(api::GET_SUBSCRIPTION, Resource { path: self.path(queue) }).await?;
+        Ok(self.remember(queue, found))
+    }
+
+    pub fn cached(&self, queue: &str) -> Option<Arc<Subscription>> {
+        self.known().cache.get(queue).cloned()
+    }
+
+    pub async fn delete(&self, queue: &str) -> Result<(), Error> {
+        match self.client.call(api::DELETE_SUBSCRIPTION, Resource { path: self.path(queue) }).await {
+            Ok(()) | Err(Error::NotFound(_)) => {}
+            Err(error) => return Err(error),
+        }
+        let mut known = self.known();
+        known.cache.remove(queue);
+        known.fanout.remove(queue);
+        known.private.remove(queue);
+        Ok(())
+    }
+
+    /// Acknowledges all messages that were published until now.
+    pub async fn skip_backlog(&self, subscription: &Subscription) -> Result<(), Error> {
+        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        self.client
+            .call(api::SEEK, SeekRequest { subscription: subscription.name.clone(), time: Some(now.into()) })
+            .await
+    }
+
+    /// Deletes a queue that no other connection reads.
+    pub async fn delete_if_temporary(&self, queue: &str) {
+        let is_temporary = {
+            let known = self.known();
+            known.fanout.contains(queue) || known.private.contains(queue)
+        };
+        if is_temporary && tokio::time::timeout(CLEANUP_TIMEOUT, self.delete(queue)).await != Ok(Ok(())) {
+            tracing::warn!("Pub/Sub: cannot delete {}: it stays until it expires", self.path(queue));
+        }
+    }
+
+    /// Deletes the subscriptions whose names only this connection knows.
+    pub async fn close(&self) {
+        let queues = self.known().fanout.clone();
+        join_all(queues.iter().map(|queue| self.delete_if_temporary(queue))).await;
+    }
+
+    async fn declare_topic(&self, exchange: &str, kind: ExchangeKind) -> Result<(), Error> {
+        let path = self.client.options.topic_path(exchange);
+        // Unlike the service, the emulator delivers the retained messages of a topic to each new subscription.
+        let retention = (!self.client.options.is_emulated()).then(|| self.retention(kind).into());
+        let topic = Topic { name: path.clone(), message_retention_duration: retention };
+        self.find_or_create([api::GET_TOPIC, api::CREATE_TOPIC], path, topic).await.map(drop)
+    }
+
+    /// Every subscription needs a topic.
+    async fn declare_unbound(&self, queue: &str) -> Result<(), Error> {
+        match self.fetch(queue).await {
+            Err(Error::NotFound(_)) => {}
+            found => return found.map(drop),
+        }
+        let exchange = self.client.options.own_exchange(queue);
+        self.declare_topic(&exchange, ExchangeKind::Direct).await?;
+        self.bind(&Binding::new(queue, exchange, queue), ExchangeKind::Direct).await
+    }
+
+    async fn bind(&self, binding: &Binding, kind: ExchangeKind) -> Result<(), Error> {
+        let is_new_listener =
+            kind == ExchangeKind::Fanout && self.known().fanout.insert(binding.queue.clone());
+        let filter = if kind == ExchangeKind::Fanout {
+            String::new()
+        } else {
+            names::filter(&binding.routing_key)
+                .ok_or(unsupported("bind by a key with a quote or a backslash"))?
+        };
+        let options = &self.client.options;
+        let wanted = Subscription {
+            name: self.path(&binding.queue),
+            topic: options.topic_path(&binding.exchange),
+            ack_deadline_seconds: options.ack_deadline.as_secs() as i32,
+            message_retention_duration: Some(self.retention(kind).into()),
+            expiration_policy: Some(ExpirationPolicy { ttl: Some(options.expiration.into()) }),
+            filter,
+            enable_exactly_once_delivery: options.exactly_once,
+        };
+        let methods = [api::GET_SUBSCRIPTION, api::CREATE_SUBSCRIPTION];
+        let found = self.find_or_create(methods, wanted.name.clone(), wanted.clone()).await?;
+        if (&found.topic, &found.filter) != (&wanted.topic, &wanted.filter) {
+            let Subscription { name, topic, filter, .. } = &found;
+            tracing::warn!(
+                "Pub/Sub: {name} keeps its topic {topic} and its filter '{filter}': they cannot change"
+            );
+        }
+        if is_new_listener && options.is_emulated() {
+            // kombu's topics retain messages, so the emulator would repeat old commands such as `shutdown`.
+            self.skip_backlog(&found).await?;
+        }
+        self.update(&found, wanted).await;
+        self.remember(&binding.queue, found);
+        Ok(())
+    }
+
+    /// Applies changed options to an existing subscription. As in kombu, a failure is only logged.
+    async fn update(&self, found: &Subscription, wanted: Subscription) {
+        let fields = [
+            ("ack_deadline_seconds", found.ack_deadline_seconds != wanted.ack_deadline_seconds),
+            ("expiration_policy", found.expiration_policy != wanted.expiration_policy),
+            (
+                "message_retention_duration",
+                found.message_retention_duration != wanted.message_retention_duration,
+            ),
+            (
+                "enable_exactly_once_delivery",
+                found.enable_exactly_once_delivery != wanted.enable_exactly_once_delivery,
+            ),
+        ];
+        let paths: Vec<_> =
+            fields.iter().filter(|(_, differs)| *differs).map(|(path, _)| (*path).to_owned()).collect();
+        if paths.is_empty() {
+            return;
+        }
+        let request =
+            UpdateSubscriptionRequest { subscription: Some(wanted), update_mask: Some(FieldMask { paths }) };
+        if let Err(error) = self.client.call::<_, ()>(api::UPDATE_SUBSCRIPTION, request).await {
+            tracing::warn!("failed to update subscription: {}, error: {error}", found.name);
+        }
+    }
+
+    /// Looks first, because creating is slow and needs more permissions.
+    async fn find_or_create<T>(
+        &self,
+        [get, create]: [&'static str; 2],
+        path: String,
+        wanted: T,
+    ) -> Result<T, Error>
+    where
+        T: Message + Clone + Default + 'static,
+    {
+        let find = || self.client.call(get, Resource { path: path.clone() });
+        match find().await {
+            Err(Error::NotFound(_)) => match self.client.call(create, wanted).await {
+                // Another process may have been faster.
+                Err(error @ Error::Precondition(_)) => find().await.map_err(|_| error),
+                created => created,
+            },
+            found => found,
+        }
+    }
+
+    fn retention(&self, kind: ExchangeKind) -> Duration {
+        if kind == ExchangeKind::Fanout {
+            RETENTION.0
+        } else {
+            self.client.options.expiration.min(RETENTION.1)
+        }
+    }
+
+    fn path(&self, queue: &str) -> String {
+        let path = self.client.options.subscription_path(queue);
+        if self.known().fanout.contains(queue) { format!("{path}-{}", self.id) } else { path }
+    }
+
+    fn remember(&self, queue: &str, subscription: Subscription) -> Arc<Subscription> {
+        let (mut known, subscription) = (self.known(), Arc::new(subscription));
+        if known.cache.len() >= MAX_CACHED {
+            known.cache.clear();
+        }
+        known.cache.insert(queue.to_owned(), subscription.clone());
+        subscription
+    }
+
+    fn known(&self) -> MutexGuard<'_, Known> {
+        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+pub fn unsupported(what: &'static str) -> Error {
+    Error::Unsupported { transport: NAME, what }
+}
+
+fn check(topology: &Topology) -> Result<(), Error> {
+    if topology.exchanges.iter().any(|exchange| exchange.kind == ExchangeKind::Topic) {
+        return Err(unsupported("declare topic exchanges"));
+    }
+    if topology.queues.iter().any(|queue| queue.kind == QueueKind::Stream) {
+        return Err(unsupported("declare streams"));
+    }
+    let mut first = HashMap::new();
+    if topology.bindings.iter().any(|binding| *first.entry(&binding.queue).or_insert(binding) != binding) {
+        return Err(unsupported("bind a queue more than once"));
+    }
+    Ok(())
+}
+
+/// `auto_delete` alone is not enough: workers may share such a queue, and none knows that it is the last.
+fn is_private(queue: &Queue) -> bool {
+    queue.exclusive || (queue.auto_delete && !queue.durable && queue.expires.is_some())
+}

@@ -1,0 +1,74 @@
+//! The transport, and what it can do.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use celeriac_broker::url::UrlError;
+use celeriac_broker::{BrokerUrl, Capabilities, Capability, Connection, Error, Transport};
+use tokio::net::TcpStream;
+
+use crate::connection::{IO, PubsubConnection};
+use crate::options::{EMULATOR_HOST, NAME, Options};
+
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The Pub/Sub service of one Google Cloud project.
+#[derive(Debug, Clone)]
+pub struct PubsubTransport {
+    options: Options,
+}
+
+impl PubsubTransport {
+    /// Reads `gcpubsub://projects/ID?OPTION=VALUE` and the variable `PUBSUB_EMULATOR_HOST`. It does not
+    /// connect. `docs/pubsub.md` lists the options.
+    ///
+    /// # Errors
+    /// When the URL has another form, or an option is unknown or out of range.
+    pub fn new(url: BrokerUrl) -> Result<Self, UrlError> {
+        match Options::parse(&url, std::env::var(EMULATOR_HOST).ok().as_deref()) {
+            Ok(options) => Ok(PubsubTransport { options }),
+            Err(reason) => Err(UrlError { url: url.to_string(), reason }),
+        }
+    }
+}
+
+#[async_trait]
+impl Transport for PubsubTransport {
+    fn name(&self) -> &'static str {
+        NAME
+    }
+
+    fn display_url(&self) -> String {
+        self.options.display_url()
+    }
+
+    fn capabilities(&self) -> Capabilities {
+        Capabilities {
+            priorities: false,
+            expiry: false,
+            dead_letters: false,
+            quorum_queues: false,
+            streams: false,
+            durable: true,
+            fanout_queues: false,
+            kept_places: true,
+        }
+    }
+
+    fn supports(&self, capability: Capability) -> bool {
+        capability == Capability::Broadcast
+    }
+
+    async fn connect(&self) -> Result<Arc<dyn Connection>, Error> {
+        Ok(Arc::new(IO.run(PubsubConnection::open(self.options.clone())).await?))
+    }
+
+    async fn is_reachable(&self) -> bool {
+        let endpoint = &self.options.endpoint;
+        let port = endpoint.port_u16().unwrap_or(if self.options.is_emulated() { 80 } else { 443 });
+        let connecting = TcpStream::connect(format!("{}:{port}", endpoint.host().unwrap_or_default()));
+        let probe = async { Ok(matches!(tokio::time::timeout(PROBE_TIMEOUT, connecting).await, Ok(Ok(_)))) };
+        IO.run(probe).await == Ok(true)
+    }
+}
