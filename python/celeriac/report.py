@@ -24,7 +24,7 @@ TASK = (
 )  # fmt: skip
 
 #: The settings that only celeriac has.
-OWN = ("celeriac_gossip_watchers", "celeriac_gossip_beat", "celeriac_max_deliveries")
+OWN = ("celeriac_gossip_watchers", "celeriac_gossip_beat", "celeriac_max_deliveries", "celeriac_control_url")
 
 #: Where an app may put classes of its own into the parent's work: setting and Celery's own.
 PARTS = {
@@ -123,6 +123,9 @@ def queues(app):
 def connection(conn):
     """As kombu resolved it: the URL and those to fail over to, and what is no part of a URL."""
     url = conn.as_uri(include_password=True)
+    if url.lower().startswith("sqs:") and conn.hostname is None:
+        # kombu shows a missing host as localhost, but it stands for Amazon's endpoint.
+        url = "".join(url.rsplit("localhost", 1))
     return {
         "transport": conn.transport_cls,
         "url": url,

@@ -87,7 +87,7 @@ fn a_command_line_that_makes_no_sense_is_told() {
         (&["-A", "proj", "worker", "--umask", "9x"], 2, "--umask: expected a file mode"),
         (&["-A", "proj", "--python", "/no/python", "worker"], 1, "/no/python is no program"),
         (&["-A", "proj", "worker", "--workdir", "/no/where"], 1, "/no/where"),
-        (&["-A", "proj", "-b", "sqs://", "worker", "-q"], 1, ""),
+        (&["-A", "proj", "-b", "filesystem://", "worker", "-q"], 1, ""),
     ] {
         let ended = folder.run(args);
         assert_eq!(ended.code, Some(code), "{args:?}: {ended:?}");

@@ -2,6 +2,7 @@
 
 mod app;
 mod broker;
+mod cloud_options;
 mod command;
 mod error;
 mod fields;

@@ -4,6 +4,7 @@ use std::fmt;
 
 use celeriac_protocol::Value;
 
+use super::cloud_options::{CloudOptions, PUBSUB, SQS};
 use super::error::ReportError;
 use super::fields::Fields;
 
@@ -36,6 +37,8 @@ impl Broker {
             "redis" | "rediss" | "redis+socket" | "sentinel" => {
                 redis(connection, scheme == "sentinel", &mut unsupported)?
             }
+            "sqs" | "SQS" => cloud(connection, &SQS, &mut unsupported),
+            "gcpubsub" => cloud(connection, &PUBSUB, &mut unsupported),
             _ => Parameters::default(),
         };
         let complete = |url: &str| parameters.complete(url);
@@ -103,6 +106,10 @@ fn amqp(
         }
     }
     Ok(parameters)
+}
+
+fn cloud(connection: &Fields<'_>, known: &CloudOptions, unsupported: &mut Vec<String>) -> Parameters {
+    Parameters { pairs: known.parameters(connection.value("options"), unsupported), ..Parameters::default() }
 }
 
 /// `broker_transport_options` that the Redis transport takes as they are (`celeriac_redis::Options`).
@@ -226,12 +233,12 @@ struct Parameters {
     tls: bool,
     /// Keep the parameters that the URL has.
     keeps_own: bool,
-    pairs: Vec<(&'static str, String)>,
+    pairs: Vec<(String, String)>,
 }
 
 impl Parameters {
-    fn add(&mut self, name: &'static str, value: impl ToString) {
-        self.pairs.push((name, value.to_string()));
+    fn add(&mut self, name: &str, value: impl ToString) {
+        self.pairs.push((name.to_owned(), value.to_string()));
     }
 
     fn complete(&self, url: &str) -> String {
@@ -244,7 +251,7 @@ impl Parameters {
         // kombu has read the parameters of the URL already.
         let is_read = !self.pairs.is_empty() && !self.keeps_own;
         let rest = if is_read { rest.split('?').next().unwrap_or(rest) } else { rest };
-        let pairs = self.pairs.iter().map(|(name, value)| format!("{name}={}", escape(value)));
+        let pairs = self.pairs.iter().map(|(name, value)| format!("{}={}", escape(name), escape(value)));
         let pairs = pairs.collect::<Vec<_>>().join("&");
         let mark = match (pairs.is_empty(), rest.contains('?')) {
             (true, _) => "",
