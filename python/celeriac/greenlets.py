@@ -8,7 +8,7 @@ from billiard.exceptions import SoftTimeLimitExceeded
 from celery._state import _set_task_join_will_block
 from celery.exceptions import Ignore
 
-from . import green
+from . import green, green_backends
 from .threads import Threads
 
 #: The parent limits the concurrency. A full pool would keep this process from reading the next interrupt.
@@ -28,6 +28,8 @@ class Greenlets(Threads):
         _set_task_join_will_block(False)
         self.waiting: set[int] = set()
         self.running: dict[int, Any] = {}
+        green_backends.cache_plugins()
+        green_backends.share_redis_connections(self.app, lambda: greenlet.getcurrent() in self.running.values())
         self.pool = self.settings.pool_cls(UNLIMITED, app=self.app)
         self.pool.start()
 

@@ -44,6 +44,10 @@ fn a_thousand_tasks_run_at_once_and_soft_limits_and_a_cold_shutdown_interrupt_th
         let worker = project.worker(Program::Celeriac, &[&OPTIONS[..], &["-P", pool]].concat());
         let seen = project.python("from proj import *; soft_limit(); thousand(); leave_running()");
         assert_eq!(seen, "soft limit", "{}", worker.log());
+        assert_eq!(
+            project.python("from proj import *; print(connects_to_store.delay().get(PATIENCE))"),
+            "False"
+        );
         worker.signal(Signal::QUIT);
         assert!(worker.wait(DEADLINE).success(), "{}", worker.log());
         assert!(project.dir.path().join("last.unwound").exists(), "{}", worker.log());

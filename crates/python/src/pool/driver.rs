@@ -45,8 +45,11 @@ impl Driver {
     /// Does everything that has to be done now. To be called after each change of the state.
     pub fn turn(self: &Arc<Self>) {
         let mut state = self.state.lock();
+        // Time stands still here. Otherwise retries on a full socket could be due again before the loop ends, and
+        // the child, which waits for its messages to be read, would never make room.
+        let now = Instant::now();
         loop {
-            let actions = state.scheduler.turn(Instant::now());
+            let actions = state.scheduler.turn(now);
             if actions.is_empty() {
                 break;
             }

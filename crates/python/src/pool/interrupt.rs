@@ -122,7 +122,7 @@ impl Interrupts {
             Interrupt::HardLimit => info.policy.time_limit,
             Interrupt::Terminate(_) => None,
         };
-        let running = state.processes.running(id).into_iter().find(|running| running.token == token);
+        let running = state.processes.running_job(id, token);
         let wait = match running {
             Some(running) => limit.and_then(|limit| remaining(limit, running)),
             None => Some(limit.unwrap_or(RETRY)),
@@ -144,33 +144,31 @@ impl Interrupts {
     /// Raises `SoftTimeLimitExceeded` in the task, which may handle it. The task's own answer says how it ended.
     fn soft_time_limit(&self, state: &mut State, id: ChildId, token: Token, info: &RequestInfo) {
         let limit = self.floats.soft(info, info.policy.soft_time_limit.unwrap_or_default());
+        if self.kind.is_cooperative()
+            && !cancel_coroutine(state, id, token, Interrupt::SoftLimit, Cancel::Soft)
+        {
+            return;
+        }
         tracing::warn!("Soft time limit ({}s) exceeded for {}", repr::value(&limit), info.label());
-        match self.kind {
-            Kind::Prefork | Kind::Spawn | Kind::Solo => delivery::signal(state, id, token, Signal::USR1),
-            Kind::Asyncio | Kind::Gevent | Kind::Eventlet => {
-                cancel_coroutine(state, id, token, Interrupt::SoftLimit, Cancel::Soft);
-            }
-            Kind::Threads => {}
+        if !self.kind.is_shared() {
+            delivery::signal(state, id, token, Signal::USR1);
         }
     }
 
     /// Ends the task, and its process if it has one of its own. The failure is stored as `TimeLimitExceeded`.
     fn hard_time_limit(&self, state: &mut State, id: ChildId, token: Token, info: &RequestInfo) {
         let limit = self.floats.hard(info, info.policy.time_limit.unwrap_or_default());
+        if self.kind.is_cooperative()
+            && !cancel_coroutine(state, id, token, Interrupt::HardLimit, Cancel::Hard(&limit))
+        {
+            return;
+        }
         tracing::error!("Hard time limit ({}s) exceeded for {}", repr::value(&limit), info.label());
-        match self.kind {
-            Kind::Prefork | Kind::Spawn | Kind::Solo => {
-                delivery::end_process(state, id, token);
-                self.settle(state, token, Unfinished::TimedOut(limit));
-            }
-            Kind::Asyncio | Kind::Gevent | Kind::Eventlet => {
-                if cancel_coroutine(state, id, token, Interrupt::HardLimit, Cancel::Hard(&limit))
-                    && let Some(held) = state.requests.get_mut(token)
-                {
-                    held.timed_out = Some(Box::new(limit));
-                }
-            }
-            Kind::Threads => {}
+        if !self.kind.is_shared() {
+            delivery::end_process(state, id, token);
+            self.settle(state, token, Unfinished::TimedOut(limit));
+        } else if let Some(held) = state.requests.get_mut(token) {
+            held.timed_out = Some(Box::new(limit)); // settled by its answer, see `interrupted`
         }
     }
 

@@ -88,6 +88,13 @@ impl Processes {
         self.by_id.get(&id).map(Process::running).unwrap_or_default()
     }
 
+    /// One of these jobs, without listing all of them.
+    pub fn running_job(&self, id: ChildId, token: Token) -> Option<Running> {
+        let process = self.by_id.get(&id)?;
+        let reported = process.reported.get(&token).map(|since| Running { token, since: *since });
+        reported.or_else(|| process.child.running().ok().flatten().filter(|running| running.token == token))
+    }
+
     /// Jobs were sent to a process.
     pub fn sent(&mut self, id: ChildId, count: usize) {
         if let Some(process) = self.by_id.get_mut(&id) {

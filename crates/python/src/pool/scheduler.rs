@@ -6,7 +6,7 @@
 //!   it is expected to finish within [`LOOKAHEAD`].
 //! - A child that has not answered for that long runs a long job. The jobs behind it are taken back, and other children
 //!   run them.
-//! - The pools `threads` and `asyncio` have one child, which gets every job that may run.
+//! - The pools `threads`, `asyncio`, `gevent` and `eventlet` have one child, which gets every job that may run.
 //!
 //! | file | owns |
 //! |---|---|
@@ -271,7 +271,11 @@ impl Scheduler {
                 }
             }
             self.jobs.remove_first_waiting();
-            packets.entry(id).or_default().push(token);
+            let packet = packets.entry(id).or_default();
+            packet.push(token);
+            if self.kind.is_shared() && packet.len() == MAX_PACKET {
+                break; // the next turn knows whether the socket has room for more
+            }
         }
         for (id, tokens) in packets {
             actions.extend(tokens.chunks(MAX_PACKET).map(|packet| Action::Send(id, packet.to_vec())));

@@ -48,6 +48,12 @@ def meet(self):
     assert self.request.id == own
 
 
+@app.task(bind=True)
+def connects_to_store(self):
+    self.update_state(state="STORED")
+    return "client" in vars(self.backend)
+
+
 @app.task
 def double(number):
     return 2 * number
@@ -119,8 +125,10 @@ def soft_limit():
 
 
 def thousand():
+    """The tasks arrive in one burst, which is more than the socket of the pool's process holds."""
     for _ in range(1000):
-        meet.delay()
+        meet.apply_async(queue="crowd")
+    app.control.add_consumer("crowd")
     wait_for("met")
 
 

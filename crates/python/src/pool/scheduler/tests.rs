@@ -415,6 +415,17 @@ fn a_shared_child_runs_jobs_at_once_up_to_the_limit() {
 }
 
 #[test]
+fn a_full_socket_costs_a_shared_child_one_packet_and_keeps_the_order() {
+    let mut rig = Rig::of(Kind::Gevent, 1000);
+    let tokens = rig.submit("any", 1000);
+    assert_eq!(sent(&rig.turn()), [(1, tokens[..16].to_vec())]);
+    rig.scheduler.socket_is_full(1, &tokens[..16], rig.now);
+    assert_eq!(rig.turn(), []);
+    assert_eq!(sent(&rig.later(Duration::from_secs(1))), [(1, tokens[..16].to_vec())]);
+    assert_eq!(sent(&rig.turn()), [(1, tokens[16..32].to_vec())]);
+}
+
+#[test]
 fn all_running_jobs_of_a_shared_child_are_lost_with_it() {
     let mut rig = Rig::of(Kind::Asyncio, 4);
     rig.submit("any", 4);

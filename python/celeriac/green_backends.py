@@ -1,0 +1,47 @@
+"""Makes result backends cheap in a green pool, where Celery creates one for each greenlet and so for each task."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import cache
+from queue import LifoQueue
+from typing import Any
+
+from celery.app import backends
+
+#: The most connections to Redis that store results at once.
+CONNECTIONS = 32
+
+
+def cache_plugins() -> None:
+    """Before 5.7, Celery scans all installed packages for each backend, which takes about 5 ms."""
+    scan = backends.load_extension_class_names
+    backends.load_extension_class_names = cache(lambda namespace: tuple(scan(namespace)))
+
+
+def share_redis_connections(app: Any, is_in_task: Callable[[], bool]) -> None:
+    """Has tasks store results through a few lasting backends: connecting costs several times as much as storing.
+
+    A task keeps its own backend for all else, because waiting for results is not safe to share.
+    """
+    create = app._get_backend
+    idle: LifoQueue[Any] = LifoQueue()
+    for _ in range(CONNECTIONS):
+        idle.put(None)
+
+    def store_result(*args: Any, **kwargs: Any) -> Any:
+        backend = idle.get()
+        try:
+            backend = backend or create()
+            return backend.store_result(*args, **kwargs)
+        finally:
+            idle.put(backend)
+
+    def create_sharing() -> Any:
+        backend = create()
+        # A subclass of the app's may keep state in its instances.
+        if type(backend).__module__ == "celery.backends.redis" and not backend.thread_safe and is_in_task():
+            backend.store_result = store_result
+        return backend
+
+    app._get_backend = create_sharing
