@@ -8,6 +8,9 @@ use std::sync::{Mutex, PoisonError};
 /// Set by `cargo xtask test`, which has built every binary and example: nothing is built again.
 pub const BUILT: &str = "CELERIAC_TEST_BUILT";
 
+/// The features of every debug build. Another selection would have cargo compile much of the workspace again.
+pub const FEATURES: &str = "--features=celeriac-cli/gcpubsub,celeriac-cli/sqs";
+
 /// The root folder of the workspace.
 pub fn workspace_root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("testkit/ lies in the workspace")
@@ -46,7 +49,7 @@ fn built(kind: &str, name: &str, path: &Path) -> PathBuf {
     if env::var_os(BUILT).is_none() || !path.exists() {
         let _turn = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
         let mut cargo = cargo();
-        cargo.args(["build", "--quiet", "--workspace", kind, name]);
+        cargo.args(["build", "--quiet", "--workspace", FEATURES, kind, name]);
         if profile_dir().ends_with("release") {
             cargo.arg("--release");
         }

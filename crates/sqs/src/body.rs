@@ -1,0 +1,35 @@
+//! The body of an SQS message: kombu's envelope, usually in base64.
+
+use std::fmt::Write;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
+use celeriac_broker::{Envelope, Error};
+use celeriac_protocol::Message;
+
+pub(crate) fn encode(envelope: Envelope, base64: bool) -> Result<String, Error> {
+    let json = envelope.encode().map_err(|error| Error::NotAccepted(error.to_string()))?;
+    if base64 {
+        return Ok(STANDARD.encode(json));
+    }
+    // SQS refuses some characters, so all that are not ASCII are escaped, as Python does.
+    let mut text = String::with_capacity(json.len());
+    for unit in String::from_utf8_lossy(&json).encode_utf16() {
+        match u8::try_from(unit) {
+            Ok(byte) if byte.is_ascii() => text.push(byte.into()),
+            _ => _ = write!(text, "\\u{unit:04x}"),
+        }
+    }
+    Ok(text)
+}
+
+/// Reads both forms. As in kombu, anything else becomes the body of a message without headers.
+pub(crate) fn decode(body: Vec<u8>) -> Envelope {
+    let body = Bytes::from(body);
+    let json = STANDARD.decode(body.trim_ascii()).map_or_else(|_| body.clone(), Bytes::from);
+    Envelope::decode(json).unwrap_or_else(|_| Envelope {
+        message: Message { body, ..Message::default() },
+        ..Envelope::default()
+    })
+}

@@ -1,0 +1,64 @@
+//! Keeps the credentials that the SDK provides, and renews temporary ones.
+
+use std::time::{Duration, SystemTime};
+
+use aws_credential_types::Credentials;
+use aws_credential_types::provider::error::CredentialsError;
+use aws_credential_types::provider::{ProvideCredentials, SharedCredentialsProvider};
+use tokio::sync::Mutex;
+
+use crate::error::{RequestError, with_causes};
+
+/// Credentials are renewed this long before they expire, at the earliest.
+const MARGIN: Duration = Duration::from_secs(240);
+/// Credentials without an expiry are read again after this time, since their file may have changed.
+const REREAD: Duration = Duration::from_secs(900);
+const TIMEOUT: Duration = Duration::from_secs(15);
+
+pub(crate) struct CredentialsCache {
+    provider: SharedCredentialsProvider,
+    /// The credentials, and when to renew them.
+    current: Mutex<Option<(Credentials, SystemTime)>>,
+}
+
+impl CredentialsCache {
+    pub fn new(provider: impl ProvideCredentials + 'static) -> Self {
+        CredentialsCache { provider: SharedCredentialsProvider::new(provider), current: Mutex::default() }
+    }
+
+    /// Valid credentials. If renewing fails, the old ones are used until they expire.
+    pub async fn current(&self) -> Result<Credentials, RequestError> {
+        let mut current = self.current.lock().await;
+        let now = SystemTime::now();
+        if let Some((credentials, _)) = current.as_ref().filter(|(_, renewal)| now < *renewal) {
+            return Ok(credentials.clone());
+        }
+        let credentials = match (self.load().await, &*current) {
+            (Ok(credentials), _) => credentials,
+            (Err(error), Some((old, _))) if old.expiry().is_none_or(|expiry| now < expiry) => {
+                tracing::warn!("Cannot renew the credentials for SQS: {error}");
+                old.clone()
+            }
+            // A source that has worked before may work again.
+            (Err(error), Some(_)) => return Err(RequestError::Unavailable(error.to_string())),
+            (Err(error), None) => return Err(error),
+        };
+        let left = credentials.expiry().map(|expiry| expiry.duration_since(now).unwrap_or_default());
+        let renewal = now + left.map_or(REREAD, |left| left - MARGIN.min(left / 2));
+        *current = Some((credentials.clone(), renewal));
+        Ok(credentials)
+    }
+
+    async fn load(&self) -> Result<Credentials, RequestError> {
+        let loaded = tokio::time::timeout(TIMEOUT, self.provider.provide_credentials()).await;
+        loaded.unwrap_or_else(|_| Err(CredentialsError::provider_timed_out(TIMEOUT))).map_err(|error| {
+            match error {
+                CredentialsError::CredentialsNotLoaded(_) => RequestError::Denied(
+                    "found no AWS credentials in the URL, the environment, a profile or a role".to_owned(),
+                ),
+                CredentialsError::InvalidConfiguration(_) => RequestError::Denied(with_causes(&error)),
+                _ => RequestError::Unavailable(with_causes(&error)),
+            }
+        })
+    }
+}

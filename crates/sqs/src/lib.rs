@@ -1,0 +1,28 @@
+//! Amazon SQS as a broker of celeriac, with kombu's names and message format. `docs/sqs.md` is the manual.
+//!
+//! | file | purpose |
+//! |---|---|
+//! | `transport`, `connection` | the broker traits; sessions come from [`celeriac_broker::leased`] |
+//! | `options`, `names`, `body` | kombu's options, queue names and messages |
+//! | `directory`, `queue` | find and create queues; the requests about one queue |
+//! | `sender`, `receiver` | send in batches; receive, extend and delete |
+//! | `bucket` | large messages in S3 |
+//! | `sdk`, `credentials`, `service` | region, credentials and signed requests, by the AWS SDK |
+
+mod body;
+mod bucket;
+mod connection;
+mod credentials;
+mod directory;
+mod error;
+mod limits;
+mod names;
+mod options;
+mod queue;
+mod receiver;
+mod sdk;
+mod sender;
+mod service;
+mod transport;
+
+pub use transport::SqsTransport;

@@ -1,0 +1,226 @@
+//! The options of the transport: kombu's `broker_transport_options`, as parameters of the URL.
+//!
+//! Dots separate the levels of a nested option: `predefined_queues.celery.url`.
+
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+use aws_credential_types::Credentials;
+use celeriac_broker::BrokerUrl;
+
+use crate::limits::{MAX_BYTES, MAX_VISIBILITY};
+use crate::names::{FIFO, is_fifo};
+
+/// The default of `lease_seconds`, unless `visibility_timeout` is shorter.
+const LEASE: u32 = 60;
+
+/// The options. They contain secrets, so they do not implement `Debug`.
+#[derive(Default)]
+pub(crate) struct Options {
+    /// The URL without secrets.
+    pub display_url: String,
+    /// The server that the URL names instead of Amazon's.
+    pub endpoint: Option<String>,
+    pub access: Access,
+    pub role: Option<String>,
+    pub role_duration: Duration,
+    pub prefix: String,
+    /// The visibility timeout of new queues, in seconds.
+    pub visibility_timeout: u32,
+    /// The visibility timeout of received messages.
+    pub lease: Duration,
+    pub wait_time: Duration,
+    pub polling_interval: Option<Duration>,
+    pub connect_timeout: Duration,
+    pub read_timeout: Duration,
+    pub base64: bool,
+    pub attributes: BTreeMap<String, String>,
+    pub tags: BTreeMap<String, String>,
+    /// By their names in SQS.
+    pub predefined: BTreeMap<String, Predefined>,
+    pub bucket: Option<String>,
+    /// Messages of more bytes go to the bucket.
+    pub threshold: usize,
+}
+
+/// A region and keys. The SDK finds what is missing.
+#[derive(Default, Clone)]
+pub(crate) struct Access {
+    pub region: Option<String>,
+    key_id: Option<String>,
+    secret: Option<String>,
+    token: Option<String>,
+}
+
+/// A queue that exists, and is neither looked up nor created.
+#[derive(Default, Clone)]
+pub(crate) struct Predefined {
+    pub url: String,
+    pub access: Access,
+    pub backoff_tasks: Vec<String>,
+    /// Seconds until the next delivery, by the number of deliveries so far.
+    pub backoff_policy: BTreeMap<u32, u32>,
+}
+
+impl Options {
+    /// Reads the options. The error names the invalid one, but not its value, which may be a secret.
+    pub fn parse(url: &BrokerUrl) -> Result<Self, String> {
+        let given = |part: &Option<String>| part.clone().filter(|part| !part.is_empty());
+        let mut options = Options {
+            display_url: url.to_string(),
+            access: Access { key_id: given(&url.user), secret: given(&url.password), ..Access::default() },
+            role_duration: Duration::from_secs(900),
+            visibility_timeout: 1800,
+            wait_time: Duration::from_secs(10),
+            connect_timeout: Duration::from_secs(5),
+            read_timeout: Duration::from_secs(10),
+            base64: true,
+            threshold: 256 * 1024,
+            ..Options::default()
+        };
+        for (name, value) in &url.query {
+            options.set(name, value).map_err(|reason| format!("{name}: {reason}"))?;
+        }
+        if options.lease.is_zero() {
+            options.lease = Duration::from_secs(options.visibility_timeout.clamp(2, LEASE).into());
+        }
+        options.endpoint = endpoint(url)?;
+        options.access.check()?;
+        for (name, queue) in &options.predefined {
+            queue.check(name).map_err(|reason| format!("predefined_queues.{name}: {reason}"))?;
+        }
+        Ok(options)
+    }
+
+    fn set(&mut self, name: &str, value: &str) -> Result<(), String> {
+        match name.split_once('.').unwrap_or((name, "")) {
+            ("region" | "session_token", "") => self.access.set(name, value)?,
+            ("is_secure", "") => _ = flag(value)?,
+            ("sts_role_arn", "") => self.role = Some(value.to_owned()).filter(|role| !role.is_empty()),
+            ("sts_token_timeout", "") => self.role_duration = seconds(value, 900..=43_200)?,
+            ("queue_name_prefix", "") => self.prefix = value.to_owned(),
+            ("visibility_timeout", "") => self.visibility_timeout = whole(value, 0..=MAX_VISIBILITY)?,
+            ("lease_seconds", "") => {
+                self.lease = Duration::from_secs(whole(value, 2..=MAX_VISIBILITY)?.into())
+            }
+            ("wait_time_seconds", "") => self.wait_time = seconds(value, 0..=20)?,
+            ("polling_interval", "") => self.polling_interval = Some(seconds(value, 0..=86_400)?),
+            ("client-config", "connect_timeout") => self.connect_timeout = timeout(value)?,
+            ("client-config", "read_timeout") => self.read_timeout = timeout(value)?,
+            ("sqs_base64_encoding", "") => self.base64 = flag(value)?,
+            ("large_payload_bucket", "") => self.bucket = Some(host_label(value)?),
+            ("large_payload_threshold", "") => self.threshold = whole(value, 0..=MAX_BYTES as u32)? as usize,
+            (_, "") => return Err("there is no such option".to_owned()),
+            ("sqs-creation-attributes", key) => _ = self.attributes.insert(key.to_owned(), value.to_owned()),
+            ("queue_tags", key) => _ = self.tags.insert(key.to_owned(), value.to_owned()),
+            ("predefined_queues", rest) => {
+                let (queue, field) = match rest.split_once(".fifo.") {
+                    Some((queue, field)) => (format!("{queue}{FIFO}"), field),
+                    None => {
+                        let (queue, field) = rest.split_once('.').ok_or("expected QUEUE.OPTION")?;
+                        (queue.to_owned(), field)
+                    }
+                };
+                self.predefined.entry(queue).or_default().set(field, value)?;
+            }
+            _ => return Err("there is no such option".to_owned()),
+        }
+        Ok(())
+    }
+}
+
+impl Access {
+    pub fn keys(&self) -> Option<Credentials> {
+        Some(Credentials::new(self.key_id.clone()?, self.secret.clone()?, self.token.clone(), None, "broker"))
+    }
+
+    fn set(&mut self, name: &str, value: &str) -> Result<(), String> {
+        let value = Some(value.to_owned()).filter(|value| !value.is_empty());
+        match name {
+            "region" => self.region = value.as_deref().map(host_label).transpose()?,
+            "access_key_id" => self.key_id = value,
+            "secret_access_key" => self.secret = value,
+            "session_token" => self.token = value,
+            _ => return Err("there is no such option".to_owned()),
+        }
+        Ok(())
+    }
+
+    fn check(&self) -> Result<(), &'static str> {
+        match self.key_id.is_some() == self.secret.is_some() {
+            true => Ok(()),
+            false => Err("an access key needs both its id and its secret"),
+        }
+    }
+}
+
+impl Predefined {
+    fn set(&mut self, name: &str, value: &str) -> Result<(), String> {
+        match name.split_once('.').unwrap_or((name, "")) {
+            ("url", "") => self.url = value.to_owned(),
+            ("backoff_tasks", "") => self.backoff_tasks.push(value.to_owned()),
+            ("backoff_policy", count) => {
+                self.backoff_policy.insert(whole(count, 0..=u32::MAX)?, whole(value, 0..=MAX_VISIBILITY)?);
+            }
+            _ => self.access.set(name, value)?,
+        }
+        Ok(())
+    }
+
+    fn check(&self, name: &str) -> Result<(), &'static str> {
+        if self.url.is_empty() {
+            return Err("it has no url");
+        }
+        if is_fifo(name) != is_fifo(&self.url) {
+            return Err("both the name and the url of a FIFO queue end with .fifo");
+        }
+        self.access.check()
+    }
+}
+
+/// As in kombu, a host in the URL is reached without TLS unless `is_secure` is set.
+fn endpoint(url: &BrokerUrl) -> Result<Option<String>, String> {
+    if url.host.is_empty() {
+        return Ok(None);
+    }
+    let scheme = if url.parameter("is_secure").map_or(Ok(false), flag)? { "https" } else { "http" };
+    let host = if url.host.contains(':') { format!("[{}]", url.host) } else { url.host.clone() };
+    let authority = url.port.map_or(host.clone(), |port| format!("{host}:{port}"));
+    authority.parse::<http::uri::Authority>().map_err(|_| "its host is invalid")?;
+    Ok(Some(format!("{scheme}://{authority}")))
+}
+
+/// Text that becomes part of an address.
+fn host_label(text: &str) -> Result<String, String> {
+    let is_valid = !text.is_empty() && text.chars().all(|c| c.is_ascii_alphanumeric() || "-._".contains(c));
+    is_valid.then(|| text.to_owned()).ok_or_else(|| "expected letters, digits and hyphens".to_owned())
+}
+
+fn flag(text: &str) -> Result<bool, String> {
+    match text.to_ascii_lowercase().as_str() {
+        "true" | "1" => Ok(true),
+        "false" | "0" => Ok(false),
+        _ => Err("expected true or false".to_owned()),
+    }
+}
+
+fn number(text: &str, range: RangeInclusive<u32>) -> Result<f64, String> {
+    let (least, most) = range.into_inner();
+    let number = text.parse().ok().filter(|number| (f64::from(least)..=f64::from(most)).contains(number));
+    number.ok_or_else(|| format!("expected a number from {least} to {most}"))
+}
+
+/// As in kombu, a fraction is cut off.
+fn whole(text: &str, range: RangeInclusive<u32>) -> Result<u32, String> {
+    number(text, range).map(|number| number as u32)
+}
+
+fn seconds(text: &str, range: RangeInclusive<u32>) -> Result<Duration, String> {
+    number(text, range).map(Duration::from_secs_f64)
+}
+
+fn timeout(text: &str) -> Result<Duration, String> {
+    let timeout = seconds(text, 0..=86_400)?;
+    if timeout.is_zero() { Err("expected more than 0 seconds".to_owned()) } else { Ok(timeout) }
+}

@@ -1,0 +1,90 @@
+//! The transport.
+
+use std::fmt;
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use celeriac_broker::leased::Routes;
+use celeriac_broker::url::UrlError;
+use celeriac_broker::{BrokerUrl, Capabilities, Capability, Connection, Error, Transport};
+use tokio::sync::{Mutex, OnceCell};
+
+use crate::connection::{IO, NAME, SqsConnection};
+use crate::directory::Directory;
+use crate::error::RequestError;
+use crate::options::Options;
+
+/// Amazon SQS: `sqs://[KEY:SECRET@][HOST:PORT][?OPTION=VALUE&...]`.
+#[derive(Clone)]
+pub struct SqsTransport {
+    options: Arc<Options>,
+    /// Loaded by the first connection. All of them share its credentials and sockets.
+    directory: Arc<OnceCell<Arc<Directory>>>,
+    routes: Arc<Mutex<Routes>>,
+}
+
+impl SqsTransport {
+    /// Reads the URL. It does not connect.
+    ///
+    /// # Errors
+    /// When an option is unknown or has an invalid value.
+    pub fn new(url: BrokerUrl) -> Result<Self, UrlError> {
+        let options = Options::parse(&url).map_err(|reason| UrlError { url: url.to_string(), reason })?;
+        Ok(SqsTransport { options: Arc::new(options), directory: Arc::default(), routes: Arc::default() })
+    }
+
+    async fn reach(&self) -> Result<Arc<Directory>, RequestError> {
+        let load = || async { Directory::load(self.options.clone()).await.map(Arc::new) };
+        let directory = self.directory.get_or_try_init(load).await?;
+        directory.probe().await?;
+        Ok(directory.clone())
+    }
+}
+
+#[async_trait]
+impl Transport for SqsTransport {
+    fn name(&self) -> &'static str {
+        NAME
+    }
+
+    fn display_url(&self) -> String {
+        self.options.display_url.clone()
+    }
+
+    fn capabilities(&self) -> Capabilities {
+        Capabilities {
+            priorities: false,
+            expiry: false,
+            dead_letters: false,
+            quorum_queues: false,
+            streams: false,
+            durable: true,
+            fanout_queues: false,
+            kept_places: true,
+        }
+    }
+
+    fn supports(&self, capability: Capability) -> bool {
+        use Capability::{LargeMessages, QueueLengths, RedeliveryMarks, Returns, TopicExchanges};
+        match capability {
+            QueueLengths | RedeliveryMarks | Returns | TopicExchanges => true,
+            LargeMessages => self.options.bucket.is_some(),
+            _ => false,
+        }
+    }
+
+    async fn connect(&self) -> Result<Arc<dyn Connection>, Error> {
+        let (transport, broker) = (self.clone(), self.display_url());
+        match IO.run(async move { Ok(transport.reach().await) }).await? {
+            Ok(directory) => Ok(Arc::new(SqsConnection::new(directory, self.routes.clone())?)),
+            Err(RequestError::Unavailable(reason)) => Err(Error::Connect { broker, reason }),
+            Err(error) => Err(Error::AccessRefused { broker, reason: error.to_string() }),
+        }
+    }
+}
+
+impl fmt::Debug for SqsTransport {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "SqsTransport({})", self.options.display_url)
+    }
+}
