@@ -6,6 +6,7 @@ mod tool;
 use std::process::Command;
 
 use anyhow::{Context, Result};
+use celeriac_testkit::FEATURES;
 
 use self::tool::tool;
 use crate::cargo::{cargo, run, succeeds};
@@ -26,8 +27,8 @@ pub fn check() -> Result<()> {
     lint()?;
     python::python()?;
     run(tool("python")?.args(["-m", "xtask.docs"]))?;
-    run(&mut cargo(["clippy", "--workspace", "--all-targets", "--quiet", "--", "-D", "warnings"]))?;
-    let mut doc = cargo(["doc", "--workspace", "--no-deps", "--quiet"]);
+    run(&mut cargo(["clippy", "--workspace", FEATURES, "--all-targets", "--quiet", "--", "-D", "warnings"]))?;
+    let mut doc = cargo(["doc", "--workspace", FEATURES, "--no-deps", "--quiet"]);
     run(doc.env("RUSTDOCFLAGS", "-D warnings"))?;
     deny()
 }

@@ -3,6 +3,7 @@
 mod arrows;
 mod clippy;
 mod cycles;
+mod features;
 mod graph;
 mod length;
 
@@ -18,6 +19,7 @@ use graph::Graph;
 pub fn lint() -> Result<()> {
     let graph = Graph::load()?;
     let mut wrong = arrows::check(&graph);
+    wrong.extend(features::check()?);
     wrong.extend(clippy::check(workspace_root()));
     wrong.extend(cycles::check(workspace_root())?);
     let lengths = length::check(workspace_root())?;

@@ -5,7 +5,9 @@ use std::process::{Command, ExitCode, Output};
 use std::thread::{self, available_parallelism};
 
 use anyhow::{Context, Result, anyhow};
-use celeriac_testkit::{AMQP_MANAGEMENT, AMQP_URL, BUILT, REDIS_URL, RabbitMq, Redis, workspace_root};
+use celeriac_testkit::{
+    AMQP_MANAGEMENT, AMQP_URL, BUILT, FEATURES, REDIS_URL, RabbitMq, Redis, workspace_root,
+};
 
 use crate::cargo::{cargo, run};
 use crate::setup::setup;
@@ -17,10 +19,10 @@ use crate::setup::setup;
 pub fn test(args: &[&str]) -> Result<ExitCode> {
     let python = setup()?;
     build()?;
-    run(&mut cargo(["test", "--workspace", "--no-run", "--quiet"]))?;
+    run(&mut cargo(["test", "--workspace", FEATURES, "--no-run", "--quiet"]))?;
     eprintln!("starting RabbitMQ and Redis");
     let (rabbitmq, redis) = (RabbitMq::start(), Redis::start());
-    let mut tests = cargo(["test", "--workspace", "--no-fail-fast"]);
+    let mut tests = cargo(["test", "--workspace", FEATURES, "--no-fail-fast"]);
     tests
         .args(args)
         .env(AMQP_URL, rabbitmq.url())
@@ -48,7 +50,7 @@ pub fn test(args: &[&str]) -> Result<ExitCode> {
 /// # Errors
 /// When something does not compile.
 pub fn build() -> Result<()> {
-    run(&mut cargo(["build", "--workspace", "--bins", "--examples"]))
+    run(&mut cargo(["build", "--workspace", FEATURES, "--bins", "--examples"]))
 }
 
 /// How many tests run at once: most wait for a server or a timeout, and leave the processors to others meanwhile.

@@ -46,6 +46,7 @@ pub struct App(Arc<Inner>);
 struct Inner {
     name: String,
     config: Config,
+    control_url: String,
     registry: Registry,
     settings: Settings,
     transport: Arc<dyn Transport>,
@@ -82,6 +83,7 @@ type Fitting = Arc<dyn Fn(Worker) -> Worker + Send + Sync>;
 pub struct AppBuilder {
     name: String,
     config: Config,
+    control_url: String,
     registry: Registry,
     fitting: Fitting,
 }
@@ -91,6 +93,12 @@ impl AppBuilder {
     /// URLs.
     pub fn broker(self, url: impl Into<String>) -> Self {
         self.config(|config| config.broker_url = url.into())
+    }
+
+    /// Sets the URL of a second broker for events, remote control, mingle and gossip (`celeriac_control_url`).
+    /// SQS needs one for these. By default, and with an empty URL, they use the broker of the tasks.
+    pub fn control_broker(self, url: impl Into<String>) -> Self {
+        AppBuilder { control_url: url.into(), ..self }
     }
 
     /// Sets the URL of the result store (`result_backend`): none by default. [`connect`] lists the URLs.
@@ -132,17 +140,33 @@ impl AppBuilder {
     /// # Errors
     /// When a setting is invalid, or this build does not support the broker or the result store.
     pub fn build(self) -> Result<App, ConfigError> {
-        let AppBuilder { name, config, registry, fitting } = self;
+        let AppBuilder { name, config, control_url, registry, fitting } = self;
         let mut settings = config.worker_settings()?;
         let transport = connect::transport(&config.broker_url)?;
-        settings.events = settings.events.suited(transport.capabilities());
         // Everything is published by this one connection.
         let publisher = Arc::new(PublisherConnection::new(transport.clone()));
         let store = connect::result_store(&config, &publisher)?;
-        let producer = Producer::new(publisher, config.producer_settings()?);
+        let mut producer = Producer::new(publisher, config.producer_settings()?);
+        if !control_url.is_empty() {
+            producer = producer.control_broker(connect::control_transport(&control_url)?);
+            settings
+                .conf
+                .insert("celeriac_control_url", celeriac_broker::url::sanitize(&control_url, "********"));
+        }
+        settings.events = settings.events.suited(producer.control_publisher().transport().capabilities());
         let producer =
             Arc::new(producer.delayed_queue_kind(config.broker_native_delayed_delivery_queue_type));
-        Ok(App(Arc::new(Inner { name, config, registry, settings, transport, store, producer, fitting })))
+        Ok(App(Arc::new(Inner {
+            name,
+            config,
+            control_url,
+            registry,
+            settings,
+            transport,
+            store,
+            producer,
+            fitting,
+        })))
     }
 }
 
@@ -152,6 +176,7 @@ impl App {
         AppBuilder {
             name: name.into(),
             config: Config::default(),
+            control_url: String::new(),
             registry: Registry::default(),
             fitting: Arc::new(|worker| worker),
         }
@@ -218,9 +243,19 @@ impl App {
     /// # Errors
     /// Those of [`AppBuilder::build`].
     pub fn with_config(&self, config: Config) -> Result<App, ConfigError> {
+        self.with_brokers(config, None)
+    }
+
+    /// Like [`with_config`](Self::with_config), and replaces `celeriac_control_url` if one is given.
+    pub(crate) fn with_brokers(
+        &self,
+        config: Config,
+        control_url: Option<String>,
+    ) -> Result<App, ConfigError> {
+        let control_url = control_url.unwrap_or_else(|| self.0.control_url.clone());
         let Inner { name, registry, fitting, .. } = &*self.0;
         let (name, registry, fitting) = (name.clone(), registry.clone(), fitting.clone());
-        AppBuilder { name, config, registry, fitting }.build()
+        AppBuilder { name, config, control_url, registry, fitting }.build()
     }
 
     /// Sends a call, and returns when the broker has confirmed it.
@@ -306,7 +341,7 @@ impl App {
 
     /// Closes the connections. Calls that still wait for results return an error.
     pub async fn close(&self) {
-        self.0.producer.publisher().close().await;
+        self.0.producer.close().await;
         self.0.store.close().await;
     }
 }

@@ -81,7 +81,7 @@ pub mod parts {
     pub use super::level::{CRITICAL, Level};
     pub use super::log::{Lines, Log, data, text};
     pub use super::node::file_name;
-    pub use super::overrides::{autoscale_keepalive, heartbeat, revokes};
+    pub use super::overrides::{autoscale_keepalive, control_url, heartbeat, revokes};
     pub use super::pidfile::Pidfile;
     pub use super::process::{Signals, open_log, restart, say};
     pub use super::runtime::on_one_thread;
@@ -149,7 +149,7 @@ fn execute(app: App, parsed: Parsed) -> Result<ExitCode, Error> {
     if let Command::Worker(worker) = command {
         return worker::run(&app, config, &global, &options, &worker.settings);
     }
-    let app = app.with_config(config)?;
+    let app = app.with_brokers(config, overrides::control_url())?;
     runtime::client()?.block_on(async {
         let done = match command {
             Command::Worker(_) | Command::Probe(_) => Ok(()),

@@ -8,7 +8,7 @@ mod of_app;
 use std::fmt::Debug;
 use std::sync::Arc;
 
-use celeriac_broker::Transport;
+use celeriac_broker::{Capability, Error, PublisherConnection};
 use celeriac_worker::{Producer, Settings};
 
 /// The parts of an app that its clients of workers use.
@@ -16,9 +16,19 @@ pub(crate) trait ClientContext: Debug + Send + Sync {
     /// The settings of its workers, which name the exchanges and queues.
     fn settings(&self) -> &Settings;
 
-    /// Its broker.
-    fn transport(&self) -> &Arc<dyn Transport>;
-
     /// Sends messages by the connection that everything in the app shares, and has the logical clock.
     fn producer(&self) -> &Arc<Producer>;
+
+    /// The connection to the broker that carries events and remote control.
+    ///
+    /// # Errors
+    /// [`Error::Unsupported`] if that broker cannot broadcast.
+    fn control_publisher(&self) -> Result<&Arc<PublisherConnection>, Error> {
+        let publisher = self.producer().control_publisher();
+        if publisher.transport().supports(Capability::Broadcast) {
+            return Ok(publisher);
+        }
+        let what = "broadcast: events and remote control need a second broker (celeriac_control_url)";
+        Err(Error::Unsupported { transport: publisher.transport().name(), what })
+    }
 }

@@ -25,7 +25,7 @@ mod tests;
 use std::sync::Arc;
 use std::time::Duration;
 
-use celeriac_broker::{Address, Error, Published};
+use celeriac_broker::{Address, Capability, Error, Published};
 use celeriac_cluster::membership::message::{Key, Message, Snapshot, accept};
 use tokio::time::Instant;
 use uuid::Uuid;
@@ -92,15 +92,19 @@ impl Cluster {
     /// # Errors
     /// [`ControlError::Silent`] if the leader does not answer in time; [`ControlError::Broker`].
     pub async fn members(&self) -> Result<Option<Roster>, ControlError> {
+        // Workers on such a broker have no leader.
+        if !self.app.control_publisher()?.transport().supports(Capability::Returns) {
+            return Ok(None);
+        }
         let (high, low) = Uuid::new_v4().as_u64_pair();
         let node = NodeId(high ^ low);
         let settings = &self.app.settings().events;
         // If many programs ask at once, the leader sends one answer to all of them.
         let topology = settings.cluster_box(&node.to_string(), &[Key::Node(node), Key::Change]);
-        let mut mailbox = Mailbox::open(self.app.producer().publisher(), &topology).await?;
+        let mut mailbox = Mailbox::open(self.app.control_publisher()?, &topology).await?;
         let asked = self.ask(&mut mailbox, node).await;
         mailbox.close().await;
-        self.app.producer().publisher().notice(&mailbox.connection, &asked).await;
+        self.app.control_publisher()?.notice(&mailbox.connection, &asked).await;
         match asked? {
             Answer::Roster(roster) => Ok(Some(roster)),
             Answer::NoLeader => Ok(None),

@@ -5,6 +5,8 @@
 //! |---|---|---|
 //! | RabbitMQ | `amqp://`, `amqps://` | `amqp`, `tls` |
 //! | Redis | `redis://`, `rediss://`, `redis+socket:///path`, `sentinel://`, `redis+cluster://` | `redis`, `tls` |
+//! | Amazon SQS | `sqs://` | `sqs`, not a default |
+//! | Google Pub/Sub | `gcpubsub://projects/ID` | `gcpubsub`, not a default |
 //! | an SQLite file | `sqlite:file` | `sqlite` |
 //! | memory of this process | `memory://name` | |
 //!
@@ -12,7 +14,7 @@
 
 use std::sync::Arc;
 
-use celeriac_broker::{BrokerUrl, MemoryTransport, PublisherConnection, Transport};
+use celeriac_broker::{BrokerUrl, Capability, MemoryTransport, PublisherConnection, Transport};
 use celeriac_results::ResultStore;
 
 use crate::{Config, ConfigError};
@@ -31,6 +33,10 @@ const SCHEMES: &[&str] = &[
     "sentinel://",
     #[cfg(feature = "redis")]
     "redis+cluster://",
+    #[cfg(feature = "sqs")]
+    "sqs://",
+    #[cfg(feature = "gcpubsub")]
+    "gcpubsub://",
     #[cfg(feature = "sqlite")]
     "sqlite:",
     "memory://",
@@ -63,15 +69,38 @@ pub fn transport(url: &str) -> Result<Arc<dyn Transport>, ConfigError> {
         "sqlite" | "sqla+sqlite" | "sqlalchemy+sqlite" => {
             Arc::new(celeriac_sqlite::SqliteTransport::from_url(&parsed)?)
         }
+        #[cfg(feature = "sqs")]
+        "sqs" => Arc::new(celeriac_sqs::SqsTransport::new(parsed)?),
+        #[cfg(feature = "gcpubsub")]
+        "gcpubsub" => Arc::new(celeriac_gcpubsub::PubsubTransport::new(parsed)?),
         "memory" => {
             let name = if parsed.host.is_empty() { parsed.path } else { parsed.host };
             Arc::new(MemoryTransport::named(name))
         }
-        _ => {
-            let reason = format!("there is no such broker here; there is {}", SCHEMES.join(", "));
+        scheme => {
+            let reason = match scheme {
+                "sqs" | "gcpubsub" => {
+                    format!("this build lacks that broker; build celeriac with `--features {scheme}`")
+                }
+                _ => format!("there is no such broker here; there is {}", SCHEMES.join(", ")),
+            };
             return Err(ConfigError::Broker { url: parsed.to_string(), reason });
         }
     })
+}
+
+/// Creates the transport for `celeriac_control_url`. It does not connect.
+///
+/// # Errors
+/// Those of [`transport`], and [`ConfigError::Broker`] for a broker that cannot broadcast.
+pub fn control_transport(url: &str) -> Result<Arc<dyn Transport>, ConfigError> {
+    let transport = transport(url)?;
+    if transport.supports(Capability::Broadcast) {
+        return Ok(transport);
+    }
+    let reason =
+        "celeriac_control_url needs a broker that can broadcast, such as Redis or RabbitMQ".to_owned();
+    Err(ConfigError::Broker { url: transport.display_url(), reason })
 }
 
 /// Creates the result store of a configuration. It does not connect, but SQLite opens its file. `rpc://` uses

@@ -203,7 +203,7 @@ fn what_cannot_be_served_is_told_with_what_can() {
         let built = App::builder("wrong").broker(broker).result_backend(store).build();
         built.unwrap_err().to_string()
     };
-    for broker in ["mongodb://u:secret@host/0", "sqs://", "http://example.com"] {
+    for broker in ["mongodb://u:secret@host/0", "zookeeper://", "http://example.com"] {
         let problem = problem(broker, "");
         let served = ["amqp://", "redis://", "memory://"];
         assert!(served.iter().all(|scheme| problem.contains(scheme)), "{problem}");

@@ -44,6 +44,8 @@ pub fn run(args: &[OsString]) -> Option<ExitCode> {
     };
     let broker = given("-b", "--broker") || std::env::var_os("CELERY_BROKER_URL").is_some();
     let app = given("-A", "--app") || std::env::var_os("CELERY_APP").is_some_and(|name| !name.is_empty());
+    // SQS cannot broadcast, and the names of its queues depend on the app's options.
+    let broker = broker && !is_sqs(args);
     if app && !broker && !matches!(&*command, "graph" | "probe") {
         // Only the app knows its broker, so its own Celery runs the command.
         return None;
@@ -55,6 +57,15 @@ pub fn run(args: &[OsString]) -> Option<ExitCode> {
             ExitCode::FAILURE
         }
     })
+}
+
+/// Whether the command line or the environment names SQS as the broker.
+fn is_sqs(args: &[OsString]) -> bool {
+    let variable = std::env::var_os("CELERY_BROKER_URL");
+    args.iter()
+        .chain(&variable)
+        .filter_map(|word| word.to_str())
+        .any(|word| word.trim_start_matches("--broker=").trim_start_matches("-b").starts_with("sqs://"))
 }
 
 /// Whether a word is an option before the command that takes the next word as its value.

@@ -29,7 +29,8 @@ pub trait Step: Send {
         None
     }
 
-    /// The names of the transports that it supports; `None` for all.
+    /// The names of the transports that it supports; `None` for all. With `celeriac_control_url`, the transport
+    /// of that URL counts.
     fn compatible_transports(&self) -> Option<&'static [&'static str]> {
         None
     }

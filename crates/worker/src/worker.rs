@@ -55,9 +55,8 @@ impl Worker {
         registry: Registry,
         settings: Settings,
     ) -> Self {
-        let events = settings.events.suited(transport.capabilities());
         let assembly = Assembly {
-            settings: Settings { events, ..settings },
+            settings,
             transport,
             store,
             producer,

@@ -46,6 +46,11 @@ pub(super) fn global(config: &mut Config, options: &Given) -> Result<(), Error> 
     Ok(())
 }
 
+/// `celeriac_control_url` from the environment.
+pub fn control_url() -> Option<String> {
+    env::var("CELERIAC_CONTROL_URL").ok().filter(|url| !url.is_empty())
+}
+
 /// Applies a worker's arguments, `setting=value`, then its options.
 ///
 /// # Errors

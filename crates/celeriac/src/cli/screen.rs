@@ -43,7 +43,7 @@ pub(super) async fn run(app: &App, console: Console) -> Result<(), Error> {
     // From here on, the terminal is restored even if the program panics.
     let mut terminal = ratatui::try_init().map_err(failed)?;
     let _restored = Restored;
-    let view = View::new(app.transport().display_url(), console.colours);
+    let view = View::new(app.producer().control_publisher().transport().display_url(), console.colours);
     show(app, view, &mut terminal).await
 }
 

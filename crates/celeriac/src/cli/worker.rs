@@ -26,7 +26,7 @@ pub(super) fn run(
 ) -> Result<ExitCode, Error> {
     unsupported::refuse(options)?;
     overrides::worker(&mut config, options, arguments)?;
-    let app = app.with_config(config)?;
+    let app = app.with_brokers(config, overrides::control_url())?;
     let settings = overrides::node(app.settings().clone(), options)?;
 
     if let Some(mask) = options.value("umask") {

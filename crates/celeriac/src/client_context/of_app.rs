@@ -1,6 +1,5 @@
 use std::sync::Arc;
 
-use celeriac_broker::Transport;
 use celeriac_worker::{Producer, Settings};
 
 use super::ClientContext;
@@ -9,10 +8,6 @@ use crate::App;
 impl ClientContext for App {
     fn settings(&self) -> &Settings {
         App::settings(self)
-    }
-
-    fn transport(&self) -> &Arc<dyn Transport> {
-        App::transport(self)
     }
 
     fn producer(&self) -> &Arc<Producer> {

@@ -45,7 +45,7 @@ pub(super) async fn broadcast(
         let message = encode(app, request, options.timeout)?;
         let address = Address::exchange(control::exchange(&settings.namespace), "");
         // The connection may turn out to be lost if it was idle: like kombu, this tries once more.
-        let line = app.producer().publisher();
+        let line = app.control_publisher()?;
         match line.publish_to(&settings.requests(), &address, message.clone()).await {
             Err(Error::Lost(_)) => line.publish_to(&settings.requests(), &address, message).await?,
             published => published?,
@@ -61,10 +61,10 @@ pub(super) async fn broadcast(
     let message = encode(app, request, options.timeout)?;
     let mut topology = settings.reply_box(&oid);
     topology.exchanges.extend(settings.requests().exchanges);
-    let mut mailbox = Mailbox::open(app.producer().publisher(), &topology).await?;
+    let mut mailbox = Mailbox::open(app.control_publisher()?, &topology).await?;
     let replies = ask(&mut mailbox, app, &ticket, message, options, heard).await;
     mailbox.close().await;
-    app.producer().publisher().notice(&mailbox.connection, &replies).await;
+    app.control_publisher()?.notice(&mailbox.connection, &replies).await;
     Ok(replies?)
 }
 

@@ -120,7 +120,7 @@ struct Listener {
 
 impl Listener {
     async fn run(self) {
-        let mut reconnect = Reconnect::new(self.app.transport().clone());
+        let mut reconnect = Reconnect::new(self.app.producer().control_publisher().transport().clone());
         loop {
             let lost = tokio::select! {
                 error = self.listen(&mut reconnect) => error,
@@ -140,7 +140,8 @@ impl Listener {
 
     /// Receives events until the connection is lost, and returns the reason.
     async fn listen(&self, reconnect: &mut Reconnect) -> Error {
-        let connection = match self.app.transport().connect().await {
+        let connecting = async { self.app.control_publisher()?.transport().connect().await };
+        let connection = match connecting.await {
             Ok(connection) => connection,
             Err(error) => return error,
         };

@@ -12,19 +12,26 @@ use super::parse;
 
 /// The program `celery`, with this name in its messages, wherever it is installed. The queues of remote
 /// control and events are exclusive, as they are since Celery 5.7, because RabbitMQ may refuse others that
-/// are not durable.
+/// are not durable. Their commands use the broker of `celeriac_control_url`, without the other one's options.
 const PROGRAM: &str = "
 import os, sys
 sys.argv[0] = 'celery'
 sys.path[:1] = [sys.path[0] or os.getcwd()]
 from celery.__main__ import main
 from celery.bin import celery
+import click
+COMMANDS = {'inspect', 'control', 'status', 'events', 'flower'}
 class Context(celery.CLIContext):
     def __init__(self, app, *args, **kwargs):
         super().__init__(app, *args, **kwargs)
-        if {'inspect', 'control', 'status', 'events', 'flower'}.intersection(sys.argv):
+        if COMMANDS.intersection(sys.argv):
             for kind in ('control_queue', 'event_queue'):
                 app.conf[kind + '_exclusive'] = not app.conf.get(kind + '_durable')
+            url = os.environ.get('CELERIAC_CONTROL_URL') or app.conf.get('celeriac_control_url')
+            if url and click.get_current_context().invoked_subcommand in COMMANDS:
+                os.environ.update(CELERY_BROKER_URL=url, CELERY_BROKER_READ_URL=url, CELERY_BROKER_WRITE_URL=url)
+                app.connection_for_read = app.connection_for_write = app.connection = lambda *_, **options: (
+                    app.amqp.Connection(url, **options))
 celery.CLIContext = Context
 main()
 ";

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use async_trait::async_trait;
 use celeriac::connect;
-use celeriac_broker::{Capabilities, Connection, Error, Transport};
+use celeriac_broker::{Capabilities, Capability, Connection, Error, Transport};
 use celeriac_python::report::Broker;
 
 /// Tries the next address when one cannot be reached, and starts again after the last one.
@@ -45,6 +45,10 @@ impl Transport for Failover {
 
     fn capabilities(&self) -> Capabilities {
         self.current().capabilities()
+    }
+
+    fn supports(&self, capability: Capability) -> bool {
+        self.current().supports(capability)
     }
 
     async fn connect(&self) -> Result<Arc<dyn Connection>, Error> {

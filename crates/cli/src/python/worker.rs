@@ -110,14 +110,12 @@ async fn serve(given: &Given, python: &Path, words: &[String]) -> Result<Shutdow
     if given.flag("purge") {
         purge(&*transport, &setup.settings).await?;
     }
-    let publisher =
-        Arc::new(PublisherConnection::new(failover::transport(&report.write).map_err(anyhow::Error::from)?));
-    let producer = Producer::new(publisher.clone(), report.producer_settings().map_err(anyhow::Error::from)?);
+    let producer = Arc::new(producer(&report)?);
     let worker = Worker::new(
         transport,
         // Python stores the results.
         Arc::new(DisabledStore),
-        Arc::new(producer),
+        producer.clone(),
         report.registry(),
         setup.settings,
     );
@@ -141,7 +139,7 @@ async fn serve(given: &Given, python: &Path, words: &[String]) -> Result<Shutdow
     let (handle, counters) = (worker.shutdown_handle(), worker.counters());
     let work = async {
         let ended = tokio::join!(worker.run(), shutdown::quiet_app(&supervisor, &handle)).0;
-        publisher.close().await;
+        producer.close().await;
         if let Some(app_signals) = &app_signals {
             shutdown::notify_app(app_signals, &ended, &handle).await;
         }
@@ -194,6 +192,17 @@ fn pool_settings(report: &Report) -> Result<PoolSettings, Stop> {
         reads_json: report.worker.json_is_kombus,
         floats: report.floats.clone(),
         spares_running: report.is_celery_5_7(),
+    })
+}
+
+/// What sends the worker's own messages.
+fn producer(report: &Report) -> anyhow::Result<Producer> {
+    let publisher = Arc::new(PublisherConnection::new(failover::transport(&report.write)?));
+    let producer = Producer::new(publisher, report.producer_settings()?);
+    let of_app = report.text("celeriac_control_url").filter(|url| !url.is_empty());
+    Ok(match parts::control_url().as_deref().or(of_app) {
+        Some(url) => producer.control_broker(celeriac::connect::control_transport(url)?),
+        None => producer,
     })
 }
 

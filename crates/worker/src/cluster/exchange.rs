@@ -32,7 +32,7 @@ pub(super) async fn publish_encoded(
     mandatory: bool,
 ) -> Result<Published, Error> {
     let address = Address { mandatory, ..Address::exchange(&exchange.exchanges[0].name, key.to_string()) };
-    let published = consumer.producer.publisher().publish_to(exchange, &address, message).await;
+    let published = consumer.producer.control_publisher().publish_to(exchange, &address, message).await;
     if published.is_ok() {
         consumer.traffic.sent(kind);
     }

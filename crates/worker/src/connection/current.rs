@@ -14,6 +14,10 @@ use crate::lock::lock;
 pub(crate) struct BrokerConnection {
     pub(crate) transport: Arc<dyn Transport>,
     current: Mutex<Option<Arc<dyn Connection>>>,
+    /// The broker of `celeriac_control_url`.
+    pub(crate) second_transport: Option<Arc<dyn Transport>>,
+    /// The connection to that broker, which has the mailboxes then. It is replaced together with the other.
+    second: Mutex<Option<Arc<dyn Connection>>>,
     /// The number of connections so far.
     generation: AtomicU64,
     reports: mpsc::UnboundedSender<(u64, Error)>,
@@ -24,17 +28,27 @@ pub(crate) struct BrokerConnection {
 }
 
 impl BrokerConnection {
-    pub(crate) fn new(transport: Arc<dyn Transport>) -> (Self, Disconnects) {
+    pub(crate) fn new(
+        transport: Arc<dyn Transport>,
+        second_transport: Option<Arc<dyn Transport>>,
+    ) -> (Self, Disconnects) {
         let (reports, disconnects) = mpsc::unbounded_channel();
         let connection = BrokerConnection {
             transport,
             current: Mutex::default(),
+            second_transport,
+            second: Mutex::default(),
             generation: AtomicU64::new(0),
             reports,
             mailboxes: tokio::sync::Mutex::default(),
             broker_was_down: AtomicBool::new(false),
         };
         (connection, Disconnects(disconnects))
+    }
+
+    /// The broker that carries events, remote control and gossip.
+    pub(crate) fn control_transport(&self) -> &Arc<dyn Transport> {
+        self.second_transport.as_ref().unwrap_or(&self.transport)
     }
 
     /// The current connection.
@@ -46,10 +60,11 @@ impl BrokerConnection {
         connection.ok_or_else(|| Error::Lost("not connected".to_owned()))
     }
 
-    /// Replaces the connection. Reports about earlier ones are ignored from now on.
-    pub(crate) fn replace(&self, connection: Arc<dyn Connection>) {
+    /// Replaces the connections. Reports about earlier ones are ignored from now on.
+    pub(crate) fn replace(&self, connection: Arc<dyn Connection>, second: Option<Arc<dyn Connection>>) {
         self.generation.fetch_add(1, Ordering::AcqRel);
         *lock(&self.current) = Some(connection);
+        *lock(&self.second) = second;
     }
 
     /// The number of connections after the first.
@@ -95,7 +110,8 @@ impl BrokerConnection {
         topology: &Topology,
         subscription: Subscription,
     ) -> Result<Mailbox, Error> {
-        let connection = self.current()?;
+        let second = lock(&self.second).clone();
+        let connection = second.map_or_else(|| self.current(), Ok)?;
         let mut slot = self.mailboxes.lock().await;
         let mailboxes = match slot.take() {
             Some(mailboxes) => mailboxes,

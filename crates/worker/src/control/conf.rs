@@ -62,7 +62,9 @@ fn censored(name: &str, value: &Value) -> Value {
         }
         _ if is_hidden(&lower) => MASK.into(),
         Value::List(items) => Value::List(items.iter().map(|item| censored(name, item)).collect()),
-        Value::String(text) if lower.contains("broker") || lower.contains("backend") => {
+        Value::String(text)
+            if ["broker", "backend", "control_url"].iter().any(|part| lower.contains(part)) =>
+        {
             url::sanitize(text, MASK).into()
         }
         value => value.clone(),
@@ -91,6 +93,7 @@ mod tests {
                 "amqp://a:s3cret@h;amqp://b:s3cret@i//".into(),
                 "amqp://a:********@h;amqp://b:********@i//".into(),
             ),
+            ("celeriac_control_url", "redis://:s3cret@h/9".into(), "redis://:********@h/9".into()),
             ("result_backend", "redis://:s3cret@h/9".into(), "redis://:********@h/9".into()),
             (
                 "result_backend",

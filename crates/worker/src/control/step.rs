@@ -212,7 +212,7 @@ async fn reply(
         Err(error) => return tracing::error!("a remote control answer cannot be encoded: {error}"),
     };
     let address = Address::exchange(&reply_to.exchange, &reply_to.routing_key);
-    let sending = consumer.producer.publisher().publish_to(&exchange, &address, message);
+    let sending = consumer.producer.control_publisher().publish_to(&exchange, &address, message);
     match tokio::time::timeout(REPLY_TIMEOUT, sending).await {
         Ok(Ok(_)) => consumer.traffic.sent("reply"),
         Ok(Err(error)) => tracing::debug!("nobody waits for a remote control answer: {error}"),

@@ -3,7 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use celeriac_broker::{Address, Error, Published, PublisherConnection, QueueKind, Topology};
+use celeriac_broker::{
+    Address, Capability, Error, Published, PublisherConnection, QueueKind, Topology, Transport,
+};
 use celeriac_protocol::codec::{Compression, Serializer};
 use celeriac_protocol::{LamportClock, Message, TaskMessage};
 use chrono::Utc;
@@ -21,6 +23,8 @@ use crate::task::Failure;
 /// Sends calls.
 pub struct Producer {
     publisher: Arc<PublisherConnection>,
+    /// The connection to the broker of `celeriac_control_url`.
+    control: Option<Arc<PublisherConnection>>,
     settings: ProducerSettings,
     clock: Arc<LamportClock>,
     delays: Delays,
@@ -32,7 +36,23 @@ impl Producer {
         let capabilities = publisher.transport().capabilities();
         let sent_events = settings.sent_events.map(|events| events.suited(capabilities));
         let settings = ProducerSettings { sent_events, ..settings };
-        Producer { delays: Delays::new(capabilities), publisher, settings, clock: Arc::default() }
+        Producer {
+            delays: Delays::new(capabilities),
+            publisher,
+            control: None,
+            settings,
+            clock: Arc::default(),
+        }
+    }
+
+    /// Sets a second broker for events, remote control and gossip (`celeriac_control_url`). A worker with this
+    /// producer receives them from there too.
+    #[must_use]
+    pub fn control_broker(mut self, transport: Arc<dyn Transport>) -> Self {
+        let events = self.settings.sent_events.take();
+        self.settings.sent_events = events.map(|events| events.suited(transport.capabilities()));
+        self.control = Some(Arc::new(PublisherConnection::new(transport)));
+        self
     }
 
     /// Sets the type of the queues in which RabbitMQ holds the calls of quorum queues until their ETA
@@ -47,6 +67,23 @@ impl Producer {
     /// The connection that it uses.
     pub fn publisher(&self) -> &Arc<PublisherConnection> {
         &self.publisher
+    }
+
+    /// The connection for events, remote control and gossip. Without a [second broker](Self::control_broker), it
+    /// is the [`publisher`](Self::publisher).
+    pub fn control_publisher(&self) -> &Arc<PublisherConnection> {
+        self.control.as_ref().unwrap_or(&self.publisher)
+    }
+
+    /// The second broker, if there is one.
+    pub(crate) fn control_transport(&self) -> Option<&Arc<dyn Transport>> {
+        self.control.as_ref().map(|control| control.transport())
+    }
+
+    /// Closes its connections. The next call opens them again.
+    pub async fn close(&self) {
+        self.publisher.close().await;
+        self.control_publisher().close().await;
     }
 
     /// The old name of [`publisher`](Self::publisher).
@@ -125,13 +162,18 @@ impl Producer {
     }
 
     async fn deliver(&self, route: Route, mut task: TaskMessage) -> Result<(), SendError> {
-        let events = self.settings.sent_events.as_ref();
+        let control = self.control_publisher();
+        let events = self
+            .settings
+            .sent_events
+            .as_ref()
+            .filter(|_| control.transport().supports(Capability::Broadcast));
         let event = events.map(|events| (events, sent_event::fields(&task.headers, &route.address)));
         let span = OptionalSpan::sending(&mut task, &route.address);
         let published = self.publish(&route, task.into_message()).await;
         published.inspect_err(|error| span.record(|span| span.set_failure(&Failure::from_error(error))))?;
         if let Some((events, fields)) = event {
-            sent_event::publish(&self.publisher, events, &self.settings.origin, &self.clock, fields).await;
+            sent_event::publish(control, events, &self.settings.origin, &self.clock, fields).await;
         }
         Ok(())
     }

@@ -19,7 +19,7 @@ settings! {
     pub struct Config {
         /// URL of the broker.
         broker_url: String = "amqp://guest@localhost//".to_owned(), Celeriac
-            "RabbitMQ, Redis, SQLite files and memory; tasks publish by the app's own Celery";
+            "see [brokers](brokers.md); tasks publish by the app's own Celery";
         /// Try again if the broker cannot be reached when a worker starts.
         broker_connection_retry_on_startup: bool = true => connection_retry_on_startup, Celeriac
             "attempts are logged and counted, with pauses that grow to 30 s; a broker that is back ends a pause";
@@ -174,6 +174,9 @@ settings! {
         /// A task that has taken down this many of the processes that run tasks is dead-lettered; none is no limit.
         celeriac_max_deliveries: Option<u32> = None => max_deliveries, Celeriac
             "see [losses](losses.md#a-task-that-keeps-taking-down-its-process)";
+        /// URL of a second broker for events, remote control, mingle and gossip; none is the broker of the tasks.
+        celeriac_control_url: Option<String> = None, Celeriac
+            "see [brokers](brokers.md#a-second-broker-for-events-and-remote-control), also for Rust programs";
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use celeriac_broker::Transport;
+use celeriac_broker::{Capability, Transport};
 use celeriac_cluster::heart::Heart;
 use celeriac_results::ResultStore;
 use chrono::Utc;
@@ -21,7 +21,7 @@ use crate::lifecycle::Lifecycle;
 use crate::publish::Producer;
 use crate::request::{HeldRequests, TaskEntries, TaskEntry};
 use crate::revokes::{RevokedResults, Revokes};
-use crate::settings::Settings;
+use crate::settings::{GossipMode, Settings};
 use crate::shutdown::ShutdownHandle;
 use crate::task::Registry;
 use crate::topology::Codec;
@@ -54,13 +54,15 @@ struct Shared {
 impl Assembly {
     /// Creates all components. The executor starts now.
     pub(super) fn assemble(mut self, acknowledged: AckHistory) -> (Consumer, Disconnects) {
+        self.suit_control_broker();
         let settings = Arc::new(self.settings.clone());
         let traffic = Arc::<ClusterTraffic>::default();
         let revokes = Arc::new(Revokes::new(settings.revokes_max, settings.revoke_expires.as_secs_f64()));
         let events = Arc::new(self.dispatcher(&traffic));
         let shared = Shared { settings: settings.clone(), revokes: revokes.clone(), events: events.clone() };
         let pool = self.pool(&shared, &acknowledged);
-        let (broker, disconnects) = BrokerConnection::new(self.transport);
+        let (broker, disconnects) =
+            BrokerConnection::new(self.transport, self.producer.control_transport().cloned());
         let heart = Heart::new(
             settings.heartbeat_interval.as_secs_f64(),
             Utc::now().timestamp_millis().unsigned_abs(),
@@ -89,6 +91,29 @@ impl Assembly {
         (consumer, disconnects)
     }
 
+    /// Adapts the settings to the broker that carries events, remote control and gossip.
+    fn suit_control_broker(&mut self) {
+        let transport = self.producer.control_transport().unwrap_or(&self.transport);
+        // Watchers learn from a returned message that nobody leads.
+        if !transport.supports(Capability::Returns) {
+            self.settings.gossip_mode = GossipMode::Classic;
+        }
+        let Settings { events, task_events, heartbeat, enable_remote_control, mingle, gossip, .. } =
+            &mut self.settings;
+        *events = events.clone().suited(transport.capabilities());
+        if transport.supports(Capability::Broadcast) {
+            return;
+        }
+        let wanted = [task_events, heartbeat, enable_remote_control, mingle, gossip].map(std::mem::take);
+        if wanted.contains(&true) {
+            tracing::warn!(
+                "The {} transport cannot broadcast: events, remote control, mingle and gossip are off. \
+                 Set celeriac_control_url to a second broker to turn them on.",
+                transport.name()
+            );
+        }
+    }
+
     fn dispatcher(&self, traffic: &Arc<ClusterTraffic>) -> Dispatcher {
         let settings = &self.settings;
         let dispatcher = DispatcherSettings {
@@ -99,7 +124,7 @@ impl Assembly {
             enabled: settings.task_events || settings.gossip || settings.heartbeat,
             task_events: settings.task_events,
         };
-        Dispatcher::new(dispatcher, self.producer.clock().clone(), self.producer.publisher().clone())
+        Dispatcher::new(dispatcher, self.producer.clock().clone(), self.producer.control_publisher().clone())
     }
 
     /// Starts the program's executor or the one for native tasks.

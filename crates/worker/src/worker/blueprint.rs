@@ -37,7 +37,7 @@ impl Blueprint {
 
     /// Removes the steps that this worker does not have.
     pub(super) fn include(&mut self, consumer: &Consumer) {
-        let transport = consumer.broker.transport.name();
+        let transport = consumer.broker.control_transport().name();
         self.0.retain(|step| {
             let compatible = step.compatible_transports().is_none_or(|names| names.contains(&transport));
             let include = if compatible {

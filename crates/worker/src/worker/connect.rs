@@ -3,13 +3,14 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use celeriac_broker::{Connection, Error};
+use celeriac_broker::{Connection, Error, Transport};
+use futures_util::future::{join_all, select_all};
 use tokio::task::JoinHandle;
 
 use crate::consumer::Consumer;
 use crate::step::Step;
 
-/// Opens the connection, and reports its loss.
+/// Opens the connection, and one to the broker of `celeriac_control_url`. Reports the loss of either.
 #[derive(Default)]
 pub(super) struct Connect {
     open: Option<Open>,
@@ -17,7 +18,7 @@ pub(super) struct Connect {
 
 struct Open {
     consumer: Arc<Consumer>,
-    connection: Arc<dyn Connection>,
+    connections: Vec<Arc<dyn Connection>>,
     watch: JoinHandle<()>,
 }
 
@@ -32,22 +33,34 @@ impl Step for Connect {
     }
 
     async fn start(&mut self, consumer: &Arc<Consumer>) -> Result<(), Error> {
-        let transport = &consumer.broker.transport;
-        let connection = transport.connect().await?;
-        tracing::info!("Connected to {}", transport.display_url());
+        let connection = connect(&*consumer.broker.transport).await?;
+        let second = match &consumer.broker.second_transport {
+            Some(transport) => Some(connect(&**transport).await?),
+            None => None,
+        };
         consumer.requests.acknowledged.reconnected();
-        consumer.broker.replace(connection.clone());
-        let (watched, reporter) = (connection.clone(), consumer.broker.reporter());
-        let watch = tokio::spawn(async move { reporter.report(watched.closed().await) });
-        self.open = Some(Open { consumer: consumer.clone(), connection, watch });
+        consumer.broker.replace(connection.clone(), second.clone());
+        let connections: Vec<_> = [connection].into_iter().chain(second).collect();
+        let (watched, reporter) = (connections.clone(), consumer.broker.reporter());
+        let watch = tokio::spawn(async move {
+            let closed: Vec<_> = watched.iter().map(|connection| connection.closed()).collect();
+            reporter.report(select_all(closed).await.0);
+        });
+        self.open = Some(Open { consumer: consumer.clone(), connections, watch });
         Ok(())
     }
 
     async fn stop(&mut self) {
-        if let Some(Open { consumer, connection, watch }) = self.open.take() {
+        if let Some(Open { consumer, connections, watch }) = self.open.take() {
             watch.abort();
             consumer.broker.close_mailboxes().await;
-            connection.close().await;
+            join_all(connections.iter().map(|connection| connection.close())).await;
         }
     }
+}
+
+async fn connect(transport: &dyn Transport) -> Result<Arc<dyn Connection>, Error> {
+    let connection = transport.connect().await?;
+    tracing::info!("Connected to {}", transport.display_url());
+    Ok(connection)
 }

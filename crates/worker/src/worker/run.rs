@@ -78,7 +78,8 @@ async fn consume(
 /// Starts the steps, again and again until that succeeds (`celery/worker/consumer/consumer.py`, `connect`).
 async fn start(consumer: &Arc<Consumer>, blueprint: &mut Blueprint, was_ready: bool) -> Result<(), Error> {
     let settings = &consumer.settings;
-    let mut reconnect = Reconnect::new(consumer.broker.transport.clone());
+    let mut reconnect =
+        Reconnect::new(consumer.broker.transport.clone()).and(consumer.broker.second_transport.clone());
     let mut tries = 0;
     consumer.broker.set_broker_was_down(false);
     if was_ready {

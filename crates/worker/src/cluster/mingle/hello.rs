@@ -115,7 +115,7 @@ async fn publish_hello(
         .await
         .map_err(Error::NotAccepted)?;
     let address = Address::exchange(&exchange.exchanges[0].name, "").mandatory();
-    let published = consumer.producer.publisher().publish_to(&exchange, &address, message).await?;
+    let published = consumer.producer.control_publisher().publish_to(&exchange, &address, message).await?;
     consumer.traffic.sent("hello");
     Ok(published)
 }

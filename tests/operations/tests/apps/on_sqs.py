@@ -1,0 +1,42 @@
+"""An app on SQS. `settings.py` has what a test changes."""
+
+import os
+import time
+
+from celery import Celery
+
+app = Celery("proj")
+app.conf.broker_transport_options = {"wait_time_seconds": 1, "queue_name_prefix": "shop."}
+with open("settings.py") as settings:
+    exec(settings.read(), {"conf": app.conf, "options": app.conf.broker_transport_options})
+
+
+def record(line):
+    with open("runs", "a") as runs:
+        runs.write(f"{line}\n")
+
+
+@app.task(name="tasks.add")
+def add(x, y):
+    record(x)
+    return x + y
+
+
+@app.task(bind=True, acks_late=True)
+def hold(self):
+    record(self.request.hostname)
+    while not os.path.exists("release"):
+        time.sleep(0.05)
+
+
+@app.task(bind=True)
+def retries(self):
+    if not self.request.retries:
+        raise self.retry(countdown=1)
+    return "again"
+
+
+@app.task(acks_late=True, acks_on_failure_or_timeout=False)
+def fails():
+    record("failed")
+    raise ValueError

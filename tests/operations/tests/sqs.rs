@@ -1,0 +1,180 @@
+//! Amazon SQS as the broker, on moto's server.
+
+use std::process::Command;
+
+use celeriac_testkit::{Moto, Process, Redis, Signal, eventually, example_bin};
+
+use crate::project::{DEADLINE, Program, Project};
+
+/// A project whose programs send all their requests for AWS to a server of its own.
+struct Site {
+    project: Project,
+    moto: Moto,
+}
+
+impl Site {
+    fn new(settings: &str) -> Self {
+        let (mut project, moto) = (Project::on_redis(include_str!("apps/on_sqs.py")), Moto::start());
+        project.broker = moto.url();
+        project.dir.write("settings.py", settings);
+        Site { project, moto }
+    }
+
+    fn command(&self, program: Program, line: &str) -> Command {
+        let mut command = self.project.command(program, &line.split(' ').collect::<Vec<_>>());
+        command.envs(self.moto.env());
+        command
+    }
+
+    /// The example `hello`, a Rust program.
+    fn hello(&self, options: &str, line: &str) -> Command {
+        let url = format!("{}?queue_name_prefix=shop.&wait_time_seconds=1&{options}", self.project.broker);
+        let mut command = self.project.any_command(example_bin("hello"));
+        command.args(["-b", &url]).args(line.split(' ')).envs(self.moto.env());
+        command
+    }
+
+    fn worker(&self, program: Program, name: &str) -> Process {
+        ready(
+            &self.command(program, &format!("-A proj worker -l info -c 1 --prefetch-multiplier 1 -n {name}")),
+        )
+    }
+
+    fn python(&self, script: &str) -> String {
+        let script = format!("from proj import *\n{script}");
+        output(self.project.any_command("python").args(["-c", &script]).envs(self.moto.env()))
+    }
+
+    /// The lines that tasks have recorded, once there are at least `count`.
+    fn runs(&self, count: usize) -> Vec<String> {
+        eventually(DEADLINE, "the runs of tasks", || {
+            let runs = std::fs::read_to_string(self.project.dir.path().join("runs")).ok()?;
+            Some(runs.lines().map(str::to_owned).collect::<Vec<_>>()).filter(|runs| runs.len() >= count)
+        })
+    }
+}
+
+fn ready(command: &Command) -> Process {
+    let worker = Process::start(command);
+    worker.wait_for_line(" ready.", DEADLINE);
+    worker
+}
+
+fn output(command: &Command) -> String {
+    let process = Process::start(command);
+    assert!(process.wait(DEADLINE).success(), "{}", process.log());
+    process.stdout().trim_end().to_owned()
+}
+
+fn failure(command: &Command) -> String {
+    let process = Process::start(command);
+    assert_eq!(process.wait(DEADLINE).code(), Some(1), "{}", process.log());
+    process.log()
+}
+
+#[test]
+fn celery_and_celeriac_share_a_queue() {
+    let site = Site::new("");
+    let _theirs = site.worker(Program::Celery, "theirs@h");
+    let id = output(&site.hello("", "call tasks.add --args [100,1]"));
+    assert_eq!(site.python(&format!("print(app.AsyncResult('{id}').get(100)); hold.delay()")), "101");
+    site.runs(2);
+
+    // Celery's worker is busy, so ours gets these.
+    let ours = site.worker(Program::Celeriac, "ours@h");
+    assert!(ours.log().contains("events, remote control, mingle and gossip are off"), "{}", ours.log());
+    let shown = site.python(
+        "print(retries.delay().get(100), (add.s(101, 1) | add.s(1))().get(100))\n\
+         open('release', 'w')\n\
+         print(sum(result.get(100) for result in [add.delay(x, 0) for x in range(100)]))",
+    );
+    assert_eq!(shown, "again 103\n4950");
+    let mut numbers: Vec<u32> = site.runs(104).iter().filter_map(|run| run.parse().ok()).collect();
+    numbers.sort_unstable();
+    assert_eq!(numbers, (0..103).collect::<Vec<_>>());
+    ours.signal(Signal::TERM);
+    assert!(ours.wait(DEADLINE).success(), "{}", ours.log());
+    assert!(failure(&site.hello("", "inspect ping")).contains("need a second broker (celeriac_control_url)"));
+}
+
+#[test]
+fn a_task_stays_hidden_while_it_runs_and_returns_when_its_worker_dies() {
+    let site = Site::new("options['visibility_timeout'] = 9");
+    let first = site.worker(Program::Celeriac, "first@h");
+    site.python("hold.delay()");
+    site.runs(1);
+    let _second = site.worker(Program::Celeriac, "second@h");
+    // Extensions are at least a third of the timeout apart.
+    eventually(DEADLINE, "four extensions", || {
+        std::thread::sleep(std::time::Duration::from_millis(200));
+        site.moto.requests().remove("ChangeMessageVisibilityBatch").filter(|count| *count >= 4)
+    });
+    assert_eq!(site.runs(1), ["first@h"]);
+    first.kill();
+    assert_eq!(site.runs(2), ["first@h", "second@h"]);
+}
+
+#[test]
+fn a_second_broker_carries_remote_control_events_and_gossip() {
+    let server = Redis::start();
+    let url = server.url(0);
+    let site =
+        Site::new(&format!("conf.celeriac_control_url = '{url}'\nconf.worker_send_task_events = True"));
+    let events = Process::start(site.hello("", "events --dump").env("CELERIAC_CONTROL_URL", &url));
+    let python = site.worker(Program::Celeriac, "python@h");
+    let rust = ready(site.hello("", "worker -l info -n rust@h -Q rust").env("CELERIAC_CONTROL_URL", &url));
+    eventually(DEADLINE, "one worker follows the other", || {
+        (python.log() + &rust.log()).contains("gossip: following").then_some(())
+    });
+    events.wait_for_line("rust@h", DEADLINE);
+    assert_eq!(
+        site.python("print(add.delay(1, 2).get(100), add.apply_async((3, 4), queue='rust').get(100))"),
+        "3 7"
+    );
+    events.wait_for_line("task succeeded", DEADLINE);
+    let pongs = output(&site.command(Program::Celeriac, "-A proj inspect ping -t 100 -d python@h,rust@h"));
+    assert_eq!(pongs.matches("pong").count(), 2, "{pongs}");
+
+    server.kill();
+    python.wait_for_line("Connection to broker lost", DEADLINE);
+    server.restart();
+    assert_eq!(site.python("print(add.delay(5, 6).get(100))"), "11");
+    output(site.hello("", "inspect ping -t 100 -d python@h").env("CELERIAC_CONTROL_URL", &url));
+    let refused = failure(site.hello("", "worker").env("CELERIAC_CONTROL_URL", site.moto.url()));
+    assert!(refused.contains("needs a broker that can broadcast"), "{refused}");
+}
+
+#[test]
+fn a_predefined_queue_of_a_role_has_its_backoff_policy() {
+    // moto gives a role the queues of its account, so the worker finds this one only with the role.
+    let role = "arn:aws:iam::111122223333:role/worker";
+    let mut site = Site::new("");
+    let queue = format!("http://127.0.0.1:{}/111122223333/shop-celery", site.moto.port());
+    let settings = format!(
+        "queue = {{'url': '{queue}', 'backoff_tasks': ['proj.fails'], 'backoff_policy': {{1: 0, 2: 1}}}}\n\
+         options.update(sts_role_arn='{role}', predefined_queues={{'shop-celery': queue}}, lease_seconds=1000, odd=1)"
+    );
+    site.project.dir.write("settings.py", &settings);
+    // The endpoint and the keys come from the environment.
+    site.project.broker = "sqs://".to_owned();
+    output(&site.hello(&format!("sts_role_arn={role}"), "call proj.fails"));
+    assert_eq!(site.moto.boto("print(sqs.list_queues().get('QueueUrls') or None)"), "None");
+    let worker = site.worker(Program::Celeriac, "w@h");
+    assert!(worker.log().contains("broker_transport_options: odd does nothing on SQS"), "{}", worker.log());
+    site.runs(3);
+}
+
+#[test]
+fn temporary_credentials_are_renewed_and_missing_ones_are_reported() {
+    let mut site = Site::new("");
+    site.project.broker = format!("sqs://127.0.0.1:{}", site.moto.port());
+    let mut worker = site.hello("", "worker -l info");
+    worker.env_remove("AWS_ACCESS_KEY_ID").env_remove("AWS_SECRET_ACCESS_KEY");
+    assert!(failure(&worker).contains("found no AWS credentials"));
+    let script = r#"echo asked >> runs
+        date -u -d '2 seconds' '+{"Version": 1, "AccessKeyId": "a", "SecretAccessKey": "s", "Expiration": "%FT%TZ"}'"#;
+    site.project.dir.write("keys.sh", script);
+    site.project.dir.write("config", "[default]\ncredential_process = sh keys.sh\n");
+    let _worker = ready(worker.env("AWS_CONFIG_FILE", "config"));
+    site.runs(3);
+}
