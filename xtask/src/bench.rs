@@ -1,6 +1,7 @@
 //! Measures celeriac beside its peers, in one run: machines differ and are noisy, ratios hold.
 
 mod chatter;
+mod cloud;
 mod countdown;
 pub mod cpu;
 mod earlier;
@@ -41,6 +42,7 @@ pub fn bench(args: &[&str]) -> Result<()> {
         ["state", options @ ..] => state::state(&Options::parse(options)?),
         ["chatter", options @ ..] => chatter::chatter(&chatter::Plan::parse(options)?),
         ["redis", options @ ..] => redis::redis(&redis::Plan::parse(options)?),
+        ["cloud", options @ ..] => cloud::cloud(&cloud::Plan::parse(options)?),
         ["sqlite", options @ ..] => sqlite::sqlite(&Options::parse(options)?),
         _ => bail!("{USAGE}"),
     }

@@ -1,21 +1,25 @@
-//! RabbitMQ or Redis, whichever the command line names.
+//! The broker that the command line names.
 
 use celeriac_testkit::{RABBITMQ, RabbitMq, Redis};
+
+use crate::cloud::Cloud;
 
 /// A server of one's own.
 pub enum Broker {
     RabbitMq(Box<RabbitMq>),
     Redis(Redis),
+    Cloud(Cloud),
 }
 
 impl Broker {
     /// The names on the command line.
     pub const NAMES: [&'static str; 2] = ["rabbitmq", "redis"];
 
-    /// Starts one of [`NAMES`](Self::NAMES).
+    /// Starts one of [`NAMES`](Self::NAMES) or of [`Cloud::NAMES`].
     pub fn start(name: &str) -> Self {
         match name {
             "redis" => Broker::Redis(Redis::start()),
+            _ if Cloud::NAMES.contains(&name) => Broker::Cloud(Cloud::start(name)),
             _ => Broker::RabbitMq(Box::new(RabbitMq::start_plain())),
         }
     }
@@ -28,6 +32,7 @@ impl Broker {
             }
             Broker::RabbitMq(_) => "RabbitMQ 3",
             Broker::Redis(_) => "Redis",
+            Broker::Cloud(cloud) => cloud.title(),
         }
     }
 
@@ -35,6 +40,7 @@ impl Broker {
         match self {
             Broker::RabbitMq(server) => server.port(),
             Broker::Redis(server) => server.port(),
+            Broker::Cloud(cloud) => cloud.port(),
         }
     }
 
@@ -43,7 +49,13 @@ impl Broker {
         match self {
             Broker::RabbitMq(_) => format!("amqp://guest:guest@127.0.0.1:{port}//"),
             Broker::Redis(_) => format!("redis://127.0.0.1:{port}/0"),
+            Broker::Cloud(cloud) => cloud.url(port),
         }
+    }
+
+    /// The variables that such a client needs as well.
+    pub fn env(&self, port: u16) -> Vec<(&'static str, String)> {
+        if let Broker::Cloud(cloud) = self { cloud.env(port) } else { Vec::new() }
     }
 
     /// Ends it in order, and starts it again.
@@ -51,6 +63,7 @@ impl Broker {
         match self {
             Broker::RabbitMq(server) => server.restart(),
             Broker::Redis(server) => server.restart(),
+            Broker::Cloud(_) => unreachable!("an emulator would lose its messages"),
         }
     }
 
@@ -59,6 +72,7 @@ impl Broker {
         match self {
             Broker::RabbitMq(server) => server.kill(),
             Broker::Redis(server) => server.kill(),
+            Broker::Cloud(cloud) => cloud.process().kill(),
         }
         self.restart();
     }
@@ -73,6 +87,7 @@ impl Broker {
             Broker::Redis(server) => {
                 drop(server.cli(&["CONFIG", "SET", "maxmemory", if is_full { "1" } else { "0" }]));
             }
+            Broker::Cloud(_) => unreachable!("an emulator has no memory limit"),
         }
     }
 
@@ -89,6 +104,7 @@ impl Broker {
                 let counts = [["LLEN", "celery"], ["HLEN", "unacked"]].map(|command| server.cli(&command));
                 counts.iter().filter_map(|count| count.trim().parse::<usize>().ok()).sum()
             }
+            Broker::Cloud(cloud) => cloud.tasks(),
         }
     }
 
@@ -97,6 +113,7 @@ impl Broker {
         match self {
             Broker::RabbitMq(server) => server.delete("queues/%2F/celery"),
             Broker::Redis(server) => drop(server.cli(&["DEL", "celery"])),
+            Broker::Cloud(cloud) => cloud.delete_queue(),
         }
     }
 }

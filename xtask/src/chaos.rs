@@ -3,7 +3,6 @@
 mod fault;
 mod proxy;
 mod round;
-mod runs;
 mod site;
 
 use std::process::ExitCode;
@@ -15,11 +14,12 @@ use self::fault::Fault;
 use self::round::{Outcome, Round};
 use crate::bench::table::print;
 use crate::broker::Broker;
+use crate::cloud::Cloud;
 use crate::setup::setup;
 use crate::test::build;
 
 const USAGE: &str = "usage: cargo xtask chaos [--minutes N] [--tasks N] [--times N] [--seed N] [--only FAULT,...] \
-                     [--broker rabbitmq|redis] [--again SECONDS]";
+                     [--broker rabbitmq|redis|pubsub|sqs] [--again SECONDS]";
 const HEAD: [&str; 8] = [
     "",
     "faults",
@@ -68,7 +68,10 @@ impl Plan {
                     let faults: Option<_> = names.split(',').map(Fault::from_name).collect();
                     plan.faults = faults.unwrap_or_default();
                 }
-                ["--broker", value] => plan.brokers.retain(|name| name == value),
+                ["--broker", value] => {
+                    plan.brokers =
+                        Broker::NAMES.into_iter().chain(Cloud::NAMES).filter(|name| name == value).collect();
+                }
                 _ => bail!("{USAGE}"),
             }
         }
@@ -93,8 +96,15 @@ pub fn chaos(args: &[&str]) -> Result<ExitCode> {
     let mut is_good = true;
     for name in &plan.brokers {
         let broker = Broker::start(name);
+        if let Broker::Cloud(cloud) = &broker {
+            cloud.mark_redeliveries();
+        }
         for fault in &plan.faults {
             let title = format!("{}, {}", broker.title(), fault.name());
+            if !fault.applies_to(&broker) {
+                println!("{title}: not applicable");
+                continue;
+            }
             if Instant::now() > deadline {
                 println!("{title}: no time left");
                 continue;

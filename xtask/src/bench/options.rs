@@ -29,6 +29,9 @@ cargo xtask bench sqlite   [--count N] [--rounds N]
 cargo xtask bench redis    [--count N] [--rounds N] [--size N] [--only PART,...]
                            the same on Redis by celeriac and by Celery: a Python app (hosted), tasks in Rust (native); what
                            an idle cluster of N workers says (chatter)
+cargo xtask bench cloud    [--broker pubsub|sqs] [--only PART,...] [--backlog N] [--rounds N] [--count N] [--seconds S] [--debug]
+                           a Python app on the emulators: a backlog run by celeriac and by Celery (speed), N tasks that must
+                           each run once (once), the requests of idle workers in S seconds (idle); --debug: a debug build
 cargo xtask bench state    [--count N] [--rounds N]
                            the events of N tasks on 5,000 workers, fed to the cluster's state: celeriac, Celery
 cargo xtask bench chatter  [--sizes N,...] [--stream N,...] [--classic N,...] [--python N,...] [--seconds S]

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import select
 import sys
+import threading
 
 from celery import Celery
 
@@ -12,6 +13,10 @@ app = Celery("app", broker=os.environ["BROKER"])
 app.conf.update(broker_connection_retry_on_startup=True, task_ignore_result=True, broker_heartbeat=4)
 # What RabbitMQ has not confirmed may be lost with it, whatever the worker does.
 app.conf.broker_transport_options = {"confirm_publish": True}
+if os.environ["BROKER"].startswith("gcpubsub"):
+    app.conf.broker_transport_options = {"ack_deadline_seconds": 10}
+elif os.environ["BROKER"].startswith("sqs"):
+    app.conf.broker_transport_options = {"visibility_timeout": 10, "wait_time_seconds": 1}
 notes = os.open(os.path.join(os.environ["FILES"], "runs"), os.O_CREAT | os.O_WRONLY | os.O_APPEND)
 
 
@@ -33,6 +38,10 @@ def send(first: int, count: int) -> None:
     with app.producer_pool.acquire(block=True) as producer:
         for number in range(first, first + count):
             (early, late)[number % 2].apply_async((number,), producer=producer)
+    # Google's client publishes on daemon threads, and kombu does not wait for them.
+    while publishing := [thread for thread in threading.enumerate() if "Commit" in thread.name]:
+        if publishing[0].is_alive():
+            publishing[0].join()
 
 
 def consume_anew() -> None:

@@ -6,6 +6,8 @@ use std::time::Duration;
 use anyhow::Result;
 
 use super::site::Site;
+use crate::broker::Broker;
+use crate::cloud::Cloud;
 
 /// How long nothing passes in a stall: longer than the heartbeats of both sides allow.
 const STALL: Duration = Duration::from_secs(12);
@@ -46,6 +48,17 @@ impl Fault {
     /// Whether no process that runs tasks dies of it: then none runs twice.
     pub fn spares_processes(self) -> bool {
         !matches!(self, Self::ChildKilled | Self::WorkerKilled)
+    }
+
+    /// Emulators keep their messages in memory without a limit, and SQS has no remote control.
+    pub fn applies_to(self, broker: &Broker) -> bool {
+        match self {
+            Self::BrokerRestarted | Self::BrokerKilled | Self::BrokerFull => {
+                !matches!(broker, Broker::Cloud(_))
+            }
+            Self::ConsumerCancelled => !matches!(broker, Broker::Cloud(Cloud::Sqs(_))),
+            _ => true,
+        }
     }
 
     /// Its name on the command line and in the table.

@@ -58,6 +58,8 @@ impl Proxy {
             for near in listener.incoming().flatten() {
                 // While the broker is away, the worker learns it at once.
                 let Ok(far) = TcpStream::connect((Ipv4Addr::LOCALHOST, target)) else { continue };
+                // Small requests would wait 40 ms for each other.
+                let _ = (near.set_nodelay(true), far.set_nodelay(true));
                 let [Ok(near_too), Ok(far_too)] = [near.try_clone(), far.try_clone()] else { continue };
                 accepting.sockets().extend([near.try_clone(), far.try_clone()].into_iter().flatten());
                 let (up, down) = (accepting.clone(), accepting.clone());

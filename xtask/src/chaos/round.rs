@@ -7,14 +7,16 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, ensure};
 
 use super::fault::Fault;
-use super::runs::Tally;
 use super::site::Site;
 use crate::broker::Broker;
+use crate::runs::Tally;
 
 /// When no task has run for so long, none comes any more.
 const QUIET: Duration = Duration::from_secs(45);
 /// More tasks than a worker with two processes has at hand: when so many have run, it has taken new ones.
 const AHEAD: usize = 150;
+/// How long a cloud broker hides a message whose delivery was lost: the lease in `app.py`, and a margin.
+const LEASE: Duration = Duration::from_secs(12);
 /// Time between two looks at what has run.
 const LOOK: Duration = Duration::from_millis(20);
 
@@ -73,6 +75,9 @@ impl Round {
         let is_done = || site.runs.tally(&site.owed).iter().all(|tally| tally.lost == 0);
         // What is still in the queue may run once more.
         wait(&site, |_| is_done() && broker.tasks() == 0);
+        let lease = if matches!(broker, Broker::Cloud(_)) { LEASE } else { Duration::ZERO };
+        // A task whose acknowledgement was lost runs again when its lease ends.
+        thread::sleep(lease);
         let (tallies, left) = (site.runs.tally(&site.owed), broker.tasks());
         ensure!(left == 0, "{left} tasks are left in the queue:\n{}", site.log());
         let outcome = Outcome {
@@ -80,7 +85,8 @@ impl Round {
             again,
             memory,
             spares_processes: self.fault.spares_processes(),
-            limit: self.limit,
+            // The request of a dead client may go on leasing messages for up to two more leases.
+            limit: self.limit + 3 * lease,
         };
         if !outcome.is_good() {
             eprintln!("{}", site.log());

@@ -10,9 +10,9 @@ use anyhow::{Context, Result, ensure};
 use celeriac_testkit::{Marked, Process, TempDir};
 
 use super::proxy::Proxy;
-use super::runs::Runs;
 use crate::bench::cpu;
 use crate::broker::Broker;
+use crate::runs::Runs;
 
 const APP: &str = include_str!("app.py");
 const READY: Duration = Duration::from_secs(60);
@@ -78,6 +78,7 @@ impl<'a> Site<'a> {
         let mut client = Command::new(&self.python);
         client.arg("app.py").args(args).current_dir(self.files.path());
         client.env("BROKER", self.broker.url(self.broker.port())).env("FILES", self.files.path());
+        client.envs(self.broker.env(self.broker.port()));
         ensure!(client.status()?.success(), "app.py {args:?} failed");
         Ok(())
     }
@@ -89,7 +90,7 @@ impl<'a> Site<'a> {
         worker.arg("--python").arg(&self.python).args(["-A", "app", "worker", "-c", "2", "-l", "info"]);
         worker.arg("--statedb").arg(self.files.path().join("state")).current_dir(self.files.path());
         worker.env("BROKER", self.broker.url(self.proxy.port())).env("FILES", self.files.path());
-        worker.env(MARK, self.mark());
+        worker.env(MARK, self.mark()).envs(self.broker.env(self.proxy.port()));
         worker.env("LD_PRELOAD", FAKETIME).env("FAKETIME_DONT_FAKE_MONOTONIC", "1");
         worker
             .env("FAKETIME_TIMESTAMP_FILE", self.files.path().join("clock"))
