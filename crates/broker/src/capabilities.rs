@@ -39,8 +39,8 @@ pub struct Capabilities {
     pub kept_places: bool,
 }
 
-/// What a broker can do unless [`Transport::supports`](crate::Transport::supports) denies it. The queue
-/// services of clouds lack several of these.
+/// A feature that every broker has unless [`Transport::supports`](crate::Transport::supports) denies it, whereas
+/// [`Capabilities`] are extras that a broker has to claim. The queue services of clouds lack several of these.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Capability {
@@ -66,4 +66,20 @@ pub enum Capability {
     SelectivePurge,
     /// A message may have 10 MiB. Without this, it is [`Error::TooLarge`](crate::Error::TooLarge).
     LargeMessages,
+}
+
+impl Capability {
+    /// Each feature with its name in logs.
+    pub const NAMED: &[(Self, &str)] = &[
+        (Self::Broadcast, "broadcasts"),
+        (Self::TopicExchanges, "topic exchanges"),
+        (Self::Returns, "returned messages"),
+        (Self::ConsumerTracking, "exclusive queues"),
+        (Self::ArgumentChecks, "checks of queue arguments"),
+        (Self::Order, "ordered delivery"),
+        (Self::RedeliveryMarks, "redelivery marks"),
+        (Self::QueueLengths, "queue lengths"),
+        (Self::SelectivePurge, "purging without held messages"),
+        (Self::LargeMessages, "large messages"),
+    ];
 }

@@ -74,8 +74,8 @@ pub trait Transport: Send + Sync + fmt::Debug {
     /// What this broker can do.
     fn capabilities(&self) -> Capabilities;
 
-    /// Whether this broker has a capability that most brokers have. By default, it has all of them.
-    fn supports(&self, _capability: Capability) -> bool {
+    /// Whether this broker has a feature that most brokers have. By default, it has all of them.
+    fn supports(&self, _feature: Capability) -> bool {
         true
     }
 

@@ -62,6 +62,15 @@ impl Resources {
             if !topology.bindings.iter().any(|binding| binding.queue == queue.name) {
                 self.declare_unbound(&queue.name).await?;
             }
+            if queue.kind == QueueKind::Quorum
+                || queue.max_priority.is_some()
+                || queue.dead_letter_exchange.is_some()
+            {
+                tracing::warn!(
+                    "Pub/Sub ignores the type, priorities and dead-letter exchange of {}",
+                    queue.name
+                );
+            }
             if is_private(queue) {
                 self.known().private.insert(queue.name.clone());
             }

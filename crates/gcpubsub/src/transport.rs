@@ -56,8 +56,8 @@ impl Transport for PubsubTransport {
         }
     }
 
-    fn supports(&self, capability: Capability) -> bool {
-        capability == Capability::Broadcast
+    fn supports(&self, feature: Capability) -> bool {
+        feature == Capability::Broadcast
     }
 
     async fn connect(&self) -> Result<Arc<dyn Connection>, Error> {

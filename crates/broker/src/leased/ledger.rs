@@ -77,7 +77,7 @@ impl Ledger {
                 room if room == usize::MAX || source.no_ack => source.terms.unlimited_batch,
                 room => room.div_ceil(shares).min(source.terms.receive_batch),
             };
-            (count > 0).then_some((source.turn, *key, count))
+            (count >= source.least_demand()).then_some((source.turn, *key, count))
         });
         demands.min().map(|(_, key, count)| (key, count))
     }

@@ -32,7 +32,12 @@ impl Outbox {
         if self.running.iter().sum::<usize>() >= terms.settlers {
             return None;
         }
-        let change = BY_URGENCY.into_iter().find(|change| !self.receipts[*change as usize].is_empty())?;
+        // Each request costs money, so a partial batch fills up while another one is on its way.
+        let is_due = |&change: &Change| {
+            let least = if self.running[change as usize] == 0 { 1 } else { terms.settle_batch };
+            self.receipts[change as usize].len() >= least
+        };
+        let change = BY_URGENCY.into_iter().find(is_due)?;
         // An extension that arrives after the release would hide the message again.
         if matches!(change, Change::Reject | Change::Release) && self.has(Change::Extend) {
             return None;

@@ -77,6 +77,11 @@ impl Source {
         self.is_subscribed && self.demands.len() < receivers && !self.outbox.is_behind(&self.terms)
     }
 
+    /// Only a full batch is worth a second request at the same time.
+    pub fn least_demand(&self) -> usize {
+        if self.demands.is_empty() { 1 } else { self.terms.receive_batch }
+    }
+
     /// Notes a demand, and returns the signal of its withdrawal.
     pub fn open_demand(&mut self, number: u64, count: usize, now: Instant) -> watch::Receiver<bool> {
         let (withdraw, withdrawn) = watch::channel(false);
