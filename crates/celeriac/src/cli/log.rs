@@ -78,9 +78,18 @@ fn line(
     line
 }
 
+/// Whether a module is part of the cloud brokers' libraries, which log each request and may show credentials.
+fn is_client_library(target: &str) -> bool {
+    let name = target.split("::").next().unwrap_or(target);
+    name.starts_with("aws_")
+        || ["gcp_auth", "h2", "hyper", "hyper_util", "rustls", "tonic", "tower"].contains(&name)
+}
+
 impl<W: Fn(&Event<'_>) + Send + Sync + 'static> Subscriber for Lines<W> {
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
-        !metadata.is_span() && *metadata.level() <= tracing::Level::DEBUG && Level::of(metadata) >= self.level
+        let finest =
+            if is_client_library(metadata.target()) { tracing::Level::WARN } else { tracing::Level::DEBUG };
+        !metadata.is_span() && *metadata.level() <= finest && Level::of(metadata) >= self.level
     }
 
     fn max_level_hint(&self) -> Option<LevelFilter> {
