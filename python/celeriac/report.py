@@ -1,5 +1,6 @@
 """What the parent gets to know when the app has started."""
 
+import os
 import platform
 
 import billiard
@@ -123,7 +124,8 @@ def queues(app):
 def connection(conn):
     """As kombu resolved it: the URL and those to fail over to, and what is no part of a URL."""
     url = conn.as_uri(include_password=True)
-    if url.lower().startswith("sqs:") and conn.hostname is None:
+    is_sqs = url.lower().startswith("sqs:")
+    if is_sqs and conn.hostname is None:
         # kombu shows a missing host as localhost, but it stands for Amazon's endpoint.
         url = "".join(url.rsplit("localhost", 1))
     return {
@@ -131,12 +133,25 @@ def connection(conn):
         "url": url,
         "urls": list(conn.alt) or [url],
         "ssl": conn.ssl,
-        "options": conn.transport_options,
+        "options": sqs_options(conn) if is_sqs else conn.transport_options,
         "heartbeat": conn.heartbeat,
         "connect_timeout": conn.connect_timeout,
         "login_method": conn.login_method,
         "failover_strategy": conn._failover_strategy,
     }
+
+
+def sqs_options(conn):
+    """The options with what boto3 takes from the environment: the parent does not see variables that the app sets."""
+    import boto3
+
+    options = dict(conn.transport_options)
+    options["region"] = options.get("region") or boto3.Session().region_name or "us-east-1"
+    options["endpoint_url"] = os.environ.get("AWS_ENDPOINT_URL_SQS") or os.environ.get("AWS_ENDPOINT_URL") or None
+    options["profile"] = os.environ.get("AWS_PROFILE") or None
+    for name in ("access_key_id", "secret_access_key", "session_token"):
+        options[name] = None if conn.userid else os.environ.get(f"AWS_{name.upper()}")
+    return options
 
 
 def controls():

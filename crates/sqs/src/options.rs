@@ -23,6 +23,7 @@ pub(crate) struct Options {
     /// The server that the URL names instead of Amazon's.
     pub endpoint: Option<String>,
     pub access: Access,
+    pub profile: Option<String>,
     pub role: Option<String>,
     pub role_duration: Duration,
     pub prefix: String,
@@ -85,7 +86,7 @@ impl Options {
         if options.lease.is_zero() {
             options.lease = Duration::from_secs(options.visibility_timeout.clamp(2, LEASE).into());
         }
-        options.endpoint = endpoint(url)?;
+        options.endpoint = endpoint(url)?.or(options.endpoint);
         options.access.check()?;
         for (name, queue) in &options.predefined {
             queue.check(name).map_err(|reason| format!("predefined_queues.{name}: {reason}"))?;
@@ -95,7 +96,11 @@ impl Options {
 
     fn set(&mut self, name: &str, value: &str) -> Result<(), String> {
         match name.split_once('.').unwrap_or((name, "")) {
-            ("region" | "session_token", "") => self.access.set(name, value)?,
+            ("region" | "access_key_id" | "secret_access_key" | "session_token", "") => {
+                self.access.set(name, value)?
+            }
+            ("profile", "") => self.profile = Some(value.to_owned()),
+            ("endpoint_url", "") => self.endpoint = Some(value.to_owned()),
             ("is_secure", "") => _ = flag(value)?,
             ("sts_role_arn", "") => self.role = Some(value.to_owned()).filter(|role| !role.is_empty()),
             ("sts_token_timeout", "") => self.role_duration = seconds(value, 900..=43_200)?,

@@ -33,13 +33,18 @@ pub(crate) struct Sdk {
 impl Sdk {
     /// Reads the environment and the profile. It makes no request.
     pub async fn load(options: Arc<Options>) -> Result<Self, RequestError> {
+        let mut loader = aws_config::defaults(BehaviorVersion::latest());
+        let mut of_profile = ProfileFileRegionProvider::builder();
+        if let Some(profile) = &options.profile {
+            (loader, of_profile) = (loader.profile_name(profile), of_profile.profile_name(profile));
+        }
         // Like boto3, this does not ask the instance for its region: clients and workers have to agree.
         let region = RegionProviderChain::first_try(options.access.region.clone().map(Region::new))
             .or_else(EnvironmentVariableRegionProvider::new())
-            .or_else(ProfileFileRegionProvider::new())
+            .or_else(of_profile.build())
             .or_else("us-east-1");
         let http = Builder::new().build_with_connector_fn(|settings, _| connector(settings.cloned()));
-        let mut loader = aws_config::defaults(BehaviorVersion::latest()).region(region).http_client(http);
+        loader = loader.region(region).http_client(http);
         if let Some(keys) = options.access.keys() {
             loader = loader.credentials_provider(keys);
         }

@@ -151,15 +151,17 @@ fn a_predefined_queue_of_a_role_has_its_backoff_policy() {
     let mut site = Site::new("");
     let queue = format!("http://127.0.0.1:{}/111122223333/shop-celery", site.moto.port());
     let settings = format!(
-        "queue = {{'url': '{queue}', 'backoff_tasks': ['proj.fails'], 'backoff_policy': {{1: 0, 2: 1}}}}\n\
+        "import os; os.environ['AWS_ACCESS_KEY_ID'] = 'test'\n\
+         queue = {{'url': '{queue}', 'backoff_tasks': ['proj.fails'], 'backoff_policy': {{1: 0, 2: 1}}}}\n\
          options.update(sts_role_arn='{role}', predefined_queues={{'shop-celery': queue}}, lease_seconds=1000, odd=1)"
     );
     site.project.dir.write("settings.py", &settings);
-    // The endpoint and the keys come from the environment.
+    // The endpoint, the region and the keys are those that boto3 finds after the app is imported.
     site.project.broker = "sqs://".to_owned();
     output(&site.hello(&format!("sts_role_arn={role}"), "call proj.fails"));
     assert_eq!(site.moto.boto("print(sqs.list_queues().get('QueueUrls') or None)"), "None");
-    let worker = site.worker(Program::Celeriac, "w@h");
+    let mut worker = site.command(Program::Celeriac, "-A proj worker -l info -c 1");
+    let worker = ready(worker.env_remove("AWS_ACCESS_KEY_ID").env("AWS_REGION", "eu-west-1"));
     assert!(worker.log().contains("broker_transport_options: odd does nothing on SQS"), "{}", worker.log());
     site.runs(3);
 }
