@@ -21,7 +21,7 @@ const DEADLINE: Duration = Duration::from_secs(60);
 /// When it does not build, install or run.
 pub fn wheel(args: &[&str]) -> Result<()> {
     match args {
-        [] => from_checkout("release"),
+        [] => from_checkout("pip"),
         ["--debug"] => from_checkout("dev"),
         // pip compiles the last commit in a clone of its own, so this shows how long a new user waits.
         ["--git"] => Environment::new()?.try_out(format!("git+file://{}", workspace_root().display()), None),
@@ -38,7 +38,7 @@ fn from_checkout(profile: &str) -> Result<()> {
     Environment::new()?.try_out(only_file(wheels.path())?, None)
 }
 
-/// Builds a wheel for every Linux with glibc 2.17 or newer, into `target/dist`.
+/// Builds a wheel with all brokers for every Linux with glibc 2.17 or newer, into `target/dist`.
 fn manylinux() -> Result<PathBuf> {
     let python = tools("maturin", "xtask/wheel-requirements.txt")?;
     let folder = workspace_root().join("target/dist");
@@ -46,7 +46,17 @@ fn manylinux() -> Result<PathBuf> {
         fs::remove_dir_all(&folder)?;
     }
     let mut maturin = Command::new(python.with_file_name("maturin"));
-    maturin.args(["build", "--release", "--zig", "--compatibility", "manylinux2014", "--out"]).arg(&folder);
+    maturin
+        .args([
+            "build",
+            "--profile=release",
+            "--features=gcpubsub,sqs",
+            "--zig",
+            "--compatibility",
+            "manylinux2014",
+            "--out",
+        ])
+        .arg(&folder);
     run(maturin.env("CARGO_ZIGBUILD_PYTHON_PATH", python).current_dir(workspace_root()))?;
     only_file(&folder)
 }
