@@ -95,10 +95,7 @@ pub fn earlier(plan: &Plan) -> Result<()> {
         idle::start(&native_by(program, &vhost.url(), "info"))
     })?);
     drop(server);
-    let server = RabbitMq::start_counted();
-    rows.extend(compare("100 idle workers", IDLE, few, &native, |program| {
-        Ok(idle::cluster(&server, program, 100))
-    })?);
+    rows.extend(compare("100 idle workers", IDLE, few, &native, |program| Ok(idle::cluster(program, 100)))?);
     print(&["median", "earlier", "this build", "this build / earlier"], &rows);
     Ok(())
 }

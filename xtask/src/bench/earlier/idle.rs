@@ -23,11 +23,11 @@ pub fn start(worker: &Command) -> Result<[f64; 2]> {
 }
 
 /// The messages that a cluster of workers receives a second, and its use of one core in percent.
-pub fn cluster(server: &RabbitMq, hello: &Path, size: usize) -> [f64; 2] {
-    let vhost = server.vhost();
+pub fn cluster(hello: &Path, size: usize) -> [f64; 2] {
+    let server = RabbitMq::start_counted();
     let start = |number| {
         let options =
-            ["-b", &vhost.url(), "worker", "-c", "1", "-l", "info", "-n", &format!("w{number}@bench")];
+            ["-b", &server.url(), "worker", "-c", "1", "-l", "info", "-n", &format!("w{number}@bench")];
         Process::start(Command::new(hello).args(options))
     };
     let workers: Vec<Process> = (0..size).map(start).collect();
