@@ -1,5 +1,6 @@
 //! Calls to the service: the channel, credentials, timeouts and retries.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -32,6 +33,8 @@ pub struct Client {
     endpoint: Endpoint,
     channel: Mutex<Channel>,
     credentials: Option<Arc<dyn TokenProvider>>,
+    /// Whether a call has succeeded.
+    was_accepted: AtomicBool,
 }
 
 impl Client {
@@ -53,7 +56,13 @@ impl Client {
             );
         }
         let channel = limited(endpoint.connect()).await.map_err(failed)?;
-        Ok(Client { options, endpoint, channel: Mutex::new(channel), credentials })
+        Ok(Client {
+            options,
+            endpoint,
+            channel: Mutex::new(channel),
+            credentials,
+            was_accepted: AtomicBool::new(false),
+        })
     }
 
     /// Calls a method, and repeats it after temporary failures until `retry_timeout_seconds` has passed.
@@ -62,7 +71,13 @@ impl Client {
         Q: Message + Clone + 'static,
         R: Message + Default + 'static,
     {
-        let limit = if method == api::PULL { self.options.wait_time } else { CALL_TIMEOUT };
+        let limit = match method {
+            // The messages of an abandoned pull stay hidden.
+            api::PULL => CALL_TIMEOUT.max(self.options.wait_time),
+            // A second attempt has to fit into the rest of the lease.
+            api::ACKNOWLEDGE | api::MODIFY_ACK_DEADLINE => CALL_TIMEOUT.min(self.options.ack_deadline / 4),
+            _ => CALL_TIMEOUT,
+        };
         let (started, mut pause) = (Instant::now(), FIRST_PAUSE);
         loop {
             let attempt = async {
@@ -70,7 +85,10 @@ impl Client {
                 grpc.unary(request, PathAndQuery::from_static(method), ProstCodec::default()).await
             };
             let error = match timeout(limit, attempt).await {
-                Ok(Ok(response)) => return Ok(response.into_inner()),
+                Ok(Ok(response)) => {
+                    self.was_accepted.store(true, Ordering::Relaxed);
+                    return Ok(response.into_inner());
+                }
                 Ok(Err(status)) => self.error(&status),
                 Err(_) => {
                     // The channel reconnects by itself only when its socket reports an error.
@@ -125,6 +143,8 @@ impl Client {
         let reason = status.message().to_owned();
         match status.code() {
             Code::NotFound => Error::NotFound(reason),
+            // The token has expired on its way, or was revoked. A new one may work.
+            Code::Unauthenticated if self.was_accepted.load(Ordering::Relaxed) => Error::Lost(reason),
             Code::PermissionDenied | Code::Unauthenticated => {
                 Error::AccessRefused { broker: self.options.display_url(), reason }
             }

@@ -12,6 +12,7 @@ use celeriac_broker::{
 use celeriac_protocol::Message;
 use prost::Message as _;
 use tokio::runtime::Handle;
+use tokio::task::JoinHandle;
 use uuid::Uuid;
 
 use crate::api::{PubsubMessage, Subscription};
@@ -49,6 +50,12 @@ impl PubsubConnection {
         self.sessions.check().map(|()| self.resources.clone())
     }
 
+    /// Starts to delete the subscriptions of this connection.
+    fn clean_up(&self) -> Option<JoinHandle<()>> {
+        let resources = self.resources.clone();
+        Some(IO.handle().ok()?.spawn(async move { resources.close().await }))
+    }
+
     async fn fetch(&self, queue: &str) -> Result<Arc<Subscription>, Error> {
         let (resources, queue) = (self.resources()?, queue.to_owned());
         IO.run(async move { resources.fetch(&queue).await }).await
@@ -73,6 +80,12 @@ impl PubsubConnection {
     }
 }
 
+impl Drop for PubsubConnection {
+    fn drop(&mut self) {
+        self.clean_up();
+    }
+}
+
 #[async_trait]
 impl Connection for PubsubConnection {
     async fn declare(&self, topology: &Topology) -> Result<(), Error> {
@@ -85,7 +98,10 @@ impl Connection for PubsubConnection {
     }
 
     async fn publish(&self, address: &Address, message: Message) -> Result<Published, Error> {
-        self.sessions.check()?;
+        let resources = self.resources()?;
+        if resources.may_have_expired() {
+            IO.run(async move { resources.restore_expired().await }).await?;
+        }
         // The service would refuse the other messages of the request as well.
         if address.routing_key.len() > MAX_ATTRIBUTE {
             return Err(unsupported("publish with a routing key of more than 1024 bytes"));
@@ -142,9 +158,8 @@ impl Connection for PubsubConnection {
 
     async fn close(&self) {
         self.sessions.close().await;
-        let resources = self.resources.clone();
-        if let Ok(runtime) = IO.handle() {
-            let _ = runtime.spawn(async move { resources.close().await }).await;
+        if let Some(cleaning) = self.clean_up() {
+            let _ = cleaning.await;
         }
     }
 }

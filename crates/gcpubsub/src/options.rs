@@ -26,6 +26,8 @@ pub struct Options {
     pub bulk_max_messages: usize,
     pub ack_modify_batch_size: usize,
     pub exactly_once: bool,
+    /// The names of the options that the URL has.
+    pub given: Vec<String>,
 }
 
 impl Options {
@@ -48,6 +50,7 @@ impl Options {
             bulk_max_messages: 32,
             ack_modify_batch_size: 1000,
             exactly_once: false,
+            given: url.query.iter().map(|(name, _)| name.clone()).collect(),
         };
         for (name, value) in &url.query {
             options.set(name, value).map_err(|reason| format!("{name} {reason}"))?;
@@ -55,6 +58,9 @@ impl Options {
         if let Some(host) = url.parameter("emulator_host").or(emulator.filter(|host| !host.is_empty())) {
             options.endpoint =
                 endpoint("http", host).map_err(|reason| format!("{EMULATOR_HOST} {reason}"))?;
+        }
+        if options.expiration.as_secs() < DAY.into() && !options.is_emulated() {
+            return Err(format!("expiration_seconds must be at least {DAY}"));
         }
         Ok(options)
     }

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use celeriac_broker::Error;
+use futures_util::future::join_all;
 use prost::Message;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
@@ -71,8 +72,13 @@ async fn run(client: Arc<Client>, mut receiver: mpsc::Receiver<Outgoing>) {
     }
 }
 
-async fn send(client: Arc<Client>, topic: String, batch: Batch) {
-    let outcome = client.call(api::PUBLISH, PublishRequest { topic, messages: batch.messages }).await;
+async fn send(client: Arc<Client>, topic: String, mut batch: Batch) {
+    let outcome = tokio::select! {
+        biased;
+        // A message whose sender has given up must not appear minutes later.
+        _ = join_all(batch.confirmations.iter_mut().map(Confirmation::closed)) => return,
+        outcome = client.call(api::PUBLISH, PublishRequest { topic, messages: batch.messages }) => outcome,
+    };
     for confirmation in batch.confirmations {
         let _ = confirmation.send(outcome.clone());
     }

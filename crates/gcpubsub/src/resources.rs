@@ -2,7 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use celeriac_broker::leased::Routes;
 use celeriac_broker::{Binding, Error, ExchangeKind, Queue, QueueKind, Topology};
@@ -21,6 +21,8 @@ use crate::options::NAME;
 const RETENTION: (Duration, Duration) = (Duration::from_secs(600), Duration::from_secs(31 * 86_400));
 /// A temporary subscription that cannot be deleted in this time is left to expire.
 const CLEANUP_TIMEOUT: Duration = Duration::from_secs(5);
+/// A publisher checks its subscriptions this often within their lifetime: every five minutes by default.
+const EXPIRY_CHECKS: u32 = 288;
 /// Results go to one queue for each client, so the cache needs a limit.
 const MAX_CACHED: usize = 10_000;
 
@@ -30,6 +32,8 @@ pub struct Resources {
     /// Makes the subscriptions of fanout exchanges unique.
     id: Uuid,
     known: Mutex<Known>,
+    /// When the subscriptions were last checked for expiry.
+    checked: tokio::sync::Mutex<Instant>,
 }
 
 #[derive(Default)]
@@ -39,12 +43,14 @@ struct Known {
     fanout: HashSet<String>,
     /// Queues with a single reader, such as those for replies.
     private: HashSet<String>,
+    /// The bindings of the other queues.
+    shared: HashMap<String, Binding>,
     cache: HashMap<String, Arc<Subscription>>,
 }
 
 impl Resources {
     pub fn new(client: Arc<Client>) -> Self {
-        Resources { client, id: Uuid::new_v4(), known: Mutex::default() }
+        Resources { client, id: Uuid::new_v4(), known: Mutex::default(), checked: Instant::now().into() }
     }
 
     pub async fn declare(&self, topology: &Topology) -> Result<(), Error> {
@@ -72,8 +78,30 @@ impl Resources {
                 );
             }
             if is_private(queue) {
-                self.known().private.insert(queue.name.clone());
+                let mut known = self.known();
+                known.shared.remove(&queue.name);
+                known.private.insert(queue.name.clone());
             }
+        }
+        Ok(())
+    }
+
+    /// Whether [`restore_expired`](Self::restore_expired) has something to do, or is at work.
+    pub fn may_have_expired(&self) -> bool {
+        !self.checked.try_lock().is_ok_and(|checked| self.is_recent(*checked))
+    }
+
+    /// Declares the shared queues again. A subscription expires without consumers, and its topic then accepts
+    /// messages that reach nobody.
+    pub async fn restore_expired(&self) -> Result<(), Error> {
+        let mut checked = self.checked.lock().await;
+        if !self.is_recent(*checked) {
+            let bindings = self.known().shared.clone();
+            for binding in bindings.values() {
+                self.declare_topic(&binding.exchange, ExchangeKind::Direct).await?;
+                self.bind(binding, ExchangeKind::Direct).await?;
+            }
+            *checked = Instant::now();
         }
         Ok(())
     }
@@ -98,6 +126,7 @@ impl Resources {
         known.cache.remove(queue);
         known.fanout.remove(queue);
         known.private.remove(queue);
+        known.shared.remove(queue);
         Ok(())
     }
 
@@ -178,25 +207,32 @@ impl Resources {
         }
         self.update(&found, wanted).await;
         self.remember(&binding.queue, found);
+        if kind == ExchangeKind::Direct {
+            self.known().shared.insert(binding.queue.clone(), binding.clone());
+        }
         Ok(())
     }
 
-    /// Applies changed options to an existing subscription. As in kombu, a failure is only logged.
+    /// Applies the given options to an existing subscription. Defaults would undo what an operator has set. As in
+    /// kombu, a failure is only logged.
     async fn update(&self, found: &Subscription, wanted: Subscription) {
-        let fields = [
-            ("ack_deadline_seconds", found.ack_deadline_seconds != wanted.ack_deadline_seconds),
-            ("expiration_policy", found.expiration_policy != wanted.expiration_policy),
-            (
-                "message_retention_duration",
-                found.message_retention_duration != wanted.message_retention_duration,
-            ),
-            (
-                "enable_exactly_once_delivery",
-                found.enable_exactly_once_delivery != wanted.enable_exactly_once_delivery,
-            ),
-        ];
-        let paths: Vec<_> =
-            fields.iter().filter(|(_, differs)| *differs).map(|(path, _)| (*path).to_owned()).collect();
+        let mut paths = Vec::new();
+        for option in &self.client.options.given {
+            match option.as_str() {
+                "ack_deadline_seconds" if found.ack_deadline_seconds != wanted.ack_deadline_seconds => {
+                    paths.push(option.clone())
+                }
+                "enable_exactly_once_delivery"
+                    if found.enable_exactly_once_delivery != wanted.enable_exactly_once_delivery =>
+                {
+                    paths.push(option.clone())
+                }
+                "expiration_seconds" if found.expiration_policy != wanted.expiration_policy => {
+                    paths.extend(["expiration_policy", "message_retention_duration"].map(str::to_owned));
+                }
+                _ => {}
+            }
+        }
         if paths.is_empty() {
             return;
         }
@@ -226,6 +262,10 @@ impl Resources {
             },
             found => found,
         }
+    }
+
+    fn is_recent(&self, check: Instant) -> bool {
+        check.elapsed() < self.client.options.expiration / EXPIRY_CHECKS
     }
 
     fn retention(&self, kind: ExchangeKind) -> Duration {

@@ -93,3 +93,18 @@ async fn the_connection_is_lost_after_the_retry_timeout() {
     assert!(matches!(connection.closed().await, Error::Lost(_)));
     assert!(matches!(project.transport().connect().await, Err(Error::Connect { .. })));
 }
+
+#[tokio::test]
+async fn a_publisher_restores_a_subscription_that_has_expired() {
+    let Some(project) = Project::new("expiration_seconds=600") else { return };
+    let publisher = connect(&project, ExchangeKind::Direct, &[("a", "a")]).await;
+    let other = project.transport().connect().await.unwrap();
+    other.delete_queue("a").await.unwrap();
+    let publishing = async {
+        while other.purge("a").await != Ok(1) {
+            tokio::time::sleep(std::time::Duration::from_millis(100)).await;
+            publisher.publish(&Address::queue("a"), Message::default()).await.unwrap();
+        }
+    };
+    timeout(DEADLINE, publishing).await.unwrap();
+}

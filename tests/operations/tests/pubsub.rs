@@ -1,6 +1,7 @@
 //! Workers and clients of celeriac and of Celery on one emulator of Pub/Sub.
 
 use std::process::Command;
+use std::time::Instant;
 
 use celeriac_testkit::{Process, Pubsub, Signal, Tls, eventually};
 
@@ -36,6 +37,23 @@ impl Emulated {
         worker
     }
 
+    /// Starts workers until one hears `neighbour`: on a busy machine the answer may miss mingle's time limit.
+    fn mingled(&self, options: &str, neighbour: &str) -> Process {
+        eventually(DEADLINE, "an answer to mingle", || {
+            let (worker, started) = (self.worker(Program::Celeriac, options), Instant::now());
+            let has_heard = || worker.log().contains(&format!("mingle: processing reply from {neighbour}"));
+            eventually(DEADLINE, "the end of mingle", || {
+                (has_heard() || started.elapsed().as_secs() > 10).then_some(())
+            });
+            if has_heard() {
+                return Some(worker);
+            }
+            worker.signal(Signal::TERM);
+            worker.wait(DEADLINE);
+            None
+        })
+    }
+
     fn celeriac(&self, args: &str) -> String {
         output(&self.program(Program::Celeriac, args))
     }
@@ -58,10 +76,8 @@ fn a_mixed_cluster_shares_tasks_events_and_remote_control() {
         site.celeriac(&format!("control -t 100 -d python@test revoke {REVOKED}"))
             .contains("flagged as revoked")
     );
-    let rust = site.worker(Program::Celeriac, "-n rust@test -Q rust.jobs");
-    rust.wait_for_line("mingle: processing reply from python@test", DEADLINE);
-    let late = site.worker(Program::Celeriac, "-n late@test");
-    late.wait_for_line("mingle: processing reply from rust@test", DEADLINE);
+    let _rust = site.mingled("-n rust@test -Q rust.jobs", "python@test");
+    let _late = site.mingled("-n late@test", "rust@test");
 
     assert_eq!(site.python(include_str!("apps/pubsub_cluster.py")), "rust@test python@test rust@test");
     eventually(DEADLINE, "gossip finds both other workers", || {

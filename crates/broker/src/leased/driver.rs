@@ -77,7 +77,7 @@ impl Driver {
             tokio::select! {
                 command = commands.recv() => match command {
                     None | Some(Command::Close) => break,
-                    Some(command) => self.obey(command),
+                    Some(command) => self.on_command(command),
                 },
                 outcome = self.progress() => outcome.unwrap_or_else(|error| end(&ended, error)),
                 _ = connection.changed() => {}
@@ -86,7 +86,7 @@ impl Driver {
         // Settlements that were accepted before the end still count.
         commands.close();
         while let Ok(command) = commands.try_recv() {
-            self.obey(command);
+            self.on_command(command);
         }
         let _ = timeout(close_timeout, self.close()).await;
     }
@@ -106,7 +106,7 @@ impl Driver {
         }
     }
 
-    fn obey(&mut self, command: Command) {
+    fn on_command(&mut self, command: Command) {
         match command {
             Command::Subscribe(subscription, queue) => {
                 if self.ledger.subscribed(&subscription.queue).is_none() {

@@ -96,7 +96,10 @@ impl Ledger {
     /// Ends all subscriptions, and releases all messages.
     pub fn close(&mut self) {
         self.free_through(u64::MAX, Change::Release);
-        self.sources.values_mut().for_each(Source::unsubscribe);
+        for source in self.sources.values_mut() {
+            source.outbox.cancel_extensions();
+            source.unsubscribe();
+        }
     }
 
     fn free_through(&mut self, last: u64, change: Change) {

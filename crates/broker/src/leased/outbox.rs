@@ -37,7 +37,10 @@ impl Outbox {
             let least = if self.running[change as usize] == 0 { 1 } else { terms.settle_batch };
             self.receipts[change as usize].len() >= least
         };
-        let change = BY_URGENCY.into_iter().find(is_due)?;
+        // Acknowledgements do not wait for a whole round of extensions.
+        let first = (self.running[Change::Extend as usize] > 0 && self.running[Change::Delete as usize] == 0)
+            .then_some(Change::Delete);
+        let change = first.into_iter().chain(BY_URGENCY).find(is_due)?;
         // An extension that arrives after the release would hide the message again.
         if matches!(change, Change::Reject | Change::Release) && self.has(Change::Extend) {
             return None;
@@ -45,6 +48,10 @@ impl Outbox {
         self.running[change as usize] += 1;
         let receipts = &mut self.receipts[change as usize];
         Some((change, receipts.drain(..receipts.len().min(terms.settle_batch)).collect()))
+    }
+
+    pub fn cancel_extensions(&mut self) {
+        self.receipts[Change::Extend as usize].clear();
     }
 
     pub fn finish(&mut self, change: Change) {

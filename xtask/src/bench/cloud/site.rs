@@ -24,7 +24,7 @@ impl<'a> Site<'a> {
     /// Its processes reach the broker by `port`.
     pub fn new(cloud: &'a Cloud, port: u16) -> Self {
         let files = TempDir::new();
-        files.write("app.py", include_str!("app.py"));
+        files.write("app.py", include_str!("counting_app.py"));
         Site { cloud, port, runs: Runs(files.path().join("runs")), files }
     }
 
