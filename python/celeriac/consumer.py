@@ -7,7 +7,7 @@ from functools import partial
 from typing import Any
 
 from celery.utils.time import rate
-from kombu import Exchange, Queue
+from kombu import Exchange, Queue, binding
 from kombu.utils.limits import TokenBucket
 
 from . import parent, proxies
@@ -63,12 +63,11 @@ class Consumer:
         self, queue: Any, exchange: Any = None, exchange_type: Any = None, routing_key: Any = None, **options: Any
     ) -> None:
         if isinstance(queue, Queue):
-            options = {"queue_durable": queue.durable, "queue_auto_delete": queue.auto_delete, **options}
-            queue, exchange, routing_key = queue.name, queue.exchange, queue.routing_key
-        if isinstance(exchange, Exchange):
-            options = {"exchange_durable": exchange.durable, "exchange_auto_delete": exchange.auto_delete, **options}
-            exchange, exchange_type = exchange.name, exchange.type
-        options.update(exchange=exchange, exchange_type=exchange_type, routing_key=routing_key)
+            options = queue.as_dict()
+            options.update(queue_durable=options.pop("durable"), queue_auto_delete=options.pop("auto_delete"))
+            queue, exchange, routing_key = options.pop("name"), queue.exchange, queue.routing_key
+        options = {**options, **binding_options(exchange, routing_key, exchange_type)}
+        options["bindings"] = [binding_options(one.exchange, one.routing_key) for one in options.get("bindings") or ()]
         parent.call("add_consumer", queue=queue, **options)
 
     def cancel_task_queue(self, queue: str) -> None:
@@ -122,7 +121,7 @@ class TaskConsumer:
 
     @property
     def queues(self) -> list[Any]:
-        return [Queue(**{**one, "exchange": Exchange(**one["exchange"])}) for one in parent.call("active_queues")]
+        return [queue_from_dict(one) for one in parent.call("active_queues")]
 
     def consuming_from(self, queue: Any) -> bool:
         return getattr(queue, "name", queue) in (one.name for one in self.queues)
@@ -141,3 +140,17 @@ class TaskConsumer:
 
     def qos(self, prefetch_size: int = 0, prefetch_count: int = 0, apply_global: bool = False) -> None:
         parent.call("prefetch", count=prefetch_count)
+
+
+def binding_options(exchange: Any, routing_key: str | None, exchange_type: str | None = None) -> dict[str, Any]:
+    """An exchange or its name, and a routing key, as arguments of the command `add_consumer`."""
+    if not isinstance(exchange, Exchange):
+        return {"exchange": exchange, "exchange_type": exchange_type, "routing_key": routing_key}
+    options = {f"exchange_{name}": getattr(exchange, name) for name in ("type", "durable", "auto_delete", "arguments")}
+    return {"exchange": exchange.name, "routing_key": routing_key, **options}
+
+
+def queue_from_dict(fields: dict[str, Any]) -> Any:
+    """A queue of `inspect active_queues`."""
+    bindings = [binding(Exchange(**one["exchange"]), one["routing_key"]) for one in fields["bindings"]]
+    return Queue(**{**fields, "exchange": Exchange(**fields["exchange"]), "bindings": bindings})

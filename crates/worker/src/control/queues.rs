@@ -1,20 +1,20 @@
 //! Adds, cancels and shows the consumed queues.
 
+mod options;
+
 use std::sync::Arc;
 use std::time::Duration;
 
-use celeriac_broker::{Error, Exchange, ExchangeKind, Queue, QueueKind};
+use celeriac_broker::{Error, Exchange, Queue, QueueKind};
 use celeriac_protocol::{Map, Value};
 
-use super::arguments::{Arguments, cut, wrong};
+use super::arguments::{Arguments, cut};
 use super::error::{CommandError, ok};
 use crate::consumer::{Change, Consumer};
 use crate::topology::TaskQueue;
 
 /// The most queues that a worker consumes.
 const LIMIT: usize = 1000;
-/// The longest name in AMQP, in bytes.
-const NAME: usize = 255;
 /// How long the broker may take to declare a queue.
 const PATIENCE: Duration = Duration::from_secs(5);
 
@@ -25,13 +25,13 @@ pub(super) async fn add_consumer(
     consumer: Arc<Consumer>,
     mut arguments: Arguments,
 ) -> Result<Value, CommandError> {
-    let name = name(&mut arguments, "queue")?
+    let name = options::name(&mut arguments, "queue")?
         .ok_or_else(|| CommandError::Value("the queue's name is empty".to_owned()))?;
     let answer = format!("add consumer {name}");
     if consumer.queues.lock().iter().any(|known| known.name() == name) {
         return ok(answer);
     }
-    let queue = task_queue(&consumer, name, arguments)?;
+    let queue = task_queue(&consumer, &name, arguments)?;
     match consumer.connection() {
         Ok(connection) => match tokio::time::timeout(PATIENCE, connection.declare(&queue.topology())).await {
             Ok(Ok(())) => {}
@@ -69,65 +69,14 @@ pub(super) fn cancel_consumer(
     answer
 }
 
-/// The queue from the settings, or as the request describes it (`kombu/entity.py`, `Queue.from_dict`).
-fn task_queue(
-    consumer: &Consumer,
-    name: String,
-    mut arguments: Arguments,
-) -> Result<TaskQueue, CommandError> {
+/// The queue from the settings, or as the request describes it.
+fn task_queue(consumer: &Consumer, name: &str, arguments: Arguments) -> Result<TaskQueue, CommandError> {
     let settings = &consumer.settings.queues;
-    let queue = settings.queue(Some(&name));
+    let queue = settings.queue(Some(name));
     if settings.known.iter().any(|known| known.name() == name) {
         return Ok(queue);
     }
-    let exchange = self::name(&mut arguments, "exchange")?.unwrap_or_else(|| name.clone());
-    let kind = match arguments.optional_text("exchange_type")?.as_deref() {
-        None | Some("" | "direct") => ExchangeKind::Direct,
-        Some("topic") => ExchangeKind::Topic,
-        Some("fanout") => ExchangeKind::Fanout,
-        Some(other) => {
-            return Err(CommandError::Value(format!("exchange type '{}' is not supported", cut(other))));
-        }
-    };
-    let routing_key = self::name(&mut arguments, "routing_key")?;
-    let durable = boolean(&mut arguments, "durable")?;
-    let auto_delete = boolean(&mut arguments, "auto_delete")?;
-    let mut of = |name: &str, both: Option<bool>| boolean(&mut arguments, name).map(|flag| flag.or(both));
-    Ok(TaskQueue {
-        exchange: Exchange {
-            durable: of("exchange_durable", durable)?.unwrap_or(true),
-            auto_delete: of("exchange_auto_delete", auto_delete)?.unwrap_or(false),
-            ..Exchange::new(exchange, kind)
-        },
-        queue: Queue {
-            durable: of("queue_durable", durable)?.unwrap_or(true),
-            auto_delete: of("queue_auto_delete", auto_delete)?.unwrap_or(false),
-            exclusive: of("exclusive", None)?.unwrap_or(false),
-            ..queue.queue
-        },
-        routing_key: routing_key.unwrap_or(name),
-        bindings: Vec::new(),
-        no_declare: queue.no_declare,
-    })
-}
-
-/// A valid name in AMQP. An empty one counts as missing.
-fn name(arguments: &mut Arguments, of: &str) -> Result<Option<String>, CommandError> {
-    let name = arguments.optional_text(of)?.filter(|name| !name.is_empty());
-    match name {
-        Some(name) if name.len() > NAME => {
-            Err(CommandError::Value(format!("{of} is longer than {NAME} bytes")))
-        }
-        name => Ok(name),
-    }
-}
-
-fn boolean(arguments: &mut Arguments, name: &str) -> Result<Option<bool>, CommandError> {
-    match arguments.take(name) {
-        Value::Null => Ok(None),
-        Value::Bool(flag) => Ok(Some(flag)),
-        other => Err(wrong(name, "bool", &other)),
-    }
+    options::task_queue(queue.queue, arguments)
 }
 
 pub(super) fn active_queues(consumer: &Arc<Consumer>, _: Arguments) -> Result<Value, CommandError> {
@@ -136,26 +85,19 @@ pub(super) fn active_queues(consumer: &Arc<Consumer>, _: Arguments) -> Result<Va
 
 /// A queue as kombu describes it (`kombu/entity.py`, `as_dict`).
 fn describe(queue: &TaskQueue) -> Value {
-    let TaskQueue { queue, exchange, routing_key, no_declare, .. } = queue;
-    let kind = match exchange.kind {
-        ExchangeKind::Direct => "direct",
-        ExchangeKind::Topic => "topic",
-        ExchangeKind::Fanout => "fanout",
-    };
+    let TaskQueue { queue, exchange, routing_key, no_declare, bindings } = queue;
     let seconds = |time: Option<Duration>| Value::from(time.map(|time| time.as_secs_f64()));
-    let exchange = Map::from_iter([
-        ("name", Value::from(exchange.name.as_str())),
-        ("type", kind.into()),
-        ("arguments", unless_empty(exchange.arguments.clone())),
-        ("durable", exchange.durable.into()),
-        ("passive", false.into()),
-        ("auto_delete", exchange.auto_delete.into()),
-        ("delivery_mode", Value::Null),
-        ("no_declare", false.into()),
-    ]);
+    let bindings = bindings.iter().map(|(exchange, key)| {
+        Value::from(Map::from_iter([
+            ("exchange", describe_exchange(exchange)),
+            ("routing_key", key.as_str().into()),
+            ("arguments", Value::Null),
+            ("unbind_arguments", Value::Null),
+        ]))
+    });
     Map::from_iter([
         ("name", Value::from(queue.name.as_str())),
-        ("exchange", exchange.into()),
+        ("exchange", describe_exchange(exchange)),
         ("routing_key", routing_key.as_str().into()),
         ("queue_arguments", unless_empty(arguments(queue))),
         ("binding_arguments", Value::Null),
@@ -165,13 +107,27 @@ fn describe(queue: &TaskQueue) -> Value {
         ("auto_delete", queue.auto_delete.into()),
         ("no_ack", false.into()),
         ("alias", Value::Null),
-        ("bindings", Value::List(Vec::new())),
+        ("bindings", Value::List(bindings.collect())),
         ("no_declare", Value::from((*no_declare).then_some(true))),
         ("expires", seconds(queue.expires)),
         ("message_ttl", seconds(queue.message_ttl)),
         ("max_length", Value::Null),
         ("max_length_bytes", Value::Null),
         ("max_priority", queue.max_priority.map(i32::from).into()),
+    ])
+    .into()
+}
+
+fn describe_exchange(exchange: &Exchange) -> Value {
+    Map::from_iter([
+        ("name", Value::from(exchange.name.as_str())),
+        ("type", exchange.kind.as_str().into()),
+        ("arguments", unless_empty(exchange.arguments.clone())),
+        ("durable", exchange.durable.into()),
+        ("passive", false.into()),
+        ("auto_delete", exchange.auto_delete.into()),
+        ("delivery_mode", Value::Null),
+        ("no_declare", false.into()),
     ])
     .into()
 }
