@@ -2,10 +2,18 @@
 
 from __future__ import annotations
 
+import threading
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import Any, NoReturn
 
 from celery import bootsteps
 from celery.utils.log import worker_logger
+
+EARLY_THREAD = (
+    "it starts a thread in __init__ or create. Its later methods run in another process and cannot reach that thread: "
+    "start it in start()"
+)
 
 
 class Unsupported(AttributeError):
@@ -39,18 +47,25 @@ class Blueprint(bootsteps.Blueprint):
         for cls in self._finalize_steps(self.steps):
             if is_builtin(cls):
                 continue
-            try:
+            with self.creating(cls):
                 check_bases(cls)
                 self.steps[cls.name] = cls(parent, **options)
                 self.order.append(self.steps[cls.name])
-            except Unsupported as error:
-                self.refused.append(self.describe(cls, error))
         for step in self.order:
-            try:
+            with self.creating(step):
                 step.include(parent)
-            except Unsupported as error:
-                self.refused.append(self.describe(step, error))
         return self
+
+    @contextmanager
+    def creating(self, step: Any) -> Iterator[None]:
+        """Notes a step that cannot run, and warns of one that starts a thread, which does not survive a fork."""
+        threads = set(threading.enumerate())
+        try:
+            yield
+        except Unsupported as error:
+            self.refused.append(self.describe(step, error))
+        if set(threading.enumerate()) - threads:
+            worker_logger.warning("%s", self.describe(step, EARLY_THREAD))
 
     def start(self, parent: Any) -> None:
         self.state, self.started = bootsteps.RUN, 0
@@ -66,8 +81,8 @@ class Blueprint(bootsteps.Blueprint):
                 worker_logger.warning("%s", text)
                 parent.steps.remove(step)
 
-    def describe(self, step: Any, error: Unsupported) -> str:
-        return f"{self.name.lower()} bootstep {step.name}: {error}"
+    def describe(self, step: Any, problem: Unsupported | str) -> str:
+        return f"{self.name.lower()} bootstep {step.name}: {problem}"
 
 
 def is_builtin(cls: type) -> bool:

@@ -1,6 +1,5 @@
 """A child of the pool: billiard's own loop, over a socket of its own."""
 
-import atexit
 import mmap
 import os
 import signal
@@ -17,7 +16,7 @@ from celery._state import _set_task_join_will_block
 from celery.app import trace
 from celery.concurrency import prefork
 
-from . import answers, limits, process, titles, versions, wire
+from . import answers, exit_handlers, limits, process, titles, versions, wire
 from .notes import Notes
 from .request import complete
 
@@ -59,6 +58,7 @@ class Jobs:
         self.answers = deque()
         self.since = 0
         self.begun = 0
+        self.is_worker_ending = False
 
     def next(self):
         """The next job, as billiard frames it; ends the loop when there will be none."""
@@ -80,7 +80,9 @@ class Jobs:
 
     def received(self):
         message = self.packets.receive()
-        if message is None or message[0][0] == "exit":
+        kind = message[0][0] if message else "exit"
+        if kind != "run":
+            self.is_worker_ending = kind == "stop"
             raise SystemExit(0)
         (_, jobs), fds = message
         return list(reversed(completed(jobs, fds)))
@@ -197,7 +199,11 @@ class Solo(Worker):
         self.hostname = settings.hostname
         self.maxtasks = self.max_memory_per_child = None
         self.initializer = in_main_process
-        self.on_exit = lambda pid, exitcode: exitcode or leave_main_process()
+        self.on_exit = self.run_exit_handlers
+
+    def run_exit_handlers(self, pid, exitcode):
+        if self.jobs.is_worker_ending:
+            exit_handlers.run_in_child(self.app)
 
     def after_fork(self):
         super().after_fork()
@@ -215,8 +221,3 @@ def in_main_process(app, hostname):
     _set_task_join_will_block(True)
     for name, task in app.tasks.items():
         task.__trace__ = trace.build_tracer(name, task, app.loader, hostname, app=app)
-
-
-def leave_main_process():
-    """Runs the app's exit handlers where its tasks ran, as in Celery. Tracing libraries send their last spans there."""
-    atexit._run_exitfuncs()

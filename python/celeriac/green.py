@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import warnings
+from collections.abc import Callable
 from select import epoll
 from typing import Any
 
@@ -33,8 +34,8 @@ class Gevent:
     def wait_readable(self, fd: int) -> None:
         self.gevent.socket.wait_read(fd)
 
-    def throw(self, greenlet: Any, error: BaseException) -> None:
-        greenlet.kill(error, block=False)
+    def call_in_hub(self, function: Callable[..., None], *args: Any) -> None:
+        self.gevent.get_hub().loop.run_callback(function, *args)
 
 
 class Eventlet:
@@ -66,8 +67,8 @@ class Eventlet:
     def wait_readable(self, fd: int) -> None:
         self.eventlet.hubs.trampoline(fd, read=True)
 
-    def throw(self, greenlet: Any, error: BaseException) -> None:
-        greenlet.kill(error)
+    def call_in_hub(self, function: Callable[..., None], *args: Any) -> None:
+        self.eventlet.hubs.get_hub().schedule_call_global(0, function, *args)
 
 
 #: The libraries by the names of their pools.

@@ -9,6 +9,7 @@ from celery._state import _set_task_join_will_block
 from celery.exceptions import Ignore
 
 from . import green, green_backends
+from .green_job import GreenJob, Phase, track_body
 from .threads import Threads
 
 #: The parent limits the concurrency. A full pool would keep this process from reading the next interrupt.
@@ -24,12 +25,15 @@ class Greenlets(Threads):
         self.greenlet = greenlet
         self.library = green.LIBRARIES[self.settings.pool_name]()
         self.library.keep_hub()
+        self.waiting: set[int] = set()
+        self.running: dict[int, GreenJob] = {}
+        self.by_greenlet: dict[Any, GreenJob] = {}
+        for task in self.app.tasks.values():
+            track_body(task, lambda: self.by_greenlet.get(greenlet.getcurrent()))
         super().initialize()
         _set_task_join_will_block(False)
-        self.waiting: set[int] = set()
-        self.running: dict[int, Any] = {}
         green_backends.cache_plugins()
-        green_backends.share_redis_connections(self.app, lambda: greenlet.getcurrent() in self.running.values())
+        green_backends.share_redis_connections(self.app, lambda: greenlet.getcurrent() in self.by_greenlet)
         self.pool = self.settings.pool_cls(UNLIMITED, app=self.app)
         self.pool.start()
 
@@ -45,14 +49,16 @@ class Greenlets(Threads):
         self.pool.stop()
 
     def run(self, *job: Any) -> None:
-        token = job[0]
+        token, task_name = job[:2]
         if token not in self.waiting:
             self.packets.send(("left", (token,)))
             return
         self.waiting.remove(token)
-        self.running[token] = self.greenlet.getcurrent()
+        current = self.greenlet.getcurrent()
+        self.running[token] = self.by_greenlet[current] = GreenJob(task_name, current)
         packets = self.trace(job)
-        del self.running[token]
+        self.running.pop(token).phase = Phase.ENDED
+        del self.by_greenlet[current]
         for packet in packets:
             self.packets.socket.send(packet)
 
@@ -67,5 +73,5 @@ class Greenlets(Threads):
         self.waiting.difference_update(tokens)
         error = SoftTimeLimitExceeded if kind == "soft" else self.greenlet.GreenletExit
         for token in tokens:
-            if token in self.running:
-                self.library.throw(self.running[token], error())
+            if job := self.running.get(token):
+                self.library.call_in_hub(job.revoke if kind == "revoke" else job.exceed_limit, error())

@@ -11,14 +11,14 @@ from . import process, report, spawn, titles, versions, worker, zygote
 FOR_THE_PARENT = ("SIGINT", "SIGTERM", "SIGQUIT", "SIGHUP")
 
 
-def follow(fd, *known):
+def run_spawned_child(fd, *known):
     """A child with an interpreter of its own."""
     leave_to_parent()
     titles.install()
     spawn.main(fd, *known)
 
 
-def lead(package, link, given):
+def run_zygote(package, link, given):
     """The zygote: starts the app, says what it found, and serves the parent until its end."""
     leave_to_parent()
     titles.install()

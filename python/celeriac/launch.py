@@ -16,7 +16,7 @@ def prepare(package: int, fd: int, *known: int) -> Callable[[], None]:
     if known:
         from . import host
 
-        return partial(host.follow, fd, *known)
+        return partial(host.run_spawned_child, fd, *known)
     link = wire.Stream(fd)
     message = link.receive()
     if message is None:
@@ -25,7 +25,7 @@ def prepare(package: int, fd: int, *known: int) -> Callable[[], None]:
     patch(given.get("pool"))
     from . import host
 
-    return partial(host.lead, package, link, given)
+    return partial(host.run_zygote, package, link, given)
 
 
 def patch(pool: str | None) -> None:

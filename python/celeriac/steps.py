@@ -21,9 +21,10 @@ from .consumer_steps import ConsumerSteps
 
 
 def features(worker: Any) -> list[str]:
-    """What the parent needs to know: which blueprints have steps to start, and whether one adds to `inspect stats`."""
+    """What the parent needs to know: which blueprints have steps, and whether one adds to `inspect stats`."""
     has_info = any(overrides(step, "info") for step in worker.steps + worker.consumer.steps)
-    found = {"worker": worker.steps, "consumer": worker.consumer.steps, "info": has_info}
+    # `steps` lacks a plain `Step`, whose timers and handlers need the event loop too.
+    found = {"worker": worker.blueprint.order, "consumer": worker.consumer.blueprint.order, "info": has_info}
     return [name for name, is_there in found.items() if is_there]
 
 

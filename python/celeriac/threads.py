@@ -9,7 +9,7 @@ from time import monotonic_ns
 from billiard.einfo import ExceptionInfo
 from celery.app import trace
 
-from . import answers, child, process, wire
+from . import answers, child, exit_handlers, process, wire
 from .notes import Notes
 
 
@@ -39,10 +39,11 @@ class Threads:
         os.register_at_fork(after_in_child=self.packets.close)
         self.initialize()
         self.packets.send(("up", os.getpid()))
-        self.take()
+        last_message = self.take()
         self.join()
         self.packets.send(("bye", "exit"))
-        child.leave_main_process()
+        if last_message == "stop":
+            exit_handlers.run_in_child(self.app)
         for stream in (sys.__stdout__, sys.__stderr__):
             stream.flush()
         os._exit(0)
@@ -56,8 +57,8 @@ class Threads:
             if message is None:
                 os._exit(0)  # the parent has gone, and nobody wants what still runs
             (kind, *arguments), fds = message
-            if kind == "exit":
-                return
+            if kind in ("exit", "stop"):
+                return kind
             if kind == "run":
                 for job in child.completed(arguments[0], fds):
                     self.accept(job[0])

@@ -1,13 +1,13 @@
 """The process that has imported the app and forks those that run it."""
 
-import atexit
 import os
 import signal
+from contextlib import suppress
 
 from billiard.context import ForkProcess
 from celery import signals
 
-from . import asynchronous, beat, child, greenlets, process, service, spawn, threads, wire
+from . import asynchronous, beat, child, exit_handlers, greenlets, process, service, spawn, threads, wire
 
 #: What runs in a forked child, by pool.
 POOLS = {
@@ -25,6 +25,8 @@ class Zygote:
 
     #: Where the kernel has no descriptors for processes: how often to ask for them.
     ASK = 100
+    #: Milliseconds to wait for the end of a killed service.
+    KILL_TIMEOUT = 5000
 
     def __init__(self, link, worker, package, given):
         self.link = link
@@ -34,8 +36,7 @@ class Zygote:
         self.watched = {}
         self.beat = beat.Beat(worker, self.let_go) if given.get("beat") else None
         self.spawned = 0
-        #: The child of a pool that has only one, and how it has ended.
-        self.only_child = self.only_child_status = None
+        self.service_pid = None
 
     def run(self):
         process.show_stacks_when_asked()
@@ -45,7 +46,7 @@ class Zygote:
         while True:
             self.wait()
             self.reap()
-            if self.readable and not self.obey():
+            if self.readable and not self.handle_message():
                 break
 
     def wait(self):
@@ -66,13 +67,13 @@ class Zygote:
                 if fd is not None:
                     wire.close(fd)
                 self.tell(("exited", pid, status))
-                if pid == self.only_child:
-                    self.only_child_status = status
+                if pid == self.service_pid:
+                    self.service_pid = None
                 if self.beat and pid == self.beat.pid:
                     self.beat.ended(status)
                     self.keep_beat()
 
-    def obey(self):
+    def handle_message(self):
         """Does what the parent says next; false when it is time to end."""
         message = self.link.receive()
         if message is None:
@@ -85,7 +86,9 @@ class Zygote:
             self.watch(pid)
             self.tell(("forked", arguments[0], pid))
         elif kind == "service":
-            self.watch(self.serve(*fds))
+            self.kill_service()
+            self.service_pid = self.serve(*fds)
+            self.watch(self.service_pid)
         elif kind == "ping":
             self.tell(("pong",))
         elif kind == "quiet":
@@ -93,9 +96,7 @@ class Zygote:
         elif kind == "stop":
             self.quiet()
             self.kill()
-            self.worker.app.loader.shutdown_worker()
-            if self.only_child_status == 0:
-                atexit._clear()  # they have run there, see `child.leave_main_process`
+            exit_handlers.prepare_zygote_exit(self.worker.app)
         return kind != "stop"
 
     def fork(self, index, *fds):
@@ -111,9 +112,7 @@ class Zygote:
         target = cls(self.worker, fds, os.getpid())
         if cls is child.Worker:
             return process.forked(process.pool_process(ForkProcess, target, index), self.let_go)
-        self.only_child_status = None
-        self.only_child = process.forked(ForkProcess(target=target, name="MainProcess"), self.let_go)
-        return self.only_child
+        return process.forked(ForkProcess(target=target, name="MainProcess"), self.let_go)
 
     def spawn(self, index, sock, *fds):
         self.spawned += 1
@@ -130,6 +129,17 @@ class Zygote:
         for fd in fds:
             wire.close(fd)
         return pid
+
+    def kill_service(self):
+        """Ends a service that the parent has given up. Its steps release their ports and locks before new ones start."""
+        if self.service_pid is None:
+            return
+        with suppress(ProcessLookupError):  # the app may have reaped it
+            os.kill(self.service_pid, signal.SIGKILL)
+        if (fd := self.watched[self.service_pid]) is not None:
+            poll = wire.poll()
+            poll.register(fd, wire.POLLIN)
+            poll.poll(self.KILL_TIMEOUT)
 
     def tell(self, message):
         try:

@@ -71,6 +71,16 @@ class Life(unittest.TestCase):
             self.assertFalse(alive(child.pid))
             self.assertEqual(host.note("atexit"), "in the zygote")
 
+    def test_a_new_service_replaces_one_that_hangs(self):
+        with Host() as host:
+            old = host.service()
+            host.asked(old, "control", 1, "ping", {})
+            (pid,) = descendants(host.process.pid)
+            os.kill(pid, signal.SIGSTOP)
+            host.service().close()
+            self.assertEqual(host.told("exited", pid)[2], -signal.SIGKILL)
+            old.close()
+
     def test_a_zygote_holds_nothing_of_a_child_that_has_ended(self):
         with Host() as host:
             host.fork(0)

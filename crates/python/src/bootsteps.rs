@@ -44,7 +44,7 @@ impl Bootsteps {
         ignores_unsupported: bool,
     ) -> (Worker, Self) {
         let calls = Arc::new(Calls::new(worker.shutdown_handle()));
-        supervisor.answer_calls_by(calls.clone());
+        supervisor.set_call_handler(calls.clone());
         let phases = Arc::new(Phases {
             supervisor: supervisor.clone(),
             calls: calls.clone(),
@@ -53,7 +53,10 @@ impl Bootsteps {
         });
         worker = worker.step(WorkerSteps::new(phases.clone(), !report.steps.is_empty()));
         if report.steps.contains("consumer") {
-            worker = relay_gossip(worker.step(ConsumerSteps(phases.clone())), phases.clone());
+            worker = worker.step(ConsumerSteps(phases.clone()));
+        }
+        if !report.steps.is_empty() {
+            worker = relay_gossip(worker, phases.clone());
         }
         if report.steps.contains("info") {
             let command = move |consumer: Arc<Consumer>, _: Arguments| stats(consumer, phases.clone());

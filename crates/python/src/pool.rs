@@ -210,6 +210,11 @@ impl Executor for Pool {
     }
 
     async fn cancel(&self) {
+        if self.kind.has_one_process()
+            && let Some(child) = self.state.lock().keep_last_child()
+        {
+            self.driver.supervisor.set_last_child(child);
+        }
         self.cancellation.cancel_all(&self.state, || self.driver.turn()).await;
     }
 

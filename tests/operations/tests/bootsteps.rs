@@ -55,9 +55,16 @@ fn consumer_steps_restart_with_the_connection_and_a_cold_shutdown_terminates_as_
         let (mut project, vhost) = (Project::on_redis(APP), Vhost::new(rabbitmq()));
         project.broker = vhost.url();
         let worker = project.worker(program, &OPTIONS);
-        // The broker lists a new connection after a delay.
-        eventually(DEADLINE, "a closed connection", || (vhost.close_all_connections() > 0).then_some(()));
-        wait_for_calls(&project, &format!("{STARTED}, Orders.stop, Orders.start"));
+        // The broker lists a new connection after a delay, so one attempt may close only some.
+        eventually(DEADLINE, "the loss of the connection", || {
+            let is_lost = worker.log().contains("Connection to broker lost");
+            if !is_lost {
+                vhost.close_all_connections();
+            }
+            is_lost.then_some(())
+        });
+        wait_for_calls(&project, &format!("{STARTED}, Orders.stop"));
+        eventually(DEADLINE, "a new start", || calls(&project).ends_with("Orders.start").then_some(()));
         project.python("import proj; proj.do('hello')");
         worker.signal(Signal::QUIT);
         worker.wait(DEADLINE);
@@ -128,5 +135,53 @@ fn what_cannot_work_is_refused_by_name_or_left_out() {
         let worker = start(&project, Program::Celeriac, &["--ignore-unsupported"]);
         worker.wait_for_line(" ready.", DEADLINE);
         assert!(calls(&project).ends_with(STARTED), "{}", worker.log());
+    }
+}
+
+#[test]
+fn consumer_steps_try_again_after_each_connection_error() {
+    let body = "def start(self, c):
+        if c.restart_count < 2: raise ConnectionResetError
+        note('third attempt')";
+    let project = with_step("consumer", body);
+    let worker = start(&project, Program::Celeriac, &[]);
+    wait_for_calls(&project, "third attempt");
+    worker.wait_for_line("raise ConnectionResetError", DEADLINE);
+}
+
+#[test]
+fn a_missing_file_is_no_connection_error() {
+    let project = with_step("consumer", "def start(self, c): open('missing.conf')");
+    let worker = start(&project, Program::Celeriac, &[]);
+    assert_eq!(worker.wait(DEADLINE).code(), Some(1), "{}", worker.log());
+    let log = worker.log();
+    assert!(log.contains("Unrecoverable error: FileNotFoundError") && !log.contains(" ready."), "{log}");
+    assert!(log.contains("open('missing.conf')"), "{log}");
+}
+
+#[test]
+fn timers_and_gossip_handlers_of_a_plain_step_run() {
+    let project = Project::on_rabbitmq(&format!("{APP}\nuse_only_a_plain_step()"));
+    let _worker = project.worker(Program::Celeriac, &OPTIONS);
+    wait_for_calls(&project, "timer");
+    let _other = project.worker(Program::Celeriac, &["-n", "other@h", "-c", "1"]);
+    wait_for_calls(&project, "joined other@h");
+}
+
+#[test]
+fn added_queues_keep_their_arguments_and_bindings() {
+    let project = Project::on_rabbitmq(APP);
+    let _worker = project.worker(Program::Celeriac, &OPTIONS);
+    assert_eq!(project.python("import proj; proj.use_added_queues()"), "blue ['news.*']");
+}
+
+#[test]
+fn a_step_that_starts_a_thread_too_early_is_named() {
+    for method in ["__init__", "create"] {
+        let body = format!("def {method}(self, w, **_): import threading; threading.Timer(1000, id).start()");
+        let project = with_step("worker", &body);
+        let log = project.worker(Program::Celeriac, &OPTIONS).log();
+        assert!(log.contains("worker bootstep proj.Odd: it starts a thread"), "{log}");
+        assert_eq!(log.matches("it starts a thread").count(), 1, "{log}");
     }
 }

@@ -1,15 +1,16 @@
-//! The pools gevent and eventlet.
+//! The pools gevent and eventlet, and what they share with the other pools of one process.
 
 use celeriac_testkit::{Process, Signal};
 
 use crate::project::{DEADLINE, Program, Project};
 
 const APP: &str = include_str!("apps/green.py");
+const EXITING: &str = include_str!("apps/exiting.py");
 const POOLS: [&str; 2] = ["gevent", "eventlet"];
 const OPTIONS: [&str; 6] = ["-c", "1000", "-n", "w@h", "--without-mingle", "--without-gossip"];
 
 #[test]
-fn patches_inspect_revokes_events_and_a_warm_shutdown_are_as_in_celery() {
+fn patches_inspect_revokes_and_events_are_as_in_celery_and_a_warm_shutdown_waits() {
     for (pool, program) in
         POOLS.into_iter().flat_map(|pool| [(pool, Program::Celeriac), (pool, Program::Celery)])
     {
@@ -52,6 +53,33 @@ fn a_thousand_tasks_run_at_once_and_soft_limits_and_a_cold_shutdown_interrupt_th
         assert!(worker.wait(DEADLINE).success(), "{}", worker.log());
         assert!(project.dir.path().join("last.unwound").exists(), "{}", worker.log());
         assert!(!worker.log().contains("AssertionError"), "{}", worker.log());
+    }
+}
+
+#[test]
+fn time_limits_reach_only_the_body_of_a_task() {
+    for pool in POOLS {
+        let project = Project::on_redis(APP);
+        let worker = project.worker(Program::Celeriac, &[&OPTIONS[..], &["-P", pool]].concat());
+        project.python("from proj import *; exceed_limits_outside_the_body()");
+        worker.wait_for_line("Hard time limit (0.2s) exceeded for proj.spin", DEADLINE);
+        worker.wait_for_line("Soft time limit (0.1s) exceeded for proj.late", DEADLINE);
+        project.dir.write("exceeded", "");
+        let seen = project.python("from proj import *; show_results('spin', 'link', 'late')");
+        assert_eq!(seen, "21\n42\nSoftTimeLimitExceeded()", "{}", worker.log());
+    }
+}
+
+#[test]
+fn exit_handlers_run_once_after_worker_shutdown_where_the_tasks_ran() {
+    for pool in ["solo", "threads", "gevent"] {
+        let project = Project::on_rabbitmq(EXITING);
+        let worker = project.worker(Program::Celeriac, &["-P", pool, "--without-mingle"]);
+        let pid = project.python("import proj; proj.replace_the_process()");
+        worker.signal(Signal::TERM);
+        assert!(worker.wait(DEADLINE).success(), "{}", worker.log());
+        let calls = std::fs::read_to_string(project.dir.path().join("calls")).unwrap();
+        assert_eq!(calls, format!("worker_shutdown\natexit in {pid}\n"), "{pool}: {}", worker.log());
     }
 }
 

@@ -10,13 +10,16 @@ use celeriac_protocol::Value;
 use rustix::fs::{MemfdFlags, memfd_create};
 use rustix::io::Errno;
 use rustix::process::{Signal, pidfd_send_signal};
+use tokio::io::Interest;
 
 use self::packets::{MAX_FDS, PACKET, Packets};
+use super::async_fd;
 use super::call::Job;
 use super::error::HostError;
 use super::marshal::{Writer, loads};
 use super::message::{Message, parts, unsigned};
 use super::page::{Page, Running};
+use super::process::ended;
 
 /// The size of a packet without its jobs: two tuples and the kind.
 const OVERHEAD: usize = 18;
@@ -213,6 +216,14 @@ impl Child {
     /// [`HostError::Busy`] when the socket is full; [`HostError::Io`].
     pub fn exit(&self) -> Result<(), HostError> {
         self.send_message(Writer::new().tuple(1).str("exit"))
+    }
+
+    /// Has the child of a pool of one process run the app's exit handlers, and returns when it has ended.
+    pub(crate) async fn stop(&self) -> Result<(), HostError> {
+        let pidfd = async_fd::watch(self.pidfd.try_clone()?, Interest::READABLE)?;
+        self.send_message(Writer::new().tuple(1).str("stop"))?;
+        ended(&pidfd).await;
+        Ok(())
     }
 
     /// Cancels a job of the pool `asyncio`. Nothing happens if it has ended.

@@ -17,11 +17,11 @@ macro_rules! files {
 
 const FILES: &[(&str, &[u8])] = files! {
     "__init__.py" "__main__.py" "answers.py" "application.py" "asynchronous.py" "beat.py" "blueprint.py"
-    "bootstrap.py" "child.py" "consumer.py" "consumer_steps.py" "green.py" "green_backends.py"
-    "greenlets.py" "host.py"
-    "launch.py" "limits.py" "logs.py" "lost.py" "notes.py" "options.py" "parent.py" "plain.py" "process.py"
-    "proxies.py" "recode.py" "report.py" "request.py" "service.py" "spawn.py" "statedb.py"
-    "step_connection.py" "steps.py" "threads.py" "titles.py" "versions.py" "wire.py" "worker.py" "zygote.py"
+    "bootstrap.py" "child.py" "consumer.py" "consumer_steps.py" "exit_handlers.py" "green.py"
+    "green_backends.py" "green_job.py" "greenlets.py" "host.py" "launch.py" "limits.py" "logs.py" "lost.py"
+    "notes.py" "options.py" "parent.py" "plain.py" "process.py" "proxies.py" "recode.py" "report.py"
+    "request.py" "service.py" "spawn.py" "statedb.py" "step_connection.py" "steps.py" "threads.py" "titles.py"
+    "versions.py" "wire.py" "worker.py" "zygote.py"
 };
 
 /// The date of all files. It only has to be valid, so this is the earliest that a zip can have.

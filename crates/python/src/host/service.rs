@@ -64,7 +64,7 @@ impl Service {
     }
 
     /// Answers the calls of the service from now on. Only the first handler counts.
-    pub(crate) fn answer_calls_by(&self, handler: &Arc<dyn CallHandler>) {
+    pub(crate) fn set_call_handler(&self, handler: &Arc<dyn CallHandler>) {
         if let Some(stream) = self.calls.lock().unwrap_or_else(PoisonError::into_inner).take() {
             tokio::spawn(calls::serve(stream, handler.clone()));
         }

@@ -115,7 +115,7 @@ impl Zygote {
         self.ask(|reply| Request::Fork(index, notes, reply)).await
     }
 
-    /// Forks a service.
+    /// Forks a service, and kills the previous one if that still runs.
     ///
     /// # Errors
     /// As [`fork`](Zygote::fork).

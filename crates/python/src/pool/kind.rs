@@ -39,6 +39,11 @@ impl Kind {
         self != Kind::Threads
     }
 
+    /// Whether there is only one child, which its tasks take for Celery's main process.
+    pub(super) fn has_one_process(self) -> bool {
+        self == Kind::Solo || self.is_shared()
+    }
+
     /// Whether one child runs all tasks at once.
     pub(super) fn is_shared(self) -> bool {
         self == Kind::Threads || self.is_cooperative()

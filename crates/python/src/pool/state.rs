@@ -24,6 +24,8 @@ pub struct State {
     pub is_closed: bool,
     /// When the driver wakes up by itself.
     pub wakes_at: Option<Instant>,
+    /// The child that outlives the pool, to run the app's exit handlers.
+    last_child: Option<ChildId>,
 }
 
 impl SharedState {
@@ -34,6 +36,7 @@ impl SharedState {
             processes: Processes::default(),
             is_closed: false,
             wakes_at: None,
+            last_child: None,
         }))
     }
 
@@ -84,6 +87,23 @@ impl State {
         for token in self.scheduler.discard_waiting() {
             self.requests.remove(token);
         }
+    }
+
+    /// The worker ends: keeps the child of a pool of one process alive if it is idle, and gives it no more jobs.
+    pub fn keep_last_child(&mut self) -> Option<Arc<Child>> {
+        let (scheduler, children) = (&self.scheduler, &self.scheduler.children);
+        let (id, child) = self.processes.iter().find(|(id, _)| {
+            children.is_up(*id) && !children.is_retiring(*id) && scheduler.assigned(*id).next().is_none()
+        })?;
+        self.scheduler.children.retire(id);
+        self.scheduler.children.resize(0);
+        self.last_child = Some(id);
+        Some(child.clone())
+    }
+
+    /// Whether all children have exited, except one that is kept.
+    pub fn have_children_exited(&self) -> bool {
+        self.processes.iter().all(|(id, _)| Some(id) == self.last_child)
     }
 
     /// Asks a child to exit after the jobs that it has taken.

@@ -20,7 +20,7 @@ use crate::host::{
 const SERVICE_TIMEOUT: Duration = Duration::from_secs(60);
 /// How often to check for a zygote that is being restarted.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
-/// How long the zygote may take to exit.
+/// How long the last child and the zygote may each take to exit.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Starts a new zygote after the last one has died.
@@ -36,6 +36,7 @@ pub struct ZygoteSupervisor {
     revive: Revive,
     is_stopped: AtomicBool,
     children: OnceLock<ListChildren>,
+    last_child: OnceLock<Arc<Child>>,
     call_handler: OnceLock<Arc<dyn CallHandler>>,
 }
 
@@ -48,6 +49,7 @@ impl ZygoteSupervisor {
             revive,
             is_stopped: AtomicBool::new(false),
             children: OnceLock::new(),
+            last_child: OnceLock::new(),
             call_handler: OnceLock::new(),
         })
     }
@@ -140,14 +142,19 @@ impl ZygoteSupervisor {
     pub async fn stop(&self) {
         self.is_stopped.store(true, Ordering::Release);
         self.service.lock().await.take();
+        let child_hangs = match self.last_child.get() {
+            // If the child has died, the zygote runs the handlers.
+            Some(child) => timeout(EXIT_TIMEOUT, child.stop()).await.is_err(),
+            None => false,
+        };
         let zygote = self.zygote();
-        if timeout(EXIT_TIMEOUT, zygote.stop()).await.is_err() {
+        if timeout(EXIT_TIMEOUT, zygote.stop()).await.is_err() || child_hangs {
             tracing::warn!("The app's exit handlers do not end: they are killed");
         }
     }
 
     /// Sets the handler for the calls of every service. There is only one worker.
-    pub(crate) fn answer_calls_by(&self, handler: Arc<dyn CallHandler>) {
+    pub(crate) fn set_call_handler(&self, handler: Arc<dyn CallHandler>) {
         let _ = self.call_handler.set(handler);
     }
 
@@ -155,7 +162,7 @@ impl ZygoteSupervisor {
     pub(crate) async fn service(&self) -> Result<Arc<Service>, HostError> {
         let service = self.live_service().await?;
         if let Some(handler) = self.call_handler.get() {
-            service.answer_calls_by(handler);
+            service.set_call_handler(handler);
         }
         Ok(service)
     }
@@ -166,6 +173,11 @@ impl ZygoteSupervisor {
         list: impl Fn() -> Vec<(String, Arc<Child>)> + Send + Sync + 'static,
     ) {
         let _ = self.children.set(Box::new(list));
+    }
+
+    /// Takes over the child in which [`stop`](Self::stop) runs the app's exit handlers.
+    pub(super) fn set_last_child(&self, child: Arc<Child>) {
+        let _ = self.last_child.set(child);
     }
 
     /// Has the service do what Celery's main process does for a task that its child could not finish.
@@ -241,7 +253,7 @@ impl ZygoteSupervisor {
         }
     }
 
-    /// Forgets a service that hangs. The next request starts another one.
+    /// Forgets a service that hangs. At the next request the zygote kills it and forks another one.
     async fn replace(&self, hung: &Arc<Service>) -> HostError {
         tracing::error!("The service does not answer within {SERVICE_TIMEOUT:?}: another one is started");
         let mut slot = self.service.lock().await;

@@ -7,11 +7,13 @@ from pathlib import Path
 from celery import Celery, bootsteps
 from celery.worker import state
 from click import Option
-from kombu import Consumer, Exchange, Queue
+from kombu import Consumer, Exchange, Queue, binding
 
 app = Celery("proj")
 app.user_options["worker"].add(Option(["--colour"], default="red"))
 orders = Queue("orders", Exchange("orders"), "orders")
+quorum = Queue("quorum", [binding(Exchange("topics", "topic"), "news.*")], queue_arguments={"x-queue-type": "quorum"})
+ranked = Queue("ranked", Exchange("ranked"), "ranked", max_priority=5, message_ttl=600, max_length=9)
 inherited = {}
 PATIENCE = 100
 
@@ -101,6 +103,13 @@ class Orders(bootsteps.ConsumerStep):
         colour.rate_limit = "500/s"
         c.reset_rate_limits()
 
+    def add_queues(self, c):
+        c.task_consumer.add_queue(quorum)
+        c.add_task_queue(ranked)
+        c.add_task_queue("named", queue_arguments={"x-max-priority": 3})
+        c.task_consumer.cancel()
+        c.task_consumer.consume()
+
     def look(self, c):
         active = [request.name for request in state.active_requests]
         c.event_dispatcher.send("worker-looked", seen=[active, c.pool.num_processes, c.task_consumer.queues[0].name])
@@ -118,6 +127,16 @@ class Orders(bootsteps.ConsumerStep):
 
     def leave(self, c):
         raise SystemExit(7)
+
+
+class Plain(bootsteps.Step):
+    def create(self, c):
+        c.timer.call_after(0.01, note, ["timer"])
+        c.gossip.on.node_join.add(lambda node: note("joined", node.hostname))
+
+
+def use_only_a_plain_step():
+    app.steps.update(worker=set(), consumer={Plain})
 
 
 app.steps["worker"].update([Configure, Liveness, Reader])
@@ -163,3 +182,13 @@ def use_the_consumer():
     stats = ask("stats")
     print(result.get(PATIENCE), stats["reader"], stats["prefetch_count"], ask("registered"))
     print(until(lambda: events.get(no_ack=True, accept=["application/json"])).payload["seen"])
+
+
+def use_added_queues():
+    do("add_queues")
+    channel = app.connection().channel()
+    for queue in (quorum, ranked, Queue("named", max_priority=3)):
+        queue(channel).queue_declare()  # the broker refuses other arguments than the queue has
+    Path("look").touch()
+    result = colour.apply_async(exchange="topics", routing_key="news.today")
+    print(result.get(PATIENCE), [one["routing_key"] for queue in ask("active_queues") for one in queue["bindings"]])

@@ -80,6 +80,27 @@ def sleep():
     time.sleep(1000)
 
 
+@app.task
+def spin():
+    while not Path("exceeded").exists():
+        pass
+    return 21
+
+
+class Late(app.Task):
+    def before_start(self, *_):
+        Path("late.began").touch()
+        wait_for("exceeded")
+
+    def __call__(self):
+        time.sleep(1000)
+
+
+@app.task(base=Late)
+def late():
+    pass
+
+
 def wait_for(name):
     until(Path(name).exists)
 
@@ -122,6 +143,17 @@ def hard_limit():
 
 def soft_limit():
     print(wait.apply_async(["soft"], soft_time_limit=0.5).get(PATIENCE))
+
+
+def exceed_limits_outside_the_body():
+    late.apply_async(task_id="late", soft_time_limit=0.1)
+    wait_for("late.began")
+    spin.apply_async(task_id="spin", soft_time_limit=0.1, time_limit=0.2, link=double.s().set(task_id="link"))
+
+
+def show_results(*ids):
+    for id in ids:
+        print(repr(app.AsyncResult(id).get(PATIENCE, propagate=False)))
 
 
 def thousand():

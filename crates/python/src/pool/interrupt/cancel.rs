@@ -67,7 +67,7 @@ impl Cancellation {
                 let mut state = shared.lock();
                 let cancelled = self.cancel_running(&mut state, |_| true);
                 state.scheduler.children.resize(0); // only now: a child that is told to exit reads no more messages
-                if state.processes.is_empty() {
+                if state.have_children_exited() {
                     break;
                 }
                 cancelled

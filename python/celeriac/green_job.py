@@ -1,0 +1,62 @@
+"""A job in a greenlet. Time limits reach only its task's body, so that the tracer stores results and sends links."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from enum import Enum, auto
+from functools import wraps
+from typing import Any
+
+from celery.app.trace import task_has_custom
+
+
+class Phase(Enum):
+    BEFORE_BODY = auto()
+    BODY = auto()
+    AFTER_BODY = auto()
+    ENDED = auto()
+
+
+class GreenJob:
+    """Only the hub calls `revoke` and `exceed_limit`, so the job cannot go on between their check and their throw."""
+
+    def __init__(self, task_name: str, greenlet: Any) -> None:
+        self.task_name = task_name
+        self.greenlet = greenlet
+        self.phase = Phase.BEFORE_BODY
+        self.early_limit: BaseException | None = None
+
+    def revoke(self, error: BaseException) -> None:
+        if self.phase is not Phase.ENDED:
+            self.greenlet.throw(error)
+
+    def exceed_limit(self, error: BaseException) -> None:
+        if self.phase is Phase.BEFORE_BODY:
+            self.early_limit = error
+        elif self.phase is Phase.BODY:
+            self.greenlet.throw(error)
+
+
+def track_body(task: Any, current_job: Callable[[], GreenJob | None]) -> None:
+    """Wraps the function that the tracer calls. This must come before the tracer is built."""
+    if task_has_custom(task, "__call__"):
+        owner, name = task.__class__, "__call__"
+    else:
+        # Automatic retries wrap `_orig_run`, and sending the retry is not part of the body.
+        owner, name = task, "_orig_run" if hasattr(task, "_orig_run") else "run"
+    body = getattr(owner, name)
+
+    @wraps(body)
+    def tracked(*args: Any, **kwargs: Any) -> Any:
+        job = current_job()
+        if job is None or job.phase is not Phase.BEFORE_BODY or job.task_name != task.name:
+            return body(*args, **kwargs)  # the app calls the task as a function
+        job.phase = Phase.BODY
+        try:
+            if job.early_limit is not None:
+                raise job.early_limit
+            return body(*args, **kwargs)
+        finally:
+            job.phase = Phase.AFTER_BODY
+
+    setattr(owner, name, tracked)
