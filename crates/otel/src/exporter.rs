@@ -20,12 +20,14 @@ pub struct Exporter(Option<SdkTracerProvider>);
 /// Sets OpenTelemetry's global tracer provider and the W3C propagators, and calls [`instrument`].
 ///
 /// The standard variables configure it, such as `OTEL_EXPORTER_OTLP_ENDPOINT`, `OTEL_TRACES_SAMPLER` and
-/// `OTEL_SDK_DISABLED`. `service` is the name of the service unless they give another.
+/// `OTEL_SDK_DISABLED`. `service` is the name of the service unless they give another. They cannot choose gRPC or other
+/// propagators.
 ///
 /// # Errors
 /// When the variables are invalid.
 pub fn export(service: &str) -> Result<Exporter, ExporterBuildError> {
-    if env::var("OTEL_SDK_DISABLED").is_ok_and(|value| value.eq_ignore_ascii_case("true")) {
+    let is = |name, expected| env::var(name).is_ok_and(|value| value.eq_ignore_ascii_case(expected));
+    if is("OTEL_SDK_DISABLED", "true") || is("OTEL_TRACES_EXPORTER", "none") {
         return Ok(Exporter(None));
     }
     let exporter = SpanExporter::builder().with_http().with_http_client(Client::new()).build()?;

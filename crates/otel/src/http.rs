@@ -1,6 +1,7 @@
 //! The HTTP client of the exporter. It blocks: the exporter has a thread of its own, without an async runtime.
 
 use std::env;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -12,7 +13,11 @@ use ureq::Agent;
 use ureq::tls::{Certificate, TlsConfig};
 
 #[derive(Debug)]
-pub(crate) struct Client(Agent);
+pub(crate) struct Client {
+    agent: Agent,
+    /// Only the first failure in a row is logged.
+    is_failing: AtomicBool,
+}
 
 impl Client {
     /// A client that trusts the certificates of the system.
@@ -27,11 +32,11 @@ impl Client {
             .timeout_global(Some(timeout))
             .http_status_as_error(false)
             .tls_config(TlsConfig::builder().root_certs(roots.into()).build());
-        Self(config.build().into())
+        Self { agent: config.build().into(), is_failing: AtomicBool::new(false) }
     }
 
     fn send(&self, request: Request<Bytes>) -> Result<Response<Bytes>, ureq::Error> {
-        let (head, mut body) = self.0.run(request.map(Vec::from))?.into_parts();
+        let (head, mut body) = self.agent.run(request.map(Vec::from))?.into_parts();
         Ok(Response::from_parts(head, body.read_to_vec()?.into()))
     }
 }
@@ -39,11 +44,17 @@ impl Client {
 #[async_trait]
 impl HttpClient for Client {
     async fn send_bytes(&self, request: Request<Bytes>) -> Result<Response<Bytes>, HttpError> {
-        let response =
-            self.send(request).inspect_err(|error| tracing::warn!("Cannot export spans: {error}"))?;
-        if !response.status().is_success() {
-            tracing::warn!("Cannot export spans: the collector answers {}", response.status());
+        let response = self.send(request);
+        let failure = match &response {
+            Ok(response) if response.status().is_success() => None,
+            Ok(response) => Some(format!("the collector answers {}", response.status())),
+            Err(error) => Some(error.to_string()),
+        };
+        match (self.is_failing.swap(failure.is_some(), Ordering::Relaxed), failure) {
+            (false, Some(reason)) => tracing::warn!("Cannot export spans: {reason}"),
+            (true, None) => tracing::info!("Spans are exported again"),
+            _ => {}
         }
-        Ok(response)
+        Ok(response?)
     }
 }

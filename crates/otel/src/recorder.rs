@@ -58,15 +58,20 @@ impl Span for TaskSpan {
     fn set_failure(&self, failure: &Failure) {
         let exception = vec![
             KeyValue::new("exception.type", failure.kind.clone()),
-            KeyValue::new("exception.message", failure.message.clone()),
+            KeyValue::new("exception.message", shorten(&failure.message)),
         ];
         self.0.span().add_event("exception", exception);
-        self.0.span().set_status(Status::error(failure.message.clone()));
+        self.0.span().set_status(Status::error(shorten(&failure.message)));
     }
 
     fn set_retry_reason(&self, reason: &str) {
-        self.0.span().set_attribute(KeyValue::new("celery.retry.reason", reason.to_owned()));
+        self.0.span().set_attribute(KeyValue::new("celery.retry.reason", shorten(reason)));
     }
+}
+
+/// One huge text would make the collector refuse the whole batch.
+fn shorten(text: &str) -> String {
+    text.chars().take(4096).collect()
 }
 
 impl Drop for TaskSpan {

@@ -1,8 +1,6 @@
 //! Libraries that patch Celery report the same under both workers. They report to a local receiver, and all
 //! their other connections are switched off.
 
-use std::process::Command;
-
 use celeriac_testkit::{Process, Signal, Tls, cargo_bin, eventually};
 use serde_json::Value;
 
@@ -77,7 +75,7 @@ fn compare(launcher: &str, pool: &str, sends: Sends, expected: &str) {
 /// Runs the tasks, stops the worker, and returns what the receiver has got.
 fn observe(program: Program, launcher: &str, pool: &str, sends: Sends) -> String {
     let project = Project::on_rabbitmq(APP);
-    let (mut receiver, mut worker) = (project.any_command("python"), isolated(&project));
+    let (mut receiver, mut worker) = (project.any_command("python"), project.any_command("env"));
     receiver.args(["-c", RECEIVER]);
     let tls = (launcher == NEW_RELIC).then(Tls::generate);
     if let Some(tls) = &tls {
@@ -103,18 +101,6 @@ fn observe(program: Program, launcher: &str, pool: &str, sends: Sends) -> String
     worker.signal(Signal::TERM);
     assert!(worker.wait(DEADLINE).success(), "{}", worker.log());
     summary(&receiver.stdout())
-}
-
-/// `env`, without the variables by which a developer's own accounts and proxies would get the records.
-fn isolated(project: &Project) -> Command {
-    let mut command = project.any_command("env");
-    for (name, _) in std::env::vars_os() {
-        let upper = name.to_string_lossy().to_uppercase();
-        if ["OTEL_", "DD_", "SENTRY_", "NEW_RELIC_", "_PROXY"].iter().any(|part| upper.contains(part)) {
-            command.arg("-u").arg(name);
-        }
-    }
-    command
 }
 
 /// Sorted lines `NAME < PARENT ATTRIBUTES`. The parent's name replaces its id, which is random.

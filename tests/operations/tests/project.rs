@@ -58,6 +58,13 @@ impl Project {
         command.current_dir(self.dir.path()).env("PATH", path).env_remove("VIRTUAL_ENV");
         command.env("CELERY_BROKER_URL", &self.broker).env("CELERY_RESULT_BACKEND", &self.backend);
         command.env("PYTHONUNBUFFERED", "1").env("C_FORCE_ROOT", "1");
+        // By these variables, a developer's own accounts and proxies would get the records of the tests.
+        for (name, _) in std::env::vars_os() {
+            let upper = name.to_string_lossy().to_uppercase();
+            if ["OTEL_", "DD_", "SENTRY_", "NEW_RELIC_", "_PROXY"].iter().any(|part| upper.contains(part)) {
+                command.env_remove(name);
+            }
+        }
         command
     }
 

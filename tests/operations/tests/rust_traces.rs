@@ -66,7 +66,6 @@ impl Traced {
             ("OTEL_EXPORTER_OTLP_PROTOCOL", "http/protobuf"),
             ("OTEL_METRICS_EXPORTER", "none"),
             ("OTEL_LOGS_EXPORTER", "none"),
-            ("no_proxy", "127.0.0.1"),
         ]))
     }
 
