@@ -146,6 +146,11 @@ def sqs_options(conn):
     import boto3
 
     options = dict(conn.transport_options)
+    # kombu ignores these, and clients and workers have to agree. The parent logs them as unknown by their new names.
+    for name in ("endpoint_url", "profile", "access_key_id", "secret_access_key", "session_token"):
+        options[f"{name} (use AWS_{name.upper()})"] = options.pop(name, None)
+    s3_endpoint = os.environ.get("AWS_ENDPOINT_URL_S3") or os.environ.get("AWS_ENDPOINT_URL")
+    options.setdefault("s3_endpoint_url", s3_endpoint or None)
     options["region"] = options.get("region") or boto3.Session().region_name or "us-east-1"
     options["endpoint_url"] = os.environ.get("AWS_ENDPOINT_URL_SQS") or os.environ.get("AWS_ENDPOINT_URL") or None
     options["profile"] = os.environ.get("AWS_PROFILE") or None

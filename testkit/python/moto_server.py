@@ -16,7 +16,7 @@ from collections.abc import Iterable
 from typing import Any
 
 from moto.moto_server.werkzeug_app import DomainDispatcherApplication, create_backend_app
-from moto.sqs.models import Queue
+from moto.sqs.models import Queue, SQSBackend
 from werkzeug.serving import make_server
 
 moto = DomainDispatcherApplication(create_backend_app)
@@ -43,6 +43,8 @@ def application(environ: dict[str, Any], start_response: Any) -> Iterable[bytes]
 
 if __name__ == "__main__":
     setattr(Queue, "wait_for_messages", wait_for_messages)  # noqa: B010
+    # This check scans the whole queue several times for each received message, and no test runs for days.
+    setattr(SQSBackend, "is_message_valid_based_on_retention_period", lambda *_: True)  # noqa: B010
     logging.getLogger("werkzeug").setLevel(logging.ERROR)
     server = make_server("127.0.0.1", int(sys.argv[1]), application, threaded=True)
     print("listening", flush=True)

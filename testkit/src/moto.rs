@@ -85,7 +85,14 @@ fn env(port: u16) -> Vec<(&'static str, String)> {
         ("no_proxy", "127.0.0.1"),
     ];
     // As the proxy, the server also gets the requests of a client that ignores the endpoint.
-    let urls = ["AWS_ENDPOINT_URL", "HTTPS_PROXY", "https_proxy"]
-        .map(|name| (name, format!("http://127.0.0.1:{port}")));
+    let urls = [
+        "AWS_ENDPOINT_URL",
+        "AWS_ENDPOINT_URL_SQS",
+        "AWS_ENDPOINT_URL_S3",
+        "AWS_ENDPOINT_URL_STS",
+        "HTTPS_PROXY",
+        "https_proxy",
+    ]
+    .map(|name| (name, format!("http://127.0.0.1:{port}")));
     fixed.into_iter().map(|(name, value)| (name, value.to_owned())).chain(urls).collect()
 }

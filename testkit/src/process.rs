@@ -30,6 +30,7 @@ pub struct Process {
 
 impl Process {
     /// Starts the command with its environment and working folder; standard input is empty.
+    /// It inherits no `AWS_*` variable.
     ///
     /// # Panics
     /// When the program does not exist.
@@ -168,6 +169,10 @@ fn tied(command: &Command) -> Command {
         .args(["--pdeathsig", "KILL", "--"].map(OsStr::new))
         .arg(command.get_program())
         .args(command.get_args());
+    // The developer's own settings would lead a client to a real account or a metadata address.
+    for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("AWS_")) {
+        wrapped.env_remove(name);
+    }
     for (name, value) in command.get_envs() {
         match value {
             Some(value) => wrapped.env(name, value),

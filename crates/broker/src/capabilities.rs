@@ -43,7 +43,7 @@ pub struct Capabilities {
 /// [`Capabilities`] are extras that a broker has to claim. The queue services of clouds lack several of these.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Capability {
+pub enum StandardFeature {
     /// Fanout exchanges, which events, remote control, mingle and gossip need.
     Broadcast,
     /// Topic exchanges. Without them, declaring one is [`Error::Unsupported`](crate::Error::Unsupported).
@@ -68,7 +68,7 @@ pub enum Capability {
     LargeMessages,
 }
 
-impl Capability {
+impl StandardFeature {
     /// Each feature with its name in logs.
     pub const NAMED: &[(Self, &str)] = &[
         (Self::Broadcast, "broadcasts"),

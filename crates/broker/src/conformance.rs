@@ -15,7 +15,7 @@
 //! | [`load`] | thousands of messages, each delivered once and in order |
 //!
 //! A property that needs one of the [`Capabilities`](crate::Capabilities) or a
-//! [`Capability`](crate::Capability) checks it first: without it the property is skipped, or the test expects
+//! [`StandardFeature`](crate::StandardFeature) checks it first: without it the property is skipped, or the test expects
 //! that the transport refuses the operation.
 //!
 //! No test waits a while to show that nothing is delivered. It waits for a later event instead, by which the

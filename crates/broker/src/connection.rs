@@ -72,7 +72,7 @@ pub trait Connection: Send + Sync {
     ///
     /// # Errors
     /// [`Error::NotFound`], [`Error::Lost`]; [`Error::Unsupported`] without
-    /// [`Capability::QueueLengths`](crate::Capability::QueueLengths).
+    /// [`StandardFeature::QueueLengths`](crate::StandardFeature::QueueLengths).
     async fn queue_len(&self, queue: &str) -> Result<u64, Error>;
 
     /// Deletes the messages that wait in a queue, and returns their number.

@@ -26,6 +26,6 @@ mod source;
 #[cfg(test)]
 mod tests;
 
-pub use queue::{Demand, Leased, LeasedQueue, LeasedQueues, Terms};
+pub use queue::{Demand, Leased, LeasedQueue, LeasedQueues, QueueLimits};
 pub use routes::Routes;
 pub use sessions::Sessions;

@@ -6,7 +6,7 @@
 //! | [`Connection`] | declares queues, publishes, opens sessions |
 //! | [`Session`] | consumes queues: deliveries come out of its [`Inbox`], and are settled by their tags |
 //! | [`Topology`] | exchanges, queues and bindings, as data |
-//! | [`Capabilities`], [`Capability`] | what a broker may lack |
+//! | [`Capabilities`], [`StandardFeature`] | what a broker may lack |
 //! | `conformance` | the test suite that every transport passes (feature `conformance`) |
 //! | [`MemoryTransport`] | a broker inside the process, for tests and for programs whose client and worker are one |
 //! | [`PublisherConnection`] | the connection that a program publishes over; it reconnects after a loss |
@@ -39,7 +39,7 @@ mod transport;
 pub mod url;
 
 pub use address::{Address, Published};
-pub use capabilities::{Capabilities, Capability};
+pub use capabilities::{Capabilities, StandardFeature};
 pub use connection::Connection;
 pub use death::{Death, DeathReason};
 pub use delivery::{Delivery, Event, Inbox, Settlement};

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 
-use crate::{Capabilities, Capability, Connection, Error};
+use crate::{Capabilities, Connection, Error, StandardFeature};
 
 /// One broker, and how to reach it. It opens nothing before [`connect`](Transport::connect).
 ///
@@ -75,7 +75,7 @@ pub trait Transport: Send + Sync + fmt::Debug {
     fn capabilities(&self) -> Capabilities;
 
     /// Whether this broker has a feature that most brokers have. By default, it has all of them.
-    fn supports(&self, _feature: Capability) -> bool {
+    fn supports(&self, _feature: StandardFeature) -> bool {
         true
     }
 

@@ -8,7 +8,7 @@ mod of_app;
 use std::fmt::Debug;
 use std::sync::Arc;
 
-use celeriac_broker::{Capability, Error, PublisherConnection};
+use celeriac_broker::{Error, PublisherConnection, StandardFeature};
 use celeriac_worker::{Producer, Settings};
 
 /// The parts of an app that its clients of workers use.
@@ -25,7 +25,7 @@ pub(crate) trait ClientContext: Debug + Send + Sync {
     /// [`Error::Unsupported`] if that broker cannot broadcast.
     fn control_publisher(&self) -> Result<&Arc<PublisherConnection>, Error> {
         let publisher = self.producer().control_publisher();
-        if publisher.transport().supports(Capability::Broadcast) {
+        if publisher.transport().supports(StandardFeature::Broadcast) {
             return Ok(publisher);
         }
         let what = "broadcast: events and remote control need a second broker (celeriac_control_url)";

@@ -25,7 +25,7 @@ mod tests;
 use std::sync::Arc;
 use std::time::Duration;
 
-use celeriac_broker::{Address, Capability, Error, Published};
+use celeriac_broker::{Address, Error, Published, StandardFeature};
 use celeriac_cluster::membership::message::{Key, Message, Snapshot, accept};
 use tokio::time::Instant;
 use uuid::Uuid;
@@ -93,7 +93,7 @@ impl Cluster {
     /// [`ControlError::Silent`] if the leader does not answer in time; [`ControlError::Broker`].
     pub async fn members(&self) -> Result<Option<Roster>, ControlError> {
         // Workers on such a broker have no leader.
-        if !self.app.control_publisher()?.transport().supports(Capability::Returns) {
+        if !self.app.control_publisher()?.transport().supports(StandardFeature::Returns) {
             return Ok(None);
         }
         let (high, low) = Uuid::new_v4().as_u64_pair();

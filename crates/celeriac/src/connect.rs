@@ -14,7 +14,7 @@
 
 use std::sync::Arc;
 
-use celeriac_broker::{BrokerUrl, Capability, MemoryTransport, PublisherConnection, Transport};
+use celeriac_broker::{BrokerUrl, MemoryTransport, PublisherConnection, StandardFeature, Transport};
 use celeriac_results::ResultStore;
 
 use crate::{Config, ConfigError};
@@ -95,7 +95,7 @@ pub fn transport(url: &str) -> Result<Arc<dyn Transport>, ConfigError> {
 /// Those of [`transport`], and [`ConfigError::Broker`] for a broker that cannot broadcast.
 pub fn control_transport(url: &str) -> Result<Arc<dyn Transport>, ConfigError> {
     let transport = transport(url)?;
-    if transport.supports(Capability::Broadcast) {
+    if transport.supports(StandardFeature::Broadcast) {
         return Ok(transport);
     }
     let reason =

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use celeriac_broker::leased::{Demand, Leased, LeasedQueue, LeasedQueues, Terms};
+use celeriac_broker::leased::{Demand, Leased, LeasedQueue, LeasedQueues, QueueLimits};
 use celeriac_broker::{Envelope, Error};
 use futures_util::{StreamExt, stream};
 use tokio::sync::{Notify, oneshot};
@@ -86,7 +86,7 @@ impl Subscriber {
         };
         let (open, closed) = oneshot::channel::<()>();
         let requests = stream::iter([first]).chain(stream::pending().take_until(closed));
-        let (satisfied, lifetime) = (Notify::new(), STREAM_LIFETIME.min(self.terms().lease));
+        let (satisfied, lifetime) = (Notify::new(), STREAM_LIFETIME.min(self.limits().lease));
         let mut reading = pin!(async {
             let (mut responses, mut count) =
                 (self.client.stream(requests, lifetime + DRAIN_TIMEOUT).await?, 0);
@@ -170,8 +170,8 @@ impl Subscriber {
 
 #[async_trait]
 impl LeasedQueue for Subscriber {
-    fn terms(&self) -> Terms {
-        Terms {
+    fn limits(&self) -> QueueLimits {
+        QueueLimits {
             lease: Duration::from_secs(self.ack_deadline_seconds().unsigned_abs().into()),
             receive_batch: MAX_MESSAGES,
             unlimited_batch: self.client.options.bulk_max_messages,

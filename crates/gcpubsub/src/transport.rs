@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use celeriac_broker::url::UrlError;
-use celeriac_broker::{BrokerUrl, Capabilities, Capability, Connection, Error, Transport};
+use celeriac_broker::{BrokerUrl, Capabilities, Connection, Error, StandardFeature, Transport};
 use tokio::net::TcpStream;
 
 use crate::connection::{IO, PubsubConnection};
@@ -56,8 +56,8 @@ impl Transport for PubsubTransport {
         }
     }
 
-    fn supports(&self, feature: Capability) -> bool {
-        feature == Capability::Broadcast
+    fn supports(&self, feature: StandardFeature) -> bool {
+        feature == StandardFeature::Broadcast
     }
 
     async fn connect(&self) -> Result<Arc<dyn Connection>, Error> {

@@ -46,7 +46,12 @@ impl Bucket {
     }
 
     pub async fn load(&self, key: &str) -> Result<Vec<u8>, RequestError> {
-        self.send(Method::GET, key, Bytes::new()).await
+        self.send(Method::GET, key, Bytes::new()).await.map_err(|error| match error {
+            RequestError::Denied(reason) => RequestError::Denied(format!(
+                "{reason} (the worker needs s3:GetObject, and s3:ListBucket to recognize a deleted object)"
+            )),
+            error => error,
+        })
     }
 
     /// Deletes a message. A failure only leaves an object behind.

@@ -13,7 +13,7 @@ use celeriac_broker::{
 use celeriac_protocol::Message;
 use serde::de::IgnoredAny;
 use serde_json::json;
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, OnceCell};
 use uuid::Uuid;
 
 use crate::directory::Directory;
@@ -35,7 +35,7 @@ pub(crate) struct SqsConnection {
 
 struct Queues {
     directory: Arc<Directory>,
-    senders: Mutex<HashMap<String, Sender>>,
+    senders: Mutex<HashMap<String, Arc<OnceCell<Sender>>>>,
 }
 
 impl SqsConnection {
@@ -79,18 +79,20 @@ impl Queues {
 
     async fn sender(&self, name: &str, must_exist: bool) -> Result<Sender, Error> {
         let mut senders = self.senders.lock().await;
-        if let Some(sender) = senders.get(name) {
-            return Ok(sender.clone());
-        }
-        let queue = match must_exist {
-            true => self.directory.find(name).await?,
-            false => self.directory.find_or_create(name).await?,
-        };
         // Each client of `rpc://` has a queue of its own.
-        if senders.len() >= MAX_SENDERS {
+        if senders.len() >= MAX_SENDERS && !senders.contains_key(name) {
             senders.clear();
         }
-        Ok(senders.entry(name.to_owned()).or_insert(Sender::start(queue)).clone())
+        let sender = senders.entry(name.to_owned()).or_default().clone();
+        // A slow lookup must not hold up other queues.
+        drop(senders);
+        let start = || async {
+            match must_exist {
+                true => self.directory.find(name).await.map(Sender::start),
+                false => self.directory.find_or_create(name).await.map(Sender::start),
+            }
+        };
+        sender.get_or_try_init(start).await.cloned()
     }
 }
 

@@ -1,6 +1,6 @@
 //! Keeps the credentials that the SDK provides, and renews temporary ones.
 
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
 use aws_credential_types::Credentials;
 use aws_credential_types::provider::error::CredentialsError;
@@ -14,28 +14,50 @@ const MARGIN: Duration = Duration::from_secs(240);
 /// Credentials without an expiry are read again after this time, since their file may have changed.
 const REREAD: Duration = Duration::from_secs(900);
 const TIMEOUT: Duration = Duration::from_secs(15);
+/// Callers share a failure for this time, so that they do not wait for a timeout one after another.
+const SHARED_FAILURE: Duration = Duration::from_secs(1);
 
 pub(crate) struct CredentialsCache {
     provider: SharedCredentialsProvider,
     /// The credentials, and when to renew them.
     current: Mutex<Option<(Credentials, SystemTime)>>,
+    /// Held by the one caller that renews. It has the last failure.
+    renewing: Mutex<Option<(RequestError, Instant)>>,
 }
 
 impl CredentialsCache {
     pub fn new(provider: impl ProvideCredentials + 'static) -> Self {
-        CredentialsCache { provider: SharedCredentialsProvider::new(provider), current: Mutex::default() }
+        CredentialsCache {
+            provider: SharedCredentialsProvider::new(provider),
+            current: Mutex::default(),
+            renewing: Mutex::default(),
+        }
     }
 
-    /// Valid credentials. If renewing fails, the old ones are used until they expire.
+    /// Valid credentials. While another caller renews them, or if that fails, the old ones are used until they expire.
     pub async fn current(&self) -> Result<Credentials, RequestError> {
-        let mut current = self.current.lock().await;
-        let now = SystemTime::now();
-        if let Some((credentials, _)) = current.as_ref().filter(|(_, renewal)| now < *renewal) {
+        let known = self.current.lock().await.clone();
+        let mut failure = match (known, self.renewing.try_lock()) {
+            (Some((fresh, renewal)), _) if SystemTime::now() < renewal => return Ok(fresh),
+            (_, Ok(failure)) => failure,
+            (Some((old, _)), Err(_)) if is_valid(&old) => return Ok(old),
+            (_, Err(_)) => self.renewing.lock().await,
+        };
+        if let Some((error, _)) = failure.as_ref().filter(|(_, since)| since.elapsed() < SHARED_FAILURE) {
+            return Err(error.clone());
+        }
+        self.renew().await.inspect_err(|error| *failure = Some((error.clone(), Instant::now())))
+    }
+
+    /// Loads credentials, unless the previous caller has just done so.
+    async fn renew(&self) -> Result<Credentials, RequestError> {
+        let known = self.current.lock().await.clone();
+        if let Some((credentials, _)) = known.as_ref().filter(|(_, renewal)| SystemTime::now() < *renewal) {
             return Ok(credentials.clone());
         }
-        let credentials = match (self.load().await, &*current) {
+        let credentials = match (self.load().await, &known) {
             (Ok(credentials), _) => credentials,
-            (Err(error), Some((old, _))) if old.expiry().is_none_or(|expiry| now < expiry) => {
+            (Err(error), Some((old, _))) if is_valid(old) => {
                 tracing::warn!("Cannot renew the credentials for SQS: {error}");
                 old.clone()
             }
@@ -43,9 +65,10 @@ impl CredentialsCache {
             (Err(error), Some(_)) => return Err(RequestError::Unavailable(error.to_string())),
             (Err(error), None) => return Err(error),
         };
+        let now = SystemTime::now();
         let left = credentials.expiry().map(|expiry| expiry.duration_since(now).unwrap_or_default());
         let renewal = now + left.map_or(REREAD, |left| left - MARGIN.min(left / 2));
-        *current = Some((credentials.clone(), renewal));
+        *self.current.lock().await = Some((credentials.clone(), renewal));
         Ok(credentials)
     }
 
@@ -61,4 +84,8 @@ impl CredentialsCache {
             }
         })
     }
+}
+
+fn is_valid(credentials: &Credentials) -> bool {
+    credentials.expiry().is_none_or(|expiry| SystemTime::now() < expiry)
 }

@@ -15,8 +15,17 @@ const DENIED: [&str; 6] = [
     "UnrecognizedClient",
 ];
 /// Codes of errors that pass by themselves, although their HTTP status blames the client.
-const TEMPORARY: [&str; 6] =
-    ["Throttl", "OverLimit", "QueueDeletedRecently", "ExpiredToken", "RequestExpired", "RequestTimeout"];
+const TEMPORARY: [&str; 7] = [
+    "Throttl",
+    "OverLimit",
+    "QueueDeletedRecently",
+    "ExpiredToken",
+    "RequestExpired",
+    "RequestTimeout",
+    "RequestTimeTooSkewed",
+];
+/// Messages about a signature from before a pause of the process or a step of the clock.
+const MISTIMED: [&str; 2] = ["Signature expired", "Signature not yet current"];
 const MISSING: [&str; 3] = ["QueueDoesNotExist", "NonExistentQueue", "NoSuchKey"];
 
 /// Why a request has failed.
@@ -44,7 +53,9 @@ impl RequestError {
         let field = |key: &str, tag: &str| {
             let element = || Some(text.split_once(&format!("<{tag}>"))?.1.split_once('<')?.0);
             let found = json.get(key).or_else(|| json.get(tag)).and_then(Value::as_str).or_else(element);
-            found.unwrap_or_default().chars().filter(|c| !c.is_control()).take(500).collect::<String>()
+            // Later lines may quote the request, with its session token.
+            let line = found.and_then(|found| found.lines().next()).unwrap_or_default();
+            line.chars().filter(|c| !c.is_control()).take(500).collect::<String>()
         };
         let code = field("__type", "Code");
         Self::from_code(status, code.rsplit('#').next().unwrap_or_default(), &field("message", "Message"))
@@ -54,7 +65,8 @@ impl RequestError {
         let text =
             if code.is_empty() { format!("HTTP status {status}") } else { format!("{code}: {message}") };
         let is_any = |codes: &[&str]| codes.iter().any(|part| code.contains(part));
-        if matches!(status, 408 | 429 | 500..) || is_any(&TEMPORARY) {
+        let is_mistimed = MISTIMED.iter().any(|start| message.starts_with(start));
+        if matches!(status, 408 | 429 | 500..) || is_any(&TEMPORARY) || is_mistimed {
             RequestError::Unavailable(text)
         } else if is_any(&MISSING) {
             RequestError::Missing(text)

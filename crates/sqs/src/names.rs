@@ -2,6 +2,8 @@
 
 /// The end of the name of a FIFO queue.
 pub(crate) const FIFO: &str = ".fifo";
+/// The name of the header, and of SQS's parameter and attribute, for the group of a message.
+pub(crate) const GROUP: &str = "MessageGroupId";
 
 pub(crate) fn is_fifo(name: &str) -> bool {
     name.ends_with(FIFO)

@@ -22,6 +22,9 @@ pub(crate) struct Options {
     pub display_url: String,
     /// The server that the URL names instead of Amazon's.
     pub endpoint: Option<String>,
+    pub s3_endpoint: Option<String>,
+    /// Whether `endpoint` is the host of the URL.
+    pub has_host: bool,
     pub access: Access,
     pub profile: Option<String>,
     pub role: Option<String>,
@@ -71,6 +74,7 @@ impl Options {
         let mut options = Options {
             display_url: url.to_string(),
             access: Access { key_id: given(&url.user), secret: given(&url.password), ..Access::default() },
+            has_host: !url.host.is_empty(),
             role_duration: Duration::from_secs(900),
             visibility_timeout: 1800,
             wait_time: Duration::from_secs(10),
@@ -101,6 +105,7 @@ impl Options {
             }
             ("profile", "") => self.profile = Some(value.to_owned()),
             ("endpoint_url", "") => self.endpoint = Some(value.to_owned()),
+            ("s3_endpoint_url", "") => self.s3_endpoint = Some(value.to_owned()),
             ("is_secure", "") => _ = flag(value)?,
             ("sts_role_arn", "") => self.role = Some(value.to_owned()).filter(|role| !role.is_empty()),
             ("sts_token_timeout", "") => self.role_duration = seconds(value, 900..=43_200)?,

@@ -3,32 +3,38 @@
 mod message;
 mod receipt;
 
+use std::collections::HashSet;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use celeriac_broker::Error;
-use celeriac_broker::leased::{Demand, LeasedQueue, Terms};
+use celeriac_broker::leased::{Demand, Leased, LeasedQueue, QueueLimits};
 use futures_util::FutureExt;
 use futures_util::future::join_all;
 use serde::Deserialize;
 use serde_json::{Value, json};
+use tokio::sync::{Semaphore, oneshot};
 use tokio::time::{Instant, sleep, timeout};
+use uuid::Uuid;
 
 use self::message::{RECEIVE_COUNT, Received};
 use self::receipt::Receipt;
 use crate::error::RequestError;
 use crate::limits::MAX_BATCH;
-use crate::names::is_fifo;
+use crate::names::{GROUP, is_fifo};
 use crate::queue::SqsQueue;
 
 /// The longest outage that does not end the connection. With a shorter lease, it is as long as that.
 const OUTAGE: Duration = Duration::from_secs(60);
 /// The time between retries, and the least between empty polls unless `polling_interval` is set.
 const PAUSE: Duration = Duration::from_secs(1);
+/// The most downloads from S3 at a time, for each queue.
+const DOWNLOADS: usize = 16;
 const CHANGE_VISIBILITY: &str = "ChangeMessageVisibilityBatch";
 
 pub(crate) struct Receiver {
     queue: SqsQueue,
+    downloads: Semaphore,
 }
 
 #[derive(Deserialize, Default)]
@@ -39,7 +45,7 @@ struct Batch {
 
 impl Receiver {
     pub fn new(queue: SqsQueue) -> Self {
-        Receiver { queue }
+        Receiver { queue, downloads: Semaphore::new(DOWNLOADS) }
     }
 
     /// Repeats a request during an outage, as long as leases may still be valid.
@@ -85,6 +91,43 @@ impl Receiver {
         .await
     }
 
+    /// Reads messages, and leaves out those that are unreadable or whose leases have ended meanwhile.
+    async fn read(&self, messages: Vec<Received>) -> Result<Vec<Leased>, Error> {
+        let (receipts, groups): (Vec<_>, Vec<_>) =
+            messages.iter().map(|one| (one.receipt(), one.group())).unzip();
+        let (finish, finished) = oneshot::channel();
+        let read_one = |message: Received| async move {
+            let _permit = if message.is_in_s3() { self.downloads.acquire().await.ok() } else { None };
+            message.into_leased(&self.queue).await
+        };
+        let reading = join_all(messages.into_iter().map(read_one)).inspect(|_| drop(finish));
+        let (read, held) = tokio::try_join!(reading.map(Ok), self.hold(&receipts, finished))?;
+        let (mut leased, mut blocked) = (Vec::new(), HashSet::new());
+        for ((message, is_held), group) in read.into_iter().zip(held).zip(groups) {
+            match message {
+                Some(message) if is_held && !blocked.contains(&group) => leased.push(message),
+                // No message overtakes an earlier one of its group.
+                _ if is_fifo(&self.queue.name) => _ = blocked.insert(group),
+                _ => {}
+            }
+        }
+        Ok(leased)
+    }
+
+    /// Extends leases that the session does not know yet, and returns which of them have lasted.
+    async fn hold(&self, receipts: &[Receipt], mut until: oneshot::Receiver<()>) -> Result<Vec<bool>, Error> {
+        let (lease, mut held) = (self.queue.options.lease, vec![true; receipts.len()]);
+        // The session lets up to half a lease pass before its first extension.
+        while timeout(lease / 4, &mut until).await.is_err() {
+            let entries = receipts.iter().map(|one| one.hide_for(lease.as_secs())).collect();
+            let extended = self.settle(CHANGE_VISIBILITY, entries).await?;
+            for (is_held, is_extended) in held.iter_mut().zip(extended) {
+                *is_held &= is_extended;
+            }
+        }
+        Ok(held)
+    }
+
     async fn delete_all(&self, receipts: Vec<Receipt>) -> Result<(), Error> {
         let entries = receipts.iter().map(|receipt| json!({"ReceiptHandle": receipt.handle})).collect();
         let deleted = self.settle("DeleteMessageBatch", entries).await?;
@@ -102,8 +145,8 @@ impl Receiver {
 
 #[async_trait]
 impl LeasedQueue for Receiver {
-    fn terms(&self) -> Terms {
-        Terms {
+    fn limits(&self) -> QueueLimits {
+        QueueLimits {
             lease: self.queue.options.lease,
             receive_batch: MAX_BATCH,
             unlimited_batch: MAX_BATCH,
@@ -115,12 +158,16 @@ impl LeasedQueue for Receiver {
 
     async fn receive(&self, demand: &Demand) -> Result<(), Error> {
         let (options, started) = (&self.queue.options, Instant::now());
-        let input = json!({
+        let mut input = json!({
             "MaxNumberOfMessages": demand.count(),
             "WaitTimeSeconds": options.wait_time.as_secs(),
             "VisibilityTimeout": options.lease.as_secs(),
-            "MessageSystemAttributeNames": [RECEIVE_COUNT],
+            "MessageSystemAttributeNames": [RECEIVE_COUNT, GROUP],
         });
+        if is_fifo(&self.queue.name) {
+            // A retry then gets the messages of a lost response, which would block their groups otherwise.
+            input["ReceiveRequestAttemptId"] = Uuid::new_v4().to_string().into();
+        }
         let poll = || async {
             match demand.withdrawn().now_or_never() {
                 Some(()) => Ok(Batch::default()),
@@ -133,18 +180,10 @@ impl LeasedQueue for Receiver {
             let _ = timeout(pause, demand.withdrawn()).await;
             return Ok(());
         }
-        let arrived = Instant::now();
-        let read = join_all(messages.into_iter().map(|message| message.into_leased(&self.queue))).await;
-        // In a FIFO queue, no message overtakes one that cannot be read.
-        let may_overtake = !is_fifo(&self.queue.name);
-        let leased: Vec<_> =
-            read.into_iter().take_while(|one| may_overtake || one.is_some()).flatten().collect();
-        // The session counts the leases from now, but downloads have used a part of them.
-        if arrived.elapsed() > options.lease / 4 {
-            let receipts: Vec<_> = leased.iter().map(|one| one.receipt.clone()).collect();
-            self.extend(&receipts, options.lease).await?;
-        }
-        demand.supply(leased);
+        let is_ordered = is_fifo(&self.queue.name);
+        let (later, plain) = messages.into_iter().partition(|one| is_ordered || one.is_in_s3());
+        demand.supply(self.read(plain).await?);
+        demand.supply(self.read(later).await?);
         Ok(())
     }
 

@@ -1,5 +1,6 @@
 //! Asks the AWS SDK for what the options leave open: region, credentials and endpoints.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -28,6 +29,8 @@ pub(crate) struct Sdk {
     credentials: Arc<CredentialsCache>,
     config: SdkConfig,
     http: Arc<Connector>,
+    /// For endpoints on this host, which a proxy cannot reach.
+    direct: Arc<Connector>,
 }
 
 impl Sdk {
@@ -43,7 +46,8 @@ impl Sdk {
             .or_else(EnvironmentVariableRegionProvider::new())
             .or_else(of_profile.build())
             .or_else("us-east-1");
-        let http = Builder::new().build_with_connector_fn(|settings, _| connector(settings.cloned()));
+        let http = Builder::new()
+            .build_with_connector_fn(|settings, _| connector(settings.cloned(), ProxyConfig::from_env()));
         loader = loader.region(region).http_client(http);
         if let Some(keys) = options.access.keys() {
             loader = loader.credentials_provider(keys);
@@ -58,7 +62,9 @@ impl Sdk {
             (None, None) => return Err(RequestError::Denied("there is no source of credentials".to_owned())),
         });
         let settings = HttpConnectorSettings::builder().connect_timeout(options.connect_timeout).build();
-        Ok(Sdk { options, credentials, config, http: Arc::new(connector(Some(settings))) })
+        let [http, direct] = [ProxyConfig::from_env(), ProxyConfig::disabled()]
+            .map(|proxy| Arc::new(connector(Some(settings.clone()), proxy)));
+        Ok(Sdk { options, credentials, config, http, direct })
     }
 
     /// The service `sqs` or `s3`. `access` has what a predefined queue overrides.
@@ -76,7 +82,8 @@ impl Sdk {
             None => self.credentials.clone(),
         };
         let timeout = if name == "s3" { S3_TIMEOUT } else { self.options.read_timeout };
-        Ok(Service { name, region, endpoint, credentials, http: self.http.clone(), timeout })
+        let http = if is_loopback(&endpoint) { &self.direct } else { &self.http };
+        Ok(Service { name, region, endpoint, credentials, http: http.clone(), timeout })
     }
 
     fn endpoint(&self, name: &str, region: &str) -> String {
@@ -88,16 +95,26 @@ impl Sdk {
         let chosen = match name {
             "sqs" => of_url.or(configured),
             // An emulator serves S3 too. One of Amazon's endpoints for SQS does not.
-            _ => configured
-                .or(of_url.filter(|url| !url.contains(".amazonaws.com") && !url.contains(".api.aws"))),
+            _ => {
+                let is_emulator = |url: &String| {
+                    self.options.has_host && !url.contains(".amazonaws.com") && !url.contains(".api.aws")
+                };
+                self.options.s3_endpoint.clone().or(configured).or(of_url.filter(is_emulator))
+            }
         };
         let domain = if region.starts_with("cn-") { "amazonaws.com.cn" } else { "amazonaws.com" };
         chosen.unwrap_or_else(|| format!("https://{name}.{region}.{domain}"))
     }
 }
 
-fn connector(settings: Option<HttpConnectorSettings>) -> Connector {
-    let mut builder = Connector::builder().proxy_config(ProxyConfig::from_env());
+fn is_loopback(endpoint: &str) -> bool {
+    let url: http::Uri = endpoint.parse().unwrap_or_default();
+    let host = url.host().unwrap_or_default().trim_matches(['[', ']']);
+    host == "localhost" || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
+}
+
+fn connector(settings: Option<HttpConnectorSettings>, proxy: ProxyConfig) -> Connector {
+    let mut builder = Connector::builder().proxy_config(proxy);
     builder.set_connector_settings(settings);
     builder.tls_provider(Provider::Rustls(CryptoMode::Ring)).build()
 }

@@ -10,13 +10,11 @@ use uuid::Uuid;
 use crate::body;
 use crate::error::RequestError;
 use crate::limits::{MAX_BATCH, MAX_BYTES, MAX_PAYLOAD};
-use crate::names::is_fifo;
+use crate::names::{GROUP, is_fifo};
 use crate::queue::SqsQueue;
 
 /// The most requests at a time. A FIFO queue has one, which keeps the order.
 const REQUESTS: usize = 8;
-/// The name of the header and of SQS's parameter.
-const GROUP: &str = "MessageGroupId";
 /// More bytes than a pointer to S3 has, with its attribute.
 const POINTER_BYTES: usize = 512;
 

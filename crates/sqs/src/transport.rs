@@ -6,7 +6,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use celeriac_broker::leased::Routes;
 use celeriac_broker::url::UrlError;
-use celeriac_broker::{BrokerUrl, Capabilities, Capability, Connection, Error, Transport};
+use celeriac_broker::{BrokerUrl, Capabilities, Connection, Error, StandardFeature, Transport};
 use tokio::sync::{Mutex, OnceCell};
 
 use crate::connection::{IO, NAME, SqsConnection};
@@ -64,8 +64,8 @@ impl Transport for SqsTransport {
         }
     }
 
-    fn supports(&self, capability: Capability) -> bool {
-        use Capability::{LargeMessages, QueueLengths, RedeliveryMarks, Returns, TopicExchanges};
+    fn supports(&self, capability: StandardFeature) -> bool {
+        use StandardFeature::{LargeMessages, QueueLengths, RedeliveryMarks, Returns, TopicExchanges};
         match capability {
             QueueLengths | RedeliveryMarks | Returns | TopicExchanges => true,
             LargeMessages => self.options.bucket.is_some(),

@@ -13,12 +13,12 @@ use crate::support::*;
 type Response = Option<(u16, Value)>;
 
 /// Connects to a server that gives the script each action with its input. `None` is a plain success.
-async fn scripted(
+pub async fn scripted(
     options: &str,
     mut script: impl FnMut(&str, &Value) -> Response + Send + 'static,
 ) -> Arc<dyn Connection> {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let url = format!("sqs://test:test@{}?{options}", listener.local_addr().unwrap());
+    let url = format!("sqs://test:test@{}?{PATIENT}&{options}", listener.local_addr().unwrap());
     std::thread::spawn(move || {
         for mut socket in listener.incoming().flatten() {
             let Some((action, input)) = read_request(&socket) else { continue };
@@ -46,7 +46,9 @@ fn error(status: u16, code: &str) -> Response {
 
 #[tokio::test]
 async fn errors_say_whether_another_try_can_help() {
+    let mistimed = json!({"__type": "SignatureDoesNotMatch", "message": "Signature expired\nsecret"});
     for (response, expected) in [
+        (Some((403, mistimed)), "lost: queue q: SignatureDoesNotMatch: Signature expired"),
         (error(400, "AccessDeniedException"), "was refused: queue q: AccessDeniedException: no"),
         (error(403, "RequestThrottled"), "lost: queue q: RequestThrottled: no"),
         (error(400, "InvalidMessageContents"), "did not accept the message: queue q: InvalidMessageContents"),
@@ -58,7 +60,7 @@ async fn errors_say_whether_another_try_can_help() {
         let connection =
             scripted("", move |action, _| response.clone().filter(|_| action == "SendMessageBatch")).await;
         let error = connection.publish(&Address::queue("q"), message("")).await.unwrap_err();
-        assert!(error.to_string().contains(expected), "{error}");
+        assert!(error.to_string().contains(expected) && !error.to_string().contains("secret"), "{error}");
     }
 }
 
@@ -82,19 +84,23 @@ async fn a_policy_without_get_queue_url_is_enough() {
 #[tokio::test]
 async fn messages_that_wait_together_share_requests() {
     let (size, sizes) = mpsc::channel();
-    let (open, gate) = mpsc::channel();
-    let connection = scripted("", move |action, input| {
-        if action == "GetQueueUrl" {
-            gate.recv().unwrap()
-        }
+    let connection = scripted("", move |_, input| {
         size.send(input["Entries"].as_array()?.len()).unwrap();
         None
     })
     .await;
-    let sending = join_all((0..30).map(|_| send(&connection, "q.fifo", "")));
-    tokio::join!(sending, async { open.send(()).unwrap() });
-    let sizes: Vec<_> = sizes.try_iter().collect();
-    assert_eq!((sizes.iter().sum(), sizes.iter().max()), (30, Some(&10)));
+    // Scheduling decides how many wait together, so rounds repeat until a batch is full.
+    let rounds = async {
+        loop {
+            join_all((0..30).map(|_| send(&connection, "q.fifo", ""))).await;
+            let sizes: Vec<_> = sizes.try_iter().collect();
+            assert!(sizes.iter().sum::<usize>() == 30 && sizes.iter().all(|size| *size <= 10), "{sizes:?}");
+            if sizes.contains(&10) {
+                break;
+            }
+        }
+    };
+    tokio::time::timeout(DEADLINE, rounds).await.unwrap();
 }
 
 #[tokio::test]

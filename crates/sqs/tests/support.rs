@@ -12,6 +12,8 @@ use celeriac_sqs::SqsTransport;
 use celeriac_testkit::Moto;
 
 pub const DEADLINE: Duration = Duration::from_secs(120);
+/// On a busy machine, a timeout would repeat a request that has had its effect.
+pub const PATIENT: &str = "client-config.read_timeout=100";
 
 pub static MOTO: LazyLock<Moto> = LazyLock::new(|| {
     let moto = Moto::start();
@@ -43,8 +45,10 @@ impl Fixture for Namespace {
     fn transport(&self) -> Arc<dyn Transport> {
         let Namespace { prefix, options } = self;
         transport(&format!(
-            "{}?region=us-east-1&wait_time_seconds=1&queue_name_prefix={prefix}&{options}",
-            MOTO.url()
+            "{}?region=us-east-1&wait_time_seconds=1&queue_name_prefix={prefix}&{PATIENT}\
+             &s3_endpoint_url=http://127.0.0.1:{}&{options}",
+            MOTO.url(),
+            MOTO.port()
         ))
     }
 

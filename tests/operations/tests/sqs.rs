@@ -1,5 +1,7 @@
 //! Amazon SQS as the broker, on moto's server.
 
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpListener;
 use std::process::Command;
 
 use celeriac_testkit::{Moto, Process, Redis, Signal, eventually, example_bin};
@@ -28,7 +30,8 @@ impl Site {
 
     /// The example `hello`, a Rust program.
     fn hello(&self, options: &str, line: &str) -> Command {
-        let url = format!("{}?queue_name_prefix=shop.&wait_time_seconds=1&{options}", self.project.broker);
+        let common = "queue_name_prefix=shop.&wait_time_seconds=1&client-config.read_timeout=100";
+        let url = format!("{}?{common}&{options}", self.project.broker);
         let mut command = self.project.any_command(example_bin("hello"));
         command.args(["-b", &url]).args(line.split(' ')).envs(self.moto.env());
         command
@@ -100,18 +103,18 @@ fn celery_and_celeriac_share_a_queue() {
 #[test]
 fn a_task_stays_hidden_while_it_runs_and_returns_when_its_worker_dies() {
     let site = Site::new("options['visibility_timeout'] = 9");
-    let first = site.worker(Program::Celeriac, "first@h");
+    let names = ["first@h", "second@h"];
+    let workers = names.map(|name| site.worker(Program::Celeriac, name));
     site.python("hold.delay()");
-    site.runs(1);
-    let _second = site.worker(Program::Celeriac, "second@h");
+    let busy = usize::from(site.runs(1)[0] == names[1]);
     // Extensions are at least a third of the timeout apart.
     eventually(DEADLINE, "four extensions", || {
         std::thread::sleep(std::time::Duration::from_millis(200));
         site.moto.requests().remove("ChangeMessageVisibilityBatch").filter(|count| *count >= 4)
     });
-    assert_eq!(site.runs(1), ["first@h"]);
-    first.kill();
-    assert_eq!(site.runs(2), ["first@h", "second@h"]);
+    assert_eq!(site.runs(1), [names[busy]]);
+    workers[busy].kill();
+    assert_eq!(site.runs(2), [names[busy], names[1 - busy]]);
 }
 
 #[test]
@@ -135,8 +138,17 @@ fn a_second_broker_carries_remote_control_events_and_gossip() {
     let pongs = output(&site.command(Program::Celeriac, "-A proj inspect ping -t 100 -d python@h,rust@h"));
     assert_eq!(pongs.matches("pong").count(), 2, "{pongs}");
 
+    site.python("hold.delay()");
+    site.runs(2);
     server.kill();
     python.wait_for_line("Connection to broker lost", DEADLINE);
+    // The running task is back in its queue, as after a loss of SQS itself.
+    site.moto.boto(
+        "url = sqs.get_queue_url(QueueName='shop-celery')['QueueUrl']\n\
+         while not (found := sqs.receive_message(QueueUrl=url, WaitTimeSeconds=1).get('Messages')): pass\n\
+         sqs.delete_message(QueueUrl=url, ReceiptHandle=found[0]['ReceiptHandle'])",
+    );
+    site.project.dir.write("release", "");
     server.restart();
     assert_eq!(site.python("print(add.delay(5, 6).get(100))"), "11");
     output(site.hello("", "inspect ping -t 100 -d python@h").env("CELERIAC_CONTROL_URL", &url));
@@ -153,7 +165,8 @@ fn a_predefined_queue_of_a_role_has_its_backoff_policy() {
     let settings = format!(
         "import os; os.environ['AWS_ACCESS_KEY_ID'] = 'test'\n\
          queue = {{'url': '{queue}', 'backoff_tasks': ['proj.fails'], 'backoff_policy': {{1: 0, 2: 1}}}}\n\
-         options.update(sts_role_arn='{role}', predefined_queues={{'shop-celery': queue}}, lease_seconds=1000, odd=1)"
+         options.update(sts_role_arn='{role}', predefined_queues={{'shop-celery': queue}}, lease_seconds=1000, odd=1)\n\
+         options['profile'] = 'own'"
     );
     site.project.dir.write("settings.py", &settings);
     // The endpoint, the region and the keys are those that boto3 finds after the app is imported.
@@ -163,7 +176,26 @@ fn a_predefined_queue_of_a_role_has_its_backoff_policy() {
     let mut worker = site.command(Program::Celeriac, "-A proj worker -l info -c 1");
     let worker = ready(worker.env_remove("AWS_ACCESS_KEY_ID").env("AWS_REGION", "eu-west-1"));
     assert!(worker.log().contains("broker_transport_options: odd does nothing on SQS"), "{}", worker.log());
+    assert!(worker.log().contains("profile (use AWS_PROFILE) does nothing"), "{}", worker.log());
     site.runs(3);
+}
+
+#[test]
+fn a_refused_download_names_the_permissions_and_local_endpoints_need_no_proxy() {
+    let (site, refusing) = (Site::new(""), TcpListener::bind("127.0.0.1:0").unwrap());
+    let url = format!("http://{}", refusing.local_addr().unwrap());
+    std::thread::spawn(move || {
+        for mut socket in refusing.incoming().flatten() {
+            let _ = BufReader::new(&socket).lines().map_while(Result::ok).find(String::is_empty);
+            let _ = write!(socket, "HTTP/1.1 403 X\r\nconnection: close\r\n\r\n<Code>AccessDenied</Code>");
+        }
+    });
+    site.moto.boto("s3.create_bucket(Bucket='large')");
+    let mut call = site.hello("large_payload_bucket=large&large_payload_threshold=0", "call tasks.add");
+    output(call.env("HTTP_PROXY", &url).env_remove("NO_PROXY").env_remove("no_proxy"));
+    let worker =
+        ready(&site.hello(&format!("large_payload_bucket=large&s3_endpoint_url={url}"), "worker -l info"));
+    worker.wait_for_line("s3:ListBucket", DEADLINE);
 }
 
 #[test]

@@ -5,7 +5,7 @@ use celeriac_protocol::{Map, Message, Properties, Value};
 
 use super::Fixture;
 use super::support::*;
-use crate::{Address, Capability, Error, Prefetch};
+use crate::{Address, Error, Prefetch, StandardFeature};
 
 /// Headers of all types that exist in the formats of all brokers.
 pub async fn headers_of_every_type(fixture: &impl Fixture) {
@@ -63,7 +63,7 @@ async fn round_trip(fixture: &impl Fixture, message: Message) {
     let connection = connect(fixture).await;
     let [queue] = queues(fixture, &connection, ["q"]).await;
     let published = connection.publish(&Address::queue(&queue), message.clone()).await;
-    if message.body.len() >= 10 << 20 && lacks(fixture, Capability::LargeMessages) {
+    if message.body.len() >= 10 << 20 && lacks(fixture, StandardFeature::LargeMessages) {
         return assert!(matches!(published, Err(Error::TooLarge { .. })), "{published:?}");
     }
     published.unwrap();

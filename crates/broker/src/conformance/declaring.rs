@@ -3,7 +3,7 @@
 use super::Fixture;
 use super::support::*;
 use crate::{
-    Binding, Capability, Error, Exchange, ExchangeKind, Offset, Prefetch, Queue, QueueKind, Settlement,
+    Binding, Error, Exchange, ExchangeKind, Offset, Prefetch, Queue, QueueKind, Settlement, StandardFeature,
     Subscription, Topology,
 };
 
@@ -21,7 +21,7 @@ pub async fn redeclaring_changes_nothing(fixture: &impl Fixture) {
 
 /// Other arguments than those of the existing queue or exchange are refused, and the connection stays open.
 pub async fn other_arguments_are_refused(fixture: &impl Fixture) {
-    if lacks(fixture, Capability::ArgumentChecks) {
+    if lacks(fixture, StandardFeature::ArgumentChecks) {
         return;
     }
     let connection = connect(fixture).await;
@@ -100,7 +100,7 @@ pub async fn bindings_are_listed(fixture: &impl Fixture) {
 
 /// No other connection can consume an exclusive queue, and it is deleted with its connection.
 pub async fn exclusive_queues_end_with_their_connection(fixture: &impl Fixture) {
-    if lacks(fixture, Capability::ConsumerTracking) {
+    if lacks(fixture, StandardFeature::ConsumerTracking) {
         return;
     }
     let owner = connect(fixture).await;
@@ -121,7 +121,7 @@ pub async fn exclusive_queues_end_with_their_connection(fixture: &impl Fixture) 
 
 /// An auto-delete queue exists until its last consumer ends, also before the first one.
 pub async fn auto_delete_queues_end_with_their_last_consumer(fixture: &impl Fixture) {
-    if lacks(fixture, Capability::ConsumerTracking) {
+    if lacks(fixture, StandardFeature::ConsumerTracking) {
         return;
     }
     let connection = connect(fixture).await;

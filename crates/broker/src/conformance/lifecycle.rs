@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::Fixture;
 use super::support::*;
-use crate::{Capability, Error, Event, Prefetch, Settlement, Subscription};
+use crate::{Error, Event, Prefetch, Settlement, StandardFeature, Subscription};
 
 /// Closing twice is allowed. `closed` returns, and every later call fails with `Lost`.
 pub async fn close_is_idempotent(fixture: &impl Fixture) {
@@ -117,7 +117,7 @@ pub async fn exclusive_consumer(fixture: &impl Fixture) {
     let [queue] = queues(fixture, &connection, ["q"]).await;
     let alone = Subscription { exclusive: true, ..Subscription::new(&queue) };
     let (first, _inbox) = connection.open_session(Prefetch::Session(1)).await.unwrap();
-    if lacks(fixture, Capability::ConsumerTracking) {
+    if lacks(fixture, StandardFeature::ConsumerTracking) {
         return assert_unsupported(first.subscribe(&alone).await);
     }
     first.subscribe(&alone).await.unwrap();

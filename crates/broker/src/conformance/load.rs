@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use super::Fixture;
 use super::support::*;
-use crate::{Capability, Prefetch, Settlement};
+use crate::{Prefetch, Settlement, StandardFeature};
 
 /// Eight tasks publish 500 messages each over one connection.
 pub async fn concurrent_publishers_lose_nothing(fixture: &impl Fixture) {
@@ -75,7 +75,7 @@ pub async fn ten_thousand_arrive_once(fixture: &impl Fixture) {
 
 /// The messages of one task arrive in their order.
 pub async fn order_is_kept(fixture: &impl Fixture) {
-    if lacks(fixture, Capability::Order) {
+    if lacks(fixture, StandardFeature::Order) {
         return;
     }
     let connection = connect(fixture).await;

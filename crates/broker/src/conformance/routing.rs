@@ -5,8 +5,8 @@ use std::sync::Arc;
 use super::Fixture;
 use super::support::*;
 use crate::{
-    Address, Binding, Capability, Connection, Exchange, ExchangeKind, Prefetch, Published, Queue, Settlement,
-    Topology,
+    Address, Binding, Connection, Exchange, ExchangeKind, Prefetch, Published, Queue, Settlement,
+    StandardFeature, Topology,
 };
 
 /// The default exchange takes the routing key for the name of a queue.
@@ -42,7 +42,7 @@ pub async fn direct(fixture: &impl Fixture) {
 
 /// A topic exchange matches patterns of words.
 pub async fn topic(fixture: &impl Fixture) {
-    if lacks(fixture, Capability::TopicExchanges) {
+    if lacks(fixture, StandardFeature::TopicExchanges) {
         let exchanges = vec![Exchange::new(fixture.name("x"), ExchangeKind::Topic)];
         let topology = Topology { exchanges, ..Topology::default() };
         return assert_unsupported(connect(fixture).await.declare(&topology).await);
@@ -67,11 +67,12 @@ pub async fn topic(fixture: &impl Fixture) {
 
 /// A fanout exchange reaches all bound queues, whatever the keys, also those that another process has bound.
 pub async fn fanout(fixture: &impl Fixture) {
-    if lacks(fixture, Capability::Broadcast) {
+    if lacks(fixture, StandardFeature::Broadcast) {
         return;
     }
     // A broker that does not know who consumes keeps the messages for each queue.
-    if !fixture.transport().capabilities().fanout_queues && !lacks(fixture, Capability::ConsumerTracking) {
+    if !fixture.transport().capabilities().fanout_queues && !lacks(fixture, StandardFeature::ConsumerTracking)
+    {
         return fanout_to_listeners(fixture).await;
     }
     let (connection, x, [a, b]) = bound_queues(fixture, ExchangeKind::Fanout, [("a", "k"), ("b", "")]).await;
@@ -132,7 +133,7 @@ async fn fanout_to_listeners(fixture: &impl Fixture) {
 
 /// A queue receives a message once, even if several of its bindings match.
 pub async fn one_copy_per_queue(fixture: &impl Fixture) {
-    if lacks(fixture, Capability::TopicExchanges) {
+    if lacks(fixture, StandardFeature::TopicExchanges) {
         return;
     }
     let (connection, x, [queue, _]) =
@@ -148,7 +149,7 @@ pub async fn mandatory(fixture: &impl Fixture) {
     let publish = async |address: Address| connection.publish(&address, message("m")).await.unwrap();
     assert_eq!(publish(Address::exchange(&x, "red").mandatory()).await, Published::Accepted);
     let unroutable =
-        if lacks(fixture, Capability::Returns) { Published::Accepted } else { Published::Returned };
+        if lacks(fixture, StandardFeature::Returns) { Published::Accepted } else { Published::Returned };
     assert_eq!(publish(Address::exchange(&x, "green").mandatory()).await, unroutable);
     assert_eq!(publish(Address::exchange(&x, "green")).await, Published::Accepted);
     assert_eq!(publish(Address::queue(fixture.name("none")).mandatory()).await, Published::Returned);
@@ -163,7 +164,7 @@ pub async fn mandatory(fixture: &impl Fixture) {
 /// connection has ended, mandatory messages for these keys are returned. The next reader that binds the same
 /// keys receives them.
 pub async fn mailboxes(fixture: &impl Fixture) {
-    if lacks(fixture, Capability::ConsumerTracking) {
+    if lacks(fixture, StandardFeature::ConsumerTracking) {
         return;
     }
     let connection = connect(fixture).await;

@@ -4,7 +4,9 @@ use celeriac_protocol::Value;
 
 use super::Fixture;
 use super::support::*;
-use crate::{Address, Binding, Capability, Exchange, ExchangeKind, Prefetch, Queue, Settlement, Topology};
+use crate::{
+    Address, Binding, Exchange, ExchangeKind, Prefetch, Queue, Settlement, StandardFeature, Topology,
+};
 
 /// Acknowledged messages are not delivered again, in whatever order they were acknowledged. All others are.
 pub async fn acks_are_final(fixture: &impl Fixture) {
@@ -144,7 +146,7 @@ pub async fn purge_counts(fixture: &impl Fixture) {
     assert_eq!(connection.purge(&queue).await, Ok(3));
     assert_empty(fixture, &connection, &queue).await;
     consumer.session.close().await;
-    if !lacks(fixture, Capability::SelectivePurge) {
+    if !lacks(fixture, StandardFeature::SelectivePurge) {
         until_len(fixture, &connection, &queue, 2).await;
     }
 }

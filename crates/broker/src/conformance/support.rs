@@ -6,8 +6,8 @@ use celeriac_protocol::Message;
 
 use super::Fixture;
 use crate::{
-    Address, Capability, Connection, Delivery, Error, Event, Inbox, Prefetch, Published, Queue, Session,
-    Settlement, Subscription, Topology,
+    Address, Connection, Delivery, Error, Event, Inbox, Prefetch, Published, Queue, Session, Settlement,
+    StandardFeature, Subscription, Topology,
 };
 
 /// A session with its inbox.
@@ -58,20 +58,20 @@ pub async fn until_gone(connection: &Arc<dyn Connection>, queue: &str) {
 }
 
 pub async fn until_len(fixture: &impl Fixture, connection: &Arc<dyn Connection>, queue: &str, len: u64) {
-    if lacks(fixture, Capability::QueueLengths) {
+    if lacks(fixture, StandardFeature::QueueLengths) {
         return assert_unsupported(connection.queue_len(queue).await);
     }
     until(|| async { connection.queue_len(queue).await == Ok(len) }).await;
 }
 
 pub async fn assert_empty(fixture: &impl Fixture, connection: &Arc<dyn Connection>, queue: &str) {
-    if lacks(fixture, Capability::QueueLengths) {
+    if lacks(fixture, StandardFeature::QueueLengths) {
         return assert_eq!(connection.purge(queue).await, Ok(0));
     }
     assert_eq!(connection.queue_len(queue).await, Ok(0));
 }
 
-pub fn lacks(fixture: &impl Fixture, capability: Capability) -> bool {
+pub fn lacks(fixture: &impl Fixture, capability: StandardFeature) -> bool {
     !fixture.transport().supports(capability)
 }
 
@@ -80,12 +80,15 @@ pub fn assert_unsupported<T: std::fmt::Debug>(result: Result<T, Error>) {
 }
 
 pub fn assert_redelivered(fixture: &impl Fixture, delivery: &Delivery, expected: bool) {
-    assert!(delivery.redelivered == expected || lacks(fixture, Capability::RedeliveryMarks), "{delivery:?}");
+    assert!(
+        delivery.redelivered == expected || lacks(fixture, StandardFeature::RedeliveryMarks),
+        "{delivery:?}"
+    );
 }
 
 /// Sorts bodies that are numbers, if the broker keeps no order.
 pub fn ordered(fixture: &impl Fixture, mut bodies: Vec<String>) -> Vec<String> {
-    if lacks(fixture, Capability::Order) {
+    if lacks(fixture, StandardFeature::Order) {
         bodies.sort_by_key(|body| body.parse::<u64>().ok());
     }
     bodies

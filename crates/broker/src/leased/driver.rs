@@ -141,8 +141,8 @@ impl Driver {
             let _ = self.events.send(Event::Delivery(delivery));
         }
         for (&key, source) in &mut self.ledger.sources {
-            while let Some((change, receipts)) = source.outbox.start(&source.terms) {
-                let (queue, lease) = (source.queue.clone(), source.terms.lease);
+            while let Some((change, receipts)) = source.outbox.start(&source.limits) {
+                let (queue, lease) = (source.queue.clone(), source.limits.lease);
                 self.calls.spawn(async move {
                     let outcome = match change {
                         Change::Extend => queue.extend(&receipts, lease).await,

@@ -74,8 +74,8 @@ impl Ledger {
         let demands = asking().filter_map(|(key, source)| {
             let taken = self.slots.len() + reserved - source.reserved() + source.expected();
             let count = match self.prefetch.room(taken, source.slots + source.expected()) {
-                room if room == usize::MAX || source.no_ack => source.terms.unlimited_batch,
-                room => room.div_ceil(shares).min(source.terms.receive_batch),
+                room if room == usize::MAX || source.no_ack => source.limits.unlimited_batch,
+                room => room.div_ceil(shares).min(source.limits.receive_batch),
             };
             (count >= source.least_demand()).then_some((source.turn, *key, count))
         });

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use super::queue::Terms;
+use super::queue::QueueLimits;
 
 /// What happens to a lease.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -28,13 +28,13 @@ impl Outbox {
     }
 
     /// The next request, if one may start. It counts as running until [`finish`](Self::finish).
-    pub fn start(&mut self, terms: &Terms) -> Option<(Change, Vec<String>)> {
-        if self.running.iter().sum::<usize>() >= terms.settlers {
+    pub fn start(&mut self, limits: &QueueLimits) -> Option<(Change, Vec<String>)> {
+        if self.running.iter().sum::<usize>() >= limits.settlers {
             return None;
         }
         // Each request costs money, so a partial batch fills up while another one is on its way.
         let is_due = |&change: &Change| {
-            let least = if self.running[change as usize] == 0 { 1 } else { terms.settle_batch };
+            let least = if self.running[change as usize] == 0 { 1 } else { limits.settle_batch };
             self.receipts[change as usize].len() >= least
         };
         // Acknowledgements do not wait for a whole round of extensions.
@@ -47,7 +47,7 @@ impl Outbox {
         }
         self.running[change as usize] += 1;
         let receipts = &mut self.receipts[change as usize];
-        Some((change, receipts.drain(..receipts.len().min(terms.settle_batch)).collect()))
+        Some((change, receipts.drain(..receipts.len().min(limits.settle_batch)).collect()))
     }
 
     pub fn cancel_extensions(&mut self) {
@@ -68,7 +68,7 @@ impl Outbox {
     }
 
     /// Whether the broker settles more slowly than it delivers. Receiving then pauses.
-    pub fn is_behind(&self, terms: &Terms) -> bool {
-        self.receipts.iter().map(VecDeque::len).sum::<usize>() > terms.settle_batch * terms.settlers
+    pub fn is_behind(&self, limits: &QueueLimits) -> bool {
+        self.receipts.iter().map(VecDeque::len).sum::<usize>() > limits.settle_batch * limits.settlers
     }
 }

@@ -25,7 +25,7 @@ pub trait LeasedQueues: Send + Sync {
 #[async_trait]
 pub trait LeasedQueue: Send + Sync {
     /// The limits of this queue.
-    fn terms(&self) -> Terms;
+    fn limits(&self) -> QueueLimits;
 
     /// Waits for messages, and passes them to [`Demand::supply`]. It may return without any, but is then
     /// called again at once.
@@ -48,7 +48,7 @@ pub trait LeasedQueue: Send + Sync {
 
 /// The limits of a queue. Each number is at least 1.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Terms {
+pub struct QueueLimits {
     /// How long a received message is hidden.
     pub lease: Duration,
     /// The most messages that one `receive` asks for.

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use super::deleted::Deleted;
 use super::outbox::{Change, Outbox};
-use super::queue::{Leased, LeasedQueue, Terms};
+use super::queue::{Leased, LeasedQueue, QueueLimits};
 use crate::Subscription;
 
 /// How long a message waits for a slot before other consumers may have it.
@@ -21,7 +21,7 @@ const RESERVATION: Duration = Duration::from_millis(200);
 pub(super) struct Source {
     pub name: Arc<str>,
     pub queue: Arc<dyn LeasedQueue>,
-    pub terms: Terms,
+    pub limits: QueueLimits,
     pub no_ack: bool,
     pub is_subscribed: bool,
     /// Whether the last demand has found messages.
@@ -56,7 +56,7 @@ impl Source {
     pub fn new(subscription: &Subscription, queue: Arc<dyn LeasedQueue>, now: Instant) -> Self {
         Source {
             name: subscription.queue.as_str().into(),
-            terms: queue.terms(),
+            limits: queue.limits(),
             queue,
             no_ack: subscription.no_ack,
             is_subscribed: true,
@@ -73,13 +73,13 @@ impl Source {
     }
 
     pub fn may_demand(&self) -> bool {
-        let receivers = if self.is_busy { self.terms.receivers } else { 1 };
-        self.is_subscribed && self.demands.len() < receivers && !self.outbox.is_behind(&self.terms)
+        let receivers = if self.is_busy { self.limits.receivers } else { 1 };
+        self.is_subscribed && self.demands.len() < receivers && !self.outbox.is_behind(&self.limits)
     }
 
     /// Only a full batch is worth a second request at the same time.
     pub fn least_demand(&self) -> usize {
-        if self.demands.is_empty() { 1 } else { self.terms.receive_batch }
+        if self.demands.is_empty() { 1 } else { self.limits.receive_batch }
     }
 
     /// Notes a demand, and returns the signal of its withdrawal.
@@ -150,13 +150,13 @@ impl Source {
         }
         if self.next_renewal <= now {
             // Each lease is extended before half of it has passed, together with those of a similar age.
-            self.next_renewal = now + self.terms.lease / 6;
+            self.next_renewal = now + self.limits.lease / 6;
             if !self.outbox.has(Change::Delete) {
                 self.deleted.age();
             }
             if !self.outbox.has(Change::Extend) {
                 for lease in
-                    self.leases.values_mut().filter(|lease| lease.since + self.terms.lease / 3 <= now)
+                    self.leases.values_mut().filter(|lease| lease.since + self.limits.lease / 3 <= now)
                 {
                     lease.since = now;
                     self.outbox.push(Change::Extend, lease.receipt.clone());
@@ -166,7 +166,7 @@ impl Source {
     }
 
     fn surplus_deadline(&self) -> Option<Instant> {
-        self.waiting.front().map(|(since, _)| *since + SURPLUS_TIMEOUT.min(self.terms.lease / 3))
+        self.waiting.front().map(|(since, _)| *since + SURPLUS_TIMEOUT.min(self.limits.lease / 3))
     }
 
     fn release_surplus(&mut self) {

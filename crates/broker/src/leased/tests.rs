@@ -8,7 +8,7 @@ use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 
-use super::queue::{Demand, Leased, LeasedQueue, LeasedQueues, Terms};
+use super::queue::{Demand, Leased, LeasedQueue, LeasedQueues, QueueLimits};
 use super::sessions::Sessions;
 use crate::{Envelope, Error, Inbox, Prefetch, Session, Settlement, Subscription};
 
@@ -27,9 +27,16 @@ impl LeasedQueues for Arc<Scripted> {
 
 #[async_trait]
 impl LeasedQueue for Scripted {
-    fn terms(&self) -> Terms {
+    fn limits(&self) -> QueueLimits {
         let lease = Duration::from_secs(60);
-        Terms { lease, receive_batch: 10, unlimited_batch: 10, receivers: 1, settle_batch: 2, settlers: 1 }
+        QueueLimits {
+            lease,
+            receive_batch: 10,
+            unlimited_batch: 10,
+            receivers: 1,
+            settle_batch: 2,
+            settlers: 1,
+        }
     }
 
     async fn receive(&self, demand: &Demand) -> Result<(), Error> {

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use async_trait::async_trait;
 use celeriac::connect;
-use celeriac_broker::{Capabilities, Capability, Connection, Error, Transport};
+use celeriac_broker::{Capabilities, Connection, Error, StandardFeature, Transport};
 use celeriac_python::report::Broker;
 
 /// Tries the next address when one cannot be reached, and starts again after the last one.
@@ -47,7 +47,7 @@ impl Transport for Failover {
         self.current().capabilities()
     }
 
-    fn supports(&self, capability: Capability) -> bool {
+    fn supports(&self, capability: StandardFeature) -> bool {
         self.current().supports(capability)
     }
 

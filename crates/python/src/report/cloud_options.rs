@@ -27,6 +27,7 @@ pub(super) const SQS: CloudOptions = CloudOptions {
         "queue_name_prefix",
         "queue_tags",
         "region",
+        "s3_endpoint_url",
         "secret_access_key",
         "session_token",
         "sqs-creation-attributes",

@@ -10,6 +10,7 @@ use super::receipt::Receipt;
 use crate::body;
 use crate::bucket::Pointer;
 use crate::error::RequestError;
+use crate::names::GROUP;
 use crate::queue::SqsQueue;
 
 /// The attribute that counts the deliveries of a message.
@@ -27,6 +28,19 @@ pub(super) struct Received {
 }
 
 impl Received {
+    pub fn is_in_s3(&self) -> bool {
+        Pointer::parse(&self.body).is_some()
+    }
+
+    pub fn group(&self) -> Option<String> {
+        self.attributes.get(GROUP).cloned()
+    }
+
+    /// A receipt that is enough to extend the lease.
+    pub fn receipt(&self) -> Receipt {
+        Receipt { handle: self.receipt_handle.clone(), object: None, backoff: None }
+    }
+
     /// `None` if the message is in S3 and cannot be read now. It is delivered again when its lease ends.
     pub async fn into_leased(self, queue: &SqsQueue) -> Option<Leased> {
         let Received { message_id: id, receipt_handle: handle, body, attributes } = self;
@@ -48,6 +62,10 @@ impl Received {
         let count = attributes.get(RECEIVE_COUNT).and_then(|count| count.parse().ok()).unwrap_or(1);
         let mut envelope = body::decode(body);
         envelope.redelivered |= count > 1;
+        // kombu does not put the group into a header, where the sender of a retry looks for it.
+        if let Some(group) = attributes.get(GROUP) {
+            envelope.message.headers.insert(GROUP, group.clone());
+        }
         let receipt = Receipt { handle, object, backoff: backoff(queue, &envelope, count) };
         Some(Leased { id, receipt: receipt.encode(), envelope })
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use celeriac_broker::{
-    Address, Capability, Error, Published, PublisherConnection, QueueKind, Topology, Transport,
+    Address, Error, Published, PublisherConnection, QueueKind, StandardFeature, Topology, Transport,
 };
 use celeriac_protocol::codec::{Compression, Serializer};
 use celeriac_protocol::{LamportClock, Message, TaskMessage};
@@ -167,7 +167,7 @@ impl Producer {
             .settings
             .sent_events
             .as_ref()
-            .filter(|_| control.transport().supports(Capability::Broadcast));
+            .filter(|_| control.transport().supports(StandardFeature::Broadcast));
         let event = events.map(|events| (events, sent_event::fields(&task.headers, &route.address)));
         let span = OptionalSpan::sending(&mut task, &route.address);
         let published = self.publish(&route, task.into_message()).await;

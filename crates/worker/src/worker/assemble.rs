@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use celeriac_broker::{Capability, Transport};
+use celeriac_broker::{StandardFeature, Transport};
 use celeriac_cluster::heart::Heart;
 use celeriac_results::ResultStore;
 use chrono::Utc;
@@ -54,6 +54,7 @@ struct Shared {
 impl Assembly {
     /// Creates all components. The executor starts now.
     pub(super) fn assemble(mut self, acknowledged: AckHistory) -> (Consumer, Disconnects) {
+        self.log_missing_features();
         self.suit_control_broker();
         let settings = Arc::new(self.settings.clone());
         let traffic = Arc::<ClusterTraffic>::default();
@@ -91,17 +92,25 @@ impl Assembly {
         (consumer, disconnects)
     }
 
+    fn log_missing_features(&self) {
+        let missing = StandardFeature::NAMED.iter().filter(|(feature, _)| !self.transport.supports(*feature));
+        let names: Vec<_> = missing.map(|(_, name)| *name).collect();
+        if !names.is_empty() {
+            tracing::info!("The {} transport lacks: {}", self.transport.name(), names.join(", "));
+        }
+    }
+
     /// Adapts the settings to the broker that carries events, remote control and gossip.
     fn suit_control_broker(&mut self) {
         let transport = self.producer.control_transport().unwrap_or(&self.transport);
         // Watchers learn from a returned message that nobody leads.
-        if !transport.supports(Capability::Returns) {
+        if !transport.supports(StandardFeature::Returns) {
             self.settings.gossip_mode = GossipMode::Classic;
         }
         let Settings { events, task_events, heartbeat, enable_remote_control, mingle, gossip, .. } =
             &mut self.settings;
         *events = events.clone().suited(transport.capabilities());
-        if transport.supports(Capability::Broadcast) {
+        if transport.supports(StandardFeature::Broadcast) {
             return;
         }
         let wanted = [task_events, heartbeat, enable_remote_control, mingle, gossip].map(std::mem::take);

@@ -35,7 +35,13 @@ impl Step for Connect {
     async fn start(&mut self, consumer: &Arc<Consumer>) -> Result<(), Error> {
         let connection = connect(&*consumer.broker.transport).await?;
         let second = match &consumer.broker.second_transport {
-            Some(transport) => Some(connect(&**transport).await?),
+            Some(transport) => match connect(&**transport).await {
+                Ok(second) => Some(second),
+                Err(error) => {
+                    connection.close().await;
+                    return Err(error);
+                }
+            },
             None => None,
         };
         consumer.requests.acknowledged.reconnected();

@@ -7,6 +7,7 @@ from celery import Celery
 
 app = Celery("proj")
 app.conf.broker_transport_options = {"wait_time_seconds": 1, "queue_name_prefix": "shop."}
+app.conf.broker_transport_options["client-config"] = {"read_timeout": 100}
 with open("settings.py") as settings:
     exec(settings.read(), {"conf": app.conf, "options": app.conf.broker_transport_options})
 
