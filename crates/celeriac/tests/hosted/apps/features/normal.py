@@ -45,6 +45,7 @@ OWN = [
     "gossip: ",
     # Ours ask the lead, when there is one by then.
     "sync with ",
+    "WARNING/MainProcess] Returning ",
     "Received and deleted unknown message",
     "Received invalid task message",
     "Can't decode message body",
