@@ -71,17 +71,23 @@ async fn leases_are_renewed() {
     let delivery = next(&mut inbox).await;
     let plain = url.split('?').next().unwrap();
     let database = database(plain);
-    let score = || ask(server, database, &["ZRANGE", "unacked_index", "0", "-1", "WITHSCORES"]);
-    let first = score();
-    let seen = || ask(server, database, &["ZRANGE", "celeriac.owners", "0", "-1", "WITHSCORES"]);
-    let seen_first = seen();
-    // kombu sweeps for abandoned leases, until this one has been renewed several times.
-    let sweep = "import sys, time\nfrom kombu import Connection\n\
-        c = Connection(sys.argv[1], transport_options={'visibility_timeout': 1})\nchannel = c.default_channel\n\
-        for _ in range(30):\n    channel.qos.restore_visible(interval=1)\n    time.sleep(.1)\n";
-    celeriac_testkit::Python::find().run(sweep, &[plain], &[]);
-    assert_ne!(score(), first);
-    assert_ne!(seen(), seen_first);
+    let times = || {
+        ["unacked_index", "celeriac.owners"].map(|key| {
+            let entry = ask(server, database, &["ZRANGE", key, "0", "-1", "WITHSCORES"]);
+            entry.lines().last().unwrap().parse::<f64>().unwrap()
+        })
+    };
+    let [leased, seen] = times();
+    let renewed = celeriac_testkit::eventually(DEADLINE, "lease and heartbeat are renewed", || {
+        let [renewed, seen_again] = times();
+        (renewed > leased + 2.0 && seen_again > seen).then_some(renewed)
+    });
+    // kombu sweeps at the time of that renewal. By the real clock, a busy machine could let the lease expire.
+    let sweep = "import sys\nfrom kombu import Connection\nfrom kombu.transport import redis\n\
+        redis.time = lambda: float(sys.argv[2])\n\
+        c = Connection(sys.argv[1], transport_options={'visibility_timeout': 1})\n\
+        c.default_channel.qos.restore_visible(interval=1)\n";
+    celeriac_testkit::Python::find().run(sweep, &[plain, &renewed.to_string()], &[]);
     assert_eq!(ask(server, database, &["LLEN", "q"]), "0");
     assert_eq!(ask(server, database, &["HLEN", "unacked"]), "1");
     session.settle(&[Settlement::Ack(delivery.tag)]).await.unwrap();
