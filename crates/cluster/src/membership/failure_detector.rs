@@ -41,7 +41,8 @@ use offline_log::OfflineLog;
 /// A member is lost after a silence of this many of its heartbeat intervals. In simulations where one of
 /// 10,000 heartbeats is 2.2 s late, 2.0 gave 26 false losses and 2.4 gave 5.
 ///
-/// The tests follow this value, and the next two are independent of it. Of the pages, only `docs/cluster.md` repeats it.
+/// The tests read this value. With 2.6 and no other change, 2 of the 3,000 simulations in `storm.rs` report a member
+/// twice. Of the pages, only `docs/cluster.md` repeats it.
 pub const SUSPICION_TIMEOUT: f64 = 2.4;
 /// A replayed event of an unknown worker adds it unless the event is older than this many heartbeat
 /// intervals.
