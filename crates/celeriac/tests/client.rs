@@ -227,7 +227,7 @@ fn what_cannot_be_served_is_told_with_what_can() {
 
 #[tokio::test]
 async fn links_answer_by_rpc_too() {
-    let app = App::builder("client").broker("memory://links").result_backend("rpc://").task(add);
+    let app = App::builder("client").broker("memory://rpc-links").result_backend("rpc://").task(add);
     let app = app.build().unwrap();
     let worker = app.worker();
     let (shutdown, worker) = (worker.shutdown_handle(), tokio::spawn(worker.run()));
