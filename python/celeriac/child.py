@@ -26,6 +26,8 @@ ACK, TASK, READY = billiard_pool.ACK, billiard_pool.TASK, billiard_pool.READY
 HOLD = 5_000_000
 
 PAGE = 4096
+#: Where the copy of the held answers starts on the page.
+HELD_START = 64
 
 
 def page_of(fd):
@@ -99,13 +101,23 @@ class Jobs:
         page, now = self.page, monotonic_ns()
         if not self.answers:
             self.since = now
-        elif now - self.since > HOLD:
+        elif now - self.since > HOLD or not self.copy_to_page():
             self.flush()
             self.since = now
         self.begun += 1
         page[limits.SINCE] = now
         page[limits.RUNNING] = token
         page[limits.BEGUN] = self.begun
+
+    def copy_to_page(self):
+        """Shows the held answers to the parent, because the next job may hang or crash. Returns whether they fit."""
+        data = wire.dumps(("done", tuple(self.answers)))
+        end = HELD_START + len(data)
+        if end > PAGE:
+            return False
+        self.page.obj[HELD_START:end] = data
+        self.page[limits.HELD] = len(data)
+        return True
 
     def end(self, token, returned, value):
         page = self.page

@@ -257,6 +257,7 @@ async fn worker(
         "careful",
         "careless",
         "poison",
+        "unstored",
         "carefully_busy",
         "carefully_fatal",
         "about",

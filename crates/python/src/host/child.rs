@@ -17,7 +17,7 @@ use super::async_fd;
 use super::call::Job;
 use super::error::HostError;
 use super::marshal::{Writer, loads};
-use super::message::{Message, parts, unsigned};
+use super::message::{Answer, Message, parts, unsigned};
 use super::page::{Page, Running};
 use super::process::ended;
 
@@ -185,7 +185,17 @@ impl Child {
         self.signal_process(if signal == STACKS { Signal::KILL } else { signal })
     }
 
-    /// Asks it to send the answers that it holds back, so that none waits for a long job.
+    /// The answers that it holds back while it runs a job, even if that job is in C code or has crashed. They may arrive
+    /// as a message as well, before or after this call.
+    pub fn held_answers(&self) -> Vec<Answer> {
+        match self.page.held_packet().ok().flatten().map(|packet| Message::read(&packet)) {
+            Some(Ok(Message::Done(answers))) => answers,
+            _ => Vec::new(),
+        }
+    }
+
+    /// Asks it to send the answers that it holds back. It cannot while it runs C code: see
+    /// [`held_answers`](Child::held_answers).
     ///
     /// # Errors
     /// [`HostError::Gone`], [`HostError::Io`].

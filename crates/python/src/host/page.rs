@@ -15,6 +15,9 @@ const MAX_READS: usize = 8;
 const SIGNALLED: u64 = 24;
 /// The first of the jobs that the child should give back. Written by the parent.
 const RECALLED: u64 = 32;
+/// The length of the copy of the answers that the child holds back, and where that copy starts. Written by the child.
+const HELD_LENGTH: u64 = 40;
+const HELD_START: u64 = 64;
 
 /// The job that a child runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -41,6 +44,17 @@ impl Page {
     pub fn progress(&self) -> io::Result<(Option<Running>, u64)> {
         let [token, since, begun] = self.fields()?;
         Ok(((token != 0).then_some(Running { token, since }), begun))
+    }
+
+    /// The packet of answers that the child held back last. The child writes it between jobs, so it can only be read
+    /// while a job runs.
+    pub fn held_packet(&self) -> io::Result<Option<Vec<u8>>> {
+        let before @ [running, ..] = self.read()?;
+        let mut length = [0; 8];
+        pread(&self.0, &mut length, HELD_LENGTH)?;
+        let mut packet = vec![0; u64::from_le_bytes(length).min(SIZE - HELD_START) as usize];
+        pread(&self.0, &mut packet[..], HELD_START)?;
+        Ok((running != 0 && self.read()? == before).then_some(packet))
     }
 
     /// The next signal is for this job.

@@ -45,7 +45,8 @@ impl ChildTracker {
         }
     }
 
-    /// Reads the page of a child: which jobs have started, and whether others wait behind a long one. These are taken back.
+    /// Reads the page of a child: which jobs have started or ended, and whether others wait behind a long one. These are
+    /// taken back.
     pub fn check_progress(&self, state: &mut State, id: ChildId) {
         let Some(child) = state.processes.get(id).cloned() else { return };
         let Ok((running, begun)) = child.progress() else { return };
@@ -61,11 +62,15 @@ impl ChildTracker {
                 tracing::error!("Jobs of child pid:{} are not taken back: {error}", child.pid());
             }
         }
+        if running.is_some() && running != state.scheduler.assigned(id).next() {
+            self.message(state, id, Message::Done(child.held_answers()));
+        }
     }
 
     /// A child has ended, and all of its messages have been handled.
     pub fn ended(&self, state: &mut State, id: ChildId, child: &Child, status: i32) {
         state.take_back(id);
+        self.message(state, id, Message::Done(child.held_answers()));
         let running: Vec<Token> =
             state.processes.running(id).into_iter().map(|running| running.token).collect();
         let begun = child.begun().unwrap_or_default();

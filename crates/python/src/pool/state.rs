@@ -68,15 +68,13 @@ impl State {
         }
     }
 
-    /// Takes back the jobs that are still in a child's socket, for other children, and has the child send the answers that it
-    /// holds back.
+    /// Takes back the jobs that are still in a child's socket, for other children.
     pub fn take_back(&mut self, id: ChildId) {
         let Some(child) = self.processes.get(id) else { return };
         match child.take_back() {
             Ok(tokens) => self.scheduler.requeue(id, &tokens),
             Err(error) => tracing::error!("Jobs of child pid:{} are not taken back: {error}", child.pid()),
         }
-        let _ = child.flush(); // it may have ended
     }
 
     /// Gives back every request that no child has started.

@@ -177,3 +177,9 @@ def poison(how):
                 socket.socket(fileno=os.dup(fd)).send(b"garbage")
         time.sleep(60)
     return os.getpid()
+
+
+@app.task(ignore_result=True)
+def unstored(how):
+    """`poison` without the time that storing a result takes."""
+    poison.run(how)
