@@ -225,7 +225,7 @@ impl Executor for Pool {
     fn stats(&self) -> PoolStats {
         let state = self.state.lock();
         PoolStats {
-            implementation: self.kind.implementation(),
+            implementation: self.kind.implementation(self.driver.supervisor.zygote().pool()),
             threads: (self.kind == Kind::Threads).then(|| state.processes.threads()),
             processes: state.processes.pids(),
             max_tasks_per_child: self.max_tasks_per_child,

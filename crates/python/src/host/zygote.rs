@@ -32,6 +32,7 @@ use super::stream::split;
 #[derive(Debug)]
 pub struct Zygote {
     pid: u32,
+    pool: String,
     requests: mpsc::Sender<Request>,
 }
 
@@ -88,15 +89,22 @@ impl Zygote {
             _ => return Err(unexpected(&answer).into()),
         };
         let pid = process.id();
+        let pool = ["worker", "pool"].into_iter().try_fold(&report, |value, key| value.as_map()?.get(key));
+        let pool = pool.and_then(Value::as_str).unwrap_or_default().to_owned();
         let (requests, asked) = mpsc::channel(16);
         let (reporter, events) = mpsc::unbounded_channel();
         tokio::spawn(Driver::new(process, sender, receiver, reporter).run(asked));
-        Ok(Started { zygote: Zygote { pid, requests }, events: Events(events), report })
+        Ok(Started { zygote: Zygote { pid, pool, requests }, events: Events(events), report })
     }
 
     /// Its process id.
     pub fn pid(&self) -> u32 {
         self.pid
+    }
+
+    /// The name of the pool whose children it forks.
+    pub(crate) fn pool(&self) -> &str {
+        &self.pool
     }
 
     /// Forks a child; `index` is its slot, from 0. It can take jobs after it has sent [`Message::Up`](super::Message::Up).

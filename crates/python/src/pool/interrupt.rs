@@ -185,7 +185,7 @@ impl Interrupts {
                     self.settle(state, token, Unfinished::Terminated(signal));
                 }
             }
-            Kind::Asyncio | Kind::Gevent | Kind::Eventlet => {
+            Kind::Asyncio => {
                 let interrupt = Interrupt::Terminate(signal);
                 if cancel_coroutine(state, id, token, interrupt, Cancel::Revoke)
                     && let Some(held) = state.requests.get_mut(token)

@@ -11,12 +11,8 @@ pub enum Kind {
     Solo,
     /// The threads of one process.
     Threads,
-    /// The event loop of one process.
+    /// The event loop of one process: that of asyncio, gevent or eventlet.
     Asyncio,
-    /// The greenlets of one process that gevent has patched.
-    Gevent,
-    /// The greenlets of one process that eventlet has patched.
-    Eventlet,
 }
 
 impl Kind {
@@ -27,9 +23,7 @@ impl Kind {
             "spawn" => Kind::Spawn,
             "solo" => Kind::Solo,
             "threads" => Kind::Threads,
-            "asyncio" => Kind::Asyncio,
-            "gevent" => Kind::Gevent,
-            "eventlet" => Kind::Eventlet,
+            "asyncio" | "gevent" | "eventlet" => Kind::Asyncio,
             _ => return None,
         })
     }
@@ -51,7 +45,7 @@ impl Kind {
 
     /// Whether tasks share an event loop, and are interrupted by a message to it.
     pub(super) fn is_cooperative(self) -> bool {
-        matches!(self, Kind::Asyncio | Kind::Gevent | Kind::Eventlet)
+        self == Kind::Asyncio
     }
 
     /// The highest concurrency that it can be resized to.
@@ -59,16 +53,18 @@ impl Kind {
         if self == Kind::Solo { 1 } else { usize::MAX }
     }
 
-    /// The implementation that `inspect stats` names.
-    pub(super) fn implementation(self) -> &'static str {
+    /// The implementation that `inspect stats` shows for the pool with this name.
+    pub(super) fn implementation(self, name: &str) -> &'static str {
         match self {
             Kind::Prefork => "celery.concurrency.prefork:TaskPool",
             Kind::Spawn => "celeriac:spawn",
             Kind::Solo => "celery.concurrency.solo:TaskPool",
             Kind::Threads => "celery.concurrency.thread:TaskPool",
-            Kind::Asyncio => "celeriac:asyncio",
-            Kind::Gevent => "celery.concurrency.gevent:TaskPool",
-            Kind::Eventlet => "celery.concurrency.eventlet:TaskPool",
+            Kind::Asyncio => match name {
+                "gevent" => "celery.concurrency.gevent:TaskPool",
+                "eventlet" => "celery.concurrency.eventlet:TaskPool",
+                _ => "celeriac:asyncio",
+            },
         }
     }
 
@@ -77,9 +73,7 @@ impl Kind {
         match self {
             Kind::Prefork => format!("ForkPoolWorker-{number}"),
             Kind::Spawn => format!("SpawnPoolWorker-{number}"),
-            Kind::Solo | Kind::Threads | Kind::Asyncio | Kind::Gevent | Kind::Eventlet => {
-                "MainProcess".to_owned()
-            }
+            Kind::Solo | Kind::Threads | Kind::Asyncio => "MainProcess".to_owned(),
         }
     }
 }

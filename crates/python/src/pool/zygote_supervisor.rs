@@ -215,7 +215,7 @@ impl ZygoteSupervisor {
         }
     }
 
-    fn zygote(&self) -> Arc<Zygote> {
+    pub(super) fn zygote(&self) -> Arc<Zygote> {
         self.zygote.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 

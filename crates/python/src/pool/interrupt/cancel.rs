@@ -115,7 +115,7 @@ impl Cancellation {
                             process.is_interrupted = true;
                         }
                     }
-                    Kind::Asyncio | Kind::Gevent | Kind::Eventlet => coroutines.push(token),
+                    Kind::Asyncio => coroutines.push(token),
                     Kind::Threads => {}
                 }
             }

@@ -416,7 +416,7 @@ fn a_shared_child_runs_jobs_at_once_up_to_the_limit() {
 
 #[test]
 fn a_full_socket_costs_a_shared_child_one_packet_and_keeps_the_order() {
-    let mut rig = Rig::of(Kind::Gevent, 1000);
+    let mut rig = Rig::of(Kind::Asyncio, 1000);
     let tokens = rig.submit("any", 1000);
     assert_eq!(sent(&rig.turn()), [(1, tokens[..16].to_vec())]);
     rig.scheduler.socket_is_full(1, &tokens[..16], rig.now);
