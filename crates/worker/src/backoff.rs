@@ -47,7 +47,6 @@ impl Backoff {
 #[derive(Debug)]
 pub struct Reconnect {
     transport: Arc<dyn Transport>,
-    second: Option<Arc<dyn Transport>>,
     pauses: Backoff,
     was_away: bool,
 }
@@ -56,12 +55,7 @@ impl Reconnect {
     /// Before the first attempt.
     pub fn new(transport: Arc<dyn Transport>) -> Self {
         let pauses = Backoff::new(Duration::from_millis(500), Duration::from_secs(30));
-        Reconnect { transport, second: None, pauses, was_away: false }
-    }
-
-    /// Waits for a second broker as well.
-    pub(crate) fn and(self, second: Option<Arc<dyn Transport>>) -> Self {
-        Reconnect { second, ..self }
+        Reconnect { transport, pauses, was_away: false }
     }
 
     /// The longest time until the next attempt, for [`wait`](Self::wait).
@@ -74,7 +68,7 @@ impl Reconnect {
     pub async fn wait(&mut self, pause: Duration) -> bool {
         let end = Instant::now() + pause;
         loop {
-            match self.is_reachable().await {
+            match self.transport.is_reachable().await {
                 true if std::mem::take(&mut self.was_away) => {
                     self.pauses.reset();
                     spread().await;
@@ -99,13 +93,6 @@ impl Reconnect {
     pub fn reset(&mut self) {
         self.pauses.reset();
         self.was_away = false;
-    }
-
-    async fn is_reachable(&self) -> bool {
-        match &self.second {
-            Some(second) if !second.is_reachable().await => false,
-            _ => self.transport.is_reachable().await,
-        }
     }
 }
 

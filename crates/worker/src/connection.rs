@@ -5,5 +5,5 @@ mod disconnects;
 mod mailboxes;
 
 pub(crate) use self::current::BrokerConnection;
-pub(crate) use self::disconnects::{DisconnectReporter, Disconnects};
+pub(crate) use self::disconnects::DisconnectReporter;
 pub(crate) use self::mailboxes::Mailbox;

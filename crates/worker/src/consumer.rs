@@ -33,7 +33,10 @@ pub struct Consumer {
     pub(crate) settings: Arc<Settings>,
     pub(crate) lifecycle: Arc<Lifecycle>,
     pub(crate) shutdown: ShutdownHandle,
-    pub(crate) broker: BrokerConnection,
+    /// The broker of the tasks.
+    pub(crate) broker: Arc<BrokerConnection>,
+    /// The broker of `celeriac_control_url`.
+    pub(crate) second_broker: Option<Arc<BrokerConnection>>,
     pub(crate) queues: Arc<ConsumedQueues>,
     /// Runs the tasks.
     pub(crate) pool: Pool,
@@ -106,6 +109,11 @@ impl Consumer {
     /// [`Error::Lost`] while there is none.
     pub fn connection(&self) -> Result<Arc<dyn Connection>, Error> {
         self.broker.current()
+    }
+
+    /// The broker that carries events, remote control, mingle and gossip.
+    pub(crate) fn control_broker(&self) -> &Arc<BrokerConnection> {
+        self.second_broker.as_ref().unwrap_or(&self.broker)
     }
 
     /// Seconds since the start, by a monotonic clock: the time base of heartbeats and gossip.

@@ -24,7 +24,8 @@ pub trait Step: Send {
     }
 
     /// The label of the step that it starts right before, as far as the required steps allow. By default, a
-    /// step of the program starts after all built-in ones.
+    /// step of the program starts after all built-in ones. With `celeriac_control_url`, the steps that use that
+    /// broker start together at the place of the first, and restart without the others.
     fn precedes(&self) -> Option<&'static str> {
         None
     }

@@ -8,6 +8,7 @@ mod blueprint;
 mod connect;
 mod ready;
 mod run;
+mod second_broker;
 mod send_events;
 mod steps;
 
@@ -207,8 +208,7 @@ impl Worker {
         let mut blueprint = Blueprint::new(steps::all(steps, commands, handlers))?;
         let path = assembly.settings.statedb.clone();
         let (file, acknowledged) = statedb::open(path.as_deref()).await?.unzip();
-        let (consumer, mut disconnects) = assembly.assemble(acknowledged.unwrap_or_default());
-        let consumer = Arc::new(consumer);
+        let consumer = Arc::new(assembly.assemble(acknowledged.unwrap_or_default()));
         let mut statedb = None;
         if let Some(file) = file {
             match StateDb::start(persistent_state(&consumer), path.as_deref(), file).await {
@@ -221,7 +221,10 @@ impl Worker {
         }
         consumer.revokes.take_over(&revoked);
         blueprint.include(&consumer);
-        let running = run::run(&consumer, &mut blueprint, &mut disconnects);
+        if consumer.second_broker.is_some() {
+            second_broker::separate(&mut blueprint);
+        }
+        let running = run::run(&consumer, &mut blueprint);
         let outcome = match monitor {
             Some(monitor) => tokio::select! {
                 biased;

@@ -125,6 +125,12 @@ impl Rig {
         self
     }
 
+    /// Has a second broker for events, remote control and gossip.
+    pub fn controlled_by(mut self, transport: Arc<dyn Transport>) -> Self {
+        self.producer = Arc::new(Arc::into_inner(self.producer).unwrap().control_broker(transport));
+        self
+    }
+
     pub fn start(&self) -> Running {
         self.start_on(Arc::new(self.transport.clone()))
     }

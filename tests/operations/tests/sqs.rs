@@ -140,18 +140,24 @@ fn a_second_broker_carries_remote_control_events_and_gossip() {
 
     site.python("hold.delay()");
     site.runs(2);
+    events.wait_for_line("holding", DEADLINE);
     server.kill();
-    python.wait_for_line("Connection to broker lost", DEADLINE);
-    // The running task is back in its queue, as after a loss of SQS itself.
-    site.moto.boto(
-        "url = sqs.get_queue_url(QueueName='shop-celery')['QueueUrl']\n\
-         while not (found := sqs.receive_message(QueueUrl=url, WaitTimeSeconds=1).get('Messages')): pass\n\
-         sqs.delete_message(QueueUrl=url, ReceiptHandle=found[0]['ReceiptHandle'])",
+    python.wait_for_line("Connection to the second broker lost", DEADLINE);
+    rust.wait_for_line("Connection to the second broker lost", DEADLINE);
+    assert_eq!(site.python("print(add.apply_async((5, 6), queue='rust').get(100))"), "11");
+    rust.signal(Signal::TERM);
+    assert!(rust.wait(DEADLINE).success(), "{}", rust.log());
+
+    server.restart();
+    site.python(
+        "while not app.control.ping(['python@h']): pass\n\
+         assert app.control.revoke('unwanted', reply=True, limit=1, timeout=100)\n\
+         add.apply_async((7, 0), task_id='unwanted')",
     );
     site.project.dir.write("release", "");
-    server.restart();
-    assert_eq!(site.python("print(add.delay(5, 6).get(100))"), "11");
-    output(site.hello("", "inspect ping -t 100 -d python@h").env("CELERIAC_CONTROL_URL", &url));
+    python.wait_for_line("Discarding revoked task", DEADLINE);
+    assert_eq!(site.runs(2), ["1", "python@h"]);
+    assert!(!python.log().contains("Connection to broker lost"), "{}", python.log());
     let refused = failure(site.hello("", "worker").env("CELERIAC_CONTROL_URL", site.moto.url()));
     assert!(refused.contains("needs a broker that can broadcast"), "{refused}");
 }

@@ -67,9 +67,9 @@ impl Step for Gossip {
             GossipMode::Classic => classic(consumer).await?,
             GossipMode::Watch => watch(consumer, false).await?,
             GossipMode::Stream => {
-                let has_streams = consumer.broker.control_transport().capabilities().streams;
+                let has_streams = consumer.control_broker().transport.capabilities().streams;
                 if !has_streams && !std::mem::replace(&mut self.is_streamless_logged, true) {
-                    let name = consumer.broker.control_transport().name();
+                    let name = consumer.control_broker().transport.name();
                     tracing::warn!(
                         "gossip: the {name} transport has no streams: watchers have queues instead"
                     );
@@ -144,7 +144,7 @@ async fn run(
     let mailbox = match mode {
         Mode::Classic(mailbox) => mailbox,
         Mode::Watch(open) => {
-            let reporter = consumer.broker.reporter();
+            let reporter = consumer.control_broker().reporter();
             let Some(refusal) = watch::run(&consumer, &handlers, *open, &mut elections).await else { return };
             refusal.log(&consumer);
             consumer.cluster.heart().set_node(None);

@@ -58,7 +58,7 @@ impl Step for Mingle {
     async fn start(&mut self, consumer: &Arc<Consumer>) -> Result<(), Error> {
         self.started = Some(consumer.clone());
         tracing::info!("mingle: searching for neighbors");
-        let again = std::mem::take(&mut self.was_synced) && consumer.broker.broker_was_down();
+        let again = std::mem::take(&mut self.was_synced) && consumer.control_broker().broker_was_down();
         let synced = match sync(consumer, again, &mut self.late).await {
             // The publishing connection was lost together with the consuming one, which only shows when it is
             // used.

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use celeriac_broker::{Connection, Error, Subscription, Topology, Transport};
 use tokio::sync::mpsc;
 
-use super::disconnects::{DisconnectReporter, Disconnects};
+use super::disconnects::DisconnectReporter;
 use super::mailboxes::{Mailbox, Mailboxes};
 use crate::lock::lock;
 
@@ -14,13 +14,10 @@ use crate::lock::lock;
 pub(crate) struct BrokerConnection {
     pub(crate) transport: Arc<dyn Transport>,
     current: Mutex<Option<Arc<dyn Connection>>>,
-    /// The broker of `celeriac_control_url`.
-    pub(crate) second_transport: Option<Arc<dyn Transport>>,
-    /// The connection to that broker, which has the mailboxes then. It is replaced together with the other.
-    second: Mutex<Option<Arc<dyn Connection>>>,
     /// The number of connections so far.
     generation: AtomicU64,
     reports: mpsc::UnboundedSender<(u64, Error)>,
+    disconnects: tokio::sync::Mutex<mpsc::UnboundedReceiver<(u64, Error)>>,
     mailboxes: tokio::sync::Mutex<Option<Mailboxes>>,
     /// Whether the last connection was lost because the broker was unavailable, as far as this worker can
     /// tell. Other workers have lost theirs too, then.
@@ -28,27 +25,17 @@ pub(crate) struct BrokerConnection {
 }
 
 impl BrokerConnection {
-    pub(crate) fn new(
-        transport: Arc<dyn Transport>,
-        second_transport: Option<Arc<dyn Transport>>,
-    ) -> (Self, Disconnects) {
+    pub(crate) fn new(transport: Arc<dyn Transport>) -> Self {
         let (reports, disconnects) = mpsc::unbounded_channel();
-        let connection = BrokerConnection {
+        BrokerConnection {
             transport,
             current: Mutex::default(),
-            second_transport,
-            second: Mutex::default(),
             generation: AtomicU64::new(0),
             reports,
+            disconnects: disconnects.into(),
             mailboxes: tokio::sync::Mutex::default(),
             broker_was_down: AtomicBool::new(false),
-        };
-        (connection, Disconnects(disconnects))
-    }
-
-    /// The broker that carries events, remote control and gossip.
-    pub(crate) fn control_transport(&self) -> &Arc<dyn Transport> {
-        self.second_transport.as_ref().unwrap_or(&self.transport)
+        }
     }
 
     /// The current connection.
@@ -60,11 +47,10 @@ impl BrokerConnection {
         connection.ok_or_else(|| Error::Lost("not connected".to_owned()))
     }
 
-    /// Replaces the connections. Reports about earlier ones are ignored from now on.
-    pub(crate) fn replace(&self, connection: Arc<dyn Connection>, second: Option<Arc<dyn Connection>>) {
+    /// Replaces the connection. Reports about earlier ones are ignored from now on.
+    pub(crate) fn replace(&self, connection: Arc<dyn Connection>) {
         self.generation.fetch_add(1, Ordering::AcqRel);
         *lock(&self.current) = Some(connection);
-        *lock(&self.second) = second;
     }
 
     /// The number of connections after the first.
@@ -81,8 +67,9 @@ impl BrokerConnection {
     }
 
     /// Waits until the current connection is lost, and returns the reason.
-    pub(crate) async fn lost(&self, disconnects: &mut Disconnects) -> Error {
-        while let Some((generation, error)) = disconnects.0.recv().await {
+    pub(crate) async fn lost(&self) -> Error {
+        let mut disconnects = self.disconnects.lock().await;
+        while let Some((generation, error)) = disconnects.recv().await {
             if generation == self.generation.load(Ordering::Acquire) {
                 return error;
             }
@@ -110,8 +97,7 @@ impl BrokerConnection {
         topology: &Topology,
         subscription: Subscription,
     ) -> Result<Mailbox, Error> {
-        let second = lock(&self.second).clone();
-        let connection = second.map_or_else(|| self.current(), Ok)?;
+        let connection = self.current()?;
         let mut slot = self.mailboxes.lock().await;
         let mailboxes = match slot.take() {
             Some(mailboxes) => mailboxes,

@@ -18,6 +18,3 @@ impl DisconnectReporter {
         let _ = self.reports.send((self.generation, error));
     }
 }
-
-/// Receives the reports of all connections.
-pub(crate) struct Disconnects(pub(super) mpsc::UnboundedReceiver<(u64, Error)>);

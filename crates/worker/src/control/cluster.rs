@@ -15,7 +15,7 @@ use crate::settings::GossipMode;
 pub(super) fn cluster(consumer: &Arc<Consumer>, _: Arguments) -> Result<Value, CommandError> {
     let settings = &consumer.settings;
     let mode = settings.gossip.then(|| match settings.gossip_mode {
-        GossipMode::Stream if !consumer.broker.control_transport().capabilities().streams => {
+        GossipMode::Stream if !consumer.control_broker().transport.capabilities().streams => {
             GossipMode::Watch
         }
         mode => mode,

@@ -89,7 +89,7 @@ impl Step for Control {
 /// Opens the mailbox of this worker.
 async fn open(consumer: &Consumer) -> Result<Mailbox, Error> {
     let topology = consumer.settings.control.mailbox(consumer.hostname());
-    consumer.broker.listen(&topology, &topology.queues[0].name).await
+    consumer.control_broker().listen(&topology, &topology.queues[0].name).await
 }
 
 /// Whether the mailbox is exclusive to another connection or has other options (errors 405 and 406). It may
@@ -109,7 +109,7 @@ async fn wait_and_answer(consumer: &Arc<Consumer>, commands: &Commands) {
                 return answer(consumer, commands, mailbox).await;
             }
             Err(error) if is_taken(&error) => {}
-            Err(error) => return consumer.broker.reporter().report(error),
+            Err(error) => return consumer.control_broker().reporter().report(error),
         }
     }
 }

@@ -10,7 +10,7 @@ use chrono::Utc;
 use crate::acks::AckHistory;
 use crate::canvas::Chords;
 use crate::cluster_traffic::ClusterTraffic;
-use crate::connection::{BrokerConnection, Disconnects};
+use crate::connection::BrokerConnection;
 use crate::consumer::{Cluster, ConsumedQueues, Consumer};
 use crate::counters::Counters;
 use crate::events::{Dispatcher, DispatcherSettings, Observer};
@@ -53,7 +53,7 @@ struct Shared {
 
 impl Assembly {
     /// Creates all components. The executor starts now.
-    pub(super) fn assemble(mut self, acknowledged: AckHistory) -> (Consumer, Disconnects) {
+    pub(super) fn assemble(mut self, acknowledged: AckHistory) -> Consumer {
         self.log_missing_features();
         self.suit_control_broker();
         let settings = Arc::new(self.settings.clone());
@@ -62,16 +62,16 @@ impl Assembly {
         let events = Arc::new(self.dispatcher(&traffic));
         let shared = Shared { settings: settings.clone(), revokes: revokes.clone(), events: events.clone() };
         let pool = self.pool(&shared, &acknowledged);
-        let (broker, disconnects) =
-            BrokerConnection::new(self.transport, self.producer.control_transport().cloned());
+        let connection = |transport| Arc::new(BrokerConnection::new(transport));
         let heart = Heart::new(
             settings.heartbeat_interval.as_secs_f64(),
             Utc::now().timestamp_millis().unsigned_abs(),
         );
-        let consumer = Consumer {
+        Consumer {
             lifecycle: Arc::<Lifecycle>::default(),
             shutdown: self.shutdown,
-            broker,
+            broker: connection(self.transport),
+            second_broker: self.producer.control_transport().cloned().map(connection),
             queues: Arc::new(ConsumedQueues::new(settings.task_queues())),
             pool,
             tasks: Arc::new(task_entries(&self.registry, &settings)),
@@ -88,8 +88,7 @@ impl Assembly {
             traffic,
             codec: self.codec,
             settings,
-        };
-        (consumer, disconnects)
+        }
     }
 
     fn log_missing_features(&self) {

@@ -37,7 +37,7 @@ impl Blueprint {
 
     /// Removes the steps that this worker does not have.
     pub(super) fn include(&mut self, consumer: &Consumer) {
-        let transport = consumer.broker.control_transport().name();
+        let transport = consumer.control_broker().transport.name();
         self.0.retain(|step| {
             let compatible = step.compatible_transports().is_none_or(|names| names.contains(&transport));
             let include = if compatible {
@@ -52,6 +52,20 @@ impl Blueprint {
         });
     }
 
+    /// Replaces the steps with these labels by one step, at the place of the first. `group` creates it from a
+    /// blueprint of `first` and these steps. Nothing changes if there are none.
+    pub(super) fn group(
+        &mut self,
+        labels: &[&str],
+        first: Box<dyn Step>,
+        group: impl FnOnce(Blueprint) -> Box<dyn Step>,
+    ) {
+        let Some(place) = self.0.iter().position(|step| labels.contains(&step.label())) else { return };
+        let members = self.0.extract_if(.., |step| labels.contains(&step.label()));
+        let group = group(Blueprint(std::iter::once(first).chain(members).collect()));
+        self.0.insert(place, group);
+    }
+
     /// The graph in the language of `dot`.
     pub(super) fn dot(&self) -> String {
         let mut dot = "digraph bootsteps {\n  rankdir=LR;\n".to_owned();
@@ -64,8 +78,12 @@ impl Blueprint {
         dot + "}\n"
     }
 
-    /// Starts all steps in order. If one fails, all are stopped again.
-    pub(super) async fn start(&mut self, consumer: &Arc<Consumer>) -> Result<(), Error> {
+    /// Starts all steps in order, and reports each state to `enter`. If one fails, all are stopped again.
+    pub(super) async fn start(
+        &mut self,
+        consumer: &Arc<Consumer>,
+        enter: impl Fn(State),
+    ) -> Result<(), Error> {
         for index in 0..self.0.len() {
             let step = &mut self.0[index];
             let state = match step.label() {
@@ -74,7 +92,7 @@ impl Blueprint {
                 _ if step.precedes() == Some(Connect::LABEL) => State::Connecting,
                 label => State::Starting(label),
             };
-            consumer.lifecycle.enter(state);
+            enter(state);
             tracing::debug!("| Consumer: Starting {}", step.label());
             if let Err(error) = step.start(consumer).await {
                 self.stop().await;

@@ -3,27 +3,33 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use celeriac_broker::{Connection, Error, Transport};
-use futures_util::future::{join_all, select_all};
+use celeriac_broker::{Connection, Error};
 use tokio::task::JoinHandle;
 
+use crate::connection::BrokerConnection;
 use crate::consumer::Consumer;
 use crate::step::Step;
 
-/// Opens the connection, and one to the broker of `celeriac_control_url`. Reports the loss of either.
+/// Opens a connection, by default to the broker of the tasks, and reports its loss.
 #[derive(Default)]
 pub(super) struct Connect {
+    is_for_control: bool,
     open: Option<Open>,
 }
 
 struct Open {
-    consumer: Arc<Consumer>,
-    connections: Vec<Arc<dyn Connection>>,
+    broker: Arc<BrokerConnection>,
+    connection: Arc<dyn Connection>,
     watch: JoinHandle<()>,
 }
 
 impl Connect {
     pub(super) const LABEL: &str = "Connection";
+
+    /// Connects to the broker of `celeriac_control_url`.
+    pub(super) fn for_control() -> Self {
+        Connect { is_for_control: true, open: None }
+    }
 }
 
 #[async_trait]
@@ -33,40 +39,24 @@ impl Step for Connect {
     }
 
     async fn start(&mut self, consumer: &Arc<Consumer>) -> Result<(), Error> {
-        let connection = connect(&*consumer.broker.transport).await?;
-        let second = match &consumer.broker.second_transport {
-            Some(transport) => match connect(&**transport).await {
-                Ok(second) => Some(second),
-                Err(error) => {
-                    connection.close().await;
-                    return Err(error);
-                }
-            },
-            None => None,
-        };
-        consumer.requests.acknowledged.reconnected();
-        consumer.broker.replace(connection.clone(), second.clone());
-        let connections: Vec<_> = [connection].into_iter().chain(second).collect();
-        let (watched, reporter) = (connections.clone(), consumer.broker.reporter());
-        let watch = tokio::spawn(async move {
-            let closed: Vec<_> = watched.iter().map(|connection| connection.closed()).collect();
-            reporter.report(select_all(closed).await.0);
-        });
-        self.open = Some(Open { consumer: consumer.clone(), connections, watch });
+        let broker = if self.is_for_control { consumer.control_broker() } else { &consumer.broker };
+        let connection = broker.transport.connect().await?;
+        tracing::info!("Connected to {}", broker.transport.display_url());
+        if !self.is_for_control {
+            consumer.requests.acknowledged.reconnected();
+        }
+        broker.replace(connection.clone());
+        let (watched, reporter) = (connection.clone(), broker.reporter());
+        let watch = tokio::spawn(async move { reporter.report(watched.closed().await) });
+        self.open = Some(Open { broker: broker.clone(), connection, watch });
         Ok(())
     }
 
     async fn stop(&mut self) {
-        if let Some(Open { consumer, connections, watch }) = self.open.take() {
+        if let Some(Open { broker, connection, watch }) = self.open.take() {
             watch.abort();
-            consumer.broker.close_mailboxes().await;
-            join_all(connections.iter().map(|connection| connection.close())).await;
+            broker.close_mailboxes().await;
+            connection.close().await;
         }
     }
-}
-
-async fn connect(transport: &dyn Transport) -> Result<Arc<dyn Connection>, Error> {
-    let connection = transport.connect().await?;
-    tracing::info!("Connected to {}", transport.display_url());
-    Ok(connection)
 }

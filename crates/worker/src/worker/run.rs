@@ -8,7 +8,6 @@ use celeriac_broker::Error;
 
 use super::blueprint::Blueprint;
 use crate::backoff::{self, Reconnect};
-use crate::connection::Disconnects;
 use crate::consumer::Consumer;
 use crate::error::WorkerError;
 use crate::execute::Executor;
@@ -20,13 +19,9 @@ const STORE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Consumes until a shutdown is requested or an error makes a retry useless, then drains and stops. Logs
 /// states that take long.
-pub(super) async fn run(
-    consumer: &Arc<Consumer>,
-    blueprint: &mut Blueprint,
-    disconnects: &mut Disconnects,
-) -> Result<(), WorkerError> {
+pub(super) async fn run(consumer: &Arc<Consumer>, blueprint: &mut Blueprint) -> Result<(), WorkerError> {
     let running = async {
-        let outcome = consume(consumer, blueprint, disconnects).await;
+        let outcome = consume(consumer, blueprint).await;
         if outcome.is_err() {
             // Tasks that wait for the broker would wait forever.
             consumer.shutdown.request(Shutdown::Cold);
@@ -45,11 +40,7 @@ pub(super) async fn run(
 }
 
 /// Keeps the steps running until a shutdown is requested.
-async fn consume(
-    consumer: &Arc<Consumer>,
-    blueprint: &mut Blueprint,
-    disconnects: &mut Disconnects,
-) -> Result<(), WorkerError> {
+async fn consume(consumer: &Arc<Consumer>, blueprint: &mut Blueprint) -> Result<(), WorkerError> {
     let shutdown = &consumer.shutdown;
     let mut was_ready = false;
     loop {
@@ -60,7 +51,7 @@ async fn consume(
         consumer.lifecycle.enter(State::Consuming);
         was_ready = true;
         let error = tokio::select! {
-            error = consumer.broker.lost(disconnects) => error,
+            error = consumer.broker.lost() => error,
             () = shutdown.reached(Shutdown::Warm) => return Ok(()),
         };
         consumer.lifecycle.enter(State::Connecting);
@@ -78,15 +69,14 @@ async fn consume(
 /// Starts the steps, again and again until that succeeds (`celery/worker/consumer/consumer.py`, `connect`).
 async fn start(consumer: &Arc<Consumer>, blueprint: &mut Blueprint, was_ready: bool) -> Result<(), Error> {
     let settings = &consumer.settings;
-    let mut reconnect =
-        Reconnect::new(consumer.broker.transport.clone()).and(consumer.broker.second_transport.clone());
+    let mut reconnect = Reconnect::new(consumer.broker.transport.clone());
     let mut tries = 0;
     consumer.broker.set_broker_was_down(false);
     if was_ready {
         backoff::spread().await;
     }
     loop {
-        let error = match blueprint.start(consumer).await {
+        let error = match blueprint.start(consumer, |state| consumer.lifecycle.enter(state)).await {
             Ok(()) => return Ok(()),
             Err(error) => error,
         };

@@ -10,6 +10,11 @@ app.conf.broker_transport_options = {"wait_time_seconds": 1, "queue_name_prefix"
 app.conf.broker_transport_options["client-config"] = {"read_timeout": 100}
 with open("settings.py") as settings:
     exec(settings.read(), {"conf": app.conf, "options": app.conf.broker_transport_options})
+if url := app.conf.get("celeriac_control_url"):
+    # The recipe of `docs/brokers.md`.
+    second = Celery(set_as_current=False)
+    second.conf.broker_read_url = second.conf.broker_write_url = url
+    app.control, app.events = second.control, second.events
 
 
 def record(line):
@@ -25,6 +30,8 @@ def add(x, y):
 
 @app.task(bind=True, acks_late=True)
 def hold(self):
+    if url:
+        self.send_event("task-holding")
     record(self.request.hostname)
     while not os.path.exists("release"):
         time.sleep(0.05)

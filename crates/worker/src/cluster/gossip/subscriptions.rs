@@ -116,7 +116,7 @@ impl Subscriptions {
         let (number, streams) = (self.last, self.streams);
         let (consumer, received) = (self.consumer.clone(), self.received.clone());
         self.tasks.spawn(async move {
-            let reporter = consumer.broker.reporter();
+            let reporter = consumer.control_broker().reporter();
             let opened = match key {
                 Some(key) => subscribe_to_key(&consumer, key).await,
                 None => subscribe_to_events(&consumer, streams).await,
@@ -143,7 +143,7 @@ impl Subscriptions {
 
 async fn subscribe_to_key(consumer: &Consumer, key: Key) -> Result<Mailbox, Error> {
     let topology = consumer.settings.events.cluster_box(&Uuid::new_v4().to_string(), &[key]);
-    consumer.broker.listen(&topology, &topology.queues[0].name).await
+    consumer.control_broker().listen(&topology, &topology.queues[0].name).await
 }
 
 async fn subscribe_to_events(consumer: &Consumer, streams: bool) -> Result<Mailbox, Error> {
@@ -157,13 +157,13 @@ async fn subscribe_to_events(consumer: &Consumer, streams: bool) -> Result<Mailb
         }
     }
     let topology = events.heartbeats(&Uuid::new_v4().to_string());
-    consumer.broker.listen(&topology, &topology.queues[0].name).await
+    consumer.control_broker().listen(&topology, &topology.queues[0].name).await
 }
 
 async fn subscribe_to_stream(consumer: &Consumer, topology: &Topology) -> Result<Mailbox, Error> {
     let subscription =
         Subscription { offset: Some(Offset::Ago(REPLAY)), ..Subscription::new(&topology.queues[0].name) };
-    consumer.broker.subscribe(topology, subscription).await
+    consumer.control_broker().subscribe(topology, subscription).await
 }
 
 /// Forwards the messages of a mailbox until it is closed.

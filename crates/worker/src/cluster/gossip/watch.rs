@@ -61,10 +61,11 @@ pub(super) async fn open(consumer: &Arc<Consumer>, streams: bool) -> Result<Resu
 
 /// Opens a mailbox, and checks whether the broker accepts messages on the cluster exchange.
 async fn probe(consumer: &Consumer) -> Result<Result<Mailbox, Refusal>, Error> {
-    let mailbox = match consumer.cluster.open_mailbox(&consumer.broker, &consumer.settings.events).await {
-        Err(error) if is_refused(&error) => return Ok(Err(Refusal::new("declared", error))),
-        opened => opened?,
-    };
+    let mailbox =
+        match consumer.cluster.open_mailbox(consumer.control_broker(), &consumer.settings.events).await {
+            Err(error) if is_refused(&error) => return Ok(Err(Refusal::new("declared", error))),
+            opened => opened?,
+        };
     let exchange = consumer.settings.events.cluster();
     let nobody = random_node();
     let question = Message::Probe { node: nobody };

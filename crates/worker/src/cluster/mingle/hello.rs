@@ -54,7 +54,7 @@ pub(super) async fn send_hello(
     let settings = &consumer.settings.control;
     let (oid, ticket) = (Uuid::new_v4().to_string(), Uuid::new_v4().to_string());
     let reply_box = settings.reply_box(&oid);
-    let mut mailbox = consumer.broker.listen(&reply_box, &reply_box.queues[0].name).await?;
+    let mut mailbox = consumer.control_broker().listen(&reply_box, &reply_box.queues[0].name).await?;
     // A broker that is short of memory blocks or refuses publishers. This must not prevent the worker from
     // consuming.
     let published = timeout(TIMEOUT, publish_hello(consumer, &oid, &ticket, watched)).await;

@@ -64,10 +64,11 @@ struct Talk<'a> {
 /// start at once. With `again`, after the broker was unavailable, it does not wait for late answers.
 pub(super) async fn ask(consumer: &Arc<Consumer>, again: bool) -> Result<Found, Error> {
     let begun = Instant::now();
-    let mailbox = match consumer.cluster.open_mailbox(&consumer.broker, &consumer.settings.events).await {
-        Err(error) if is_refused(&error) => return Ok(Found::Refused),
-        opened => opened?,
-    };
+    let mailbox =
+        match consumer.cluster.open_mailbox(consumer.control_broker(), &consumer.settings.events).await {
+            Err(error) if is_refused(&error) => return Ok(Found::Refused),
+            opened => opened?,
+        };
     let is_busy = begun.elapsed() > BUSY;
     let (exchange, question) = {
         let revoked = consumer.revokes.ids();
