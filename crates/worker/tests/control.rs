@@ -236,7 +236,7 @@ async fn a_command_that_hangs_is_aborted() {
 }
 
 #[tokio::test]
-async fn only_the_addressed_workers_answer_and_only_in_time() {
+async fn only_the_addressed_workers_answer_whatever_the_clock_of_the_client() {
     let rig = rig();
     let worker = rig.start();
     let mut client = Client::open(&rig).await;
@@ -250,7 +250,7 @@ async fn only_the_addressed_workers_answer_and_only_in_time() {
         (None, by("pcre", "cel.ry@"), None, true),
         (None, by("pcre", "["), None, false),
         (None, by("nonsense", "celery@*"), None, false),
-        (None, (None, None), Some(1.0), false),
+        (None, (None, None), Some(1.0), true),
         (None, (None, None), Some(0.0), true),
         (None, (None, None), Some(4e9), true),
     ] {

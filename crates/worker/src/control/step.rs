@@ -124,13 +124,8 @@ async fn answer(consumer: &Arc<Consumer>, commands: &Commands, mut mailbox: Mail
     }
 }
 
-/// Carries out a request if it is for this worker and has not expired, and sends an answer if one is wanted.
+/// Carries out a request if it is for this worker, and sends an answer if one is wanted.
 async fn handle(consumer: &Arc<Consumer>, commands: &Commands, delivery: Delivery) {
-    let headers = &delivery.message.headers;
-    if headers.get("expires").and_then(Value::as_f64).is_some_and(|expires| expires > 0.0 && now() > expires)
-    {
-        return;
-    }
     consumer.settings.control.hear(&delivery.message);
     // As in Celery, the clock of clients is ignored.
     consumer.clock().forward();
@@ -150,7 +145,8 @@ async fn handle(consumer: &Arc<Consumer>, commands: &Commands, delivery: Deliver
     tracing::debug!("pidbox received method {} [ticket:{shown}]", cut(&method));
     // Only some workers answer a `hello`. An answer has all revoked ids, which is too expensive if nobody
     // needs it.
-    let is_unanswered = method == "hello" && destination.is_none() && !answers_hello(consumer, &arguments);
+    let is_unanswered = method == "hello"
+        && (has_expired(&delivery.message) || destination.is_none() && !answers_hello(consumer, &arguments));
     let outcome = if is_unanswered && !commands.is_own(&method) {
         inspect::learn_from_hello(consumer, &arguments).map(|()| Value::Null)
     } else {
@@ -165,6 +161,16 @@ async fn handle(consumer: &Arc<Consumer>, commands: &Commands, delivery: Deliver
     if let Some(reply_to) = reply_to.filter(|_| !is_unanswered && method != "shutdown") {
         reply(consumer, &reply_to, ticket, outcome, foreign).await;
     }
+}
+
+/// Whether the sender has stopped waiting for answers, if its clock agrees with this one. The request is still
+/// carried out, as in kombu: by default this is only a second after it was sent.
+fn has_expired(request: &Message) -> bool {
+    request
+        .headers
+        .get("expires")
+        .and_then(Value::as_f64)
+        .is_some_and(|expires| expires > 0.0 && now() > expires)
 }
 
 /// Whether this worker answers a `hello` that is addressed to all.
