@@ -44,7 +44,7 @@ const FAR: u64 = 1_000_000;
 fn unhurried(vhost: &Vhost, name: &str) -> Process {
     eventually(DEADLINE, "a broker that is not busy", || {
         let worker = ours(vhost, name, &[]);
-        (!worker.log().contains("mingle: the broker is busy")).then_some(worker)
+        worker.log().contains("mingle: sync complete").then_some(worker)
     })
 }
 
@@ -73,7 +73,14 @@ fn ours_comes_first() {
     assert!(rs.log().contains("mingle: all alone"), "{}", rs.log());
     python(&vhost, REVOKE);
     set_clock(&vhost, "rs");
-    let py = theirs(&vhost, "py", &[]);
+    let py = eventually(DEADLINE, "an answer within Celery's time for mingle", || {
+        let py = theirs(&vhost, "py", &[]);
+        if py.log().contains("mingle: sync complete") {
+            return Some(py);
+        }
+        py.stop();
+        None
+    });
     py.process().wait_for_line("mingle: sync with 1 nodes", DEADLINE);
     rs.wait_for_line("sync with py@test", DEADLINE);
     assert_eq!(revoked(&vhost, "py"), r#"{"py@test": ["r1"]}"#);

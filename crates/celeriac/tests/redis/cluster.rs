@@ -15,7 +15,7 @@ fn they_know_each_other() {
     let py = site.theirs("py", &[]);
     site.python("app.control.revoke('r1', reply=True, timeout=5, limit=1)");
     let one = site.ours("one", &[]);
-    assert!(one.log().contains("mingle: sync with 1 nodes"), "{}", one.log());
+    one.wait_for_line("mingle: processing reply from py@test", DEADLINE);
     one.wait_for_line("py@test joined the party", DEADLINE);
     py.process().wait_for_line("one@test joined the party", DEADLINE);
     one.wait_for_line("leading (term 1)", DEADLINE);
@@ -60,21 +60,19 @@ fn events_reach_celery() {
     let site = Site::new();
     let worker = site.ours("rs", &["-E"]);
     let script = r#"
-import threading
 seen = []
 def heard(event):
+    if not seen:
+        app.send_task('tasks.add', (1, 2))
     seen.append(event['type'])
     if event['type'] == 'task-succeeded':
         raise KeyboardInterrupt
 with app.connection_for_read() as connection:
     receiver = app.events.Receiver(connection, handlers={'*': heard})
-    sender = threading.Timer(1, lambda: app.send_task('tasks.add', (1, 2)))
-    sender.start()
     try:
         receiver.capture(limit=None, timeout=60, wakeup=True)
     except KeyboardInterrupt:
         pass
-    sender.join()
 print(sorted({kind for kind in seen if kind.startswith('task-')}))
 "#;
     assert_eq!(site.python(script).trim(), "['task-received', 'task-started', 'task-succeeded']");

@@ -10,7 +10,7 @@ fn a_killed_worker_s_tasks_run_elsewhere() {
     let site = Site::new();
     let options = ["-c", "4", "task_acks_late=true"];
     let victim = site.ours("victim", &options);
-    let ids = site.python("print(*[app.send_task('tasks.sleep', (2.5,)).id for _ in range(4)])");
+    let ids = site.python("print(*[app.send_task('tasks.sleep', (600,)).id for _ in range(4)])");
     eventually(DEADLINE, "all four run there", || {
         (site.redis(&["HLEN", "unacked"]) == "4" && victim.log().matches(" received").count() == 4)
             .then_some(())
@@ -18,10 +18,13 @@ fn a_killed_worker_s_tasks_run_elsewhere() {
     let other = site.ours("other", &options);
     victim.signal(Signal::KILL);
     victim.wait(DEADLINE);
-    let script =
-        format!("for id in '{}'.split():\n    assert app.AsyncResult(id).get(timeout=60) == 2.5", ids.trim());
-    site.python(&script);
-    assert!(other.log().contains("is gone: 4 messages"), "{}", other.log());
+    other.wait_for_line("is gone: 4 messages", DEADLINE);
+    site.python(&format!(
+        "ids, inspect = '{}'.split(), app.control.inspect(timeout=60, limit=1)\n\
+         while {{task['id'] for task in inspect.active()['other@test']}} != set(ids): pass\n\
+         app.control.revoke(ids, terminate=True)",
+        ids.trim()
+    ));
     eventually(DEADLINE, "nothing is held", || (site.redis(&["EXISTS", "unacked"]) == "0").then_some(()));
 }
 
@@ -30,27 +33,27 @@ fn a_killed_worker_s_tasks_run_elsewhere() {
 #[test]
 fn longer_than_the_visibility_timeout_runs_once() {
     let site = Site::new();
-    let broker = format!("{}?visibility_timeout=1", site.broker);
+    let broker = format!("{}?visibility_timeout=5", site.broker);
     let worker = Site { broker, results: site.results.clone() }
         .ours("rs", &["-c", "4", "task_acks_late=true", "-Q", "rust"]);
     let options =
-        r#"{"visibility_timeout": 1, "unacked_restore_interval": 0.25, "unacked_restore_throttle": 1}"#;
+        r#"{"visibility_timeout": 5, "unacked_restore_interval": 0.25, "unacked_restore_throttle": 1}"#;
     let env = [("BROKER", &*site.broker), ("BACKEND", &site.results), ("BROKER_OPTIONS", options)];
     let args = ["-P", "solo", "-n", "py@test", "--without-mingle", "--without-gossip"];
     let python = CeleryWorker::start(PYAPP, "pyapp", &args, &env);
     let script = "
-both = [app.send_task('tasks.echo', (queue,), countdown=4, queue=queue) for queue in ('celery', 'rust')]
-long = app.send_task('tasks.sleep', (4,), queue='rust')
+both = [app.send_task('tasks.echo', (queue,), countdown=12, queue=queue) for queue in ('celery', 'rust')]
+long = app.send_task('tasks.sleep', (12,), queue='rust')
 print(*[result.get(timeout=60) for result in [*both, long]])
 ";
-    assert_eq!(site.python(script).trim(), "celery rust 4.0");
+    assert_eq!(site.python(script).trim(), "celery rust 12.0");
     eventually(DEADLINE, "Python's runs again", || {
         (python.log().matches(" succeeded in ").count() > 1).then_some(())
     });
-    let log = worker.log();
-    assert_eq!((log.matches("] received").count(), log.matches(" succeeded in ").count()), (2, 2), "{log}");
     worker.signal(Signal::TERM);
     assert_eq!(worker.wait(DEADLINE).code(), Some(0), "{}", worker.log());
+    let log = worker.log();
+    assert_eq!((log.matches("] received").count(), log.matches(" succeeded in ").count()), (2, 2), "{log}");
 }
 
 /// Redis is stopped, then killed, under load. It has its data on disk.

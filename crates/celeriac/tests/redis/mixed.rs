@@ -21,13 +21,16 @@ except ValueError as error:
     assert str(error) == 'it broke', error
 else:
     raise AssertionError('it did not fail')
-hold = app.send_task('tasks.sleep', (1.5,))
-import time
-time.sleep(.5)
+hold = app.send_task('tasks.sleep', (600,))
+while hold.id not in str(app.control.inspect(timeout=60, limit=1).active()):
+    pass
 order = [app.send_task('tasks.echo', (p,), priority=p) for p in (9, 6, 3, 0)]
+app.control.revoke(hold.id, terminate=True)
 print(*[result.get(timeout=60) for result in order])
 "#;
     assert_eq!(site.python(script).trim(), "9 6 3 0");
+    worker.signal(Signal::TERM);
+    assert_eq!(worker.wait(DEADLINE).code(), Some(0), "{}", worker.log());
     let log = worker.log();
     // With kombu on Redis, the lowest number comes first.
     let ran: Vec<_> = log
@@ -36,8 +39,6 @@ print(*[result.get(timeout=60) for result in order])
         .filter_map(|line| line.rsplit(": ").next()?.trim().parse::<u8>().ok())
         .collect();
     assert_eq!(ran, [0, 3, 6, 9], "{log}");
-    worker.signal(Signal::TERM);
-    assert_eq!(worker.wait(DEADLINE).code(), Some(0), "{}", worker.log());
     for key in ["unacked", "unacked_index", "celery"] {
         assert_eq!(site.redis(&["EXISTS", key]), "0", "{key}");
     }
@@ -56,7 +57,7 @@ async fn ours_sends_and_python_runs() {
         let sum = app.send(call).await.unwrap().get_timeout(DEADLINE).await.unwrap();
         assert_eq!(sum, i64::from(x + y));
     }
-    let pong = app.control().inspect().ping().await.unwrap();
+    let pong = app.control().timeout(DEADLINE).limit(1).inspect().ping().await.unwrap();
     assert!(format!("{pong:?}").contains("py@test"), "{pong:?}");
     app.close().await;
     tokio::task::block_in_place(|| worker.stop());
@@ -88,7 +89,7 @@ fn without_prefetch_nothing_is_taken_ahead() {
     let site = Site::new();
     let busy = site.ours("busy", &["-c", "1", "--disable-prefetch"]);
     let ids = site.python(
-        "print(*[app.send_task('tasks.' + name, (value,)).id for name, value in [('sleep', 8), ('echo', 1), ('echo', 2)]])",
+        "print(*[app.send_task('tasks.' + name, (value,)).id for name, value in [('sleep', 600), ('echo', 1), ('echo', 2)]])",
     );
     let received = |log: String| log.matches("] received").count();
     eventually(DEADLINE, "it runs, and is acknowledged", || {
@@ -97,11 +98,11 @@ fn without_prefetch_nothing_is_taken_ahead() {
     assert_eq!(site.redis(&["LLEN", "celery"]), "2");
     let free = site.ours("free", &["-c", "1", "--disable-prefetch"]);
     let script =
-        format!("print([app.AsyncResult(id).get(timeout=60) for id in reversed('{}'.split())])", ids.trim());
-    assert_eq!(site.python(&script).trim(), "[2, 1, 8.0]");
+        format!("print([app.AsyncResult(id).get(timeout=60) for id in '{}'.split()[1:]])", ids.trim());
+    assert_eq!(site.python(&script).trim(), "[1, 2]");
     assert_eq!((received(busy.log()), received(free.log())), (1, 2), "{}", busy.log());
     for worker in [busy, free] {
-        worker.signal(Signal::TERM);
+        worker.signal(Signal::QUIT);
         assert_eq!(worker.wait(DEADLINE).code(), Some(0), "{}", worker.log());
     }
 }

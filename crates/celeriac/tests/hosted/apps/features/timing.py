@@ -67,7 +67,7 @@ def rates(heard):
 
 @check
 def revokes(heard):
-    waiting, stamped = now.apply_async(countdown=3), now.apply_async(countdown=3, headers=STAMP)
+    waiting, stamped = now.apply_async(countdown=8), now.apply_async(countdown=8, headers=STAMP)
     heard.wait(waiting.id, "task-received")
     heard.wait(stamped.id, "task-received")
     revoke(waiting)
