@@ -39,14 +39,15 @@ impl Ledger {
                 self.sources.iter_mut().filter(|(_, source)| !source.waiting.is_empty() && fits(source));
             let (key, source) =
                 ready.min_by_key(|(_, source)| source.waiting.front().map(|(since, _)| *since))?;
-            let (since, Leased { id, receipt, envelope }) = source.waiting.pop_front()?;
+            let (since, message) = source.waiting.pop_front()?;
+            let Some(Leased { id, receipt, envelope }) = source.unless_repeated(message, since) else {
+                continue;
+            };
             let tag = self.last_tag + 1;
             if source.no_ack {
                 source.outbox.push(Change::Delete, receipt);
-            } else if source.leases.insert(id.clone(), Lease { receipt, since }).is_some() {
-                // Two copies of one message were waiting.
-                continue;
             } else {
+                source.leases.insert(id.clone(), Lease { receipt, since });
                 source.slots += 1;
                 self.slots.insert(tag, Slot { source: *key, message_id: Some(id) });
             }

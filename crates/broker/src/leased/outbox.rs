@@ -67,8 +67,10 @@ impl Outbox {
         !BY_URGENCY.into_iter().any(|change| self.has(change))
     }
 
-    /// Whether the broker settles more slowly than it delivers. Receiving then pauses.
+    /// Whether the broker settles more slowly than it delivers. Receiving then pauses. Extensions do not count:
+    /// they come in rounds, and there is at most one for each lease.
     pub fn is_behind(&self, limits: &QueueLimits) -> bool {
-        self.receipts.iter().map(VecDeque::len).sum::<usize>() > limits.settle_batch * limits.settlers
+        let waiting: usize = self.receipts.iter().map(VecDeque::len).sum();
+        waiting - self.receipts[Change::Extend as usize].len() > limits.settle_batch * limits.settlers
     }
 }

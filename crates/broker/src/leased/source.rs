@@ -111,16 +111,25 @@ impl Source {
             demand.supplied += messages.len();
         }
         for message in messages {
-            match self.leases.get_mut(&message.id) {
-                // The broker repeats a message that is still held: only the newest receipt is sure to work.
-                Some(lease) => *lease = Lease { receipt: message.receipt, since: now },
-                None if self.deleted.contains(&message.id) => {
-                    self.outbox.push(Change::Delete, message.receipt)
-                }
-                None if self.is_subscribed => self.waiting.push_back((now, message)),
-                None => self.outbox.push(Change::Release, message.receipt),
+            match self.unless_repeated(message, now) {
+                Some(message) if self.is_subscribed => self.waiting.push_back((now, message)),
+                Some(message) => self.outbox.push(Change::Release, message.receipt),
+                None => {}
             }
         }
+    }
+
+    /// Returns the message, unless it is a copy of one that is held or was just deleted. A waiting message becomes
+    /// such a copy when one before it is delivered.
+    pub fn unless_repeated(&mut self, message: Leased, since: Instant) -> Option<Leased> {
+        match self.leases.get_mut(&message.id) {
+            // Only the newest receipt is sure to work.
+            Some(lease) if lease.since > since => {}
+            Some(lease) => *lease = Lease { receipt: message.receipt, since },
+            None if self.deleted.contains(&message.id) => self.outbox.push(Change::Delete, message.receipt),
+            None => return Some(message),
+        }
+        None
     }
 
     pub fn unsubscribe(&mut self) {
@@ -173,8 +182,10 @@ impl Source {
         for demand in self.demands.values() {
             demand.withdraw.send_replace(true);
         }
-        for (_, message) in self.waiting.drain(..) {
-            self.outbox.push(Change::Release, message.receipt);
+        while let Some((since, message)) = self.waiting.pop_front() {
+            if let Some(message) = self.unless_repeated(message, since) {
+                self.outbox.push(Change::Release, message.receipt);
+            }
         }
     }
 }

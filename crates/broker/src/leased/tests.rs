@@ -125,6 +125,18 @@ async fn a_repeated_message_is_delivered_once() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_copy_that_waits_for_a_slot_is_neither_delivered_nor_released() {
+    for (seconds, expected) in [(0, "delete a1 a2"), (5, "delete a2")] {
+        let scene = Scene::new(1).await;
+        scene.supply("a1 a2").await;
+        assert_eq!(scene.calls_within(seconds).await, "");
+        scene.session.settle(&[Settlement::Ack(1)]).await.unwrap();
+        assert_eq!(scene.calls_within(1).await, expected);
+        assert_eq!(scene.inbox.len(), 1);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn closing_sends_settlements_and_releases_what_still_arrives() {
     let scene = Scene::new(5).await;
     scene.supply("a1 b1").await;
