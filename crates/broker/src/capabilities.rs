@@ -66,6 +66,8 @@ pub enum StandardFeature {
     SelectivePurge,
     /// A message may have 10 MiB. Without this, it is [`Error::TooLarge`](crate::Error::TooLarge).
     LargeMessages,
+    /// The broker stores bindings. Without this, an exchange only knows those that the sender has declared.
+    StoredBindings,
 }
 
 impl StandardFeature {
@@ -81,5 +83,6 @@ impl StandardFeature {
         (Self::QueueLengths, "queue lengths"),
         (Self::SelectivePurge, "purging without held messages"),
         (Self::LargeMessages, "large messages"),
+        (Self::StoredBindings, "stored bindings"),
     ];
 }

@@ -57,7 +57,7 @@ impl Transport for PubsubTransport {
     }
 
     fn supports(&self, feature: StandardFeature) -> bool {
-        feature == StandardFeature::Broadcast
+        matches!(feature, StandardFeature::Broadcast | StandardFeature::StoredBindings)
     }
 
     async fn connect(&self) -> Result<Arc<dyn Connection>, Error> {

@@ -32,6 +32,7 @@ impl Pointer {
     }
 }
 
+#[derive(Clone)]
 pub(crate) struct Bucket {
     pub name: String,
     pub s3: Service,

@@ -122,6 +122,13 @@ impl Connection for SqsConnection {
         let Address { exchange, routing_key, mandatory } = address.clone();
         let envelope = Envelope { message, exchange, routing_key, ..Envelope::default() };
         let names = self.routes.lock().await.queues(address)?;
+        if names.is_empty() && !mandatory {
+            tracing::warn!(
+                "A message is dropped: no queue of this program is bound to the exchange {:?} by the key {:?}",
+                address.exchange,
+                address.routing_key
+            );
+        }
         let mut published = if mandatory { Published::Returned } else { Published::Accepted };
         for name in names {
             let envelope = Envelope { delivery_tag: Uuid::new_v4().to_string(), ..envelope.clone() };

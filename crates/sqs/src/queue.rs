@@ -14,6 +14,7 @@ use crate::limits::MAX_BATCH;
 use crate::options::Options;
 use crate::service::Service;
 
+#[derive(Clone)]
 pub(crate) struct SqsQueue {
     /// Its name in SQS.
     pub name: String,

@@ -30,10 +30,14 @@ const OUTAGE: Duration = Duration::from_secs(60);
 const PAUSE: Duration = Duration::from_secs(1);
 /// The most downloads from S3 at a time, for each queue.
 const DOWNLOADS: usize = 16;
+/// The least time for an attempt to settle messages, however short their lease is.
+const MIN_SETTLE_TIMEOUT: Duration = Duration::from_secs(5);
 const CHANGE_VISIBILITY: &str = "ChangeMessageVisibilityBatch";
 
 pub(crate) struct Receiver {
     queue: SqsQueue,
+    /// The same queue, with a timeout that leaves time for a second attempt within a lease.
+    settling: SqsQueue,
     downloads: Semaphore,
 }
 
@@ -45,7 +49,9 @@ struct Batch {
 
 impl Receiver {
     pub fn new(queue: SqsQueue) -> Self {
-        Receiver { queue, downloads: Semaphore::new(DOWNLOADS) }
+        let mut settling = queue.clone();
+        settling.sqs.timeout = queue.sqs.timeout.min(MIN_SETTLE_TIMEOUT.max(queue.options.lease / 4));
+        Receiver { queue, settling, downloads: Semaphore::new(DOWNLOADS) }
     }
 
     /// Repeats a request during an outage, as long as leases may still be valid.
@@ -86,7 +92,7 @@ impl Receiver {
             Err(error) => Err(error),
         };
         self.retry(|| async {
-            self.queue.batch(action, entries.clone()).await?.into_iter().map(succeeded).collect()
+            self.settling.batch(action, entries.clone()).await?.into_iter().map(succeeded).collect()
         })
         .await
     }
@@ -137,7 +143,12 @@ impl Receiver {
             .zip(deleted)
             .filter_map(|(receipt, is_deleted)| receipt.object.filter(|_| is_deleted));
         if let Some(bucket) = &self.queue.bucket {
-            join_all(keys.map(|key| async move { bucket.delete(&key).await })).await;
+            let deletions = keys.map(|key| {
+                let bucket = bucket.clone();
+                tokio::spawn(async move { bucket.delete(&key).await })
+            });
+            // Further acknowledgements wait meanwhile, so slow deletions go on in the background.
+            let _ = timeout(self.queue.options.lease / 12, join_all(deletions)).await;
         }
         Ok(())
     }

@@ -72,11 +72,12 @@ impl Sender {
         }
     }
 
+    /// An invalid message is a refusal: another attempt does not help.
     fn error(&self, error: RequestError) -> Error {
-        match self.queue.error(error) {
-            Error::Precondition(reason) => Error::NotAccepted(reason),
+        self.queue.error(match error {
+            RequestError::Invalid(reason) => RequestError::Denied(reason),
             error => error,
-        }
+        })
     }
 }
 

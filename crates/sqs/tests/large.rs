@@ -18,7 +18,9 @@ async fn an_object_stays_until_its_message_is_acknowledged() {
         session.settle(&[settlement(delivery.tag)]).await.unwrap();
         session.close().await;
     }
-    assert_eq!(MOTO.boto("print(s3.list_objects_v2(Bucket='own')['KeyCount'])"), "0");
+    celeriac_testkit::eventually(DEADLINE, "an empty bucket", || {
+        (MOTO.boto("print(s3.list_objects_v2(Bucket='own')['KeyCount'])") == "0").then_some(())
+    });
 }
 
 #[tokio::test]

@@ -79,7 +79,7 @@ fn failure(command: &Command) -> String {
 fn celery_and_celeriac_share_a_queue() {
     let site = Site::new("");
     let _theirs = site.worker(Program::Celery, "theirs@h");
-    let id = output(&site.hello("", "call tasks.add --args [100,1]"));
+    let id = output(&site.hello("", "call tasks.add --args [100,1] --exchange celery --routing-key celery"));
     assert_eq!(site.python(&format!("print(app.AsyncResult('{id}').get(100)); hold.delay()")), "101");
     site.runs(2);
 
@@ -102,7 +102,7 @@ fn celery_and_celeriac_share_a_queue() {
 
 #[test]
 fn a_task_stays_hidden_while_it_runs_and_returns_when_its_worker_dies() {
-    let site = Site::new("options['visibility_timeout'] = 9");
+    let site = Site::new("options['visibility_timeout'] = 15");
     let names = ["first@h", "second@h"];
     let workers = names.map(|name| site.worker(Program::Celeriac, name));
     site.python("hold.delay()");

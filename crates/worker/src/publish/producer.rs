@@ -210,8 +210,26 @@ impl Producer {
         }
         match &route.queue {
             Some(queue) => self.publisher.publish_to(queue, &route.address, message).await,
-            None => self.publisher.publish(&route.address, message).await,
+            None => {
+                self.declare_bindings(&route.address.exchange).await?;
+                self.publisher.publish(&route.address, message).await
+            }
         }
+    }
+
+    /// Declares the known queues of an exchange, where the sender routes messages instead of the broker.
+    async fn declare_bindings(&self, exchange: &str) -> Result<(), Error> {
+        if self.publisher.transport().supports(StandardFeature::StoredBindings) {
+            return Ok(());
+        }
+        let queues = &self.settings.queues;
+        for queue in queues.known.iter().chain([&queues.queue(None)]) {
+            let topology = queue.topology();
+            if topology.bindings.iter().any(|binding| binding.exchange == exchange) {
+                self.publisher.declare(&topology).await?;
+            }
+        }
+        Ok(())
     }
 }
 
