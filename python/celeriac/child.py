@@ -109,7 +109,7 @@ class Jobs:
         page[limits.RUNNING] = token
         page[limits.BEGUN] = self.begun
 
-    def copy_to_page(self):
+    def copy_to_page(self) -> bool:
         """Shows the held answers to the parent, because the next job may hang or crash. Returns whether they fit."""
         data = wire.dumps(("done", tuple(self.answers)))
         end = HELD_START + len(data)

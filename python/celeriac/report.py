@@ -10,6 +10,7 @@ from celery import signals
 from celery.app.defaults import SETTING_KEYS
 from celery.app.utils import HIDDEN_SETTINGS
 from celery.worker.control import Panel
+from kombu import Connection
 from kombu.serialization import prepare_accept_content, registry
 from kombu.utils import json
 
@@ -128,17 +129,32 @@ def connection(conn):
     if is_sqs and conn.hostname is None:
         # kombu shows a missing host as localhost, but it stands for Amazon's endpoint.
         url = "".join(url.rsplit("localhost", 1))
+    options = conn.transport_options
+    if is_sqs:
+        options = sqs_options(conn)
+    elif url.lower().startswith("gcpubsub:"):
+        options = pubsub_options(conn)
     return {
         "transport": conn.transport_cls,
         "url": url,
         "urls": list(conn.alt) or [url],
         "ssl": conn.ssl,
-        "options": sqs_options(conn) if is_sqs else conn.transport_options,
+        "options": options,
         "heartbeat": conn.heartbeat,
         "connect_timeout": conn.connect_timeout,
         "login_method": conn.login_method,
         "failover_strategy": conn._failover_strategy,
     }
+
+
+def pubsub_options(conn: Connection) -> dict:
+    """The options with what Google's client takes from the environment, which the app may have changed."""
+    options = dict(conn.transport_options)
+    variables = {"emulator_host": "PUBSUB_EMULATOR_HOST", "credentials_file": "GOOGLE_APPLICATION_CREDENTIALS"}
+    for name, variable in variables.items():
+        options[f"{name} (use {variable})"] = options.get(name)
+        options[name] = os.environ.get(variable) or None
+    return options
 
 
 def sqs_options(conn):

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use celeriac_broker::Error;
 use futures_util::Stream;
-use gcp_auth::TokenProvider;
+use gcp_auth::{CustomServiceAccount, TokenProvider};
 use http::uri::PathAndQuery;
 use prost::Message;
 use tokio::time::{Instant, sleep, timeout};
@@ -22,7 +22,7 @@ use crate::options::Options;
 const SCOPES: &[&str] = &["https://www.googleapis.com/auth/pubsub"];
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Creating a subscription can take many seconds.
-const CALL_TIMEOUT: Duration = Duration::from_secs(30);
+pub const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 /// The service sends at most 10 MB in a response. The emulator has no limit.
@@ -48,7 +48,10 @@ impl Client {
             let tls = ClientTlsConfig::new().with_native_roots();
             endpoint = endpoint.tls_config(tls).map_err(|error| failed(causes(&error)))?;
             let found = limited(async {
-                let provider = gcp_auth::provider().await?;
+                let provider = match &options.credentials_file {
+                    None => gcp_auth::provider().await?,
+                    Some(file) => Arc::new(CustomServiceAccount::from_file(file)?),
+                };
                 provider.token(SCOPES).await.map(|_| provider)
             });
             credentials = Some(
@@ -71,13 +74,20 @@ impl Client {
         Q: Message + Clone + 'static,
         R: Message + Default + 'static,
     {
-        let limit = match method {
-            // The messages of an abandoned pull stay hidden.
-            api::PULL => CALL_TIMEOUT.max(self.options.wait_time),
-            // A second attempt has to fit into the rest of the lease.
-            api::ACKNOWLEDGE | api::MODIFY_ACK_DEADLINE => CALL_TIMEOUT.min(self.options.ack_deadline / 4),
-            _ => CALL_TIMEOUT,
-        };
+        self.call_within(CALL_TIMEOUT, method, request).await
+    }
+
+    /// The same, with another time limit for each attempt.
+    pub async fn call_within<Q, R>(
+        &self,
+        limit: Duration,
+        method: &'static str,
+        request: Q,
+    ) -> Result<R, Error>
+    where
+        Q: Message + Clone + 'static,
+        R: Message + Default + 'static,
+    {
         let (started, mut pause) = (Instant::now(), FIRST_PAUSE);
         loop {
             let attempt = async {

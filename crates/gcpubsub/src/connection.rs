@@ -100,7 +100,11 @@ impl Connection for PubsubConnection {
     async fn publish(&self, address: &Address, message: Message) -> Result<Published, Error> {
         let resources = self.resources()?;
         if resources.may_have_expired() {
-            IO.run(async move { resources.restore_expired().await }).await?;
+            IO.run(async move {
+                resources.restore_expired().await;
+                Ok(())
+            })
+            .await?;
         }
         // The service would refuse the other messages of the request as well.
         if address.routing_key.len() > MAX_ATTRIBUTE {

@@ -18,6 +18,8 @@ pub struct Options {
     pub project: String,
     /// Only an emulator has the scheme `http`.
     pub endpoint: Uri,
+    /// The key of a service account, instead of the application default credentials.
+    pub credentials_file: Option<String>,
     pub queue_name_prefix: String,
     pub ack_deadline: Duration,
     pub expiration: Duration,
@@ -42,6 +44,7 @@ impl Options {
         let mut options = Options {
             project: project.to_owned(),
             endpoint: Uri::from_static("https://pubsub.googleapis.com"),
+            credentials_file: None,
             queue_name_prefix: "kombu-".to_owned(),
             ack_deadline: Duration::from_secs(240),
             expiration: Duration::from_secs(DAY.into()),
@@ -87,6 +90,7 @@ impl Options {
                     value.to_ascii_lowercase().parse().map_err(|_| "must be true or false")?;
             }
             "queue_name_prefix" => value.clone_into(&mut self.queue_name_prefix),
+            "credentials_file" => self.credentials_file = Some(value.to_owned()),
             "api_endpoint" => self.endpoint = endpoint("https", value)?,
             "emulator_host" => self.endpoint = endpoint("http", value)?,
             _ => return Err("is not an option of this transport".to_owned()),

@@ -23,6 +23,10 @@ const RETENTION: (Duration, Duration) = (Duration::from_secs(600), Duration::fro
 const CLEANUP_TIMEOUT: Duration = Duration::from_secs(5);
 /// A publisher checks its subscriptions this often within their lifetime: every five minutes by default.
 const EXPIRY_CHECKS: u32 = 288;
+/// How long messages wait for that check.
+const EXPIRY_CHECK_TIMEOUT: Duration = Duration::from_secs(30);
+/// The topic of all private queues without an exchange. Topics do not expire, so one for each would pile up.
+const REPLIES: &str = "celeriac.replies";
 /// Results go to one queue for each client, so the cache needs a limit.
 const MAX_CACHED: usize = 10_000;
 
@@ -66,7 +70,7 @@ impl Resources {
         }
         for queue in &topology.queues {
             if !topology.bindings.iter().any(|binding| binding.queue == queue.name) {
-                self.declare_unbound(&queue.name).await?;
+                self.declare_unbound(queue).await?;
             }
             if queue.kind == QueueKind::Quorum
                 || queue.max_priority.is_some()
@@ -93,17 +97,27 @@ impl Resources {
 
     /// Declares the shared queues again. A subscription expires without consumers, and its topic then accepts
     /// messages that reach nobody.
-    pub async fn restore_expired(&self) -> Result<(), Error> {
+    pub async fn restore_expired(&self) {
         let mut checked = self.checked.lock().await;
         if !self.is_recent(*checked) {
             let bindings = self.known().shared.clone();
-            for binding in bindings.values() {
-                self.declare_topic(&binding.exchange, ExchangeKind::Direct).await?;
-                self.bind(binding, ExchangeKind::Direct).await?;
-            }
+            join_all(bindings.values().map(|binding| self.restore(binding))).await;
             *checked = Instant::now();
         }
-        Ok(())
+    }
+
+    /// A failure is only logged: the subscription probably exists, and other queues must not suffer.
+    async fn restore(&self, binding: &Binding) {
+        let declaring = async {
+            self.declare_topic(&binding.exchange, ExchangeKind::Direct).await?;
+            self.bind(binding, ExchangeKind::Direct).await
+        };
+        let reason = match tokio::time::timeout(EXPIRY_CHECK_TIMEOUT, declaring).await {
+            Ok(Ok(())) => return,
+            Ok(Err(error)) => error.to_string(),
+            Err(elapsed) => elapsed.to_string(),
+        };
+        tracing::warn!("Pub/Sub: cannot check whether {} has expired: {reason}", self.path(&binding.queue));
     }
 
     /// Asks the service for the subscription of a queue.
@@ -164,14 +178,16 @@ impl Resources {
     }
 
     /// Every subscription needs a topic.
-    async fn declare_unbound(&self, queue: &str) -> Result<(), Error> {
-        match self.fetch(queue).await {
+    async fn declare_unbound(&self, queue: &Queue) -> Result<(), Error> {
+        let name = &queue.name;
+        match self.fetch(name).await {
             Err(Error::NotFound(_)) => {}
             found => return found.map(drop),
         }
-        let exchange = self.client.options.own_exchange(queue);
+        let exchange =
+            if is_private(queue) { REPLIES.to_owned() } else { self.client.options.own_exchange(name) };
         self.declare_topic(&exchange, ExchangeKind::Direct).await?;
-        self.bind(&Binding::new(queue, exchange, queue), ExchangeKind::Direct).await
+        self.bind(&Binding::new(name, exchange, name), ExchangeKind::Direct).await
     }
 
     async fn bind(&self, binding: &Binding, kind: ExchangeKind) -> Result<(), Error> {

@@ -19,7 +19,7 @@ use crate::api::{
     self, AcknowledgeRequest, ModifyAckDeadlineRequest, PubsubMessage, PullRequest, PullResponse,
     ReceivedMessage, StreamingPullRequest, Subscription,
 };
-use crate::client::Client;
+use crate::client::{CALL_TIMEOUT, Client};
 use crate::names::{self, ONLY_FOR, ROUTING_KEY};
 use crate::resources::Resources;
 
@@ -74,7 +74,12 @@ impl Subscriber {
     async fn pull(&self, count: usize) -> Result<Vec<ReceivedMessage>, Error> {
         let request =
             PullRequest { subscription: self.path(), return_immediately: true, max_messages: count as i32 };
-        self.client.call(api::PULL, request).await.map(|response: PullResponse| response.received_messages)
+        // The messages of an abandoned pull stay hidden.
+        let limit = CALL_TIMEOUT.max(self.client.options.wait_time);
+        self.client
+            .call_within(limit, api::PULL, request)
+            .await
+            .map(|response: PullResponse| response.received_messages)
     }
 
     /// Supplies messages as they arrive. Errors only end the stream: the next pull reports those that last.
@@ -160,8 +165,16 @@ impl Subscriber {
         self.subscription.name.clone()
     }
 
-    /// A subscription with exactly-once delivery refuses receipts that have expired.
-    fn allow_expired(&self, outcome: Result<(), Error>) -> Result<(), Error> {
+    /// Changes leases.
+    async fn settle(
+        &self,
+        method: &'static str,
+        request: impl prost::Message + Clone + 'static,
+    ) -> Result<(), Error> {
+        // A second attempt has to fit into the rest of the lease.
+        let limit = CALL_TIMEOUT.min(self.limits().lease / 4);
+        let outcome = self.client.call_within(limit, method, request).await;
+        // A subscription with exactly-once delivery refuses receipts that have expired.
         let Err(Error::Precondition(reason)) = outcome else { return outcome };
         tracing::warn!("Pub/Sub: messages of {} may be delivered again: {reason}", self.queue);
         Ok(())
@@ -191,7 +204,7 @@ impl LeasedQueue for Subscriber {
 
     async fn delete(&self, receipts: &[String]) -> Result<(), Error> {
         let request = AcknowledgeRequest { subscription: self.path(), ack_ids: receipts.to_vec() };
-        self.allow_expired(self.client.call(api::ACKNOWLEDGE, request).await)
+        self.settle(api::ACKNOWLEDGE, request).await
     }
 
     async fn extend(&self, receipts: &[String], lease: Duration) -> Result<(), Error> {
@@ -200,7 +213,7 @@ impl LeasedQueue for Subscriber {
             ack_deadline_seconds: lease.as_secs() as i32,
             ack_ids: receipts.to_vec(),
         };
-        self.allow_expired(self.client.call(api::MODIFY_ACK_DEADLINE, request).await)
+        self.settle(api::MODIFY_ACK_DEADLINE, request).await
     }
 
     async fn unsubscribed(&self) {

@@ -108,3 +108,16 @@ async fn a_publisher_restores_a_subscription_that_has_expired() {
     };
     timeout(DEADLINE, publishing).await.unwrap();
 }
+
+#[tokio::test]
+async fn reply_queues_have_no_topics_of_their_own() {
+    let Some(project) = Project::new("") else { return };
+    let connection = project.transport().connect().await.unwrap();
+    let queues = ["one", "two"].map(|name| Queue { exclusive: true, ..Queue::new(name) }).into();
+    connection.declare(&Topology { queues, ..Topology::default() }).await.unwrap();
+    let other = project.transport().connect().await.unwrap();
+    other.publish(&Address::queue("one"), Message::default()).await.unwrap();
+    assert_eq!((connection.purge("one").await, connection.purge("two").await), (Ok(1), Ok(0)));
+    let by_topic = other.publish(&Address::exchange("one", "one"), Message::default()).await;
+    assert!(matches!(by_topic, Err(Error::NotFound(_))), "{by_topic:?}");
+}

@@ -111,6 +111,18 @@ fn workers_and_commands_leave_only_the_task_queue_behind() {
 }
 
 #[test]
+fn an_app_may_name_the_emulator_while_it_is_imported() {
+    let Some(site) = Emulated::new() else { return };
+    let variable = format!("os.environ['PUBSUB_EMULATOR_HOST'] = '127.0.0.1:{}'", site.port);
+    site.project.dir.write("late.py", &format!("import os\n{variable}\nfrom proj import app"));
+    let mut command =
+        site.project.command(Program::Celeriac, &["-A", "late", "worker", "-l", "info", "-n", "late@test"]);
+    let worker = Process::start(command.envs(Pubsub::env(site.port)).env_remove("PUBSUB_EMULATOR_HOST"));
+    worker.wait_for_line(" ready.", DEADLINE);
+    assert_eq!(site.python("from proj import visit\nprint(*visit.delay([]).get(100))"), "late@test");
+}
+
+#[test]
 fn the_key_of_a_service_account_authenticates_calls_over_tls() {
     let (mut project, tls) = (Project::on_redis(""), Tls::generate());
     let mut mock = project.any_command("python");
@@ -118,17 +130,19 @@ fn the_key_of_a_service_account_authenticates_calls_over_tls() {
     let mock = Process::start(&mock);
     let host = mock.wait_for_line("localhost:", DEADLINE);
     project.broker = format!("gcpubsub://projects/shop?api_endpoint={}", host.trim());
-    let failure = |credentials: &str, trusted: &Tls| {
-        let mut command = project.command(Program::Celeriac, &["-b", &project.broker, "status"]);
+    let failure = |credentials: &str, options: &str, trusted: &Tls| {
+        let url = project.broker.clone() + options;
+        let mut command = project.command(Program::Celeriac, &["-b", &url, "status"]);
         command.env("GOOGLE_APPLICATION_CREDENTIALS", credentials).env_remove("PUBSUB_EMULATOR_HOST");
         let process = Process::start(command.env("SSL_CERT_FILE", trusted.authority()));
         assert!(!process.wait(DEADLINE).success());
         process.log()
     };
     for (log, expected) in [
-        (failure("account.json", &tls), "no role for Bearer worker@example.test/pubsub"),
-        (failure("account.json", &Tls::generate()), "invalid peer certificate"),
-        (failure("missing.json", &tls), "application default credentials"),
+        (failure("account.json", "", &tls), "no role for Bearer worker@example.test/pubsub"),
+        (failure("account.json", "", &Tls::generate()), "invalid peer certificate"),
+        (failure("missing.json", "&credentials_file=account.json", &tls), "no role for Bearer worker@"),
+        (failure("missing.json", "", &tls), "application default credentials"),
     ] {
         assert!(log.contains(expected), "{log}\n{}", mock.log());
     }

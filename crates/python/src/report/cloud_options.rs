@@ -58,6 +58,8 @@ pub(super) const PUBSUB: CloudOptions = CloudOptions {
         "ack_modify_batch_size",
         "api_endpoint",
         "bulk_max_messages",
+        "credentials_file",
+        "emulator_host",
         "enable_exactly_once_delivery",
         "expiration_seconds",
         "queue_name_prefix",

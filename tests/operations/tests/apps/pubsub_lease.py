@@ -1,10 +1,11 @@
 """Checks that a running task outlives its acknowledgement deadline, after a message that is no task."""
 
+import json
 import pathlib
 import time
 
 from google.cloud.pubsub_v1 import PublisherClient, SubscriberClient
-from proj import app, hold
+from proj import app, hold, visit
 
 project = app.conf.broker_url.removeprefix("gcpubsub://")
 topic, queue = f"{project}/topics/celery", f"{project}/subscriptions/shop-celery"
@@ -14,7 +15,7 @@ publisher, subscriber = PublisherClient(), SubscriberClient()
 def pull():
     while True:
         for received in subscriber.pull({"subscription": queue, "max_messages": 1}).received_messages:
-            return received.message.data
+            return json.loads(received.message.data)["headers"]["id"]
 
 
 publisher.publish(topic, b"\xff no JSON", routing_key="celery").result()
@@ -23,7 +24,7 @@ while not pathlib.Path("started").exists():
     time.sleep(0.1)
 
 # The worker is full. This lease begins after that of its task, so it would also end after it.
-publisher.publish(topic, b"marker", routing_key="celery").result()
-assert [pull(), pull()] == [b"marker", b"marker"]
+marker = visit.delay([]).id
+assert [pull(), pull()] == [marker, marker]
 pathlib.Path("release").touch()
 result.get(timeout=100)
