@@ -99,12 +99,9 @@ impl Connection for PubsubConnection {
 
     async fn publish(&self, address: &Address, message: Message) -> Result<Published, Error> {
         let resources = self.resources()?;
-        if resources.may_have_expired() {
-            IO.run(async move {
-                resources.restore_expired().await;
-                Ok(())
-            })
-            .await?;
+        if !resources.unchecked(address).is_empty() {
+            let address = address.clone();
+            IO.run(async move { resources.restore_expired(&address).await }).await?;
         }
         // The service would refuse the other messages of the request as well.
         if address.routing_key.len() > MAX_ATTRIBUTE {

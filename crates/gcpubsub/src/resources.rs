@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use celeriac_broker::leased::Routes;
-use celeriac_broker::{Binding, Error, ExchangeKind, Queue, QueueKind, Topology};
+use celeriac_broker::{Address, Binding, Error, ExchangeKind, Queue, QueueKind, Topology};
 use futures_util::future::join_all;
 use prost::Message;
 use uuid::Uuid;
@@ -23,8 +23,6 @@ const RETENTION: (Duration, Duration) = (Duration::from_secs(600), Duration::fro
 const CLEANUP_TIMEOUT: Duration = Duration::from_secs(5);
 /// A publisher checks its subscriptions this often within their lifetime: every five minutes by default.
 const EXPIRY_CHECKS: u32 = 288;
-/// How long messages wait for that check.
-const EXPIRY_CHECK_TIMEOUT: Duration = Duration::from_secs(30);
 /// The topic of all private queues without an exchange. Topics do not expire, so one for each would pile up.
 const REPLIES: &str = "celeriac.replies";
 /// Results go to one queue for each client, so the cache needs a limit.
@@ -36,8 +34,8 @@ pub struct Resources {
     /// Makes the subscriptions of fanout exchanges unique.
     id: Uuid,
     known: Mutex<Known>,
-    /// When the subscriptions were last checked for expiry.
-    checked: tokio::sync::Mutex<Instant>,
+    /// Makes concurrent messages share one check for expiry.
+    checking: tokio::sync::Mutex<()>,
 }
 
 #[derive(Default)]
@@ -47,14 +45,14 @@ struct Known {
     fanout: HashSet<String>,
     /// Queues with a single reader, such as those for replies.
     private: HashSet<String>,
-    /// The bindings of the other queues.
-    shared: HashMap<String, Binding>,
+    /// The bindings of the other queues, and when their subscriptions were last seen.
+    shared: HashMap<String, (Binding, Instant)>,
     cache: HashMap<String, Arc<Subscription>>,
 }
 
 impl Resources {
     pub fn new(client: Arc<Client>) -> Self {
-        Resources { client, id: Uuid::new_v4(), known: Mutex::default(), checked: Instant::now().into() }
+        Resources { client, id: Uuid::new_v4(), known: Mutex::default(), checking: ().into() }
     }
 
     pub async fn declare(&self, topology: &Topology) -> Result<(), Error> {
@@ -90,34 +88,29 @@ impl Resources {
         Ok(())
     }
 
-    /// Whether [`restore_expired`](Self::restore_expired) has something to do, or is at work.
-    pub fn may_have_expired(&self) -> bool {
-        !self.checked.try_lock().is_ok_and(|checked| self.is_recent(*checked))
+    /// The bindings of the shared queues at this address that have not been checked recently.
+    pub fn unchecked(&self, address: &Address) -> Vec<Binding> {
+        let is_addressed = |binding: &Binding| match address.exchange.as_str() {
+            "" => binding.queue == address.routing_key,
+            exchange => binding.exchange == exchange && binding.routing_key == address.routing_key,
+        };
+        let known = self.known();
+        let due = known
+            .shared
+            .values()
+            .filter(|(binding, checked)| is_addressed(binding) && !self.is_recent(*checked));
+        due.map(|(binding, _)| binding.clone()).collect()
     }
 
-    /// Declares the shared queues again. A subscription expires without consumers, and its topic then accepts
+    /// Declares these queues again. A subscription expires without consumers, and its topic then accepts
     /// messages that reach nobody.
-    pub async fn restore_expired(&self) {
-        let mut checked = self.checked.lock().await;
-        if !self.is_recent(*checked) {
-            let bindings = self.known().shared.clone();
-            join_all(bindings.values().map(|binding| self.restore(binding))).await;
-            *checked = Instant::now();
-        }
-    }
-
-    /// A failure is only logged: the subscription probably exists, and other queues must not suffer.
-    async fn restore(&self, binding: &Binding) {
-        let declaring = async {
+    pub async fn restore_expired(&self, address: &Address) -> Result<(), Error> {
+        let _only_check = self.checking.lock().await;
+        for binding in self.unchecked(address) {
             self.declare_topic(&binding.exchange, ExchangeKind::Direct).await?;
-            self.bind(binding, ExchangeKind::Direct).await
-        };
-        let reason = match tokio::time::timeout(EXPIRY_CHECK_TIMEOUT, declaring).await {
-            Ok(Ok(())) => return,
-            Ok(Err(error)) => error.to_string(),
-            Err(elapsed) => elapsed.to_string(),
-        };
-        tracing::warn!("Pub/Sub: cannot check whether {} has expired: {reason}", self.path(&binding.queue));
+            self.bind(&binding, ExchangeKind::Direct).await?;
+        }
+        Ok(())
     }
 
     /// Asks the service for the subscription of a queue.
@@ -224,7 +217,7 @@ impl Resources {
         self.update(&found, wanted).await;
         self.remember(&binding.queue, found);
         if kind == ExchangeKind::Direct {
-            self.known().shared.insert(binding.queue.clone(), binding.clone());
+            self.known().shared.insert(binding.queue.clone(), (binding.clone(), Instant::now()));
         }
         Ok(())
     }

@@ -114,7 +114,7 @@ fn workers_and_commands_leave_only_the_task_queue_behind() {
 fn an_app_may_name_the_emulator_while_it_is_imported() {
     let Some(site) = Emulated::new() else { return };
     let variable = format!("os.environ['PUBSUB_EMULATOR_HOST'] = '127.0.0.1:{}'", site.port);
-    site.project.dir.write("late.py", &format!("import os\n{variable}\nfrom proj import app"));
+    site.project.dir.write("late.py", format!("import os\n{variable}\nfrom proj import app"));
     let mut command =
         site.project.command(Program::Celeriac, &["-A", "late", "worker", "-l", "info", "-n", "late@test"]);
     let worker = Process::start(command.envs(Pubsub::env(site.port)).env_remove("PUBSUB_EMULATOR_HOST"));
