@@ -56,6 +56,33 @@ async fn messages_of_a_killed_process_are_requeued() {
     assert_eq!(left, ["jobs.db"], "no lock files, no log");
 }
 
+/// A restarted worker must not get the `shutdown` that was sent to its predecessor.
+#[tokio::test]
+async fn the_mailbox_of_a_killed_process_is_not_inherited() {
+    let mailbox = celeriac_broker::Queue { auto_delete: true, ..celeriac_broker::Queue::new("mailbox") };
+    let topology = celeriac_broker::Topology { queues: vec![mailbox], ..Default::default() };
+    if let Some(file) = in_role("reader") {
+        let connection = connect(&file).await;
+        let _session = consume(&connection, Prefetch::Session(1), "mailbox").await;
+        println!("\nreading");
+        std::future::pending::<()>().await;
+    }
+    let folder = TempDir::new();
+    let file = folder.path().join("jobs.db");
+    let connection = connect(&file).await;
+    connection.declare(&topology).await.unwrap();
+    let mut command = role("processes::the_mailbox_of_a_killed_process_is_not_inherited", "reader", &file);
+    let mut child = command.stdout(Stdio::piped()).spawn().unwrap();
+    let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
+    assert!(lines.any(|line| line.unwrap() == "reading"));
+    child.kill().unwrap();
+    child.wait().unwrap();
+
+    connection.publish(&celeriac_broker::Address::queue("mailbox"), Default::default()).await.unwrap();
+    connection.declare(&topology).await.unwrap();
+    assert_eq!(connection.queue_len("mailbox").await, Ok(0));
+}
+
 /// Two processes consume a queue that this one fills. Each message is processed once.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn processes_share_a_queue() {

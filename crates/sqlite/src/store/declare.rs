@@ -51,7 +51,7 @@ impl Transaction<'_> {
             }
         }
         let declared = describe_queue(queue)?;
-        self.reap_exclusive_owner(&queue.name)?;
+        self.reap_for_temporary_queue(&queue.name)?;
         self.execute("INSERT OR IGNORE INTO kombu_queue (name) VALUES (?1)", [&queue.name])?;
         let id = self.queue_id(&queue.name)?;
         let known = self.row("SELECT declared, owner FROM celeriac_queue WHERE id = ?1", [id], |row| {

@@ -62,10 +62,11 @@ impl Transaction<'_> {
         Ok(count)
     }
 
-    /// Removes dead owners if the queue is exclusive to another connection, which may be one of them.
-    pub fn reap_exclusive_owner(&mut self, queue: &str) -> Result<(), TransactionError> {
+    /// Removes dead owners if the queue ends with another connection, which may be one of them. Otherwise a
+    /// restarted worker would inherit the commands for its predecessor.
+    pub fn reap_for_temporary_queue(&mut self, queue: &str) -> Result<(), TransactionError> {
         let sql = "SELECT 1 FROM celeriac_queue q JOIN kombu_queue k ON k.id = q.id \
-                   WHERE k.name = ?1 AND q.owner IS NOT NULL AND q.owner <> ?2";
+                   WHERE k.name = ?1 AND (q.auto_delete OR q.owner <> ?2)";
         if self.row(sql, rusqlite::params![queue, self.owner], |_| Ok(()))?.is_some() {
             self.reap()?;
         }
