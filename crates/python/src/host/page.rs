@@ -49,12 +49,12 @@ impl Page {
     /// The packet of answers that the child held back last. The child writes it between jobs, so it can only be read
     /// while a job runs.
     pub fn held_packet(&self) -> io::Result<Option<Vec<u8>>> {
-        let before @ [running, ..] = self.read()?;
+        let [running, ..] = self.read()?;
         let mut length = [0; 8];
         pread(&self.0, &mut length, HELD_LENGTH)?;
         let mut packet = vec![0; u64::from_le_bytes(length).min(SIZE - HELD_START) as usize];
         pread(&self.0, &mut packet[..], HELD_START)?;
-        Ok((running != 0 && self.read()? == before).then_some(packet))
+        Ok((running != 0 && self.read()?[0] == running).then_some(packet))
     }
 
     /// The next signal is for this job.

@@ -165,6 +165,8 @@ def poison(how):
     """Does to its own process what no task should."""
     if how == "hangs":  # in C code, and no handler of a signal runs
         hashlib.pbkdf2_hmac("sha256", b"", b"", 2**31 - 1)
+    if how == "dies":
+        os._exit(1)
     if how == "forks" and os.fork() == 0:
         return "of the copy"
     if how == "closes":

@@ -63,18 +63,20 @@ async fn no_short_task_waits_behind_one_that_blocks_signals() {
 }
 
 #[tokio::test]
-async fn tasks_before_one_that_blocks_signals_are_reported() {
-    let rig = Rig::start_with(1, many).await;
-    for number in 0..50 {
-        rig.send(&format!("quick-{number}"), "unstored", vec!["no".into()]).await;
+async fn tasks_before_one_that_blocks_signals_or_crashes_are_reported() {
+    for last in ["hangs", "dies"] {
+        let rig = Rig::start_with(1, many).await;
+        for number in 0..50 {
+            rig.send(&format!("quick-{number}"), "unstored", vec!["no".into()]).await;
+        }
+        rig.wait("them to be known", || (rig.counters.succeeded.value() == 50).then_some(())).await;
+        // These are known to be short, so they reach the child in one packet.
+        for (id, how) in [("first", "no"), ("second", "no"), ("last", last)] {
+            rig.send(id, "unstored", vec![how.into()]).await;
+        }
+        rig.wait("all but one to end", || (rig.counters.succeeded.value() == 52).then_some(())).await;
+        rig.end(Shutdown::Cold).await;
     }
-    rig.wait("them to be known", || (rig.counters.succeeded.value() == 50).then_some(())).await;
-    // These are known to be short, so they reach the child in one packet.
-    for (id, how) in [("first", "no"), ("second", "no"), ("long", "hangs")] {
-        rig.send(id, "unstored", vec![how.into()]).await;
-    }
-    rig.wait("all but one to end", || (rig.counters.succeeded.value() == 52).then_some(())).await;
-    rig.end(Shutdown::Cold).await;
 }
 
 #[tokio::test]
