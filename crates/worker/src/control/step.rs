@@ -163,14 +163,12 @@ async fn handle(consumer: &Arc<Consumer>, commands: &Commands, delivery: Deliver
     }
 }
 
-/// Whether the sender has stopped waiting for answers, if its clock agrees with this one. The request is still
-/// carried out, as in kombu: by default this is only a second after it was sent.
+/// Whether the sender has stopped waiting for answers. Such a request is still carried out, as in kombu.
 fn has_expired(request: &Message) -> bool {
-    request
-        .headers
-        .get("expires")
-        .and_then(Value::as_f64)
-        .is_some_and(|expires| expires > 0.0 && now() > expires)
+    /// Seconds for late answers, which mingle still reads, and for clocks that differ.
+    const MARGIN: f64 = 30.0;
+    let expires = request.headers.get("expires").and_then(Value::as_f64);
+    expires.is_some_and(|expires| expires > 0.0 && now() > expires + MARGIN)
 }
 
 /// Whether this worker answers a `hello` that is addressed to all.

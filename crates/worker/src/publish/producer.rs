@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use celeriac_broker::{
-    Address, Error, Published, PublisherConnection, QueueKind, StandardFeature, Topology, Transport,
+    Address, Error, Exchange, Published, PublisherConnection, QueueKind, StandardFeature, Topology, Transport,
 };
 use celeriac_protocol::codec::{Compression, Serializer};
 use celeriac_protocol::{LamportClock, Message, TaskMessage};
@@ -211,22 +211,26 @@ impl Producer {
         match &route.queue {
             Some(queue) => self.publisher.publish_to(queue, &route.address, message).await,
             None => {
-                self.declare_bindings(&route.address.exchange).await?;
+                self.declare_bindings(&route.address).await?;
                 self.publisher.publish(&route.address, message).await
             }
         }
     }
 
-    /// Declares the known queues of an exchange, where the sender routes messages instead of the broker.
-    async fn declare_bindings(&self, exchange: &str) -> Result<(), Error> {
+    /// Declares the known queues at an address, where the sender routes messages instead of the broker.
+    async fn declare_bindings(&self, address: &Address) -> Result<(), Error> {
         if self.publisher.transport().supports(StandardFeature::StoredBindings) {
             return Ok(());
         }
+        let is_addressed = |exchange: &Exchange, key: &str| {
+            exchange.name == address.exchange && exchange.kind.matches(key, &address.routing_key)
+        };
         let queues = &self.settings.queues;
         for queue in queues.known.iter().chain([&queues.queue(None)]) {
-            let topology = queue.topology();
-            if topology.bindings.iter().any(|binding| binding.exchange == exchange) {
-                self.publisher.declare(&topology).await?;
+            if is_addressed(&queue.exchange, &queue.routing_key)
+                || queue.bindings.iter().any(|(exchange, key)| is_addressed(exchange, key))
+            {
+                self.publisher.declare(&queue.topology()).await?;
             }
         }
         Ok(())

@@ -1,5 +1,7 @@
 //! The event `task-sent` (`celery/app/amqp.py`, `as_task_v2` and `send_task_message`).
 
+use std::time::Duration;
+
 use celeriac_broker::{Address, PublisherConnection};
 use celeriac_protocol::event::Event;
 use celeriac_protocol::{LamportClock, Map, TaskHeaders, Value, time};
@@ -7,6 +9,9 @@ use chrono::{DateTime, Utc};
 
 use crate::topology::EventSettings;
 use crate::wall::now;
+
+/// How long a call waits for its event, which may go to a second broker that is down.
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The fields of `task-sent`, from the message and its address.
 pub(super) fn fields(headers: &TaskHeaders, address: &Address) -> Map {
@@ -50,8 +55,11 @@ pub(super) async fn publish(
     let address = Address::exchange(&settings.exchange, event.routing_key());
     let published = match settings.message(origin, &event.into_value()) {
         Ok(message) => {
-            let sent = publisher.publish_to(&settings.topology(), &address, message).await;
-            sent.map_err(|error| error.to_string())
+            let topology = settings.topology();
+            match tokio::time::timeout(TIMEOUT, publisher.publish_to(&topology, &address, message)).await {
+                Ok(sent) => sent.map_err(|error| error.to_string()),
+                Err(_) => Err(format!("no answer within {TIMEOUT:?}")),
+            }
         }
         Err(error) => Err(error.to_string()),
     };

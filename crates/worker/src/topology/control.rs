@@ -80,7 +80,7 @@ impl ControlSettings {
         self.clock.adjust(clock.and_then(|clock| u64::try_from(clock).ok()).unwrap_or_default());
     }
 
-    /// A request, which nodes ignore after `timeout`.
+    /// A request, whose sender waits `timeout` for answers.
     ///
     /// # Errors
     /// When the serializer cannot encode its arguments.
