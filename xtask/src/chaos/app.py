@@ -25,7 +25,8 @@ def early(number: int) -> None:
     os.write(notes, b"e%08d\n" % number)
 
 
-@app.task(acks_late=True)
+# Without the second option, a task fails for good when its process is killed.
+@app.task(acks_late=True, reject_on_worker_lost=True)
 def late(number: int) -> None:
     # Some take long enough for a fault to find them half done. They count when they are done.
     if number % 100 == 1:
