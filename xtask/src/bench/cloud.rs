@@ -90,6 +90,9 @@ pub fn cloud(plan: &Plan) -> Result<()> {
 fn speed(plan: &Plan, cloud: &Cloud, celeriac: &Path) -> Result<()> {
     let (count, mut rows, mut ratios) = (plan.backlog(cloud), Vec::new(), Vec::new());
     let mut measure = |name: &str, program| -> Result<f64> {
+        // Celery leaves long polls open when it ends. They would hide tasks of the next round for half an hour.
+        let fresh = matches!(cloud, Cloud::Sqs(_)).then(|| Cloud::start("sqs"));
+        let cloud = fresh.as_ref().unwrap_or(cloud);
         let site = Site::new(cloud, cloud.port());
         finish(&site.sender(count, count))?;
         let worker = site.worker(program, &[]);
