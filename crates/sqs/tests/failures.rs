@@ -51,11 +51,14 @@ async fn errors_say_whether_another_try_can_help() {
         (Some((403, mistimed)), "lost: queue q: SignatureDoesNotMatch: Signature expired"),
         (error(400, "AccessDeniedException"), "was refused: queue q: AccessDeniedException: no"),
         (error(403, "RequestThrottled"), "lost: queue q: RequestThrottled: no"),
-        (error(400, "InvalidMessageContents"), "queue q: InvalidMessageContents"),
+        (error(400, "InvalidMessageContents"), "was refused: queue q: InvalidMessageContents"),
         (Some((502, json!("<html>"))), "lost: queue q: HTTP status 502"),
         (Some((200, json!("<html>"))), "lost: queue q: invalid response"),
         (Some((200, json!({}))), "lacks an entry"),
-        (Some((200, json!({"Failed": [{"Id": "0", "Code": "Bad", "SenderFault": true}]}))), "queue q: Bad"),
+        (
+            Some((200, json!({"Failed": [{"Id": "0", "Code": "Bad", "SenderFault": true}]}))),
+            "was refused: queue q: Bad",
+        ),
     ] {
         let connection =
             scripted("", move |action, _| response.clone().filter(|_| action == "SendMessageBatch")).await;

@@ -79,9 +79,11 @@ fn failure(command: &Command) -> String {
 fn celery_and_celeriac_share_a_queue() {
     let site = Site::new("");
     let _theirs = site.worker(Program::Celery, "theirs@h");
-    let id = output(&site.hello("", "call tasks.add --args [100,1] --exchange celery --routing-key celery"));
+    let id = output(&site.hello("", "call tasks.add --args [103,1] --exchange celery --routing-key celery"));
+    assert_eq!(site.python(&format!("print(app.AsyncResult('{id}').get(100))")), "104");
+    let id = output(&site.hello("", "call tasks.add --args [100,1]"));
     assert_eq!(site.python(&format!("print(app.AsyncResult('{id}').get(100)); hold.delay()")), "101");
-    site.runs(2);
+    site.runs(3);
 
     // Celery's worker is busy, so ours gets these.
     let ours = site.worker(Program::Celeriac, "ours@h");
@@ -92,9 +94,9 @@ fn celery_and_celeriac_share_a_queue() {
          print(sum(result.get(100) for result in [add.delay(x, 0) for x in range(100)]))",
     );
     assert_eq!(shown, "again 103\n4950");
-    let mut numbers: Vec<u32> = site.runs(104).iter().filter_map(|run| run.parse().ok()).collect();
+    let mut numbers: Vec<u32> = site.runs(105).iter().filter_map(|run| run.parse().ok()).collect();
     numbers.sort_unstable();
-    assert_eq!(numbers, (0..103).collect::<Vec<_>>());
+    assert_eq!(numbers, (0..104).collect::<Vec<_>>());
     ours.signal(Signal::TERM);
     assert!(ours.wait(DEADLINE).success(), "{}", ours.log());
     assert!(failure(&site.hello("", "inspect ping")).contains("need a second broker (celeriac_control_url)"));
@@ -158,6 +160,8 @@ fn a_second_broker_carries_remote_control_events_and_gossip() {
     python.wait_for_line("Discarding revoked task", DEADLINE);
     assert_eq!(site.runs(2), ["1", "python@h"]);
     assert!(!python.log().contains("Connection to broker lost"), "{}", python.log());
+    assert_eq!(site.python("print(add.delay(5, 6).get(100))"), "11");
+    output(site.hello("", "inspect ping -t 100 -d python@h").env("CELERIAC_CONTROL_URL", &url));
     let refused = failure(site.hello("", "worker").env("CELERIAC_CONTROL_URL", site.moto.url()));
     assert!(refused.contains("needs a broker that can broadcast"), "{refused}");
 }

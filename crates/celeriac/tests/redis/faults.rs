@@ -10,7 +10,7 @@ fn a_killed_worker_s_tasks_run_elsewhere() {
     let site = Site::new();
     let options = ["-c", "4", "task_acks_late=true"];
     let victim = site.ours("victim", &options);
-    let ids = site.python("print(*[app.send_task('tasks.sleep', (600,)).id for _ in range(4)])");
+    let ids = site.python("print(*[app.send_task('tasks.sleep', (15,)).id for _ in range(4)])");
     eventually(DEADLINE, "all four run there", || {
         (site.redis(&["HLEN", "unacked"]) == "4" && victim.log().matches(" received").count() == 4)
             .then_some(())
@@ -18,13 +18,10 @@ fn a_killed_worker_s_tasks_run_elsewhere() {
     let other = site.ours("other", &options);
     victim.signal(Signal::KILL);
     victim.wait(DEADLINE);
-    other.wait_for_line("is gone: 4 messages", DEADLINE);
-    site.python(&format!(
-        "ids, inspect = '{}'.split(), app.control.inspect(timeout=60, limit=1)\n\
-         while {{task['id'] for task in inspect.active()['other@test']}} != set(ids): pass\n\
-         app.control.revoke(ids, terminate=True)",
-        ids.trim()
-    ));
+    let script =
+        format!("for id in '{}'.split():\n    assert app.AsyncResult(id).get(timeout=60) == 15", ids.trim());
+    site.python(&script);
+    assert!(other.log().contains("is gone: 4 messages"), "{}", other.log());
     eventually(DEADLINE, "nothing is held", || (site.redis(&["EXISTS", "unacked"]) == "0").then_some(()));
 }
 

@@ -89,7 +89,7 @@ fn without_prefetch_nothing_is_taken_ahead() {
     let site = Site::new();
     let busy = site.ours("busy", &["-c", "1", "--disable-prefetch"]);
     let ids = site.python(
-        "print(*[app.send_task('tasks.' + name, (value,)).id for name, value in [('sleep', 600), ('echo', 1), ('echo', 2)]])",
+        "print(*[app.send_task('tasks.' + name, (value,)).id for name, value in [('sleep', 20), ('echo', 1), ('echo', 2)]])",
     );
     let received = |log: String| log.matches("] received").count();
     eventually(DEADLINE, "it runs, and is acknowledged", || {
@@ -98,11 +98,11 @@ fn without_prefetch_nothing_is_taken_ahead() {
     assert_eq!(site.redis(&["LLEN", "celery"]), "2");
     let free = site.ours("free", &["-c", "1", "--disable-prefetch"]);
     let script =
-        format!("print([app.AsyncResult(id).get(timeout=60) for id in '{}'.split()[1:]])", ids.trim());
-    assert_eq!(site.python(&script).trim(), "[1, 2]");
+        format!("print([app.AsyncResult(id).get(timeout=60) for id in reversed('{}'.split())])", ids.trim());
+    assert_eq!(site.python(&script).trim(), "[2, 1, 20.0]");
     assert_eq!((received(busy.log()), received(free.log())), (1, 2), "{}", busy.log());
     for worker in [busy, free] {
-        worker.signal(Signal::QUIT);
+        worker.signal(Signal::TERM);
         assert_eq!(worker.wait(DEADLINE).code(), Some(0), "{}", worker.log());
     }
 }
