@@ -25,8 +25,8 @@ def package():
     """A memfd with the package as a zip, as the parent makes it."""
     data = io.BytesIO()
     with zipfile.ZipFile(data, "w") as archive:
-        for path in sorted((ROOT / "celeriac").glob("*.py")):
-            archive.write(path, f"celeriac/{path.name}")
+        for path in sorted((ROOT / "celeriac").rglob("*.py")):
+            archive.write(path, path.relative_to(ROOT))
     fd = os.memfd_create("celeriac")
     os.write(fd, data.getvalue())
     return fd

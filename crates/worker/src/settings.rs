@@ -9,7 +9,8 @@
 //!    `docs/settings.md`.
 //! 2. If the worker acts on it, add a field of the same type and default to [`Settings`] in `settings/worker.rs`,
 //!    and name that field in the declaration (`=> field`).
-//! 3. If a Python app has the setting and Celery does not, add its name to `OWN` in `python/celeriac/report.py`.
+//! 3. If a Python app has the setting and Celery does not, add its name to `OWN` in
+//!    `python/celeriac/report/settings.py`.
 //!
 //! The compiler or a test reports a mistake: a wrong type or default, an unknown field, a page that is out of date.
 //!

@@ -19,9 +19,11 @@ const FILES: &[(&str, &[u8])] = files! {
     "__init__.py" "__main__.py" "answers.py" "application.py" "asynchronous.py" "beat.py" "blueprint.py"
     "bootstrap.py" "child.py" "consumer.py" "consumer_steps.py" "exit_handlers.py" "green.py"
     "green_backends.py" "green_job.py" "greenlets.py" "host.py" "launch.py" "limits.py" "logs.py" "lost.py"
-    "notes.py" "options.py" "parent.py" "plain.py" "process.py" "proxies.py" "recode.py" "report.py"
+    "notes.py" "options.py" "parent.py" "plain.py" "process.py" "proxies.py" "recode.py"
     "request.py" "service.py" "spawn.py" "statedb.py" "step_connection.py" "steps.py" "threads.py" "titles.py"
     "versions.py" "wire.py" "worker.py" "zygote.py"
+    "report/__init__.py" "report/connection.py" "report/controls.py" "report/queues.py" "report/settings.py"
+    "report/tasks.py" "report/worker.py"
 };
 
 /// The date of all files. It only has to be valid, so this is the earliest that a zip can have.
@@ -80,18 +82,29 @@ fn header(name: &str, content: &[u8]) -> Vec<u8> {
 mod tests {
     use std::collections::BTreeSet;
     use std::os::fd::AsRawFd;
+    use std::path::Path;
 
     use celeriac_testkit::{Python, workspace_root};
 
     use super::*;
 
+    /// The Python files in a folder and below it, by their paths after `prefix`.
+    fn sources(folder: &Path, prefix: &str) -> BTreeSet<String> {
+        let mut found = BTreeSet::new();
+        for entry in std::fs::read_dir(folder).unwrap().map(Result::unwrap) {
+            let name = format!("{prefix}{}", entry.file_name().into_string().unwrap());
+            if entry.path().is_dir() {
+                found.extend(sources(&entry.path(), &format!("{name}/")));
+            } else if name.ends_with(".py") {
+                found.insert(name);
+            }
+        }
+        found
+    }
+
     #[test]
     fn the_package_has_every_file() {
-        let folder = std::fs::read_dir(workspace_root().join("python/celeriac")).unwrap();
-        let there: BTreeSet<String> = folder
-            .map(|entry| entry.unwrap().file_name().into_string().unwrap())
-            .filter(|name| name.ends_with(".py"))
-            .collect();
+        let there = sources(&workspace_root().join("python/celeriac"), "");
         let ours: BTreeSet<String> =
             FILES.iter().map(|(name, _)| name["celeriac/".len()..].to_owned()).collect();
         assert_eq!(ours, there);
