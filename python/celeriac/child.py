@@ -17,7 +17,7 @@ from celery.app import trace
 from celery.concurrency import prefork
 
 from . import answers, exit_handlers, limits, process, titles, versions, wire
-from .notes import Notes
+from .notes import NOTE, Notes
 from .request import complete
 
 ACK, TASK, READY = billiard_pool.ACK, billiard_pool.TASK, billiard_pool.READY
@@ -71,7 +71,7 @@ class Jobs:
             job = self.waiting.pop()
             if job[0] != self.page[limits.RECALLED]:
                 self.notes.begins(job)
-                return TASK, (job[0], None, trace.fast_trace_task, job[1:], {})
+                return TASK, (job[0], None, trace.fast_trace_task, job[1:NOTE], {})
             self.give_back(job)
 
     def give_back(self, job):

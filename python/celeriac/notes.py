@@ -9,6 +9,9 @@ from typing import TYPE_CHECKING, Any
 if TYPE_CHECKING:
     from celery import Celery
 
+#: Where a job has its line for the file, if it has one: after the arguments of the tracer.
+NOTE = 7
+
 
 class Notes:
     """A file that the parent shares with its children if it has a statedb (`crates/worker/src/acks/journal.rs`)."""
@@ -19,11 +22,9 @@ class Notes:
 
     def begins(self, job: tuple[Any, ...]) -> None:
         """Notes a job that is about to run. A worker that gets its message again does not run it a second time."""
-        if self.fd is None:
+        if self.fd is None or len(job) <= NOTE:
             return
-        _, name, id, request, *_ = job
-        task = self.tasks.get(name)
+        task = self.tasks.get(job[1])
         if task is not None and not task.acks_late:
-            call = f"{id} {request.get('retries') or 0} {request.get('replaced_task_nesting') or 0}\n"
             with suppress(OSError):  # a full disk must not keep tasks from running
-                os.write(self.fd, call.encode())
+                os.write(self.fd, job[NOTE])

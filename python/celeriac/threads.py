@@ -10,7 +10,7 @@ from billiard.einfo import ExceptionInfo
 from celery.app import trace
 
 from . import answers, child, exit_handlers, process, wire
-from .notes import Notes
+from .notes import NOTE, Notes
 
 
 class Threads:
@@ -96,7 +96,7 @@ class Threads:
         """A thread cannot be stopped."""
 
     def call(self, job):
-        return trace.fast_trace_task(*job[1:])
+        return trace.fast_trace_task(*job[1:NOTE])
 
     def trace(self, job):
         """Runs a job; returns the packets of its answer."""

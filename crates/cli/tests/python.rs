@@ -9,6 +9,7 @@ mod prefetch;
 mod processes;
 mod queues;
 mod redis;
+mod same_id;
 mod signals;
 mod unfit;
 

@@ -109,7 +109,7 @@ impl Task {
     }
 
     fn job(&self, token: u64) -> Job<'_> {
-        Job { token, call: self.call() }
+        Job { token, call: self.call(), note: None }
     }
 }
 

@@ -15,6 +15,7 @@ mod session;
 
 pub(crate) use self::handle::AckHandle;
 pub(crate) use self::history::AckHistory;
+pub(crate) use self::journal::acknowledgement_line;
 pub(crate) use self::message_key::MessageKey;
 pub(crate) use self::redelivered::Redelivered;
 pub(crate) use self::session::SessionAcks;

@@ -22,7 +22,7 @@ pub(crate) use self::invalid::{log_invalid, log_unregistered};
 pub use self::policy::Policy;
 pub(crate) use self::progress::Termination;
 pub use self::progress::{Progress, Stage};
-pub(crate) use self::registry::{HeldRequests, Listing};
+pub(crate) use self::registry::{HeldRequests, Listing, Recognized};
 pub(crate) use self::task_entry::TaskEntries;
 pub use self::task_entry::TaskEntry;
 use crate::acks::AckHandle;
@@ -65,8 +65,8 @@ impl Request {
         self.ack.ack_now();
     }
 
-    /// Acknowledges its delivery after a copy of the message was sent. The copy has the same id, so this
-    /// acknowledgement is not added to the history: the copy must run.
+    /// Acknowledges its delivery after a copy of the message was sent. Its task has not run to its end, so this
+    /// acknowledgement is not added to the history.
     pub(crate) fn ack_for_copy(&mut self) {
         self.info.progress.acknowledged.store(true, Ordering::Relaxed);
         self.ack();

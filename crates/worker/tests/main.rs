@@ -17,6 +17,7 @@ mod mingle;
 mod outcomes;
 mod pool;
 mod queues;
+mod same_id;
 mod second_broker;
 mod shim;
 mod shutdown;

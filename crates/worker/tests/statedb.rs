@@ -12,19 +12,20 @@ use uuid::Uuid;
 
 use crate::control::client::{Client, rig};
 use crate::faults::{Gate, RANDOM};
+use crate::same_id::mark_as_redelivered;
 use crate::support::{Rig, eventually, ints};
 
 /// A folder that is deleted with the test.
-struct Folder(PathBuf);
+pub struct Folder(PathBuf);
 
 impl Folder {
-    fn new() -> Self {
+    pub fn new() -> Self {
         let path = std::env::temp_dir().join(format!("celeriac-{}", Uuid::new_v4()));
         fs::create_dir(&path).unwrap();
         Folder(path)
     }
 
-    fn file(&self, name: &str) -> PathBuf {
+    pub fn file(&self, name: &str) -> PathBuf {
         self.0.join(name)
     }
 }
@@ -152,6 +153,20 @@ async fn acknowledged_tasks_do_not_run_again_after_a_restart() {
     rig.wait_for_len("celery", 0).await;
     worker.end(Shutdown::Warm).await.unwrap();
     assert_eq!((gate.runs.load(Ordering::Relaxed), rig.len("celery").await), (1, 0));
+}
+
+/// Up to version 0.1.4, a line had the id of a task and two counts, which another call may have too.
+#[tokio::test]
+async fn acknowledgements_of_earlier_versions_open_and_skip_nothing() {
+    let folder = Folder::new();
+    let lines = format!("{RANDOM} 0 0\n-{RANDOM} 0 0\n{RANDOM} 0 0\n");
+    fs::write(folder.file("state.acknowledged"), lines).unwrap();
+    let rig = kept(&folder.file("state"));
+    rig.send(RANDOM, Call::new("echo", ints(&[1]))).await;
+    mark_as_redelivered(&rig, "celery").await;
+    let worker = rig.start();
+    assert_eq!(rig.result(RANDOM).await.state, State::Success);
+    worker.end(Shutdown::Warm).await.unwrap();
 }
 
 #[tokio::test]

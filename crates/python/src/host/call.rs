@@ -39,6 +39,8 @@ pub struct Job<'a> {
     pub token: u64,
     /// The task to run.
     pub call: Call<'a>,
+    /// The line that the child appends to the file of acknowledgements if the task is acknowledged early.
+    pub note: Option<&'a str>,
 }
 
 /// Larger bodies are sent as a memfd beside the packet.
@@ -49,7 +51,8 @@ impl<'a> Job<'a> {
     pub(super) fn frame(&self) -> Result<(Vec<u8>, Option<&'a [u8]>), HostError> {
         let mut writer = Writer::new();
         let call = &self.call;
-        writer.tuple(7).uint(self.token).str(call.name).str(call.id).raw(call.request);
+        writer.tuple(7 + usize::from(self.note.is_some()));
+        writer.uint(self.token).str(call.name).str(call.id).raw(call.request);
         let beside = match call.body {
             Body::Encoded { bytes, .. } if bytes.len() > MAX_INLINE => Some(bytes),
             _ => None,
@@ -60,6 +63,9 @@ impl<'a> Job<'a> {
                 call.body.write_type(&mut writer);
             }
             None => call.body.write(&mut writer),
+        }
+        if let Some(note) = self.note {
+            writer.bytes(note.as_bytes());
         }
         let frame = writer.finish().map_err(|_: MarshalError| HostError::TooLarge(self.token))?;
         Ok((frame, beside))

@@ -27,8 +27,10 @@ impl JobSender {
     pub fn send(&self, state: &mut State, id: ChildId, tokens: Vec<Token>) {
         let calls: Vec<_> =
             tokens.into_iter().filter_map(|token| Some((token, self.prepare(state, id, token)?))).collect();
-        let jobs: Vec<_> =
-            calls.iter().map(|(token, call)| Job { token: *token, call: call.as_call() }).collect();
+        let jobs: Vec<_> = calls
+            .iter()
+            .map(|(token, (call, note))| Job { token: *token, call: call.as_call(), note: note.as_deref() })
+            .collect();
         let Some(child) = state.processes.get(id).cloned() else { return };
         let now = Instant::now();
         let sent = child.send(&jobs);
@@ -51,8 +53,8 @@ impl JobSender {
         }
     }
 
-    /// The call of a job; `None` if the job is not to run any more.
-    fn prepare(&self, state: &mut State, id: ChildId, token: Token) -> Option<TaskCall> {
+    /// The call of a job and its note; `None` if the job is not to run any more.
+    fn prepare(&self, state: &mut State, id: ChildId, token: Token) -> Option<(TaskCall, Option<String>)> {
         let forget = |state: &mut State| state.scheduler.finished(id, token, None, Instant::now());
         let Some(held) = state.requests.get(token) else {
             forget(state); // it was cancelled
@@ -76,7 +78,9 @@ impl JobSender {
         let settings = &self.parts.settings;
         let call = TaskCall::new(&info, &settings.hostname, &settings.accept);
         match call.and_then(|call| if self.decodes_json { call.decode_json() } else { Ok(call) }) {
-            Ok(call) => Some(call),
+            Ok(call) => {
+                Some((call, self.parts.acknowledged.as_ref().and_then(|_| info.acknowledgement_line())))
+            }
             Err(error) => {
                 self.reject(state, id, token, &error);
                 None

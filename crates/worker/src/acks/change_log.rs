@@ -6,35 +6,47 @@
 
 use std::collections::{HashMap, VecDeque};
 
-use super::message_key::{Change, MessageKey};
+use super::message_key::MessageKey;
 
 /// The number of remembered changes: as many as there are for the acknowledgements that RabbitMQ may not have written yet
 /// (`queue_index_max_journal_entries`) and for their deliveries.
 const CAPACITY: usize = 65_536;
 
+/// What happened to a message.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Change {
+    /// It was delivered for the first time. If its key is known, it has a twin.
+    Delivered,
+    /// It was acknowledged; `is_lost` says that its connection was lost by then.
+    Acknowledged { is_lost: bool },
+    /// It has a twin: another message with the same key.
+    Twin,
+}
+
+/// What is known of the messages with one key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Known {
+    /// One was delivered, and is not acknowledged.
+    Delivered,
+    /// One was acknowledged by the current connection.
+    Acknowledged,
+    /// One was acknowledged, but the broker may not know.
+    Unconfirmed,
+    /// There are several, which cannot be told apart.
+    Twins,
+}
+
 /// The last changes, oldest first. Each has a number.
 #[derive(Default)]
 pub(super) struct ChangeLog {
-    changes: VecDeque<Entry>,
+    changes: VecDeque<(MessageKey, Change)>,
     /// The number of the first remembered change.
     first: u64,
     /// The number of the first change of the current connection.
     connected: u64,
-    /// The number of the last change of each message, among those before `indexed`.
+    /// The number of the last change of each key, among those before `indexed`.
     index: HashMap<MessageKey, u64>,
     indexed: u64,
-}
-
-struct Entry {
-    change: Change,
-    /// Whether the connection of an acknowledged message was lost by then.
-    is_lost: bool,
-}
-
-/// The acknowledgement of a message.
-pub(super) struct Acknowledgement {
-    /// Whether the broker may not have it.
-    pub(super) may_be_lost: bool,
 }
 
 impl ChangeLog {
@@ -42,12 +54,12 @@ impl ChangeLog {
         self.first + self.changes.len() as u64
     }
 
-    pub(super) fn push(&mut self, change: Change, is_lost: bool) {
+    pub(super) fn push(&mut self, key: MessageKey, change: Change) {
         if self.changes.len() == CAPACITY {
             self.changes.pop_front();
             self.first += 1;
         }
-        self.changes.push_back(Entry { change, is_lost });
+        self.changes.push_back((key, change));
     }
 
     /// Starts a new connection.
@@ -55,19 +67,28 @@ impl ChangeLog {
         self.connected = self.next();
     }
 
-    /// All remembered changes, oldest first.
-    #[cfg_attr(not(feature = "statedb"), allow(dead_code, reason = "only a state file needs them"))]
-    pub(super) fn changes(&self) -> impl Iterator<Item = &Change> {
-        self.changes.iter().map(|entry| &entry.change)
+    /// What is known of a key.
+    pub(super) fn find(&mut self, key: MessageKey) -> Option<Known> {
+        self.update_index();
+        self.known_at(*self.index.get(&key)?)
     }
 
-    /// The acknowledgement of a message, unless a new call has used its id since.
-    pub(super) fn acknowledgement(&mut self, key: MessageKey) -> Option<Acknowledgement> {
+    /// What is known of all keys, oldest first.
+    pub(super) fn all(&mut self) -> impl Iterator<Item = (MessageKey, Known)> {
         self.update_index();
-        let number = *self.index.get(&key)?;
-        let entry = self.changes.get(usize::try_from(number.checked_sub(self.first)?).ok()?)?;
-        let may_be_lost = entry.is_lost || number < self.connected;
-        entry.change.is_acknowledged.then_some(Acknowledgement { may_be_lost })
+        let numbered = (self.first..).zip(&self.changes);
+        let last = numbered.filter(|(number, (key, _))| self.index.get(key) == Some(number));
+        last.filter_map(|(number, (key, _))| Some((*key, self.known_at(number)?)))
+    }
+
+    fn known_at(&self, number: u64) -> Option<Known> {
+        let (_, change) = self.changes.get(usize::try_from(number.checked_sub(self.first)?).ok()?)?;
+        Some(match change {
+            Change::Delivered => Known::Delivered,
+            Change::Acknowledged { is_lost } if *is_lost || number < self.connected => Known::Unconfirmed,
+            Change::Acknowledged { .. } => Known::Acknowledged,
+            Change::Twin => Known::Twins,
+        })
     }
 
     fn update_index(&mut self) {
@@ -77,8 +98,13 @@ impl ChangeLog {
             self.indexed = self.first;
         }
         let known = usize::try_from(self.indexed - self.first).unwrap_or(usize::MAX);
-        for (number, entry) in (self.indexed..).zip(self.changes.iter().skip(known)) {
-            self.index.insert(entry.change.key, number);
+        for (number, position) in (self.indexed..).zip(known..self.changes.len()) {
+            let (key, change) = self.changes[position];
+            let Some(earlier) = self.index.insert(key, number) else { continue };
+            // Twins stay twins, whichever of them is acknowledged.
+            if change == Change::Delivered || self.known_at(earlier) == Some(Known::Twins) {
+                self.changes[position].1 = Change::Twin;
+            }
         }
         self.indexed = self.next();
     }
@@ -86,40 +112,36 @@ impl ChangeLog {
 
 #[cfg(test)]
 mod tests {
-    use uuid::Uuid;
-
     use super::*;
 
-    fn acknowledged() -> Change {
-        Change { key: MessageKey { id: Uuid::new_v4(), retries: 0, replacements: 0 }, is_acknowledged: true }
-    }
+    const ACKNOWLEDGED: Change = Change::Acknowledged { is_lost: false };
 
     #[test]
     fn the_oldest_changes_are_forgotten() {
         let mut log = ChangeLog::default();
-        let changes: Vec<_> = (0..=CAPACITY).map(|_| acknowledged()).collect();
+        let keys: Vec<_> = (0..=CAPACITY).map(|_| MessageKey::random()).collect();
         for _ in 0..3 {
-            changes.iter().for_each(|change| log.push(*change, true));
+            keys.iter().for_each(|key| log.push(*key, ACKNOWLEDGED));
         }
-        let mut knows = |change: &Change| log.acknowledgement(change.key).is_some();
-        assert!(!knows(&changes[0]) && changes[1..].iter().all(&mut knows));
+        let mut knows = |key: &MessageKey| log.find(*key).is_some();
+        assert!(!knows(&keys[0]) && keys[1..].iter().all(&mut knows));
         assert_eq!(log.index.len(), CAPACITY);
     }
 
     #[test]
     fn the_index_follows_the_changes_and_stays_small() {
-        let mut log = ChangeLog::default();
-        let first = acknowledged();
-        log.push(first, false);
-        assert!(log.acknowledgement(first.key).is_some_and(|found| !found.may_be_lost));
+        let (mut log, first) = (ChangeLog::default(), MessageKey::random());
+        log.push(first, ACKNOWLEDGED);
+        assert_eq!(log.find(first), Some(Known::Acknowledged));
         log.reconnected();
-        assert!(log.acknowledgement(first.key).is_some_and(|found| found.may_be_lost));
-        log.push(Change { is_acknowledged: false, ..first }, false);
-        assert!(log.acknowledgement(first.key).is_none());
+        assert_eq!(log.find(first), Some(Known::Unconfirmed));
+        log.push(first, Change::Delivered);
+        log.push(first, ACKNOWLEDGED);
+        assert_eq!(log.find(first), Some(Known::Twins));
         for _ in 0..4 * CAPACITY {
-            let change = acknowledged();
-            log.push(change, false);
-            assert!(log.acknowledgement(change.key).is_some());
+            let key = MessageKey::random();
+            log.push(key, ACKNOWLEDGED);
+            assert!(log.find(key).is_some());
         }
         assert!(log.index.len() <= 2 * CAPACITY + 1);
     }

@@ -2,15 +2,17 @@
 //!
 //! An acknowledgement is lost when the connection breaks, or when the broker is killed before it has written
 //! it to disk. The broker then delivers the message again, marked as redelivered, although its task has run.
+//!
+//! A message is only taken for such a one if it has the same [`MessageKey`], the acknowledgement may be lost, and no
+//! twin was seen: a second message with that key. In any doubt, its task runs.
 
 use std::fs::File;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use celeriac_protocol::TaskHeaders;
-
-use super::change_log::ChangeLog;
-use super::journal::Journal;
-use super::message_key::{Change, MessageKey};
+use super::change_log::{Change, ChangeLog, Known};
+use super::journal::{Journal, Line};
+use super::message_key::MessageKey;
 use crate::lock::lock;
 
 /// The messages that were acknowledged last.
@@ -19,60 +21,88 @@ pub(crate) struct AckHistory {
     log: Mutex<ChangeLog>,
     /// The file that outlives this process.
     journal: Option<Journal>,
+    /// The number of connections so far.
+    connection: AtomicU32,
 }
 
 impl AckHistory {
     /// Opens the file of an earlier worker and continues it.
     #[cfg(feature = "statedb")]
     pub(crate) fn open(path: &std::path::Path) -> std::io::Result<Self> {
-        let (journal, changes) = Journal::open(path)?;
+        let (journal, lines) = Journal::open(path)?;
         let mut log = ChangeLog::default();
-        for change in changes {
-            // An early acknowledgement is in the file twice: from the worker and from the process that ran
-            // the task.
-            if !change.is_acknowledged || log.acknowledgement(change.key).is_none() {
-                log.push(change, true);
+        for line in lines {
+            match line {
+                Line::Twins(key) => log.push(key, Change::Twin),
+                // An early acknowledgement is in the file twice: from the worker and from the process that ran
+                // the task.
+                Line::Acknowledged(key) if log.find(key) == Some(Known::Unconfirmed) => {}
+                Line::Acknowledged(key) => log.push(key, Change::Acknowledged { is_lost: true }),
             }
         }
-        Ok(AckHistory { log: Mutex::new(log), journal: Some(journal) })
+        Ok(AckHistory { log: Mutex::new(log), journal: Some(journal), connection: AtomicU32::new(0) })
     }
 
     fn log(&self) -> MutexGuard<'_, ChangeLog> {
         lock(&self.log)
     }
 
-    fn push(&self, log: &mut ChangeLog, change: Change, is_lost: bool) {
-        log.push(change, is_lost);
-        if let Some(journal) = &self.journal {
-            journal.write([&change]);
-        }
+    /// Adds an acknowledged message; `is_lost` says that its connection was lost by then.
+    pub(crate) fn add(&self, key: MessageKey, is_lost: bool) {
+        let mut log = self.log();
+        log.push(key, Change::Acknowledged { is_lost });
+        self.write(Line::Acknowledged(key));
     }
 
-    /// Adds an acknowledged message; `is_lost` says that its connection was lost by then.
-    pub(crate) fn add(&self, headers: &TaskHeaders, is_lost: bool) {
-        if let Some(key) = MessageKey::of(headers) {
-            self.push(&mut self.log(), Change { key, is_acknowledged: true }, is_lost);
+    /// Adds that several messages have this key. None of them is taken for one that has run.
+    pub(crate) fn add_twins(&self, key: MessageKey) {
+        let mut log = self.log();
+        log.push(key, Change::Twin);
+        self.write(Line::Twins(key));
+    }
+
+    fn write(&self, line: Line) {
+        if let Some(journal) = &self.journal {
+            journal.write([line]);
         }
     }
 
     /// Starts a new connection: messages that were acknowledged earlier may be delivered again.
     pub(crate) fn reconnected(&self) {
+        self.connection.fetch_add(1, Ordering::Relaxed);
         self.log().reconnected();
     }
 
-    /// Whether a delivered message was acknowledged before.
-    pub(crate) fn has(&self, headers: &TaskHeaders, is_redelivered: bool) -> bool {
-        let Some(key) = MessageKey::of(headers) else { return false };
+    /// Identifies the current connection.
+    pub(crate) fn connection(&self) -> u32 {
+        self.connection.load(Ordering::Relaxed)
+    }
+
+    /// Adds a message that is delivered for the first time.
+    pub(crate) fn delivered(&self, key: MessageKey) {
         let mut log = self.log();
-        if is_redelivered {
-            return log.acknowledgement(key).is_some_and(|found| found.may_be_lost);
+        // Without a file, the log finds twins when it is next asked.
+        if self.journal.is_some() && log.find(key).is_some() {
+            self.write(Line::Twins(key));
         }
-        // A new call may use the id again, and its own message may be redelivered later. Looking for the id costs
-        // more than a change, but the file would get twice as long.
-        if self.journal.is_none() || log.acknowledgement(key).is_some() {
-            self.push(&mut log, Change { key, is_acknowledged: false }, false);
+        log.push(key, Change::Delivered);
+    }
+
+    /// Adds a redelivered message. Returns whether its task has run, in which case the caller acknowledges it again.
+    pub(crate) fn redelivered(&self, key: MessageKey) -> bool {
+        let known = self.log().find(key);
+        match known {
+            // A lost acknowledgement explains one delivery, not a second one.
+            Some(Known::Unconfirmed) => self.add(key, false),
+            Some(Known::Acknowledged) => self.add_twins(key),
+            Some(Known::Delivered | Known::Twins) | None => {}
         }
-        false
+        known == Some(Known::Unconfirmed)
+    }
+
+    /// Whether several messages with this key were seen.
+    pub(crate) fn has_twins(&self, key: MessageKey) -> bool {
+        self.log().find(key) == Some(Known::Twins)
     }
 
     /// The file, if there is one.
@@ -83,78 +113,120 @@ impl AckHistory {
     /// Limits the size of the file.
     #[cfg(feature = "statedb")]
     pub(crate) fn trim(&self) {
-        if let Some(journal) = self.journal.as_ref().filter(|journal| journal.is_large()) {
-            let log = self.log();
-            journal.clear();
-            journal.write(log.changes());
+        if self.journal.as_ref().is_some_and(Journal::is_large) {
+            self.rewrite(true);
         }
+    }
+
+    /// Removes the acknowledgements of the current connection from the file, after it was closed without a fault. The
+    /// broker has them, so a message with such a key that reaches the next worker is another call.
+    pub(crate) fn confirm(&self) {
+        self.rewrite(false);
+    }
+
+    fn rewrite(&self, with_current_connection: bool) {
+        let Some(journal) = &self.journal else { return };
+        let mut log = self.log();
+        journal.clear();
+        journal.write(log.all().filter_map(|(key, known)| match known {
+            Known::Delivered => None,
+            Known::Acknowledged => with_current_connection.then_some(Line::Acknowledged(key)),
+            Known::Unconfirmed => Some(Line::Acknowledged(key)),
+            Known::Twins => Some(Line::Twins(key)),
+        }));
     }
 }
 
 #[cfg(test)]
 mod tests {
     use std::io::Write;
+    use std::path::PathBuf;
 
     use uuid::Uuid;
 
     use super::*;
 
-    fn headers(id: &str, retries: u32) -> TaskHeaders {
-        TaskHeaders { retries, ..TaskHeaders::new("task", id) }
+    fn keys<const N: usize>() -> [MessageKey; N] {
+        std::array::from_fn(|_| MessageKey::random())
     }
 
-    fn random() -> TaskHeaders {
-        headers(&Uuid::new_v4().to_string(), 0)
-    }
-
-    #[test]
-    fn acknowledgements_of_earlier_connections_are_known() {
-        let (acknowledged, call) = (AckHistory::default(), random());
-        acknowledged.add(&call, false);
-        assert!(!acknowledged.has(&call, true), "the broker has the acknowledgement");
-        acknowledged.reconnected();
-        assert!(!acknowledged.has(&headers(&call.id, 1), true), "a retry is another message");
-        assert!(acknowledged.has(&call, true));
-        let late = random();
-        acknowledged.add(&late, true);
-        assert!(acknowledged.has(&late, true), "its connection was lost before");
+    fn new_path() -> PathBuf {
+        std::env::temp_dir().join(format!("celeriac-{}", Uuid::new_v4()))
     }
 
     #[test]
-    fn a_new_call_with_a_known_id_runs_though_it_is_redelivered() {
-        let (acknowledged, call) = (AckHistory::default(), random());
-        acknowledged.add(&call, true);
-        assert!(!acknowledged.has(&call, false) && !acknowledged.has(&call, true));
-        let chosen = headers("nightly", 0);
-        acknowledged.add(&chosen, true);
-        assert!(!acknowledged.has(&chosen, true));
+    fn only_acknowledgements_that_may_be_lost_count() {
+        let (history, [earlier, current, late, other]) = (AckHistory::default(), keys());
+        history.add(earlier, false);
+        history.reconnected();
+        history.add(current, false);
+        history.add(late, true);
+        assert!(history.redelivered(earlier));
+        assert!(history.redelivered(late), "its connection was lost before");
+        assert!(!history.redelivered(current), "the broker has the acknowledgement");
+        assert!(!history.redelivered(other));
+    }
+
+    #[test]
+    fn a_lost_acknowledgement_explains_one_delivery_for_each_connection() {
+        let (history, [key]) = (AckHistory::default(), keys());
+        history.add(key, true);
+        assert!(history.redelivered(key));
+        history.reconnected();
+        assert!(history.redelivered(key) && !history.redelivered(key));
+        history.reconnected();
+        assert!(!history.redelivered(key));
+    }
+
+    #[test]
+    fn twins_run_whichever_was_acknowledged_and_when() {
+        let (history, [together, in_turn]) = (AckHistory::default(), keys());
+        [together, together, in_turn].into_iter().for_each(|key| history.delivered(key));
+        [together, in_turn].into_iter().for_each(|key| history.add(key, false));
+        history.delivered(in_turn);
+        history.reconnected();
+        assert!(!history.redelivered(together) && !history.redelivered(in_turn));
     }
 
     #[test]
     fn the_next_worker_continues_the_file() {
-        let path = std::env::temp_dir().join(format!("celeriac-{}", Uuid::new_v4()));
+        let (path, [old, twins, begun, cut, last]) = (new_path(), keys());
         let first = AckHistory::open(&path).unwrap();
-        let [old, repeated, python] = [random(), random(), random()];
-        [&old, &repeated].iter().for_each(|call| first.add(call, false));
-        assert!(!first.has(&repeated, false));
-        // A line as Python writes it, and one that a crash has cut.
-        let line = format!("{} 2 0\n{} 0", python.id, random().id);
-        first.file().unwrap().write_all(line.as_bytes()).unwrap();
-        let second = AckHistory::open(&path).unwrap();
-        assert!(second.has(&old, true) && !second.has(&repeated, true) && !second.has(&python, true));
-        assert!(second.has(&headers(&python.id, 2), true));
+        [old, twins, twins].into_iter().for_each(|key| first.delivered(key));
+        first.add(old, false);
+        // Lines as a Python process writes them, and one that a crash has cut.
+        let lines = format!("{twins}\n{begun}\n{cut}");
+        first.file().unwrap().write_all(&lines.as_bytes()[..lines.len() - 1]).unwrap();
+        AckHistory::open(&path).unwrap().add(last, false);
+        let next = AckHistory::open(&path).unwrap();
+        let have_run = [old, twins, begun, cut, last].map(|key| next.redelivered(key));
+        assert_eq!(have_run, [true, false, true, false, true]);
+        std::fs::remove_file(path).unwrap();
+    }
+
+    #[test]
+    fn confirmed_acknowledgements_leave_the_file() {
+        let (path, [earlier, current]) = (new_path(), keys());
+        let first = AckHistory::open(&path).unwrap();
+        first.add(earlier, false);
+        first.reconnected();
+        first.add(current, false);
+        first.confirm();
+        let next = AckHistory::open(&path).unwrap();
+        assert!(next.redelivered(earlier) && !next.redelivered(current));
         std::fs::remove_file(path).unwrap();
     }
 
     #[test]
     fn the_size_of_the_file_is_limited() {
-        let path = std::env::temp_dir().join(format!("celeriac-{}", Uuid::new_v4()));
-        let (acknowledged, call) = (AckHistory::open(&path).unwrap(), random());
-        acknowledged.file().unwrap().write_all(&vec![b'\n'; 9 << 20]).unwrap();
-        acknowledged.add(&call, false);
-        acknowledged.trim();
-        let text = std::fs::read_to_string(&path).unwrap();
-        assert_eq!(text, format!("{} 0 0\n", call.id));
+        let (path, [key, twins]) = (new_path(), keys());
+        let history = AckHistory::open(&path).unwrap();
+        history.file().unwrap().write_all(&vec![b'\n'; 9 << 20]).unwrap();
+        history.add(key, false);
+        history.add_twins(twins);
+        history.add(twins, false);
+        history.trim();
+        assert_eq!(std::fs::read_to_string(&path).unwrap(), format!("{key}\n-{twins}\n"));
         std::fs::remove_file(path).unwrap();
     }
 }

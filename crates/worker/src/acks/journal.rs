@@ -1,9 +1,11 @@
 //! The file of the acknowledgement history. It is written at once, because a worker that is killed has not
 //! sent its last acknowledgements to the broker.
 //!
-//! A line has the id of a task, its retries and its replacements. A minus before them means that a new call
-//! used the id again. The processes of a Python app append to the same file when they start a task that is
-//! acknowledged early.
+//! A line is the key of an acknowledged message, or a minus and a key that several messages have. The processes of a
+//! Python app append to the same file when they start a task that is acknowledged early.
+//!
+//! Up to version 0.1.4, a line was the id of a task and two counts. These lines are ignored, because they do not
+//! identify a message. Those versions ignore the present lines.
 
 #![cfg_attr(not(feature = "statedb"), allow(dead_code, reason = "only a state file has a journal"))]
 
@@ -12,35 +14,46 @@ use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::path::Path;
 use std::sync::Arc;
 
-use uuid::Uuid;
-
-use super::message_key::{Change, MessageKey};
+use super::message_key::MessageKey;
 
 /// The size in bytes above which the file is rewritten without forgotten messages.
 const LARGE: u64 = 8 << 20;
+
+/// A line of the file.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Line {
+    /// A message was acknowledged.
+    Acknowledged(MessageKey),
+    /// Several messages have this key.
+    Twins(MessageKey),
+}
 
 /// The open file.
 pub(super) struct Journal(Arc<File>);
 
 impl Journal {
-    /// Opens or creates a file, and reads its changes.
-    pub(super) fn open(path: &Path) -> io::Result<(Self, Vec<Change>)> {
+    /// Opens or creates a file, and reads its lines.
+    pub(super) fn open(path: &Path) -> io::Result<(Self, Vec<Line>)> {
         let mut file = OpenOptions::new().read(true).append(true).create(true).open(path)?;
         let length = file.metadata()?.len();
         file.seek(SeekFrom::Start(length.saturating_sub(2 * LARGE)))?;
         let mut text = Vec::new();
         Read::by_ref(&mut file).take(2 * LARGE).read_to_end(&mut text)?;
-        let changes = text.split(|byte| *byte == b'\n').filter_map(read).collect();
-        Ok((Journal(Arc::new(file)), changes))
+        // The next line must not continue one that was cut.
+        if text.last().is_some_and(|byte| *byte != b'\n') {
+            let _ = file.write_all(b"\n");
+        }
+        let lines = text.split(|byte| *byte == b'\n').filter_map(Line::parse).collect();
+        Ok((Journal(Arc::new(file)), lines))
     }
 
     pub(super) fn file(&self) -> &Arc<File> {
         &self.0
     }
 
-    /// Appends changes by a single write, so that lines of several processes do not mix.
-    pub(super) fn write<'a>(&self, changes: impl IntoIterator<Item = &'a Change>) {
-        let lines: String = changes.into_iter().map(line).collect();
+    /// Appends lines by a single write, so that those of several processes do not mix.
+    pub(super) fn write(&self, lines: impl IntoIterator<Item = Line>) {
+        let lines: String = lines.into_iter().map(Line::text).collect();
         if let Err(error) = (&*self.0).write_all(lines.as_bytes()) {
             tracing::debug!("an acknowledgement is not noted: {error}");
         }
@@ -57,17 +70,26 @@ impl Journal {
     }
 }
 
-fn line(Change { key: MessageKey { id, retries, replacements }, is_acknowledged }: &Change) -> String {
-    let minus = if *is_acknowledged { "" } else { "-" };
-    format!("{minus}{id} {retries} {replacements}\n")
+impl Line {
+    /// The line with its end.
+    pub(super) fn text(self) -> String {
+        match self {
+            Line::Acknowledged(key) => format!("{key}\n"),
+            Line::Twins(key) => format!("-{key}\n"),
+        }
+    }
+
+    /// `None` for a line of an earlier version, and for one that a full disk or a crash has cut.
+    fn parse(line: &[u8]) -> Option<Self> {
+        let line = str::from_utf8(line).ok()?;
+        match line.strip_prefix('-') {
+            Some(key) => MessageKey::parse(key).map(Line::Twins),
+            None => MessageKey::parse(line).map(Line::Acknowledged),
+        }
+    }
 }
 
-/// Parses a line; `None` for one that a full disk or a crash has cut.
-fn read(line: &[u8]) -> Option<Change> {
-    let line = str::from_utf8(line).ok()?;
-    let reused = line.strip_prefix('-');
-    let mut words = reused.unwrap_or(line).split(' ');
-    let id = Uuid::try_parse(words.next()?).ok()?;
-    let (retries, replacements) = (words.next()?.parse().ok()?, words.next()?.parse().ok()?);
-    Some(Change { key: MessageKey { id, retries, replacements }, is_acknowledged: reused.is_none() })
+/// The line that says that a message was acknowledged.
+pub(crate) fn acknowledgement_line(key: MessageKey) -> String {
+    Line::Acknowledged(key).text()
 }

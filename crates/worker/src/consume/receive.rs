@@ -9,14 +9,14 @@ use chrono::{DateTime, Utc};
 use tokio::task::JoinSet;
 
 use super::dead_letters::dead_letter_reason;
-use crate::acks::AckHandle;
+use crate::acks::{AckHandle, MessageKey};
 use crate::consumer::Consumer;
 use crate::counters::{Counters, TaskState};
 use crate::events::{Dispatcher, Observer};
 use crate::execute::Backend;
 use crate::metrics::TaskMetrics;
 use crate::request::{
-    self, HeldRequests, Origin, Request, RequestInfo, Stage, TaskEntries, label, log_invalid,
+    self, HeldRequests, Origin, Recognized, Request, RequestInfo, Stage, TaskEntries, label, log_invalid,
 };
 use crate::revokes::Revokes;
 use crate::settings::Settings;
@@ -92,7 +92,8 @@ impl Receiver {
             ack.refuse(false);
             return Received::Ignored;
         }
-        let mut ack = match self.settle_repeated(&message.headers, origin.redelivered, ack) {
+        let key = MessageKey::of(&message, [&origin.exchange, &origin.routing_key, &origin.queue]);
+        let mut ack = match self.settle_repeated(&message.headers, key, origin.redelivered, ack) {
             Ok(ack) => ack,
             Err(received) => return received,
         };
@@ -106,7 +107,8 @@ impl Receiver {
             });
             return Received::Discarded;
         };
-        let info = RequestInfo::new(message, origin, task, &self.settings, self.metrics.as_deref());
+        let (connection, metrics) = (self.requests.acknowledged.connection(), self.metrics.as_deref());
+        let info = RequestInfo::new(message, origin, key, connection, task, &self.settings, metrics);
         info.count(TaskState::Received, &self.counters);
         let listing = self.requests.list(&info);
         let request = Request::new(info.clone(), ack, listing);
@@ -134,24 +136,24 @@ impl Receiver {
     fn settle_repeated(
         &self,
         headers: &TaskHeaders,
+        key: Option<MessageKey>,
         is_redelivered: bool,
         ack: AckHandle,
     ) -> Result<AckHandle, Received> {
-        let running = if is_redelivered { self.requests.running(headers) } else { None };
-        let held = match running {
-            Some(info) => info.redelivered.hold(ack),
-            None => Err(ack),
-        };
-        let Err(mut ack) = held else {
-            tracing::info!("Task {} was delivered again: it still runs", label(headers));
-            return Err(Received::Ignored);
-        };
-        if !self.requests.acknowledged.has(headers, is_redelivered) {
-            return Ok(ack);
+        let Some(key) = key else { return Ok(ack) };
+        match self.requests.recognize(&headers.id, key, is_redelivered, ack) {
+            Recognized::New(ack) => Ok(ack),
+            Recognized::Running => {
+                tracing::info!("Task {} was delivered again: it still runs", label(headers));
+                Err(Received::Ignored)
+            }
+            Recognized::Finished(mut ack) => {
+                let label = label(headers);
+                tracing::info!("Task {label} was delivered again: it has run, and is acknowledged again");
+                ack.ack();
+                Err(Received::Repeated)
+            }
         }
-        tracing::debug!("Task {} was delivered again: it has run, and is acknowledged again", label(headers));
-        ack.ack();
-        Err(Received::Repeated)
     }
 
     /// Forgets the discarded tasks that are done.

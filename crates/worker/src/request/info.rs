@@ -10,7 +10,7 @@ use chrono::{DateTime, Utc};
 use super::policy::Policy;
 use super::progress::{Progress, Termination};
 use super::task_entry::TaskEntry;
-use crate::acks::Redelivered;
+use crate::acks::{MessageKey, Redelivered, acknowledgement_line};
 use crate::counters::{Counters, TaskState};
 use crate::metrics::{Measurement, TaskMetrics};
 use crate::settings::Settings;
@@ -33,6 +33,8 @@ pub struct RequestInfo {
     pub progress: Progress,
     /// The request to terminate it.
     pub(crate) termination: Termination,
+    /// Identifies its message, if it can be recognized when it is delivered again.
+    pub(crate) key: Option<MessageKey>,
     /// A second delivery of its message, received while it runs.
     pub(crate) redelivered: Redelivered,
     /// Boxed, so that a worker without metrics pays one word for it.
@@ -56,6 +58,8 @@ impl RequestInfo {
     pub(crate) fn new(
         message: TaskMessage,
         origin: Origin,
+        key: Option<MessageKey>,
+        connection: u32,
         task: Arc<TaskEntry>,
         settings: &Settings,
         metrics: Option<&TaskMetrics>,
@@ -72,7 +76,8 @@ impl RequestInfo {
             policy,
             progress: Progress::default(),
             termination: Termination::default(),
-            redelivered: Redelivered::default(),
+            key,
+            redelivered: Redelivered::new(connection),
             measurement,
         })
     }
@@ -96,6 +101,13 @@ impl RequestInfo {
         if let Some(measurement) = &self.measurement {
             measurement.record_runtime(seconds);
         }
+    }
+
+    /// The line that another process appends to [`ExecutorContext::acknowledged`](crate::ExecutorContext) when it begins
+    /// the task; `None` if the message is not remembered.
+    #[doc(hidden)]
+    pub fn acknowledgement_line(&self) -> Option<String> {
+        self.key.map(acknowledgement_line)
     }
 
     /// Whether it expired before `now`.

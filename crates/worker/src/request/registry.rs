@@ -6,13 +6,21 @@ use std::hash::{Hash, Hasher};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 
-use celeriac_protocol::TaskHeaders;
-
 use super::info::RequestInfo;
 use super::progress::{Progress, Stage};
 use super::returned::ReturnedTasks;
-use crate::acks::{AckHistory, MessageKey};
+use crate::acks::{AckHandle, AckHistory, MessageKey};
 use crate::lock::lock;
+
+/// What a delivered message is to this worker.
+pub(crate) enum Recognized {
+    /// Not known to have started: its task must run.
+    New(AckHandle),
+    /// The message of a running task, which now holds the delivery.
+    Running,
+    /// The message of a task that has run. It must be acknowledged again.
+    Finished(AckHandle),
+}
 
 /// All requests that were received and have not ended, by id.
 pub(crate) struct HeldRequests {
@@ -49,13 +57,32 @@ impl HeldRequests {
         lock(&self.held).get(id).map(|entry| entry.0.clone())
     }
 
-    /// The running request of this message, if it runs.
-    pub(crate) fn running(&self, headers: &TaskHeaders) -> Option<Arc<RequestInfo>> {
-        let key = MessageKey::of(headers)?;
-        let runs = |info: &RequestInfo| {
-            info.progress.stage() == Stage::Active && MessageKey::of(&info.headers) == Some(key)
-        };
-        self.find(&headers.id).filter(|info| runs(info))
+    /// Finds out whether a message was delivered again although its task has run or still runs.
+    pub(crate) fn recognize(
+        &self,
+        id: &str,
+        key: MessageKey,
+        is_redelivered: bool,
+        mut ack: AckHandle,
+    ) -> Recognized {
+        let history = &self.acknowledged;
+        let connection = history.connection();
+        if !is_redelivered {
+            history.delivered(key);
+            return Recognized::New(ack);
+        }
+        if let Some(held) = self.find(id).filter(|held| held.key == Some(key)) {
+            // This connection still holds the first message, so the second one may be another call.
+            if held.redelivered.is_open_on(connection) {
+                history.add_twins(key);
+            } else if held.progress.stage() == Stage::Active && !history.has_twins(key) {
+                match held.redelivered.hold(ack, connection) {
+                    Ok(()) => return Recognized::Running,
+                    Err(returned) => ack = returned,
+                }
+            }
+        }
+        if history.redelivered(key) { Recognized::Finished(ack) } else { Recognized::New(ack) }
     }
 
     /// The number of running requests whose message was delivered again.
@@ -104,14 +131,13 @@ impl Listing {
 
     /// Adds its message to the history of acknowledgements; `is_lost` says that its connection is lost.
     pub(crate) fn acknowledged(&self, is_lost: bool) {
-        let headers = &self.info.headers;
-        let newest = self.requests.find(&headers.id);
-        // A new call uses the same id: its message must run, also when it is redelivered.
-        let is_repeated = |newest: Arc<RequestInfo>| {
-            !Arc::ptr_eq(&newest, &self.info) && MessageKey::of(&newest.headers) == MessageKey::of(headers)
-        };
-        if !newest.is_some_and(is_repeated) {
-            self.requests.acknowledged.add(headers, is_lost);
+        let Some(key) = self.info.key else { return };
+        let newest = self.requests.find(&self.info.headers.id);
+        // A twin may have arrived before all that the history remembers.
+        if newest.is_some_and(|newest| !Arc::ptr_eq(&newest, &self.info) && newest.key == Some(key)) {
+            self.requests.acknowledged.add_twins(key);
+        } else {
+            self.requests.acknowledged.add(key, is_lost);
         }
     }
 }

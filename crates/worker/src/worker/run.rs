@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use celeriac_broker::Error;
+use futures_util::FutureExt;
 
 use super::blueprint::Blueprint;
 use crate::backoff::{self, Reconnect};
@@ -28,9 +29,10 @@ pub(super) async fn run(consumer: &Arc<Consumer>, blueprint: &mut Blueprint) -> 
         }
         consumer.lifecycle.enter(State::Draining);
         let waits_on_idle = outcome.is_ok() && consumer.settings.soft_shutdown_on_idle;
-        drain_and_stop(consumer, blueprint, waits_on_idle).await;
+        let was_connected = matches!(outcome, Ok(State::Consuming));
+        drain_and_stop(consumer, blueprint, waits_on_idle, was_connected).await;
         consumer.lifecycle.enter(State::Stopped);
-        outcome
+        outcome.map(drop)
     };
     tokio::select! {
         biased;
@@ -39,20 +41,20 @@ pub(super) async fn run(consumer: &Arc<Consumer>, blueprint: &mut Blueprint) -> 
     }
 }
 
-/// Keeps the steps running until a shutdown is requested.
-async fn consume(consumer: &Arc<Consumer>, blueprint: &mut Blueprint) -> Result<(), WorkerError> {
+/// Keeps the steps running until a shutdown is requested. Returns whether it was connecting or consuming then.
+async fn consume(consumer: &Arc<Consumer>, blueprint: &mut Blueprint) -> Result<State, WorkerError> {
     let shutdown = &consumer.shutdown;
     let mut was_ready = false;
     loop {
         tokio::select! {
             started = start(consumer, blueprint, was_ready) => started?,
-            () = shutdown.reached(Shutdown::Warm) => return Ok(()),
+            () = shutdown.reached(Shutdown::Warm) => return Ok(State::Connecting),
         }
         consumer.lifecycle.enter(State::Consuming);
         was_ready = true;
         let error = tokio::select! {
             error = consumer.broker.lost() => error,
-            () = shutdown.reached(Shutdown::Warm) => return Ok(()),
+            () = shutdown.reached(Shutdown::Warm) => return Ok(State::Consuming),
         };
         consumer.lifecycle.enter(State::Connecting);
         tracing::warn!(
@@ -111,7 +113,12 @@ fn discard_undelivered(consumer: &Consumer) {
 /// Ends the worker in this order: no new tasks, the running ones until the deadline, then all steps. The
 /// steps that send stop before those that receive. With `waits_on_idle`, a soft shutdown takes its whole time
 /// even if no task runs (`celery/worker/worker.py`, `wait_for_soft_shutdown`).
-async fn drain_and_stop(consumer: &Consumer, blueprint: &mut Blueprint, waits_on_idle: bool) {
+async fn drain_and_stop(
+    consumer: &Consumer,
+    blueprint: &mut Blueprint,
+    waits_on_idle: bool,
+    was_connected: bool,
+) {
     let executor: &dyn Executor = &*consumer.pool.executor;
     let returned = &consumer.requests.returned;
     returned.begin();
@@ -128,7 +135,11 @@ async fn drain_and_stop(consumer: &Consumer, blueprint: &mut Blueprint, waits_on
         () = deadline(consumer, waits_on_idle) => {}
     }
     executor.cancel().await;
+    let is_connected = was_connected && consumer.broker.lost().now_or_never().is_none();
     blueprint.stop().await;
+    if is_connected {
+        consumer.requests.acknowledged.confirm();
+    }
     returned.log();
     if tokio::time::timeout(STORE_TIMEOUT, consumer.revoked_results.settled()).await.is_err() {
         tracing::warn!("The result store does not answer: it is not told of all that was revoked");
