@@ -19,5 +19,6 @@ pub mod mingle;
 mod node_id;
 mod reconnect_grace;
 pub mod state;
+pub mod watch;
 
 pub use node_id::NodeId;

@@ -22,7 +22,7 @@ use crate::node_id::NodeId;
 const EXPIRY_MARGIN: f64 = 60.0;
 
 /// The digest of each of the [`BUCKETS`] buckets. `now` is the wall clock, in seconds, here and below.
-pub(super) fn buckets(revoked: &Revoked, now: f64) -> Vec<u64> {
+pub(crate) fn buckets(revoked: &Revoked, now: f64) -> Vec<u64> {
     let mut digests = vec![0_u64; BUCKETS];
     for (id, _) in current(revoked, now) {
         let hash = hash(id);
@@ -32,7 +32,7 @@ pub(super) fn buckets(revoked: &Revoked, now: f64) -> Vec<u64> {
 }
 
 /// The digest of all buckets together; 0 without revocations.
-pub(super) fn digest(buckets: &[u64]) -> u64 {
+pub(crate) fn digest(buckets: &[u64]) -> u64 {
     buckets.iter().fold(0, |sum, digest| sum.wrapping_add(*digest))
 }
 
@@ -43,7 +43,7 @@ pub(super) fn differing<'a>(ours: &'a [u64], theirs: &'a [u64]) -> impl Iterator
 
 /// The answer to a comparison: all ids of the buckets that differ, in one page at least. `classic` states
 /// whether the cluster has members that do not listen to its exchange.
-pub(super) fn answer(
+pub(crate) fn answer(
     compare: &Compare,
     revoked: &Revoked,
     classic: bool,
@@ -65,7 +65,7 @@ pub(super) fn answer(
 }
 
 /// Adds another worker's ids to ours. Returns those that were new.
-pub(super) fn merge(ids: &[(String, f64)], revoked: &mut Revoked, now: f64) -> Vec<(String, f64)> {
+pub(crate) fn merge(ids: &[(String, f64)], revoked: &mut Revoked, now: f64) -> Vec<(String, f64)> {
     ids.iter().filter(|(id, age)| revoked.add_aged(id, *age, now)).cloned().collect()
 }
 

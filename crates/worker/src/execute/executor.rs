@@ -38,6 +38,13 @@ pub trait Executor: Send + Sync {
     /// with the tasks that run. When the usual limit applies again,
     /// [`discard_waiting`](Self::discard_waiting) is called.
     fn prefetch_boost(&self) -> watch::Receiver<usize> {
+        #[allow(deprecated, reason = "an executor may implement the old name")]
+        self.stock()
+    }
+
+    /// The old name of [`prefetch_boost`](Self::prefetch_boost), which calls it by default.
+    #[deprecated(note = "renamed to prefetch_boost")]
+    fn stock(&self) -> watch::Receiver<usize> {
         watch::channel(0).1
     }
 
@@ -116,7 +123,7 @@ pub struct ExecutorContext {
     /// Sends tasks.
     pub producer: Arc<Producer>,
     /// With a state file: the file of acknowledged messages. Processes that run tasks append a line when they
-    /// start a task that is acknowledged early, with its id, retries and `replaced_task_nesting`.
+    /// start a task that is acknowledged early: that of `RequestInfo::acknowledgement_line`.
     pub acknowledged: Option<Arc<File>>,
 }
 
