@@ -11,7 +11,7 @@ use crate::cluster::Cluster;
 use crate::control::Control;
 use crate::events::Receiver;
 use crate::group_result::GroupResult;
-use crate::{AsyncResult, Config, ConfigError, ResultError, TaskCall, connect};
+use crate::{AsyncResult, Config, ConfigError, ExtraConfig, ResultError, TaskCall, connect};
 
 /// The tasks and settings of a program. It sends calls, and creates workers and clients. Cheap to clone.
 ///
@@ -46,7 +46,7 @@ pub struct App(Arc<Inner>);
 struct Inner {
     name: String,
     config: Config,
-    control_url: String,
+    extra: ExtraConfig,
     registry: Registry,
     settings: Settings,
     transport: Arc<dyn Transport>,
@@ -83,7 +83,7 @@ type Fitting = Arc<dyn Fn(Worker) -> Worker + Send + Sync>;
 pub struct AppBuilder {
     name: String,
     config: Config,
-    control_url: String,
+    extra: ExtraConfig,
     registry: Registry,
     fitting: Fitting,
 }
@@ -98,7 +98,7 @@ impl AppBuilder {
     /// Sets the URL of a second broker for events, remote control, mingle and gossip (`celeriac_control_url`).
     /// SQS needs one for these. By default, and with an empty URL, they use the broker of the tasks.
     pub fn control_broker(self, url: impl Into<String>) -> Self {
-        AppBuilder { control_url: url.into(), ..self }
+        self.extra_config(|extra| extra.celeriac_control_url = Some(url.into()).filter(|url| !url.is_empty()))
     }
 
     /// Sets the URL of the result store (`result_backend`): none by default. [`connect`] lists the URLs.
@@ -116,6 +116,17 @@ impl AppBuilder {
     /// Changes settings: `.config(|config| config.task_acks_late = true)`. [`Config`] lists them.
     pub fn config(mut self, change: impl FnOnce(&mut Config)) -> Self {
         change(&mut self.config);
+        self
+    }
+
+    /// Changes the settings that [`Config`] has no field for. [`ExtraConfig`] lists them.
+    ///
+    /// ```
+    /// let builder = celeriac::App::builder("hello")
+    ///     .extra_config(|extra| extra.celeriac_control_url = Some("redis://localhost/0".to_owned()));
+    /// ```
+    pub fn extra_config(mut self, change: impl FnOnce(&mut ExtraConfig)) -> Self {
+        change(&mut self.extra);
         self
     }
 
@@ -140,26 +151,24 @@ impl AppBuilder {
     /// # Errors
     /// When a setting is invalid, or this build does not support the broker or the result store.
     pub fn build(self) -> Result<App, ConfigError> {
-        let AppBuilder { name, config, control_url, registry, fitting } = self;
+        let AppBuilder { name, config, extra, registry, fitting } = self;
         let mut settings = config.worker_settings()?;
         let transport = connect::transport(&config.broker_url)?;
         // Everything is published by this one connection.
         let publisher = Arc::new(PublisherConnection::new(transport.clone()));
         let store = connect::result_store(&config, &publisher)?;
         let mut producer = Producer::new(publisher, config.producer_settings()?);
-        if !control_url.is_empty() {
-            producer = producer.control_broker(connect::control_transport(&control_url)?);
-            settings
-                .conf
-                .insert("celeriac_control_url", celeriac_broker::url::sanitize(&control_url, "********"));
+        if let Some(url) = extra.celeriac_control_url.as_deref().filter(|url| !url.is_empty()) {
+            producer = producer.control_broker(connect::control_transport(url)?);
         }
+        extra.show_in(&mut settings);
         settings.events = settings.events.suited(producer.control_publisher().transport().capabilities());
         let producer =
             Arc::new(producer.delayed_queue_kind(config.broker_native_delayed_delivery_queue_type));
         Ok(App(Arc::new(Inner {
             name,
             config,
-            control_url,
+            extra,
             registry,
             settings,
             transport,
@@ -176,7 +185,7 @@ impl App {
         AppBuilder {
             name: name.into(),
             config: Config::default(),
-            control_url: String::new(),
+            extra: ExtraConfig::default(),
             registry: Registry::default(),
             fitting: Arc::new(|worker| worker),
         }
@@ -190,6 +199,11 @@ impl App {
     /// The settings of the app.
     pub fn config(&self) -> &Config {
         &self.0.config
+    }
+
+    /// The settings of the app that [`Config`] has no field for.
+    pub fn extra_config(&self) -> &ExtraConfig {
+        &self.0.extra
     }
 
     /// The tasks of the app.
@@ -243,19 +257,14 @@ impl App {
     /// # Errors
     /// Those of [`AppBuilder::build`].
     pub fn with_config(&self, config: Config) -> Result<App, ConfigError> {
-        self.with_brokers(config, None)
+        self.with_all_config(config, self.0.extra.clone())
     }
 
-    /// Like [`with_config`](Self::with_config), and replaces `celeriac_control_url` if one is given.
-    pub(crate) fn with_brokers(
-        &self,
-        config: Config,
-        control_url: Option<String>,
-    ) -> Result<App, ConfigError> {
-        let control_url = control_url.unwrap_or_else(|| self.0.control_url.clone());
+    /// Like [`with_config`](Self::with_config), and replaces the [`ExtraConfig`] too.
+    pub(crate) fn with_all_config(&self, config: Config, extra: ExtraConfig) -> Result<App, ConfigError> {
         let Inner { name, registry, fitting, .. } = &*self.0;
         let (name, registry, fitting) = (name.clone(), registry.clone(), fitting.clone());
-        AppBuilder { name, config, control_url, registry, fitting }.build()
+        AppBuilder { name, config, extra, registry, fitting }.build()
     }
 
     /// Sends a call, and returns when the broker has confirmed it.

@@ -144,12 +144,12 @@ fn execute(app: App, parsed: Parsed) -> Result<ExitCode, Error> {
         }
         return Ok(ExitCode::SUCCESS);
     }
-    let mut config = app.config().clone();
-    overrides::global(&mut config, &global)?;
+    let (mut config, mut extra) = (app.config().clone(), app.extra_config().clone());
+    overrides::global(&mut config, &mut extra, &global)?;
     if let Command::Worker(worker) = command {
-        return worker::run(&app, config, &global, &options, &worker.settings);
+        return worker::run(&app, config, extra, &global, &options, &worker.settings);
     }
-    let app = app.with_brokers(config, overrides::control_url())?;
+    let app = app.with_all_config(config, extra)?;
     runtime::client()?.block_on(async {
         let done = match command {
             Command::Worker(_) | Command::Probe(_) => Ok(()),

@@ -39,7 +39,7 @@
 //! | to | see |
 //! |---|---|
 //! | write a task: options, parameters, retries, time limits, errors | [`task`], [`Task`], [`TaskError`] |
-//! | put together an app, change its settings | [`App`], [`AppBuilder`], [`Config`] |
+//! | put together an app, change its settings | [`App`], [`AppBuilder`], [`Config`], [`ExtraConfig`] |
 //! | call tasks: countdown, queue, callbacks | [`TaskCall`], [`App::send`] |
 //! | read results | [`AsyncResult`], [`GroupResult`], [`ResultError`] |
 //! | run a worker | [`App::worker`], [`Worker`] |
@@ -207,7 +207,7 @@ pub use celeriac_worker::Worker;
 /// # }
 /// ```
 pub use celeriac_worker::settings::Config;
-pub use celeriac_worker::settings::{ConfigError, PublishRetryPolicy};
+pub use celeriac_worker::settings::{ConfigError, ExtraConfig, PublishRetryPolicy};
 pub use celeriac_worker::{
     ArgumentError, Call, CallOptions, Expires, Failure, GossipMode, NativeTask, Rate, RateError, Registry,
     RetryOptions, Run, SendError, Settings, Shutdown, ShutdownHandle, TaskOptions, WorkerError,

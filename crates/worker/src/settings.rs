@@ -1,18 +1,20 @@
-//! Settings: each is declared once, in `settings/config.rs`.
+//! Settings: each is declared once, in `settings/config.rs` or `settings/extra.rs`.
 //!
-//! The macro in `settings/declare.rs` makes from a declaration the field of [`Config`] with its documentation and
-//! default, the parser of the command line and the environment, the reader of a Python app's `app.conf`, the output
-//! of `inspect conf`, and the row in `docs/settings.md`.
+//! The macro in `settings/declare.rs` makes from a declaration the field with its documentation and default, the parser
+//! of the command line and the environment, the reader of a Python app's `app.conf`, the output of `inspect conf`, and
+//! the row in `docs/settings.md`.
 //!
 //! # How to add a setting
-//! 1. Declare it in `settings/config.rs`. Run `UPDATE_DOCS=1 cargo test -p celeriac-worker --lib settings` to update
-//!    `docs/settings.md`.
-//! 2. If the worker acts on it, add a field of the same type and default to [`Settings`] in `settings/worker.rs`,
-//!    and name that field in the declaration (`=> field`).
-//! 3. If a Python app has the setting and Celery does not, add its name to `OWN` in
-//!    `python/celeriac/report/settings.py`.
+//! [`Config`], [`PythonConfig`] and [`Settings`] get no new fields: programs may name all that they have.
 //!
-//! The compiler or a test reports a mistake: a wrong type or default, an unknown field, a page that is out of date.
+//! 1. Declare it in [`ExtraConfig`], in `settings/extra.rs`. Run
+//!    `UPDATE_DOCS=1 cargo test -p celeriac-worker --lib settings` to update `docs/settings.md`.
+//! 2. Pass its value to the part that acts on it, by a builder method, as
+//!    [`Producer::control_broker`](crate::Producer::control_broker) takes `celeriac_control_url`. A Rust program's parts
+//!    are built in `crates/celeriac/src/app.rs`, a Python app's in `crates/cli/src/python/worker.rs`.
+//! 3. If a Python app has the setting and Celery does not, add its name to `OWN` in `python/celeriac/report/settings.py`.
+//!
+//! The compiler or a test reports a mistake: a wrong type or default, a page that is out of date.
 //!
 //! # How a value reaches the worker
 //! [`Config`] has the settings as the user writes them. [`Settings`] has what the worker uses: checked, and without
@@ -23,6 +25,7 @@ pub mod celery;
 mod config;
 mod declare;
 mod error;
+mod extra;
 mod gossip;
 mod host;
 #[cfg(test)]
@@ -35,6 +38,7 @@ mod worker;
 pub use config::{Config, PublishRetryPolicy, PythonConfig};
 pub use declare::{Declared, HonouredBy};
 pub use error::{ConfigError, SettingError};
+pub use extra::ExtraConfig;
 pub use gossip::GossipMode;
 pub use host::{host, origin};
 pub use worker::Settings;

@@ -10,7 +10,7 @@ use celeriac_worker::settings::SettingError;
 use super::error::Error;
 use super::options::Given;
 use super::{node, settings, values};
-use crate::{Config, GossipMode, Settings};
+use crate::{Config, ExtraConfig, GossipMode, Settings};
 
 /// The longest interval of heartbeats with which a worker counts as alive.
 const SLOWEST: Duration = Duration::from_secs(60);
@@ -19,13 +19,19 @@ const SLOWEST: Duration = Duration::from_secs(60);
 ///
 /// # Errors
 /// [`Error::Usage`] when a variable has an invalid value.
-pub(super) fn global(config: &mut Config, options: &Given) -> Result<(), Error> {
+pub(super) fn global(config: &mut Config, extra: &mut ExtraConfig, options: &Given) -> Result<(), Error> {
     for (name, value) in env::vars_os() {
         let (Some(name), Some(value)) = (name.to_str(), value.to_str()) else { continue };
         let Some(setting) = name.strip_prefix("CELERIAC_").map(str::to_lowercase) else { continue };
+        // An empty URL leaves the program's, as with the variables of Celery below.
+        if setting == "control_url" && value.is_empty() {
+            continue;
+        }
         // The names of celeriac's own settings have the same prefix.
-        let done = match settings::set(config, &setting, value) {
-            Err(SettingError::Unknown(_)) => settings::set(config, &format!("celeriac_{setting}"), value),
+        let done = match settings::set(config, extra, &setting, value) {
+            Err(SettingError::Unknown(_)) => {
+                settings::set(config, extra, &format!("celeriac_{setting}"), value)
+            }
             done => done,
         };
         match done {
@@ -55,9 +61,14 @@ pub fn control_url() -> Option<String> {
 ///
 /// # Errors
 /// [`Error::Usage`] when an argument is no setting, or has an invalid value.
-pub(super) fn worker(config: &mut Config, options: &Given, arguments: &[String]) -> Result<(), Error> {
+pub(super) fn worker(
+    config: &mut Config,
+    extra: &mut ExtraConfig,
+    options: &Given,
+    arguments: &[String],
+) -> Result<(), Error> {
     for text in arguments {
-        settings::assign(config, text).map_err(|error| {
+        settings::assign(config, extra, text).map_err(|error| {
             Error::Usage(format!("Unable to parse extra configuration from command line.\nReason: {error}"))
         })?;
     }
@@ -176,9 +187,9 @@ mod tests {
             words.into_iter().chain(["--time-limit", "1.5", "--autoscale", "2,4", "-Q", "a,b", "-X", "b"]);
         let parsed = args::parse(words.chain(["-E", "-n", "w1@here", "task_acks_late=1"])).unwrap();
         let args::Command::Worker(worker) = &parsed.command else { panic!("{:?}", parsed.command) };
-        let mut config = Config::default();
-        global(&mut config, &parsed.global).unwrap();
-        super::worker(&mut config, &parsed.options, &worker.settings).unwrap();
+        let (mut config, mut extra) = (Config::default(), ExtraConfig::default());
+        global(&mut config, &mut extra, &parsed.global).unwrap();
+        super::worker(&mut config, &mut extra, &parsed.options, &worker.settings).unwrap();
         unsupported::refuse(&parsed.options).unwrap();
         assert_eq!(unsupported::notes(&parsed.options), [""; 0]);
         let expected = Config {

@@ -2,24 +2,32 @@
 
 use celeriac_worker::settings::SettingError;
 
-use crate::Config;
+use crate::{Config, ExtraConfig};
 
 /// Sets `name=value`. A dot may replace the first underscore, and `_name` is `worker_name`.
-pub(super) fn assign(config: &mut Config, text: &str) -> Result<(), SettingError> {
+pub(super) fn assign(config: &mut Config, extra: &mut ExtraConfig, text: &str) -> Result<(), SettingError> {
     let fail = || SettingError::Value { name: text.to_owned(), reason: "expected SETTING=VALUE".to_owned() };
     let (name, value) = text.split_once('=').ok_or_else(fail)?;
     let name = name.to_lowercase().replace('.', "_");
     let name = if name.starts_with('_') { format!("worker{name}") } else { name };
-    set(config, &name, value)
+    set(config, extra, &name, value)
 }
 
 /// Sets one setting.
-pub(super) fn set(config: &mut Config, name: &str, value: &str) -> Result<(), SettingError> {
+pub(super) fn set(
+    config: &mut Config,
+    extra: &mut ExtraConfig,
+    name: &str,
+    value: &str,
+) -> Result<(), SettingError> {
     // Celery has no setting of this name, only `global_keyprefix` in `result_backend_transport_options`.
     if name == "result_global_keyprefix" {
         return Err(SettingError::Unknown(name.to_owned()));
     }
-    config.set(name, value)
+    match config.set(name, value) {
+        Err(SettingError::Unknown(_)) => extra.set(name, value),
+        done => done,
+    }
 }
 
 #[cfg(test)]
@@ -28,6 +36,17 @@ mod tests {
 
     use super::*;
     use crate::GossipMode;
+
+    fn assign(config: &mut Config, text: &str) -> Result<(), SettingError> {
+        super::assign(config, &mut ExtraConfig::default(), text)
+    }
+
+    #[test]
+    fn extra_settings_are_set_like_the_others() {
+        let mut extra = ExtraConfig::default();
+        super::assign(&mut Config::default(), &mut extra, "celeriac.control_url=redis://host/0").unwrap();
+        assert_eq!(extra.celeriac_control_url.as_deref(), Some("redis://host/0"));
+    }
 
     #[test]
     fn names_have_celerys_spellings() {

@@ -1,6 +1,6 @@
-//! The declarations of all settings that celeriac has, in the order in which `inspect conf` shows them.
+//! The declarations of the settings of version 0.1.4, in the order in which `inspect conf` shows them.
 //!
-//! See [the recipe](super) for a new one.
+//! Programs may name every field of these structs, so they get no new ones. See [the recipe](super) for a new setting.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use super::worker::Settings;
 
 settings! {
     /// The settings, with Celery's names and defaults (`celery/app/defaults.py`). Celery's seconds are `Duration`s
-    /// here.
+    /// here. [`ExtraConfig`](super::ExtraConfig) has further settings.
     pub struct Config {
         /// URL of the broker.
         broker_url: String = "amqp://guest@localhost//".to_owned(), Celeriac
@@ -174,9 +174,8 @@ settings! {
         /// A task that has taken down this many of the processes that run tasks is dead-lettered; none is no limit.
         celeriac_max_deliveries: Option<u32> = None => max_deliveries, Celeriac
             "see [losses](losses.md#a-task-that-keeps-taking-down-its-process)";
-        /// URL of a second broker for events, remote control, mingle and gossip; none is the broker of the tasks.
-        celeriac_control_url: Option<String> = None, Celeriac
-            "see [brokers](brokers.md#a-second-broker-for-events-and-remote-control), also for Rust programs";
+        /// A copy of [`ExtraConfig::celeriac_control_url`](super::ExtraConfig), for programs that read it here.
+        celeriac_control_url: Option<String> = None, Celeriac;
     }
 }
 
@@ -204,11 +203,6 @@ impl Config {
     /// The settings that have their defaults.
     pub fn unchanged(&self) -> Map {
         self.compared(true)
-    }
-
-    fn compared(&self, is_default: bool) -> Map {
-        let pairs = self.table().into_iter().zip(Config::default().table());
-        pairs.filter(|(own, default)| (own.1 == default.1) == is_default).map(|(own, _)| own).collect()
     }
 }
 

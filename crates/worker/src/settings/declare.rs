@@ -64,7 +64,7 @@ impl Declared {
 /// worker does not use the setting or `resolve.rs` converts it. The remark is optional too.
 macro_rules! settings {
     (
-        $(#[doc = $about:literal])+
+        $(#[$attribute:meta])+
         pub struct $Config:ident {
             $(
                 $(#[doc = $doc:literal])+
@@ -72,7 +72,7 @@ macro_rules! settings {
             )+
         }
     ) => {
-        $(#[doc = $about])+
+        $(#[$attribute])+
         #[derive(Debug, Clone, PartialEq)]
         pub struct $Config {
             $(
@@ -104,6 +104,13 @@ macro_rules! settings {
             #[doc(hidden)]
             pub fn table(&self) -> Vec<(&'static str, Value)> {
                 vec![$((stringify!($name), self.$name.shown())),+]
+            }
+
+            /// The settings that have their defaults, or those that do not.
+            #[allow(dead_code, reason = "a Python app reports its own")]
+            pub(super) fn compared(&self, is_default: bool) -> Map {
+                let pairs = self.table().into_iter().zip($Config::default().table());
+                pairs.filter(|(own, default)| (own.1 == default.1) == is_default).map(|(own, _)| own).collect()
             }
 
             /// Sets a setting from text: an argument `name=value`, or a variable of the environment.
@@ -142,6 +149,7 @@ macro_rules! settings {
 
             /// Copies the values that the worker takes as they are (`=> field`).
             #[doc(hidden)]
+            #[allow(unused_variables, reason = "a struct may have no such value")]
             pub fn copy_to(&self, settings: &mut Settings) {
                 $($(settings.$field = Clone::clone(&self.$name);)?)+
             }

@@ -5,6 +5,7 @@ use celeriac_protocol::Value;
 use super::celery::{NEW_IN_5_7, OTHERS, Row};
 use super::config::{Config, PythonConfig};
 use super::declare::{Declared, HonouredBy};
+use super::extra::ExtraConfig;
 
 const ABOUT: &str = "\
 # Settings
@@ -12,15 +13,15 @@ const ABOUT: &str = "\
 This page is generated from `crates/worker/src/settings`.
 
 Settings have the names and defaults of Celery 5.6.2 and 5.7.0. A Python app has them in `app.conf`, a Rust program in
-`celeriac::Config`. Both take them from the worker's command line too, as `worker_prefetch_multiplier=1`; a Rust program also
-from the environment, as `CELERIAC_WORKER_PREFETCH_MULTIPLIER=1`. The command line takes precedence over the environment, and
-that over the program.
+`celeriac::Config` and `celeriac::ExtraConfig`. Both take them from the worker's command line too, as
+`worker_prefetch_multiplier=1`; a Rust program also from the environment, as `CELERIAC_WORKER_PREFETCH_MULTIPLIER=1`. The
+command line takes precedence over the environment, and that over the program.
 
 In a Rust program, `none` is the word `none` or an empty text, and names have commas between them. For a Python app Celery
 reads the arguments, which may name a type: `result_expires=(json)null`, `accept_content=(list)[\"json\",\"msgpack\"]`,
 `'celeriac_max_deliveries=(int)3'`.
 
-In a Rust program, celeriac honours every setting of the first table. In a Python app, a setting is honoured by one of these:
+In a Rust program, celeriac honours every setting of the first two tables. In a Python app, one of these honours a setting:
 
 - **celeriac**: the worker itself, in Rust;
 - **the app**: the app's own Celery, in the Python processes that run its tasks;
@@ -37,9 +38,14 @@ In a Rust program, celeriac honours every setting of the first table. In a Pytho
 fn page() -> String {
     let mut page = ABOUT.to_owned();
     page += &rows(Config::DECLARED, &Config::default().table());
+    page +=
+        "\nA Rust program has the following in `ExtraConfig`, which `AppBuilder::extra_config` changes.\n\n";
+    page += "| setting | default | values | meaning | in a Python app |\n|---|---|---|---|---|\n";
+    page += &rows(ExtraConfig::DECLARED, &ExtraConfig::default().table());
     page += "\n## Settings of Python apps only\n\nCelery ignores them.\n\n";
     page += "| setting | default | values | meaning | honoured by |\n|---|---|---|---|---|\n";
-    page += &rows(PythonConfig::DECLARED, &PythonConfig::default().table());
+    let is_own = |setting: &&Declared| ExtraConfig::DECLARED.iter().all(|extra| extra.name != setting.name);
+    page += &rows(PythonConfig::DECLARED.iter().filter(is_own), &PythonConfig::default().table());
     page +=
         "\n## Celery's other settings\n\nThey belong to Python apps; a Rust program does not have them.\n\n";
     page += "| settings | honoured by |\n|---|---|\n";
@@ -49,13 +55,14 @@ fn page() -> String {
     page + &format!("\nNew in Celery 5.7: {}.\n", quoted(NEW_IN_5_7))
 }
 
-fn rows(declared: &[Declared], defaults: &[(&str, Value)]) -> String {
-    let row = |(setting, (_, default)): (&Declared, &(&str, Value))| {
+fn rows<'a>(declared: impl IntoIterator<Item = &'a Declared>, defaults: &[(&str, Value)]) -> String {
+    let row = |setting: &Declared| {
         let Declared { name, values, by, note, .. } = setting;
+        let (_, default) = defaults.iter().find(|(other, _)| other == name).unwrap();
         let (default, meaning, by) = (shown(default), setting.text(), honoured(*by, note));
         format!("| `{name}` | {default} | {values} | {meaning} | {by} |\n")
     };
-    declared.iter().zip(defaults).map(row).collect()
+    declared.into_iter().map(row).collect()
 }
 
 fn honoured(by: HonouredBy, note: &str) -> String {

@@ -11,6 +11,8 @@ use futures_util::future::BoxFuture;
 use super::{ArgumentError, Task, TaskError, TaskOptions};
 
 /// A task written in Rust. The attribute `#[celeriac::task]` implements this.
+///
+/// Later versions may add methods with defaults, for options that [`TaskOptions`] has no field for.
 pub trait NativeTask: Send + Sync + 'static {
     /// The name that messages call it by.
     fn name(&self) -> &str;

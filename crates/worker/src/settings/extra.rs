@@ -1,0 +1,44 @@
+//! The declarations of the settings that [`Config`](super::Config) has no field for. New settings go here.
+
+use celeriac_protocol::{Map, Value};
+
+use super::declare::{Declared, HonouredBy, settings};
+use super::error::SettingError;
+use super::value::{AppConf, SettingValue};
+use super::worker::Settings;
+
+settings! {
+    /// The settings that [`Config`](super::Config) has no field for. Later versions add more.
+    #[non_exhaustive]
+    pub struct ExtraConfig {
+        /// URL of a second broker for events, remote control, mingle and gossip; none is the broker of the tasks.
+        celeriac_control_url: Option<String> = None, Celeriac
+            "see [brokers](brokers.md#a-second-broker-for-events-and-remote-control)";
+    }
+}
+
+impl ExtraConfig {
+    /// Adds these settings to those that `inspect conf` shows.
+    #[doc(hidden)]
+    pub fn show_in(&self, settings: &mut Settings) {
+        for (shown, is_default) in [(&mut settings.conf, false), (&mut settings.conf_defaults, true)] {
+            for (name, value) in self.compared(is_default) {
+                shown.insert(name, value);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn inspect_conf_shows_them_without_passwords() {
+        let (mut extra, mut settings) = (ExtraConfig::default(), Settings::default());
+        extra.set("celeriac_control_url", "redis://:s3cret@host/9").unwrap();
+        extra.show_in(&mut settings);
+        assert_eq!(settings.conf.get("celeriac_control_url"), Some(&"redis://:********@host/9".into()));
+        assert_eq!(settings.conf_defaults.get("celeriac_control_url"), None);
+    }
+}
