@@ -28,7 +28,7 @@ cargo xtask ci             check, then test
 cargo xtask chaos          kills, restarts and cuts off workers and brokers, and counts lost and repeated tasks (--minutes N)
 cargo xtask kills          a worker killed 1,000 times under load, with RabbitMQ and with Redis (--rounds N)
 cargo xtask parity         what becomes of tasks with celeriac and with Celery, side by side (--help)
-cargo xtask released       programs, files and workers of the released version work with this one (--cluster, --help)
+cargo xtask released       programs, files and workers of the released versions work with this one (--api, --help)
 cargo xtask wheel          installs the checkout and its wheel by pip, and runs an app; --debug: a debug build; --git: from
                            a git URL; --release: builds and tries a manylinux wheel, in target/dist
 

@@ -1,11 +1,11 @@
-//! Checks that programs, files and workers of the released version work with this one.
+//! Checks that programs, files and workers of the released versions work with this one.
 //!
-//! The program and the files are in `tests/released`. The long form also starts workers of both versions in one cluster.
+//! The program and the files are in `tests/released`. The long form also starts workers of two versions in one cluster.
 
+mod api;
 mod build;
 mod cluster;
 mod command_line;
-mod coverage;
 mod files;
 
 use std::env;
@@ -15,38 +15,44 @@ use std::process::{Command, ExitCode};
 use anyhow::{Context, Result, bail};
 use celeriac_testkit::workspace_root;
 
+use self::build::COMMITS;
 use crate::cargo::run;
 use crate::setup::setup;
 use crate::test;
 
 const USAGE: &str = "\
-usage: cargo xtask released                      the program and the files of the released version
-       cargo xtask released --cluster [FOLDER]   workers of both versions in one cluster, on RabbitMQ and on Redis
-       cargo xtask released --coverage           public items that the program does not use
-       cargo xtask released --files [FOLDER]     writes the files again
-FOLDER has the example `hello` of the released version; without it, it is built into target/released.";
+usage: cargo xtask released                               the program and the files of the released versions
+       cargo xtask released --api                         every library crate, by cargo-semver-checks
+       cargo xtask released --cluster [COMMIT [FOLDER]]   workers of two versions in one cluster, on RabbitMQ and on Redis
+       cargo xtask released --files COMMIT [FOLDER]       writes the files of a version again
+FOLDER has the example `hello` of that commit; without it, it is built into target/released.";
 
 /// Runs one of the checks.
 ///
 /// # Errors
 /// At the first thing that no longer works.
 pub fn released(args: &[&str]) -> Result<ExitCode> {
-    let folder = |folder: &[&str]| match folder {
-        [] => build::hello(),
+    let hello = |commit: &str, folder: &[&str]| match folder {
+        _ if !COMMITS.contains(&commit) => bail!("{USAGE}\nCOMMIT is one of {}.", COMMITS.join(", ")),
+        [] => build::hello(commit),
         [folder] => Ok(PathBuf::from(folder).join("hello").canonicalize()?),
         _ => bail!("{USAGE}"),
     };
+    let cluster = |commit: &str, folder: &[&str]| {
+        let (released, python) = (hello(commit, folder)?, setup()?);
+        test::build()?;
+        println!("with {commit}:");
+        cluster::check(&released, &built("examples/hello")?, &python)
+    };
     match args {
         [] => program()?,
-        ["--cluster", rest @ ..] => {
-            let (released, python) = (folder(rest)?, setup()?);
-            test::build()?;
-            cluster::check(&released, &built("examples/hello")?, &python)?;
-        }
-        ["--coverage"] => coverage::check()?,
-        ["--files", rest @ ..] => {
-            files::write(&folder(rest)?, &workspace_root().join("tests/released/files"))?
-        }
+        ["--api"] => api::check()?,
+        ["--cluster"] => COMMITS.iter().try_for_each(|commit| cluster(commit, &[]))?,
+        ["--cluster", commit, folder @ ..] => cluster(commit, folder)?,
+        ["--files", commit, folder @ ..] => files::write(
+            &hello(commit, folder)?,
+            &workspace_root().join("tests/released/files").join(commit),
+        )?,
         ["--help"] => println!("{USAGE}"),
         _ => bail!("{USAGE}"),
     }

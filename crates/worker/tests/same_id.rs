@@ -127,7 +127,8 @@ async fn another_call_runs_after_a_lost_acknowledgement_and_the_first_does_not()
         shop.rig.send("last", book()).await;
         shop.rig.result("last").await;
         worker.end(Shutdown::Warm).await.unwrap();
-        assert_eq!((*shop.runs.lock().unwrap(), shop.rig.len("celery").await), (3, 0), "{what}");
+        let left = shop.rig.len("celery").await;
+        assert_eq!((*shop.runs.lock().unwrap(), left), (3, 0), "{what}");
     }
 }
 

@@ -1,6 +1,4 @@
-//! Every public item of the released version, module by module.
-//!
-//! `cargo xtask released --coverage` lists the items that are missing here.
+//! Every public item of the crate `celeriac` at commit 65e53c0, module by module.
 
 mod app;
 mod calls;

@@ -1,4 +1,4 @@
-//! Files that the released version wrote: `README.md` says how. They must open with all that is in them.
+//! Files that the released versions wrote: `README.md` says how. They must open with all that is in them.
 
 use std::collections::HashMap;
 use std::fs;
@@ -13,6 +13,8 @@ use crate::running::{DEADLINE, Running};
 use crate::tasks::add;
 
 const FILES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/files");
+/// The released commits. Each has a folder in [`FILES`].
+const COMMITS: [&str; 2] = ["65e53c0", "e0cd147"];
 const NODE: &str = "w3@released";
 /// The revokes in the file are older than a worker keeps them by default.
 const CENTURY: Duration = Duration::from_secs(100 * 365 * 86_400);
@@ -23,9 +25,16 @@ async fn echo(value: Value) -> Value {
 }
 
 pub async fn check() -> Result<()> {
+    for commit in COMMITS {
+        check_folder(&Path::new(FILES).join(commit)).await.context(commit)?;
+    }
+    Ok(())
+}
+
+async fn check_folder(files: &Path) -> Result<()> {
     let folder = TempDir::new();
     // Opening them changes them.
-    for file in fs::read_dir(FILES)? {
+    for file in fs::read_dir(files)? {
         let file = file?;
         fs::copy(file.path(), folder.path().join(file.file_name()))?;
     }

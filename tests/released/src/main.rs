@@ -1,12 +1,13 @@
-//! A program written for the released version of celeriac. It must compile and work with every later version.
+//! A program written for the released versions of celeriac. It must compile and work with every later version.
 //!
-//! Without arguments it checks the API and opens the files that the released version wrote. With arguments it is the
+//! Without arguments it checks the API and opens the files that the released versions wrote. With arguments it is the
 //! command line of an app, as `celeriac::cli` makes it.
 
-#![allow(deprecated, reason = "it uses the names of the released version")]
+#![allow(deprecated, reason = "it uses the names of the released versions")]
 
 mod api;
 mod files;
+mod frozen;
 mod running;
 mod tasks;
 

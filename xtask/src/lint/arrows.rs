@@ -61,7 +61,21 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("celeriac-load", &["celeriac"]),
     ("celeriac-state-load", &["celeriac-cluster", "celeriac-protocol"]),
     ("celeriac-operations", &[]),
-    ("celeriac-released", &["celeriac", "celeriac-testkit"]),
+    (
+        "celeriac-released",
+        &[
+            "celeriac",
+            "celeriac-broker",
+            "celeriac-cluster",
+            "celeriac-protocol",
+            "celeriac-redis",
+            "celeriac-redis-client",
+            "celeriac-results",
+            "celeriac-sqlite",
+            "celeriac-testkit",
+            "celeriac-worker",
+        ],
+    ),
     ("celeriac-testkit", &[]),
     ("xtask", &["celeriac-testkit"]),
 ];

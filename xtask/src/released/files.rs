@@ -1,4 +1,4 @@
-//! Writes the files of the released version again: a queue, results and the state of a worker, in SQLite.
+//! Writes the files of a released version again: a queue, results and the state of a worker, in SQLite.
 //!
 //! `tests/released/src/files.rs` opens them.
 
@@ -15,6 +15,7 @@ use crate::cargo::{output, run};
 
 const DEADLINE: Duration = Duration::from_secs(60);
 const FILES: [&str; 3] = ["queue.sqlite", "results.sqlite", "state.sqlite"];
+const ACKNOWLEDGED: &str = "state.sqlite.acknowledged";
 /// The least value of the logical clock in the file.
 const CLOCK: u64 = 100;
 /// A killed worker leaves the latest changes in a second file, which is large. This moves them into the first.
@@ -35,10 +36,15 @@ pub fn write(hello: &Path, to: &Path) -> Result<()> {
     let mut expected = site.first_worker()?;
     expected.extend(site.killed_worker()?);
     let lines: String = expected.iter().map(|(name, value)| format!("{name} {value}\n")).collect();
+    fs::create_dir_all(to)?;
     fs::write(to.join("expected.txt"), lines)?;
     run(Command::new("python3").args(["-c", CHECKPOINT]).args(FILES).current_dir(folder.path()))?;
     for name in FILES {
         fs::copy(folder.path().join(name), to.join(name))?;
+    }
+    // The first released version has no such file.
+    if folder.path().join(ACKNOWLEDGED).exists() {
+        fs::copy(folder.path().join(ACKNOWLEDGED), to.join(ACKNOWLEDGED))?;
     }
     Ok(())
 }

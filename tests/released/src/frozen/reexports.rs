@@ -1,0 +1,23 @@
+//! The names that one crate takes from another. cargo-semver-checks does not follow these.
+
+#![allow(unused_imports, reason = "the names only have to exist")]
+
+use celeriac::cluster::{Member as _, NodeId as _};
+use celeriac::events::Event as _;
+use celeriac::results::{
+    ChordHeader as _, ChordPart as _, Error as _, ReplyTo as _, ResultStore as _, Settings as _,
+    async_trait as _, can_replace as _, register as _,
+};
+use celeriac::worker::{
+    Arguments as _, BrokerError as _, Cluster as _, CommandError as _, Consumer as _, Counters as _,
+    Dispatcher as _, GraphError as _, Handler as _, Include as _, Member as _, Step as _, async_trait as _,
+};
+use celeriac::{
+    ArgumentError as _, Call as _, CallOptions as _, Compression as _, Config as _, ConfigError as _,
+    Exception as _, ExchangeKind as _, Expires as _, Failure as _, GossipMode as _, Map as _,
+    NativeTask as _, PublishRetryPolicy as _, Queue as _, QueueKind as _, Rate as _, RateError as _,
+    Registry as _, RetryOptions as _, Run as _, SendError as _, Serializer as _, Settings as _,
+    Shutdown as _, ShutdownHandle as _, Signature as _, State as _, Task as _, TaskError as _, TaskMeta as _,
+    TaskOptions as _, Value as _, ValueError as _, Worker as _, WorkerError as _, from_value as _,
+    state as _, task as _, to_value as _, types as _,
+};

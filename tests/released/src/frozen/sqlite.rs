@@ -1,0 +1,7 @@
+//! The exhaustive types of `celeriac-sqlite`.
+
+use celeriac_sqlite::Synchronous;
+
+enums! {
+    Synchronous { Normal, Full }
+}

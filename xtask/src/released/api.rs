@@ -1,0 +1,83 @@
+//! Compares the API of every library crate with that of the last released version, by cargo-semver-checks.
+//!
+//! By itself that program compiles all dependencies anew for each crate and version. So it is given rustdoc's JSON,
+//! which one build for each version makes.
+
+use std::path::{Path, PathBuf};
+use std::{env, fs};
+
+use anyhow::{Context, Result, ensure};
+use celeriac_testkit::workspace_root;
+
+use super::build::{LATEST, checkout};
+use crate::cargo::{cargo, run, succeeds};
+
+/// The protocol between the command `celeriac` and its Python processes, which are always of one release. Its changes are
+/// shown, but are no failure.
+const PRIVATE: &str = "celeriac-python";
+
+/// Checks each crate.
+///
+/// # Errors
+/// When cargo-semver-checks is not installed, or after all crates if one of them breaks its users.
+pub fn check() -> Result<()> {
+    let is_installed = succeeds(&mut cargo(["semver-checks", "--version"]));
+    ensure!(is_installed, "this needs cargo-semver-checks: cargo install cargo-semver-checks --locked");
+    let source = checkout(LATEST)?;
+    let libraries = libraries(&source)?;
+    let released = describe(&source, &libraries, "released")?;
+    let current = describe(workspace_root(), &libraries, "current")?;
+    let mut broken = Vec::new();
+    for library in &libraries {
+        // With a new version number, the program would allow what the project does not.
+        let mut compare = cargo(["semver-checks", "--release-type", "minor"]);
+        compare.arg("--baseline-rustdoc").arg(released.join(json_name(library)));
+        compare.arg("--current-rustdoc").arg(current.join(json_name(library)));
+        eprintln!("\n{library}");
+        if !compare.status().context("cargo semver-checks")?.success() {
+            broken.push(library.as_str());
+        }
+    }
+    if broken.contains(&PRIVATE) {
+        println!("{PRIVATE} has changed, which it may");
+        broken.retain(|library| *library != PRIVATE);
+    }
+    ensure!(broken.is_empty(), "not compatible with {LATEST}: {}", broken.join(", "));
+    println!("the libraries are compatible with {LATEST}");
+    Ok(())
+}
+
+/// The names of the library crates in a workspace.
+fn libraries(workspace: &Path) -> Result<Vec<String>> {
+    let mut names = Vec::new();
+    for entry in fs::read_dir(workspace.join("crates"))? {
+        let entry = entry?;
+        if entry.path().join("src/lib.rs").exists() {
+            let folder = entry.file_name().to_string_lossy().into_owned();
+            names.push(if folder == "celeriac" { folder } else { format!("celeriac-{folder}") });
+        }
+    }
+    names.sort();
+    Ok(names)
+}
+
+/// Writes rustdoc's JSON of the libraries, with all their features, into `target/released/api/NAME`.
+fn describe(workspace: &Path, libraries: &[String], name: &str) -> Result<PathBuf> {
+    let root = workspace_root();
+    let target =
+        env::var_os("CARGO_TARGET_DIR").map_or_else(|| root.join("target"), |target| root.join(target));
+    let mut doc = cargo(["doc", "--lib", "--no-deps", "--all-features", "--quiet", "--target-dir"]);
+    doc.arg(&target).args(libraries.iter().flat_map(|library| ["--package", library]));
+    run(doc.env("RUSTDOC", root.join("xtask/rustdoc-json")).current_dir(workspace))?;
+    let folder = target.join("released/api").join(name);
+    fs::create_dir_all(&folder)?;
+    for library in libraries {
+        let file = json_name(library);
+        fs::rename(target.join("doc").join(&file), folder.join(&file)).context(file)?;
+    }
+    Ok(folder)
+}
+
+fn json_name(library: &str) -> String {
+    format!("{}.json", library.replace('-', "_"))
+}
