@@ -181,7 +181,7 @@ impl Scheduler {
 
     /// A child says that it exits. It has not started any job that it has not answered.
     pub fn says_goodbye(&mut self, id: ChildId) {
-        self.children.retire(id);
+        self.children.says_goodbye(id);
         let rest: Vec<_> = self.assigned(id).collect();
         self.requeue(id, &rest);
     }
@@ -194,7 +194,7 @@ impl Scheduler {
 
     /// A child has ended while it ran these jobs, having begun so many in a row. What it has not begun waits again.
     pub fn ended(&mut self, id: ChildId, running: &[Token], begun: u64, now: Instant) -> Ended {
-        let Some(mut child) = self.children.remove(id, now) else { return Ended::default() };
+        let Some(mut child) = self.children.remove(id, begun, now) else { return Ended::default() };
         let begun = child.begun_since_last_answer(begun);
         let assigned: Vec<_> = child.jobs.iter().copied().enumerate().collect();
         let mut ended = Ended::default();

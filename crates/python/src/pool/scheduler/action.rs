@@ -1,5 +1,7 @@
 //! What the scheduler tells the driver.
 
+use std::time::Duration;
+
 use crate::pool::job::{ChildId, Interrupt, Token};
 
 /// Something that the driver has to do.
@@ -19,6 +21,8 @@ pub enum Action {
     Kill(ChildId),
     /// Kill the child: it has not started in time.
     StartupTimedOut(ChildId),
+    /// Log that children have died at once so many times in a row, and that the next one follows after a pause.
+    ChildrenKeepDying { times: u32, pause: Duration },
 }
 
 /// The jobs that a child had begun when it ended.

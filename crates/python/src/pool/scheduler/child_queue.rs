@@ -30,8 +30,14 @@ pub struct ChildQueue {
     is_shared: bool,
     /// It has started and can take jobs.
     pub is_up: bool,
+    /// When it came up, if it has.
+    pub up_since: Instant,
     /// It exits after its last job, and gets no more.
     pub is_retiring: bool,
+    /// The parent wants it to end, so its end is no failure.
+    pub is_dismissed: bool,
+    /// It is killed because it has not come up in time.
+    pub has_timed_out: bool,
     /// Its socket was full a moment ago.
     pub is_blocked: bool,
     /// It seems to run a job that is not short.
@@ -77,7 +83,10 @@ impl ChildQueue {
             slot,
             is_shared,
             is_up: false,
+            up_since: now,
             is_retiring: false,
+            is_dismissed: false,
+            has_timed_out: false,
             is_blocked: false,
             is_slow: false,
             jobs: VecDeque::new(),
@@ -90,6 +99,16 @@ impl ChildQueue {
             running: None,
             recall: None,
         }
+    }
+
+    /// The parent wants it to end after its last job.
+    pub fn dismiss(&mut self) {
+        (self.is_retiring, self.is_dismissed) = (true, true);
+    }
+
+    /// Whether it has finished a job.
+    pub fn has_answered(&self) -> bool {
+        self.answered > 0
     }
 
     /// Whether it can take another job; `expected` is how long that runs if it is known to be short. `limit` is for a child

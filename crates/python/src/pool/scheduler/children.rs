@@ -5,10 +5,13 @@ use std::time::{Duration, Instant};
 
 use super::action::Action;
 use super::child_queue::ChildQueue;
-use super::startup::Startup;
+use super::startup::{Failure, Startup};
 use super::timers::{Timer, Timers};
 use crate::pool::job::ChildId;
 use crate::pool::kind::Kind;
+
+/// A child works once it has been up for this long, or has finished a task.
+pub const PROBATION: Duration = Duration::from_secs(5);
 
 /// All children that have not ended.
 pub struct Children {
@@ -18,13 +21,25 @@ pub struct Children {
     by_id: BTreeMap<ChildId, ChildQueue>,
     last_id: ChildId,
     startup: Startup,
+    /// The last child that had been started when one failed. Later ones are a new attempt.
+    last_id_at_failure: ChildId,
+    /// What the next turn has to report.
+    alarm: Option<Action>,
 }
 
 impl Children {
     /// For `limit` jobs at once.
     pub fn new(kind: Kind, limit: usize, startup_timeout: Duration, now: Instant) -> Self {
         let startup = Startup::new(startup_timeout, now);
-        Children { kind, limit, by_id: BTreeMap::new(), last_id: 0, startup }
+        Children {
+            kind,
+            limit,
+            by_id: BTreeMap::new(),
+            last_id: 0,
+            startup,
+            last_id_at_failure: 0,
+            alarm: None,
+        }
     }
 
     /// How many jobs may run at once.
@@ -42,7 +57,7 @@ impl Children {
         let staying = self.by_id.iter_mut().filter(|(_, child)| !child.is_retiring);
         staying
             .map(|(id, child)| {
-                child.is_retiring = true;
+                child.dismiss();
                 Action::Exit(*id)
             })
             .collect()
@@ -57,6 +72,7 @@ impl Children {
     pub fn started(&mut self, id: ChildId, now: Instant) {
         let Some(child) = self.by_id.get_mut(&id) else { return };
         child.is_up = true;
+        child.up_since = now;
         self.startup.succeeded(now.saturating_duration_since(child.last_active));
     }
 
@@ -67,6 +83,13 @@ impl Children {
 
     /// Gives a child no more jobs.
     pub fn retire(&mut self, id: ChildId) {
+        if let Some(child) = self.by_id.get_mut(&id) {
+            child.dismiss();
+        }
+    }
+
+    /// Gives no more jobs to a child that exits of its own accord.
+    pub(super) fn says_goodbye(&mut self, id: ChildId) {
         if let Some(child) = self.by_id.get_mut(&id) {
             child.is_retiring = true;
         }
@@ -101,13 +124,35 @@ impl Children {
         child.map(|(id, child)| (*id, child))
     }
 
-    /// Forgets a child that has ended.
-    pub(super) fn remove(&mut self, id: ChildId, now: Instant) -> Option<ChildQueue> {
+    /// Forgets a child that has ended, having begun so many jobs. If it has failed, the next start may have to wait.
+    pub(super) fn remove(&mut self, id: ChildId, begun: u64, now: Instant) -> Option<ChildQueue> {
+        let works =
+            |child: &ChildQueue| child.has_answered() || child.is_up && child.up_since + PROBATION <= now;
+        if self.by_id.range(self.last_id_at_failure + 1..).any(|(_, child)| works(child)) {
+            self.startup.recovered();
+        }
         let child = self.by_id.remove(&id)?;
-        if !child.is_up {
-            self.startup.failed(now);
+        if child.has_timed_out {
+            self.startup.timed_out(now);
+        } else if !works(&child) && !child.is_dismissed {
+            let failure = match (child.is_up, begun) {
+                (false, _) => Failure::Starting,
+                (true, 0) => Failure::Idle,
+                (true, _) => Failure::FirstTask,
+            };
+            self.failed(id, failure, now);
         }
         Some(child)
+    }
+
+    fn failed(&mut self, id: ChildId, failure: Failure, now: Instant) {
+        let is_new_attempt = id > self.last_id_at_failure;
+        if is_new_attempt {
+            self.last_id_at_failure = self.last_id;
+        }
+        if let Some((times, pause)) = self.startup.failed(failure, is_new_attempt, now) {
+            self.alarm = Some(Action::ChildrenKeepDying { times, pause });
+        }
     }
 
     /// When the next child may be started, if that is after `now`.
@@ -117,18 +162,22 @@ impl Children {
 
     /// Ends a child that has not started in time.
     pub(super) fn check_startup(&mut self, id: ChildId, timers: &mut Timers, now: Instant) -> Option<Action> {
-        let since = self.by_id.get(&id).filter(|child| !child.is_up)?.last_active;
-        match self.startup.next_check(since, now) {
+        let child = self.by_id.get_mut(&id).filter(|child| !child.is_up)?;
+        match self.startup.next_check(child.last_active, now) {
             Some(at) => {
                 timers.insert((at, Timer::CheckStartup(id)));
                 None
             }
-            None => Some(Action::StartupTimedOut(id)),
+            None => {
+                child.has_timed_out = true;
+                Some(Action::StartupTimedOut(id))
+            }
         }
     }
 
     /// Starts or retires children until there are as many as there should be.
     pub(super) fn balance(&mut self, now: Instant, timers: &mut Timers, actions: &mut Vec<Action>) {
+        actions.extend(self.alarm.take());
         let staying = self.by_id.values().filter(|child| !child.is_retiring).count();
         let wanted = if self.kind.is_shared() { self.limit.min(1) } else { self.limit };
         for _ in staying..wanted {
@@ -145,7 +194,7 @@ impl Children {
         for _ in wanted..staying {
             let staying = self.by_id.iter_mut().filter(|(_, child)| !child.is_retiring);
             let Some((id, child)) = staying.min_by_key(|(_, child)| child.jobs.len()) else { break };
-            child.is_retiring = true;
+            child.dismiss();
             actions.push(Action::Exit(*id));
         }
     }

@@ -4,9 +4,26 @@ use std::time::{Duration, Instant};
 
 /// No child is started for this long after one that did not start.
 pub const PAUSE: Duration = Duration::from_secs(1);
+/// The longest pause, while children keep dying.
+pub const MAX_PAUSE: Duration = Duration::from_secs(30);
+/// From this many failures in a row on, children keep dying: the pause doubles each time, and is reported.
+const REPEATED: u32 = 3;
 /// The shortest startup timeout until a first child has started, and the longest to which failures raise it after that.
 /// Celery waits for the first children without a limit.
 pub const FIRST_TIMEOUT: Duration = Duration::from_secs(120);
+/// The timeout is also the time between two checks, which must not be zero.
+const MIN_TIMEOUT: Duration = Duration::from_millis(10);
+
+/// How far a child had come when it died, soon after its fork and without having finished a task.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Failure {
+    /// It was not up yet.
+    Starting,
+    /// It was up, and had not begun a task.
+    Idle,
+    /// It ran its first task.
+    FirstTask,
+}
 
 /// The startup timeout adapts to the machine: a child that times out may only be slow.
 pub struct Startup {
@@ -16,12 +33,15 @@ pub struct Startup {
     has_succeeded: bool,
     /// No child may be started before this time, or none at all while there is no zygote.
     not_before: Option<Instant>,
+    /// How many times in a row children have failed. Those that were started together count once.
+    failures: u32,
 }
 
 impl Startup {
     /// With the timeout that is set.
     pub fn new(timeout: Duration, now: Instant) -> Self {
-        Startup { timeout, usual_timeout: timeout, has_succeeded: false, not_before: Some(now) }
+        let timeout = timeout.max(MIN_TIMEOUT);
+        Startup { timeout, usual_timeout: timeout, has_succeeded: false, not_before: Some(now), failures: 0 }
     }
 
     /// Allows starts from now on, or forbids them while there is no zygote.
@@ -50,9 +70,36 @@ impl Startup {
         self.timeout = self.usual_timeout;
     }
 
-    /// A child has ended before it had started: the next one must not follow at once.
-    pub fn failed(&mut self, now: Instant) {
-        self.not_before = self.not_before.map(|_| now + PAUSE);
+    /// A child has failed, so the next one may have to wait. `is_new_attempt` tells whether it was started after the
+    /// previous failure. Returns the number of failures and the pause when these should be reported.
+    pub fn failed(
+        &mut self,
+        failure: Failure,
+        is_new_attempt: bool,
+        now: Instant,
+    ) -> Option<(u32, Duration)> {
+        // Children that die with the zygote are not to blame.
+        let not_before = self.not_before.as_mut()?;
+        self.failures = self.failures.saturating_add(is_new_attempt.into());
+        let pause = match (self.failures.checked_sub(REPEATED), failure) {
+            (None, Failure::Starting) => PAUSE,
+            (None, _) => Duration::ZERO,
+            // The task may be the cause, and other tasks must not wait long because of it.
+            (Some(_), Failure::FirstTask) => PAUSE,
+            (Some(doublings), _) => PAUSE.saturating_mul(2_u32.saturating_pow(doublings)).min(MAX_PAUSE),
+        };
+        *not_before = (*not_before).max(now + pause);
+        (is_new_attempt && self.failures >= REPEATED).then_some((self.failures, pause))
+    }
+
+    /// A child that has timed out has ended. The pause does not grow, since the timeout does.
+    pub fn timed_out(&mut self, now: Instant) {
+        self.not_before = self.not_before.map(|at| at.max(now + PAUSE));
+    }
+
+    /// A child that was started after the last failure works.
+    pub fn recovered(&mut self) {
+        self.failures = 0;
     }
 
     /// When to check a child again that has been starting `since`. `None` means that it has timed out; then the next one has

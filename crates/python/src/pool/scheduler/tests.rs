@@ -3,6 +3,8 @@ use super::prefetch_boost::{JOBS_PER_CHILD, PAUSE as BOOST_PAUSE, STUCK};
 use super::startup::{FIRST_TIMEOUT, PAUSE};
 use super::*;
 
+mod back_off;
+
 const NONE: [Token; 0] = [];
 /// The boost of two children.
 const TWO: usize = 2 * JOBS_PER_CHILD as usize;
