@@ -17,7 +17,7 @@ def plain(value, depth=DEPTH):
     if not depth:
         return marked(value)
     if isinstance(value, str):
-        return str.__str__(value)
+        return str.__str__(value) if issubclass(type(value), str) else str(value)  # a lazy proxy only poses as text
     if isinstance(value, int):
         return int(value)
     if isinstance(value, float):

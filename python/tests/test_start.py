@@ -142,7 +142,7 @@ class Report(unittest.TestCase):
     def test_connection(self):
         read = self.report["connection"]["read"]
         self.assertEqual(read["url"], "amqp://me:secret@one:5672//")
-        self.assertEqual(read["urls"], ["amqp://me:secret@one//", "amqp://two//"])
+        self.assertEqual([other["url"] for other in read["alternates"]], ["amqp://guest:guest@two:5672//"])
         self.assertEqual(read["options"], {"confirm_publish": True})
         self.assertEqual((read["transport"], read["ssl"]), ("amqp", False))
 

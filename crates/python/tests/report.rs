@@ -9,7 +9,9 @@ use celeriac_protocol::{EncodedBody, Value};
 use celeriac_python::report::{Features, Report, ReportError};
 use celeriac_testkit::{Python, TempDir, workspace_root};
 use celeriac_worker::settings::celery::{NEW_IN_5_7, OTHERS};
-use celeriac_worker::settings::{Config, HonouredBy, PythonConfig};
+use celeriac_worker::settings::{Config, ExtraConfig, HonouredBy, PythonConfig};
+
+mod spellings;
 
 /// Starts the app as the zygote does, and prints what it would report.
 const SCRIPT: &str = r#"
@@ -18,8 +20,8 @@ sys.path[:0] = sys.argv[1:3]
 from celeriac import host, report
 given = {"argv": ["celery", "worker"], "app": "proj", **json.loads(sys.argv[3])}
 found = report.report(host.start(given), given)
-found["conf"]["result_backend_max_retries"] = None  # JSON has no infinity
-sys.__stdout__.write(json.dumps(found))
+# JSON has no infinity.
+sys.__stdout__.write(json.dumps(json.loads(json.dumps(found), parse_constant=lambda _: 1e300)))
 "#;
 
 const APP: &str = r##"
@@ -202,18 +204,37 @@ fn invalid_settings_are_named() {
     for (line, error) in [
         (
             "broker_login_method='GSSAPI'",
-            "broker_login_method: there are PLAIN, AMQPLAIN and EXTERNAL, but no GSSAPI",
+            "broker_login_method: expected PLAIN, AMQPLAIN or EXTERNAL, not GSSAPI",
         ),
-        ("task_time_limit='soon'", "time_limit: 'soon' is no time"),
-        ("task_default_rate_limit='fast'", "rate_limit: could not convert"),
-        ("worker_eta_task_limit='many'", "worker_eta_task_limit: 'many' is no number that fits"),
+        ("task_time_limit='soon'", "task_time_limit: expected a number of seconds, not 'soon'"),
+        ("task_default_rate_limit=[1]", "task_default_rate_limit: expected a rate such as '10/m', not [1]"),
+        (
+            "task_annotations={'proj.add': {'rate_limit': 'fast'}}",
+            "task proj.add: rate_limit: expected a rate such as '10/m', not 'fast'",
+        ),
+        (
+            "worker_max_tasks_per_child=len",
+            "worker_max_tasks_per_child: expected a whole number in its range, not <built-in function len>",
+        ),
+        (
+            "worker_eta_task_limit='many'",
+            "worker_eta_task_limit: expected a whole number in its range, not 'many'",
+        ),
+        ("event_serializer='morse'", "event_serializer: no serializer is named morse"),
         ("celeriac_gossip_watchers=17", "celeriac_gossip_watchers: expected 1 to 16, not 17"),
-        ("task_queues=[Queue('q', Exchange('e', 'headers'))]", "no headers"),
+        (
+            "task_queues=[Queue('q', Exchange('e', 'headers'))]",
+            "queue q: exchange: expected the type direct, topic or fanout, not headers",
+        ),
+        (
+            "broker_url='redis://one', broker_transport_options={'priority_steps': [0, 'high']}",
+            "broker_transport_options: priority_steps: expected text, a number or a list of integers, not [0, 'high']",
+        ),
     ] {
         let app = format!("{APP}\napp.conf.update({line})\n");
         let error_of = |report: Report| report.settings(&Features::default()).unwrap_err();
         let told = report(&app, "{}").map_or_else(|error| error, error_of).to_string();
-        assert!(told.contains(error), "{line}: {told}");
+        assert_eq!(told, error, "{line}");
     }
 }
 
@@ -252,12 +273,13 @@ fn settings_that_are_read_are_honoured() {
 /// The Python side reports the settings that only celeriac has, too.
 #[test]
 fn an_app_reports_celeriac_s_own_settings() {
-    let script = "import sys\nsys.path.insert(0, sys.argv[1])\nfrom celeriac import report\nprint(*report.OWN, sep='\\n')";
+    let script = "import sys\nsys.path.insert(0, sys.argv[1])\nfrom celeriac.report import settings\nprint(*settings.OWN, sep='\\n')";
     let package = workspace_root().join("python");
     let reported = Python::find().run(script, &[package.to_str().unwrap()], &[]);
     let own = Config::DECLARED
         .iter()
-        .chain(PythonConfig::DECLARED)
+        .chain(PythonConfig::DECLARED.iter().filter(|setting| setting.name != "celeriac_control_url"))
+        .chain(ExtraConfig::DECLARED)
         .filter(|setting| setting.name.starts_with("celeriac_") && setting.by == HonouredBy::Celeriac);
     assert_eq!(reported.lines().collect::<Vec<_>>(), own.map(|setting| setting.name).collect::<Vec<_>>());
 }

@@ -13,23 +13,30 @@ from .. import steps
 from ..plain import plain
 from .connection import connection_facts
 from .controls import control_facts
+from .options import normalise_options
 from .queues import queue_facts
 from .settings import setting_facts
 from .tasks import task_facts
+from .values import Notes
 from .worker import listened, unsupported, worker_facts
 
 
 def report(worker: Any, given: dict[str, Any]) -> Any:
-    """The settings, tasks and queues of a worker that has started, as plain data."""
+    """The settings, tasks and queues of a worker that has started, as plain data.
+
+    It also normalises the options on `worker`, so it comes before the first child starts.
+    """
     app = worker.app
+    notes: Notes = []
+    normalise_options(worker, notes)
     return plain({
-        **setting_facts(app),
+        **setting_facts(app, notes),
         "worker": worker_facts(worker, given),
-        "tasks": {name: task_facts(task) for name, task in app.tasks.items()},
-        "queues": queue_facts(app),
+        "tasks": {name: task_facts(task, notes) for name, task in app.tasks.items()},
+        "queues": queue_facts(app, notes),
         "connection": {
-            "read": connection_facts(app.connection_for_read()),
-            "write": connection_facts(app.connection_for_write()),
+            "read": connection_facts(app.connection_for_read, notes),
+            "write": connection_facts(app.connection_for_write, notes),
         },
         "signals": listened(),
         "steps": steps.features(worker),
@@ -42,4 +49,5 @@ def report(worker: Any, given: dict[str, Any]) -> Any:
             "billiard": billiard.__version__,
         },
         "banner": "" if given.get("quiet") else worker.banner(),
+        "notes": list(dict.fromkeys(notes)),
     })  # fmt: skip

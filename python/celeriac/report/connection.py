@@ -1,61 +1,70 @@
-"""The connection to the broker."""
+"""The connection to the broker, as kombu resolves it. The parent never sees a URL as the app has spelled it."""
 
 from __future__ import annotations
 
-import os
-from typing import Any
+from contextlib import suppress
+from typing import Any, Callable
 
 from kombu import Connection
+from kombu.transport import TRANSPORT_ALIASES
+
+from .settings import HEARTBEAT
+from .transport_options import transport_options
+from .values import Notes, simple, timeout
+
+#: `app.connection_for_read` or `app.connection_for_write`. Neither connects.
+Connect = Callable[..., Connection]
 
 
-def connection_facts(conn: Connection) -> dict[str, Any]:
-    """As kombu resolved it: the URL and those to fail over to, and what is no part of a URL."""
-    url = conn.as_uri(include_password=True)
-    is_sqs = url.lower().startswith("sqs:")
-    if is_sqs and conn.hostname is None:
-        # kombu shows a missing host as localhost, but it stands for Amazon's endpoint.
-        url = "".join(url.rsplit("localhost", 1))
-    options = conn.transport_options
-    if is_sqs:
-        options = sqs_options(conn)
-    elif url.lower().startswith("gcpubsub:"):
-        options = pubsub_options(conn)
+def connection_facts(connect: Connect, notes: Notes) -> dict[str, Any]:
+    """The first address of a broker, and in `alternates` those to fail over to."""
+    conn = connect()
+    alternates = []
+    for place, url in enumerate(conn.alt[1:], start=2):
+        try:
+            if url.strip():
+                alternates.append(address_facts(alternate(connect, url.strip()), notes))
+        except Exception as error:
+            # Celery starts all the same. The text of the error may contain a part of the password.
+            notes.append(f"broker_url: URL {place} of the list is left out: it is not valid ({type(error).__name__})")
+    return {**address_facts(conn, notes), "alternates": alternates}
+
+
+def alternate(connect: Connect, url: str) -> Connection:
+    """A connection to one of the other URLs. A host name alone has all the rest from the first URL."""
+    if "://" in url:
+        return connect(url)
+    conn = connect()
+    conn.switch(url)
+    return conn
+
+
+def address_facts(conn: Connection, notes: Notes) -> dict[str, Any]:
+    """The URL, and what is no part of a URL."""
+    url = url_of(conn)
     return {
         "transport": conn.transport_cls,
         "url": url,
-        "urls": list(conn.alt) or [url],
-        "ssl": conn.ssl,
-        "options": options,
-        "heartbeat": conn.heartbeat,
-        "connect_timeout": conn.connect_timeout,
+        "ssl": simple(conn.ssl),
+        "options": transport_options(conn, url.partition(":")[0].lower(), notes),
+        "heartbeat": HEARTBEAT("broker_url: heartbeat", conn.heartbeat, notes),
+        "connect_timeout": timeout("broker_connection_timeout", conn.connect_timeout, notes),
         "login_method": conn.login_method,
-        "failover_strategy": conn._failover_strategy,
     }
 
 
-def pubsub_options(conn: Connection) -> dict[str, Any]:
-    """The options with what Google's client takes from the environment, which the app may have changed."""
-    options = dict(conn.transport_options)
-    variables = {"emulator_host": "PUBSUB_EMULATOR_HOST", "credentials_file": "GOOGLE_APPLICATION_CREDENTIALS"}
-    for name, variable in variables.items():
-        options[f"{name} (use {variable})"] = options.get(name)
-        options[name] = os.environ.get(variable) or None
-    return options
-
-
-def sqs_options(conn: Connection) -> dict[str, Any]:
-    """The options with what boto3 takes from the environment: the parent does not see variables that the app sets."""
-    import boto3
-
-    options = dict(conn.transport_options)
-    # kombu ignores these, and clients and workers have to agree. The parent logs them as unknown by their new names.
-    for name in ("endpoint_url", "profile", "access_key_id", "secret_access_key", "session_token"):
-        options[f"{name} (use AWS_{name.upper()})"] = options.pop(name, None)
-    s3_endpoint = os.environ.get("AWS_ENDPOINT_URL_S3") or os.environ.get("AWS_ENDPOINT_URL")
-    options.setdefault("s3_endpoint_url", s3_endpoint or None)
-    options["region"] = options.get("region") or boto3.Session().region_name or "us-east-1"
-    options["endpoint_url"] = os.environ.get("AWS_ENDPOINT_URL_SQS") or os.environ.get("AWS_ENDPOINT_URL") or None
-    options["profile"] = os.environ.get("AWS_PROFILE") or None
-    for name in ("access_key_id", "secret_access_key", "session_token"):
-        options[name] = None if conn.userid else os.environ.get(f"AWS_{name.upper()}")
-    return options
+def url_of(conn: Connection) -> str:
+    """The URL with every part escaped."""
+    transport = type(conn.transport)
+    if conn.transport_cls not in TRANSPORT_ALIASES:
+        # `broker_transport` may be a class, or its path.
+        path = f"{transport.__module__}:{transport.__name__}"
+        conn.transport_cls = next((name for name, to in TRANSPORT_ALIASES.items() if to == path), conn.transport_cls)
+    if transport.driver_type == "redis":
+        with suppress(ValueError):  # the parent reports it
+            conn.virtual_host = str(int(str(conn.virtual_host).lstrip("/")))
+    url: str = conn.as_uri(include_password=True)
+    if url.lower().startswith("sqs:") and conn.hostname is None:
+        # kombu shows a missing host as localhost, but it stands for Amazon's endpoint.
+        return "".join(url.rsplit("localhost", 1))
+    return url

@@ -4,10 +4,42 @@ from __future__ import annotations
 
 from typing import Any
 
+from kombu import Queue
 
-def queue_facts(app: Any) -> dict[str, Any]:
+from .values import PRIORITY, TIME_LIMIT, Notes, Quantity, Reader, normalised, simple, text
+
+#: AMQP has 64 bits for the length of a queue.
+LENGTH = Quantity(2**63 - 1, is_whole=True)
+
+READERS: dict[str, Reader] = {
+    "name": text,
+    "routing_key": text,
+    "expires": TIME_LIMIT,
+    "message_ttl": TIME_LIMIT,
+    "max_length": LENGTH,
+    "max_length_bytes": LENGTH,
+    "max_priority": PRIORITY,
+}
+
+#: The attributes of a queue that the parent does not act on.
+IGNORED = ("binding_arguments", "consumer_arguments", "no_ack")
+
+
+def queue_facts(app: Any, notes: Notes) -> dict[str, Any]:
+    """The queues that the worker consumes, and all that the app knows."""
     known = app.amqp.queues
     return {
-        "consume": [queue.as_dict(recurse=True) for queue in known.consume_from.values()],
-        "known": [queue.as_dict(recurse=True) for queue in known.values()],
+        "consume": [described(queue, notes) for queue in known.consume_from.values()],
+        "known": [described(queue, []) for queue in known.values()],
     }
+
+
+def described(queue: Queue, notes: Notes) -> dict[str, Any]:
+    of = f"queue {queue.name}: "
+    facts = normalised(simple(queue.as_dict(recurse=True)), READERS, notes, of)
+    if isinstance(facts["queue_arguments"], dict):
+        facts["queue_arguments"] = normalised(facts["queue_arguments"], {"x-max-priority": PRIORITY}, notes, of)
+    notes.extend(f"{of}{name} is ignored" for name in IGNORED if facts.get(name))
+    if any(binding.arguments for binding in queue.bindings):
+        notes.append(f"{of}the arguments of bindings are ignored")
+    return facts

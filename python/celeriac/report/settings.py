@@ -4,20 +4,88 @@ from __future__ import annotations
 
 from typing import Any
 
-from celery.app.defaults import SETTING_KEYS
+from celery.app.defaults import NAMESPACES, SETTING_KEYS, flatten
 from celery.app.utils import HIDDEN_SETTINGS
+from kombu.serialization import registry
+
+from .values import (
+    LARGEST,
+    LIMIT,
+    LONGEST,
+    PRIORITY,
+    TIME_LIMIT,
+    Notes,
+    Quantity,
+    Reader,
+    flag,
+    normalised,
+    rate,
+    text,
+    timeout,
+)
 
 #: The settings that only celeriac has.
 OWN = ("celeriac_gossip_watchers", "celeriac_gossip_beat", "celeriac_max_deliveries", "celeriac_control_url")
 
+#: The serializers in which the parent writes events.
+EVENT_SERIALIZERS = ("json", "msgpack", "yaml")
 
-def setting_facts(app: Any) -> dict[str, Any]:
+#: AMQP has 16 bits for it, and the broker may choose a shorter one.
+HEARTBEAT = Quantity(2**16 - 1, is_whole=True, above=2**16 - 1, negative="no heartbeats")
+
+
+def event_serializer(name: str, value: Any, notes: Notes) -> str | None:
+    """JSON in place of a serializer that only Python has: Celery's receivers of events always accept JSON."""
+    serializer = text(name, value, notes)
+    if serializer in EVENT_SERIALIZERS or serializer not in registry._encoders:
+        return serializer
+    notes.append(f"{name}: the worker cannot write or read events in {serializer}, so it sends them as JSON")
+    return "json"
+
+
+def in_name(name: str, value: Any, notes: Notes) -> str:
+    """kombu formats this into the name of an exchange, even if it is empty or `None` (`kombu/pidbox.py`)."""
+    return "%s" % (value,)  # noqa: UP031, since `format` treats enums differently
+
+
+def retry_policy(name: str, value: Any, notes: Notes) -> Any:
+    return normalised(value, {"max_retries": LIMIT}, notes, f"{name}: ") if isinstance(value, dict) else value
+
+
+#: The settings that the parent acts on. The worker's options are in `options.py`, the broker's in `connection.py`.
+READERS: dict[str, Reader] = {
+    **{name: flag for name, option in flatten(NAMESPACES) if option.type == "bool" and name != "broker_use_ssl"},
+    "broker_connection_max_retries": LIMIT,
+    "broker_heartbeat": HEARTBEAT,
+    "control_exchange": in_name,
+    "control_queue_expires": TIME_LIMIT,
+    "control_queue_ttl": TIME_LIMIT,
+    "event_exchange": text,
+    "event_queue_expires": TIME_LIMIT,
+    "event_queue_prefix": text,
+    "event_queue_ttl": TIME_LIMIT,
+    "event_serializer": event_serializer,
+    "task_default_priority": PRIORITY,
+    "task_default_queue": text,
+    "task_default_rate_limit": rate,
+    "task_publish_retry_policy": retry_policy,
+    "task_queue_max_priority": PRIORITY,
+    "worker_eta_task_limit": Quantity(LARGEST, is_whole=True, above=LARGEST, below=LARGEST),
+    "worker_log_format": text,
+    "worker_proc_alive_timeout": timeout,
+    "worker_soft_shutdown_timeout": Quantity(LONGEST, is_whole=False, above=LONGEST, negative="no soft shutdown"),
+    "celeriac_control_url": text,
+    "celeriac_max_deliveries": LIMIT,
+}
+
+
+def setting_facts(app: Any, notes: Notes) -> dict[str, Any]:
     """Every setting by its new name, and the names of those that are set and of those that are secret."""
     # Attributes, since some are properties that look at the environment, too.
-    conf = {name: getattr(app.conf, name, None) for name in (*SETTING_KEYS, *OWN)}
+    conf = {name: getattr(app.conf, name, None) for name in (*sorted(SETTING_KEYS), *OWN)}
     changed = app.conf.without_defaults()
     return {
-        "conf": conf,
+        "conf": normalised(conf, READERS, notes),
         "changed": sorted(name for name in conf if name in changed),
         "secret": sorted(name for name in SETTING_KEYS if HIDDEN_SETTINGS.search(name)),
     }

@@ -5,17 +5,38 @@ from __future__ import annotations
 from typing import Any
 
 from .. import versions
+from .values import LIMIT, PRIORITY, TIME_LIMIT, Notes, Reader, flag, normalised, rate
 
-#: What the parent looks at in a task.
-TASK = (
-    "acks_late", "acks_on_failure_or_timeout", "reject_on_worker_lost", "rate_limit", "time_limit", "soft_time_limit",
-    "ignore_result", "store_errors_even_if_ignored", "track_started", "send_events", "priority", "max_retries",
-    "default_retry_delay", "expires", "serializer", "typing", "exchange", "routing_key",
+FLAGS = (
+    "acks_late", "acks_on_failure_or_timeout", "reject_on_worker_lost", "ignore_result",
+    "store_errors_even_if_ignored", "track_started", "send_events",
 )  # fmt: skip
 
+#: The options that the parent acts on.
+READERS: dict[str, Reader] = {
+    **dict.fromkeys(FLAGS, flag),
+    "rate_limit": rate,
+    "time_limit": TIME_LIMIT,
+    "soft_time_limit": TIME_LIMIT,
+}
 
-def task_facts(task: Any) -> dict[str, Any]:
-    facts = {name: getattr(task, name, None) for name in TASK}
+#: The options that only Python acts on. The parent shows them, so they cause neither notes nor errors.
+SHOWN: dict[str, Reader] = {"priority": PRIORITY, "max_retries": LIMIT, "default_retry_delay": TIME_LIMIT}
+
+#: The settings from which a task without an option of its own has it.
+INHERITED = {
+    "rate_limit": "task_default_rate_limit",
+    "time_limit": "task_time_limit",
+    "soft_time_limit": "task_soft_time_limit",
+}
+
+
+def task_facts(task: Any, notes: Notes) -> dict[str, Any]:
+    """The options of a task, as Celery has resolved them from its class, annotations and settings."""
+    facts = {name: getattr(task, name, None) for name in (*READERS, *SHOWN, "serializer")}
     if versions.IS_5_7:  # what follows a timeout is decided with it
         facts["acks_on_failure_or_timeout"] = task.acks_on_failure
-    return facts
+    # A setting has one note, and not one for each task.
+    inherited = {name: READERS[name] for name, setting in INHERITED.items() if facts[name] is task.app.conf[setting]}
+    facts = normalised(facts, {**SHOWN, **inherited}, [])
+    return normalised(facts, READERS, notes, f"task {task.name}: ")

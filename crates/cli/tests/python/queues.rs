@@ -49,7 +49,7 @@ fn a_login_that_is_not_there_is_refused_in_a_line() {
     let folder = Folder::new(&format!("{APP}\napp.conf.broker_login_method = 'GSSAPI'\n"));
     let ended = folder.run(&["-A", "proj", "worker", "-b", "amqp://127.0.0.1:1//"]);
     assert_eq!(ended.code, Some(1), "{ended:?}");
-    assert!(ended.stderr.ends_with("but no GSSAPI\n"), "{ended:?}");
+    assert!(ended.stderr.ends_with("not GSSAPI\n"), "{ended:?}");
 }
 
 /// Declares the queue with other arguments than the worker.

@@ -22,8 +22,8 @@ const FILES: &[(&str, &[u8])] = files! {
     "notes.py" "options.py" "parent.py" "plain.py" "process.py" "proxies.py" "recode.py"
     "request.py" "service.py" "spawn.py" "statedb.py" "step_connection.py" "steps.py" "threads.py" "titles.py"
     "versions.py" "wire.py" "worker.py" "zygote.py"
-    "report/__init__.py" "report/connection.py" "report/controls.py" "report/queues.py" "report/settings.py"
-    "report/tasks.py" "report/worker.py"
+    "report/__init__.py" "report/connection.py" "report/controls.py" "report/options.py" "report/queues.py"
+    "report/settings.py" "report/tasks.py" "report/transport_options.py" "report/values.py" "report/worker.py"
 };
 
 /// The date of all files. It only has to be valid, so this is the earliest that a zip can have.

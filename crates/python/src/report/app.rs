@@ -61,17 +61,25 @@ impl Report {
         let conf = report.part("conf")?;
         let tasks = report.part("tasks")?;
         let controls = report.part("controls")?;
-        let read = Broker::read(&connection.part("read")?, &conf)?;
+        // Tasks and queues inherit these, and the error should name the setting.
+        tasks::rate(&conf, "task_default_rate_limit")?;
+        conf.number::<u8>("task_queue_max_priority")?;
+        let mut read = Broker::read(&connection.part("read")?, &conf)?;
+        // The worker logs these lines at its start.
+        read.unsupported.extend(report.texts("notes"));
+        let (consume, known) = queues::read(&queues, read.has_queue_types())?;
         Ok(Report {
             changed: report.texts("changed").into_iter().collect(),
             worker: WorkerOptions::read(&worker)?,
             tasks: tasks
                 .parts()
-                .map(|(name, task)| Ok((name, tasks::options(&task?)?)))
+                .map(|(name, task)| {
+                    tasks::options(&task?.named(&format!("task {name}"))).map(|options| (name, options))
+                })
                 .collect::<Result<_, _>>()?,
             floats: FloatLimits::read(&tasks, &worker)?,
-            consume: queues::read(&queues, "consume", read.has_queue_types())?,
-            known: queues::read(&queues, "known", read.has_queue_types())?,
+            consume,
+            known,
             read,
             write: Broker::read(&connection.part("write")?, &conf)?,
             signals: report.texts("signals").into_iter().collect(),

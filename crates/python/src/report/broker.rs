@@ -1,12 +1,13 @@
 //! Converts a connection, as kombu has resolved it, to a URL with parameters.
 
+use std::collections::HashSet;
 use std::fmt;
 
 use celeriac_protocol::Value;
 
 use super::cloud_options::{CloudOptions, PUBSUB, SQS};
 use super::error::ReportError;
-use super::fields::Fields;
+use super::fields::{Fields, shown};
 
 /// The URLs of a broker. They contain passwords, which `Debug` hides.
 #[derive(Clone, PartialEq, Eq)]
@@ -29,23 +30,16 @@ const TLS: [(&str, &str); 4] = [
 
 impl Broker {
     pub(super) fn read(connection: &Fields<'_>, conf: &Fields<'_>) -> Result<Self, ReportError> {
-        let url = connection.text("url").ok_or_else(|| connection.wrong("url", "there is none"))?;
-        let scheme = url.split(':').next().unwrap_or_default();
         let mut unsupported = Vec::new();
-        let parameters = match scheme {
-            "amqp" | "amqps" | "pyamqp" | "librabbitmq" => amqp(connection, conf, &mut unsupported)?,
-            "redis" | "rediss" | "redis+socket" | "sentinel" => {
-                redis(connection, scheme == "sentinel", &mut unsupported)?
-            }
-            "sqs" | "SQS" => cloud(connection, &SQS, &mut unsupported),
-            "gcpubsub" => cloud(connection, &PUBSUB, &mut unsupported),
-            _ => Parameters::default(),
-        };
-        let complete = |url: &str| parameters.complete(url);
-        let others = connection.texts("urls").into_iter().skip(1);
-        let mut alternatives: Vec<_> = others.map(|url| complete(&url)).collect();
-        let mut url = complete(&url);
-        if scheme == "sentinel" {
+        let mut url = complete_url(connection, conf, &mut unsupported)?;
+        let mut alternatives = Vec::new();
+        for other in connection.list("alternates") {
+            alternatives.push(complete_url(&Fields::of("broker_url", other)?, conf, &mut unsupported)?);
+        }
+        // All addresses have the same options.
+        let mut seen = HashSet::new();
+        unsupported.retain(|line| seen.insert(line.clone()));
+        if url.starts_with("sentinel:") {
             // As in kombu, all sentinels watch the same master.
             for other in std::mem::take(&mut alternatives) {
                 if other.starts_with("sentinel:") {
@@ -67,6 +61,26 @@ impl Broker {
     }
 }
 
+/// The URL of one address, with its options as parameters.
+fn complete_url(
+    connection: &Fields<'_>,
+    conf: &Fields<'_>,
+    unsupported: &mut Vec<String>,
+) -> Result<String, ReportError> {
+    let url = connection.text("url").ok_or_else(|| conf.wrong("broker_url", "it is missing"))?;
+    let scheme = url.split(':').next().unwrap_or_default();
+    let parameters = match scheme {
+        "amqp" | "amqps" | "pyamqp" | "librabbitmq" => amqp(connection, conf, unsupported)?,
+        "redis" | "rediss" | "redis+socket" | "sentinel" => {
+            redis(connection, scheme == "sentinel", unsupported)?
+        }
+        "sqs" | "SQS" => cloud(connection, &SQS, unsupported),
+        "gcpubsub" => cloud(connection, &PUBSUB, unsupported),
+        _ => Parameters::default(),
+    };
+    Ok(parameters.complete(&url))
+}
+
 fn amqp(
     connection: &Fields<'_>,
     conf: &Fields<'_>,
@@ -74,17 +88,18 @@ fn amqp(
 ) -> Result<Parameters, ReportError> {
     let mut parameters = Parameters { tls: connection.truth("ssl"), ..Parameters::default() };
     // As in Celery's worker, the heartbeat in the URL takes precedence over the setting.
-    let own = connection.seconds("heartbeat")?.filter(|heartbeat| !heartbeat.is_zero());
+    let own = connection.named("broker_url").seconds("heartbeat")?.filter(|heartbeat| !heartbeat.is_zero());
     let heartbeat = own.map_or_else(|| conf.seconds("broker_heartbeat"), |own| Ok(Some(own)))?;
     parameters.add("heartbeat", heartbeat.unwrap_or_default().as_secs());
-    if let Some(timeout) = connection.seconds("connect_timeout")?.filter(|timeout| !timeout.is_zero()) {
+    let timeout = connection.seconds("connect_timeout");
+    if let Some(timeout) = timeout.map_err(|error| conf.wrong("broker_connection_timeout", error.reason))? {
         parameters.add("connection_timeout", timeout.as_millis());
     }
     match connection.text("login_method").as_deref() {
         None | Some("PLAIN") => {}
         Some(method @ ("AMQPLAIN" | "EXTERNAL")) => parameters.add("auth_mechanism", method.to_lowercase()),
         Some(method) => {
-            let reason = format!("there are PLAIN, AMQPLAIN and EXTERNAL, but no {method}");
+            let reason = format!("expected PLAIN, AMQPLAIN or EXTERNAL, not {method}");
             return Err(conf.wrong("broker_login_method", reason));
         }
     }
@@ -104,8 +119,16 @@ fn amqp(
                 unsupported.push(format!("broker_use_ssl: {name} is chosen by rustls"));
             }
         }
+        let taken = TLS.map(|(name, _)| name);
+        ignored_tls(&ssl, &[&taken[..], &["cert_reqs", "ciphers", "ssl_version"]].concat(), unsupported);
     }
     Ok(parameters)
+}
+
+/// Adds a line for each option of TLS that is set and is not among `known`.
+fn ignored_tls(ssl: &Fields<'_>, known: &[&str], unsupported: &mut Vec<String>) {
+    let ignored = ssl.entries().filter(|(name, value)| !value.is_null() && !known.contains(name));
+    unsupported.extend(ignored.map(|(name, _)| format!("broker_use_ssl: {name} is ignored")));
 }
 
 fn cloud(connection: &Fields<'_>, known: &CloudOptions, unsupported: &mut Vec<String>) -> Parameters {
@@ -165,12 +188,14 @@ fn redis(
         Parameters { tls: connection.truth("ssl"), keeps_own: true, ..Parameters::default() };
     if let Some(options) = connection.value("options").as_map() {
         for (name, value) in options.iter() {
-            let Some(text) = text(value) else { continue };
+            if value.is_null() {
+                continue;
+            }
             let of_sentinels = SENTINEL.iter().filter(|_| has_sentinels);
             if let Some(name) = REDIS.iter().chain(of_sentinels).find(|known| **known == name) {
-                parameters.add(name, text);
+                parameters.add(name, text(name, value)?);
             } else if name == "sentinel_kwargs" && has_sentinels {
-                sentinel_kwargs(value, &mut parameters, unsupported);
+                sentinel_kwargs(value, &mut parameters, unsupported)?;
             } else if !(REDIS_IDLE.contains(&name) || name == "ack_emulation" && value.is_true()) {
                 unsupported.push(format!("broker_transport_options: {name} does nothing on Redis"));
             }
@@ -181,7 +206,9 @@ fn redis(
     }
     if connection.value("ssl").as_map().is_some() {
         let ssl = connection.part("ssl")?;
-        for name in ["ssl_ca_certs", "ssl_certfile", "ssl_keyfile"] {
+        let files = ["ssl_ca_certs", "ssl_certfile", "ssl_keyfile"];
+        ignored_tls(&ssl, &[&files[..], &["ssl_cert_reqs"]].concat(), unsupported);
+        for name in files {
             if let Some(file) = ssl.text(name) {
                 parameters.add(name, file);
             }
@@ -196,35 +223,45 @@ fn redis(
 }
 
 /// How to connect to the sentinels themselves.
-fn sentinel_kwargs(value: &Value, parameters: &mut Parameters, unsupported: &mut Vec<String>) {
-    for (name, value) in value.as_map().into_iter().flat_map(|options| options.iter()) {
-        let Some(text) = text(value) else { continue };
-        match SENTINEL_KWARGS.iter().find(|(known, _)| *known == name) {
+fn sentinel_kwargs(
+    value: &Value,
+    parameters: &mut Parameters,
+    unsupported: &mut Vec<String>,
+) -> Result<(), ReportError> {
+    let options = value.as_map().into_iter().flat_map(|options| options.iter());
+    for (name, value) in options.filter(|(_, value)| !value.is_null()) {
+        match (SENTINEL_KWARGS.iter().find(|(known, _)| *known == name), value.as_i64()) {
             // `ssl.CERT_NONE` and `ssl.CERT_REQUIRED`.
-            Some((_, name)) if name.ends_with("cert_reqs") && text == "0" => parameters.add(name, "none"),
-            Some((_, name)) if name.ends_with("cert_reqs") && text == "2" => parameters.add(name, "required"),
-            Some((_, name)) => parameters.add(name, text),
+            (Some((_, name)), Some(0)) if name.ends_with("cert_reqs") => parameters.add(name, "none"),
+            (Some((_, name)), Some(2)) if name.ends_with("cert_reqs") => parameters.add(name, "required"),
+            (Some((_, name)), _) => parameters.add(name, text(name, value)?),
             // One timeout covers all requests on the way to the master.
-            None if name.starts_with("socket_") => {}
-            None => unsupported
+            (None, _) if name.starts_with("socket_") => {}
+            (None, _) => unsupported
                 .push(format!("broker_transport_options: sentinel_kwargs has {name}, which does nothing")),
         }
     }
+    Ok(())
 }
 
-/// An option as the text of a parameter. Python's `None` is left out.
-fn text(value: &Value) -> Option<String> {
-    Some(match value {
-        Value::Null => return None,
-        Value::String(text) => text.clone(),
-        Value::Bool(truth) => truth.to_string(),
-        Value::Int(number) => number.to_string(),
-        Value::Float(number) => number.to_string(),
-        Value::List(items) => {
-            let items = items.iter().filter_map(Value::as_i64).map(|item| item.to_string());
-            items.collect::<Vec<_>>().join(",")
+/// An option as the text of a parameter.
+fn text(name: &str, value: &Value) -> Result<String, ReportError> {
+    let text = match value {
+        Value::String(text) => Some(text.clone()),
+        Value::Bytes(bytes) => String::from_utf8(bytes.clone()).ok(),
+        Value::Bool(truth) => Some(truth.to_string()),
+        Value::Int(number) => Some(number.to_string()),
+        Value::Float(number) => Some(number.to_string()),
+        Value::List(items) if !items.is_empty() => {
+            let items = items.iter().map(|item| item.as_i64().map(|item| item.to_string()));
+            items.collect::<Option<Vec<_>>>().map(|items| items.join(","))
         }
-        _ => String::new(),
+        _ => None,
+    };
+    let shown = || if name.ends_with("password") { value.type_name().to_owned() } else { shown(value) };
+    text.ok_or_else(|| ReportError {
+        name: format!("broker_transport_options: {name}"),
+        reason: format!("expected text, a number or a list of integers, not {}", shown()),
     })
 }
 

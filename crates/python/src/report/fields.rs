@@ -34,9 +34,18 @@ impl<'a> Fields<'a> {
         Fields::of(name, self.value(name))
     }
 
+    /// The same dict, by another name in errors.
+    pub fn named(&self, name: &str) -> Self {
+        Fields::new(name, self.map)
+    }
+
     /// All values, which have to be dicts.
     pub fn parts(&self) -> impl Iterator<Item = (String, Result<Fields<'a>, ReportError>)> {
         self.map.iter().map(|(name, value)| (name.to_owned(), Fields::of(name, value)))
+    }
+
+    pub fn entries(&self) -> impl Iterator<Item = (&'a str, &'a Value)> {
+        self.map.iter()
     }
 
     pub fn value(&self, name: &str) -> &'a Value {
@@ -77,7 +86,9 @@ impl<'a> Fields<'a> {
             value => value.as_i64(),
         };
         let number = number.and_then(|number| T::try_from(number).ok());
-        number.map(Some).ok_or_else(|| self.wrong(name, format!("{} is no number that fits", shown(value))))
+        number.map(Some).ok_or_else(|| {
+            self.wrong(name, format!("expected a whole number in its range, not {}", shown(value)))
+        })
     }
 
     /// A duration: a number of seconds or a `timedelta`.
@@ -92,7 +103,8 @@ impl<'a> Fields<'a> {
             value => value.as_f64(),
         };
         let time = seconds.and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
-        time.map(Some).ok_or_else(|| self.wrong(name, format!("{} is no time", shown(value))))
+        time.map(Some)
+            .ok_or_else(|| self.wrong(name, format!("expected a number of seconds, not {}", shown(value))))
     }
 
     pub fn wrong(&self, name: &str, reason: impl Display) -> ReportError {
@@ -115,8 +127,10 @@ pub(super) fn count(number: Option<i64>) -> Option<usize> {
     number.and_then(|number| usize::try_from(number).ok())
 }
 
-fn shown(value: &Value) -> String {
-    celeriac_protocol::repr::value(value)
+/// A value as Python shows it.
+pub(super) fn shown(value: &Value) -> String {
+    let marked = value.as_map().and_then(|map| map.get("__repr__")?.as_str());
+    marked.map_or_else(|| celeriac_protocol::repr::value(value), str::to_owned)
 }
 
 #[cfg(test)]
@@ -148,6 +162,9 @@ mod tests {
         for name in ["word", "less"] {
             assert!(fields.seconds(name).is_err() && fields.number::<u16>(name).is_err(), "{name}");
         }
-        assert_eq!(fields.seconds("word").unwrap_err().to_string(), "word: 'soon' is no time");
+        assert_eq!(
+            fields.seconds("word").unwrap_err().to_string(),
+            "word: expected a number of seconds, not 'soon'"
+        );
     }
 }

@@ -5,17 +5,29 @@ use celeriac_protocol::{Map, Value};
 use celeriac_worker::TaskQueue;
 
 use super::error::ReportError;
-use super::fields::Fields;
+use super::fields::{Fields, shown};
 
-/// Reads a list of queues. With `has_types`, the broker may have another default type, so an explicit `classic` is kept.
-pub(super) fn read(queues: &Fields<'_>, list: &str, has_types: bool) -> Result<Vec<TaskQueue>, ReportError> {
-    queues.list(list).iter().map(|queue| task_queue(&Fields::of("queue", queue)?, has_types)).collect()
+/// Reads the queues to consume, and all that the app knows. With `has_types`, the broker may have another default type,
+/// so an explicit `classic` is kept.
+pub(super) fn read(
+    queues: &Fields<'_>,
+    has_types: bool,
+) -> Result<(Vec<TaskQueue>, Vec<TaskQueue>), ReportError> {
+    let list = |name: &str| queues.list(name).iter().map(|queue| Fields::of("queue", queue));
+    let consume = list("consume").map(|queue| task_queue(&queue?, has_types)).collect::<Result<_, _>>()?;
+    let known = list("known").filter_map(Result::ok).filter_map(|queue| {
+        // The app only sends to it, and declares it itself.
+        let undeclared = |name| TaskQueue { no_declare: true, ..Queue::new(name).into() };
+        task_queue(&queue, has_types).ok().or_else(|| queue.text("name").map(undeclared))
+    });
+    Ok((consume, known.collect()))
 }
 
 fn task_queue(fields: &Fields<'_>, has_types: bool) -> Result<TaskQueue, ReportError> {
-    let name = fields.text("name").ok_or_else(|| fields.wrong("name", "there is none"))?;
+    let name = fields.text("name").ok_or_else(|| fields.wrong("name", "it is missing"))?;
+    let fields = &fields.named(&format!("queue {name}"));
     let bindings = fields.list("bindings").iter().map(|binding| {
-        let binding = Fields::of("binding", binding)?;
+        let binding = Fields::of(&format!("queue {name}"), binding)?;
         Ok((exchange(&binding, "exchange")?, binding.text("routing_key").unwrap_or_default()))
     });
     Ok(TaskQueue {
@@ -37,7 +49,9 @@ fn queue(fields: &Fields<'_>, name: String, has_types: bool) -> Result<Queue, Re
             arguments.insert(argument, limit);
         }
     }
-    let priorities = arguments.remove("x-max-priority").unwrap_or(Value::Null);
+    let priorities = fields.part("queue_arguments").ok().map(|part| part.named(&format!("queue {name}")));
+    let priorities = priorities.map(|arguments| arguments.number("x-max-priority")).transpose()?.flatten();
+    arguments.remove("x-max-priority");
     let kind = match arguments.remove("x-queue-type") {
         None | Some(Value::Null) => QueueKind::Classic,
         Some(Value::String(kind)) if kind == "classic" => {
@@ -49,8 +63,8 @@ fn queue(fields: &Fields<'_>, name: String, has_types: bool) -> Result<Queue, Re
         Some(Value::String(kind)) if kind == "quorum" => QueueKind::Quorum,
         Some(Value::String(kind)) if kind == "stream" => QueueKind::Stream,
         Some(other) => {
-            return Err(fields
-                .wrong(&name, format!("there is no queue type {}", celeriac_protocol::repr::value(&other))));
+            let reason = format!("expected classic, quorum or stream, not {}", shown(&other));
+            return Err(fields.wrong("x-queue-type", reason));
         }
     };
     let mut text = |name| match arguments.remove(name) {
@@ -63,7 +77,7 @@ fn queue(fields: &Fields<'_>, name: String, has_types: bool) -> Result<Queue, Re
         durable: fields.truth("durable"),
         exclusive: fields.truth("exclusive"),
         auto_delete: fields.truth("auto_delete"),
-        max_priority: max_priority.or(priorities.as_i64().and_then(|number| u8::try_from(number).ok())),
+        max_priority: max_priority.or(priorities),
         expires: fields.seconds("expires")?,
         message_ttl: fields.seconds("message_ttl")?,
         dead_letter_exchange: text("x-dead-letter-exchange"),
@@ -80,7 +94,7 @@ fn exchange(fields: &Fields<'_>, name: &str) -> Result<Exchange, ReportError> {
         Some("topic") => ExchangeKind::Topic,
         Some("fanout") => ExchangeKind::Fanout,
         Some(other) => {
-            return Err(of.wrong("type", format!("there are direct, topic and fanout, but no {other}")));
+            return Err(fields.wrong(name, format!("expected the type direct, topic or fanout, not {other}")));
         }
     };
     Ok(Exchange {

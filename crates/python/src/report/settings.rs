@@ -102,14 +102,15 @@ impl Report {
         let conf = Fields::new("conf", &self.conf);
         let host = self.worker.hostname.split_once('@').map_or("localhost", |(_, host)| host);
         let policy = conf.part("task_publish_retry_policy").ok();
-        let retries = policy.map(|policy| policy.number("max_retries")).transpose()?.flatten();
+        // The policy and the priority are mainly for the app's own Celery, so they are not checked.
+        let retries = policy.and_then(|policy| policy.number("max_retries").unwrap_or_default());
         Ok(ProducerSettings {
             queues: self.queues(&Config::from_app(&Conf(&self.conf))?),
             serializer: serializer(&conf, "task_serializer").unwrap_or_default(),
             compression: conf.text("task_compression").and_then(|name| Compression::from_name(&name)),
             origin: format!("gen{}@{host}", std::process::id()),
             max_retries: retries.filter(|_| conf.truth("task_publish_retry")).unwrap_or_default(),
-            priority: conf.number("task_default_priority")?,
+            priority: conf.number("task_default_priority").unwrap_or_default(),
             sent_events: if conf.truth("task_send_sent_event") {
                 Some(events(&conf, self.is_celery_5_7())?)
             } else {
@@ -210,7 +211,7 @@ fn events(conf: &Fields<'_>, exact_utcoffset: bool) -> Result<EventSettings, Rep
 fn control(conf: &Fields<'_>, accept: &Accept) -> Result<ControlSettings, ReportError> {
     let defaults = ControlSettings::default();
     Ok(ControlSettings {
-        namespace: conf.text("control_exchange").unwrap_or(defaults.namespace),
+        namespace: conf.value("control_exchange").as_str().map_or(defaults.namespace, str::to_owned),
         queue: shared(conf, "control_queue", defaults.queue)?,
         serializer: serializer(conf, "task_serializer").unwrap_or_default(),
         accept: accept.clone(),
@@ -236,6 +237,6 @@ fn shared(conf: &Fields<'_>, prefix: &str, queue: Queue) -> Result<Queue, Report
 
 fn serializer(conf: &Fields<'_>, name: &str) -> Result<Serializer, ReportError> {
     let Some(text) = conf.text(name) else { return Ok(Serializer::default()) };
-    let reason = || format!("{text} is Python's alone; there are json, msgpack, yaml");
+    let reason = || format!("no serializer is named {text}");
     Serializer::from_name(&text).ok_or_else(|| conf.wrong(name, reason()))
 }

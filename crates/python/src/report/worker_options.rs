@@ -77,13 +77,32 @@ pub struct Identity {
     pub umask: u32,
 }
 
+/// The settings of the options whose values Celery does not check. It checks those of the command line.
+const SETTINGS: [(&str, &str); 5] = [
+    ("concurrency", "worker_concurrency"),
+    ("max_memory_per_child", "worker_max_memory_per_child"),
+    ("max_tasks_per_child", "worker_max_tasks_per_child"),
+    ("soft_time_limit", "task_soft_time_limit"),
+    ("time_limit", "task_time_limit"),
+];
+
 impl WorkerOptions {
+    /// Reads the options. An error names the setting that an option comes from.
     pub(super) fn read(options: &Fields<'_>) -> Result<Self, ReportError> {
+        Self::read_options(&options.named("conf")).map_err(|error| {
+            match SETTINGS.iter().find(|(option, _)| *option == error.name) {
+                Some((_, setting)) => ReportError { name: (*setting).to_owned(), ..error },
+                None => error,
+            }
+        })
+    }
+
+    fn read_options(options: &Fields<'_>) -> Result<Self, ReportError> {
         let autoscale =
             options.list("autoscale").iter().map(|limit| fields::count(limit.as_i64())).collect::<Vec<_>>();
         Ok(WorkerOptions {
             app: options.text("app").unwrap_or_default(),
-            hostname: options.text("hostname").ok_or_else(|| options.wrong("hostname", "there is none"))?,
+            hostname: options.text("hostname").ok_or_else(|| options.wrong("hostname", "it is missing"))?,
             pool: options.text("pool").unwrap_or_default(),
             concurrency: options.number("concurrency")?.unwrap_or(1),
             processes: options.number("processes")?.unwrap_or(1),
@@ -96,7 +115,8 @@ impl WorkerOptions {
             max_memory_per_child: options.number("max_memory_per_child")?.filter(|limit| *limit > 0),
             prefetch_multiplier: options.number("prefetch_multiplier")?.unwrap_or_default(),
             prefetch_is_open: options.truth("prefetch_is_open"),
-            accept: Accept::new(options.texts("accept")).map_err(|error| options.wrong("accept", error))?,
+            accept: Accept::new(options.texts("accept"))
+                .map_err(|error| options.wrong("accept_content", error))?,
             json_is_kombus: options.truth("json_is_kombus"),
             time_limit: tasks::limit(options, "time_limit")?,
             soft_time_limit: tasks::limit(options, "soft_time_limit")?,
@@ -116,7 +136,7 @@ impl WorkerOptions {
 
 impl Identity {
     fn read(identity: &Fields<'_>) -> Result<Self, ReportError> {
-        let number = |name| identity.number(name)?.ok_or_else(|| identity.wrong(name, "there is none"));
+        let number = |name| identity.number(name)?.ok_or_else(|| identity.wrong(name, "it is missing"));
         let groups = identity.list("groups").iter().filter_map(|group| u32::try_from(group.as_i64()?).ok());
         Ok(Identity {
             uid: number("uid")?,

@@ -1,0 +1,98 @@
+"""`broker_transport_options`, for each kind of broker."""
+
+from __future__ import annotations
+
+import os
+from typing import Any
+
+from kombu import Connection
+
+from .values import LIMIT, Notes, Reader, normalised, simple, timeout
+
+#: The orders in which the parent can serve the queues of Redis (`kombu/utils/scheduling.py`).
+ORDERS = ("round_robin", "sorted", "priority")
+
+
+def transport_options(conn: Connection, scheme: str, notes: Notes) -> dict[str, Any]:
+    """The options of a connection whose URL has this scheme."""
+    if scheme == "sqs":
+        return sqs_options(conn)
+    if scheme == "gcpubsub":
+        return pubsub_options(conn)
+    readers = REDIS if scheme.startswith(("redis", "sentinel")) else {}
+    return normalised(simple(conn.transport_options), readers, notes, "broker_transport_options: ")
+
+
+def priority_steps(name: str, value: Any, notes: Notes) -> Any:
+    """Rising steps. They name the same lists in any order, so the worker finds every message."""
+    if not isinstance(value, list) or not all(isinstance(step, int) for step in value):
+        return value
+    if value != sorted(value):
+        notes.append(f"{name}: the steps are served in rising order")
+    # No priority reaches a higher step.
+    return sorted({step for step in value if step <= 255})
+
+
+def queue_order(name: str, value: Any, notes: Notes) -> Any:
+    if value in ORDERS:
+        return value
+    if value:
+        notes.append(f"{name}: {value!r} is not supported, so the queues are served by round_robin")
+    return None
+
+
+def fanout_prefix(name: str, value: Any, notes: Notes) -> str | bool:
+    return value if value and isinstance(value, str) else bool(value)
+
+
+def truth(name: str, value: Any, notes: Notes) -> bool:
+    """Unlike an absent option, `None` is false."""
+    return bool(value)
+
+
+def restore_limit(name: str, value: Any, notes: Notes) -> Any:
+    return LIMIT(name, value, notes) or None
+
+
+#: As `kombu/transport/redis.py` reads them.
+REDIS: dict[str, Reader] = {
+    "fanout_patterns": truth,
+    "fanout_prefix": fanout_prefix,
+    "min_other_sentinels": LIMIT,
+    "priority_steps": priority_steps,
+    "queue_order_strategy": queue_order,
+    "sentinel_fanout_compat": truth,
+    "socket_connect_timeout": timeout,
+    "socket_timeout": timeout,
+    "unacked_mutex_expire": timeout,
+    "unacked_restore_limit": restore_limit,
+    "visibility_timeout": timeout,
+}
+
+
+def pubsub_options(conn: Connection) -> dict[str, Any]:
+    """The options with what Google's client takes from the environment, which the app may have changed."""
+    options = dict(simple(conn.transport_options))
+    variables = {"emulator_host": "PUBSUB_EMULATOR_HOST", "credentials_file": "GOOGLE_APPLICATION_CREDENTIALS"}
+    for name, variable in variables.items():
+        options[f"{name} (use {variable})"] = options.get(name)
+        options[name] = os.environ.get(variable) or None
+    return options
+
+
+def sqs_options(conn: Connection) -> dict[str, Any]:
+    """The options with what boto3 takes from the environment: the parent does not see variables that the app sets."""
+    import boto3
+
+    options = dict(simple(conn.transport_options))
+    # kombu ignores these, and clients and workers have to agree. The parent logs them as unknown by their new names.
+    for name in ("endpoint_url", "profile", "access_key_id", "secret_access_key", "session_token"):
+        options[f"{name} (use AWS_{name.upper()})"] = options.pop(name, None)
+    s3_endpoint = os.environ.get("AWS_ENDPOINT_URL_S3") or os.environ.get("AWS_ENDPOINT_URL")
+    options.setdefault("s3_endpoint_url", s3_endpoint or None)
+    options["region"] = options.get("region") or boto3.Session().region_name or "us-east-1"
+    options["endpoint_url"] = os.environ.get("AWS_ENDPOINT_URL_SQS") or os.environ.get("AWS_ENDPOINT_URL") or None
+    options["profile"] = os.environ.get("AWS_PROFILE") or None
+    for name in ("access_key_id", "secret_access_key", "session_token"):
+        options[name] = None if conn.userid else os.environ.get(f"AWS_{name.upper()}")
+    return options
