@@ -10,6 +10,9 @@ use celeriac_protocol::{Map, Message, Properties, Value};
 /// Nested tables are cut off below this depth. Celery's messages do not come near it.
 const MAX_DEPTH: usize = 64;
 
+/// The only property of AMQP that has no field in [`Properties`].
+const CLUSTER_ID: &str = "cluster_id";
+
 /// Checks the length of an AMQP short string, which has at most 255 bytes.
 pub(crate) fn check_short_string(what: &str, text: &str) -> Result<(), Error> {
     if text.len() <= usize::from(u8::MAX) {
@@ -19,8 +22,14 @@ pub(crate) fn check_short_string(what: &str, text: &str) -> Result<(), Error> {
 }
 
 pub(crate) fn message(properties: &BasicProperties, body: Vec<u8>) -> Message {
+    let mut headers = properties.headers().map(|table| map(table, 0)).unwrap_or_default();
+    // A sender must not be able to forge properties by a header: the broker vouches for `user_id`.
+    headers.remove(Properties::EXTRA_HEADER);
+    if let Some(id) = properties.cluster_id() {
+        headers.insert(Properties::EXTRA_HEADER, Map::from_iter([(CLUSTER_ID, Value::from(id.as_str()))]));
+    }
     Message {
-        headers: properties.headers().map(|table| map(table, 0)).unwrap_or_default(),
+        headers,
         properties: Properties {
             content_type: properties.content_type().cloned(),
             content_encoding: properties.content_encoding().cloned(),
@@ -41,7 +50,16 @@ pub(crate) fn message(properties: &BasicProperties, body: Vec<u8>) -> Message {
 
 pub(crate) fn properties(headers: &Map, properties: &Properties) -> Result<BasicProperties, Error> {
     let mut out = BasicProperties::default();
-    if !headers.is_empty() {
+    if let Some(extra) = headers.get(Properties::EXTRA_HEADER) {
+        // As in py-amqp, properties that AMQP does not have are left out.
+        if let Some(id) = extra.as_map().and_then(|extra| extra.get(CLUSTER_ID)?.as_str()) {
+            check_short_string(CLUSTER_ID, id)?;
+            out.with_cluster_id(id);
+        }
+        let mut headers = headers.clone();
+        headers.remove(Properties::EXTRA_HEADER);
+        out.with_headers(table(&headers, 0)?);
+    } else if !headers.is_empty() {
         out.with_headers(table(headers, 0)?);
     }
     type Set = for<'a> fn(&'a mut BasicProperties, &str) -> &'a mut BasicProperties;

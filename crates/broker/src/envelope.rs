@@ -39,13 +39,17 @@ impl Envelope {
     /// # Errors
     /// When JSON cannot represent the value of a header.
     pub fn encode(self) -> Result<Vec<u8>, EncodeError> {
-        let Message { headers, properties, body } = self.message;
+        let Message { mut headers, properties, body } = self.message;
+        let extra = headers.remove(Properties::EXTRA_HEADER);
         let mut outer = Map::with_capacity(6);
         outer.insert("body", STANDARD.encode(body));
         outer.insert("content-encoding", properties.content_encoding.clone());
         outer.insert("content-type", properties.content_type.clone());
         outer.insert("headers", headers);
         let mut inner = properties_to_map(properties);
+        if let Some(Value::Map(extra)) = extra {
+            inner = inner.into_iter().chain(extra).collect();
+        }
         let info = [("exchange", Value::from(self.exchange)), ("routing_key", Value::from(self.routing_key))];
         inner.insert("delivery_info", info.into_iter().collect::<Map>());
         inner.insert("body_encoding", "base64");
@@ -57,7 +61,8 @@ impl Envelope {
         Ok(codec::encode(&Value::Map(outer), Serializer::Json, None)?.data.into())
     }
 
-    /// Reads what kombu or [`encode`](Self::encode) has written. Properties of a wrong type are ignored.
+    /// Reads what kombu or [`encode`](Self::encode) has written. Properties that [`Properties`] cannot
+    /// hold as they are go to the header [`Properties::EXTRA_HEADER`].
     ///
     /// # Errors
     /// When it is not a JSON object, or its body is neither text nor base64.
@@ -76,7 +81,7 @@ impl Envelope {
         let Some(Value::Map(mut inner)) = outer.remove("properties") else {
             return Err(EnvelopeError::Shape("it has no properties"));
         };
-        let headers = match outer.remove("headers") {
+        let mut headers = match outer.remove("headers") {
             Some(Value::Map(headers)) => headers,
             None | Some(Value::Null) => Map::new(),
             Some(_) => return Err(EnvelopeError::Shape("its headers are no object")),
@@ -85,7 +90,7 @@ impl Envelope {
             Some(Value::Map(info)) => info,
             _ => Map::new(),
         };
-        let body = decode_body(outer.remove("body"), inner.get("body_encoding"))?;
+        let body = decode_body(outer.remove("body"), inner.remove("body_encoding").as_ref())?;
         // Kombu's SQLAlchemy transport writes the first, its Redis transport the second.
         let redelivered = [outer.get("redelivered"), info.get("redelivered")].into_iter().flatten();
         let redelivered = redelivered.filter_map(Value::as_bool).any(|redelivered| redelivered);
@@ -94,12 +99,16 @@ impl Envelope {
             content_encoding: text(&mut outer, "content-encoding"),
             ..properties_from_map(&mut inner)
         };
+        let delivery_tag = text(&mut inner, "delivery_tag").unwrap_or_default();
+        if !inner.is_empty() {
+            headers.insert(Properties::EXTRA_HEADER, inner);
+        }
         Ok(Envelope {
             message: Message { headers, properties, body },
             exchange: text(&mut info, "exchange").unwrap_or_default(),
             routing_key: text(&mut info, "routing_key").unwrap_or_default(),
             redelivered,
-            delivery_tag: text(&mut inner, "delivery_tag").unwrap_or_default(),
+            delivery_tag,
         })
     }
 }
@@ -140,23 +149,40 @@ fn properties_to_map(properties: Properties) -> Map {
     .collect()
 }
 
+/// Removes the properties whose values fit their fields. Others stay in the map, and their fields get the nearest
+/// value, if there is one.
 fn properties_from_map(map: &mut Map) -> Properties {
-    let small = |value: Option<&Value>| {
-        value.and_then(Value::as_i64).and_then(|number| u8::try_from(number.clamp(0, 255)).ok())
-    };
     Properties {
         content_type: None,
         content_encoding: None,
-        delivery_mode: small(map.get("delivery_mode")),
-        priority: small(map.get("priority")),
-        correlation_id: text(map, "correlation_id"),
-        reply_to: text(map, "reply_to"),
+        delivery_mode: small_property(map, "delivery_mode"),
+        priority: small_property(map, "priority"),
+        correlation_id: text_property(map, "correlation_id"),
+        reply_to: text_property(map, "reply_to"),
+        // It never stays: a retry changes the field, and the old value would be written over the new one.
         expiration: text(map, "expiration"),
-        message_id: text(map, "message_id"),
-        timestamp: map.get("timestamp").and_then(Value::as_i64).and_then(|time| time.try_into().ok()),
-        kind: text(map, "type"),
-        user_id: text(map, "user_id"),
-        app_id: text(map, "app_id"),
+        message_id: text_property(map, "message_id"),
+        timestamp: number_property(map, "timestamp"),
+        kind: text_property(map, "type"),
+        user_id: text_property(map, "user_id"),
+        app_id: text_property(map, "app_id"),
+    }
+}
+
+fn number_property<T: TryFrom<i64>>(map: &mut Map, name: &str) -> Option<T> {
+    let number = T::try_from(map.get(name)?.as_i64()?).ok()?;
+    map.remove(name);
+    Some(number)
+}
+
+fn small_property(map: &mut Map, name: &str) -> Option<u8> {
+    number_property(map, name).or_else(|| map.get(name)?.as_i64()?.clamp(0, 255).try_into().ok())
+}
+
+fn text_property(map: &mut Map, name: &str) -> Option<String> {
+    match map.get(name)? {
+        Value::String(_) => text(map, name),
+        value => value.as_i64().map(|number| number.to_string()),
     }
 }
 
@@ -195,6 +221,25 @@ mod tests {
         assert!(!Envelope::decode(fresh.clone().into()).unwrap().redelivered);
         let redis = fresh.replace(r#""exchange": "q","#, r#""exchange": "q", "redelivered": true,"#);
         assert!(Envelope::decode(redis.into()).unwrap().redelivered);
+    }
+
+    #[test]
+    fn other_properties_are_kept_and_written_back_as_properties() {
+        let usual = Envelope::decode(KOMBU.into()).unwrap();
+        assert_eq!(usual.message.headers.len(), 1, "kombu's own properties add no header");
+        let own = r#""priority": 300, "user_id": 42, "app_id": "shop", "ordered_by": {"name": null}"#;
+        let envelope = Envelope::decode(KOMBU.replace(r#""priority": 3"#, own).into()).unwrap();
+        let Message { headers, properties, .. } = &envelope.message;
+        let expected = Map::from_iter([
+            ("priority", Value::Int(300)),
+            ("user_id", Value::Int(42)),
+            ("ordered_by", Map::from_iter([("name", Value::Null)]).into()),
+        ]);
+        assert_eq!(headers.get(Properties::EXTRA_HEADER), Some(&expected.into()));
+        assert_eq!((properties.priority, properties.user_id.as_deref()), (Some(255), Some("42")));
+        let written = String::from_utf8(envelope.clone().encode().unwrap()).unwrap();
+        assert!(!written.contains(Properties::EXTRA_HEADER), "{written}");
+        assert_eq!(Envelope::decode(written.into()).unwrap(), envelope);
     }
 
     #[test]

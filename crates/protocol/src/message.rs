@@ -75,3 +75,12 @@ pub struct Properties {
     /// Free for applications.
     pub app_id: Option<String>,
 }
+
+impl Properties {
+    /// The name of the header that holds a message's other properties as a dict: those that have no field here,
+    /// and those whose value does not fit their field. A message without such properties has no such header.
+    ///
+    /// Celery sends the options of `apply_async` that it does not know as properties (`celery/app/amqp.py`,
+    /// `send_task_message`). The header exists only in memory: brokers store its entries as properties.
+    pub const EXTRA_HEADER: &'static str = "celeriac_properties";
+}

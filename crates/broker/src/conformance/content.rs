@@ -47,7 +47,10 @@ pub async fn every_property(fixture: &impl Fixture) {
         user_id: None,
         app_id: text("celeriac"),
     };
-    round_trip(fixture, Message { properties, ..Message::default() }).await;
+    // The only extra property that AMQP has, too.
+    let extra = Map::from_iter([("cluster_id", Value::from("north"))]);
+    let headers = Map::from_iter([(Properties::EXTRA_HEADER, extra.into())]);
+    round_trip(fixture, Message { headers, properties, ..Message::default() }).await;
 }
 
 /// Empty, binary and large bodies.

@@ -1,7 +1,8 @@
 //! The request of a task as Celery's tracer and Celery's own request class take it (`celery/worker/request.py`,
 //! `_request_dict`).
 
-use celeriac_protocol::{EncodedBody, Map, Properties};
+use celeriac_protocol::codec::{self, Serializer};
+use celeriac_protocol::{EncodedBody, Map, Properties, Value};
 use celeriac_worker::Origin;
 
 use crate::host::marshal::{MarshalError, Writer};
@@ -19,10 +20,19 @@ pub fn marshal(
 ) -> Result<Vec<u8>, MarshalError> {
     let mut writer = Writer::new();
     writer.dict();
+    let mut extra = None;
     for (key, value) in headers.iter() {
-        writer.str(key).value(value);
+        if key == Properties::EXTRA_HEADER {
+            extra = value.as_map();
+        } else {
+            writer.str(key).value(value);
+        }
     }
-    write_properties(writer.str("properties"), properties, body);
+    write_properties(writer.str("properties").dict(), properties, body);
+    if let Some(extra) = extra {
+        write_extra_properties(&mut writer, extra);
+    }
+    writer.end();
     text(writer.str("reply_to"), properties.reply_to.as_deref());
     text(writer.str("correlation_id"), properties.correlation_id.as_deref());
     writer.str("hostname").str(hostname);
@@ -35,7 +45,6 @@ pub fn marshal(
 
 /// The AMQP properties that are set. Python adds the headers, which py-amqp has there, too.
 fn write_properties(writer: &mut Writer, properties: &Properties, body: &EncodedBody) {
-    writer.dict();
     writer.str("content_type").str(&body.content_type);
     writer.str("content_encoding").str(&body.content_encoding);
     if let Some(mode) = properties.delivery_mode {
@@ -61,7 +70,31 @@ fn write_properties(writer: &mut Writer, properties: &Properties, body: &Encoded
     if let Some(timestamp) = properties.timestamp {
         writer.str("timestamp").uint(timestamp);
     }
-    writer.end();
+}
+
+/// The properties without a field, and the exact values of those that did not fit theirs: in a dict, the later
+/// value of a key holds. marshal writes a UUID, a time or a decimal as text, so these also go as kombu's JSON, which
+/// Python decodes (`python/celeriac/request.py`).
+fn write_extra_properties(writer: &mut Writer, extra: &Map) {
+    for (name, value) in extra.iter() {
+        writer.str(name).value(value);
+    }
+    let typed = extra.iter().filter(|(_, value)| needs_json(value));
+    let typed: Map = typed.map(|(name, value)| (name.to_owned(), value.clone())).collect();
+    if !typed.is_empty()
+        && let Ok(json) = codec::encode(&typed.into(), Serializer::Json, None)
+    {
+        writer.str(Properties::EXTRA_HEADER).bytes(&json.data);
+    }
+}
+
+fn needs_json(value: &Value) -> bool {
+    match value {
+        Value::DateTime(_) | Value::Date(_) | Value::Time(_) | Value::Decimal(_) | Value::Uuid(_) => true,
+        Value::List(items) => items.iter().any(needs_json),
+        Value::Map(map) => map.iter().any(|(_, value)| needs_json(value)),
+        _ => false,
+    }
 }
 
 fn text(writer: &mut Writer, text: Option<&str>) {
