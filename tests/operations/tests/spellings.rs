@@ -45,8 +45,8 @@ fn children_that_keep_dying_are_reported_and_the_worker_recovers() {
     let dies =
         "@signals.worker_process_init.connect\ndef die(**_):\n    os.path.exists('mended') or os._exit(3)\n";
     let project = Project::on_redis(&(app("") + dies));
-    let mut command = project.command(Program::Celeriac, &["-A", "proj", "worker", "-c", "2"]);
-    let worker = Process::start(&mut command);
+    let command = project.command(Program::Celeriac, &["-A", "proj", "worker", "-c", "2"]);
+    let worker = Process::start(&command);
     worker.wait_for_line(
         "keep dying before they finish a task (4 times in a row). The next one starts in 2 s",
         DEADLINE,
