@@ -151,16 +151,20 @@ async fn an_identical_call_runs_after_a_restart() {
 async fn an_identical_call_that_waited_runs_after_a_lost_connection() {
     let mut shop = Shop::new();
     shop.rig.settings.concurrency = 1;
-    let worker = shop.rig.start();
-    for _ in 0..2 {
-        shop.rig.send(RANDOM, book()).await;
-    }
-    shop.wait_for_runs("the first call", 1).await;
-    eventually("both calls", || async { (worker.counters.received.value() == 2).then_some(()) }).await;
-    shop.rig.transport.sever();
-    // Nothing tells which of the two is running, so both are taken anew.
-    eventually("both again", || async { (worker.counters.received.value() == 4).then_some(()) }).await;
     shop.go.send_replace(true);
-    shop.wait_for_runs("the second call", 3).await;
+    let worker = shop.rig.start();
+    shop.rig.send(RANDOM, book()).await;
+    shop.rig.result(RANDOM).await;
+    // Another task takes the only slot, so that the second call waits.
+    shop.go.send_replace(false);
+    shop.rig.send("slow", book()).await;
+    shop.wait_for_runs("the slow task", 2).await;
+    shop.rig.send(RANDOM, book()).await;
+    let received = async |count| (worker.counters.received.value() == count).then_some(());
+    eventually("the second call", || received(3)).await;
+    shop.rig.transport.sever();
+    eventually("the slow task and the second call again", || received(5)).await;
+    shop.go.send_replace(true);
+    shop.wait_for_runs("both", 4).await;
     worker.end(Shutdown::Warm).await.unwrap();
 }
