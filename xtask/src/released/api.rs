@@ -66,6 +66,13 @@ fn describe(workspace: &Path, libraries: &[String], name: &str) -> Result<PathBu
     let root = workspace_root();
     let target =
         env::var_os("CARGO_TARGET_DIR").map_or_else(|| root.join("target"), |target| root.join(target));
+    // Cargo does not run rustdoc for a crate whose pages are up to date.
+    for library in libraries {
+        let pages = target.join("doc").join(library.replace('-', "_"));
+        if pages.exists() {
+            fs::remove_dir_all(pages)?;
+        }
+    }
     let mut doc = cargo(["doc", "--lib", "--no-deps", "--all-features", "--quiet", "--target-dir"]);
     doc.arg(&target).args(libraries.iter().flat_map(|library| ["--package", library]));
     run(doc.env("RUSTDOC", root.join("xtask/rustdoc-json")).current_dir(workspace))?;
