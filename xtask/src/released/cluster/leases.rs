@@ -17,12 +17,8 @@ pub fn leases(site: &Site<'_>) -> Result<()> {
     let holder = site.worker(2, &OPTIONS);
     killed.kill();
     site.run(&["result", &id])?;
-    let succeeded = format!("[{id}] succeeded");
-    ensure!(
-        holder.log().contains(&succeeded),
-        "the task of the killed worker did not run:\n{}",
-        holder.log()
-    );
+    // The result is stored before this is logged.
+    holder.wait_for_line(&format!("[{id}] succeeded"), DEADLINE);
 
     let id = held_by(&holder, site)?;
     let other = site.worker(1, &OPTIONS);
