@@ -67,10 +67,15 @@ impl Revoked {
 
     /// Revokes an id now. A known id gets the new time.
     pub fn revoke(&mut self, id: &str, now: f64) -> bool {
+        self.remove(id);
+        self.add(id, now)
+    }
+
+    /// Removes an id, if it is there.
+    pub fn remove(&mut self, id: &str) {
         if let Some((id, stamp)) = self.stamps.remove_entry(id) {
             self.by_age.remove(&(stamp, id));
         }
-        self.add(id, now)
     }
 
     /// Whether an id is revoked.

@@ -26,6 +26,7 @@ use crate::request::{HeldRequests, TaskEntries};
 use crate::revokes::{RevokedResults, Revokes};
 use crate::settings::Settings;
 use crate::shutdown::ShutdownHandle;
+use crate::task::{Registry, TaskOptions};
 use crate::topology::Codec;
 
 /// A running worker, as its steps and its remote control commands see it (Celery's `Consumer`).
@@ -101,6 +102,33 @@ impl Consumer {
     /// Sets the prefetch count, where 0 is no limit. With `None` it follows the size of the pool again.
     pub fn set_prefetch_count(&self, count: Option<u16>) {
         self.queues.set_fixed_prefetch(count);
+    }
+
+    /// The revoked tasks that it knows.
+    pub fn revokes(&self) -> &Revokes {
+        &self.revokes
+    }
+
+    /// Adds or replaces a task that its executor runs, as [`Registry::declare`] does before the start.
+    pub fn declare_task(&self, name: &str, options: TaskOptions) {
+        let mut registry = Registry::default();
+        registry.declare(name, options);
+        self.tasks.add(&registry, &self.settings);
+        self.queues.notify(Change::RateLimit(name.to_owned()));
+    }
+
+    /// Declares the queues that it is about to consume. One that the broker refuses is reported when that happens.
+    ///
+    /// # Errors
+    /// [`Error::Lost`] while there is no connection.
+    pub async fn declare_task_queues(&self) -> Result<(), Error> {
+        let connection = self.connection()?;
+        for queue in self.queues.all() {
+            if let Err(lost @ Error::Lost(_)) = connection.declare(&queue.topology()).await {
+                return Err(lost);
+            }
+        }
+        Ok(())
     }
 
     /// The connection that consumes.

@@ -35,6 +35,8 @@ mod events;
 mod execute;
 mod lifecycle;
 mod lock;
+#[doc(hidden)]
+pub mod main_pid;
 mod metrics;
 mod monitor;
 mod old_names;

@@ -132,6 +132,16 @@ impl Revokes {
         });
     }
 
+    /// Lets these ids run again. Other workers that know them may pass them on once more.
+    pub fn forget(&self, ids: &[String]) {
+        self.change_ids(|revoked| ids.iter().for_each(|id| revoked.remove(id)));
+    }
+
+    /// Whether an id is revoked.
+    pub fn contains(&self, id: &str) -> bool {
+        self.ids().contains(id)
+    }
+
     /// All revoked ids.
     pub fn all(&self) -> Vec<String> {
         self.look_at_ids(false, |revoked| revoked.iter().map(|(id, _)| id.to_owned()).collect())

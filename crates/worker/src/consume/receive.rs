@@ -97,7 +97,7 @@ impl Receiver {
             Ok(ack) => ack,
             Err(received) => return received,
         };
-        let Some(task) = self.tasks.get(&message.headers.task).cloned() else {
+        let Some(task) = self.tasks.get(&message.headers.task) else {
             self.counters.unregistered.count();
             let backend = self.backend.clone();
             // The handle moves along, so the prefetch limit bounds the number of these tasks.

@@ -19,7 +19,8 @@ const BLOCK: u64 = 512;
 pub(super) fn stats(consumer: &Arc<Consumer>, _: Arguments) -> Result<Value, CommandError> {
     let mut total: Vec<_> = consumer
         .tasks
-        .values()
+        .all()
+        .iter()
         .map(|task| (task.name.clone(), task.runs.load(Ordering::Relaxed)))
         .filter(|(_, runs)| *runs > 0)
         .collect();
@@ -28,7 +29,7 @@ pub(super) fn stats(consumer: &Arc<Consumer>, _: Arguments) -> Result<Value, Com
     let uptime = consumer.lifecycle.uptime().as_secs_f64().round();
     let mut stats = Map::from_iter([
         ("total", Value::from(total)),
-        ("pid", std::process::id().into()),
+        ("pid", crate::main_pid::get().into()),
         ("clock", consumer.clock().value().to_string().into()),
         ("uptime", (uptime as u64).into()),
         ("pool", pool(consumer).into()),

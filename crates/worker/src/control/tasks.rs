@@ -29,10 +29,10 @@ pub(super) fn registered(consumer: &Arc<Consumer>, mut arguments: Arguments) -> 
         fields = INFO_ITEMS.map(str::to_owned).to_vec();
     }
     let builtins = arguments.flag("builtins");
-    let mut tasks: Vec<_> = consumer.tasks.values().collect();
+    let mut tasks = consumer.tasks.all();
     tasks.retain(|task| builtins || !task.name.starts_with("celery."));
     tasks.sort_by(|a, b| a.name.cmp(&b.name));
-    Ok(Value::List(tasks.into_iter().map(|task| describe(task, &fields).into()).collect()))
+    Ok(Value::List(tasks.iter().map(|task| describe(task, &fields).into()).collect()))
 }
 
 fn describe(task: &TaskEntry, fields: &[String]) -> String {
@@ -132,7 +132,7 @@ pub(super) fn time_limit(consumer: &Arc<Consumer>, mut arguments: Arguments) -> 
     ok("time limits set successfully")
 }
 
-fn task<'a>(consumer: &'a Consumer, name: &Value, what: &str) -> Option<&'a Arc<TaskEntry>> {
+fn task(consumer: &Consumer, name: &Value, what: &str) -> Option<Arc<TaskEntry>> {
     let task = name.as_str().and_then(|name| consumer.tasks.get(name));
     if task.is_none() {
         tracing::error!("{what} attempt for unknown task {}", cut(&text(name)));

@@ -201,7 +201,7 @@ impl Dispatcher {
             kind,
             hostname: self.hostname.to_string(),
             utcoffset: Some(self.utcoffset()),
-            pid: Some(std::process::id().into()),
+            pid: Some(crate::main_pid::get().into()),
             clock: Some(self.clock.forward()),
             timestamp: now(),
             fields,

@@ -1,6 +1,6 @@
 //! Checks that the processes of a pool respond.
 //!
-//! A child that runs a task cannot answer a ping, and the task may take hours. So only the zygote is pinged, and
+//! A child that runs a task cannot answer a ping, and the task may take hours. So only the main process is pinged, and
 //! children respond by starting the tasks that wait for them.
 
 use std::convert::Infallible;

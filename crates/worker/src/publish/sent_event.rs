@@ -47,7 +47,7 @@ pub(super) async fn publish(
         kind: "task-sent".into(),
         hostname: origin.to_owned(),
         utcoffset: Some(settings.utcoffset()),
-        pid: Some(std::process::id().into()),
+        pid: Some(crate::main_pid::get().into()),
         clock: Some(clock.forward()),
         timestamp: now(),
         fields,

@@ -6,10 +6,32 @@ use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
 use crate::settings::Settings;
-use crate::task::{Rate, Registered};
+use crate::task::{Rate, Registered, Registry};
 
-/// The tasks of a worker by name.
-pub(crate) type TaskEntries = HashMap<String, Arc<TaskEntry>>;
+/// The tasks of a worker by name. A Python app may add some while the worker runs.
+#[derive(Default)]
+pub(crate) struct TaskEntries(RwLock<HashMap<String, Arc<TaskEntry>>>);
+
+impl TaskEntries {
+    /// Adds the tasks of a registry. One that replaces another keeps its number of runs.
+    pub(crate) fn add(&self, registry: &Registry, settings: &Settings) {
+        let mut entries = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        for name in registry.names() {
+            let Some(task) = registry.task(name) else { continue };
+            let runs = entries.get(name).map_or(0, |replaced| replaced.runs.load(Ordering::Relaxed));
+            let entry = TaskEntry { runs: runs.into(), ..TaskEntry::new(name, task.clone(), settings) };
+            entries.insert(name.to_owned(), Arc::new(entry));
+        }
+    }
+
+    pub(crate) fn get(&self, name: &str) -> Option<Arc<TaskEntry>> {
+        self.0.read().unwrap_or_else(PoisonError::into_inner).get(name).cloned()
+    }
+
+    pub(crate) fn all(&self) -> Vec<Arc<TaskEntry>> {
+        self.0.read().unwrap_or_else(PoisonError::into_inner).values().cloned().collect()
+    }
+}
 
 /// A task with its state on this worker: the number of runs, and the limits that remote control can change.
 pub struct TaskEntry {

@@ -204,8 +204,8 @@ fn save_runs(
 ) -> rusqlite::Result<()> {
     let mut upsert =
         transaction.prepare_cached("INSERT OR REPLACE INTO task (name, runs) VALUES (?1, ?2)")?;
-    for (name, task) in state.tasks.iter() {
-        let runs = task.runs.load(Ordering::Relaxed);
+    for task in state.tasks.all() {
+        let (name, runs) = (&task.name, task.runs.load(Ordering::Relaxed));
         if saved.runs.get(name).copied().unwrap_or_default() != runs {
             upsert.execute(params![name, i64::try_from(runs).unwrap_or(i64::MAX)])?;
             saved.runs.insert(name.clone(), runs);

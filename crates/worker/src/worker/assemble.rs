@@ -19,7 +19,7 @@ use crate::execute::{
 };
 use crate::lifecycle::Lifecycle;
 use crate::publish::Producer;
-use crate::request::{HeldRequests, TaskEntries, TaskEntry};
+use crate::request::{HeldRequests, TaskEntries};
 use crate::revokes::{RevokedResults, Revokes};
 use crate::settings::{GossipMode, Settings};
 use crate::shutdown::ShutdownHandle;
@@ -184,9 +184,7 @@ impl Assembly {
 }
 
 fn task_entries(registry: &Registry, settings: &Settings) -> TaskEntries {
-    let entry = |name: &str| {
-        let task = registry.task(name)?.clone();
-        Some((name.to_owned(), Arc::new(TaskEntry::new(name, task, settings))))
-    };
-    registry.names().into_iter().filter_map(entry).collect()
+    let entries = TaskEntries::default();
+    entries.add(registry, settings);
+    entries
 }

@@ -24,7 +24,7 @@ pub(super) async fn open(consumer: &Arc<Consumer>) -> Result<Mailbox, Error> {
     let config = Config {
         interval: settings.gossip_interval.as_secs_f64(),
         heartbeat_interval: settings.gossip_heartbeat_interval.as_secs_f64(),
-        ..Config::new(consumer.hostname(), std::process::id())
+        ..Config::new(consumer.hostname(), crate::main_pid::get())
     };
     let mut topology = settings.events.listener(&Uuid::new_v4().to_string(), "worker.#");
     // Events that were not fetched before the next heartbeat are out of date.

@@ -86,7 +86,7 @@ fn config(consumer: &Consumer) -> Config {
     let heart = consumer.cluster.heart();
     Config {
         hostname: consumer.hostname().to_owned(),
-        pid: std::process::id(),
+        pid: crate::main_pid::get(),
         node: consumer.cluster.node(),
         incarnation: heart.incarnation(),
         heartbeat: settings.heartbeat.then(|| heart.interval()),
