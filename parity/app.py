@@ -54,3 +54,5 @@ def note(task_id: str, what: str) -> None:
 if name := os.environ.get("PARITY_WORKER"):
     chosen = [situation for situation in SITUATIONS if situation.worker.name == name]
     app = made(chosen[0].worker, chosen, os.environ["PARITY_BROKER"], os.environ["PARITY_BACKEND"])
+    if chosen[0].worker.at_import:
+        chosen[0].worker.at_import(app)

@@ -46,6 +46,10 @@ class Worker:
     before: Sequence[Step] = ()
     #: What happens once every situation has reached its `reach`.
     steps: Sequence[Step] = ()
+    #: Further options that only celeriac gets.
+    own_options: Sequence[str] = ()
+    #: What the app does when the worker imports it.
+    at_import: Callable[[Any], None] | None = None
 
 
 @dataclass(frozen=True)

@@ -1,3 +1,14 @@
-"""What runs inside Python for celeriac's worker: the zygote, its children and the service (docs/internals/python-host.md)."""
+"""The Python side of celeriac's worker. `docs/internals/python-host.md` describes the design."""
 
-__version__ = "0.1.4"
+__version__ = "0.2.0"
+
+
+def install() -> None:
+    """Makes celeriac run every Celery worker that this process creates from now on.
+
+    Call it before `app.worker_main()`, `app.start()`, `app.Worker()` or Celery's click command. It imports nothing of
+    Celery, so it may come before the patches of gevent or eventlet.
+    """
+    from .start import hook
+
+    hook.install()

@@ -13,7 +13,7 @@ from . import versions, wire
 TEXT = 28 * 1024
 
 
-def answer(token, returned, value, since, rss):
+def answer(token, returned, value, since, rss, exit_state="exit"):
     """The answer for what the tracer returned, or for the exception that came out of it; the job began at `since`."""
     runtime, failed = None, True
     if returned:
@@ -26,7 +26,7 @@ def answer(token, returned, value, since, rss):
     if returned or isinstance(error, (Reject, Ignore, Retry)):  # a handler of the task's may raise these
         state, first, second = failure(value)
     else:
-        state = "exit" if isinstance(error, (SystemExit, KeyboardInterrupt)) else "internal"
+        state = exit_state if isinstance(error, (SystemExit, KeyboardInterrupt)) else "internal"
         first, second = safe_repr(error), safe_str(value.traceback)
     return token, state, runtime, cut(first), cut(second), rss
 

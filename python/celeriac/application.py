@@ -21,8 +21,9 @@ class Unusable(Exception):
 def of(given):
     """The app that a command line names, with the settings that it makes."""
     app = find(options.prepare(given))
-    if given.get("disable_prefetch") is not None:
-        app.conf.worker_disable_prefetch = given["disable_prefetch"]
+    for name in ("disable_prefetch", "pool_start_method"):
+        if given.get(name) is not None:
+            app.conf[f"worker_{name}"] = given[name]
     configure(app, given.get("settings"))
     return app
 
@@ -63,21 +64,3 @@ def configure(app, settings):
         app.config_from_cmdline(settings, namespace="worker")
     except (KeyError, ValueError) as error:
         raise Unusable(f"Unable to parse extra configuration from command line.\nReason: {error}") from error
-
-
-def user_options(app, arguments):
-    """What the app's own options were given: those of the worker; those of all commands go to its signal."""
-    import click
-    from celery import signals
-
-    worker, preload = (list(app.user_options.get(kind, ())) for kind in ("worker", "preload"))
-    command = click.Command("worker", params=worker + preload)
-    try:
-        values = command.make_context("worker", list(arguments)).params
-    except click.ClickException as error:
-        raise Unusable(error.format_message()) from error
-    names = {option.name for option in preload}
-    if names:
-        options = {name: values[name] for name in names}
-        signals.user_preload_options.send(sender=command, app=app, options=options)
-    return values

@@ -7,7 +7,8 @@ import time
 
 from billiard.context import ForkProcess
 
-from . import green, process, wire
+from . import process
+from .pools.green import libraries
 
 #: How long it may take to write its schedule, in milliseconds.
 PATIENCE = 3000
@@ -18,36 +19,31 @@ PAUSES = 1, 30
 class Beat:
     """Keeps a beat running until it is told to end."""
 
-    def __init__(self, worker, let_go):
+    def __init__(self, worker, processes):
         self.worker = worker
-        self.let_go = let_go
+        self.processes = processes
         self.pause = 0
         self.pid = None
         self.wanted = True
 
     def start(self):
         target = Scheduling(self.worker, os.getpid(), self.pause)
-        self.pid = process.forked(ForkProcess(target=target, name="Beat"), self.let_go)
-        return self.pid
+        self.pid = process.forked(ForkProcess(target=target, name="Beat"), self.processes.let_go)
+        self.processes.watch(self.pid, self.ended)
 
-    def is_missing(self):
-        return self.wanted and self.pid is None
-
-    def ended(self, status):
+    def ended(self, pid, status):
         self.pid = None
-        self.wanted = self.wanted and status != 0  # else somebody has told it to end
         first, longest = PAUSES
         self.pause = min(max(first, 2 * self.pause), longest)
+        if self.wanted and status != 0:  # else somebody has told it to end
+            self.start()
 
-    def stop(self, pidfd):
+    def stop(self):
         """Has it write its schedule and end."""
         self.wanted = False
         if self.pid is not None:
             os.kill(self.pid, signal.SIGTERM)
-            if pidfd is not None:
-                poll = wire.poll()
-                poll.register(pidfd, wire.POLLIN)
-                poll.poll(PATIENCE)
+            self.processes.wait(self.pid, PATIENCE / 1000)
 
 
 class Scheduling:
@@ -60,7 +56,7 @@ class Scheduling:
 
     def __call__(self):
         process.die_with(self.parent)
-        green.leave_greenlets(self.worker.pool_name)
+        libraries.leave_greenlets(self.worker.runner.name)
         signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))
         time.sleep(self.pause)
         from celery.beat import Service

@@ -1,16 +1,16 @@
 import sys
-package, *descriptors = map(int, sys.argv[1:])
-sys.path[:] = [f"/dev/fd/{package}"] + [entry for entry in sys.path if entry]
+package, *descriptors = sys.argv[1:]
+sys.path[:] = [package] + [entry for entry in sys.path if entry]
 try:
-    import celeriac.launch
-    main = celeriac.launch.prepare(package, *descriptors)
+    import celeriac.start.launch
+    main = celeriac.start.launch.prepare(*map(int, descriptors))
 except ModuleNotFoundError as error:
-    if error.name not in ("billiard", "celery", "kombu"):
+    if error.name not in ("billiard", "celery", "click", "kombu"):
         raise
     sys.exit(
         f"Error: {sys.executable} has no Celery ({error}).\n"
         "Activate the app's virtual environment, or name its interpreter: --python PATH."
     )
-sys.path.remove(f"/dev/fd/{package}")
-sys.path_importer_cache.pop(f"/dev/fd/{package}", None)
+sys.path.remove(package)
+sys.path_importer_cache.pop(package, None)
 main()

@@ -11,12 +11,10 @@ from billiard import pool as billiard_pool
 from billiard.compat import mem_rss
 from billiard.common import _should_have_exited
 from billiard.einfo import ExceptionInfo
-from celery import signals
-from celery._state import _set_task_join_will_block
 from celery.app import trace
 from celery.concurrency import prefork
 
-from . import answers, exit_handlers, limits, process, titles, versions, wire
+from . import answers, limits, process, wire
 from .notes import NOTE, Notes
 from .request import complete
 
@@ -51,7 +49,7 @@ def completed(jobs, fds):
 class Jobs:
     """What billiard's loop takes for its two queues: it gets jobs here, and puts answers."""
 
-    def __init__(self, packets, page, notes, watch_memory=False):
+    def __init__(self, packets, page, notes, watch_memory=False, exit_state="exit"):
         self.packets = packets
         self.page = page
         self.notes = notes
@@ -60,31 +58,35 @@ class Jobs:
         self.answers = deque()
         self.since = 0
         self.begun = 0
-        self.is_worker_ending = False
+        self.exit_state = exit_state
 
     def next(self):
         """The next job, as billiard frames it; ends the loop when there will be none."""
-        while True:
-            while not self.waiting:
-                self.flush()
-                self.waiting = self.received()
-            job = self.waiting.pop()
-            if job[0] != self.page[limits.RECALLED]:
-                self.notes.begins(job)
-                return TASK, (job[0], None, trace.fast_trace_task, job[1:NOTE], {})
-            self.give_back(job)
+        while not (job := self.take()):
+            self.flush()
+            self.waiting = self.received()
+        return TASK, (job[0], None, trace.fast_trace_task, job[1:NOTE], {})
 
-    def give_back(self, job):
-        """`job` and those behind it are the parent's again: another child may run them by now."""
-        left, self.waiting = [job, *reversed(self.waiting)], []
-        self.page[limits.RECALLED] = 0
-        self.packets.send(("left", tuple(job[0] for job in left)))
+    def take(self):
+        """The next of the jobs that have been received, unless it is recalled."""
+        if not self.waiting:
+            return None
+        if self.waiting[-1][0] == self.page[limits.RECALLED]:
+            return self.give_back()
+        job = self.waiting.pop()
+        self.notes.begins(job)
+        return job
 
-    def received(self):
-        message = self.packets.receive()
-        kind = message[0][0] if message else "exit"
-        if kind != "run":
-            self.is_worker_ending = kind == "stop"
+    def give_back(self):
+        """The jobs that wait are the parent's again: another child may run them by now."""
+        left, self.waiting = self.waiting, []
+        if left:
+            self.page[limits.RECALLED] = 0
+            self.packets.send(("left", tuple(job[0] for job in reversed(left))))
+
+    def received(self, wait=True):
+        message = self.packets.receive(wait)
+        if not message or message[0][0] != "run":
             raise SystemExit(0)
         (_, jobs), fds = message
         return list(reversed(completed(jobs, fds)))
@@ -122,7 +124,7 @@ class Jobs:
     def end(self, token, returned, value):
         page = self.page
         page[limits.RUNNING] = 0
-        self.answers.append(answers.answer(token, returned, value, page[limits.SINCE], self.rss()))
+        self.answers.append(answers.answer(token, returned, value, page[limits.SINCE], self.rss(), self.exit_state))
 
     def flush(self, *_):
         """Sends what has ended. It handles a signal, too, which may come at any time: each answer is taken once."""
@@ -144,7 +146,7 @@ class Jobs:
 
 
 class Worker(billiard_pool.Worker):
-    """Celery's pool worker; `settings` is the stand-in of the worker, or what a fresh interpreter knows of it."""
+    """Celery's pool worker; `settings` is the worker, or what a fresh interpreter knows of it."""
 
     synq = inqW_fd = synqW_fd = wait_for_syn = on_ready_counter = None
     sigprotection = False
@@ -201,35 +203,3 @@ class Worker(billiard_pool.Worker):
                 jobs.packets.send(("bye", "limit" if exitcode == billiard_pool.EX_RECYCLE else "exit"))
         except OSError:
             pass  # the parent has gone
-
-
-class Solo(Worker):
-    """Celery's solo pool, where tasks run in what they take for the main process."""
-
-    def __init__(self, settings, *arguments):
-        super().__init__(settings, *arguments)
-        self.hostname = settings.hostname
-        self.maxtasks = self.max_memory_per_child = None
-        self.initializer = in_main_process
-        self.on_exit = self.run_exit_handlers
-
-    def run_exit_handlers(self, pid, exitcode):
-        if self.jobs.is_worker_ending:
-            exit_handlers.run_in_child(self.app)
-
-    def after_fork(self):
-        super().after_fork()
-        say_begun(self.hostname)
-
-
-def say_begun(hostname):
-    """Sends the signal where Celery's pool is no prefork."""
-    signals.worker_process_init.send(sender=hostname if versions.IS_5_7 else None)
-
-
-def in_main_process(app, hostname):
-    """What Celery's parent does where it runs tasks itself."""
-    titles.set_role(hostname, "Pool")
-    _set_task_join_will_block(True)
-    for name, task in app.tasks.items():
-        task.__trace__ = trace.build_tracer(name, task, app.loader, hostname, app=app)

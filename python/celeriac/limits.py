@@ -2,7 +2,7 @@
 
 The parent's side, with a sequence diagram, is `crates/python/src/pool/interrupt.rs`. A task in a process of its own is
 interrupted by a signal, see `guard`. A coroutine is cancelled and ends with an exception of `CANCELLED`, see
-`asynchronous.py`.
+`pools/coroutines.py`. The pool solo raises an exception in its task, see `pools/solo.py`.
 """
 
 import os
@@ -13,7 +13,7 @@ from billiard.exceptions import SoftTimeLimitExceeded, TimeLimitExceeded
 from celery.exceptions import Ignore
 
 #: The fields of the page that parent and child share (`docs/internals/python-host.md`).
-RUNNING, SINCE, BEGUN, SIGNALLED, RECALLED, HELD = range(6)
+RUNNING, SINCE, BEGUN, SIGNALLED, RECALLED, HELD, SIGNAL = range(7)
 
 #: Signals that end a child, with the handler that billiard installs or without one.
 TERMINATING = (signal.SIGHUP, signal.SIGQUIT, signal.SIGTERM, signal.SIGUSR2)
@@ -49,6 +49,14 @@ def guard(page):
             signal.signal(signum, signal.SIG_DFL)
             os.kill(os.getpid(), signum)
 
+    def restore():
+        """In a process that a task has forked: signals end it as they would with Celery."""
+        for signum, handler in before.items():
+            if signal.getsignal(signum) in (terminate, die):
+                signal.signal(signum, signal.SIG_DFL if handler == signal.SIG_IGN else handler)
+
+    before = {signum: signal.getsignal(signum) for signum in TERMINATING}
+    os.register_at_fork(after_in_child=restore)
     signal.signal(signal.SIGUSR1, soft)
     for signum in TERMINATING:
         # billiard ignores SIGTERM where REMAP_SIGTERM is set, but the parent ends jobs with it.

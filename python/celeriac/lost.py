@@ -11,6 +11,7 @@ from billiard.einfo import ExceptionInfo
 from celery import states
 from celery.app.trace import task_has_custom
 from celery.exceptions import InvalidTaskError, NotRegistered, Reject, TimeLimitExceeded, WorkerLostError
+from celery.utils.imports import symbol_by_name
 from celery.utils.serialization import create_exception_cls
 from celery.worker.request import Request
 from kombu.message import Message
@@ -70,7 +71,7 @@ def request_of(worker, actions, name, request, body, content_type, content_encod
     if decoded and type(body) is bytes:
         raise ValueError("a body without content type is no bytes")
     message = Delivered(worker.app, actions, request, body, content_type, content_encoding)
-    return Request(
+    return symbol_by_name(worker.app.tasks[name].Request)(
         message,
         app=worker.app,
         task=worker.app.tasks[name],
@@ -200,7 +201,9 @@ def rebuilt(text):
 def revoked(request, reason="revoked", terminated=False, signum=None, expired=False):
     # Receivers of `task_revoked` read the signal's name.
     signum = next((member for member in signal.Signals if member == signum), signum)
-    request._announce_revoked(reason, terminated, signum, expired)
+    # The app's own class may do more for a task that does not run.
+    if terminated or type(request) is Request or not request.revoked():
+        request._announce_revoked(reason, terminated, signum, expired)
 
 
 def cancelled(request):

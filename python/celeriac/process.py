@@ -1,7 +1,6 @@
 """New processes: forked as billiard does it, or with an interpreter of their own."""
 
 import faulthandler
-import gc
 import importlib
 import os
 import pkgutil
@@ -10,10 +9,11 @@ import sys
 import traceback
 
 from . import wire
+from .messenger import link
 
 
 def become(uid, gid, umask):
-    """As Celery does before its worker is made; the kernel then forgets whose death is ours, so say it again."""
+    """As Celery does before its worker is made."""
     from celery import platforms
 
     if umask is not None:
@@ -24,7 +24,12 @@ def become(uid, gid, umask):
         # What Celery's command has imported by now: the new user may not be allowed to read the interpreter's library.
         importlib.import_module("celery.bin.celery")
         platforms.maybe_drop_privileges(uid=uid, gid=gid)
-        platforms.set_pdeathsig("SIGKILL")
+
+
+def leave_to_main_process():
+    """Ignores what a terminal or a service manager sends to all processes. `SIG_IGN` would be inherited by programs."""
+    for signum in (signal.SIGINT, signal.SIGTERM, signal.SIGQUIT, signal.SIGHUP):
+        signal.signal(signum, lambda *_: None)
 
 
 def leave_terminal():
@@ -57,11 +62,20 @@ def forked(process, close):
     """Forks a billiard process, which runs its target and ends; `close` lets go of what is not its own."""
     for stream in (sys.stdout, sys.stderr):
         stream.flush()
-    pid = wire.fork()
+    # Until the new process has its own handlers, a signal would run those of the main process.
+    mask = signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())
+    pid = None
+    try:
+        pid = wire.fork()
+    finally:
+        if pid != 0:
+            signal.pthread_sigmask(signal.SIG_SETMASK, mask)
     if pid:
         return pid
     code = 1
     try:
+        leave_to_main_process()
+        signal.pthread_sigmask(signal.SIG_SETMASK, mask)
         close()
         code = process._bootstrap()
     except BaseException:
@@ -72,13 +86,8 @@ def forked(process, close):
 
 def show_stacks_when_asked():
     """Not by a handler of Python's, which waits for what runs; whatever is forked from here does so, too."""
-    if sys.__stderr__ is not None:
+    if sys.__stderr__ is not None and not sys.__stderr__.closed:
         faulthandler.register(signal.SIGTRAP, file=sys.__stderr__)
-
-
-def settle():
-    """Keeps the collector from writing to pages that children share."""
-    gc.freeze()
 
 
 def pool_process(cls, target, index, number=None):
@@ -90,16 +99,17 @@ def pool_process(cls, target, index, number=None):
     return process
 
 
-def spawned(package, fds):
+def spawned(fds):
     """Starts an interpreter that imports the app anew; it inherits `fds`."""
     from billiard.util import _args_from_interpreter_flags
 
     bootstrap = pkgutil.get_data(__package__, "bootstrap.py").decode()
-    handed = [package, *fds]
+    package = link.package_descriptor()
+    handed = fds if package is None else [package, *fds]
     for fd in handed:
         os.set_inheritable(fd, True)
     try:
-        command = [sys.executable, *_args_from_interpreter_flags(), "-c", bootstrap, *map(str, handed)]
+        command = [sys.executable, *_args_from_interpreter_flags(), "-c", bootstrap, link.package_path(), *map(str, fds)]
         return os.posix_spawn(sys.executable, command, {**os.environ, "FORKED_BY_MULTIPROCESSING": "1"})
     finally:
         for fd in handed:

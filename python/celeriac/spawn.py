@@ -2,10 +2,23 @@
 
 import marshal
 import os
+import sys
 from types import SimpleNamespace
 
 from . import application, child, process, wire
 from .plain import plain
+
+
+def command_line(app, given):
+    """How a new interpreter finds the app. A program that starts the worker by itself has not named it."""
+    if "argv" in given:
+        return given
+    for name, module in list(sys.modules.items()):
+        is_importable = name not in ("__main__", "__mp_main__") and name.partition(".")[0] != "celery"
+        for attribute, value in list(getattr(module, "__dict__", {}).items()) if is_importable else ():
+            if value is app:
+                return {"argv": sys.argv, "app": f"{name}:{attribute}", "path": list(map(str, sys.path))}
+    sys.exit("Error: the pool spawn needs an app that a module other than __main__ defines")
 
 
 def known(worker, given, index, number):
@@ -34,8 +47,10 @@ def main(sock, fd, *fds):
     """Imports the app, and runs tasks as a forked child would."""
     from billiard.context import SpawnProcess
 
+    process.leave_to_main_process()
     process.show_stacks_when_asked()
     facts = marshal.loads(wire.body_of(fd, os.fstat(fd).st_size))
+    sys.path[:] = facts["given"].get("path", sys.path)
     app = application.of(facts["given"])
     app.conf.update(facts["changes"])
     target = child.Worker(SimpleNamespace(app=app, **facts), (sock, *fds), facts["parent"])

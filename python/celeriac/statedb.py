@@ -5,7 +5,9 @@ The parent's own file is another one, which outlives a sudden end.
 
 import dbm
 import os
+from types import SimpleNamespace
 
+from celery.utils.collections import LimitedSet
 from celery.utils.nodenames import node_format
 from celery.worker import state
 
@@ -17,12 +19,11 @@ def revoked(worker):
     """The ids that are revoked there."""
     path = worker.statedb and node_format(worker.statedb, worker.hostname)
     if not path:
-        return []
+        return list(state.revoked)
     if is_ours(path):
         make_room(path)
-    if dbm.whichdb(path) is None:
-        return []
-    state.Persistent(state, path).close()
+    if dbm.whichdb(path) is not None:
+        state.Persistent(state, path).close()
     return list(state.revoked)
 
 
@@ -50,8 +51,8 @@ def make_room(path):
 
 def keep(path, ids):
     """Leaves these there, and no others."""
-    file = state.Persistent(state, path)
-    state.revoked.clear()
-    for task_id in ids:
-        state.revoked.add(task_id)
+    kept = LimitedSet(maxlen=state.revoked.maxlen, expires=state.revoked.expires)
+    file = state.Persistent(SimpleNamespace(revoked=kept), path)
+    kept.clear()
+    kept.update(ids)
     file.save()

@@ -1,4 +1,4 @@
-"""How messages travel: a stream for the zygote and the service, packets for a child.
+"""How messages travel: streams for the main process, packets for a child.
 
 What is raw here is taken before the app is imported, since an app may patch ``socket``, ``os`` or ``select``.
 """
@@ -7,7 +7,7 @@ import array
 import marshal
 import os
 import select
-from _socket import CMSG_SPACE, SCM_RIGHTS, SOL_SOCKET, socket
+from _socket import CMSG_SPACE, MSG_DONTWAIT, SCM_RIGHTS, SOL_SOCKET, socket
 
 try:
     from _socket import MSG_CMSG_CLOEXEC
@@ -96,10 +96,13 @@ class Packets:
     def send(self, message):
         self.socket.send(dumps(message))
 
-    def receive(self):
+    def receive(self, wait=True):
         """The next message and its descriptors, or `None` when nobody sends any more."""
+        flags = MSG_CMSG_CLOEXEC if wait else MSG_CMSG_CLOEXEC | MSG_DONTWAIT
         try:
-            size, ancillary, _, _ = self.socket.recvmsg_into([self._buffer], RIGHTS, MSG_CMSG_CLOEXEC)
+            size, ancillary, _, _ = self.socket.recvmsg_into([self._buffer], RIGHTS, flags)
+        except BlockingIOError:
+            raise
         except OSError:
             return None
         if not size:

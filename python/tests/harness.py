@@ -1,6 +1,7 @@
-"""A parent in Python: it starts a real zygote and speaks with it and its children as the worker does."""
+"""A messenger in Python: it starts a real main process and speaks with it and its children as the worker does."""
 
 import array
+import contextlib
 import io
 import marshal
 import mmap
@@ -11,6 +12,7 @@ import socket
 import subprocess
 import sys
 import tempfile
+import threading
 import time
 import zipfile
 from pathlib import Path
@@ -54,6 +56,13 @@ class Link:
     def receive(self):
         head = self.exactly(4)
         return head and marshal.loads(self.exactly(int.from_bytes(head, "little")))
+
+    def agree(self):
+        """Answers every call with `None`."""
+        with self.sock, contextlib.suppress(OSError):
+            self.sock.settimeout(None)
+            while self.receive():
+                self.send((True, None))
 
     def exactly(self, size):
         data = b""
@@ -110,7 +119,7 @@ class Child:
 
 
 class Host:
-    """A zygote with its children, in a folder of its own."""
+    """A main process with its children, in a folder of its own."""
 
     def __init__(self, app="basic", argv=None, env=None, start=True, **options):
         self.folder = tempfile.TemporaryDirectory()
@@ -122,12 +131,13 @@ class Host:
             options.setdefault("app", app)
         self.options = options
         self.children = {}
+        self.lifeline = None
         environment = {**os.environ, "RESULTS": self.folder.name, "PYTHONPATH": str(APPS), **(env or {})}
         ours, theirs = socket.socketpair()
         zip_fd = package()
         stderr = os.open(self.log, os.O_CREAT | os.O_WRONLY | os.O_APPEND)
         bootstrap = (ROOT / "celeriac" / "bootstrap.py").read_text()
-        command = [sys.executable, "-c", bootstrap, str(zip_fd), str(theirs.fileno())]
+        command = [sys.executable, "-c", bootstrap, f"/dev/fd/{zip_fd}", str(theirs.fileno())]
         self.process = subprocess.Popen(
             command, pass_fds=(zip_fd, theirs.fileno()), env=environment, cwd=self.folder.name,
             stdout=subprocess.DEVNULL, stderr=stderr,
@@ -140,8 +150,16 @@ class Host:
         if start:
             self.report = self.start()
 
+    def send_start(self):
+        calls, ours = socket.socketpair()
+        threading.Thread(target=Link(ours).agree, daemon=True).start()
+        theirs, self.lifeline = os.pipe()
+        with calls:
+            self.link.send(("start", {**self.options, "messenger": os.getpid()}), [calls.fileno(), theirs])
+        os.close(theirs)
+
     def start(self):
-        self.link.send(("start", self.options))
+        self.send_start()
         kind, *rest = self.link.receive()
         assert kind == "ready", f"{rest}\n{self.stderr()}"
         return rest[0]
@@ -150,7 +168,7 @@ class Host:
         return self.log.read_text()
 
     def told(self, kind, *beginning):
-        """Waits until the zygote says that."""
+        """Waits until the main process says that."""
         while True:
             for message in self.pending:
                 if message[: 1 + len(beginning)] == (kind, *beginning):
@@ -170,21 +188,10 @@ class Host:
         self.children[index] = child
         return child
 
-    def service(self):
-        ours, theirs = socket.socketpair()
-        # Nobody answers calls of the service here: they fail.
-        calls, unanswered = socket.socketpair()
-        with calls, unanswered:
-            self.link.send(("service",), [theirs.fileno(), calls.fileno()])
-        theirs.close()
-        return Link(ours)
-
-    def asked(self, service, *message):
-        """What the service answers to a message with a `seq`."""
-        service.send(message)
-        kind, seq, ok, value = service.receive()
-        assert (kind, seq) == ("answer", message[1])
-        return ok, value
+    def asked(self, *message):
+        """What the main process answers to a message with a `seq`."""
+        self.link.send(message)
+        return self.told("answer", message[1])[2:]
 
     def note(self, name):
         """What a task or a receiver has left for the test."""
@@ -212,6 +219,8 @@ class Host:
             self.process.wait(PATIENCE)
         finally:
             self.process.kill()
+            if self.lifeline is not None:
+                os.close(self.lifeline)
             self.folder.cleanup()
 
     def __enter__(self):

@@ -58,7 +58,7 @@ class Answers(unittest.TestCase):
         self.assertEqual(self.ran("basic.rejected", True)[3], "requeue")
         state, _, first, second, _ = self.ran("basic.rejected", False)
         self.assertEqual(first, "no")
-        if celery.VERSION >= (5, 7):  # the service stores it
+        if celery.VERSION >= (5, 7):  # the main process stores it
             self.assertEqual(state, "refused")
             self.assertIn("raise Reject", second)
         else:

@@ -16,8 +16,6 @@ host = Host("basic", pool=sys.argv[1], concurrency=2)
 children = [host.fork(index) for index in range(2 if sys.argv[1] in ("prefork", "spawn") else 1)]
 children[0].run(job(1, "basic.wait_for", "never", 600))
 host.note("waiting")
-service = host.service()
-host.asked(service, "control", 1, "ping", {})
 print(host.folder.name, host.process.pid, flush=True)
 signal.pause()
 """
@@ -37,24 +35,22 @@ class Life(unittest.TestCase):
             with self.subTest(pool):
                 command = [sys.executable, "-W", "ignore", "-c", PARENT, pool]
                 parent = subprocess.Popen(command, cwd=ROOT, stdout=subprocess.PIPE)
-                folder, zygote = parent.stdout.readline().decode().split()
-                family = [int(zygote), *descendants(int(zygote))]
-                self.assertEqual(len(family), 3 if pool == "threads" else 4)
+                folder, main = parent.stdout.readline().decode().split()
+                family = [int(main), *descendants(int(main))]
+                self.assertEqual(len(family), 1 if pool == "threads" else 3)
                 parent.kill()
                 parent.communicate()
                 for pid in family:
                     eventually(lambda pid=pid: not alive(pid), f"the end of {pid}")
                 subprocess.run(["rm", "-r", folder], check=True)
 
-    def test_children_and_service_die_with_their_zygote(self):
+    def test_children_die_with_the_main_process(self):
         with Host() as host:
             idle, busy = host.fork(0), host.fork(1)
             busy.run(job(1, "basic.wait_for", "never", 600))
             host.note("waiting")
-            service = host.service()
-            host.asked(service, "control", 1, "ping", {})
             family = list(descendants(host.process.pid))
-            self.assertEqual(len(family), 3)
+            self.assertEqual(len(family), 2)
             os.kill(host.process.pid, signal.SIGKILL)
             for pid in family:
                 eventually(lambda pid=pid: not alive(pid), f"the end of {pid}")
@@ -65,23 +61,13 @@ class Life(unittest.TestCase):
     def test_stop_kills_what_still_lives_and_exits_in_order(self):
         with Host("ending") as host:
             child = host.fork()
-            host.link.send(("stop",))
+            host.link.send(("exit", 0, False))
             self.assertIsNone(host.link.receive())
             self.assertEqual(host.process.wait(60), 0)
             self.assertFalse(alive(child.pid))
-            self.assertEqual(host.note("atexit"), "in the zygote")
+            self.assertEqual(host.note("atexit"), "in the main process")
 
-    def test_a_new_service_replaces_one_that_hangs(self):
-        with Host() as host:
-            old = host.service()
-            host.asked(old, "control", 1, "ping", {})
-            (pid,) = descendants(host.process.pid)
-            os.kill(pid, signal.SIGSTOP)
-            host.service().close()
-            self.assertEqual(host.told("exited", pid)[2], -signal.SIGKILL)
-            old.close()
-
-    def test_a_zygote_holds_nothing_of_a_child_that_has_ended(self):
+    def test_the_main_process_holds_nothing_of_a_child_that_has_ended(self):
         with Host() as host:
             host.fork(0)
             fds = f"/proc/{host.process.pid}/fd"
@@ -99,10 +85,10 @@ class Life(unittest.TestCase):
     def test_children_do_not_hold_each_other_s_sockets(self):
         with Host() as host:
             first, second = host.fork(0), host.fork(1)
-            sockets = [{os.readlink(f"/proc/{child.pid}/fd/{fd}") for fd in os.listdir(f"/proc/{child.pid}/fd")}
-                       for child in (first, second)]  # fmt: skip
-            common = {name for name in sockets[0] & sockets[1] if name.startswith("socket:")}
-            self.assertEqual(common, set())
+            sockets = [{os.readlink(f"/proc/{pid}/fd/{fd}") for fd in os.listdir(f"/proc/{pid}/fd")}
+                       for pid in (first.pid, second.pid)]  # fmt: skip
+            own = [f"socket:[{os.fstat(child.theirs.fileno()).st_ino}]" for child in (first, second)]
+            self.assertEqual([[name in held for name in own] for held in sockets], [[True, False], [False, True]])
 
     def test_threads_and_a_timeout_of_the_app_s_do_no_harm(self):
         with Host("threaded") as host:

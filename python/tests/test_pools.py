@@ -57,13 +57,6 @@ class Threads(Many):
         answers = self.finished(2)
         self.assertEqual((answers[1][1], answers[1][3], answers[2][1]), ("internal", "SystemExit(3)", "ok"))
 
-    def test_exit_waits_for_what_runs(self):
-        self.child.run(*(job(n, "many.meet_in_threads", 2) for n in (1, 2)))
-        self.child.send(("exit",))
-        self.finished(2)
-        self.assertEqual(self.child.receive(), ("bye", "exit"))
-        self.assertEqual(self.host.told("exited", self.child.pid)[2], 0)
-
 
 class Asyncio(Many):
     pool = "asyncio"

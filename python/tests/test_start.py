@@ -16,8 +16,9 @@ def failed(test, **options):
     """How a start fails: exit code, text, standard error."""
     host = Host(start=False, **options)
     test.addCleanup(host.close)
-    host.link.send(("start", host.options))
-    kind, code, text = host.link.receive()
+    host.send_start()
+    # An app that raises `SystemExit` just ends.
+    kind, code, text = host.link.receive() or ("failed", 1, "")
     test.assertEqual(kind, "failed")
     test.assertEqual(host.process.wait(PATIENCE), code)
     return code, text, host.stderr()
@@ -104,7 +105,7 @@ class Process(unittest.TestCase):
     def test_the_stream_s_end_ends_it_before_the_start(self):
         host = Host(start=False)
         host.link.close()
-        self.assertEqual(host.process.wait(PATIENCE), 0)
+        self.assertEqual(host.process.wait(PATIENCE), 1)
         host.close()
 
 
@@ -178,13 +179,12 @@ class Report(unittest.TestCase):
             self.assertEqual(host.report["unsupported"], [])
 
     def test_what_does_not_run_here_is_named(self):
-        with Host("options", user=["--flavour", "sour", "--colour=blue"], pool="custom") as host:
+        with Host("options", user=["--flavour", "sour", "--colour=blue"]) as host:
             self.assertEqual(host.note("flavour"), "sour")
             self.assertIsNotNone(host.report["worker"]["log_through_app"])
-            told = "\n".join(host.report["unsupported"])
-            strategy = "task options.batched: Strategy = options:strategy"
-            for part in ("pool custom", "worker bootstep options.Step", strategy):
-                self.assertIn(part, told)
+            (told,) = host.report["unsupported"]
+            self.assertIn("worker bootstep options.Step", told)
+            self.assertEqual(host.report["main"]["own_strategies"], ["options.batched"])
 
     def test_an_option_that_nobody_knows(self):
         code, _, stderr = failed(self, app="options", user=["--taste=bad"])

@@ -83,9 +83,9 @@ pub mod parts {
     pub use super::node::file_name;
     pub use super::overrides::{autoscale_keepalive, control_url, heartbeat, revokes};
     pub use super::pidfile::Pidfile;
-    pub use super::process::{Signals, open_log, restart, say};
+    pub use super::process::{log_failure, open_log, react, report, say};
     pub use super::runtime::on_one_thread;
-    pub use super::signals::{ShutdownProgress, ShutdownSignal};
+    pub use super::signals::{Effect, ShutdownProgress, Signal};
     pub use super::values::umask;
     pub use crate::control::purge;
 }

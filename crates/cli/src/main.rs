@@ -5,7 +5,7 @@
 //! | file | commands |
 //! |---|---|
 //! | `client.rs` | Celery's commands that need at most a broker: `inspect`, `call`, `events`, ... |
-//! | `python.rs` | `worker` and all others for a Python app |
+//! | `python.rs` | `worker`, `run` and all others for a Python app |
 //! | `demo.rs`, `redis.rs` | celeriac's own |
 //!
 //! `help.rs` adds the first two kinds to `--help`, and `page.rs` generates `docs/command-line.md`.
@@ -48,6 +48,13 @@ struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Command {
+    /// Run a command that starts a Celery worker, with celeriac as that worker: celeriac run airflow celery worker.
+    #[command(display_order = 1)]
+    Run {
+        /// The command and its arguments.
+        #[arg(required = true, trailing_var_arg = true)]
+        command: Vec<OsString>,
+    },
     /// Hash and count every file of a folder by tasks: an embedded broker, two worker processes, no server.
     #[command(display_order = 100)]
     Demo {
@@ -121,6 +128,7 @@ fn with_broker_of_app(words: &[String]) -> Option<Result<Vec<String>, ExitCode>>
 
 fn run(cli: Cli) -> Result<ExitCode> {
     match cli.command {
+        Command::Run { command } => python::run::run(&command),
         Command::Redis { command } => redis::run(&command, cli.broker),
         Command::Demo { folder } => demo::run(&folder),
         Command::DemoWorker { dir, name } => demo::worker::run(&dir, &name),

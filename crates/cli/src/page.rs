@@ -24,7 +24,7 @@ Rust program the same commands for its own tasks.
 
 const OTHERS: &str = "\
 | `multi` | [Start and stop several workers](multi.md); only `celeriac` has it |
-| `demo`, `redis` | See below; only `celeriac` has them |
+| `run`, `demo`, `redis` | See below; only `celeriac` has them |
 
 With `-A APP`, the app's own Celery runs all other commands, such as `beat`, `shell` and `flower`; `amqp`, `beat`, `graph`,
 `logtool`, `migrate`, `report`, `shell` and `upgrade` need no `-A`. It also runs those that need a broker if neither `-b` nor

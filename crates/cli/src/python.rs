@@ -4,28 +4,24 @@
 //! | file | purpose |
 //! |---|---|
 //! | `parse`, `options` | read the command line, print `--help` |
-//! | `worker` | starts the app and the worker, and waits for its end; uses the files below |
-//! | `setup`, `start_message` | combine the command line with the app's settings |
-//! | `log`, `control`, `shutdown` | connect the worker with the app's logging, remote control and signals |
-//! | `detach`, `init`, `user`, `failover` | background, process 1 of a container, user, several brokers |
+//! | `worker`, `start_message` | start the messenger, and become the app's main process |
+//! | `run` | lets another command start the worker |
+//! | `messenger` | the process that talks to the broker |
+//! | `detach`, `init` | background, process 1 of a container |
 //! | `multi` | starts and stops several workers |
 //! | `celery`, `broker` | every other command |
 
 mod broker;
 mod celery;
-mod control;
 mod detach;
 mod error;
-mod failover;
 mod init;
-mod log;
+mod messenger;
 mod multi;
 mod options;
 mod parse;
-mod setup;
-mod shutdown;
+pub mod run;
 mod start_message;
-mod user;
 mod worker;
 
 use std::env;
@@ -42,9 +38,10 @@ const CELERYS: [&str; 8] = ["amqp", "beat", "graph", "logtool", "migrate", "repo
 pub fn run(words: &[String]) -> Option<ExitCode> {
     let (at, command) = parse::command(words)?;
     let done = match command {
-        "worker" => worker::run(words, at),
+        "worker" => worker::run(words),
+        "messenger" if at == 0 => messenger::run(&words[1..]),
         "multi" => multi::run(words, at),
-        "demo" | "demo-worker" | "demo-python" | "help" | "redis" => return None,
+        "demo" | "demo-worker" | "demo-python" | "help" | "redis" | "run" => return None,
         other if has_app(&words[..at]) || CELERYS.contains(&other) => celery::run(words, at),
         _ => return None,
     };

@@ -1,18 +1,20 @@
-//! The app's own bootsteps. They run in the service (`python/celeriac/steps.py`), in phases that follow the worker.
+//! The app's own bootsteps. They run in the main process (`python/celeriac/steps/phases.py`), in phases that follow the
+//! worker.
 //!
 //! | the worker | phase | worker steps | consumer steps |
 //! |---|---|---|---|
 //! | is about to connect for the first time | `start` | `start` | |
 //! | is connected, and about to receive tasks | `connected` | | `start` |
+//! | is there for the first time | `ready`: the signal `worker_ready` | | |
 //! | has lost its connection | `disconnected` | | `stop` |
 //! | begins to shut down | `close` | `close` | `close`, `stop` |
 //! | has no running tasks any more | `stop` | `stop` or `terminate` | `shutdown` |
 
 mod calls;
-mod phases;
 mod steps;
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use celeriac_protocol::{Map, Value};
@@ -22,44 +24,44 @@ use tokio::sync::mpsc;
 use tokio::time::timeout;
 
 use self::calls::{Calls, member};
-use self::phases::Phases;
 use self::steps::{ConsumerSteps, WorkerSteps};
-use crate::pool::ZygoteSupervisor;
+use crate::host::MainProcess;
 use crate::report::Report;
 
 /// How long `inspect stats` waits for what the steps add to it.
 const INFO_TIMEOUT: Duration = Duration::from_secs(5);
-/// How many changes of the cluster may wait for the service.
+/// How many changes of the cluster may wait for the main process.
 const GOSSIP_QUEUE_SIZE: usize = 10_000;
 
 /// The bootsteps of an app.
 pub struct Bootsteps(Arc<Calls>);
 
 impl Bootsteps {
-    /// Adds the app's steps to a worker, and lets the app's code in the service call that worker. Needs a runtime.
+    /// Adds the app's steps to a worker, and lets the main process call that worker. Needs a runtime.
     pub fn attach(
         mut worker: Worker,
         report: &Report,
-        supervisor: &Arc<ZygoteSupervisor>,
+        main: &Arc<MainProcess>,
         ignores_unsupported: bool,
     ) -> (Worker, Self) {
         let calls = Arc::new(Calls::new(worker.shutdown_handle()));
-        supervisor.set_call_handler(calls.clone());
-        let phases = Arc::new(Phases {
-            supervisor: supervisor.clone(),
-            calls: calls.clone(),
-            ignores_unsupported,
-            is_connected: false.into(),
+        main.set_call_handler(calls.clone());
+        main.keeps_unknown_tasks().store(!report.unsupported.is_empty(), Ordering::Relaxed);
+        let weak = Arc::downgrade(main);
+        main.on_call("left_out", move |_| {
+            weak.upgrade().inspect(|main| main.keeps_unknown_tasks().store(true, Ordering::Relaxed));
+            Ok(Value::Null)
         });
-        worker = worker.step(WorkerSteps::new(phases.clone(), !report.steps.is_empty()));
-        if report.steps.contains("consumer") {
-            worker = worker.step(ConsumerSteps(phases.clone()));
-        }
-        if !report.steps.is_empty() {
-            worker = relay_gossip(worker, phases.clone());
+        let needs_queues = report.steps.contains("consumer") || report.signals.contains("worker_ready");
+        worker = worker
+            .step(WorkerSteps::new(main.clone(), calls.clone(), ignores_unsupported))
+            .step(ConsumerSteps::new(main.clone(), needs_queues));
+        if needs_queues || report.steps.contains("worker") {
+            worker = relay_gossip(worker, main.clone());
         }
         if report.steps.contains("info") {
-            let command = move |consumer: Arc<Consumer>, _: Arguments| stats(consumer, phases.clone());
+            let main = main.clone();
+            let command = move |consumer: Arc<Consumer>, _: Arguments| stats(consumer, main.clone());
             worker = worker.control_command("stats", command);
         }
         (worker, Bootsteps(calls))
@@ -72,11 +74,11 @@ impl Bootsteps {
 }
 
 /// Passes changes of the cluster to the handlers in `consumer.gossip.on`.
-fn relay_gossip(worker: Worker, phases: Arc<Phases>) -> Worker {
+fn relay_gossip(worker: Worker, main: Arc<MainProcess>) -> Worker {
     let (queue, mut changes) = mpsc::channel(GOSSIP_QUEUE_SIZE);
     tokio::spawn(async move {
         while let Some(change) = changes.recv().await {
-            let _ = phases.enter("gossip", change).await; // the handlers have ended with their service
+            let _ = main.steps("gossip", &change).await; // the main process logs what fails in a handler
         }
     });
     let [join, leave, lost] = ["node_join", "node_leave", "node_lost"].map(|change| {
@@ -94,8 +96,8 @@ fn relay_gossip(worker: Worker, phases: Arc<Phases>) -> Worker {
 }
 
 /// `inspect stats`, with what the `info` methods of the steps return.
-async fn stats(consumer: Arc<Consumer>, phases: Arc<Phases>) -> Result<Value, CommandError> {
-    let info = timeout(INFO_TIMEOUT, phases.enter("info", Map::new())).await;
+async fn stats(consumer: Arc<Consumer>, main: Arc<MainProcess>) -> Result<Value, CommandError> {
+    let info = timeout(INFO_TIMEOUT, main.steps("info", &Map::new())).await;
     Ok(match (call_builtin(&consumer, "stats", Map::new()).await?, info) {
         (Value::Map(stats), Ok(Ok(Value::Map(info)))) => Value::Map(stats.into_iter().chain(info).collect()),
         (stats, _) => stats,

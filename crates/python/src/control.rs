@@ -1,4 +1,4 @@
-//! Remote control in serializers that only the app has: the service decodes and encodes these messages.
+//! Remote control in serializers that only the app has: the main process decodes and encodes these messages.
 
 use std::sync::Arc;
 
@@ -7,19 +7,19 @@ use celeriac_protocol::codec::{self, Accept, DecodeError};
 use celeriac_protocol::{EncodedBody, Value};
 use celeriac_worker::control::Codec;
 
-use crate::pool::ZygoteSupervisor;
+use crate::host::MainProcess;
 use crate::task_call::body::decompressed;
 
 /// The app's serializers.
 pub struct AppCodec {
-    supervisor: Arc<ZygoteSupervisor>,
+    main: Arc<MainProcess>,
     accept: Accept,
 }
 
 impl AppCodec {
     /// Decodes content of the types that `accept` allows.
-    pub fn new(supervisor: Arc<ZygoteSupervisor>, accept: Accept) -> Self {
-        AppCodec { supervisor, accept }
+    pub fn new(main: Arc<MainProcess>, accept: Accept) -> Self {
+        AppCodec { main, accept }
     }
 }
 
@@ -32,11 +32,11 @@ impl Codec for AppCodec {
             return Err(DecodeError::TooLarge { limit }.to_string());
         }
         let body = EncodedBody { data, ..body };
-        let json = self.supervisor.decode(&body).await.map_err(|error| error.to_string())?;
+        let json = self.main.decode(&body).await.map_err(|error| error.to_string())?;
         codec::decode(&json, &Accept::default()).map_err(|error| error.to_string())
     }
 
     async fn encode(&self, json: EncodedBody) -> Result<EncodedBody, String> {
-        self.supervisor.encode(&json).await.map_err(|error| error.to_string())
+        self.main.encode(&json).await.map_err(|error| error.to_string())
     }
 }

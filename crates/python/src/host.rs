@@ -1,30 +1,36 @@
-//! The Python processes: how they start, what they are told, and how they end. `docs/internals/python-host.md` describes the protocol.
+//! The Python processes: how they start, what they are told, and how they end. `docs/internals/python-host.md` describes
+//! the protocol.
 //!
-//! [`Zygote::start`] runs a Python interpreter that imports the app and reports its settings. [`Zygote::fork`] returns a
-//! [`Child`], which takes [`Job`]s and sends [`Message`]s; [`Zygote::service`] returns the [`Service`]. [`Events`] tells which
-//! processes have ended. Linux only, since it needs pidfds and memfds.
+//! The [`MainProcess`] has imported the app. [`MainProcess::fork`] returns a [`Child`], which takes [`Job`]s and sends
+//! [`Message`]s. [`Events`] tells which processes have ended. Linux only, since it needs pidfds and memfds.
 
 mod async_fd;
 mod call;
 mod child;
+mod deprecated;
 mod error;
+mod event;
 mod find;
+mod main_process;
 pub mod marshal;
 mod message;
 mod package;
 mod page;
 mod process;
-mod service;
+mod start;
 mod stream;
-mod zygote;
 
 pub use call::{Body, Call, Job};
 pub use child::{Cancel, Child};
+#[expect(deprecated, reason = "the released names")]
+pub use deprecated::{Revive, Service, Zygote, ZygoteSupervisor};
 pub use error::{HostError, StartError};
+pub use event::{Event, Events};
 pub use find::find_python;
+pub use main_process::{About, Action, Lost, MainProcess};
+pub(crate) use main_process::{CallHandler, PoolView};
 pub use message::{Answer, AnswerState, Bye, Message};
+pub use package::package_file;
 pub use page::Running;
 pub use rustix::process::Signal;
-pub(crate) use service::CallHandler;
-pub use service::{About, Action, Lost, Service};
-pub use zygote::{Event, Events, Started, Zygote};
+pub use start::{Started, python_command};

@@ -1,14 +1,16 @@
-//! Runs the tasks of an unchanged Python Celery app, in Python processes that this crate starts and watches.
+//! Runs the tasks of an unchanged Python Celery app, in its own Python processes.
 //!
-//! - [`host`] has the Python processes: a zygote that has imported the app, the children that it forks, and a service for
-//!   what only Python can do. `docs/internals/python-host.md` describes the protocol.
+//! - [`host`] has the Python processes: the main process, which has imported the app, and the children that it forks.
+//!   `docs/internals/python-host.md` describes the protocol.
 //! - [`pool`] runs the worker's requests in them. What interrupts a task is in `pool/interrupt.rs`.
+//! - [`celery_pool`] runs them by Celery's classes instead, for an app that has its own request, strategy or pool class.
 //! - [`report`] has the app's settings, tasks and queues as Python reports them, and the worker's settings made from these.
 //! - [`signals`] sends the signals of Celery's main process to the app.
 //! - [`bootsteps`] starts and stops the app's own bootsteps.
 //! - [`control`] handles remote control in the app's own serializers.
 
 pub mod bootsteps;
+pub mod celery_pool;
 pub mod control;
 pub mod host;
 pub mod pool;

@@ -6,22 +6,23 @@
 //!                    decisions of│  └─ ChildTracker ◀┘ answers
 //!                   the Scheduler│
 //!                                ├──▶ Interrupts: time limits, revokes
-//!                                └──▶ ServiceSettler: results that no child could store
+//!                                └──▶ MainSettler: results that no child could store
 //! ```
 //!
 //! | file | job |
 //! |---|---|
 //! | `interrupt` | everything that interrupts a running task, with sequence diagrams |
+//! | `announced` | holds requests until the receivers of `task_received` have run |
 //! | `scheduler` | decides which child runs which job, without I/O |
-//! | `driver` | carries out these decisions; waits for timers, children and the zygote |
+//! | `driver` | carries out these decisions; waits for timers, children and the main process |
 //! | `job_sender` | sends jobs, after a last check for revokes |
 //! | `child_tracker` | follows what the children start, answer and lose |
 //! | `state` | what all of these share: the scheduler, `requests` and `processes` |
 //! | `settle` | acknowledges, counts and sends events |
-//! | `service_settler` | has the service store what no child could (`unfinished`), and limits `fatal_delivery`s |
+//! | `main_settler` | has the main process store what no child could (`unfinished`), and limits `fatal_delivery`s |
 //! | `backend` | stores what the worker itself decides about a task |
-//! | `zygote_supervisor` | keeps the zygote and the service running |
 
+mod announced;
 mod backend;
 mod child_tracker;
 mod driver;
@@ -31,34 +32,38 @@ mod interrupt;
 mod job;
 mod job_sender;
 mod kind;
+mod main_settler;
 mod processes;
 mod requests;
 mod scheduler;
-mod service_settler;
-mod settle;
+pub(crate) mod settle;
 mod state;
 mod unfinished;
-mod zygote_supervisor;
 
-use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use celeriac_worker::{Executor, ExecutorContext, HostedExecutor, PoolStats, Request, RequestInfo};
 use tokio::sync::{Notify, watch};
 
-use self::backend::AppBackend;
+pub(crate) use self::backend::{AppBackend, HoldsRequests};
 use self::child_tracker::ChildTracker;
 use self::driver::Driver;
 use self::interrupt::Interrupts;
 use self::interrupt::cancel::Cancellation;
+pub(crate) use self::job::Token;
 use self::job_sender::JobSender;
 pub use self::kind::Kind;
+pub(crate) use self::main_settler::MainSettler;
+pub(crate) use self::requests::Requests;
 use self::scheduler::Scheduler;
-use self::service_settler::ServiceSettler;
 use self::state::SharedState;
-pub use self::zygote_supervisor::{Revive, ZygoteSupervisor};
-use crate::host::Events;
+pub(crate) use self::unfinished::Unfinished;
+use crate::host::{Child, Events, MainProcess, PoolView};
+#[expect(deprecated, reason = "the released names")]
+pub use crate::host::{Revive, ZygoteSupervisor};
 use crate::report::FloatLimits;
 
 /// Settings of a pool, besides those of the worker.
@@ -80,7 +85,7 @@ pub struct PoolSettings {
     pub spares_running: bool,
 }
 
-/// Runs requests in children: one at a time in each, or all in one.
+/// Runs requests in children, one at a time in each, or in the main process.
 ///
 /// A task that is acknowledged early is acknowledged when its child has started it. Until then it can be revoked, and it
 /// comes again if the worker dies.
@@ -96,9 +101,9 @@ pub struct Pool {
 }
 
 impl Pool {
-    /// Starts the children of a zygote, on the current runtime.
+    /// Starts the children of a main process, on the current runtime.
     pub fn start(
-        supervisor: Arc<ZygoteSupervisor>,
+        main: Arc<MainProcess>,
         events: Events,
         settings: PoolSettings,
         parts: ExecutorContext,
@@ -107,13 +112,13 @@ impl Pool {
         let (concurrency, timeout) = (parts.settings.concurrency, settings.proc_alive_timeout);
         let scheduler = Scheduler::new(kind, concurrency, timeout, Instant::now());
         let state = Arc::new(SharedState::new(scheduler, parts.clone()));
-        let settler = Arc::new(ServiceSettler::new(kind, parts.clone(), supervisor.clone()));
+        let settler = Arc::new(MainSettler::new(Some(kind), parts.clone(), main.clone()));
         let interrupts = Arc::new(Interrupts::new(kind, settings.floats, parts.clone(), settler.clone()));
         let cancellation = Arc::new(Cancellation::new(kind, settler.clone()));
         let driver = Arc::new(Driver {
             kind,
             state: state.clone(),
-            supervisor: supervisor.clone(),
+            main: main.clone(),
             sender: JobSender {
                 parts: parts.clone(),
                 settler: settler.clone(),
@@ -132,22 +137,13 @@ impl Pool {
             prefetch_boost: watch::Sender::new(0),
             earlier: Notify::new(),
         });
-        let listed = Arc::downgrade(&state);
-        supervisor.list_children_by(move || {
-            listed.upgrade().map(|state| state.lock().children(kind)).unwrap_or_default()
-        });
+        main.set_pool(View(kind, Arc::downgrade(&state)));
         driver.start(events);
         let load = state.lock().requests.load();
         let max_tasks_per_child = settings.max_tasks_per_child;
         let spares_running = settings.spares_running;
         HostedExecutor {
-            backend: Arc::new(AppBackend {
-                parts,
-                state: state.clone(),
-                settler,
-                supervisor,
-                spares_running,
-            }),
+            backend: Arc::new(AppBackend { parts, requests: state.clone(), settler, main, spares_running }),
             executor: Arc::new(Pool {
                 kind,
                 max_tasks_per_child,
@@ -175,10 +171,15 @@ impl Executor for Pool {
     fn submit(&self, request: Box<Request>) {
         let mut state = self.state.lock();
         let held = state.requests.hold(request);
-        state.submit(held);
+        if self.driver.main.has_task_receivers().load(Ordering::Relaxed) {
+            state.announced.push(held);
+        } else {
+            state.submit(held);
+        }
     }
 
     fn wake(&self) -> bool {
+        self.driver.wait_for_receivers();
         self.driver.turn();
         false
     }
@@ -210,26 +211,36 @@ impl Executor for Pool {
     }
 
     async fn cancel(&self) {
-        if self.kind.has_one_process()
-            && let Some(child) = self.state.lock().keep_last_child()
-        {
-            self.driver.supervisor.set_last_child(child);
-        }
         self.cancellation.cancel_all(&self.state, || self.driver.turn()).await;
     }
 
     fn restart(&self) {
-        self.driver.restart();
+        if !self.kind.runs_in_main_process() {
+            self.driver.restart();
+        }
     }
 
     fn stats(&self) -> PoolStats {
         let state = self.state.lock();
         PoolStats {
-            implementation: self.kind.implementation(self.driver.supervisor.zygote().pool()),
+            implementation: self.kind.implementation(self.driver.main.pool_name()),
             threads: (self.kind == Kind::Threads).then(|| state.processes.threads()),
             processes: state.processes.pids(),
             max_tasks_per_child: self.max_tasks_per_child,
             writes: state.processes.write_stats(),
         }
+    }
+}
+
+/// The pool as the main process's handle sees it. It does not keep the pool alive.
+struct View(Kind, Weak<SharedState>);
+
+impl PoolView for View {
+    fn children(&self) -> Vec<(String, Arc<Child>)> {
+        self.1.upgrade().map(|state| state.lock().children(self.0)).unwrap_or_default()
+    }
+
+    fn occupies_main_process(&self) -> bool {
+        self.0.runs_in_main_process() && self.1.upgrade().is_some_and(|state| state.lock().requests.has_any())
     }
 }

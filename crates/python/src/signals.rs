@@ -1,25 +1,22 @@
-//! Sends the signals of Celery's main process to receivers in the app.
+//! Sends the signals of Celery's main process to receivers in the app, in the order in which things happen.
 //!
-//! The service gets them one after the other, in the order in which things happen. The worker waits while too many are queued,
-//! so a slow receiver slows it down, as it does with Celery.
+//! A task waits for the receivers of `task_received` (`pool/driver.rs`), so a slow one slows the worker down, as it does
+//! with Celery. Heartbeats wait for nothing. `bootsteps.rs` sends `worker_ready`, before the first task is received.
 
 use std::collections::HashSet;
-use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, PoisonError, RwLock};
 
 use async_trait::async_trait;
 use celeriac_protocol::codec::Accept;
 use celeriac_protocol::{Map, Message, Value};
 use celeriac_worker::{Observer, Origin, RequestInfo};
-use tokio::sync::{mpsc, oneshot};
+use futures_util::FutureExt;
 
-use crate::host::{About, Call};
-use crate::pool::ZygoteSupervisor;
+use crate::host::{About, HostError, MainProcess};
 use crate::task_call::TaskCall;
 
-/// How many signals may be queued.
-const QUEUE_SIZE: usize = 256;
-
-/// The signals that are sent from here. The service sends `task_revoked` and `task_unknown` by itself.
+/// The signals that are sent from here. The main process sends `task_revoked` and `task_unknown` by itself.
 const SENT: [&str; 6] = [
     "worker_ready",
     "worker_shutting_down",
@@ -31,80 +28,88 @@ const SENT: [&str; 6] = [
 
 /// Sends the signals that have receivers.
 pub struct Signals {
-    wanted: HashSet<&'static str>,
+    main: Arc<MainProcess>,
+    wanted: RwLock<HashSet<String>>,
     hostname: String,
     accept: Accept,
-    queue: mpsc::Sender<Item>,
-}
-
-enum Item {
-    Signal {
-        name: &'static str,
-        arguments: Map,
-        about: Subject,
-    },
-    /// Answered when all items before it have been received.
-    Settled(oneshot::Sender<()>),
-}
-
-/// What a signal is about.
-enum Subject {
-    Nothing,
-    Task(TaskCall),
-    Message(TaskCall),
+    /// The main process has not handled the last `heartbeat_sent`.
+    is_heartbeat_queued: Arc<AtomicBool>,
 }
 
 impl Signals {
-    /// For an app that has receivers for the signals in `receivers`. Returns `None` if none of them is sent from here. Needs a
-    /// runtime.
+    /// For an app that has receivers for the signals in `receivers`. Returns `None` if none of them is sent from here.
     pub fn new(
         receivers: &HashSet<String>,
-        supervisor: Arc<ZygoteSupervisor>,
+        main: Arc<MainProcess>,
         hostname: &str,
         accept: &Accept,
     ) -> Option<Arc<Self>> {
-        let wanted: HashSet<_> = SENT.into_iter().filter(|name| receivers.contains(*name)).collect();
-        if wanted.is_empty() {
-            return None;
-        }
-        let (queue, items) = mpsc::channel(QUEUE_SIZE);
-        tokio::spawn(send(supervisor, items));
-        Some(Arc::new(Signals { wanted, hostname: hostname.to_owned(), accept: accept.clone(), queue }))
+        SENT.iter()
+            .any(|name| receivers.contains(*name))
+            .then(|| Signals::follow(receivers, main, hostname, accept))
     }
 
-    /// The worker begins to shut down: the name of the signal, `Warm` or `Cold`, and the exit code.
+    /// Sends these signals, and those whose first receiver the app connects later.
+    pub fn follow(
+        receivers: &HashSet<String>,
+        main: Arc<MainProcess>,
+        hostname: &str,
+        accept: &Accept,
+    ) -> Arc<Self> {
+        let signals = Arc::new(Signals {
+            main: main.clone(),
+            wanted: RwLock::default(),
+            hostname: hostname.to_owned(),
+            accept: accept.clone(),
+            is_heartbeat_queued: Arc::default(),
+        });
+        signals.want(receivers.clone());
+        let followed = Arc::downgrade(&signals);
+        main.on_call("signals", move |arguments| {
+            let names = arguments.get("names").and_then(Value::as_list).unwrap_or_default();
+            if let Some(signals) = followed.upgrade() {
+                signals.want(names.iter().filter_map(Value::as_str).map(str::to_owned).collect());
+            }
+            Ok(Value::Null)
+        });
+        signals
+    }
+
+    /// The worker begins to shut down: the name of the signal, `Warm` or `Cold`, and the exit code. This is for a program
+    /// that gets the process signals itself. A main process that gets them tells its receivers.
     pub fn shutting_down(&self, signal: &str, how: &str, code: u8) {
-        let name = "worker_shutting_down";
-        if !self.wanted.contains(name) {
-            return;
-        }
-        let arguments = Map::from_iter([
-            ("sig", Value::from(signal)),
-            ("how", how.into()),
-            ("exitcode", i64::from(code).into()),
-        ]);
-        let item = Item::Signal { name, arguments, about: Subject::Nothing };
-        if self.queue.try_send(item).is_err() {
-            tracing::warn!("The receivers are too slow to hear of {name}");
+        let arguments =
+            [("sig", Value::from(signal)), ("how", how.into()), ("exitcode", i64::from(code).into())];
+        if self.send("worker_shutting_down", &Map::from_iter(arguments), None).now_or_never().is_none() {
+            tracing::warn!("The receivers are too slow to hear of worker_shutting_down");
         }
     }
 
     /// The worker has shut down properly.
     pub async fn shut_down(&self) {
-        self.enqueue("worker_shutdown", Map::new(), Subject::Nothing).await;
+        // Receivers may have been connected at any time.
+        let _ = self.main.signal("worker_shutdown", &Map::new(), None).await;
     }
 
     /// Returns when everything sent before has been received.
     pub async fn settled(&self) {
-        let (settled, all) = oneshot::channel();
-        // Neither fails while the runtime lives.
-        let _ = self.queue.send(Item::Settled(settled)).await;
-        let _ = all.await;
+        let _ = self.main.ping().await; // a main process that has ended receives nothing any more
     }
 
-    async fn enqueue(&self, name: &'static str, arguments: Map, about: Subject) {
-        if self.wanted.contains(name) {
-            let _ = self.queue.send(Item::Signal { name, arguments, about }).await;
+    fn want(&self, names: HashSet<String>) {
+        self.main.has_task_receivers().store(names.contains("task_received"), Ordering::Relaxed);
+        *self.wanted.write().unwrap_or_else(PoisonError::into_inner) = names;
+    }
+
+    fn wants(&self, name: &str) -> bool {
+        self.wanted.read().unwrap_or_else(PoisonError::into_inner).contains(name)
+    }
+
+    async fn send(&self, name: &str, arguments: &Map, about: Option<About<'_>>) {
+        if self.wants(name)
+            && let Err(error @ HostError::Marshal(_)) = self.main.signal(name, arguments, about).await
+        {
+            tracing::error!("The receivers of {name} are not reached: {error}");
         }
     }
 }
@@ -112,69 +117,44 @@ impl Signals {
 #[async_trait]
 impl Observer for Signals {
     async fn ready(&self) {
-        self.enqueue("worker_ready", Map::new(), Subject::Nothing).await;
+        if !self.main.has_steps() {
+            self.send("worker_ready", &Map::new(), None).await;
+        }
     }
 
+    /// A main process that is blocked gets one signal for all heartbeats that it has missed.
     async fn heartbeat(&self) {
-        self.enqueue("heartbeat_sent", Map::new(), Subject::Nothing).await;
+        if self.wants("heartbeat_sent") && !self.is_heartbeat_queued.swap(true, Ordering::Relaxed) {
+            let (main, is_queued) = (self.main.clone(), self.is_heartbeat_queued.clone());
+            tokio::spawn(async move {
+                let _ = main.signal("heartbeat_sent", &Map::new(), None).await;
+                let _ = main.ping().await;
+                is_queued.store(false, Ordering::Relaxed);
+            });
+        }
     }
 
     async fn received(&self, info: &RequestInfo) {
-        let name = "task_received";
-        if !self.wanted.contains(name) {
+        if !self.main.has_task_receivers().load(Ordering::Relaxed) {
             return;
         }
         match TaskCall::new(info, &self.hostname, &self.accept) {
-            Ok(call) => self.enqueue(name, Map::new(), Subject::Task(call)).await,
+            Ok(call) => self.send("task_received", &Map::new(), Some(About::Task(&call.as_call()))).await,
             // The task fails for the same reason.
-            Err(error) => tracing::debug!("no {name} for {}: {error}", info.label()),
+            Err(error) => tracing::debug!("no task_received for {}: {error}", info.label()),
         }
     }
 
     fn minds_rejected(&self) -> bool {
-        self.wanted.contains("task_rejected")
+        self.wants("task_rejected")
     }
 
     async fn rejected(&self, message: Message, origin: &Origin, reason: Option<String>) {
-        let name = "task_rejected";
         let exc = Map::from_iter([("exc", Value::from(reason))]);
         match TaskCall::raw(&message, origin, &self.hostname, &self.accept) {
-            Ok(call) => self.enqueue(name, exc, Subject::Message(call)).await,
+            Ok(call) => self.send("task_rejected", &exc, Some(About::Message(&call.as_call()))).await,
             // Celery does not send it for a message that it cannot decode.
-            Err(error) => tracing::debug!("no {name}: {error}"),
-        }
-    }
-}
-
-async fn send(supervisor: Arc<ZygoteSupervisor>, mut items: mpsc::Receiver<Item>) {
-    while let Some(item) = items.recv().await {
-        let sent = match &item {
-            Item::Signal { name, arguments, about } => {
-                let call = about.call();
-                let about = match about {
-                    Subject::Nothing => None,
-                    Subject::Task(_) => call.as_ref().map(About::Task),
-                    Subject::Message(_) => call.as_ref().map(About::Message),
-                };
-                supervisor.signal(name, arguments, about).await
-            }
-            Item::Settled(_) => supervisor.settled().await,
-        };
-        match (sent, item) {
-            (Err(error), Item::Signal { name, .. }) => {
-                tracing::error!("The receivers of {name} are not reached: {error}");
-            }
-            (_, Item::Settled(settled)) => drop(settled.send(())),
-            (Ok(()), Item::Signal { .. }) => {}
-        }
-    }
-}
-
-impl Subject {
-    fn call(&self) -> Option<Call<'_>> {
-        match self {
-            Subject::Nothing => None,
-            Subject::Task(call) | Subject::Message(call) => Some(call.as_call()),
+            Err(error) => tracing::debug!("no task_rejected: {error}"),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! A task message in the form in which Python takes it, for the children and the service.
+//! A task message in the form in which Python takes it, for the children and the main process.
 
 pub mod body;
 mod error;

@@ -1,8 +1,8 @@
-//! The zygote, its children and its service, with an app of the Python tests.
+//! The main process and its children, with an app of the Python tests.
 
 mod children;
 mod life;
-mod service;
+mod requests;
 mod starting;
 
 use std::future::Future;
@@ -12,7 +12,7 @@ use std::time::Duration;
 use celeriac_protocol::{Map, Value};
 use celeriac_python::host::marshal::Writer;
 use celeriac_python::host::{
-    Answer, Body, Call, Child, Event, Job, Message, StartError, Started, Zygote, find_python,
+    Answer, Body, Call, Child, Event, Job, MainProcess, Message, StartError, Started, find_python,
 };
 use celeriac_testkit::{TempDir, eventually, workspace_root};
 
@@ -24,7 +24,7 @@ async fn soon<T>(what: impl Future<Output = T>) -> T {
     tokio::time::timeout(PATIENCE, what).await.expect("it did not come in time")
 }
 
-/// A zygote in a folder of its own, to which its tasks write files.
+/// A main process in a folder of its own, to which its tasks write files.
 struct Host {
     started: Started,
     dir: TempDir,
@@ -37,13 +37,13 @@ impl Host {
         Host { started, dir }
     }
 
-    fn zygote(&self) -> &Zygote {
+    fn main(&self) -> &MainProcess {
         &self.started.zygote
     }
 
     /// A child that can take jobs.
     async fn child(&self) -> Child {
-        let child = soon(self.zygote().fork(0)).await.unwrap();
+        let child = soon(self.main().fork(0)).await.unwrap();
         assert_eq!(soon(child.recv()).await.unwrap(), Message::Up);
         child
     }
@@ -84,7 +84,7 @@ async fn start(dir: &TempDir, app: &str, more: &[(&'static str, Value)]) -> Resu
         ("PYTHONWARNINGS", "ignore"),
         ("RESULTS", dir.path().to_str().unwrap()),
     ];
-    soon(Zygote::start(&python(), &Value::Map(options), &variables)).await
+    soon(MainProcess::start(&python(), &Value::Map(options), &variables)).await
 }
 
 /// A call that a test owns.
@@ -109,7 +109,7 @@ impl Task {
     }
 
     fn job(&self, token: u64) -> Job<'_> {
-        Job { token, call: self.call(), note: None }
+        Job { token, call: self.call() }
     }
 }
 

@@ -17,8 +17,8 @@ use celeriac_broker::{
 use celeriac_protocol::codec::{Accept, Serializer};
 use celeriac_protocol::control::Request;
 use celeriac_protocol::{Event, Map, Value};
-use celeriac_python::host::{StartError, Started, Zygote, find_python};
-use celeriac_python::pool::{Kind, Pool, PoolSettings, ZygoteSupervisor};
+use celeriac_python::host::{MainProcess, StartError, Started, find_python};
+use celeriac_python::pool::{Kind, Pool, PoolSettings};
 use celeriac_python::report::FloatLimits;
 use celeriac_results::DisabledStore;
 use celeriac_testkit::{TempDir, eventually, workspace_root};
@@ -37,7 +37,7 @@ struct Rig {
     producer: Arc<Producer>,
     counters: Arc<Counters>,
     executor: Arc<dyn Executor>,
-    supervisor: Arc<ZygoteSupervisor>,
+    main: Arc<MainProcess>,
     monitor: Monitor,
     handle: ShutdownHandle,
     worker: JoinHandle<Result<(), WorkerError>>,
@@ -69,13 +69,8 @@ impl Rig {
     ) -> Self {
         let (dir, transport) = (Arc::new(TempDir::new()), MemoryTransport::new());
         let options: Map = options.into_iter().chain([("pool", pool.into())]).collect();
-        let (folder, again) = (dir.clone(), options.clone());
-        let revive = move || {
-            let (folder, options) = (folder.clone(), again.clone());
-            Box::pin(async move { zygote(folder.path(), options).await }) as _
-        };
-        let Started { zygote, events, .. } = zygote(dir.path(), options).await.unwrap();
-        let supervisor = ZygoteSupervisor::new(zygote, Box::new(revive));
+        let Started { zygote: main, events, .. } = start_main(dir.path(), options).await.unwrap();
+        let main = Arc::new(main);
         let connection = transport.connect().await.unwrap();
         let monitor = Monitor::open(&*connection).await;
         let (worker, producer) = worker(&transport, concurrency, change).await;
@@ -90,7 +85,7 @@ impl Rig {
             spares_running: false,
         };
         let (told, executor) = tokio::sync::oneshot::channel();
-        let started = supervisor.clone();
+        let started = main.clone();
         let worker = worker.executor(move |parts| {
             let hosted = Pool::start(started, events, settings, parts);
             let _ = told.send(hosted.executor.clone());
@@ -98,7 +93,7 @@ impl Rig {
         });
         let worker = tokio::spawn(worker.run());
         let executor = executor.await.unwrap();
-        Rig { dir, producer, counters, executor, supervisor, monitor, handle, worker, connection }
+        Rig { dir, producer, counters, executor, main, monitor, handle, worker, connection }
     }
 
     async fn send(&self, id: &str, task: &str, args: Vec<Value>) {
@@ -172,7 +167,7 @@ impl Rig {
     async fn end(self, shutdown: Shutdown) {
         self.handle.request(shutdown);
         tokio::time::timeout(PATIENCE, self.worker).await.expect("the worker to end").unwrap().unwrap();
-        self.supervisor.stop().await;
+        self.main.stop().await;
     }
 }
 
@@ -277,7 +272,7 @@ async fn worker(
     (Worker::new(Arc::new(transport.clone()), store, producer.clone(), registry, settings), producer)
 }
 
-async fn zygote(dir: &Path, more: Map) -> Result<Started, StartError> {
+async fn start_main(dir: &Path, more: Map) -> Result<Started, StartError> {
     let own = std::env::var_os("CELERIAC_TEST_PYTHON");
     let own = own.map_or_else(|| workspace_root().join(".venv/bin/python"), PathBuf::from);
     let python = find_python(Some(&own)).unwrap();
@@ -296,7 +291,9 @@ async fn zygote(dir: &Path, more: Map) -> Result<Started, StartError> {
         ("PYTHONDONTWRITEBYTECODE", "1"),
         ("RESULTS", dir.to_str().unwrap()),
     ];
-    tokio::time::timeout(PATIENCE, Zygote::start(&python, &Value::Map(options), &variables)).await.unwrap()
+    tokio::time::timeout(PATIENCE, MainProcess::start(&python, &Value::Map(options), &variables))
+        .await
+        .unwrap()
 }
 
 /// Whether a process exists.

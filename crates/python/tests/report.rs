@@ -13,13 +13,25 @@ use celeriac_worker::settings::{Config, ExtraConfig, HonouredBy, PythonConfig};
 
 mod spellings;
 
-/// Starts the app as the zygote does, and prints what it would report.
+/// Sets up the worker as the main process does, and prints what it would report.
 const SCRIPT: &str = r#"
 import json, sys
 sys.path[:0] = sys.argv[1:3]
-from celeriac import host, report
-given = {"argv": ["celery", "worker"], "app": "proj", **json.loads(sys.argv[3])}
-found = report.report(host.start(given), given)
+import celeriac
+celeriac.install()
+import celery.apps.worker
+from celeriac.report import report
+from celeriac.start import command
+found = {}
+def start(worker):
+    worker.on_start()
+    found.update(report(worker, worker.report_notes))
+celery.apps.worker.Worker.start = start
+try:
+    command.run({"argv": ["celery", "worker"], "app": "proj", **json.loads(sys.argv[3])})
+except SystemExit as end:
+    if end.code:
+        raise
 # JSON has no infinity.
 sys.__stdout__.write(json.dumps(json.loads(json.dumps(found), parse_constant=lambda _: 1e300)))
 "#;

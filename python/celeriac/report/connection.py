@@ -1,4 +1,4 @@
-"""The connection to the broker, as kombu resolves it. The parent never sees a URL as the app has spelled it."""
+"""The connection to the broker, as kombu resolves it. The messenger never sees a URL as the app has spelled it."""
 
 from __future__ import annotations
 
@@ -61,7 +61,7 @@ def url_of(conn: Connection) -> str:
         path = f"{transport.__module__}:{transport.__name__}"
         conn.transport_cls = next((name for name, to in TRANSPORT_ALIASES.items() if to == path), conn.transport_cls)
     if transport.driver_type == "redis":
-        with suppress(ValueError):  # the parent reports it
+        with suppress(ValueError):  # the messenger reports it
             conn.virtual_host = str(int(str(conn.virtual_host).lstrip("/")))
     url: str = conn.as_uri(include_password=True)
     if url.lower().startswith("sqs:") and conn.hostname is None:

@@ -8,7 +8,7 @@ from billiard import cpu_count
 
 from .values import LARGEST, LIMIT, TIME_LIMIT, Notes, Quantity, Reader, flag, path
 
-#: Each attribute of the worker that the parent or the children act on, with its setting.
+#: Each attribute of the worker that the messenger or the children act on, with its setting.
 OPTIONS: dict[str, tuple[str, Reader]] = {
     "concurrency": ("worker_concurrency", Quantity(LARGEST, is_whole=True, negative="not set")),
     "disable_rate_limits": ("worker_disable_rate_limits", flag),

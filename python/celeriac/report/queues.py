@@ -21,7 +21,7 @@ READERS: dict[str, Reader] = {
     "max_priority": PRIORITY,
 }
 
-#: The attributes of a queue that the parent does not act on.
+#: The attributes of a queue that the messenger does not act on.
 IGNORED = ("binding_arguments", "consumer_arguments", "no_ack")
 
 

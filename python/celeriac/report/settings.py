@@ -27,7 +27,7 @@ from .values import (
 #: The settings that only celeriac has.
 OWN = ("celeriac_gossip_watchers", "celeriac_gossip_beat", "celeriac_max_deliveries", "celeriac_control_url")
 
-#: The serializers in which the parent writes events.
+#: The serializers in which the messenger writes events.
 EVENT_SERIALIZERS = ("json", "msgpack", "yaml")
 
 #: AMQP has 16 bits for it, and the broker may choose a shorter one.
@@ -52,7 +52,7 @@ def retry_policy(name: str, value: Any, notes: Notes) -> Any:
     return normalised(value, {"max_retries": LIMIT}, notes, f"{name}: ") if isinstance(value, dict) else value
 
 
-#: The settings that the parent acts on. The worker's options are in `options.py`, the broker's in `connection.py`.
+#: The settings that the messenger acts on. The worker's options are in `options.py`, the broker's in `connection.py`.
 READERS: dict[str, Reader] = {
     **{name: flag for name, option in flatten(NAMESPACES) if option.type == "bool" and name != "broker_use_ssl"},
     "broker_connection_max_retries": LIMIT,

@@ -12,7 +12,7 @@ FLAGS = (
     "store_errors_even_if_ignored", "track_started", "send_events",
 )  # fmt: skip
 
-#: The options that the parent acts on.
+#: The options that the messenger acts on.
 READERS: dict[str, Reader] = {
     **dict.fromkeys(FLAGS, flag),
     "rate_limit": rate,
@@ -20,7 +20,7 @@ READERS: dict[str, Reader] = {
     "soft_time_limit": TIME_LIMIT,
 }
 
-#: The options that only Python acts on. The parent shows them, so they cause neither notes nor errors.
+#: The options that only Python acts on. The messenger shows them, so they cause neither notes nor errors.
 SHOWN: dict[str, Reader] = {"priority": PRIORITY, "max_retries": LIMIT, "default_retry_delay": TIME_LIMIT}
 
 #: The settings from which a task without an option of its own has it.

@@ -9,7 +9,7 @@ from kombu import Connection
 
 from .values import LIMIT, Notes, Reader, normalised, simple, timeout
 
-#: The orders in which the parent can serve the queues of Redis (`kombu/utils/scheduling.py`).
+#: The orders in which the messenger can serve the queues of Redis (`kombu/utils/scheduling.py`).
 ORDERS = ("round_robin", "sorted", "priority")
 
 
@@ -81,11 +81,11 @@ def pubsub_options(conn: Connection) -> dict[str, Any]:
 
 
 def sqs_options(conn: Connection) -> dict[str, Any]:
-    """The options with what boto3 takes from the environment: the parent does not see variables that the app sets."""
+    """The options with what boto3 takes from the environment: the messenger does not see variables that the app sets."""
     import boto3
 
     options = dict(simple(conn.transport_options))
-    # kombu ignores these, and clients and workers have to agree. The parent logs them as unknown by their new names.
+    # kombu ignores these, and clients and workers have to agree. The messenger logs them as unknown by their new names.
     for name in ("endpoint_url", "profile", "access_key_id", "secret_access_key", "session_token"):
         options[f"{name} (use AWS_{name.upper()})"] = options.pop(name, None)
     s3_endpoint = os.environ.get("AWS_ENDPOINT_URL_S3") or os.environ.get("AWS_ENDPOINT_URL")

@@ -1,6 +1,6 @@
-"""Values as apps spell them, in the few forms that the parent reads.
+"""Values as apps spell them, in the few forms that the messenger reads.
 
-A value that has no such form is left as it is. If the parent needs it, it refuses to start and names the setting.
+A value that has no such form is left as it is. If the messenger needs it, it refuses to start and names the setting.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from ..plain import DEPTH
 
 #: A warning for each value that the worker does not take as it is written.
 Notes = list[str]
-#: Takes the name of a setting, its value and the notes; returns the value for the parent.
+#: Takes the name of a setting, its value and the notes; returns the value for the messenger.
 Reader = Callable[[str, Any, Notes], Any]
 
 #: A count above this is no limit.

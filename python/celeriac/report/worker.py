@@ -2,30 +2,69 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Iterator
 from typing import Any
 
 from celery import signals
+from celery.utils.imports import symbol_by_name
 from kombu.serialization import prepare_accept_content, registry
 from kombu.utils import json
 
 from .. import logs, process, statedb
-from ..options import POOLS
+from ..pools.runner import has_own_strategy
+from ..steps.blueprint import CANNOT_LEAVE_OUT, overrides
 
-#: Where an app may put classes of its own into the parent's work: setting and Celery's own.
+#: The settings for classes whose work the messenger does, with Celery's own classes.
 PARTS = {
     "worker_consumer": "celery.worker.consumer:Consumer",
     "worker_autoscaler": "celery.worker.autoscale:Autoscaler",
 }
-TASK_PARTS = {"Strategy": "celery.worker.strategy:default", "Request": "celery.worker.request:Request"}
+#: The methods by which a consumer takes messages that are no tasks.
+MESSAGE_HANDLERS = ("create_task_handler", "on_decode_error", "on_invalid_task", "on_unknown_message")
 
 
-def listened() -> list[str]:
-    """The signals that the parent is to send."""
-    return sorted(name for name, one in vars(signals).items() if isinstance(one, signals.Signal) and one.receivers)
+def listened(worker: Any) -> list[str]:
+    """The signals that have receivers. A strategy sends `task_received` by itself."""
+    names = {name for name, one in vars(signals).items() if isinstance(one, signals.Signal) and one.receivers}
+    return sorted(names - {"task_received"} if worker.runner.uses_celery_pool else names)
 
 
-def worker_facts(worker: Any, given: dict[str, Any]) -> dict[str, Any]:
+def step_features(worker: Any) -> list[str]:
+    """Which blueprints have steps, and whether something adds to `inspect stats`."""
+    has_info = any(overrides(step, "info") for step in worker.steps + worker.consumer.steps)
+    found = {
+        # `steps` lacks a plain `Step`.
+        "worker": worker.blueprint.order,
+        "consumer": worker.consumer.blueprint.order,
+        "info": has_info or worker.runner.uses_celery_pool,
+    }
+    return [name for name, is_there in found.items() if is_there]
+
+
+def banner(worker: Any) -> str:
+    cls, worker.pool_cls = worker.pool_cls, worker.runner.name
+    try:
+        return f"{worker.startup_info()}{worker.extra_info() or ''}"
+    except ImportError:  # the broker's library, which only the app itself would need
+        return ""
+    finally:
+        worker.pool_cls = cls
+
+
+def main_facts(worker: Any) -> dict[str, Any]:
+    """The options that Celery passes on to its steps, and how the tasks run."""
+    names = ("without_gossip", "without_mingle", "without_heartbeat", "heartbeat_interval")
+    return {
+        **{name: worker.options.get(name) for name in names},
+        "purge": worker.purge,
+        "no_color": worker.no_color,
+        "uses_celery_pool": worker.runner.uses_celery_pool,
+        "own_strategies": [name for name, task in worker.app.tasks.items() if has_own_strategy(task)],
+    }
+
+
+def worker_facts(worker: Any) -> dict[str, Any]:
     """The options as Celery resolved them from command line, settings and signals."""
     names = (
         "hostname", "concurrency", "loglevel", "logfile", "optimization", "autoscale", "time_limit", "soft_time_limit",
@@ -33,24 +72,23 @@ def worker_facts(worker: Any, given: dict[str, Any]) -> dict[str, Any]:
         "task_events", "pool_restarts", "worker_lost_wait", "schedule_filename", "scheduler", "pidfile",
     )  # fmt: skip
     facts: dict[str, Any] = {name: getattr(worker, name, None) for name in names}
-    facts["pool"] = worker.pool_name
-    shapes = {"solo": (1, 1), **dict.fromkeys(("threads", "asyncio", "gevent", "eventlet"), (1, worker.concurrency))}
-    facts["processes"], facts["jobs"] = shapes.get(facts["pool"], (worker.concurrency, 1))
-    facts["prefetch_is_open"] = prefetch_is_open(worker, given)
+    facts["pool"] = worker.runner.name
+    facts["processes"], facts["jobs"] = worker.runner.shape()
+    facts["prefetch_is_open"] = prefetch_is_open(worker)
     facts["log_through_app"] = logs.level(worker)
     facts["identity"] = process.identity()
     facts["revoked"] = statedb.revoked(worker)
     facts["app"] = worker.app.main or "__main__"
-    # The app may have registered serializers of its own, whose names mean nothing to the parent.
+    # The app may have registered serializers of its own, whose names mean nothing to the messenger.
     facts["json_is_kombus"] = getattr(registry, "_decoders", {}).get("application/json") is json.loads
     facts["accept"] = sorted(prepare_accept_content(worker.app.conf.accept_content))
     return facts
 
 
-def prefetch_is_open(worker: Any, given: dict[str, Any]) -> bool:
+def prefetch_is_open(worker: Any) -> bool:
     """Whether nobody has said how many messages are prefetched for each process: command line, settings, signals."""
     conf, name = worker.app.conf, "worker_prefetch_multiplier"
-    if given.get("prefetch_multiplier") is not None or worker.prefetch_multiplier != conf[name]:
+    if worker.has_prefetch_option or worker.prefetch_multiplier != conf[name]:
         return False
     # Only Celery's own look-up knows older names and an app's prefix: is what it finds the default, or the same number?
     defaults = conf.maps[-1]
@@ -64,20 +102,15 @@ def prefetch_is_open(worker: Any, given: dict[str, Any]) -> bool:
 
 
 def unsupported(worker: Any) -> Iterator[str]:
-    """What the app has that does not run here: a line each."""
-    app = worker.app
-    if worker.pool_name not in POOLS:
-        yield f"pool {worker.pool_name}: there are {', '.join(sorted(set(POOLS.values())))}"
+    """What the app has that does not run here, and that `--ignore-unsupported` leaves out: a line each."""
+    conf = worker.app.conf
     yield from sorted(worker.blueprint.refused + worker.consumer.blueprint.refused)
-    for name, own in PARTS.items():
-        value = app.conf[name]
-        if value and value != own:
-            yield f"{name} = {value}"
-    for name, task in sorted(app.tasks.items()):
-        for attribute, own in TASK_PARTS.items():
-            if getattr(task, attribute, own) != own:
-                yield f"task {name}: {attribute} = {plain_name(getattr(task, attribute))}"
+    replaced = {name: conf[name] for name, own in PARTS.items() if conf[name] and conf[name] != own}
+    if "worker_consumer" in replaced and handles_messages(symbol_by_name(conf.worker_consumer)):
+        sys.exit(f"Error: this does not run here: worker_consumer = {conf.worker_consumer}; {CANNOT_LEAVE_OUT}")
+    yield from (f"{name} = {value}" for name, value in replaced.items())
 
 
-def plain_name(value: Any) -> str:
-    return value if isinstance(value, str) else f"{value.__module__}:{value.__qualname__}"
+def handles_messages(consumer: Any) -> bool:
+    modules = (getattr(getattr(consumer, name, None), "__module__", "") for name in MESSAGE_HANDLERS)
+    return not all(module.startswith("celery.") for module in modules)

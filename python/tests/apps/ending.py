@@ -12,5 +12,5 @@ own = os.getpid()
 
 @atexit.register
 def end():
-    where = "in the zygote" if own == os.getpid() else "elsewhere"
+    where = "in the main process" if own == os.getpid() else "elsewhere"
     Path(os.environ["RESULTS"], "atexit").write_text(where)

@@ -31,6 +31,10 @@ def no_logging(**_):
     pass
 
 
+def strategy(task, app, consumer):
+    return print
+
+
 @app.task(Strategy="options:strategy")
 def batched():
     pass

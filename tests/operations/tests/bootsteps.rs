@@ -78,16 +78,16 @@ fn consumer_steps_restart_with_the_connection_and_a_cold_shutdown_terminates_as_
 }
 
 #[test]
-fn steps_outlive_their_own_connection_and_their_process_in_any_pool() {
+fn steps_outlive_their_own_connection_in_any_pool() {
     for pool in ["prefork", "gevent", "eventlet"] {
         let project = Project::on_redis(APP);
         let worker = project.worker(Program::Celeriac, &[&OPTIONS[..], &["-P", pool]].concat());
         project.python(
             "from proj import *\n\
              starts = lambda count: until(lambda: Path('calls').read_text().count('Orders.start') == count)\n\
-             send('disconnect'); starts(2); send('die'); starts(3); do('hello')",
+             send('disconnect'); starts(2); do('hello')",
         );
-        let expected = format!("{STARTED}, Orders.stop, Orders.start, {STARTED}");
+        let expected = format!("{STARTED}, Orders.stop, Orders.start");
         assert_eq!(calls(&project), expected, "{}", worker.log());
     }
 }
@@ -176,12 +176,9 @@ fn added_queues_keep_their_arguments_and_bindings() {
 }
 
 #[test]
-fn a_step_that_starts_a_thread_too_early_is_named() {
-    for method in ["__init__", "create"] {
-        let body = format!("def {method}(self, w, **_): import threading; threading.Timer(1000, id).start()");
-        let project = with_step("worker", &body);
-        let log = project.worker(Program::Celeriac, &OPTIONS).log();
-        assert!(log.contains("worker bootstep proj.Odd: it starts a thread"), "{log}");
-        assert_eq!(log.matches("it starts a thread").count(), 1, "{log}");
-    }
+fn a_thread_that_a_step_starts_when_it_is_created_runs() {
+    let body = "def create(self, w): import threading; threading.Thread(target=lambda: until(Path('go').exists) or Path('ran').touch()).start()";
+    let project = with_step("worker", body);
+    let _worker = project.worker(Program::Celeriac, &OPTIONS);
+    project.python("from proj import *; Path('go').touch(); until(Path('ran').exists)");
 }

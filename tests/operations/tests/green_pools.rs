@@ -75,7 +75,7 @@ fn exit_handlers_run_once_after_worker_shutdown_where_the_tasks_ran() {
     for pool in ["solo", "threads", "gevent"] {
         let project = Project::on_rabbitmq(EXITING);
         let worker = project.worker(Program::Celeriac, &["-P", pool, "--without-mingle"]);
-        let pid = project.python("import proj; proj.replace_the_process()");
+        let pid = project.python("from proj import *; print(pid.delay().get(PATIENCE))");
         worker.signal(Signal::TERM);
         assert!(worker.wait(DEADLINE).success(), "{}", worker.log());
         let calls = std::fs::read_to_string(project.dir.path().join("calls")).unwrap();

@@ -9,6 +9,7 @@ use std::process::Command;
 use celeriac_testkit::{Process, Redis, Signal, eventually, free_port};
 
 use self::monitored::{APP, LANGUAGES, Language, Monitored, call, celeriac, worker_command};
+use crate::main_process::messenger;
 use crate::project::{DEADLINE, Program, Project};
 
 const WITH_FILE: [&str; 4] = ["--liveness-file", "%n.live", "--liveness-timeout", "3"];
@@ -44,7 +45,7 @@ fn wait_for_file(project: &Project, name: &str, exists: bool) {
     eventually(DEADLINE, name, || (project.dir.path().join(name).exists() == exists).then_some(()));
 }
 
-/// The zygote and its child.
+/// The main process and its child.
 fn pids(project: &Project) -> [String; 2] {
     let pids = fs::read_to_string(project.dir.path().join("pids")).unwrap();
     <[&str; 2]>::from(pids.split_once(' ').unwrap()).map(str::to_owned)
@@ -79,7 +80,7 @@ fn a_worker_is_live_while_it_starts_and_keeps_its_port_over_a_restart() {
         let mut files = fs::read_dir(format!("/proc/{pid}/fd")).unwrap().flatten();
         files.any(|file| fs::read_link(file.path()).is_ok_and(|target| target.as_os_str() == &*listener))
     };
-    assert!(holds_port(&worker.process.id().to_string()) && !pids(&project).iter().any(holds_port));
+    assert!(holds_port(&messenger(&project)) && !pids(&project).iter().any(holds_port));
 
     worker.process.signal(Signal::HUP);
     worker.process.wait_for_line("Restarting worker", DEADLINE);
@@ -139,8 +140,8 @@ fn processes_that_do_not_respond_fail_liveness_until_they_recover() {
     let project = Project::on_rabbitmq(APP);
     let worker =
         Monitored::start(&project, Language::Python, &["--liveness-file", FILE, "--liveness-timeout", "0.5"]);
-    let [zygote, child] = pids(&project);
-    for (pid, reason) in [(&zygote, "does not respond"), (&child, "is stopped")] {
+    let [main, child] = pids(&project);
+    for (pid, reason) in [(&main, "does not respond"), (&child, "is stopped")] {
         kill("-STOP", pid);
         worker.wait_for("/livez", 503, reason);
         worker.wait_for("/readyz", 503, reason);

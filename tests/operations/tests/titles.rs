@@ -7,9 +7,8 @@ use celeriac_testkit::{Marked, Process, eventually};
 use crate::project::{DEADLINE, Program, Project};
 
 const APP: &str = "
-from celery import Celery, signals
+from celery import Celery
 app = Celery('proj')
-signals.worker_ready.connect(lambda **_: None, weak=False)
 ";
 const OPTIONS: [&str; 5] = ["-n", "w@h", "-c", "1", "--without-mingle"];
 const MAIN: &str = "[celeryd: w@h:MainProcess] -active- (-A proj worker -l info -n w@h -c 1 --without-mingle";
@@ -19,12 +18,12 @@ fn every_process_has_a_title_without_setproctitle() {
     for (option, others) in [
         ("-B", &["[celeryd: w@h:ForkPoolWorker-2]", "[celery beat]"][..]),
         ("--pool=spawn", &["[celeryd: w@h:SpawnPoolWorker-1]"]),
-        ("--pool=threads", &["[celeryd: w@h:Pool]"]),
+        ("--pool=threads", &[]),
     ] {
         let project = Project::on_rabbitmq(APP);
         let _worker = project.worker(Program::Celeriac, &[&OPTIONS[..], &[option]].concat());
         let main = format!("{MAIN} {option})");
-        for title in [main.as_str(), "[celeryd: w@h:Service]"].iter().chain(others) {
+        for title in [main.as_str()].iter().chain(others) {
             eventually(DEADLINE, title, || {
                 let processes = Marked::find("CELERY_BROKER_URL", &project.broker);
                 let read =

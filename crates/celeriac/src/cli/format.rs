@@ -103,7 +103,7 @@ fn write_field(out: &mut String, name: &str, record: &Record<'_>) {
         "levelno" => write!(out, "{}", level.number()),
         "processName" => write!(out, "MainProcess"),
         "threadName" => write!(out, "MainThread"),
-        "process" => write!(out, "{}", std::process::id()),
+        "process" => write!(out, "{}", celeriac_worker::main_pid::get()),
         "name" => write!(out, "celery.worker"),
         "module" => write!(out, "worker"),
         "created" => write!(out, "{}.{:06}", time.timestamp(), time.timestamp_subsec_micros()),

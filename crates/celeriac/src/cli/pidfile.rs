@@ -5,11 +5,12 @@ use std::io::{ErrorKind, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
+use celeriac_worker::main_pid;
 use rustix::process::{Pid, test_kill_process};
 
 use super::Error;
 
-/// A file with the id of this process; dropping it removes the file.
+/// A file with the id of the main process; dropping it removes the file.
 #[derive(Debug)]
 pub struct Pidfile(PathBuf);
 
@@ -26,7 +27,7 @@ impl Pidfile {
             match OpenOptions::new().write(true).create_new(true).mode(0o644).open(path) {
                 Ok(mut file) => {
                     let guard = Pidfile(path.to_owned());
-                    writeln!(file, "{}", std::process::id()).and_then(|()| file.sync_all()).map_err(fail)?;
+                    writeln!(file, "{}", main_pid::get()).and_then(|()| file.sync_all()).map_err(fail)?;
                     return Ok(guard);
                 }
                 Err(error) if error.kind() == ErrorKind::AlreadyExists => {}
@@ -55,9 +56,9 @@ fn holder(path: &Path) -> Option<i32> {
     fs::read_to_string(path).ok()?.trim().parse().ok()
 }
 
-/// Containers reuse process ids: this process may have the id of the one that left the file.
+/// Containers reuse process ids: a process of this worker may have the id of the one that left the file.
 fn is_ours(pid: i32) -> bool {
-    u32::try_from(pid).is_ok_and(|pid| pid == std::process::id())
+    u32::try_from(pid).is_ok_and(|pid| pid == main_pid::get() || pid == std::process::id())
 }
 
 /// A process that this user may not signal is not their worker: Celery treats its file as stale too.

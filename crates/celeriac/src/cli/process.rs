@@ -1,5 +1,6 @@
 //! The process around a worker: log, signals and restart.
 
+use std::fmt::Display;
 use std::io::{IsTerminal, Write};
 use std::os::unix::process::CommandExt;
 use std::path::Path;
@@ -14,7 +15,7 @@ use super::format::Format;
 use super::level::{CRITICAL, Level};
 use super::log::Log;
 use super::logfile::LogFile;
-use super::signals::{ShutdownProgress, ShutdownSignal, Signal};
+use super::signals::{Effect, ShutdownProgress, Signal};
 
 /// The signals that a worker handles.
 pub struct Signals {
@@ -24,7 +25,6 @@ pub struct Signals {
     /// Not handled on a terminal: closing the window must end the worker, not restart it in the background.
     hangup: Option<Stream>,
     report: Stream,
-    on_status_request: Box<dyn Fn()>,
 }
 
 impl Signals {
@@ -41,32 +41,23 @@ impl Signals {
             quit: listen(SignalKind::quit())?,
             hangup,
             report: listen(SignalKind::user_defined1())?,
-            on_status_request: Box::new(|| ()),
         })
     }
 
-    /// Also calls this function when SIGUSR1 asks for the status of the worker.
-    #[must_use]
-    pub fn on_status_request(mut self, on_status_request: impl Fn() + 'static) -> Self {
-        self.on_status_request = Box::new(on_status_request);
-        self
-    }
-
-    /// Runs a worker until it ends by itself or by signals. `on_signal` is called with each such signal before the worker gets it.
+    /// Runs a worker until it ends by itself or by signals.
     pub async fn supervise(
         self,
         work: impl Future<Output = Result<(), WorkerError>>,
         shutdown: &ShutdownHandle,
         counters: &Counters,
-        on_signal: impl Fn(ShutdownSignal),
     ) -> ShutdownProgress {
-        let mut progress = ShutdownProgress::new(std::env::var("REMAP_SIGTERM").ok().as_deref());
+        let mut progress = ShutdownProgress::from_environment();
         tokio::select! {
             ended = work => if let Err(error) = ended {
-                tracing::error!(target: CRITICAL, "Unrecoverable error: {error}");
+                log_failure(&error);
                 progress.fail();
             },
-            () = self.handle(&mut progress, shutdown, counters, on_signal) => {}
+            () = self.handle(&mut progress, shutdown, counters) => {}
         }
         progress
     }
@@ -77,7 +68,6 @@ impl Signals {
         progress: &mut ShutdownProgress,
         shutdown: &ShutdownHandle,
         counters: &Counters,
-        on_signal: impl Fn(ShutdownSignal),
     ) {
         loop {
             let signal = tokio::select! {
@@ -87,24 +77,32 @@ impl Signals {
                 Some(()) = next(&mut self.hangup) => Signal::Hangup,
                 Some(()) = self.report.recv() => {
                     report(counters);
-                    (self.on_status_request)();
                     continue;
                 }
                 else => std::future::pending().await,
             };
-            let reaction = progress.signal(signal);
-            for line in reaction.say {
-                say(line);
-            }
-            if let Some(notification) = reaction.notification(signal) {
-                on_signal(notification);
-            }
-            match reaction.shutdown {
-                Some(how) => shutdown.request(how),
-                None => return,
+            if react(progress, signal, shutdown) == Effect::ExitNow {
+                return;
             }
         }
     }
+}
+
+/// Prints Celery's lines for a signal, and passes it to the worker.
+pub fn react(progress: &mut ShutdownProgress, signal: Signal, shutdown: &ShutdownHandle) -> Effect {
+    let reaction = progress.signal(signal);
+    for line in reaction.say {
+        say(line);
+    }
+    if let Some(how) = reaction.shutdown {
+        shutdown.request(how);
+    }
+    reaction.effect(signal)
+}
+
+/// Logs why a worker has ended by itself.
+pub fn log_failure(error: &dyn Display) {
+    tracing::error!(target: CRITICAL, "Unrecoverable error: {error}");
 }
 
 async fn next(stream: &mut Option<Stream>) -> Option<()> {
@@ -119,7 +117,8 @@ pub fn say(line: &str) {
     let _ = std::io::stdout().lock().write_all(format!("\n{line}\n").as_bytes());
 }
 
-fn report(counters: &Counters) {
+/// Prints the counters of a worker, for SIGUSR1.
+pub fn report(counters: &Counters) {
     let shown: Vec<_> = counters.iter().map(|(name, count)| format!("{name} {count}")).collect();
     let line = format!("\nSince the start: {}\n", shown.join(", "));
     let _ = std::io::stderr().lock().write_all(line.as_bytes());

@@ -14,35 +14,31 @@ const WAITING: &str = "Waiting gracefully for cold shutdown to complete...";
 
 /// The signals that end a worker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Signal {
+pub enum Signal {
+    /// SIGTERM.
     Terminate,
+    /// SIGINT.
     Interrupt,
+    /// SIGQUIT.
     Quit,
-    /// A warm shutdown too, followed by a restart.
+    /// SIGHUP: a warm shutdown, followed by a restart.
     Hangup,
 }
 
-impl Signal {
-    /// What the app's receivers get; a hangup is not reported to them.
-    fn name(self) -> Option<&'static str> {
-        match self {
-            Signal::Terminate => Some("SIGTERM"),
-            Signal::Interrupt => Some("SIGINT"),
-            Signal::Quit => Some("SIGQUIT"),
-            Signal::Hangup => None,
-        }
-    }
-}
-
-/// A signal that ends the worker, as `worker_shutting_down` reports it.
+/// What a signal does, as far as the app is concerned.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct ShutdownSignal {
-    /// `SIGTERM`, for example.
-    pub signal: &'static str,
-    /// `Warm` or `Cold`.
-    pub how: &'static str,
-    /// The exit code that it causes.
-    pub code: u8,
+pub enum Effect {
+    /// The arguments of `worker_shutting_down`.
+    ShutsDown {
+        /// `Warm` or `Cold`.
+        how: &'static str,
+        /// The exit code that Celery reports there.
+        code: u8,
+    },
+    /// The app does not hear of it.
+    Restarts,
+    /// The process ends at once.
+    ExitNow,
 }
 
 /// The progress of a shutdown, and the exit code so far.
@@ -68,17 +64,24 @@ pub(super) struct Reaction {
 }
 
 impl Reaction {
-    /// The signal as the app gets it, if it gets it.
-    pub(super) fn notification(&self, signal: Signal) -> Option<ShutdownSignal> {
-        let cold = self.shutdown? > Shutdown::Warm;
-        let code = u8::from(cold || signal != Signal::Terminate);
-        Some(ShutdownSignal { signal: signal.name()?, how: if cold { "Cold" } else { "Warm" }, code })
+    pub(super) fn effect(&self, signal: Signal) -> Effect {
+        match self.shutdown {
+            None => Effect::ExitNow,
+            Some(_) if signal == Signal::Hangup => Effect::Restarts,
+            Some(Shutdown::Cold | Shutdown::Now) => Effect::ShutsDown { how: "Cold", code: 1 },
+            Some(_) => Effect::ShutsDown { how: "Warm", code: (signal != Signal::Terminate).into() },
+        }
     }
 }
 
 impl ShutdownProgress {
-    /// The state before any signal. `remap` is the value of `REMAP_SIGTERM` (`billiard/common.py`).
-    pub(super) fn new(remap: Option<&str>) -> Self {
+    /// The state before any signal.
+    pub fn from_environment() -> Self {
+        ShutdownProgress::new(std::env::var("REMAP_SIGTERM").ok().as_deref())
+    }
+
+    /// `remap` is the value of `REMAP_SIGTERM` (`billiard/common.py`).
+    fn new(remap: Option<&str>) -> Self {
         ShutdownProgress { term_is_quit: remap == Some("SIGQUIT"), ..ShutdownProgress::default() }
     }
 
@@ -164,18 +167,13 @@ mod tests {
     #[test]
     fn the_app_gets_the_same_notifications_as_from_celery() {
         let mut progress = ShutdownProgress::default();
-        let mut notified = |signal| {
-            progress
-                .signal(signal)
-                .notification(signal)
-                .map(|notification| (notification.signal, notification.how, notification.code))
-        };
-        assert_eq!(notified(Terminate), Some(("SIGTERM", "Warm", 0)));
-        assert_eq!(notified(Hangup), None);
-        assert_eq!(notified(Interrupt), Some(("SIGINT", "Warm", 1)));
-        assert_eq!(notified(Interrupt), Some(("SIGINT", "Cold", 1)));
-        assert_eq!(notified(Quit), Some(("SIGQUIT", "Cold", 1)));
-        assert_eq!(notified(Quit), None, "the process ends at once");
+        let mut effect = |signal| progress.signal(signal).effect(signal);
+        assert_eq!(effect(Terminate), Effect::ShutsDown { how: "Warm", code: 0 });
+        assert_eq!(effect(Hangup), Effect::Restarts);
+        assert_eq!(effect(Interrupt), Effect::ShutsDown { how: "Warm", code: 1 });
+        assert_eq!(effect(Interrupt), Effect::ShutsDown { how: "Cold", code: 1 });
+        assert_eq!(effect(Quit), Effect::ShutsDown { how: "Cold", code: 1 });
+        assert_eq!(effect(Quit), Effect::ExitNow);
     }
 
     #[test]
@@ -196,8 +194,7 @@ mod tests {
         let mut progress = ShutdownProgress::new(Some("SIGQUIT"));
         let reaction = progress.signal(Terminate);
         assert_eq!((reaction.shutdown, progress.code), (Some(Shutdown::Cold), 0));
-        let notification = reaction.notification(Terminate).unwrap();
-        assert_eq!((notification.signal, notification.how, notification.code), ("SIGTERM", "Cold", 1));
+        assert_eq!(reaction.effect(Terminate), Effect::ShutsDown { how: "Cold", code: 1 });
         assert_eq!(progress.signal(Terminate).shutdown, Some(Shutdown::Now));
         assert_eq!(progress.signal(Terminate).shutdown, Some(Shutdown::Now));
         assert_eq!(ShutdownProgress::new(None).signal(Terminate).shutdown, Some(Shutdown::Warm));

@@ -84,7 +84,7 @@ async fn serve(
         app.close().await;
         ended
     };
-    Ok(signals.supervise(work, &shutdown, &counters, |_| {}).await)
+    Ok(signals.supervise(work, &shutdown, &counters).await)
 }
 
 fn level(options: &Given) -> Level {

@@ -18,8 +18,8 @@ const WORDS: [&str; 4] = ["-c", "4", "-n", "w1@test"];
 #[derive(Debug)]
 enum Victim {
     Child,
-    Zygote,
-    Parent,
+    Messenger,
+    Main,
 }
 
 /// A splitmix generator: the same seed kills the same processes.
@@ -41,8 +41,8 @@ impl Dice {
 
     fn victim(&mut self) -> Victim {
         match self.below(6) {
-            0 => Victim::Parent,
-            1 => Victim::Zygote,
+            0 => Victim::Main,
+            1 => Victim::Messenger,
             _ => Victim::Child,
         }
     }
@@ -74,21 +74,28 @@ fn done(site: &Site) -> u64 {
 fn strike(site: &Site, dice: &mut Dice, worker: Process) -> Process {
     let victim = dice.victim();
     eprintln!("{victim:?} dies after {} tasks", done(site));
-    if let Victim::Parent = victim {
-        worker.signal(Signal::KILL);
-        worker.wait(DEADLINE);
-        nobody_is_left(site);
-        return site.worker(Kind::Celeriac, &WORDS);
-    }
-    let prey = eventually(DEADLINE, "somebody to kill", || {
-        let zygote = dice.pick(&children(site, worker.id()))?;
-        match victim {
-            Victim::Child => dice.pick(&children(site, zygote.id)),
-            _ => Some(zygote),
+    let prey = |is_messenger: bool, dice: &mut Dice| {
+        eventually(DEADLINE, "somebody to kill", || {
+            let mut found = children(site, worker.id());
+            found.retain(|child| runs_celeriac(child) == is_messenger);
+            dice.pick(&found)
+        })
+    };
+    match victim {
+        Victim::Child => {
+            prey(false, dice).kill();
+            return worker;
         }
-    });
-    prey.kill();
-    worker
+        Victim::Messenger => prey(true, dice).kill(),
+        Victim::Main => worker.signal(Signal::KILL),
+    }
+    worker.wait(DEADLINE);
+    nobody_is_left(site);
+    site.worker(Kind::Celeriac, &WORDS)
+}
+
+fn runs_celeriac(process: &Marked) -> bool {
+    std::fs::read_to_string(format!("/proc/{}/comm", process.id)).is_ok_and(|name| name.trim() == "celeriac")
 }
 
 #[test]

@@ -10,6 +10,7 @@ use anyhow::{Context, Result, bail};
 use celeriac::{ResultError, TaskCall};
 use celeriac_python::host::find_python;
 use futures_util::{StreamExt, TryStreamExt, stream};
+use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::Command;
 
 use super::app::{MAX_IN_FLIGHT, app};
@@ -76,17 +77,18 @@ async fn count_words(dir: &Path, files: &[PathBuf]) -> Result<(u64, Duration)> {
 /// Runs the Python worker, `celeriac -A celeriac_demo worker` in the demo's folder, until standard input
 /// ends.
 pub fn worker(dir: &Path, python: &str) -> Result<ExitCode> {
-    std::env::set_current_dir(dir)?;
-    workers::at_end_of_input(|| {
-        let _ = rustix::process::kill_process(rustix::process::getpid(), rustix::process::Signal::TERM);
-    });
     let line = ["--python", python, "-A", "celeriac_demo", "worker", "-Q", QUEUE, "-n", "python@demo", "-q"];
     let quiet = ["-l", "error", "--without-gossip", "--without-mingle", "--without-heartbeat"];
-    let words: Vec<_> = line.into_iter().chain(quiet).map(str::to_owned).collect();
-    let code = crate::python::run(&words);
+    let mut command = std::process::Command::new(std::env::current_exe()?);
+    let mut worker = command.args(line).args(quiet).current_dir(dir).stdin(Stdio::null()).spawn()?;
+    let pid = Pid::from_child(&worker);
+    workers::at_end_of_input(move || {
+        let _ = kill_process(pid, Signal::TERM); // it may have ended
+    });
+    let status = worker.wait();
     // The demo removes the folder too, unless it was killed.
     let _ = std::fs::remove_dir_all(dir);
-    code.context("this is a command line for a Python app")
+    Ok(if status?.success() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
 impl fmt::Display for WordCount {

@@ -4,7 +4,7 @@ use std::env;
 use std::path::Path;
 
 use anyhow::Context;
-use celeriac_python::host::{Started, Zygote, find_python};
+use celeriac_python::host::{MainProcess, Started, find_python};
 use celeriac_python::report::Report;
 
 use super::error::Stop;
@@ -26,9 +26,9 @@ pub fn of(globals: &[String]) -> Result<String, Stop> {
     }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     runtime.context("cannot start the async runtime")?.block_on(async {
-        let Started { zygote, report, .. } =
-            Zygote::start(&python, &start_message(&given, globals), &[]).await?;
-        zygote.stop().await;
+        let Started { zygote: main, report, .. } =
+            MainProcess::start(&python, &start_message(&given, globals).into(), &[]).await?;
+        main.stop().await;
         let report = Report::read(&report).map_err(anyhow::Error::from)?;
         Ok(report.read.url)
     })

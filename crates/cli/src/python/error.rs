@@ -21,8 +21,13 @@ pub enum Stop {
 impl Stop {
     /// Prints the error, unless that was done, and returns the exit code.
     pub fn report(self) -> ExitCode {
+        ExitCode::from(self.print())
+    }
+
+    /// The same, with the exit code as a number.
+    pub fn print(self) -> u8 {
         let (error, code): (&dyn std::fmt::Display, u8) = match &self {
-            Stop::Reported(code) => return ExitCode::from(*code),
+            Stop::Reported(code) => return *code,
             Stop::Usage(error) => {
                 eprintln!(
                     "Usage: celeriac [-A APP] worker [OPTIONS]\nTry 'celeriac worker --help' for help.\n"
@@ -33,7 +38,7 @@ impl Stop {
             Stop::Other(error) => (error, 1),
         };
         eprintln!("Error: {error}");
-        ExitCode::from(code)
+        code
     }
 }
 

@@ -5,20 +5,16 @@ use std::env;
 use celeriac::cli::options::{self, GROUPS, Opt, ReadBy, Takes};
 use celeriac_protocol::{Map, Value};
 
-/// Celery's pools, of which some do not run here, and celeriac's own.
-const POOLS: &[&str] =
-    &["prefork", "eventlet", "gevent", "solo", "processes", "threads", "custom", "spawn", "asyncio"];
-
 /// The options and arguments that a command line gives.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Given {
-    /// Options for the app's process, by Celery's parameter names.
+    /// Options for the main process, by Celery's parameter names.
     pub app: Map,
-    /// Options for this process.
+    /// Options for the command itself and the messenger.
     pub own: Map,
     /// Arguments `setting=value`.
     pub settings: Vec<String>,
-    /// Unknown words: options that the app itself may add.
+    /// Unknown options, which the app itself may add, each with the word after it.
     pub user: Vec<String>,
 }
 
@@ -48,6 +44,26 @@ fn option(word: &str) -> Option<(&'static Opt, Option<&str>)> {
     options::short(letter).map(|option| (option, Some(rest).filter(|rest| !rest.is_empty())))
 }
 
+/// Reads a whole command line of `worker`.
+///
+/// # Errors
+/// click's message.
+pub fn parse_worker(words: &[String]) -> Result<Given, String> {
+    let at = command(words).map(|(at, _)| at);
+    let others = words.iter().enumerate().filter(|(index, _)| Some(*index) != at);
+    parse(&others.map(|(_, word)| word.clone()).collect::<Vec<_>>())
+}
+
+/// Reads celeriac's own options from the environment, for a worker whose command line is not celeriac's.
+///
+/// # Errors
+/// click's message.
+pub fn parse_own_variables() -> Result<Given, String> {
+    let mut given = Given::default();
+    given.environment(|name| env::var(name).ok().filter(|_| name.starts_with("CELERIAC_")))?;
+    Ok(given)
+}
+
 /// Reads the words, without the command, then the environment.
 ///
 /// # Errors
@@ -59,7 +75,7 @@ pub fn parse(words: &[String]) -> Result<Given, String> {
     while let Some(word) = words.next() {
         let unknown = std::mem::take(&mut after_unknown);
         if !word.starts_with('-') || word == "-" {
-            let list = if unknown && !word.contains('=') { &mut given.user } else { &mut given.settings };
+            let list = if unknown { &mut given.user } else { &mut given.settings };
             list.push(word.to_owned());
             continue;
         }
@@ -122,7 +138,7 @@ impl Given {
         [&self.app, &self.own].iter().any(|map| map.get(key).is_some_and(Value::is_true))
     }
 
-    /// The text of an option of this process.
+    /// The text of one of the own options.
     pub fn text(&self, key: &str) -> Option<&str> {
         self.own.get(key).and_then(Value::as_str)
     }
@@ -140,7 +156,7 @@ fn read(option: &Opt, text: &str) -> Result<Value, String> {
     let wrong = |reason: String| invalid(option, &reason);
     Ok(match option.takes {
         Takes::Flag => true.into(),
-        Takes::Text | Takes::Folder | Takes::NodeName | Takes::Umask => text.into(),
+        Takes::Text | Takes::Pool | Takes::Folder | Takes::NodeName | Takes::Umask => text.into(),
         Takes::Concurrency if text.trim().eq_ignore_ascii_case("auto") => "auto".into(),
         Takes::Whole | Takes::Small | Takes::WholeSeconds | Takes::Concurrency => {
             whole(text).ok_or_else(|| wrong(format!("'{text}' is not a valid integer.")))?.into()
@@ -158,7 +174,6 @@ fn read(option: &Opt, text: &str) -> Result<Value, String> {
             one_of(&known, &level).map_err(wrong)?.into()
         }
         Takes::OneOf(known) => one_of(known, text).map_err(wrong)?.into(),
-        Takes::Pool => one_of(POOLS, text).map_err(wrong)?.into(),
         Takes::Autoscale => {
             let bounds: Option<Vec<i64>> = text.split(',').map(whole).collect();
             let mut bounds = bounds.filter(|bounds| bounds.len() <= 2).ok_or_else(|| {

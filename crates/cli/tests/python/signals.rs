@@ -156,21 +156,24 @@ fn a_terminate_is_a_quit_where_the_environment_says_so() {
 }
 
 #[test]
-fn a_receiver_that_hangs_does_not_keep_the_worker_from_its_end() {
+fn a_cold_shutdown_kills_a_main_process_that_hangs() {
     let hangs = "
-import time
+import sys, time
 from celery import signals
 
 @signals.worker_shutdown.connect
 def hang(**_):
+    print('it hangs', file=sys.__stderr__, flush=True)
     time.sleep(3600)
 ";
     let folder = Folder::new(&format!("{APP}{hangs}"));
     let vhost = Vhost::new(rabbitmq());
     let worker = start(&folder, &vhost.url());
     let started = descendants(worker.id());
-    assert_eq!(end(&worker, &[Signal::TERM]), Some(0), "{}", worker.log());
-    worker.wait_for_line("Receivers of the app's signals do not end within 10 s: they are killed", DEADLINE);
+    worker.signal(Signal::TERM);
+    worker.wait_for_line("it hangs", DEADLINE);
+    assert_eq!(end(&worker, &[Signal::QUIT]), None, "{}", worker.log());
+    worker.wait_for_line("The main process has not answered for 10 s: it is killed", DEADLINE);
     eventually(DEADLINE, "the end of all its processes", || {
         let left = started.iter().any(|pid| std::path::Path::new(&format!("/proc/{pid}")).exists());
         (!left).then_some(())
@@ -178,11 +181,10 @@ def hang(**_):
 }
 
 #[test]
-fn without_receivers_there_is_no_service() {
-    let folder = Folder::new(APP);
+fn the_main_process_has_only_the_messenger_and_the_pool() {
+    let folder = Folder::new(&format!("{APP}{RECEIVERS}"));
     let vhost = Vhost::new(rabbitmq());
     let worker = start(&folder, &vhost.url());
-    // The zygote and one child, but no service.
     let started = descendants(worker.id());
     assert_eq!(end(&worker, &[Signal::TERM]), Some(0), "{}", worker.log());
     assert_eq!(started.len(), 2, "{started:?}");

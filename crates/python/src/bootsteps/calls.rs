@@ -1,4 +1,4 @@
-//! What the app's code in the service can ask of the worker (`python/celeriac/proxies.py`, `consumer.py`).
+//! What the app's code in the main process can ask of the worker (`python/celeriac/steps`, `main/state.py`).
 
 use std::sync::{Arc, OnceLock, Weak};
 
@@ -8,8 +8,9 @@ use celeriac_worker::control::call_builtin;
 use celeriac_worker::{Consumer, Shutdown, ShutdownHandle};
 
 use crate::host::CallHandler;
+use crate::report::task_options;
 
-/// Answers with the built-in remote control commands, and with four calls that remote control lacks.
+/// Answers with the built-in remote control commands, and with calls that remote control lacks.
 pub struct Calls {
     pub shutdown: ShutdownHandle,
     consumer: OnceLock<Weak<Consumer>>,
@@ -63,6 +64,18 @@ impl CallHandler for Calls {
                 let members = consumer()?.cluster().members();
                 return Ok(Value::List(members.iter().map(|one| member(&one.hostname, one.pid)).collect()));
             }
+            "tasks" => {
+                for (name, task) in argument("tasks").as_map().into_iter().flat_map(Map::iter) {
+                    consumer()?
+                        .declare_task(name, task_options(name, task).map_err(|error| error.to_string())?);
+                }
+            }
+            "add_revoked" => consumer()?.revokes().take_over(&ids(argument("ids"))),
+            "discard_revoked" => consumer()?.revokes().forget(&ids(argument("ids"))),
+            "is_revoked" => {
+                let consumer = consumer()?;
+                return Ok(argument("id").as_str().is_some_and(|id| consumer.revokes().contains(id)).into());
+            }
             command => {
                 let answer = call_builtin(&consumer()?, command, arguments.clone()).await;
                 let answer = answer.map_err(|error| error.to_string())?;
@@ -72,6 +85,11 @@ impl CallHandler for Calls {
         }
         Ok(Value::Null)
     }
+}
+
+/// Values that are not text match no task.
+fn ids(list: &Value) -> Vec<String> {
+    list.as_list().unwrap_or_default().iter().filter_map(Value::as_str).map(str::to_owned).collect()
 }
 
 /// Another worker, as the arguments of `celery.events.state.Worker`.

@@ -1,19 +1,20 @@
 //! The two steps of the worker that stand for the app's blueprints.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use async_trait::async_trait;
 use celeriac_broker::Error;
 use celeriac_protocol::{Map, Value};
 use celeriac_worker::{Consumer, Shutdown, Step};
 
-use super::phases::Phases;
+use super::calls::Calls;
+use crate::host::MainProcess;
 
 /// `app.steps['worker']`. These steps start once and outlive connections.
 pub struct WorkerSteps {
-    phases: Arc<Phases>,
-    has_steps: bool,
+    main: Arc<MainProcess>,
+    calls: Arc<Calls>,
+    ignores_unsupported: bool,
     state: State,
 }
 
@@ -24,13 +25,25 @@ enum State {
     Closing,
 }
 
-/// `app.steps['consumer']`. These steps start with each connection, before the first task is received.
-pub struct ConsumerSteps(pub Arc<Phases>);
+/// `app.steps['consumer']`, which start with each connection, and the receivers of `worker_ready`. Both come before the
+/// first task is received.
+pub struct ConsumerSteps {
+    main: Arc<MainProcess>,
+    /// Whether the app's code runs here. It finds the task queues declared, as with Celery.
+    needs_queues: bool,
+    is_connected: bool,
+    was_ready: bool,
+}
 
 impl WorkerSteps {
-    /// Without steps, this only lets signal receivers and remote control commands call the worker.
-    pub fn new(phases: Arc<Phases>, has_steps: bool) -> Self {
-        WorkerSteps { phases, has_steps, state: State::Stopped }
+    pub fn new(main: Arc<MainProcess>, calls: Arc<Calls>, ignores_unsupported: bool) -> Self {
+        WorkerSteps { main, calls, ignores_unsupported, state: State::Stopped }
+    }
+}
+
+impl ConsumerSteps {
+    pub fn new(main: Arc<MainProcess>, needs_queues: bool) -> Self {
+        ConsumerSteps { main, needs_queues, is_connected: false, was_ready: false }
     }
 }
 
@@ -45,17 +58,11 @@ impl Step for WorkerSteps {
     }
 
     async fn start(&mut self, consumer: &Arc<Consumer>) -> Result<(), Error> {
-        self.phases.calls.bind(consumer);
-        if self.has_steps && self.state == State::Stopped {
+        self.calls.bind(consumer);
+        if self.state == State::Stopped {
             self.state = State::Running;
-            match self.phases.start().await {
-                Ok(service) => drop(tokio::spawn(self.phases.clone().supervise(service))),
-                Err(error) => {
-                    tracing::error!("Unrecoverable error: the app's bootsteps have not started: {error}");
-                    self.phases.calls.exit(1, Shutdown::Warm);
-                }
-            }
-            hold_at_shutdown(&self.phases).await;
+            let arguments = Map::from_iter([("ignore_unsupported", Value::from(self.ignores_unsupported))]);
+            start(&self.main, consumer, "start", &arguments).await;
         }
         Ok(())
     }
@@ -64,16 +71,16 @@ impl Step for WorkerSteps {
         if self.state == State::Running {
             self.state = State::Closing;
             // Waiting here would let prefetched tasks start.
-            let phases = self.phases.clone();
-            tokio::spawn(async move { phases.enter("close", Map::new()).await });
+            drop(self.main.steps("close", &Map::new()));
         }
     }
 
     async fn stop(&mut self) {
         if self.state == State::Closing {
             self.state = State::Stopped;
-            let is_cold = self.phases.calls.shutdown.current() > Shutdown::Warm;
-            self.phases.enter_in_time("stop", Map::from_iter([("cold", Value::from(is_cold))])).await;
+            let is_cold = self.calls.shutdown.current() > Shutdown::Warm;
+            // The main process logs what fails in a step.
+            let _ = self.main.steps("stop", &Map::from_iter([("cold", Value::from(is_cold))])).await;
         }
     }
 }
@@ -88,24 +95,39 @@ impl Step for ConsumerSteps {
         Some("Tasks")
     }
 
-    async fn start(&mut self, _: &Arc<Consumer>) -> Result<(), Error> {
-        self.0.is_connected.store(true, Ordering::Release);
-        // If the service has died, `Phases::supervise` starts the steps in the next one.
-        let _ = self.0.enter("connected", Map::new()).await;
-        hold_at_shutdown(&self.0).await;
+    async fn start(&mut self, consumer: &Arc<Consumer>) -> Result<(), Error> {
+        if self.needs_queues {
+            consumer.declare_task_queues().await?;
+        }
+        self.is_connected = true;
+        if self.was_ready {
+            // A task of the pool `solo` may block the main process, but must not delay the heartbeats.
+            drop(self.main.steps("connected", &Map::new()));
+        } else {
+            start(&self.main, consumer, "connected", &Map::new()).await;
+            self.was_ready = true;
+            start(&self.main, consumer, "ready", &Map::new()).await;
+        }
         Ok(())
     }
 
     async fn stop(&mut self) {
-        if self.0.is_connected.swap(false, Ordering::AcqRel) && !self.0.is_shutting_down() {
-            self.0.enter_in_time("disconnected", Map::new()).await;
+        if std::mem::take(&mut self.is_connected) {
+            drop(self.main.steps("disconnected", &Map::new()));
         }
     }
 }
 
-/// Keeps later steps from starting after a step has failed. The worker cancels its start at a shutdown.
-async fn hold_at_shutdown(phases: &Phases) {
-    if phases.is_shutting_down() {
+/// Carries out a phase of the start, which may take any time. If the app or the end of the main process has ended the
+/// worker meanwhile, this keeps later steps from starting until the worker cancels its start.
+async fn start(main: &MainProcess, consumer: &Consumer, phase: &str, arguments: &Map) {
+    main.set_starting(true);
+    if let Err(error) = main.steps(phase, arguments).await {
+        tracing::debug!("the phase {phase} has failed: {error}");
+        consumer.shutdown().request(Shutdown::Warm);
+    }
+    main.set_starting(false);
+    if consumer.shutdown().current() != Shutdown::No {
         std::future::pending::<()>().await;
     }
 }

@@ -1,4 +1,4 @@
-//! Task calls as they are sent to a child or the service.
+//! Task calls as they are sent to a child or the main process.
 
 use super::error::HostError;
 use super::marshal::{MarshalError, Writer};
@@ -39,8 +39,6 @@ pub struct Job<'a> {
     pub token: u64,
     /// The task to run.
     pub call: Call<'a>,
-    /// The line that the child appends to the file of acknowledgements if the task is acknowledged early.
-    pub note: Option<&'a str>,
 }
 
 /// Larger bodies are sent as a memfd beside the packet.
@@ -48,10 +46,10 @@ const MAX_INLINE: usize = 32 << 10;
 
 impl<'a> Job<'a> {
     /// The marshalled job, and its body if that is sent beside the packet.
-    pub(super) fn frame(&self) -> Result<(Vec<u8>, Option<&'a [u8]>), HostError> {
+    pub(super) fn frame(&self, note: Option<&str>) -> Result<(Vec<u8>, Option<&'a [u8]>), HostError> {
         let mut writer = Writer::new();
         let call = &self.call;
-        writer.tuple(7 + usize::from(self.note.is_some()));
+        writer.tuple(7 + usize::from(note.is_some()));
         writer.uint(self.token).str(call.name).str(call.id).raw(call.request);
         let beside = match call.body {
             Body::Encoded { bytes, .. } if bytes.len() > MAX_INLINE => Some(bytes),
@@ -64,7 +62,7 @@ impl<'a> Job<'a> {
             }
             None => call.body.write(&mut writer),
         }
-        if let Some(note) = self.note {
+        if let Some(note) = note {
             writer.bytes(note.as_bytes());
         }
         let frame = writer.finish().map_err(|_: MarshalError| HostError::TooLarge(self.token))?;

@@ -9,17 +9,14 @@ use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use celeriac_protocol::Value;
 use rustix::fs::{MemfdFlags, memfd_create};
 use rustix::io::Errno;
-use rustix::process::{Signal, pidfd_send_signal};
-use tokio::io::Interest;
+use rustix::process::{Pid, Signal, getpgid, kill_process_group, pidfd_send_signal};
 
 use self::packets::{MAX_FDS, PACKET, Packets};
-use super::async_fd;
 use super::call::Job;
 use super::error::HostError;
 use super::marshal::{Writer, loads};
 use super::message::{Answer, Message, parts, unsigned};
 use super::page::{Page, Running};
-use super::process::ended;
 
 /// The size of a packet without its jobs: two tuples and the kind.
 const OVERHEAD: usize = 18;
@@ -37,7 +34,8 @@ pub enum Cancel<'a> {
     Revoke,
 }
 
-/// A forked process that runs tasks, in its slot of the pool. When this is dropped, the process exits after its jobs.
+/// A process that runs tasks, in its slot of the pool: a forked one, or the main process. When this is dropped, a forked
+/// process exits after its jobs.
 ///
 /// The parent keeps both ends of the socket, so jobs that the child has not read can be [taken back](Child::take_back), even
 /// after its death. Therefore [`Events`](super::Events) tells when it has ended, never the socket.
@@ -46,11 +44,12 @@ pub struct Child {
     index: u32,
     pid: i32,
     pidfd: OwnedFd,
+    is_main_process: bool,
     packets: Packets,
     page: Page,
 }
 
-/// What a child needs before the zygote forks it.
+/// What a child needs before the main process forks it.
 pub struct PendingChild {
     packets: Packets,
     page: Page,
@@ -61,14 +60,14 @@ impl PendingChild {
         Ok(PendingChild { packets: Packets::new()?, page: Page::new()? })
     }
 
-    /// The descriptors that the zygote passes to the child.
+    /// The descriptors that the main process passes to the child.
     pub fn descriptors(&self) -> [BorrowedFd<'_>; 2] {
         [self.packets.theirs(), self.page.as_fd()]
     }
 
-    /// The zygote has forked the child.
-    pub fn forked(self, index: u32, pid: i32, pidfd: OwnedFd) -> Child {
-        Child { index, pid, pidfd, packets: self.packets, page: self.page }
+    /// The main process has forked the child.
+    pub fn forked(self, index: u32, pid: i32, pidfd: OwnedFd, is_main_process: bool) -> Child {
+        Child { index, pid, pidfd, is_main_process, packets: self.packets, page: self.page }
     }
 }
 
@@ -91,9 +90,14 @@ impl Child {
     /// # Errors
     /// [`HostError::TooLarge`] if the first job can never be sent; [`HostError::Io`]. Then no job was sent.
     pub fn send(&self, jobs: &[Job<'_>]) -> Result<usize, HostError> {
+        self.send_noting(jobs, &[])
+    }
+
+    /// Sends jobs, each with the line that the child appends to the file of acknowledgements when it begins the job.
+    pub(crate) fn send_noting(&self, jobs: &[Job<'_>], notes: &[Option<&str>]) -> Result<usize, HostError> {
         let mut sent = 0;
         while let Some(rest) = jobs.get(sent..).filter(|rest| !rest.is_empty()) {
-            match self.send_packet(rest) {
+            match self.send_packet(rest, notes.get(sent..).unwrap_or_default()) {
                 Ok(0) => break,
                 Ok(count) => sent += count,
                 Err(error) if sent == 0 => return Err(error),
@@ -178,11 +182,35 @@ impl Child {
     /// Any other signal ends the child as it ends any process, whatever job it runs. `KILL` replaces the signal that makes
     /// the child [show its stacks](Child::show_stacks).
     ///
+    /// The main process gets `URG` instead, and raises an exception in the task (`python/celeriac/pools/solo.py`).
+    ///
     /// # Errors
     /// [`HostError::Gone`], [`HostError::Io`].
     pub fn signal(&self, signal: Signal, token: u64) -> Result<(), HostError> {
-        self.page.signal_is_for(token)?;
-        self.signal_process(if signal == STACKS { Signal::KILL } else { signal })
+        self.page.signal_is_for(token, signal.as_raw())?;
+        self.signal_process(match signal {
+            _ if self.is_main_process => Signal::URG,
+            STACKS => Signal::KILL,
+            signal => signal,
+        })
+    }
+
+    /// Sends a signal to all processes of its group, if a task has made it the leader of one (`billiard/pool.py`,
+    /// `_trywaitkill`). Returns whether it did.
+    pub(crate) fn signal_group(&self, signal: Signal, token: u64) -> bool {
+        let leader =
+            Pid::from_raw(self.pid).filter(|pid| !self.is_main_process && getpgid(Some(*pid)) == Ok(*pid));
+        // A signal without effect shows that the id is still that of the child.
+        leader.is_some_and(|pid| {
+            self.page.signal_is_for(token, signal.as_raw()).is_ok()
+                && self.signal_process(Signal::CONT).is_ok()
+                && kill_process_group(pid, signal).is_ok()
+        })
+    }
+
+    /// Whether it is the main process, which the pool must not end.
+    pub(crate) fn is_main_process(&self) -> bool {
+        self.is_main_process
     }
 
     /// The answers that it holds back while it runs a job, even if that job is in C code or has crashed. They may arrive
@@ -228,14 +256,6 @@ impl Child {
         self.send_message(Writer::new().tuple(1).str("exit"))
     }
 
-    /// Has the child of a pool of one process run the app's exit handlers, and returns when it has ended.
-    pub(crate) async fn stop(&self) -> Result<(), HostError> {
-        let pidfd = async_fd::watch(self.pidfd.try_clone()?, Interest::READABLE)?;
-        self.send_message(Writer::new().tuple(1).str("stop"))?;
-        ended(&pidfd).await;
-        Ok(())
-    }
-
     /// Cancels a job of the pool `asyncio`. Nothing happens if it has ended.
     ///
     /// # Errors
@@ -267,10 +287,10 @@ impl Child {
         self.send_message(&mut writer)
     }
 
-    fn send_packet(&self, jobs: &[Job<'_>]) -> Result<usize, HostError> {
+    fn send_packet(&self, jobs: &[Job<'_>], notes: &[Option<&str>]) -> Result<usize, HostError> {
         let (mut count, mut frames, mut beside) = (0, Vec::new(), Vec::new());
         for job in jobs {
-            let fits = job.frame().and_then(|(frame, body)| {
+            let fits = job.frame(notes.get(count).copied().flatten()).and_then(|(frame, body)| {
                 let fits = OVERHEAD + frames.len() + frame.len() <= PACKET && beside.len() < MAX_FDS;
                 if fits { Ok((frame, body)) } else { Err(HostError::TooLarge(job.token)) }
             });

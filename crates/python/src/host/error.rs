@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use super::marshal::MarshalError;
 
-/// Why the zygote has not started.
+/// Why the main process has not started.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
     /// Neither the option nor the environment names an interpreter.
@@ -30,7 +30,7 @@ pub enum StartError {
 /// Why communication with a process has failed.
 #[derive(Debug, thiserror::Error)]
 pub enum HostError {
-    /// The process or its zygote has ended. Nothing was done.
+    /// The process or the main process has ended. Nothing was done.
     #[error("the Python process has ended")]
     Gone,
     /// A system call failed. The message was not sent.
@@ -48,8 +48,8 @@ pub enum HostError {
     /// Its socket is full. The message was not sent.
     #[error("the Python process is busy")]
     Busy,
-    /// The service has raised an exception: its repr.
-    #[error("the service failed: {0}")]
+    /// The main process has raised an exception: its repr.
+    #[error("the main process failed: {0}")]
     Refused(String),
 }
 

@@ -67,11 +67,11 @@ pub enum AnswerState {
         /// Whether the message goes back to its queue.
         requeue: bool,
     },
-    /// The tracer itself failed and has stored nothing. The service has to store it.
+    /// The tracer itself failed and has stored nothing. The main process has to store it.
     Internal,
-    /// It raised `SystemExit` or `KeyboardInterrupt`. The service has to store it, and the child exits.
+    /// It raised `SystemExit` or `KeyboardInterrupt`. The main process has to store it, and the child exits.
     Exit,
-    /// It raised `Reject` without a requeue, and this version of Celery stores that. The service has to do it.
+    /// It raised `Reject` without a requeue, and this version of Celery stores that. The main process has to do it.
     Refused,
 }
 

@@ -1,13 +1,18 @@
 //! The package `python/celeriac`, which is built into this program and given to Python as a zip in memory.
 
-use std::fs::File;
+use std::fs::{self, DirBuilder, File, Permissions};
 use std::io::{self, Write};
 use std::os::fd::OwnedFd;
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
+use std::path::PathBuf;
 
 use rustix::fs::{MemfdFlags, SealFlags, fcntl_add_seals, memfd_create};
 
-/// The script for `python -c`. Its arguments are the descriptors of the package and of the socket.
+/// The script for `python -c`. Its arguments are the path of the package and the descriptor of the socket.
 pub const BOOTSTRAP: &str = include_str!("../../../../python/celeriac/bootstrap.py");
+/// What installs the hook in every interpreter that has the package in its path.
+const SITE: (&str, &[u8]) =
+    ("sitecustomize.py", include_bytes!("../../../../python/celeriac/start/sitecustomize.py"));
 
 macro_rules! files {
     ($($name:literal)*) => {
@@ -16,18 +21,53 @@ macro_rules! files {
 }
 
 const FILES: &[(&str, &[u8])] = files! {
-    "__init__.py" "__main__.py" "answers.py" "application.py" "asynchronous.py" "beat.py" "blueprint.py"
-    "bootstrap.py" "child.py" "consumer.py" "consumer_steps.py" "exit_handlers.py" "green.py"
-    "green_backends.py" "green_job.py" "greenlets.py" "host.py" "launch.py" "limits.py" "logs.py" "lost.py"
-    "notes.py" "options.py" "parent.py" "plain.py" "process.py" "proxies.py" "recode.py"
-    "request.py" "service.py" "spawn.py" "statedb.py" "step_connection.py" "steps.py" "threads.py" "titles.py"
-    "versions.py" "wire.py" "worker.py" "zygote.py"
+    "__init__.py" "__main__.py" "answers.py" "application.py" "beat.py" "bootstrap.py" "child.py" "limits.py"
+    "logs.py" "lost.py" "notes.py" "options.py" "plain.py" "process.py" "request.py" "spawn.py" "statedb.py"
+    "versions.py" "wire.py"
+    "main/__init__.py" "main/loop.py" "main/process_signals.py" "main/recode.py" "main/requests.py"
+    "main/state.py" "main/worker.py"
+    "messenger/__init__.py" "messenger/calls.py" "messenger/link.py" "messenger/program.py"
+    "pools/__init__.py" "pools/celery_pool.py" "pools/choice.py" "pools/classes.py" "pools/coroutines.py"
+    "pools/prefork.py" "pools/processes.py" "pools/runner.py" "pools/solo.py" "pools/threads.py"
+    "pools/green/__init__.py" "pools/green/backends.py" "pools/green/job.py" "pools/green/libraries.py"
+    "pools/green/pool.py"
     "report/__init__.py" "report/connection.py" "report/controls.py" "report/options.py" "report/queues.py"
     "report/settings.py" "report/tasks.py" "report/transport_options.py" "report/values.py" "report/worker.py"
+    "start/__init__.py" "start/command.py" "start/hook.py" "start/launch.py" "start/sitecustomize.py"
+    "start/titles.py"
+    "steps/__init__.py" "steps/blueprint.py" "steps/connection.py" "steps/consumer.py"
+    "steps/consumer_steps.py" "steps/phases.py" "steps/proxies.py"
 };
 
 /// The date of all files. It only has to be valid, so this is the earliest that a zip can have.
 const DATE: u32 = 0x0021_0000;
+
+/// Writes the package to the folder for temporary files, and returns its entry for `PYTHONPATH`. An interpreter with that
+/// entry runs Celery's workers by celeriac. It is a file, because commands close descriptors and change their user.
+///
+/// # Errors
+/// When it cannot be written, or other users could change it.
+pub fn package_file() -> io::Result<PathBuf> {
+    let uid = rustix::process::geteuid().as_raw();
+    let folder = std::path::absolute(std::env::temp_dir())?.join(format!("celeriac-{uid}"));
+    match DirBuilder::new().mode(0o755).create(&folder) {
+        Ok(()) => fs::set_permissions(&folder, Permissions::from_mode(0o755))?,
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
+        Err(error) => return Err(error),
+    }
+    let found = folder.symlink_metadata()?;
+    if !found.is_dir() || found.uid() != uid || found.mode() & 0o022 != 0 {
+        return Err(io::Error::other(format!("other users can change {}", folder.display())));
+    }
+    let content = zip(&[FILES, &[SITE]].concat());
+    let path = folder.join(format!("{}-{:08x}.zip", env!("CARGO_PKG_VERSION"), crc32fast::hash(&content)));
+    // Running workers read the same file, so it is replaced in one step.
+    let draft = path.with_extension(std::process::id().to_string());
+    fs::write(&draft, content)?;
+    fs::set_permissions(&draft, Permissions::from_mode(0o644))?;
+    fs::rename(&draft, &path)?;
+    Ok(path)
+}
 
 /// A descriptor of the zip, which is sealed against changes.
 pub fn package() -> io::Result<OwnedFd> {

@@ -18,6 +18,8 @@ const RECALLED: u64 = 32;
 /// The length of the copy of the answers that the child holds back, and where that copy starts. Written by the child.
 const HELD_LENGTH: u64 = 40;
 const HELD_START: u64 = 64;
+/// The number of the signal that the job is meant to get. Written by the parent.
+const SIGNAL: u64 = 48;
 
 /// The job that a child runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -57,8 +59,9 @@ impl Page {
         Ok((running != 0 && self.read()?[0] == running).then_some(packet))
     }
 
-    /// The next signal is for this job.
-    pub fn signal_is_for(&self, token: u64) -> io::Result<()> {
+    /// The next signal is for this job, and has this meaning.
+    pub fn signal_is_for(&self, token: u64, signal: i32) -> io::Result<()> {
+        self.write(SIGNAL, signal.unsigned_abs().into())?;
         self.write(SIGNALLED, token)
     }
 

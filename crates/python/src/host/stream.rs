@@ -1,4 +1,4 @@
-//! The socket of the zygote and of the service: a stream of messages, each with its length in front.
+//! The sockets of the main process: streams of messages, each with its length in front.
 
 use std::io::{self, IoSlice};
 use std::mem::MaybeUninit;
@@ -16,8 +16,8 @@ use super::marshal::loads;
 /// The largest valid message. A report with 10,000 tasks has about 6 MiB.
 const MAX_SIZE: usize = 64 << 20;
 
-/// The most descriptors in a message to the zygote.
-const MAX_FDS: usize = 2;
+/// The most descriptors in a message: the socket, the page and the notes of a child.
+const MAX_FDS: usize = 3;
 
 /// Splits a stream into its two directions.
 pub fn split(stream: UnixStream) -> (Sender, Receiver) {
@@ -25,30 +25,41 @@ pub fn split(stream: UnixStream) -> (Sender, Receiver) {
     (Sender(stream.clone()), Receiver { stream, inbox: Vec::new() })
 }
 
+/// A marshalled message with its length in front.
+pub fn framed(message: &[u8]) -> io::Result<Vec<u8>> {
+    let length = u32::try_from(message.len()).map_err(|_| io::ErrorKind::FileTooLarge)?;
+    Ok([&length.to_le_bytes(), message].concat())
+}
+
 /// Sends messages. If a send is cancelled within a message, the stream cannot be used any more.
 pub struct Sender(Arc<UnixStream>);
 
 impl Sender {
     /// Sends a marshalled message with descriptors.
-    pub async fn send(&self, message: &[u8], fds: &[BorrowedFd<'_>]) -> io::Result<()> {
-        let length = u32::try_from(message.len()).map_err(|_| io::ErrorKind::FileTooLarge)?.to_le_bytes();
-        let (mut head, mut body, mut fds) = (&length[..], message, fds);
-        while !(head.is_empty() && body.is_empty()) {
-            let sent = self.0.async_io(Interest::WRITABLE, || part(&self.0, [head, body], fds)).await?;
-            (head, body) = (&head[sent.min(head.len())..], &body[sent.saturating_sub(head.len())..]);
+    pub async fn send(&self, message: &[u8], mut fds: &[BorrowedFd<'_>]) -> io::Result<()> {
+        let bytes = framed(message)?;
+        let mut rest = &bytes[..];
+        while !rest.is_empty() {
+            rest = &rest[self.when_writable(|| self.try_write(rest, fds)).await?..];
             fds = &[];
         }
         Ok(())
     }
-}
 
-fn part(stream: &UnixStream, parts: [&[u8]; 2], fds: &[BorrowedFd<'_>]) -> io::Result<usize> {
-    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(MAX_FDS))];
-    let mut rights = SendAncillaryBuffer::new(&mut space);
-    if !fds.is_empty() && !rights.push(SendAncillaryMessage::ScmRights(fds)) {
-        return Err(io::ErrorKind::InvalidInput.into());
+    /// Calls `write` until it no longer fails with `WouldBlock`.
+    pub async fn when_writable<T>(&self, write: impl FnMut() -> io::Result<T>) -> io::Result<T> {
+        self.0.async_io(Interest::WRITABLE, write).await
     }
-    Ok(sendmsg(stream, &parts.map(IoSlice::new), &mut rights, SendFlags::NOSIGNAL | SendFlags::DONTWAIT)?)
+
+    /// Writes as many bytes as fit, without waiting. The descriptors travel with the first byte.
+    pub fn try_write(&self, bytes: &[u8], fds: &[BorrowedFd<'_>]) -> io::Result<usize> {
+        let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(MAX_FDS))];
+        let mut rights = SendAncillaryBuffer::new(&mut space);
+        if !fds.is_empty() && !rights.push(SendAncillaryMessage::ScmRights(fds)) {
+            return Err(io::ErrorKind::InvalidInput.into());
+        }
+        Ok(sendmsg(&*self.0, &[IoSlice::new(bytes)], &mut rights, SendFlags::NOSIGNAL | SendFlags::DONTWAIT)?)
+    }
 }
 
 /// Receives messages.

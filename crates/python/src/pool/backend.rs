@@ -1,42 +1,57 @@
 //! Stores what the worker itself decides about a task: that it is revoked, expired or unknown.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use async_trait::async_trait;
 use celeriac_protocol::{Map, TaskMessage, Value};
 use celeriac_worker::{Backend, ExecutorContext, Origin, Request, Revocation};
 
-use super::service_settler::ServiceSettler;
-use super::state::SharedState;
+use super::main_settler::MainSettler;
+use super::requests::Requests;
 use super::unfinished::Unfinished;
-use super::zygote_supervisor::ZygoteSupervisor;
-use crate::host::{Action, HostError, Lost};
+use crate::host::{Action, HostError, Lost, MainProcess};
 use crate::task_call::TaskCall;
 
+/// An executor that counts the requests which are not settled.
+pub trait HoldsRequests: Send + Sync {
+    fn with_requests<T>(&self, read: impl FnOnce(&Requests) -> T) -> T;
+}
+
 /// The result backend of the app, which only Python can reach.
-pub struct AppBackend {
+pub struct AppBackend<R> {
     pub parts: Arc<ExecutorContext>,
-    pub state: Arc<SharedState>,
-    pub settler: Arc<ServiceSettler>,
-    pub supervisor: Arc<ZygoteSupervisor>,
+    pub requests: Arc<R>,
+    pub settler: Arc<MainSettler>,
+    pub main: Arc<MainProcess>,
     /// A revoke stores nothing about a task that runs, as in Celery 5.7.
     pub spares_running: bool,
 }
 
 #[async_trait]
-impl Backend for AppBackend {
+impl<R: HoldsRequests> Backend for AppBackend<R> {
     async fn discard(&self, request: Box<Request>, revocation: Revocation) {
         revocation.tell(&request.info, &self.parts.counters);
-        let held = self.state.lock().requests.hold(request);
+        let held = self.requests.with_requests(|requests| requests.hold(request));
         self.settler.settle(held, Unfinished::Revoked(revocation)).await;
     }
 
     async fn unregistered(&self, message: &TaskMessage, origin: &Origin) {
         let settings = &self.parts.settings;
         let TaskMessage { headers, properties, body } = message;
+        if self.main.keeps_unknown_tasks().load(Ordering::Relaxed) {
+            tracing::error!(
+                "{}[{}] is not registered, but a part of the app that --ignore-unsupported leaves out may handle it. \
+                 Its message goes back to the queue when this worker ends.",
+                headers.task,
+                headers.id
+            );
+            // The caller rejects the message when this returns.
+            return std::future::pending().await;
+        }
         let call = TaskCall::of(headers, properties, body, origin, &settings.hostname, &settings.accept);
         let stored = match call {
-            Ok(call) => self.supervisor.lost(&call.as_call(), Lost::Unregistered).await,
+            Ok(call) => self.main.lost(&call.as_call(), Lost::Unregistered).await,
             Err(error) => Err(HostError::Refused(error.to_string())),
         };
         match stored {
@@ -52,10 +67,10 @@ impl Backend for AppBackend {
     }
 
     async fn mark_revoked(&self, id: &str) -> Result<(), String> {
-        if self.spares_running && self.state.lock().requests.is_running(id) {
+        if self.spares_running && self.requests.with_requests(|requests| requests.is_running(id)) {
             return Ok(());
         }
         let arguments = Map::from_iter([("task_id", Value::from(id))]);
-        self.supervisor.control("revoke", &arguments).await.map(drop).map_err(|error| error.to_string())
+        self.main.control("revoke", &arguments).await.map(drop).map_err(|error| error.to_string())
     }
 }

@@ -9,8 +9,8 @@ use super::interrupt::Interrupts;
 use super::interrupt::cancel::Cancellation;
 use super::job::{ChildId, Token};
 use super::kind::Kind;
+use super::main_settler::MainSettler;
 use super::scheduler::Ended;
-use super::service_settler::ServiceSettler;
 use super::state::State;
 use super::unfinished::Unfinished;
 use super::{exit_status, settle};
@@ -20,7 +20,7 @@ use crate::host::{Answer, Child, Message};
 pub struct ChildTracker {
     pub kind: Kind,
     pub parts: Arc<ExecutorContext>,
-    pub settler: Arc<ServiceSettler>,
+    pub settler: Arc<MainSettler>,
     pub interrupts: Arc<Interrupts>,
     pub cancellation: Arc<Cancellation>,
 }
@@ -80,7 +80,9 @@ impl ChildTracker {
         }
         let process = state.processes.remove(id);
         // At the end of the worker, children that have not started yet are killed.
-        let is_expected = state.is_closed || process.is_some_and(|process| process.is_interrupted);
+        let is_expected = state.is_closed
+            || child.is_main_process()
+            || process.is_some_and(|process| process.is_interrupted);
         if let Some(status) = exit_status::unexpected(status).filter(|_| !is_expected) {
             let name = self.kind.process_name(id);
             tracing::error!(

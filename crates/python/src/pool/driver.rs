@@ -1,4 +1,4 @@
-//! Runs the pool: carries out what the scheduler decides, and waits for timers, children and the zygote.
+//! Runs the pool: carries out what the scheduler decides, and waits for timers, children and the main process.
 
 use std::fs::File;
 use std::sync::Arc;
@@ -13,14 +13,13 @@ use super::job_sender::JobSender;
 use super::kind::Kind;
 use super::scheduler::Action;
 use super::state::{SharedState, State};
-use super::zygote_supervisor::ZygoteSupervisor;
-use crate::host::{Child, Event, Events, Message, Signal};
+use crate::host::{Child, Event, Events, HostError, MainProcess, Message, Signal};
 
 /// Connects the scheduler with the processes.
 pub struct Driver {
     pub kind: Kind,
     pub state: Arc<SharedState>,
-    pub supervisor: Arc<ZygoteSupervisor>,
+    pub main: Arc<MainProcess>,
     pub sender: JobSender,
     pub tracker: ChildTracker,
     pub interrupts: Arc<Interrupts>,
@@ -39,7 +38,7 @@ impl Driver {
     pub fn start(self: &Arc<Self>, events: Events) {
         self.turn();
         tokio::spawn(self.clone().run_timers());
-        tokio::spawn(self.clone().watch_zygote(events));
+        tokio::spawn(self.clone().watch_processes(events));
     }
 
     /// Does everything that has to be done now. To be called after each change of the state.
@@ -63,6 +62,22 @@ impl Driver {
         if next.is_some() && state.wakes_at.is_none_or(|wakes_at| next < Some(wakes_at)) {
             self.earlier.notify_one();
         }
+    }
+
+    /// Submits the announced requests when the main process has handled the signals before this call.
+    pub fn wait_for_receivers(self: &Arc<Self>) {
+        let Some(batch) = self.state.lock().announced.end_batch() else { return };
+        let (driver, handled) = (self.clone(), self.main.barrier());
+        tokio::spawn(async move {
+            if handled.await.is_ok() {
+                let mut state = driver.state.lock();
+                while let Some(held) = state.announced.release(batch) {
+                    state.submit(held);
+                }
+                drop(state);
+                driver.turn();
+            }
+        });
     }
 
     /// Replaces all children once they have ended what they run.
@@ -129,14 +144,17 @@ impl Driver {
 
     /// Forks a child and follows it until it has ended.
     async fn run_child(self: Arc<Self>, id: ChildId, slot: u32) {
-        match self.supervisor.fork(slot, self.notes.clone()).await {
+        match self.main.fork_noting(slot, self.notes.clone()).await {
             Ok(child) => {
                 let child = Arc::new(child);
                 let exited = self.register(id, child.clone());
+                self.turn();
                 self.follow(id, child, exited).await;
             }
             Err(error) => {
-                tracing::error!("A child cannot be started: {error}");
+                if !matches!(error, HostError::Gone) {
+                    tracing::error!("A child cannot be started: {error}");
+                }
                 self.state.lock().scheduler.ended(id, &[], 0, Instant::now());
                 self.turn();
             }
@@ -146,6 +164,7 @@ impl Driver {
     fn register(&self, id: ChildId, child: Arc<Child>) -> oneshot::Receiver<i32> {
         let mut state = self.state.lock();
         let exited = state.processes.insert(id, child);
+        state.scheduler.forked(id, Instant::now());
         if state.scheduler.children.is_retiring(id) {
             state.ask_to_exit(id); // it was retired while it was forked
         }
@@ -183,31 +202,18 @@ impl Driver {
         self.turn();
     }
 
-    /// Passes on the exit codes of the children, and restarts the zygote when it dies.
-    async fn watch_zygote(self: Arc<Self>, mut events: Events) {
+    /// Passes on the exit codes of the children. They all end with the main process, and no others can start then.
+    async fn watch_processes(self: Arc<Self>, mut events: Events) {
         while let Some(event) = events.next().await {
+            let mut state = self.state.lock();
             match event {
-                Event::Exited { pid, status } => self.state.lock().processes.exited(pid, status),
-                Event::Gone { status } => {
-                    if self.zygote_is_gone() {
-                        return;
-                    }
-                    tracing::error!(
-                        "The process that has imported the app exited with {status}: it is started again"
-                    );
-                    events = self.supervisor.revive().await;
-                    self.state.lock().scheduler.children.can_start(true, Instant::now());
-                    self.turn();
+                Event::Exited { pid, status } => state.processes.exited(pid, status),
+                Event::Gone { .. } => {
+                    state.processes.all_exited();
+                    state.scheduler.children.can_start(false, Instant::now());
+                    state.discard_waiting();
                 }
             }
         }
-    }
-
-    /// All children have died with the zygote. Returns whether the pool has ended, so that no new zygote is needed.
-    fn zygote_is_gone(&self) -> bool {
-        let mut state = self.state.lock();
-        state.processes.all_exited();
-        state.scheduler.children.can_start(false, Instant::now());
-        state.is_closed
     }
 }

@@ -34,7 +34,7 @@ impl FatalDelivery {
         self.is_last || actions.contains(&Action::Reject { requeue: true })
     }
 
-    /// Sends the events that the service has decided on, and gives the message back with its count.
+    /// Sends the events that the main process has decided on, and gives the message back with its count.
     pub async fn settle(self, parts: &ExecutorContext, request: &mut Request, actions: Vec<Action>) {
         let events = actions.into_iter().filter(|action| matches!(action, Action::Event { .. })).collect();
         settle::act(parts, request, events);

@@ -12,7 +12,7 @@
 //! [`hard_time_limit`](Interrupts::hard_time_limit). The last two rows are in `interrupt/cancel.rs`. How an interrupt gets to
 //! the child is in `interrupt/delivery.rs`.
 //!
-//! # Processes: `prefork`, `spawn`, `solo`
+//! # Processes: `prefork`, `spawn`
 //!
 //! A signal goes to a process, which may run the next job by the time it arrives. So the page that parent and child share
 //! says which job the signal is for, and the child's handler ignores it for any other job.
@@ -32,36 +32,41 @@
 //!   │                  │                    │                                           │
 //!   │                  │                    │ hard limit                                │
 //!   │                  │                    ├─ page: for this job ── SIGTERM ──────────▶│ terminate(): unwinds the
-//!   │◀──────── kill_at ┼────────────────────┤ the service stores the failure            │ task, the process exits
+//!   │◀──────── kill_at ┼────────────────────┤ Python stores the failure                 │ task, the process exits
 //!   ├─ Kill ──────────▶├─ after 100 ms ─────┼─────────────────────── SIGKILL ──────────▶│
 //!   │                  │                    │                                           │
 //!   │                  │                    │ revoke                                    │
 //!   │                  │                    ├─ page: for this job ── its signal ───────▶│ terminate(), die()
-//!   │                  │                    │ the service stores the revoke             │
+//!   │                  │                    │ Python stores the revoke                  │
 //! ```
+//!
+//! # The main thread: `solo`
+//!
+//! The main process has to go on. It gets `SIGURG` in place of each of these signals, and its handler raises an exception in
+//! the task (`python/celeriac/pools/solo.py`). Nothing is killed, so C code that does not return cannot be interrupted.
 //!
 //! # Coroutines: `asyncio`
 //!
 //! All tasks share one process, so an interrupt is a message that names the jobs.
 //!
 //! ```text
-//! interrupt.rs                                       child (python/celeriac/asynchronous.py)
+//! interrupt.rs                                       child (python/celeriac/pools/coroutines.py)
 //!   │                                                                 │
 //!   ├─ ("cancel", tokens, "soft" | "hard" | "revoke", limit) ────────▶│ cancel(): cancels the coroutines
 //!   │                                                                 │ wait(): raises the exception of CANCELLED
 //!   │                                                                 │ (limits.py); the tracer stores the result
 //!   │◀─ ("done", ...): "failure", or "ignore" for a revoke ───────────┤
-//!   │ the service stores the revoke                                   │
+//!   │ the main process stores the revoke                              │
 //! ```
 //!
 //! # Greenlets: `gevent`, `eventlet`
 //!
-//! Greenlets count as coroutines here, and get the same messages (`python/celeriac/greenlets.py`). A hard limit ends a
-//! greenlet together with its tracer, so it is answered by "ignore" like a revoke, and the service stores it.
+//! Greenlets count as coroutines here, and get the same messages (`python/celeriac/pools/green/pool.py`). A hard limit ends a
+//! greenlet together with its tracer, so it is answered by "ignore" like a revoke, and the main process stores it.
 //!
 //! # Threads: `threads`
 //!
-//! A thread cannot be stopped. There are no time limits, a revoke is logged, and a cold shutdown kills the process.
+//! A thread cannot be stopped. There are no time limits, a revoke is logged, and a cold shutdown abandons the thread.
 
 pub mod cancel;
 mod delivery;
@@ -75,8 +80,8 @@ use rustix::time::{ClockId, clock_gettime};
 
 use super::job::{ChildId, Interrupt, Token};
 use super::kind::Kind;
+use super::main_settler::MainSettler;
 use super::requests::HeldRequest;
-use super::service_settler::ServiceSettler;
 use super::state::State;
 use super::unfinished::Unfinished;
 use crate::host::{Answer, AnswerState, Cancel, Running, Signal};
@@ -90,7 +95,7 @@ pub struct Interrupts {
     kind: Kind,
     floats: FloatLimits,
     parts: Arc<ExecutorContext>,
-    settler: Arc<ServiceSettler>,
+    settler: Arc<MainSettler>,
 }
 
 impl Interrupts {
@@ -98,7 +103,7 @@ impl Interrupts {
         kind: Kind,
         floats: FloatLimits,
         parts: Arc<ExecutorContext>,
-        settler: Arc<ServiceSettler>,
+        settler: Arc<MainSettler>,
     ) -> Self {
         Interrupts { kind, floats, parts, settler }
     }
@@ -165,7 +170,7 @@ impl Interrupts {
         }
         tracing::error!("Hard time limit ({}s) exceeded for {}", repr::value(&limit), info.label());
         if !self.kind.is_shared() {
-            delivery::end_process(state, id, token);
+            delivery::end_job(state, id, token);
             self.settle(state, token, Unfinished::TimedOut(limit));
         } else if let Some(held) = state.requests.get_mut(token) {
             held.timed_out = Some(Box::new(limit)); // settled by its answer, see `interrupted`
@@ -199,7 +204,7 @@ impl Interrupts {
         }
     }
 
-    /// Whether this answer is that of a coroutine which a revoke or its hard limit has ended. The service stores that.
+    /// Whether this answer is that of a coroutine which a revoke or its hard limit has ended. The main process stores that.
     pub fn interrupted(&self, held: &HeldRequest, answer: &Answer) -> Option<Unfinished> {
         if answer.state != AnswerState::Ignore {
             return None;

@@ -7,7 +7,7 @@ use celeriac_worker::ExecutorContext;
 use chrono::Utc;
 
 use super::job::{ChildId, Token};
-use super::service_settler::ServiceSettler;
+use super::main_settler::MainSettler;
 use super::settle;
 use super::state::State;
 use super::unfinished::Unfinished;
@@ -17,7 +17,7 @@ use crate::task_call::TaskCall;
 /// Sends jobs.
 pub struct JobSender {
     pub parts: Arc<ExecutorContext>,
-    pub settler: Arc<ServiceSettler>,
+    pub settler: Arc<MainSettler>,
     /// The parent may decode JSON for the children, since the app has no decoder of its own.
     pub decodes_json: bool,
 }
@@ -27,13 +27,12 @@ impl JobSender {
     pub fn send(&self, state: &mut State, id: ChildId, tokens: Vec<Token>) {
         let calls: Vec<_> =
             tokens.into_iter().filter_map(|token| Some((token, self.prepare(state, id, token)?))).collect();
-        let jobs: Vec<_> = calls
-            .iter()
-            .map(|(token, (call, note))| Job { token: *token, call: call.as_call(), note: note.as_deref() })
-            .collect();
+        let jobs: Vec<_> =
+            calls.iter().map(|(token, (call, _))| Job { token: *token, call: call.as_call() }).collect();
+        let notes: Vec<_> = calls.iter().map(|(_, (_, note))| note.as_deref()).collect();
         let Some(child) = state.processes.get(id).cloned() else { return };
         let now = Instant::now();
-        let sent = child.send(&jobs);
+        let sent = child.send_noting(&jobs, &notes);
         let count = sent.as_ref().map_or(0, |count| *count).min(jobs.len());
         let rest: Vec<Token> = jobs.iter().skip(count).map(|job| job.token).collect();
         state.processes.sent(id, count);
@@ -92,9 +91,7 @@ impl JobSender {
     fn reject(&self, state: &mut State, id: ChildId, token: Token, error: &dyn std::error::Error) {
         state.scheduler.finished(id, token, None, Instant::now());
         if let Some(mut held) = state.requests.remove(token) {
-            self.parts.counters.invalid.count();
-            tracing::error!("Received invalid task message: {}: {error}", held.request.info.label());
-            settle::reject(&self.parts, &mut held.request, false);
+            settle::invalid(&self.parts, &mut held.request, error);
         }
     }
 }

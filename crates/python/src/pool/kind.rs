@@ -7,11 +7,11 @@ pub enum Kind {
     Prefork,
     /// As `Prefork`, but each process has a fresh interpreter.
     Spawn,
-    /// One process that runs one task at a time.
+    /// The main process, which runs one task at a time.
     Solo,
-    /// The threads of one process.
+    /// The threads of the main process.
     Threads,
-    /// The event loop of one process: that of asyncio, gevent or eventlet.
+    /// An event loop of the main process: that of asyncio, gevent or eventlet.
     Asyncio,
 }
 
@@ -33,8 +33,8 @@ impl Kind {
         self != Kind::Threads
     }
 
-    /// Whether there is only one child, which its tasks take for Celery's main process.
-    pub(super) fn has_one_process(self) -> bool {
+    /// Whether the main process is the only child. The pool can neither replace nor kill it.
+    pub(super) fn runs_in_main_process(self) -> bool {
         self == Kind::Solo || self.is_shared()
     }
 

@@ -9,7 +9,7 @@ use tokio::sync::oneshot;
 use super::job::{ChildId, Token};
 use crate::host::{Child, Running, Signal};
 
-/// All child processes that the zygote has forked and that have not ended.
+/// All child processes that the main process has forked and that have not ended.
 #[derive(Default)]
 pub struct Processes {
     by_id: HashMap<ChildId, Process>,
@@ -117,7 +117,7 @@ impl Processes {
         }
     }
 
-    /// The zygote reports that a process has ended.
+    /// The main process reports that a process has ended.
     pub fn exited(&mut self, pid: i32, status: i32) {
         let process = self.by_id.values_mut().find(|process| process.child.pid() == pid);
         match process.and_then(|process| process.exit.take()) {
@@ -130,7 +130,7 @@ impl Processes {
         }
     }
 
-    /// The zygote has ended, and the kernel has killed all processes with it.
+    /// The main process has ended, and the kernel has killed all processes with it.
     pub fn all_exited(&mut self) {
         for process in self.by_id.values_mut() {
             let _ = process.exit.take().map(|exit| exit.send(-Signal::KILL.as_raw()));
@@ -138,16 +138,17 @@ impl Processes {
         self.early_exits.clear();
     }
 
+    /// Kills a child with its process group, if it leads one. The main process is spared.
     pub fn kill(&self, id: ChildId) {
-        if let Some(process) = self.by_id.get(&id) {
-            let _ = process.child.kill(); // it may have ended by itself
+        if let Some(child) = self.get(id).filter(|child| !child.is_main_process())
+            && !child.signal_group(Signal::KILL, 0)
+        {
+            let _ = child.kill(); // it may have ended by itself
         }
     }
 
     pub fn kill_all(&self) {
-        for process in self.by_id.values() {
-            let _ = process.child.kill(); // it may have ended by itself
-        }
+        self.by_id.keys().for_each(|id| self.kill(*id));
     }
 
     /// The process ids, for `inspect stats`.

@@ -102,6 +102,11 @@ impl Requests {
         self.held.iter().find(|(_, held)| is_same(held)).map(|(token, _)| *token)
     }
 
+    /// Whether a request waits or runs.
+    pub fn has_any(&self) -> bool {
+        !self.held.is_empty()
+    }
+
     /// Whether a task with this id runs.
     pub fn is_running(&self, id: &str) -> bool {
         let is_it = |info: &RequestInfo| info.headers.id == id && info.progress.stage() == Stage::Active;

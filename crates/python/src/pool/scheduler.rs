@@ -88,6 +88,11 @@ impl Scheduler {
         }
     }
 
+    /// The main process has forked a child.
+    pub fn forked(&mut self, id: ChildId, now: Instant) {
+        self.children.forked(id, &mut self.timers, now);
+    }
+
     /// Forgets all jobs that wait for a child, and returns them.
     pub fn discard_waiting(&mut self) -> Vec<Token> {
         self.jobs.discard_waiting()
@@ -227,7 +232,7 @@ impl Scheduler {
             let timer = self.timers.pop_first();
             actions.extend(timer.and_then(|(_, timer)| self.due(timer, now)));
         }
-        self.children.balance(now, &mut self.timers, &mut actions);
+        self.children.balance(now, &mut actions);
         self.assign(now, &mut actions);
         self.boost.watch(self.children.queues(), &mut self.timers, now);
         actions

@@ -60,12 +60,12 @@ pub fn answered(parts: &ExecutorContext, request: &mut Request, answer: Answer) 
             info.count(TaskState::Rejected, &parts.counters);
             reject(parts, request, requeue);
         }
-        // The service stores these first, see `unfinished.rs`.
+        // The main process stores these first, see `unfinished.rs`.
         AnswerState::Internal | AnswerState::Exit | AnswerState::Refused => {}
     }
 }
 
-/// Carries out what the service has decided.
+/// Carries out what the main process has decided.
 pub fn act(parts: &ExecutorContext, request: &mut Request, actions: Vec<Action>) {
     for action in actions {
         match action {
@@ -84,6 +84,13 @@ pub fn reject(parts: &ExecutorContext, request: &mut Request, requeue: bool) {
         let info = request.info.clone();
         parts.events.task("task-rejected", &info, |fields| drop(fields.insert("requeue", requeue)));
     }
+}
+
+/// Rejects a request that Python cannot be given. Its message goes to the dead-letter exchange, if there is one.
+pub fn invalid(parts: &ExecutorContext, request: &mut Request, error: &dyn std::error::Error) {
+    parts.counters.invalid.count();
+    tracing::error!("Received invalid task message: {}: {error}", request.info.label());
+    reject(parts, request, false);
 }
 
 fn raised(parts: &ExecutorContext, info: &RequestInfo, kind: &'static str, answer: Answer) {

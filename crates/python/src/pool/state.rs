@@ -5,6 +5,8 @@ use std::time::Instant;
 
 use celeriac_worker::ExecutorContext;
 
+use super::announced::Announced;
+use super::backend::HoldsRequests;
 use super::job::{ChildId, Token};
 use super::kind::Kind;
 use super::processes::Processes;
@@ -24,8 +26,8 @@ pub struct State {
     pub is_closed: bool,
     /// When the driver wakes up by itself.
     pub wakes_at: Option<Instant>,
-    /// The child that outlives the pool, to run the app's exit handlers.
-    last_child: Option<ChildId>,
+    /// Requests that wait until the receivers of `task_received` have run.
+    pub announced: Announced,
 }
 
 impl SharedState {
@@ -36,12 +38,18 @@ impl SharedState {
             processes: Processes::default(),
             is_closed: false,
             wakes_at: None,
-            last_child: None,
+            announced: Announced::default(),
         }))
     }
 
     pub fn lock(&self) -> MutexGuard<'_, State> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl HoldsRequests for SharedState {
+    fn with_requests<T>(&self, read: impl FnOnce(&Requests) -> T) -> T {
+        read(&self.lock().requests)
     }
 }
 
@@ -79,6 +87,7 @@ impl State {
 
     /// Gives back every request that no child has started.
     pub fn discard_waiting(&mut self) {
+        self.announced.clear();
         for id in self.processes.ids() {
             self.take_back(id);
         }
@@ -87,21 +96,11 @@ impl State {
         }
     }
 
-    /// The worker ends: keeps the child of a pool of one process alive if it is idle, and gives it no more jobs.
-    pub fn keep_last_child(&mut self) -> Option<Arc<Child>> {
-        let (scheduler, children) = (&self.scheduler, &self.scheduler.children);
-        let (id, child) = self.processes.iter().find(|(id, _)| {
-            children.is_up(*id) && !children.is_retiring(*id) && scheduler.assigned(*id).next().is_none()
-        })?;
-        self.scheduler.children.retire(id);
-        self.scheduler.children.resize(0);
-        self.last_child = Some(id);
-        Some(child.clone())
-    }
-
-    /// Whether all children have exited, except one that is kept.
-    pub fn have_children_exited(&self) -> bool {
-        self.processes.iter().all(|(id, _)| Some(id) == self.last_child)
+    /// Whether nothing runs any more: all children have exited, or the main process has answered its jobs.
+    pub fn has_ended(&self) -> bool {
+        self.processes
+            .iter()
+            .all(|(id, child)| child.is_main_process() && self.scheduler.assigned(id).next().is_none())
     }
 
     /// Asks a child to exit after the jobs that it has taken.

@@ -5,7 +5,7 @@ use celeriac_worker::Revocation;
 
 use crate::host::{Answer, AnswerState, Lost};
 
-/// The reasons for which the service has to store what became of a task.
+/// The reasons for which the main process has to store what became of a task.
 pub enum Unfinished {
     /// The child died: the text of Celery's `WorkerLostError`.
     Lost(String),
@@ -37,7 +37,7 @@ impl Unfinished {
         Some(reason(answer.text.clone(), answer.traceback.clone()))
     }
 
-    /// The message to the service.
+    /// The message to the main process.
     pub fn as_lost(&self) -> Lost<'_> {
         match self {
             Unfinished::Lost(text) => Lost::Lost(text),

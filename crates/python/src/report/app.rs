@@ -1,4 +1,4 @@
-//! The report of the app's process.
+//! The report of the main process.
 
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
@@ -11,6 +11,7 @@ use super::command::Command;
 use super::error::ReportError;
 use super::fields::Fields;
 use super::float_limits::FloatLimits;
+use super::main_options::MainOptions;
 use super::worker_options::WorkerOptions;
 use super::{queues, tasks};
 
@@ -37,8 +38,9 @@ pub struct Report {
     pub write: Broker,
     /// The signals that have receivers.
     pub signals: HashSet<String>,
-    /// What the app's bootsteps need: `worker`, `consumer`, `info` (`python/celeriac/steps.py`, `features`).
+    /// What the app's bootsteps need: `worker`, `consumer`, `info` (`python/celeriac/report/worker.py`, `features`).
     pub(crate) steps: HashSet<String>,
+    pub(crate) main: MainOptions,
     /// The app's own remote control commands, by name.
     pub controls: HashMap<String, Command>,
     /// Features of the app that are not supported, one line each.
@@ -50,7 +52,7 @@ pub struct Report {
 }
 
 impl Report {
-    /// Reads the report of the zygote.
+    /// Reads the report of the main process.
     ///
     /// # Errors
     /// When a setting of the app is invalid for a worker.
@@ -84,6 +86,7 @@ impl Report {
             write: Broker::read(&connection.part("write")?, &conf)?,
             signals: report.texts("signals").into_iter().collect(),
             steps: report.texts("steps").into_iter().collect(),
+            main: MainOptions::read(report.value("main"))?,
             controls: controls
                 .parts()
                 .map(|(name, one)| Ok((name, Command::read(&one?))))
@@ -104,6 +107,21 @@ impl Report {
         registry
     }
 
+    /// Whether [`CeleryPool`](crate::celery_pool::CeleryPool) has to run the tasks.
+    pub fn uses_celery_pool(&self) -> bool {
+        self.main.uses_celery_pool
+    }
+
+    /// `--purge`.
+    pub fn purges(&self) -> bool {
+        self.main.purge
+    }
+
+    /// Whether `--no-color` or `worker_log_color` turns colours off.
+    pub fn is_colourless(&self) -> bool {
+        self.main.no_color || self.flag("worker_log_color") == Some(false)
+    }
+
     /// Whether the app's Celery is 5.7 or newer.
     pub fn is_celery_5_7(&self) -> bool {
         let version = self.versions.get("celery").map(String::as_str).unwrap_or_default();
@@ -117,6 +135,11 @@ impl Report {
     /// When it is not a duration.
     pub fn seconds(&self, setting: &str) -> Result<Option<Duration>, ReportError> {
         Fields::new("conf", &self.conf).seconds(setting)
+    }
+
+    /// Whether the app gives a setting a value.
+    pub fn has(&self, setting: &str) -> bool {
+        self.conf.get(setting).is_some_and(|value| !value.is_null())
     }
 
     /// A setting that is a boolean.

@@ -46,6 +46,17 @@ impl Default for Features {
 }
 
 impl Report {
+    /// The features that the options of Celery's worker turn on or off.
+    pub fn features(&self, gossip_mode: GossipMode) -> Features {
+        Features {
+            gossip: !self.main.without_gossip,
+            gossip_mode,
+            mingle: !self.main.without_mingle,
+            heartbeat: !self.main.without_heartbeat,
+            heartbeat_interval: self.main.heartbeat_interval,
+        }
+    }
+
     /// The worker's settings, without the statedb: the caller expands its name.
     ///
     /// # Errors

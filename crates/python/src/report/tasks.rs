@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use celeriac_protocol::Value;
 use celeriac_worker::{Rate, TaskOptions};
 
 use super::error::ReportError;
@@ -31,6 +32,11 @@ pub(super) fn options(task: &Fields<'_>) -> Result<TaskOptions, ReportError> {
         serializer: task.text("serializer"),
         ..defaults
     })
+}
+
+/// The options of a task that the app adds while the worker runs.
+pub(crate) fn task_options(name: &str, task: &Value) -> Result<TaskOptions, ReportError> {
+    options(&Fields::of(name, task)?)
 }
 
 /// A time limit. Zero means none, as in Celery.

@@ -43,7 +43,7 @@ async fn encoded_and_decoded_bodies_of_any_size_arrive() {
     arguments.tuple(3).list(2).int(2).int(5).dict().end().dict().end();
     let (arguments, request) = (arguments.finish().unwrap(), request("id", "basic.add", ""));
     let call = Call { name: "basic.add", id: "id", request: &request, body: Body::Decoded(&arguments) };
-    assert_eq!(child.send(&[Job { token: 9, call, note: None }]).unwrap(), 1);
+    assert_eq!(child.send(&[Job { token: 9, call }]).unwrap(), 1);
     assert_eq!(answer(&child).await.text, "7");
 }
 

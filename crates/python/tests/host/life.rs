@@ -12,9 +12,9 @@ fn kill(pid: i32) {
     kill_process(Pid::from_raw(pid).unwrap(), Signal::KILL).unwrap();
 }
 
-/// The processes that a zygote has forked.
-fn forked(zygote: u32) -> Vec<i32> {
-    let children = std::fs::read_to_string(format!("/proc/{zygote}/task/{zygote}/children")).unwrap();
+/// The processes that a main process has forked.
+fn forked(main: u32) -> Vec<i32> {
+    let children = std::fs::read_to_string(format!("/proc/{main}/task/{main}/children")).unwrap();
     children.split_whitespace().map(|pid| pid.parse().unwrap()).collect()
 }
 
@@ -38,38 +38,36 @@ async fn the_jobs_of_a_killed_child_are_known_and_other_children_continue() {
 }
 
 #[tokio::test]
-async fn all_processes_die_with_a_killed_zygote() {
+async fn all_processes_die_with_a_killed_main_process() {
     let mut host = Host::start("basic", &[]).await;
     let children = [host.child().await, host.child().await];
-    let service = host.zygote().service().await.unwrap();
-    let zygote = host.zygote().pid();
-    let forked =
-        eventually(PATIENCE, "three are forked", || Some(forked(zygote)).filter(|pids| pids.len() == 3));
-    kill(zygote as i32);
+    let main = host.main().pid();
+    let forked = eventually(PATIENCE, "two are forked", || Some(forked(main)).filter(|pids| pids.len() == 2));
+    kill(main as i32);
     assert_eq!(host.event().await, Some(Event::Gone { status: -9 }));
     assert!(children.iter().all(|child| !is_alive(child.pid())), "they are gone when it is told");
     assert_eq!(host.event().await, None);
-    assert!(matches!(soon(host.zygote().fork(0)).await, Err(HostError::Gone)));
-    soon(service.ended()).await;
+    assert!(matches!(soon(host.main().fork(0)).await, Err(HostError::Gone)));
+    soon(host.main().ended()).await;
     forked.into_iter().for_each(until_gone);
 }
 
 #[tokio::test]
-async fn a_stopped_zygote_exits_properly() {
+async fn a_stopped_main_process_exits_properly() {
     let mut host = Host::start("basic", &[]).await;
     let child = host.child().await;
-    soon(host.zygote().stop()).await;
+    soon(host.main().stop()).await;
     assert!(!is_alive(child.pid()));
     let mut events = Vec::new();
     while let Some(event) = host.event().await {
         events.push(event);
     }
     assert_eq!(events.last(), Some(&Event::Gone { status: 0 }));
-    soon(host.zygote().stop()).await;
+    soon(host.main().stop()).await;
 }
 
 #[tokio::test]
-async fn a_dropped_zygote_leaves_no_process() {
+async fn a_dropped_main_process_leaves_no_process() {
     let host = Host::start("basic", &[]).await;
     let child = host.child().await;
     let mut events = host.started.events;
@@ -120,7 +118,7 @@ fn no_process_outlives_a_killed_parent() {
     let line = parent.wait_for_line("pids:", PATIENCE);
     let (_, pids) = line.split_once("pids:").unwrap();
     let pids: Vec<i32> = pids.split_whitespace().map(|pid| pid.parse().unwrap()).collect();
-    assert!(pids.len() == 5 && pids.iter().all(|pid| is_alive(*pid)), "{line}");
+    assert!(pids.len() == 4 && pids.iter().all(|pid| is_alive(*pid)), "{line}");
     parent.signal(Signal::KILL);
     pids.into_iter().for_each(until_gone);
 }
@@ -133,19 +131,17 @@ async fn a_parent() {
     }
     let host = Host::start("basic", &[]).await;
     let children = [host.child().await, host.child().await];
-    let _service = host.zygote().service().await.unwrap();
     send(&children[0], &Task::new("id", "basic.wait_for", "[\"never\", 600]"), 1);
     host.note("waiting");
-    let zygote = host.zygote().pid();
-    let forked =
-        eventually(PATIENCE, "three are forked", || Some(forked(zygote)).filter(|pids| pids.len() == 3));
+    let main = host.main().pid();
+    let forked = eventually(PATIENCE, "two are forked", || Some(forked(main)).filter(|pids| pids.len() == 2));
     let pids: Vec<String> = forked.iter().map(i32::to_string).collect();
     let dir = TempDir::new();
     tokio::select! {
         // It does not read its socket yet, so only the kernel can end it.
         started = start(&dir, "endless", &[]) => panic!("{started:?}"),
         () = async {
-            println!("pids: {zygote} {} {}", soon(importing(&dir)).await, pids.join(" "));
+            println!("pids: {main} {} {}", soon(importing(&dir)).await, pids.join(" "));
             std::future::pending().await
         } => {}
     }

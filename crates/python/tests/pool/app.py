@@ -22,7 +22,7 @@ app = Celery("app", broker="memory://", backend=f"file://{FOLDER}/results")
 @signals.worker_process_init.connect
 def begin_late(**_):
     """A job named `late` begins only when it has been cancelled."""
-    if pool := sys.modules.get("celeriac.asynchronous"):
+    if pool := sys.modules.get("celeriac.pools.coroutines"):
         trace = pool.Asyncio.trace
 
         def late(self, job):

@@ -191,21 +191,3 @@ async fn a_cold_shutdown_cancels_running_tasks() {
     let stored = std::fs::read_to_string(dir.path().join("results/celery-task-meta-busy")).unwrap();
     assert!(stored.contains("\"status\": \"RETRY\""), "{stored}");
 }
-
-#[tokio::test]
-async fn a_dead_zygote_is_restarted() {
-    let rig = Rig::start(1).await;
-    rig.send("busy", "busy", vec![60.into()]).await;
-    let pid = rig.busy().await;
-    let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
-    let zygote = status.lines().find_map(|line| line.strip_prefix("PPid:")).unwrap().trim().parse().unwrap();
-    rustix::process::kill_process(
-        rustix::process::Pid::from_raw(zygote).unwrap(),
-        rustix::process::Signal::KILL,
-    )
-    .unwrap();
-    assert!(rig.stored("busy", "FAILURE").await.contains("signal 9 (SIGKILL)"));
-    rig.send("next", "add", vec![1.into(), 1.into()]).await;
-    rig.stored("next", "SUCCESS").await;
-    rig.end(Shutdown::Warm).await;
-}

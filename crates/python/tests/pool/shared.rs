@@ -59,7 +59,7 @@ async fn a_thread_cannot_be_interrupted() {
 }
 
 #[tokio::test]
-async fn a_cold_shutdown_kills_threads() {
+async fn a_cold_shutdown_does_not_wait_for_threads() {
     let rig = rig("threads", 2).await;
     rig.send("on", "until", vec!["go".into()]).await;
     rig.note("go-waits").await;
@@ -137,7 +137,7 @@ async fn a_cold_shutdown_returns_coroutines_that_have_not_begun() {
 }
 
 #[tokio::test]
-async fn only_running_coroutines_are_lost_with_their_process() {
+async fn tasks_that_have_not_begun_outlive_the_main_process() {
     let rig = rig("asyncio", 2).await;
     for name in ["a", "b"] {
         rig.send(name, "doze", vec![name.into()]).await;
@@ -145,12 +145,12 @@ async fn only_running_coroutines_are_lost_with_their_process() {
     rig.note("a").await;
     let pid: i32 = rig.note("b").await.parse().unwrap();
     rig.send("waits", "add", vec![1.into(), 1.into()]).await;
+    rig.wait("all three", || (rig.executor.load() == 3).then_some(())).await;
     kill_process(Pid::from_raw(pid).unwrap(), Signal::KILL).unwrap();
-    for name in ["a", "b"] {
-        assert!(rig.stored(name, "FAILURE").await.contains("signal 9 (SIGKILL)"));
-    }
-    rig.stored("waits", "SUCCESS").await;
+    rig.main.ended().await;
+    let connection = rig.connection.clone();
     rig.end(Shutdown::Warm).await;
+    assert_eq!(connection.queue_len("celery").await, Ok(1));
 }
 
 #[tokio::test]

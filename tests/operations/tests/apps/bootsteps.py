@@ -122,9 +122,6 @@ class Orders(bootsteps.ConsumerStep):
     def disconnect(self, c):
         raise ConnectionResetError
 
-    def die(self, c):
-        os._exit(1)
-
     def leave(self, c):
         raise SystemExit(7)
 

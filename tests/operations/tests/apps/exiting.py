@@ -2,12 +2,10 @@
 
 import atexit
 import os
-import sys
 
 from celery import Celery, signals
 
 app = Celery("proj")
-app.conf.worker_pool_restarts = True
 PATIENCE = 100
 
 
@@ -29,17 +27,3 @@ def shutdown(**_):
 @app.task
 def pid():
     return os.getpid()
-
-
-@app.task
-def leave():
-    sys.exit(0)
-
-
-def replace_the_process():
-    leave.delay().get(PATIENCE, propagate=False)
-    old = pid.delay().get(PATIENCE)
-    app.control.pool_restart(reply=True, limit=1, timeout=PATIENCE)
-    new = pid.delay().get(PATIENCE)
-    assert new != old
-    print(new)

@@ -6,11 +6,11 @@
 //!   ├─ connection lost ───▶│ late-acknowledged tasks                             │
 //!   │                      ├─ SIGTERM, 100 ms later SIGKILL ────────────────────▶│ the process ends with its task
 //!   │                      ├─ asyncio: ("cancel", tokens, "revoke") ────────────▶│ the coroutines end
-//!   │                      │ the service stores RETRY                            │
+//!   │                      │ the main process stores RETRY                       │
 //!   │                      │                                                     │
 //!   ├─ cold shutdown ─────▶│ all tasks, again and again until all children       │
 //!   │                      │ have exited                                         │
-//!   │                      ├─ as above; threads: SIGKILL ───────────────────────▶│
+//!   │                      ├─ as above; threads are abandoned ──────────────────▶│
 //!   │                      ├─ ("exit",) ────────────────────────────────────────▶│
 //!   │                      ├─ after 5 s: SIGKILL ───────────────────────────────▶│
 //! ```
@@ -23,8 +23,8 @@ use celeriac_worker::RequestInfo;
 use super::delivery;
 use crate::host::{Answer, AnswerState, Cancel};
 use crate::pool::kind::Kind;
+use crate::pool::main_settler::MainSettler;
 use crate::pool::requests::HeldRequest;
-use crate::pool::service_settler::ServiceSettler;
 use crate::pool::state::{SharedState, State};
 use crate::pool::unfinished::Unfinished;
 
@@ -36,11 +36,11 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(5);
 /// Cancels running tasks.
 pub struct Cancellation {
     kind: Kind,
-    settler: Arc<ServiceSettler>,
+    settler: Arc<MainSettler>,
 }
 
 impl Cancellation {
-    pub fn new(kind: Kind, settler: Arc<ServiceSettler>) -> Self {
+    pub fn new(kind: Kind, settler: Arc<MainSettler>) -> Self {
         Cancellation { kind, settler }
     }
 
@@ -67,15 +67,17 @@ impl Cancellation {
                 let mut state = shared.lock();
                 let cancelled = self.cancel_running(&mut state, |_| true);
                 state.scheduler.children.resize(0); // only now: a child that is told to exit reads no more messages
-                if state.have_children_exited() {
+                if state.has_ended() {
                     break;
                 }
                 cancelled
             };
             turn();
-            let is_over = Instant::now() >= deadline;
-            if is_over || !self.kind.ends_tasks() && !cancelled.is_empty() {
-                shared.lock().processes.kill_all(); // nothing else stops a thread
+            // Nothing stops a thread, so the pool waits only until each job has begun or is back.
+            let is_over =
+                Instant::now() >= deadline || !self.kind.ends_tasks() && !shared.lock().requests.has_any();
+            if is_over {
+                shared.lock().processes.kill_all();
             }
             self.settler.cancelled_at_shutdown(cancelled).await;
             if is_over {
@@ -110,7 +112,7 @@ impl Cancellation {
                 cancelled.extend(state.requests.remove(token));
                 match self.kind {
                     Kind::Prefork | Kind::Spawn | Kind::Solo => {
-                        delivery::end_process(state, id, token);
+                        delivery::end_job(state, id, token);
                         if let Some(process) = state.processes.get_mut(id) {
                             process.is_interrupted = true;
                         }

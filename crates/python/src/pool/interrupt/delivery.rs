@@ -9,21 +9,24 @@ use crate::pool::state::State;
 /// How long a process has to unwind its task before it is killed.
 const UNWIND_TIMEOUT: Duration = Duration::from_millis(100);
 
-/// Sends a signal that the process heeds only while it runs this job. Every signal but `USR1` ends the process, too.
+/// Sends a signal that the process heeds only while it runs this job. Every signal but `USR1` ends a forked process, too.
 pub fn signal(state: &mut State, id: ChildId, token: Token, signal: Signal) {
     if let Some(process) = state.processes.get_mut(id) {
-        process.is_interrupted |= signal != Signal::USR1;
+        process.is_interrupted |= signal != Signal::USR1 && !process.child.is_main_process();
         let _ = process.child.signal(signal, token); // it may have ended by itself
     }
 }
 
-/// Ends a process together with the job that it runs. Its other jobs go to other children.
-pub fn end_process(state: &mut State, id: ChildId, token: Token) {
+/// Ends a job. A forked process ends with it, together with its process group, and its other jobs go to other children.
+pub fn end_job(state: &mut State, id: ChildId, token: Token) {
     state.take_back(id);
-    if let Some(child) = state.processes.get(id) {
+    let Some(child) = state.processes.get(id) else { return };
+    if !child.signal_group(Signal::TERM, token) {
         let _ = child.signal(Signal::TERM, token); // it may have ended by itself
     }
-    state.scheduler.kill_at(id, Instant::now() + UNWIND_TIMEOUT);
+    if !child.is_main_process() {
+        state.scheduler.kill_at(id, Instant::now() + UNWIND_TIMEOUT);
+    }
 }
 
 /// Cancels coroutines. Returns false if their process takes no message at the moment.

@@ -63,9 +63,17 @@ impl Children {
             .collect()
     }
 
-    /// Children can be started from now on, or cannot while there is no zygote.
+    /// Children can be started from now on, or cannot while there is no main process.
     pub fn can_start(&mut self, can: bool, now: Instant) {
         self.startup.allow(can, now);
+    }
+
+    /// The main process has forked a child, which it may have been too busy for. The child's time to start begins now.
+    pub(super) fn forked(&mut self, id: ChildId, timers: &mut Timers, now: Instant) {
+        if let Some(child) = self.by_id.get_mut(&id).filter(|_| !self.kind.runs_in_main_process()) {
+            child.last_active = now;
+            timers.insert((self.startup.first_check(now), Timer::CheckStartup(id)));
+        }
     }
 
     /// A child has started and can take jobs.
@@ -176,10 +184,10 @@ impl Children {
     }
 
     /// Starts or retires children until there are as many as there should be.
-    pub(super) fn balance(&mut self, now: Instant, timers: &mut Timers, actions: &mut Vec<Action>) {
+    pub(super) fn balance(&mut self, now: Instant, actions: &mut Vec<Action>) {
         actions.extend(self.alarm.take());
         let staying = self.by_id.values().filter(|child| !child.is_retiring).count();
-        let wanted = if self.kind.is_shared() { self.limit.min(1) } else { self.limit };
+        let wanted = if self.kind.runs_in_main_process() { 1 } else { self.limit };
         for _ in staying..wanted {
             if !self.startup.is_allowed(now) {
                 break;
@@ -188,7 +196,6 @@ impl Children {
             let Some(slot) = (0..).find(|slot| !taken.contains(slot)) else { break };
             self.last_id += 1;
             self.by_id.insert(self.last_id, ChildQueue::new(slot, self.kind.is_shared(), now));
-            timers.insert((self.startup.first_check(now), Timer::CheckStartup(self.last_id)));
             actions.push(Action::Fork(self.last_id, slot));
         }
         for _ in wanted..staying {

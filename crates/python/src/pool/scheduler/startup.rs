@@ -31,7 +31,7 @@ pub struct Startup {
     /// The timeout after a successful start: twice what the slowest start took, and at least the setting.
     usual_timeout: Duration,
     has_succeeded: bool,
-    /// No child may be started before this time, or none at all while there is no zygote.
+    /// No child may be started before this time, or none at all while there is no main process.
     not_before: Option<Instant>,
     /// How many times in a row children have failed. Those that were started together count once.
     failures: u32,
@@ -44,7 +44,7 @@ impl Startup {
         Startup { timeout, usual_timeout: timeout, has_succeeded: false, not_before: Some(now), failures: 0 }
     }
 
-    /// Allows starts from now on, or forbids them while there is no zygote.
+    /// Allows starts from now on, or forbids them while there is no main process.
     pub fn allow(&mut self, is_allowed: bool, now: Instant) {
         self.not_before = is_allowed.then_some(now);
     }
@@ -78,7 +78,7 @@ impl Startup {
         is_new_attempt: bool,
         now: Instant,
     ) -> Option<(u32, Duration)> {
-        // Children that die with the zygote are not to blame.
+        // Children that die with the main process are not to blame.
         let not_before = self.not_before.as_mut()?;
         self.failures = self.failures.saturating_add(is_new_attempt.into());
         let pause = match (self.failures.checked_sub(REPEATED), failure) {

@@ -383,7 +383,7 @@ fn children_are_started_and_retired_by_the_limit() {
 }
 
 #[test]
-fn no_child_is_started_without_a_zygote() {
+fn no_child_is_started_without_a_main_process() {
     let mut rig = Rig::new(1);
     rig.scheduler.children.can_start(false, rig.now);
     rig.scheduler.ended(1, &[], 0, rig.now);

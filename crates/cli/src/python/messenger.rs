@@ -1,0 +1,126 @@
+//! The messenger: the process that talks to the broker for the main process of a Python app, whose child it is.
+//!
+//! `celeriac messenger FD [WORD]...` gets its end of the link, and the command line if `celeriac worker` has started it.
+//!
+//! | file | purpose |
+//! |---|---|
+//! | `worker` | builds the worker from the app's report, and runs it |
+//! | `setup` | combines the command line with the app's settings |
+//! | `log`, `control` | connect the worker with the app's logging and remote control commands |
+//! | `signals`, `shutdown` | end the worker: by signals, or because the main process hangs or has ended |
+//! | `user`, `failover` | the user of `--uid`, several brokers |
+
+mod control;
+mod failover;
+mod log;
+mod setup;
+mod shutdown;
+mod signals;
+mod user;
+mod worker;
+
+use std::env;
+use std::io::ErrorKind;
+use std::os::fd::{FromRawFd, RawFd};
+use std::os::unix::fs::FileTypeExt;
+use std::os::unix::net::UnixStream;
+use std::path::Path;
+use std::process::ExitCode;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context, anyhow};
+use celeriac::cli::parts::{self, Health};
+use celeriac_protocol::{Map, Value};
+use celeriac_python::host::{MainProcess, StartError, Started};
+use celeriac_worker::main_pid;
+use tokio::time::{Instant, sleep};
+
+use self::signals::OwnSignals;
+use super::error::Stop;
+use super::parse::{Given, parse_own_variables, parse_worker};
+use super::start_message::start_message;
+
+/// How long the messenger of a worker that was just killed may keep the port of `--http`.
+const PORT_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Runs until the main process has been told its exit code, or has ended.
+pub fn run(words: &[String]) -> Result<ExitCode, Stop> {
+    let link = words.split_first().and_then(|(fd, words)| Some((inherited_socket(fd.parse().ok()?)?, words)));
+    let (link, words) = link.ok_or_else(|| anyhow!("a worker starts this command by itself"))?;
+    main_pid::set(std::os::unix::process::parent_id());
+    parts::on_one_thread(|| serve(link, words))??;
+    Ok(ExitCode::SUCCESS)
+}
+
+#[expect(unsafe_code, reason = "an inherited descriptor is a number")]
+fn inherited_socket(fd: RawFd) -> Option<UnixStream> {
+    let is_socket = std::fs::metadata(format!("/dev/fd/{fd}")).is_ok_and(|file| file.file_type().is_socket());
+    // SAFETY: the descriptor is open, and this process has opened nothing yet that could own it.
+    is_socket.then(|| unsafe { UnixStream::from_raw_fd(fd) })
+}
+
+async fn serve(link: UnixStream, words: &[String]) -> Result<(), Stop> {
+    let mut signals = OwnSignals::listen().context("cannot listen to signals")?;
+    let (given, options, health) = match prepare(words).await {
+        Ok(prepared) => prepared,
+        Err(stop) => return Ok(MainProcess::refuse(link, stop.print()).await.context("the main process")?),
+    };
+    let started = tokio::select! {
+        started = MainProcess::attach(link, main_pid::get(), options) => started,
+        never = signals.forward() => match never {},
+    };
+    let Started { zygote: main, events, report } = match started {
+        Err(StartError::Ended { .. }) => return Ok(()),
+        started => started?,
+    };
+    let main = Arc::new(main);
+    let ended =
+        worker::run(worker::App { main: main.clone(), events, report }, &given, health, signals).await;
+    let (code, restart) =
+        ended.map_or_else(|stop| (stop.print(), false), |ended| (ended.code, ended.restart));
+    if restart {
+        parts::say("Restarting worker");
+    }
+    main.exit(code, restart).await;
+    Ok(())
+}
+
+/// Reads the command line, and opens the port of `--http`. Also returns the options for the main process.
+async fn prepare(words: &[String]) -> Result<(Given, Map, Health), Stop> {
+    let (given, options) = if words.is_empty() {
+        (parse_own_variables().map_err(Stop::Usage)?, Map::new())
+    } else {
+        let given = parse_worker(words).map_err(Stop::Usage)?;
+        let mut options = start_message(&given, words);
+        options.insert("restart", restart(words).context("cannot find this program and its folder")?);
+        (given, options)
+    };
+    if let Some(folder) = given.text("workdir") {
+        env::set_current_dir(folder).map_err(|error| parts::Error::file(Path::new(folder), error))?;
+    }
+    let health = listen(&given).await?;
+    Ok((given, options, health))
+}
+
+/// How the main process starts the worker anew. Relative paths in the command line refer to the first folder.
+fn restart(words: &[String]) -> std::io::Result<Map> {
+    let bytes = |path: std::path::PathBuf| Value::Bytes(path.into_os_string().into_encoded_bytes().into());
+    let command =
+        [bytes(env::current_exe()?)].into_iter().chain(words.iter().map(|word| word.as_str().into()));
+    Ok(Map::from_iter([("folder", bytes(env::current_dir()?)), ("command", Value::List(command.collect()))]))
+}
+
+async fn listen(given: &Given) -> Result<Health, parts::Error> {
+    let deadline = Instant::now() + PORT_TIMEOUT;
+    loop {
+        match Health::listen(|name| given.text(&name.replace('-', "_")).map(str::to_owned)).await {
+            Err(parts::Error::Listen { error, .. })
+                if error.kind() == ErrorKind::AddrInUse && Instant::now() < deadline =>
+            {
+                sleep(PORT_TIMEOUT / 50).await;
+            }
+            outcome => return outcome,
+        }
+    }
+}

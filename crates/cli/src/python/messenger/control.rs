@@ -1,0 +1,59 @@
+//! Remote control commands that the main process answers.
+
+use std::sync::Arc;
+
+use celeriac_protocol::{Map, Value};
+use celeriac_python::host::{HostError, MainProcess};
+use celeriac_python::report::Report;
+use celeriac_worker::control::{Arguments, CommandError, call_builtin};
+use celeriac_worker::{Consumer, Worker};
+
+/// Adds the commands that the app itself has registered, and those of Celery that need its Python objects.
+pub fn add_commands(mut worker: Worker, report: &Report, main: &Arc<MainProcess>) -> Worker {
+    let reporter = main.clone();
+    worker = worker.control_command("report", move |_: Arc<Consumer>, _: Arguments| {
+        let reporter = reporter.clone();
+        async move { reporter.control("report", &Map::new()).await.map(with_version).map_err(failed) }
+    });
+    if report.uses_celery_pool() {
+        worker = in_both(worker, "time_limit", main);
+    }
+    let own = report.controls.iter().flat_map(|(name, command)| std::iter::once(name).chain(&command.alias));
+    let restart = report.worker.pool_restarts.then_some("pool_restart");
+    own.map(String::as_str).chain(restart).fold(worker, |worker, name| in_main_process(worker, name, main))
+}
+
+fn in_main_process(worker: Worker, name: &str, main: &Arc<MainProcess>) -> Worker {
+    let (main, method) = (main.clone(), name.to_owned());
+    worker.control_command(name, move |_: Arc<Consumer>, arguments: Arguments| {
+        let (main, method) = (main.clone(), method.clone());
+        async move { main.control(&method, &arguments.rest()).await.map_err(failed) }
+    })
+}
+
+/// A command that changes what both processes know. The messenger answers it.
+fn in_both(worker: Worker, name: &'static str, main: &Arc<MainProcess>) -> Worker {
+    let main = main.clone();
+    worker.control_command(name, move |consumer: Arc<Consumer>, arguments: Arguments| {
+        let (main, arguments) = (main.clone(), arguments.rest());
+        async move {
+            let answer = call_builtin(&consumer, name, arguments.clone()).await?;
+            main.control(name, &arguments).await.map(|_| answer).map_err(failed)
+        }
+    })
+}
+
+fn failed(error: HostError) -> CommandError {
+    CommandError::Other { kind: "RuntimeError", text: error.to_string() }
+}
+
+/// Adds the version of celeriac to Celery's report.
+fn with_version(mut report: Value) -> Value {
+    if let Value::Map(reply) = &mut report
+        && let Some(text) = reply.get("ok").and_then(Value::as_str)
+    {
+        let own = format!("software -> celeriac:{} ", env!("CARGO_PKG_VERSION"));
+        reply.insert("ok", text.replacen("software -> ", &own, 1));
+    }
+    report
+}

@@ -1,0 +1,109 @@
+//! Combines the command line with the app's settings, before the worker starts.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use anyhow::anyhow;
+use celeriac::GossipMode;
+use celeriac::cli::parts::{self, Format, Level};
+use celeriac_python::host::MainProcess;
+use celeriac_python::pool::Kind;
+use celeriac_python::report::Report;
+use celeriac_worker::{Autoscale, Settings};
+
+use super::log::relay;
+use crate::python::error::Stop;
+use crate::python::parse::Given;
+
+/// The configuration of a worker.
+pub struct Setup {
+    /// The settings of the worker.
+    pub settings: Settings,
+    /// The file for the process id.
+    pub pidfile: Option<PathBuf>,
+    /// Celery's own statedb. The main process reads it at the start, and the worker writes its revoked tasks
+    /// there at the end. The statedb of celeriac is a file beside it.
+    pub celery_statedb: Option<String>,
+    logfile: Option<String>,
+}
+
+impl Setup {
+    /// Combines the command line with the report of the app.
+    ///
+    /// # Errors
+    /// When the app needs something that is not supported, or a setting is invalid.
+    pub fn new(given: &Given, report: &Report) -> Result<Self, Stop> {
+        if !report.unsupported.is_empty() {
+            for what in &report.unsupported {
+                eprintln!("celeriac: this does not run here: {what}");
+            }
+            if !given.flag("ignore_unsupported") {
+                return Err(Stop::Other(anyhow!(
+                    "run the app with `celery worker`, or leave it out by --ignore-unsupported"
+                )));
+            }
+        }
+        let gossip_mode = given.text("gossip").and_then(GossipMode::from_name).unwrap_or_default();
+        let mut settings = report.settings(&report.features(gossip_mode)).map_err(anyhow::Error::from)?;
+        parts::revokes(&mut settings)?;
+        parts::heartbeat(&settings)?;
+        if let Some((max, min)) = autoscale(report) {
+            settings.concurrency = min;
+            settings.autoscale = Some(Autoscale { max, min, keepalive: parts::autoscale_keepalive()? });
+        }
+        let file = |name: Option<&str>| {
+            let expanded = name.map(|name| parts::file_name(name, &settings.hostname));
+            expanded.transpose().map_err(Stop::Usage)
+        };
+        let celery_statedb = file(report.worker.statedb.as_deref())?;
+        let pidfile = file(report.worker.pidfile.as_deref())?.map(PathBuf::from);
+        let logfile = file(report.worker.logfile.as_deref())?;
+        settings.statedb = celery_statedb.as_ref().map(|path| PathBuf::from(format!("{path}.celeriac")));
+        Ok(Setup { settings, pidfile, celery_statedb, logfile })
+    }
+
+    /// Starts the log as the app has configured it: by the app's own logging, or in Celery's format.
+    pub fn start_log(&self, report: &Report, main: &Arc<MainProcess>) -> Result<(), Stop> {
+        let format = report.text("worker_log_format").map(Format::parse).unwrap_or_default();
+        // Like Celery, colours are used on terminals only, even if the app asks for them.
+        let plain = report.is_colourless();
+        let level = Level::from_number(report.worker.loglevel);
+        let log = parts::open_log(level, format, self.logfile.clone(), plain.then_some(false))?;
+        let installed = match report.worker.log_through_app.map(Level::from_number) {
+            Some(level) => tracing::subscriber::set_global_default(relay(level, main.clone(), log)),
+            None => tracing::subscriber::set_global_default(log.lines()),
+        };
+        Ok(installed.map_err(anyhow::Error::from)?)
+    }
+}
+
+/// The pool of the app; `None` for a class of its own.
+pub fn pool_kind(report: &Report) -> Option<Kind> {
+    Kind::from_name(&report.worker.pool)
+}
+
+/// The bounds of autoscaling, larger first. The pool solo has none.
+fn autoscale(report: &Report) -> Option<(usize, usize)> {
+    report.worker.autoscale.filter(|(max, _)| *max > 0 && pool_kind(report) != Some(Kind::Solo))
+}
+
+/// A log line for each thing that the app has configured and this worker ignores.
+pub fn notes(report: &Report) -> Vec<String> {
+    let mut notes = report.read.unsupported.clone();
+    // Both brokers may ignore the same option.
+    notes.extend(
+        report.write.unsupported.iter().filter(|note| !report.read.unsupported.contains(note)).cloned(),
+    );
+    let (facts, kind) = (&report.worker, pool_kind(report));
+    if facts.autoscale.is_some() && autoscale(report).is_none() {
+        notes.push("--autoscale: the pool solo runs one task at a time".to_owned());
+    }
+    if kind == Some(Kind::Threads) && (facts.time_limit.is_some() || facts.soft_time_limit.is_some()) {
+        notes.push("The pool threads has no time limits, as in Celery: nobody can end a thread".to_owned());
+    }
+    if report.uses_celery_pool() && report.has("celeriac_max_deliveries") {
+        notes
+            .push("celeriac_max_deliveries has no effect: the app's own classes settle its tasks".to_owned());
+    }
+    notes
+}

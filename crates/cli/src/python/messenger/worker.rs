@@ -1,0 +1,194 @@
+//! Builds the worker of a Python app and runs it (`celery/apps/worker.py`). It starts in this order:
+//!
+//! 1. [`Setup`] combines the app's [`Report`] with the command line.
+//! 2. The process changes to the user of `--uid`, and creates the pidfile.
+//! 3. The log starts, then the handling of signals.
+//! 4. The [`Worker`] connects and runs until it is ended. `shutdown.rs` has what follows its last task.
+
+use std::pin::pin;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use anyhow::{Context, anyhow};
+use celeriac::cli::parts::{self, Console, Health, Pidfile, ShutdownProgress};
+use celeriac_broker::{PublisherConnection, Transport};
+use celeriac_protocol::Value;
+use celeriac_python::bootsteps::Bootsteps;
+use celeriac_python::celery_pool::CeleryPool;
+use celeriac_python::control::AppCodec;
+use celeriac_python::host::{Events, MainProcess};
+use celeriac_python::pool::{Pool, PoolSettings};
+use celeriac_python::report::Report;
+use celeriac_python::signals::Signals as AppSignals;
+use celeriac_results::DisabledStore;
+use celeriac_worker::{Producer, Revokes, Settings, Shutdown, Worker};
+
+use super::setup::{Setup, notes, pool_kind};
+use super::signals::{OwnSignals, Signals};
+use super::user::become_user;
+use super::{control, failover, shutdown};
+use crate::python::detach;
+use crate::python::error::Stop;
+use crate::python::parse::Given;
+
+/// How long the messenger outlives the main process at most, to settle the messages that it holds.
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// An app whose main process has set up its worker.
+pub struct App {
+    pub main: Arc<MainProcess>,
+    pub events: Events,
+    pub report: Value,
+}
+
+/// Runs the worker to its end.
+pub async fn run(
+    app: App,
+    given: &Given,
+    mut health: Health,
+    own: OwnSignals,
+) -> Result<ShutdownProgress, Stop> {
+    let App { main, events, report } = app;
+    let report = Report::read(&{ report }).map_err(anyhow::Error::from)?;
+    let setup = Setup::new(given, &report)?;
+    become_user(&report.worker.identity)?;
+    let pidfile = setup.pidfile.as_deref().map(Pidfile::acquire).transpose()?;
+    setup.start_log(&report, &main)?;
+    health.announce(&setup.settings.hostname)?;
+    announce(given, &report)?;
+    let transport = failover::transport(&report.read).map_err(anyhow::Error::from)?;
+    if report.purges() {
+        purge(&*transport, &setup.settings).await?;
+    }
+    let soft_timeout = report.seconds("worker_soft_shutdown_timeout").ok().flatten().unwrap_or_default();
+    let producer = Arc::new(producer(&report)?);
+    // Python stores the results.
+    let worker =
+        Worker::new(transport, Arc::new(DisabledStore), producer.clone(), report.registry(), setup.settings);
+    let (worker, revokes) = with_pool(worker, &report, &main, events)?;
+    let facts = &report.worker;
+    let codec = Arc::new(AppCodec::new(main.clone(), facts.accept.clone()));
+    let app_signals = AppSignals::follow(&report.signals, main.clone(), &facts.hostname, &facts.accept);
+    let worker =
+        control::add_commands(worker, &report, &main).control_codec(codec).observer(app_signals.clone());
+    health.include(main.clone());
+    let (worker, steps) =
+        Bootsteps::attach(health.attach(worker), &report, &main, given.flag("ignore_unsupported"));
+    let handle = worker.shutdown_handle();
+    let signals = Signals::attach(&main, handle.clone(), worker.counters());
+
+    let mut work = pin!(async {
+        let ended = tokio::join!(worker.run(), shutdown::quiet_app(&main, &handle)).0;
+        producer.close().await;
+        ended
+    });
+    let mut has_worker_ended = false;
+    let life = async {
+        let ended = work.as_mut().await;
+        has_worker_ended = true;
+        let ended = ended.inspect_err(|error| parts::log_failure(error));
+        shutdown::notify_app(&app_signals, &ended, &handle).await;
+        if let Some((statedb, revokes)) = setup.celery_statedb.as_deref().zip(revokes.get()) {
+            shutdown::save_revokes(&main, statedb, revokes).await;
+        }
+        ended.is_ok()
+    };
+    let is_proper = tokio::select! {
+        biased;
+        () = signals.until_forced(own, &main) => false,
+        () = main.ended() => {
+            // Another worker may start at once. It finds the port free and the pidfile stale, as after Celery's death.
+            drop(health);
+            std::mem::forget(pidfile);
+            parts::log_failure(&"the main process has ended");
+            handle.request(Shutdown::Warm);
+            if !has_worker_ended {
+                let _ = tokio::time::timeout(SETTLE_TIMEOUT, work).await;
+            }
+            false
+        }
+        never = shutdown::kill_if_hung(&main, &handle, soft_timeout) => match never {},
+        is_proper = life => is_proper,
+    };
+    let mut progress = signals.progress();
+    if !is_proper {
+        progress.fail();
+    }
+    progress.code = steps.exit_code().unwrap_or(progress.code);
+    Ok(progress)
+}
+
+/// Ends the command that waits for a detached worker, and shows the banner and the warnings of the start.
+fn announce(given: &Given, report: &Report) -> Result<(), Stop> {
+    if given.flag("detach") {
+        detach::started().context("cannot leave the terminal")?;
+    }
+    if !report.banner.is_empty() {
+        Console::new(true, false).say(&report.banner);
+    }
+    for note in notes(report) {
+        tracing::warn!("{note}");
+    }
+    Ok(())
+}
+
+/// Gives a worker the app's pool. Also returns where its revoked tasks are, once it runs.
+fn with_pool(
+    worker: Worker,
+    report: &Report,
+    main: &Arc<MainProcess>,
+    events: Events,
+) -> Result<(Worker, Arc<OnceLock<Arc<Revokes>>>), Stop> {
+    let revokes = Arc::new(OnceLock::new());
+    let (main, known_revokes) = (main.clone(), revokes.clone());
+    let start: Box<dyn FnOnce(_) -> _ + Send> = if report.uses_celery_pool() {
+        let report = report.clone();
+        Box::new(move |context| CeleryPool::start(main, &report, context))
+    } else {
+        let settings = pool_settings(report)?;
+        Box::new(move |context| Pool::start(main, events, settings, context))
+    };
+    let worker = worker.revoked(report.worker.revoked.clone()).executor(move |context| {
+        let _ = known_revokes.set(context.revokes.clone()); // this closure is called once
+        start(context)
+    });
+    Ok((worker, revokes))
+}
+
+fn pool_settings(report: &Report) -> Result<PoolSettings, Stop> {
+    let alive = report.seconds("worker_proc_alive_timeout").map_err(anyhow::Error::from)?;
+    let kind = pool_kind(report);
+    Ok(PoolSettings {
+        kind: kind.ok_or_else(|| Stop::Other(anyhow!("there is no pool {}", report.worker.pool)))?,
+        proc_alive_timeout: alive.unwrap_or(Duration::from_secs(4)),
+        max_tasks_per_child: report.worker.max_tasks_per_child,
+        stocks: report.worker.prefetch_is_open && report.flag("worker_disable_prefetch") != Some(true),
+        reads_json: report.worker.json_is_kombus,
+        floats: report.floats.clone(),
+        spares_running: report.is_celery_5_7(),
+    })
+}
+
+/// What sends the worker's own messages.
+fn producer(report: &Report) -> anyhow::Result<Producer> {
+    let publisher = Arc::new(PublisherConnection::new(failover::transport(&report.write)?));
+    let producer = Producer::new(publisher, report.producer_settings()?);
+    let of_app = report.text("celeriac_control_url").filter(|url| !url.is_empty());
+    Ok(match parts::control_url().as_deref().or(of_app) {
+        Some(url) => producer.control_broker(celeriac::connect::control_transport(url)?),
+        None => producer,
+    })
+}
+
+/// Deletes the waiting messages of the worker's queues (`--purge`).
+async fn purge(transport: &dyn Transport, settings: &Settings) -> Result<(), Stop> {
+    let connection = transport.connect().await.map_err(parts::Error::from)?;
+    let erased = parts::purge(&*connection, settings.consumed()).await;
+    connection.close().await;
+    let erased = erased.map_err(parts::Error::from)?;
+    if erased > 0 {
+        let messages = parts::plural(erased, "message");
+        Console::new(true, false).say(&format!("purge: Erased {erased} {messages} from the queue.\n"));
+    }
+    Ok(())
+}

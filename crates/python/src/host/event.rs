@@ -1,0 +1,31 @@
+//! The ends of the main process and of its children.
+
+use tokio::sync::mpsc;
+
+/// Which processes have ended, in order.
+#[derive(Debug)]
+pub struct Events(pub(super) mpsc::UnboundedReceiver<Event>);
+
+impl Events {
+    /// The next event; `None` after [`Event::Gone`].
+    pub async fn next(&mut self) -> Option<Event> {
+        self.0.recv().await
+    }
+}
+
+/// A process has ended. Exit codes are those of Python's `os.waitstatus_to_exitcode`: a signal is negative.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Event {
+    /// A child. Sent once for each child, unless the main process ends first.
+    Exited {
+        /// Its process id.
+        pid: i32,
+        /// Its exit code.
+        status: i32,
+    },
+    /// The main process. Everything that it had forked has ended, too. This is the last event.
+    Gone {
+        /// Its exit code if this process has started it, otherwise that of `SIGKILL`.
+        status: i32,
+    },
+}

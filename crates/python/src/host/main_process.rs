@@ -1,0 +1,356 @@
+//! The main process: the Python process that has imported the app. It forks the children or runs the tasks itself, and does
+//! what only Python can do.
+//!
+//! | file | job |
+//! |---|---|
+//! | `link` | queues requests, and matches answers with them |
+//! | `driver` | writes and reads the link, and notices the end of the process |
+//! | `messages` | the form of each request |
+//! | `calls` | answers what the main process asks |
+
+mod calls;
+mod driver;
+mod link;
+mod messages;
+
+use std::fs::File;
+use std::io::PipeWriter;
+use std::os::fd::AsFd;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+
+use async_trait::async_trait;
+use celeriac_protocol::{EncodedBody, Map, Value};
+use celeriac_worker::ChildProcesses;
+use rustix::process::Signal;
+use tokio::net::UnixStream;
+use tokio::sync::{mpsc, watch};
+
+pub use self::calls::CallHandler;
+use self::calls::Handlers;
+use self::driver::Driver;
+use self::link::{Link, Pending};
+pub use self::messages::{About, Action, Lost};
+use super::call::Call;
+use super::child::{Child, PendingChild};
+use super::error::HostError;
+use super::event::Events;
+use super::marshal::Writer;
+use super::message::unexpected;
+use super::process::{Owned, Process};
+use super::stream::{Receiver, Sender};
+
+/// A handle of the main process. When the last one is dropped, the process is killed with its children.
+///
+/// The process handles requests in order. It may take any time for one, as Celery's main process does: a receiver is slow,
+/// or the pool `solo` runs a task. All requests fail with [`HostError::Gone`] once it has ended.
+#[derive(Clone)]
+pub struct MainProcess(Arc<Shared>);
+
+/// A main process that has reported its app.
+pub(super) struct Connection {
+    pub process: Process,
+    /// Set if this process has started it.
+    pub child: Option<Owned>,
+    pub sender: Sender,
+    pub receiver: Receiver,
+    pub calls: UnixStream,
+    /// The kernel kills the main process when this is closed (`python/celeriac/messenger/link.py`).
+    pub lifeline: PipeWriter,
+}
+
+/// What the pool tells the health checks.
+pub(crate) trait PoolView: Send + Sync {
+    /// The children that can take jobs, with their names.
+    fn children(&self) -> Vec<(String, Arc<Child>)>;
+
+    /// The processes that can run tasks.
+    fn pids(&self) -> Vec<u32> {
+        self.children().iter().map(|(_, child)| child.pid().unsigned_abs()).collect()
+    }
+
+    /// Whether tasks may keep the main process from answering.
+    fn occupies_main_process(&self) -> bool;
+}
+
+struct Shared {
+    link: Arc<Link>,
+    process: Arc<Process>,
+    handlers: Arc<Handlers>,
+    has_ended: watch::Receiver<bool>,
+    pool_name: String,
+    pool: OnceLock<Box<dyn PoolView>>,
+    is_starting: AtomicBool,
+    has_task_receivers: AtomicBool,
+    keeps_unknown_tasks: AtomicBool,
+    _lifeline: PipeWriter,
+}
+
+impl MainProcess {
+    pub(super) fn connected(connection: Connection, report: &Value) -> (Self, Events) {
+        let Connection { process, child, sender, receiver, calls, lifeline } = connection;
+        let (link, process) = (Arc::new(Link::new(sender)), Arc::new(process));
+        let handlers = Arc::<Handlers>::default();
+        let (reporter, events) = mpsc::unbounded_channel();
+        let (ends, has_ended) = watch::channel(false);
+        let calls = tokio::spawn(calls::serve(calls, handlers.clone()));
+        let driver = Driver::new(link.clone(), process.clone(), receiver, reporter);
+        tokio::spawn(async move {
+            driver.run(child, calls).await;
+            ends.send_replace(true);
+        });
+        let pool = ["worker", "pool"].into_iter().try_fold(report, |value, key| value.as_map()?.get(key));
+        let shared = Shared {
+            link,
+            process,
+            handlers,
+            has_ended,
+            pool_name: pool.and_then(Value::as_str).unwrap_or_default().to_owned(),
+            pool: OnceLock::new(),
+            is_starting: false.into(),
+            has_task_receivers: false.into(),
+            keeps_unknown_tasks: false.into(),
+            _lifeline: lifeline,
+        };
+        (MainProcess(Arc::new(shared)), Events(events))
+    }
+
+    /// Its process id.
+    pub fn pid(&self) -> u32 {
+        self.0.process.pid.unsigned_abs()
+    }
+
+    /// Forks a child; `index` is its slot, from 0. It can take jobs after it has sent [`Message::Up`](super::Message::Up).
+    /// In a pool that runs tasks in the main process, the child is that process.
+    ///
+    /// # Errors
+    /// [`HostError::Gone`]; [`HostError::Io`] or [`HostError::Refused`] when there are no descriptors or processes left.
+    pub async fn fork(&self, index: u32) -> Result<Child, HostError> {
+        self.fork_noting(index, None).await
+    }
+
+    /// Forks a child that notes in a file which early-acknowledged tasks it begins.
+    ///
+    /// # Errors
+    /// As [`fork`](Self::fork).
+    pub async fn fork_noting(&self, index: u32, notes: Option<Arc<File>>) -> Result<Child, HostError> {
+        let pending = PendingChild::new()?;
+        let fds = pending.descriptors().into_iter().chain(notes.as_deref().map(File::as_fd));
+        let fds = fds.map(|fd| fd.try_clone_to_owned()).collect::<Result<_, _>>()?;
+        let (pid, pidfd) = self.0.link.fork(index, fds)?.await.map_err(|_| HostError::Gone)??;
+        Ok(pending.forked(index, pid, pidfd, pid == self.0.process.pid))
+    }
+
+    /// The children of the pool that can take jobs, with their names.
+    pub fn children(&self) -> Vec<(String, Arc<Child>)> {
+        self.0.pool.get().map(|pool| pool.children()).unwrap_or_default()
+    }
+
+    /// Returns when it has done everything that it was asked before.
+    ///
+    /// # Errors
+    /// [`HostError::Gone`].
+    pub async fn ping(&self) -> Result<(), HostError> {
+        self.barrier().await
+    }
+
+    /// The same as [`ping`](Self::ping).
+    ///
+    /// # Errors
+    /// [`HostError::Gone`].
+    pub async fn settled(&self) -> Result<(), HostError> {
+        self.barrier().await
+    }
+
+    /// Sends one of the app's signals. Waits while too many requests are queued, but not until the receivers have run.
+    ///
+    /// # Errors
+    /// [`HostError::Gone`]; [`HostError::Marshal`] when it is too large.
+    pub async fn signal(
+        &self,
+        name: &str,
+        arguments: &Map,
+        about: Option<About<'_>>,
+    ) -> Result<(), HostError> {
+        self.0.link.room().await;
+        self.0.link.post(messages::signal(name, arguments, about))
+    }
+
+    /// Passes a record to the app's logging. `level` is Python's number, `data` is that of Celery's own record, and
+    /// `created` is in seconds since 1970.
+    ///
+    /// # Errors
+    /// As [`signal`](Self::signal).
+    pub async fn log(
+        &self,
+        level: u8,
+        logger: &str,
+        text: &str,
+        data: &Map,
+        created: f64,
+    ) -> Result<(), HostError> {
+        self.0.link.room().await;
+        self.0.link.post(messages::log(level, logger, text, data, created))
+    }
+
+    /// Does what Celery's worker does for a task that its child could not finish. Returns what is left to do, in order.
+    ///
+    /// # Errors
+    /// [`HostError::Refused`] when it failed; [`HostError::Gone`], after which nobody knows whether it was done.
+    pub async fn lost(&self, call: &Call<'_>, why: Lost<'_>) -> Result<Vec<Action>, HostError> {
+        let actions = self.ask(|seq| messages::lost(seq, call, why)).await?;
+        messages::actions(&actions).ok_or_else(|| unexpected(&actions))
+    }
+
+    /// Runs a remote control command and returns its reply.
+    ///
+    /// # Errors
+    /// As [`lost`](Self::lost).
+    pub async fn control(&self, name: &str, arguments: &Map) -> Result<Value, HostError> {
+        self.ask(|seq| messages::named("control", seq, name, arguments)).await
+    }
+
+    /// Decodes a control message with the app's serializers, and returns it as JSON.
+    ///
+    /// # Errors
+    /// As [`lost`](Self::lost).
+    pub async fn decode(&self, body: &EncodedBody) -> Result<EncodedBody, HostError> {
+        self.recoded(|seq| messages::decode(seq, body)).await
+    }
+
+    /// Encodes a control message, which is JSON, with the app's `task_serializer`.
+    ///
+    /// # Errors
+    /// As [`lost`](Self::lost).
+    pub async fn encode(&self, json: &EncodedBody) -> Result<EncodedBody, HostError> {
+        self.recoded(|seq| messages::encode(seq, &json.data)).await
+    }
+
+    /// Writes these revoked ids to Celery's own statedb.
+    ///
+    /// # Errors
+    /// As [`lost`](Self::lost).
+    pub async fn keep_revoked(&self, path: &str, ids: &[String]) -> Result<(), HostError> {
+        self.ask(|seq| messages::keep_revoked(seq, path, ids)).await.map(drop)
+    }
+
+    /// Ends the embedded beat, so that the app begins nothing new by itself.
+    pub async fn quiet(&self) {
+        let _ = self.0.link.post(messages::quiet()); // it may have ended
+    }
+
+    /// Ends the worker with the exit code 0. See [`exit`](Self::exit).
+    pub async fn stop(&self) {
+        self.exit(0, false).await;
+    }
+
+    /// Has it kill its children and return from `Worker.start` with this exit code, or start anew. Returns when it has
+    /// closed the link, and for a child of this process when it has exited.
+    pub async fn exit(&self, code: u8, restart: bool) {
+        let _ = self.0.link.post(messages::exit(code, restart)); // it may have ended
+        self.ended().await;
+    }
+
+    /// Sends it a signal, unless it has ended.
+    pub fn kill(&self, signal: Signal) {
+        self.0.process.signal(signal);
+    }
+
+    /// Returns when it takes no more requests, and its children have ended.
+    pub async fn ended(&self) {
+        let _ = self.0.has_ended.clone().wait_for(|has_ended| *has_ended).await;
+    }
+
+    /// Answers the calls of this name from now on. The function must not wait for the main process, which waits for it.
+    pub fn on_call(
+        &self,
+        name: &'static str,
+        answer: impl Fn(&Map) -> Result<Value, String> + Send + Sync + 'static,
+    ) {
+        self.0.handlers.add(name, Arc::new(answer));
+    }
+
+    /// Answers all other calls. Only the first handler counts.
+    pub(crate) fn set_call_handler(&self, handler: Arc<dyn CallHandler>) {
+        self.0.handlers.set_other(handler);
+    }
+
+    /// Whether [`Bootsteps`](crate::bootsteps::Bootsteps) takes it through its phases.
+    pub(crate) fn has_steps(&self) -> bool {
+        self.0.handlers.has_other()
+    }
+
+    /// Like [`ping`](Self::ping), but the request is queued before the future is polled.
+    pub(crate) fn barrier(&self) -> impl Future<Output = Result<(), HostError>> + use<> {
+        let answer = self.0.link.request(messages::ping);
+        async { answer.await.map(drop) }
+    }
+
+    /// Queues a phase of the app's bootsteps. The future gives its answer.
+    pub(crate) fn steps(&self, phase: &str, arguments: &Map) -> Pending {
+        self.0.link.request(|seq| messages::named("steps", seq, phase, arguments))
+    }
+
+    /// Queues a request to Celery's pool (`python/celeriac/pools/celery_pool.py`). The future gives its answer.
+    pub(crate) fn pool(&self, method: &str, arguments: &Map) -> Pending {
+        self.0.link.request(|seq| messages::named("pool", seq, method, arguments))
+    }
+
+    /// Hands a task over to its strategy.
+    pub(crate) fn task(&self, token: u64, call: &Call<'_>) -> Result<(), HostError> {
+        self.0.link.post(messages::task(token, call))
+    }
+
+    pub(crate) fn pool_name(&self) -> &str {
+        &self.0.pool_name
+    }
+
+    /// There is only one pool.
+    pub(crate) fn set_pool(&self, pool: impl PoolView + 'static) {
+        let _ = self.0.pool.set(Box::new(pool));
+    }
+
+    /// Set while steps start or receivers of `worker_ready` run, which may take long.
+    pub(crate) fn set_starting(&self, is_starting: bool) {
+        self.0.is_starting.store(is_starting, Ordering::Relaxed);
+    }
+
+    /// Whether a task has to wait for the receivers of `task_received`.
+    pub(crate) fn has_task_receivers(&self) -> &AtomicBool {
+        &self.0.has_task_receivers
+    }
+
+    /// Whether a part of the app is left out that may handle tasks which are not registered.
+    pub(crate) fn keeps_unknown_tasks(&self) -> &AtomicBool {
+        &self.0.keeps_unknown_tasks
+    }
+
+    async fn ask(&self, message: impl FnOnce(u64) -> Writer) -> link::Answer {
+        self.0.link.room().await;
+        self.0.link.request(message).await
+    }
+
+    async fn recoded(&self, message: impl FnOnce(u64) -> Writer) -> Result<EncodedBody, HostError> {
+        let answer = self.ask(message).await?;
+        messages::encoded(&answer).ok_or_else(|| unexpected(&answer))
+    }
+}
+
+#[async_trait]
+impl ChildProcesses for MainProcess {
+    fn started(&self) -> Vec<u32> {
+        self.0.pool.get().map(|pool| pool.pids()).unwrap_or_default()
+    }
+
+    async fn ping(&self) -> bool {
+        let is_busy = self.0.is_starting.load(Ordering::Relaxed)
+            || self.0.pool.get().is_some_and(|pool| pool.occupies_main_process());
+        is_busy || self.barrier().await.is_ok()
+    }
+}
+
+impl std::fmt::Debug for MainProcess {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("MainProcess").field("pid", &self.pid()).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,77 @@
+//! The second socket of the main process, on which it calls this process (`python/celeriac/messenger/calls.py`).
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+
+use async_trait::async_trait;
+use celeriac_protocol::{Map, Value};
+use tokio::net::UnixStream;
+
+use crate::host::error::HostError;
+use crate::host::marshal::Writer;
+use crate::host::message::{parts, unexpected};
+use crate::host::stream::split;
+
+type Function = Arc<dyn Fn(&Map) -> Result<Value, String> + Send + Sync>;
+
+/// Answers calls. It must not wait for the main process, which waits for the answer.
+#[async_trait]
+pub trait CallHandler: Send + Sync {
+    /// Returns the answer, or the text of the exception that the caller gets.
+    async fn call(&self, method: &str, arguments: &Map) -> Result<Value, String>;
+}
+
+/// Who answers which call.
+#[derive(Default)]
+pub struct Handlers {
+    by_name: Mutex<HashMap<&'static str, Function>>,
+    other: OnceLock<Arc<dyn CallHandler>>,
+}
+
+impl Handlers {
+    pub fn add(&self, name: &'static str, function: Function) {
+        self.by_name.lock().unwrap_or_else(PoisonError::into_inner).insert(name, function);
+    }
+
+    pub fn set_other(&self, handler: Arc<dyn CallHandler>) {
+        let _ = self.other.set(handler);
+    }
+
+    pub fn has_other(&self) -> bool {
+        self.other.get().is_some()
+    }
+
+    async fn call(&self, method: &str, arguments: &Map) -> Result<Value, String> {
+        let function = self.by_name.lock().unwrap_or_else(PoisonError::into_inner).get(method).cloned();
+        match (function, self.other.get()) {
+            (Some(function), _) => function(arguments),
+            (None, Some(handler)) => handler.call(method, arguments).await,
+            (None, None) => Err("the worker does not run".to_owned()),
+        }
+    }
+}
+
+/// Answers calls in order until the socket ends.
+pub async fn serve(stream: UnixStream, handlers: Arc<Handlers>) {
+    let (sender, mut receiver) = split(stream);
+    loop {
+        let answer = match receiver.receive().await {
+            Ok(message) => match parts(&message) {
+                Some((method, [Value::Map(arguments)])) => handlers.call(method, arguments).await,
+                _ => Err(unexpected(&message).to_string()),
+            },
+            Err(HostError::Marshal(error)) => Err(error.to_string()),
+            Err(_) => return,
+        };
+        let Ok(message) = encode(answer).or_else(|error| encode(Err(error.to_string()))) else { return };
+        if sender.send(&message, &[]).await.is_err() {
+            return;
+        }
+    }
+}
+
+fn encode(answer: Result<Value, String>) -> Result<Vec<u8>, HostError> {
+    let mut writer = Writer::new();
+    writer.tuple(2).bool(answer.is_ok()).value(&answer.unwrap_or_else(Value::from));
+    Ok(writer.finish()?)
+}

@@ -1,0 +1,174 @@
+//! The requests to the main process that are not written or not answered yet.
+//!
+//! A request is written at once if the socket has room. It therefore arrives before any job that a child is sent later.
+
+use std::collections::{HashMap, VecDeque};
+use std::io;
+use std::os::fd::{AsFd, OwnedFd};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use celeriac_protocol::Value;
+use tokio::sync::{Notify, oneshot, watch};
+
+use super::messages;
+use crate::host::error::HostError;
+use crate::host::marshal::Writer;
+use crate::host::stream::{Sender, framed};
+
+/// Senders wait while this many bytes are not written. That is about 10,000 log lines.
+const BACKLOG: usize = 4 << 20;
+
+pub type Answer = Result<Value, HostError>;
+/// The id and the pidfd of a new child.
+pub type Forked = Result<(i32, OwnedFd), HostError>;
+
+pub struct Link {
+    sender: Sender,
+    state: Mutex<State>,
+    has_backlog: Notify,
+    is_full: watch::Sender<bool>,
+}
+
+#[derive(Default)]
+struct State {
+    outbox: VecDeque<Outgoing>,
+    queued_bytes: usize,
+    last_seq: u64,
+    open: HashMap<u64, oneshot::Sender<Answer>>,
+    forks: VecDeque<oneshot::Sender<Forked>>,
+    is_closed: bool,
+}
+
+struct Outgoing {
+    bytes: Vec<u8>,
+    written: usize,
+    fds: Vec<OwnedFd>,
+}
+
+impl Link {
+    pub fn new(sender: Sender) -> Self {
+        Link {
+            sender,
+            state: Mutex::default(),
+            has_backlog: Notify::new(),
+            is_full: watch::Sender::new(false),
+        }
+    }
+
+    /// Queues a message that has no answer.
+    pub fn post(&self, message: Writer) -> Result<(), HostError> {
+        self.push(&mut self.lock(), message, Vec::new())
+    }
+
+    /// Queues a request with the next number. The future gives its answer.
+    pub fn request<M: FnOnce(u64) -> Writer>(&self, message: M) -> Pending {
+        let (reply, answer) = oneshot::channel();
+        let mut state = self.lock();
+        state.last_seq += 1;
+        let seq = state.last_seq;
+        match self.push(&mut state, message(seq), Vec::new()) {
+            Ok(()) => drop(state.open.insert(seq, reply)),
+            Err(error) => drop(reply.send(Err(error))),
+        }
+        Pending(answer)
+    }
+
+    /// Queues the request for a child with these descriptors.
+    pub fn fork(&self, index: u32, fds: Vec<OwnedFd>) -> Result<oneshot::Receiver<Forked>, HostError> {
+        let (reply, forked) = oneshot::channel();
+        let mut state = self.lock();
+        self.push(&mut state, messages::fork(index), fds)?;
+        state.forks.push_back(reply);
+        Ok(forked)
+    }
+
+    /// Waits while the backlog is too long.
+    pub async fn room(&self) {
+        if *self.is_full.borrow() {
+            let _ = self.is_full.subscribe().wait_for(|is_full| !is_full).await; // `self` is the sender
+        }
+    }
+
+    pub fn answered(&self, seq: u64, answer: Answer) {
+        if let Some(reply) = self.lock().open.remove(&seq) {
+            let _ = reply.send(answer); // nobody may wait any more
+        }
+    }
+
+    /// The main process has answered the oldest request for a child.
+    pub fn forked(&self, forked: Forked) {
+        if let Some(reply) = self.lock().forks.pop_front() {
+            let _ = reply.send(forked);
+        }
+    }
+
+    /// Writes the backlog whenever the socket has room. Returns only if that fails.
+    pub async fn write_backlog(&self) -> io::Error {
+        loop {
+            self.has_backlog.notified().await;
+            if let Err(error) = self.sender.when_writable(|| self.write(&mut self.lock())).await {
+                return error;
+            }
+        }
+    }
+
+    /// Fails all requests, now and from now on.
+    pub fn close(&self) {
+        *self.lock() = State { is_closed: true, ..State::default() };
+        self.is_full.send_replace(false);
+    }
+
+    fn push(&self, state: &mut State, message: Writer, fds: Vec<OwnedFd>) -> Result<(), HostError> {
+        if state.is_closed {
+            return Err(HostError::Gone);
+        }
+        let bytes = framed(&message.finish()?)?;
+        state.queued_bytes += bytes.len();
+        state.outbox.push_back(Outgoing { bytes, written: 0, fds });
+        if state.outbox.len() > 1 {
+            self.note_backlog(state);
+        } else if self.write(state).is_err() {
+            self.has_backlog.notify_one(); // that task gets a lasting error again
+        }
+        Ok(())
+    }
+
+    /// Writes until the outbox is empty, or fails with `WouldBlock`.
+    fn write(&self, state: &mut State) -> io::Result<()> {
+        let mut outcome = Ok(());
+        while let (Some(next), Ok(())) = (state.outbox.front_mut(), &outcome) {
+            let fds: Vec<_> = next.fds.iter().map(AsFd::as_fd).collect();
+            outcome = self.sender.try_write(&next.bytes[next.written..], &fds).map(|written| {
+                next.written += written;
+                state.queued_bytes -= written;
+            });
+            if next.written == next.bytes.len() {
+                state.outbox.pop_front();
+            } else if next.written > 0 {
+                next.fds.clear();
+            }
+        }
+        self.note_backlog(state);
+        outcome
+    }
+
+    fn note_backlog(&self, state: &State) {
+        let is_full = state.queued_bytes >= BACKLOG;
+        self.is_full.send_if_modified(|was_full| std::mem::replace(was_full, is_full) != is_full);
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// The answer to a request that is queued already. Dropping it does not cancel the request.
+pub struct Pending(oneshot::Receiver<Answer>);
+
+impl Future for Pending {
+    type Output = Answer;
+
+    fn poll(mut self: std::pin::Pin<&mut Self>, cx: &mut std::task::Context<'_>) -> std::task::Poll<Answer> {
+        std::pin::Pin::new(&mut self.0).poll(cx).map(|answer| answer.unwrap_or(Err(HostError::Gone)))
+    }
+}

@@ -1,0 +1,157 @@
+//! The start of a main process: the command line of its interpreter, the start message, and its report.
+
+use std::io;
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
+use std::os::unix::net::UnixStream as StdStream;
+use std::os::unix::process::CommandExt;
+use std::path::Path;
+use std::process::Command;
+
+use celeriac_protocol::{Map, Value};
+use rustix::io::{FdFlags, fcntl_setfd};
+use rustix::process::Signal;
+use tokio::net::UnixStream;
+
+use super::error::{HostError, StartError};
+use super::event::Events;
+use super::main_process::{Connection, MainProcess};
+use super::marshal::Writer;
+use super::message::{parts, unexpected};
+use super::package::{BOOTSTRAP, package};
+use super::process::{Owned, Process};
+use super::stream::{Receiver, split};
+
+/// A main process that has set up its worker.
+#[derive(Debug)]
+pub struct Started {
+    /// The main process.
+    pub zygote: MainProcess,
+    /// Which processes have ended.
+    pub events: Events,
+    /// The app's settings, tasks and queues: `python/celeriac/report`.
+    pub report: Value,
+}
+
+/// The command that runs `python` as a main process with this end of its link. The interpreter gets the package
+/// `python/celeriac` from this program.
+///
+/// # Errors
+/// When a system call fails.
+#[expect(unsafe_code, reason = "code between fork and exec needs it")]
+pub fn python_command(python: &Path, link: OwnedFd) -> io::Result<Command> {
+    let package = package()?;
+    let mut command = Command::new(python);
+    command.args([
+        "-c",
+        BOOTSTRAP,
+        &format!("/dev/fd/{}", package.as_raw_fd()),
+        &link.as_raw_fd().to_string(),
+    ]);
+    let inherit =
+        move || [&package, &link].into_iter().try_for_each(|fd| Ok(fcntl_setfd(fd, FdFlags::empty())?));
+    // SAFETY: the closure only makes system calls, on descriptors that it owns, and does not allocate.
+    unsafe { command.pre_exec(inherit) };
+    Ok(command)
+}
+
+impl MainProcess {
+    /// Runs `python` as a child of this process. It starts the app by these `options` (`python/celeriac/options.py`), and
+    /// inherits standard output and the environment, with `variables` added.
+    ///
+    /// This takes as long as the import of the app. Cancelling it kills the interpreter.
+    ///
+    /// # Errors
+    /// [`StartError`]. No process is left.
+    pub async fn start(
+        python: &Path,
+        options: &Value,
+        variables: &[(&str, &str)],
+    ) -> Result<Started, StartError> {
+        let spawn = || {
+            let (ours, theirs) = StdStream::pair()?;
+            let child = python_command(python, theirs.into())?.envs(variables.iter().copied()).spawn()?;
+            Ok((ours, Owned(child)))
+        };
+        let (link, child) = spawn().map_err(|error| StartError::Spawn(python.to_owned(), error))?;
+        let options = options.as_map().cloned().unwrap_or_default();
+        greet(link, child.0.id(), Some(child), options).await
+    }
+
+    /// Connects to a main process that runs already and has the other end of `link`, and waits for its report.
+    ///
+    /// # Errors
+    /// [`StartError::Ended`] if it ends instead; its exit code is not known here. [`StartError::Host`].
+    pub async fn attach(link: StdStream, pid: u32, options: Map) -> Result<Started, StartError> {
+        greet(link, pid, None, options).await
+    }
+
+    /// Tells a main process to exit with this code, in place of the start message.
+    ///
+    /// # Errors
+    /// When the main process has ended.
+    pub async fn refuse(link: StdStream, code: u8) -> Result<(), HostError> {
+        let (sender, _) = split(registered(link)?);
+        let mut message = Writer::new();
+        message.tuple(2).str("exit").int(code.into());
+        Ok(sender.send(&message.finish()?, &[]).await?)
+    }
+}
+
+async fn greet(
+    link: StdStream,
+    pid: u32,
+    mut child: Option<Owned>,
+    mut options: Map,
+) -> Result<Started, StartError> {
+    let prepare = || -> io::Result<_> {
+        let process = Process::watch(pid.try_into().map_err(|_| io::ErrorKind::InvalidInput)?)?;
+        let (calls, their_calls) = StdStream::pair()?;
+        Ok((process, registered(link)?, registered(calls)?, their_calls, io::pipe()?))
+    };
+    let (process, link, calls, their_calls, (their_lifeline, lifeline)) =
+        prepare().map_err(HostError::from)?;
+    let (sender, mut receiver) = split(link);
+    options.insert("version", env!("CARGO_PKG_VERSION"));
+    options.insert("messenger", std::process::id());
+    let mut message = Writer::new();
+    message.tuple(2).str("start").map(&options);
+    let fds: [BorrowedFd<'_>; 2] = [their_calls.as_fd(), their_lifeline.as_fd()];
+    // If the interpreter has failed, its answer below says why.
+    let _ = sender.send(&message.finish().map_err(HostError::from)?, &fds).await;
+    drop((their_calls, their_lifeline));
+
+    let answer = first_message(&mut receiver, &process).await?;
+    let text = match answer.as_ref().map(|answer| (answer, parts(answer))) {
+        Some((_, Some(("ready", [report])))) => {
+            let connection = Connection { process, child, sender, receiver, calls, lifeline };
+            let (zygote, events) = MainProcess::connected(connection, report);
+            return Ok(Started { zygote, events, report: report.clone() });
+        }
+        Some((_, Some(("failed", [_, text])))) => text.as_str().unwrap_or_default().to_owned(),
+        Some((answer, _)) => return Err(unexpected(answer).into()),
+        None => String::new(),
+    };
+    // The lifeline would kill a process that still prints why it has failed. One that has closed the link has let go of
+    // it, and may wait for this process.
+    if child.is_some() || answer.is_some() {
+        process.ended().await;
+    }
+    let code = child.as_mut().map_or(-Signal::KILL.as_raw(), Owned::reap);
+    Err(StartError::Ended { code, text })
+}
+
+/// `None` if the process has ended or closed its link without a message.
+async fn first_message(receiver: &mut Receiver, process: &Process) -> Result<Option<Value>, HostError> {
+    tokio::select! {
+        answer = receiver.receive() => match answer {
+            Err(HostError::Gone) => Ok(None),
+            other => other.map(Some),
+        },
+        () = process.ended() => receiver.try_receive(),
+    }
+}
+
+fn registered(stream: StdStream) -> io::Result<UnixStream> {
+    stream.set_nonblocking(true)?;
+    UnixStream::from_std(stream)
+}

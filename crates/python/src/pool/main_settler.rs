@@ -1,0 +1,122 @@
+//! Settles requests that no child has finished. The main process stores the result, calls errbacks, chords and chains, and
+//! decides what happens to the message, by Celery's own request.
+
+use std::sync::Arc;
+
+use celeriac_protocol::{Map, Value};
+use celeriac_worker::{ExecutorContext, RequestInfo, TaskState};
+
+use super::fatal_delivery::FatalDelivery;
+use super::kind::Kind;
+use super::requests::HeldRequest;
+use super::settle;
+use super::unfinished::Unfinished;
+use crate::host::{About, Action, HostError, Lost, MainProcess};
+use crate::task_call::TaskCall;
+
+/// Settles requests with the help of the main process.
+pub struct MainSettler {
+    /// `None` for Celery's own pools.
+    kind: Option<Kind>,
+    parts: Arc<ExecutorContext>,
+    main: Arc<MainProcess>,
+}
+
+impl MainSettler {
+    pub fn new(kind: Option<Kind>, parts: Arc<ExecutorContext>, main: Arc<MainProcess>) -> Self {
+        MainSettler { kind, parts, main }
+    }
+
+    /// Settles a request in the background.
+    pub fn settle_soon(self: &Arc<Self>, held: HeldRequest, why: Unfinished) {
+        let settler = self.clone();
+        tokio::spawn(async move { settler.settle(held, why).await });
+    }
+
+    /// Settles a request.
+    pub async fn settle(&self, mut held: HeldRequest, why: Unfinished) {
+        self.count(&held.request.info, &why);
+        let (parts, request) = (&self.parts, &mut held.request);
+        // Of several tasks in one process, nobody knows which has killed it.
+        let max_deliveries =
+            parts.settings.max_deliveries.filter(|_| self.kind.is_some_and(|kind| !kind.is_shared()));
+        let fatal = FatalDelivery::of(&request.info, &why, max_deliveries);
+        let is_last = fatal.as_ref().is_some_and(|fatal| fatal.is_last);
+        let call = match TaskCall::new(&request.info, &parts.settings.hostname, &parts.settings.accept) {
+            Ok(call) => call,
+            Err(error) => {
+                tracing::error!("What became of {} is not stored: {error}", request.info.label());
+                return settle::reject(parts, request, false);
+            }
+        };
+        match self.store(&call, &why, is_last).await {
+            Ok(actions) => match fatal.filter(|fatal| fatal.is_counted(&actions)) {
+                Some(fatal) => fatal.settle(parts, request, actions).await,
+                None => settle::act(parts, request, actions),
+            },
+            Err(error) => {
+                tracing::error!("What became of {} is not stored: {error}", request.info.label());
+                // A message that Celery cannot handle would fail again. After any other error it comes again, if it can.
+                if matches!(error, HostError::Refused(_)) {
+                    settle::reject(parts, request, false);
+                } else if let Some(fatal) = fatal.filter(|_| self.kind == Some(Kind::Solo)) {
+                    // The task has killed the main process, and would kill that of the next worker.
+                    fatal.settle(parts, request, Vec::new()).await;
+                }
+            }
+        }
+    }
+
+    /// Settles requests that a cold shutdown has interrupted. Late-acknowledged messages come again by themselves, so only
+    /// monitors are told of these (`celery/worker/consumer/consumer.py`).
+    pub async fn cancelled_at_shutdown(&self, cancelled: impl IntoIterator<Item = HeldRequest>) {
+        for held in cancelled {
+            if held.request.info.policy.acks_late {
+                self.parts.events.task("task-cancelled", &held.request.info, |_| {});
+            } else {
+                self.settle(held, Unfinished::Cancelled).await;
+            }
+        }
+    }
+
+    /// Tells monitors and the app that a task was revoked which runs on and stores its own result.
+    pub fn announce_revoked(self: &Arc<Self>, info: &Arc<RequestInfo>, signal: i32) {
+        let details =
+            [("terminated", Value::from(true)), ("signum", signal.into()), ("expired", false.into())];
+        self.parts.events.task("task-revoked", info, |fields| {
+            details.iter().for_each(|(name, value)| drop(fields.insert(*name, value.clone())));
+        });
+        let arguments = Map::from_iter(details);
+        let (settler, info) = (self.clone(), info.clone());
+        tokio::spawn(async move {
+            let settings = &settler.parts.settings;
+            let Ok(call) = TaskCall::new(&info, &settings.hostname, &settings.accept) else { return };
+            let about = About::Task(&call.as_call());
+            if let Err(error) = settler.main.signal("task_revoked", &arguments, Some(about)).await {
+                tracing::error!("The app is not told that {} was revoked: {error}", info.label());
+            }
+        });
+    }
+
+    fn count(&self, info: &RequestInfo, why: &Unfinished) {
+        match why {
+            Unfinished::Lost(_)
+            | Unfinished::TimedOut(_)
+            | Unfinished::Internal(..)
+            | Unfinished::Exited(..) => info.count(TaskState::Failed, &self.parts.counters),
+            Unfinished::Refused(..) => info.count(TaskState::Rejected, &self.parts.counters),
+            // These are counted where they are decided.
+            Unfinished::Terminated(_) | Unfinished::Revoked(_) | Unfinished::Cancelled => {}
+        }
+    }
+
+    async fn store(
+        &self,
+        call: &TaskCall,
+        why: &Unfinished,
+        is_last: bool,
+    ) -> Result<Vec<Action>, HostError> {
+        let why = why.as_lost();
+        self.main.lost(&call.as_call(), if is_last { Lost::Last(&why) } else { why }).await
+    }
+}

@@ -1,0 +1,46 @@
+//! What the main process reports besides the options that Celery's worker has as attributes.
+
+use std::collections::HashSet;
+use std::time::Duration;
+
+use celeriac_protocol::Value;
+
+use super::error::ReportError;
+use super::fields::Fields;
+
+/// The part `main` of the report.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct MainOptions {
+    pub without_gossip: bool,
+    pub without_mingle: bool,
+    pub without_heartbeat: bool,
+    pub heartbeat_interval: Option<Duration>,
+    pub purge: bool,
+    pub no_color: bool,
+    /// Whether Celery's own pool, or the app's, runs the tasks.
+    pub uses_celery_pool: bool,
+    /// The tasks that have a strategy of their own.
+    pub own_strategies: HashSet<String>,
+}
+
+impl MainOptions {
+    pub(super) fn read(value: &Value) -> Result<Self, ReportError> {
+        let Some(map) = value.as_map() else { return Ok(MainOptions::default()) };
+        let options = Fields::new("conf", map);
+        let interval = options.value("heartbeat_interval").as_f64().filter(|seconds| *seconds > 0.0);
+        Ok(MainOptions {
+            without_gossip: options.truth("without_gossip"),
+            without_mingle: options.truth("without_mingle"),
+            without_heartbeat: options.truth("without_heartbeat"),
+            heartbeat_interval: if interval.is_some() {
+                options.seconds("heartbeat_interval")?
+            } else {
+                None
+            },
+            purge: options.truth("purge"),
+            no_color: options.truth("no_color"),
+            uses_celery_pool: options.truth("uses_celery_pool"),
+            own_strategies: options.texts("own_strategies").into_iter().collect(),
+        })
+    }
+}

@@ -1,0 +1,11 @@
+"""The main process. As in Celery, it imports the app, runs receivers, bootsteps and logging, and has the pool.
+
+| module | job |
+|---|---|
+| `worker` | turns Celery's worker class into this main process |
+| `loop` | runs the event loop from the report to the exit |
+| `requests` | does what the messenger asks for |
+| `process_signals` | handles `TERM`, `INT`, `QUIT`, `HUP` and `USR1` |
+| `state` | makes `celery.worker.state` show the messenger's state |
+| `recode` | translates control messages from and to the app's serializers |
+"""

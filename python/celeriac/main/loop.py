@@ -1,0 +1,96 @@
+"""The life of the main process: it reports the app, runs kombu's event loop and the messenger's requests, and ends."""
+
+from __future__ import annotations
+
+import atexit
+import os
+import sys
+from contextlib import suppress
+from typing import Any
+
+from celery import signals
+from celery.utils.log import worker_logger
+
+from .. import process
+from ..messenger import link
+from ..report import report
+from . import process_signals, state
+from .requests import Exit, Requests
+
+#: The most requests that are handled before timers, sockets and the tasks of the pool `solo` get their turn.
+BATCH = 256
+
+
+class Loop:
+    def __init__(self, worker: Any) -> None:
+        self.worker = worker
+        self.link = link.current()
+        self.requests = Requests(worker, self.link)
+
+    def run(self) -> None:
+        """Returns when the worker has ended, with its `exitcode` set. A restart does not return."""
+        try:
+            end = self.serve() if self.set_up() else Exit(self.worker.exitcode)
+        finally:
+            self.worker.runner.close()
+            self.requests.processes.kill_all()
+            state.detach()
+            self.link.end()
+            process_signals.restore()
+        self.worker.exitcode = end.code
+        self.worker.on_close()
+        if end.restart or self.worker.runner.has_abandoned_tasks():
+            self.leave(end)
+
+    def set_up(self) -> bool:
+        """Does what Celery does before its steps start, and reports the app. Returns whether that succeeded."""
+        worker = self.worker
+        # The messenger writes the pidfile.
+        pidfile, worker.pidfile = worker.pidfile, None
+        try:
+            worker.on_start()
+            worker.pidfile = pidfile
+            worker.runner.start(self.requests.processes)
+            worker.consumer.update_strategies()
+            process_signals.install(worker)
+            self.link.send(("ready", report(worker, worker.report_notes)))
+        except Exception as error:
+            worker_logger.critical("Unrecoverable error: %r", error, exc_info=True)
+            link.report_failure(1, repr(error))
+            worker.exitcode = 1
+            signals.worker_shutdown.send(sender=worker)
+            return False
+        if self.link.options.get("detach"):
+            process.leave_terminal()
+        process.show_stacks_when_asked()
+        return True
+
+    def serve(self) -> Exit:
+        phases, runner = self.requests.phases, self.worker.runner
+        self.worker.hub.add_reader(self.link.fileno(), lambda: None)
+        try:
+            while True:
+                phases.turn()
+                for _ in range(BATCH):
+                    if not self.link.has_message():
+                        break
+                    if end := self.requests.handle_next():
+                        return end
+                with phases.guarded():
+                    runner.run_waiting()
+        finally:
+            self.worker.hub.remove(self.link.fileno())
+
+    def leave(self, end: Exit) -> None:
+        """Replaces or ends this process. The interpreter itself would wait for threads that still run tasks."""
+        atexit._run_exitfuncs()
+        for stream in (sys.__stdout__, sys.__stderr__):
+            with suppress(AttributeError, OSError, ValueError):
+                stream.flush()  # type: ignore[union-attr]
+        if not end.restart:
+            os._exit(end.code)
+        if restart := self.link.options.get("restart"):
+            os.chdir(restart["folder"])
+            os.execve(restart["command"][0], restart["command"], self.link.environment)
+        # `sys.argv` lacks the interpreter's options and `-m`; Python 3.9 has nothing better.
+        os.execv(sys.executable, [sys.executable, *getattr(sys, "orig_argv", ["", *sys.argv])[1:]])

@@ -1,0 +1,79 @@
+"""The signals of the main process. The messenger decides what each one means (`crates/celeriac/src/cli/signals.rs`)."""
+
+from __future__ import annotations
+
+import faulthandler
+import os
+import signal
+import sys
+from contextlib import suppress
+from functools import partial
+from typing import Any
+
+from celery import platforms, signals
+from celery.utils.log import in_sighandler
+from celery.worker import state
+
+from .. import messenger
+from ..messenger import calls
+
+#: The handlers that the program had before.
+_previous: dict[str, Any] = {}
+#: The signals that have come before the messenger takes calls.
+_early: list[str] = []
+
+
+def install(worker: Any) -> None:
+    """Does nothing outside of the main thread, as in Celery."""
+    # On a terminal, closing the window must end the worker, and not restart it in the background.
+    names = ("SIGTERM", "SIGINT", "SIGQUIT", "SIGUSR1") + (() if worker._isatty else ("SIGHUP",))
+    for name in names:
+        _previous[name] = platforms.signals[name]
+        platforms.signals[name] = partial(handle, worker, os.getpid(), name)
+    with suppress(AttributeError, OSError, RuntimeError, ValueError):  # there is no standard error
+        # This shows the stacks even while C code runs.
+        faulthandler.register(signal.SIGUSR1, file=sys.__stderr__, chain=True)  # type: ignore[arg-type]
+    sys.modules["celery.apps.worker"].install_rdb_handler()
+
+
+def restore() -> None:
+    """A further `TERM` stays without effect, so that it cannot interrupt the app's exit handlers."""
+    faulthandler.unregister(signal.SIGUSR1)
+    _previous.pop("SIGTERM", None)
+    for name, handler in _previous.items():
+        platforms.signals[name] = signal.SIG_DFL if handler is None else handler
+    _previous.clear()
+    _early.clear()
+
+
+def handle(worker: Any, main_pid: int, name: str, *_: Any) -> None:
+    if os.getpid() == main_pid:
+        calls.outside_of_calls(partial(forward, worker, name))
+    elif name == "SIGINT":  # in a process that a task has forked
+        raise KeyboardInterrupt
+    else:
+        signal.signal(getattr(signal, name), signal.SIG_DFL)
+        os.kill(os.getpid(), getattr(signal, name))
+
+
+def forward_early(worker: Any) -> None:
+    while _early:
+        forward(worker, _early.pop(0))
+
+
+def forward(worker: Any, name: str) -> None:
+    """Receivers run in the handler, as in Celery, so a task of the pool `solo` sees their effect."""
+    if not messenger.is_connected():
+        _early.append(name)
+        return
+    try:
+        effect = messenger.call("signal", name=name)
+    except (calls.CallError, OSError, RuntimeError):  # the worker has ended, or a Rust program has the signals
+        return
+    if effect.get("exit_now"):
+        os._exit(1)
+    if "how" in effect:
+        setattr(state, "should_terminate" if effect["how"] == "Cold" else "should_stop", effect["exitcode"])
+        worker.is_shutting_down = True
+        with in_sighandler():
+            signals.worker_shutting_down.send(sender=worker.hostname, sig=name, **effect)

@@ -1,0 +1,173 @@
+"""Does what the messenger asks for, one request after the other. The methods `on_*` are the kinds of requests."""
+
+from __future__ import annotations
+
+import logging
+import os
+from typing import Any, NamedTuple
+
+from celery import signals
+from celery.utils.collections import AttributeDict
+from celery.utils.log import worker_logger
+from celery.worker.control import Panel
+from kombu.utils import json
+
+from .. import beat, logs, lost, messenger, statedb
+from ..messenger import calls
+from ..messenger.link import Link
+from ..plain import plain
+from ..pools.processes import Processes
+from ..report.worker import listened
+from ..steps.phases import Phases
+from . import process_signals, recode, state
+
+#: These have no number and get no answer.
+NOTIFICATIONS = ("log", "signal", "quiet", "task")
+
+
+class Exit(NamedTuple):
+    """How the main process ends."""
+
+    code: int
+    restart: bool = False
+
+
+class Requests:
+    def __init__(self, worker: Any, link: Link) -> None:
+        self.worker = worker
+        self.link = link
+        self.phases = Phases(worker)
+        self.processes = Processes(worker.hub)
+        self.signals = listened(self.worker)
+        self.is_relaying = False
+        self.is_running_builtin = False
+
+    def handle_next(self) -> Exit | None:
+        message = self.link.receive()
+        if message is None:
+            worker_logger.critical("Unrecoverable error: the process celeriac has ended")
+            return Exit(1)
+        (kind, *arguments), fds = message
+        if kind == "exit":
+            return Exit(*arguments)
+        if kind == "fork":
+            self.fork(*arguments, fds)
+        elif kind in NOTIFICATIONS:
+            with self.phases.guarded():
+                getattr(self, "on_" + kind)(*arguments)
+        else:
+            self.answer(kind, *arguments)
+        return None
+
+    def answer(self, kind: str, seq: int, *arguments: Any) -> None:
+        answer: tuple[bool, Any] = False, "the app has ended the worker"
+        with self.phases.guarded():
+            try:
+                answer = True, getattr(self, "on_" + kind)(*arguments)
+            except Exception as error:
+                answer = False, repr(error)
+            state.send_stamps()
+        self.link.send(("answer", seq, *answer))
+
+    def fork(self, index: int, fds: list[int]) -> None:
+        """Starts a child; a pool that runs tasks in this process takes the child's socket instead."""
+        outcome: int | str = "the app has ended the worker"
+        with self.phases.guarded():
+            try:
+                outcome = self.worker.runner.add_child(index, fds)
+            except OSError as error:
+                outcome = str(error)
+        self.link.send(("forked", index, outcome))
+        if isinstance(outcome, int) and outcome != os.getpid():
+            self.processes.watch(outcome, lambda pid, status: self.link.send(("exited", pid, status)))
+
+    def on_ping(self) -> None:
+        """Its answer shows that all earlier requests are done."""
+
+    def on_steps(self, phase: str, arguments: dict[str, Any]) -> Any:
+        if phase == "start":
+            self.start()
+        answer = self.phases.enter(phase, arguments)
+        # Steps and receivers of `worker_ready` connect further receivers.
+        if (names := listened(self.worker)) != self.signals:
+            self.signals = names
+            messenger.call("signals", names=names)
+        return plain(answer)
+
+    def start(self) -> None:
+        """The messenger takes calls from now on."""
+        calls.connect(self.link.calls)
+        # Before the report, these would count as logging of the app's own.
+        for name in ("celery.worker.control", "celery.worker.strategy"):
+            logging.getLogger(name).addFilter(self.is_news)
+        state.attach()
+        process_signals.forward_early(self.worker)
+        if self.worker.options.get("beat"):
+            self.worker.beat = beat.Beat(self.worker, self.processes)
+            self.worker.beat.start()
+
+    def on_quiet(self) -> None:
+        """The worker begins to shut down."""
+        self.worker.runner.quiet()
+        if self.worker.beat:
+            self.worker.beat.stop()
+
+    def on_signal(self, name: str, arguments: dict[str, Any]) -> None:
+        """Celery's dispatcher logs the exceptions of receivers."""
+        try:
+            sender, arguments = lost.signalled(self.worker, name, arguments)
+        except Exception as error:  # the task fails for the same reason
+            worker_logger.debug("No %s for a message that cannot be decoded: %r", name, error)
+            return
+        getattr(signals, name).send(sender=sender, **arguments)
+        state.send_stamps()
+
+    def on_task(self, *task: Any) -> None:
+        self.worker.runner.receive(*task)
+
+    def on_pool(self, method: str, arguments: dict[str, Any]) -> None:
+        getattr(self.worker.runner, "on_" + method)(**arguments)
+
+    def on_lost(self, *arguments: Any) -> Any:
+        try:
+            return lost.settle(self.worker, *arguments)
+        except Exception as error:
+            worker_logger.critical("Cannot settle a task: %r", error, exc_info=True)
+            raise
+
+    def on_control(self, name: str, arguments: dict[str, Any]) -> Any:
+        worker = self.worker
+        panel = AttributeDict(app=worker.app, hostname=worker.hostname, consumer=worker.consumer, tset=set)
+        try:
+            self.is_running_builtin = Panel.data[name].__module__.startswith("celery.")
+            # As it would be on the wire, where JSON has more types than the link.
+            return plain(json.json.loads(json.dumps(Panel.data[name](panel, **arguments))))
+        except Exception as error:
+            worker_logger.error("Control command error: %r", error, exc_info=True)
+            raise
+        finally:
+            self.is_running_builtin = False
+
+    def on_decode(self, *message: Any) -> Any:
+        return recode.decoded(self.worker.app, *message)
+
+    def on_encode(self, message: bytes) -> Any:
+        return recode.encoded(self.worker.app, message)
+
+    def on_revoked(self, path: str, ids: list[str]) -> None:
+        statedb.keep(path, ids)
+
+    def on_log(self, level: int, logger: str, text: str, data: dict[str, Any], created: float) -> None:
+        target = logging.getLogger(logger)
+        if not target.isEnabledFor(level):
+            return
+        self.is_relaying = True
+        try:
+            target.handle(logs.record(target, level, text, data, created, os.getpid()))
+        finally:
+            self.is_relaying = False
+
+    def is_news(self, record: logging.LogRecord) -> bool:
+        """Celery's commands and its default strategy log lines that the messenger has logged already."""
+        is_repeated = self.is_running_builtin or record.funcName == "task_message_handler"
+        return self.is_relaying or record.levelno > logging.INFO or not is_repeated

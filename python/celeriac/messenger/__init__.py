@@ -1,0 +1,12 @@
+"""The messenger is the Rust process that talks to the broker. This package has the main process's end of its sockets.
+
+| module | job |
+|---|---|
+| `link` | starts or adopts the messenger, and receives its requests |
+| `calls` | asks the messenger, from any thread |
+| `program` | finds the command `celeriac` |
+"""
+
+from .calls import call, is_connected
+
+__all__ = ["call", "is_connected"]

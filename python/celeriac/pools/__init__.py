@@ -1,0 +1,10 @@
+"""The runners: what runs the tasks of each pool. `choice.py` picks one, `runner.py` has their interface.
+
+| module | pools | tasks run in |
+|---|---|---|
+| `prefork` | prefork, spawn | children of the main process (`child.py`) |
+| `solo` | solo | the main thread |
+| `threads`, `coroutines` | threads, asyncio | other threads of the main process |
+| `green` | gevent, eventlet | greenlets of the main process |
+| `celery_pool` | the app's own; any, if a task has its own `Request` or `Strategy` | Celery's pool class |
+"""

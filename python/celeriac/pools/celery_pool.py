@@ -1,0 +1,244 @@
+"""Runs tasks with Celery's own strategy, request and pool classes, or with those that the app puts in their place.
+
+The messenger (`crates/python/src/celery_pool.rs`) keeps countdowns, rate limits and the prefetched tasks. It hands a task
+over when a slot is free, or at once if the task has its own strategy. The calls of this module settle the message.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
+from typing import Any
+
+from celery.exceptions import Ignore, InvalidTaskError, Reject, Retry
+from celery.utils.log import get_logger
+from celery.worker import components, state
+from kombu.exceptions import ContentDisallowed, DecodeError
+
+from .. import answers, lost, messenger
+from .processes import Processes
+from .runner import Runner
+
+logger = get_logger("celery.worker.consumer.consumer")
+
+
+class CeleryPool(Runner):
+    uses_celery_pool = True
+
+    def __init__(self, worker: Any, name: str) -> None:
+        super().__init__(worker, name)
+        if worker.pool_cls.is_green:
+            from .green.libraries import share_event_loop
+
+            share_event_loop(worker.hub, "eventlet" if "eventlet" in str(worker.pool_cls.__mro__) else "gevent")
+        self.pool = components.Pool(worker, autoscale=worker.autoscale).create(worker)
+        self.strategies: dict[str, Callable[..., Any]] = {}
+        #: The requests that have not finished, by their tokens.
+        self.requests: dict[int, Any] = {}
+        self.is_running = False
+
+    def shape(self) -> tuple[int, int]:
+        return 1, self.pool.limit or self.worker.concurrency
+
+    def start(self, processes: Processes) -> None:
+        self.pool.start()
+        self.is_running = True
+        self.pool.register_with_event_loop(self.worker.hub)
+
+    def update_tasks(self) -> None:
+        consumer = StrategyConsumer(self.worker.consumer, self.execute)
+        self.strategies = {name: task.start_strategy(self.app, consumer) for name, task in self.app.tasks.items()}
+        super().update_tasks()
+
+    def receive(self, token: int, name: str, *call: Any) -> None:
+        """Passes a message to its strategy (`celery/worker/consumer/consumer.py`, `create_task_handler`)."""
+        delivery = Delivery(token)
+        try:
+            message = Message(self.app, delivery, *call)
+            self.strategies[name](message, None, delivery.ack, delivery.reject, set())
+        except (ContentDisallowed, DecodeError, InvalidTaskError, ValueError) as error:
+            logger.error("Received invalid task message: %s", error, exc_info=True)
+            delivery.reject()
+
+    def execute(self, request: Any) -> None:
+        """`consumer.on_task_request`: gives a request to the pool, and follows it."""
+        if isinstance(request.message, Message):
+            token = request.message.actions.token
+            self.requests[token] = request
+            request.message.actions.on_dropped = partial(self.requests.pop, token, None)
+            self.follow(request, request.message.actions)
+        self.worker.process_task(request)
+
+    def follow(self, request: Any, delivery: Delivery) -> None:
+        """Wraps the callbacks that the pool gets. The app's own methods run within."""
+        on_accepted = request.on_accepted
+
+        def accepted(pid: int, time_accepted: float) -> Any:
+            delivery.start(pid)
+            return on_accepted(pid, time_accepted)
+
+        def ending(method: Callable[..., Any], outcome: Callable[..., str | None]) -> Callable[..., Any]:
+            def end(*args: Any, **kwargs: Any) -> Any:
+                try:
+                    return method(*args, **kwargs)
+                finally:
+                    if found := outcome(*args, **kwargs):
+                        delivery.finish("revoked" if request._already_revoked else found)
+
+            return end
+
+        request.on_accepted = accepted
+        request.on_success = ending(request.on_success, outcome_of_return)
+        request.on_failure = ending(request.on_failure, outcome_of_error)
+        request.on_timeout = ending(request.on_timeout, lambda soft, timeout: None if soft else "failed")
+
+    def on_terminate(self, token: int, signal: int) -> None:
+        """A task that its strategy still holds is not known here."""
+        if request := self.requests.get(token):
+            try:
+                request.terminate(self.pool, signal)
+            except NotImplementedError:
+                logger.warning("%s runs on: its pool cannot terminate a task", request.humaninfo())
+
+    def on_cancel_late(self) -> None:
+        for request in list(self.requests.values()):
+            if request.task.acks_late:
+                with suppress(NotImplementedError):
+                    request.cancel(self.pool)
+
+    def on_resize(self, change: int) -> None:
+        """A pool without these methods has its size, but the messenger still limits how many tasks it gets."""
+        for part in (self.pool, self.worker.semaphore):
+            if method := getattr(part, "grow" if change > 0 else "shrink", None):
+                with suppress(ValueError):  # billiard shrinks only by idle processes
+                    method(abs(change))
+
+    def on_stop(self, cold: bool) -> None:
+        """Waits for calls that a strategy has made by itself. A cold shutdown cancels the running tasks instead."""
+        self.quiet()
+        self.is_running = False
+        if not (cold or state.should_terminate):
+            self.pool.close()
+            self.pool.stop()
+            return
+        state.should_terminate = True  # Celery's request then stores no failure
+        for request in list(self.requests.values()):
+            # The message of a late task goes back to its queue, whatever its request makes of the termination.
+            request.message.actions.is_abandoned = request.task.acks_late
+            if request.time_start and not request.task.acks_late:
+                request._announce_cancelled()
+        self.pool.terminate()
+
+    def quiet(self) -> None:
+        if self.worker.semaphore is not None:
+            self.worker.semaphore.clear()
+
+    def close(self) -> None:
+        if self.is_running:
+            self.pool.terminate()
+
+    def has_abandoned_tasks(self) -> bool:
+        return any(request.worker_pid == os.getpid() for request in self.requests.values())
+
+
+class Delivery:
+    """The messenger's side of one message. Any thread may use it."""
+
+    def __init__(self, token: int) -> None:
+        self.token = token
+        self.has_started = self.is_abandoned = False
+        self.on_dropped: Callable[[], Any] = lambda: None
+
+    def start(self, pid: int) -> None:
+        self.has_started = True
+        # The green pools give the id of a greenlet.
+        self.call("task_started", pid=pid if pid < 2**22 else os.getpid())
+
+    def ack(self, *_: Any) -> None:
+        self.settle("task_ack")
+
+    def reject(self, logger: Any = None, errors: Any = (), requeue: bool = False) -> None:
+        self.settle("task_reject", requeue=requeue)
+
+    def settle(self, method: str, **arguments: Any) -> None:
+        self.call(method, **arguments)
+        if not self.has_started:
+            self.on_dropped()
+
+    def finish(self, outcome: str) -> None:
+        self.on_dropped()
+        self.call("task_finished", outcome=outcome)
+
+    def call(self, method: str, **arguments: Any) -> None:
+        if messenger.is_connected() and not self.is_abandoned:
+            messenger.call(method, token=self.token, **arguments)
+
+
+class Message(lost.Delivered):
+    """A message that a strategy may settle by itself."""
+
+    def reject(self, requeue: bool = False) -> None:
+        self.actions.reject(requeue=requeue)
+
+    def requeue(self) -> None:
+        self.reject(requeue=True)
+
+
+class StrategyConsumer:
+    """The consumer as strategies see it: the messenger has waited for countdowns and rate limits already."""
+
+    disable_rate_limits = True
+    _limit_task = _limit_post_eta = None
+
+    def __init__(self, consumer: Any, execute: Callable[[Any], None]) -> None:
+        self.consumer = consumer
+        self.on_task_request = execute
+        self.qos = FixedQoS(consumer.qos.value)
+        self.event_dispatcher = TaskEvents(consumer.event_dispatcher)
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self.consumer, name)
+
+    def apply_eta_task(self, request: Any) -> None:
+        state.task_reserved(request)
+        self.on_task_request(request)
+
+
+class FixedQoS:
+    """The messenger keeps tasks with a countdown out of the prefetch count by itself."""
+
+    def __init__(self, value: int) -> None:
+        self.value = value
+
+    def increment_eventually(self, n: int = 1) -> int:
+        return self.value
+
+    decrement_eventually = increment_eventually
+
+
+class TaskEvents:
+    """The messenger has sent `task-received`."""
+
+    enabled = True
+
+    def __init__(self, dispatcher: Any) -> None:
+        self.dispatcher = dispatcher
+
+    def send(self, type: str, **fields: Any) -> None:
+        if type != "task-received" and messenger.is_connected():
+            self.dispatcher.send(type, **fields)
+
+
+def outcome_of_return(returned: Any, **_: Any) -> str:
+    """Celery's pools of one process pass the exception itself if it is no `Exception`."""
+    if not isinstance(returned, tuple):
+        return "failed"
+    has_failed, value, _runtime = returned
+    return outcome_of_error(value) if has_failed else "succeeded"
+
+
+def outcome_of_error(exc_info: Any, *_: Any, **__: Any) -> str:
+    error = answers.exception(exc_info)
+    return "retried" if isinstance(error, Retry) else "rejected" if isinstance(error, (Ignore, Reject)) else "failed"

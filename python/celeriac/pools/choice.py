@@ -1,0 +1,39 @@
+"""Chooses the runner of a worker, and imports only that one."""
+
+from __future__ import annotations
+
+import sys
+import warnings
+from importlib import import_module
+from typing import Any
+
+from .runner import Runner, needs_celery_pool
+
+#: The pools that have a runner of their own, by their class: name, module and class of the runner.
+RUNNERS = {
+    "celery.concurrency.prefork:TaskPool": ("prefork", "prefork", "Prefork"),
+    "celery.concurrency.solo:TaskPool": ("solo", "solo", "Solo"),
+    "celery.concurrency.thread:TaskPool": ("threads", "threads", "Threads"),
+    "celery.concurrency.gevent:TaskPool": ("gevent", "green.pool", "Greenlets"),
+    "celery.concurrency.eventlet:TaskPool": ("eventlet", "green.pool", "Greenlets"),
+    "celeriac.pools.classes:Asyncio": ("asyncio", "coroutines", "Coroutines"),
+    "celeriac.pools.classes:Spawn": ("spawn", "prefork", "Spawn"),
+}
+CUSTOM = "custom", "celery_pool", "CeleryPool"
+
+
+def create_runner(worker: Any) -> Runner:
+    conf, cls = worker.app.conf, worker.pool_cls
+    name, module, runner = RUNNERS.get(f"{cls.__module__}:{cls.__qualname__}", CUSTOM)
+    if conf.worker_pool in ("gevent", "eventlet"):
+        from celery.worker.components import W_POOL_SETTING
+
+        warnings.warn(UserWarning(W_POOL_SETTING), stacklevel=1)
+    if special := next(filter(needs_celery_pool, worker.app.tasks.values()), None):
+        if name in ("asyncio", "spawn"):
+            sys.exit(f"Error: the pool {name} cannot run {special.name}, which has its own Request or Strategy")
+        _, module, runner = CUSTOM
+    elif name == "prefork" and getattr(worker, "pool_start_method", conf.get("worker_pool_start_method")) == "spawn":
+        name, runner = "spawn", "Spawn"
+    created: Runner = getattr(import_module(f"{__package__}.{module}"), runner)(worker, name)
+    return created

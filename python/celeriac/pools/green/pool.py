@@ -1,0 +1,88 @@
+"""The pools gevent and eventlet: each task runs in a greenlet of the main process."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import greenlet
+from billiard.exceptions import SoftTimeLimitExceeded
+from celery.exceptions import Ignore
+
+from ... import wire
+from ..processes import Processes
+from ..threads import Threads
+from . import backends, libraries
+from .job import GreenJob, Phase, track_body
+
+#: The messenger limits the concurrency. A full pool would keep this process from reading the next interrupt.
+UNLIMITED = 2**30
+
+
+class Greenlets(Threads):
+    """A greenlet of its own reads the jobs. An interrupt is an exception in the greenlet of a job, where it waits."""
+
+    def __init__(self, worker: Any, name: str) -> None:
+        super().__init__(worker, name)
+        self.library = libraries.LIBRARIES[name]()
+        libraries.share_event_loop(worker.hub, name)
+        self.waiting: set[int] = set()
+        self.running: dict[int, GreenJob] = {}
+        self.by_greenlet: dict[Any, GreenJob] = {}
+        self.prepared: set[str] = set()
+
+    def start(self, processes: Processes) -> None:
+        backends.cache_plugins()
+        backends.share_redis_connections(self.app, lambda: greenlet.getcurrent() in self.by_greenlet)
+        self.greenlets = self.worker.pool_cls(UNLIMITED, app=self.app)
+        self.greenlets.start()
+
+    def update_tasks(self) -> None:
+        for name, task in self.app.tasks.items():
+            if name not in self.prepared:
+                self.prepared.add(name)
+                track_body(task, lambda: self.by_greenlet.get(greenlet.getcurrent()))
+        super().update_tasks()
+
+    def take_jobs(self, packets: wire.Packets, page: int) -> None:
+        wire.close(page)
+        self.library.spawn(self.read_jobs)
+
+    def receive(self) -> Any:
+        # The messenger may take a packet back after it has woken this greenlet.
+        while True:
+            self.library.wait_readable(self.packets.socket.fileno())
+            try:
+                return self.packets.receive(wait=False)
+            except BlockingIOError:
+                pass
+
+    def submit(self, job: tuple[Any, ...]) -> None:
+        self.waiting.add(job[0])
+        self.greenlets.apply_async(self.run, job, callback=lambda _: None)
+
+    def run(self, *job: Any) -> None:
+        token, task_name = job[:2]
+        if token not in self.waiting:
+            self.packets.send(("left", (token,)))
+            return
+        self.waiting.remove(token)
+        current = greenlet.getcurrent()
+        self.running[token] = self.by_greenlet[current] = GreenJob(task_name, current)
+        packets = self.trace(job)
+        self.running.pop(token).phase = Phase.ENDED
+        del self.by_greenlet[current]
+        self.send(packets)
+
+    def call(self, job: tuple[Any, ...]) -> Any:
+        try:
+            return super().call(job)
+        except greenlet.GreenletExit:
+            raise Ignore() from None  # the messenger knows the reason, and has it stored
+
+    def cancel(self, tokens: tuple[int, ...], kind: str, argument: Any) -> None:
+        """Interrupts jobs. `GreenletExit` is no `Exception`, so neither the task nor its automatic retries catch it."""
+        self.waiting.difference_update(tokens)
+        error = SoftTimeLimitExceeded if kind == "soft" else greenlet.GreenletExit
+        for token in tokens:
+            if job := self.running.get(token):
+                self.library.call_in_hub(job.revoke if kind == "revoke" else job.exceed_limit, error())

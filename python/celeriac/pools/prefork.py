@@ -1,0 +1,65 @@
+"""The pools prefork and spawn: each child is a process, which gets its jobs from the messenger (`child.py`)."""
+
+from __future__ import annotations
+
+import gc
+import os
+import signal
+from contextlib import suppress
+from typing import Any
+
+from billiard.context import ForkProcess
+from celery import signals
+
+from .. import child, process, spawn, wire
+from ..messenger import link
+from .processes import Processes
+from .runner import Runner
+
+
+class Prefork(Runner):
+    def shape(self) -> tuple[int, int]:
+        return self.worker.concurrency, 1
+
+    def start(self, processes: Processes) -> None:
+        self.processes = processes
+        gc.freeze()  # keeps the collector from writing to pages that the children share
+        if signal.getsignal(signal.SIGCHLD) is signal.SIG_IGN:
+            with suppress(ValueError):  # outside of the main thread
+                signal.signal(signal.SIGCHLD, signal.SIG_DFL)  # or nobody would know how a child ended
+
+    def update_tasks(self) -> None:
+        """Each child builds its tracers."""
+
+    def add_child(self, index: int, fds: list[int]) -> int:
+        try:
+            signals.worker_before_create_process.send(sender=self.worker)
+            return self.create_process(index, fds)
+        finally:
+            for fd in fds:
+                wire.close(fd)
+
+    def create_process(self, index: int, fds: list[int]) -> int:
+        target = child.Worker(self.worker, fds, os.getpid())
+        pid: int = process.forked(process.pool_process(ForkProcess, target, index), self.processes.let_go)
+        return pid
+
+
+class Spawn(Prefork):
+    def __init__(self, worker: Any, name: str) -> None:
+        super().__init__(worker, name)
+        self.spawned = 0
+
+    def start(self, processes: Processes) -> None:
+        super().start(processes)
+        self.given = spawn.command_line(self.app, link.current().options)
+
+    def create_process(self, index: int, fds: list[int]) -> int:
+        self.spawned += 1
+        socket, *others = fds
+        known = spawn.known(self.worker, self.given, index, self.spawned)
+        try:
+            pid: int = process.spawned((socket, known, *others))
+            return pid
+        finally:
+            wire.close(known)

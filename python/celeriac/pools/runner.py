@@ -1,0 +1,94 @@
+"""The interface of the runners, and what those share that run tasks in the main process."""
+
+from __future__ import annotations
+
+import os
+from typing import Any
+
+from celery import signals
+from celery._state import _set_task_join_will_block
+from celery.app import trace
+from celery.app.task import Task
+from celery.utils.imports import symbol_by_name
+from celery.worker import strategy
+from celery.worker.request import Request
+
+from .. import versions, wire
+from ..notes import Notes
+from ..steps import proxies
+from .processes import Processes
+
+
+class Runner:
+    #: Whether the messenger sends tasks to the main process, for one of Celery's pool classes.
+    uses_celery_pool = False
+
+    def __init__(self, worker: Any, name: str) -> None:
+        self.worker = worker
+        self.app = worker.app
+        #: The name of the pool.
+        self.name = name
+        #: What the app sees as `worker.pool`.
+        self.pool: Any = proxies.Pool(worker)
+        _set_task_join_will_block(worker.pool_cls.task_join_will_block)
+
+    def shape(self) -> tuple[int, int]:
+        """How many processes run tasks, and how many each one runs at once."""
+        return 1, self.worker.concurrency
+
+    def start(self, processes: Processes) -> None:
+        """The worker is set up, and its steps have not started."""
+
+    def update_tasks(self) -> None:
+        """Builds the tracers, at the start and when the app has changed its tasks."""
+        for name, task in self.app.tasks.items():
+            task.__trace__ = trace.build_tracer(name, task, self.app.loader, self.worker.hostname, app=self.app)
+
+    def add_child(self, index: int, fds: list[int]) -> int:
+        """Lets a process take jobs from a child's socket, and returns its id. This owns the descriptors."""
+        raise NotImplementedError
+
+    def run_waiting(self) -> None:
+        """Runs the tasks that need the main thread."""
+
+    def quiet(self) -> None:
+        """The worker begins to shut down."""
+
+    def close(self) -> None:
+        """The worker has ended."""
+
+    def has_abandoned_tasks(self) -> bool:
+        """Whether threads still run tasks after a cold shutdown."""
+        return False
+
+
+class InMainProcess(Runner):
+    """The main process is the only child of the pool."""
+
+    packets: wire.Packets | None = None
+
+    def add_child(self, index: int, fds: list[int]) -> int:
+        socket, page, *notes = fds
+        self.packets = packets = wire.Packets(socket)
+        self.notes = Notes(self.app, *notes)
+        os.register_at_fork(after_in_child=packets.close)
+        self.take_jobs(packets, page)
+        packets.send(("up", os.getpid()))
+        return os.getpid()
+
+    def take_jobs(self, packets: wire.Packets, page: int) -> None:
+        """Arranges that jobs are read and run from now on."""
+        raise NotImplementedError
+
+    def send_process_init(self) -> None:
+        signals.worker_process_init.send(sender=self.worker.hostname if versions.IS_5_7 else None)
+
+
+def has_own_strategy(task: Any) -> bool:
+    return symbol_by_name(task.Strategy) is not strategy.default or type(task).start_strategy is not Task.start_strategy
+
+
+def needs_celery_pool(task: Any) -> bool:
+    """Whether the task's own classes take part in each call."""
+    task = task._get_current_object() if hasattr(task, "_get_current_object") else task
+    return has_own_strategy(task) or symbol_by_name(task.Request) is not Request

@@ -1,0 +1,95 @@
+"""The pool solo: the main thread runs one task at a time, between two turns of the event loop."""
+
+from __future__ import annotations
+
+import os
+import signal
+from typing import Any
+
+from billiard.einfo import ExceptionInfo
+from billiard.exceptions import SoftTimeLimitExceeded
+from celery import platforms
+from celery.app import trace
+from celery.exceptions import Ignore, Reject, WorkerShutdown, WorkerTerminate
+
+from .. import child, limits, wire
+from ..messenger import calls
+from ..notes import NOTE
+from .processes import Processes
+from .runner import InMainProcess
+
+
+class Interrupted(BaseException):
+    """Ends a task at its hard time limit, at a revoke or at a cold shutdown. Its process has to go on."""
+
+
+class Solo(InMainProcess):
+    jobs: Any = None
+    is_readable = False
+
+    def shape(self) -> tuple[int, int]:
+        return 1, 1
+
+    def start(self, processes: Processes) -> None:
+        self.send_process_init()
+
+    def take_jobs(self, packets: wire.Packets, page: int) -> None:
+        self.jobs = child.Jobs(packets, child.page_of(page), self.notes, exit_state="internal")
+        self.pid = os.getpid()
+        os.register_at_fork(after_in_child=self.jobs.disown)
+        platforms.signals["SIGURG"] = lambda *_: calls.outside_of_calls(self.interrupt)
+        self.worker.hub.add_reader(packets.socket.fileno(), setattr, self, "is_readable", True)
+
+    def run_waiting(self) -> None:
+        """Runs the jobs of one packet."""
+        if not self.is_readable:
+            return
+        self.is_readable = False
+        try:
+            self.jobs.waiting = self.jobs.received(wait=False)
+        except BlockingIOError:  # the messenger has taken the packet back
+            return
+        try:
+            while job := self.jobs.take():
+                self.run(job)
+        finally:
+            self.jobs.give_back()
+            self.jobs.flush()
+
+    def run(self, job: tuple[Any, ...]) -> None:
+        jobs, token = self.jobs, job[0]
+        try:
+            try:
+                jobs.begin(token)
+                outcome = True, trace.fast_trace_task(*job[1:NOTE])
+            finally:
+                jobs.page[limits.RUNNING] = 0  # no interrupt comes from here on
+        except Interrupted:  # the messenger knows the reason, and has it stored
+            outcome = False, info_of(Ignore())
+        except (WorkerShutdown, WorkerTerminate) as error:
+            jobs.end(token, False, info_of(Reject(error, requeue=True)))
+            raise
+        except BaseException:
+            outcome = False, ExceptionInfo()
+        if os.getpid() != self.pid:  # the task has forked, and the copy has returned
+            os._exit(0)
+        jobs.end(token, *outcome)
+
+    def interrupt(self) -> None:
+        """The page names the job, and the signal that a process of its own would get."""
+        page = self.jobs.page
+        if page[limits.RUNNING] and page[limits.RUNNING] == page[limits.SIGNALLED]:
+            page[limits.SIGNALLED] = 0
+            raise SoftTimeLimitExceeded() if page[limits.SIGNAL] == signal.SIGUSR1 else Interrupted()
+
+    def close(self) -> None:
+        if self.packets is not None:
+            self.worker.hub.remove(self.packets.socket.fileno())
+            self.packets.close()
+
+
+def info_of(error: Exception) -> Any:
+    try:
+        raise error
+    except Exception:
+        return ExceptionInfo()

@@ -1,0 +1,104 @@
+"""The pool threads: each task runs in a thread of the main process."""
+
+from __future__ import annotations
+
+import os
+from contextlib import suppress
+from queue import SimpleQueue
+from threading import Semaphore, Thread
+from time import monotonic_ns
+from typing import Any
+
+from billiard.einfo import ExceptionInfo
+from celery.app import trace
+
+from .. import answers, child, wire
+from ..notes import NOTE
+from .runner import InMainProcess
+
+Job = tuple[Any, ...]
+
+
+class Threads(InMainProcess):
+    """A thread of its own reads the jobs, so a slow receiver delays no task. Each job says when it begins.
+
+    The messenger gives no more jobs than may run at once. A thread is idle before its answer is on its way, so there
+    are never more threads than that.
+    """
+
+    packets: wire.Packets
+
+    def __init__(self, worker: Any, name: str) -> None:
+        super().__init__(worker, name)
+        self.jobs: SimpleQueue[Job | None] = SimpleQueue()
+        self.idle = Semaphore(0)
+        self.threads: list[Thread] = []
+        self.busy: set[int] = set()
+        self.pid = os.getpid()
+
+    def take_jobs(self, packets: wire.Packets, page: int) -> None:
+        wire.close(page)
+        Thread(target=self.read_jobs, name="Jobs", daemon=True).start()
+
+    def read_jobs(self) -> None:
+        while message := self.receive():
+            (kind, *arguments), fds = message
+            if kind == "run":
+                for job in child.completed(arguments[0], fds):
+                    self.submit(job)
+            elif kind == "cancel":
+                self.cancel(*arguments)
+
+    def receive(self) -> Any:
+        return self.packets.receive()
+
+    def submit(self, job: Job) -> None:
+        self.jobs.put(job)
+        if not self.idle.acquire(blocking=False):
+            # Threads that a task starts inherit `daemon`.
+            self.threads.append(Thread(target=self.work, name=f"Task-{len(self.threads) + 1}", daemon=False))
+            self.threads[-1].start()
+
+    def work(self) -> None:
+        while (job := self.jobs.get()) is not None:
+            self.busy.add(job[0])
+            packets = self.trace(job)
+            self.busy.discard(job[0])
+            self.idle.release()
+            self.send(packets)
+
+    def send(self, packets: list[bytes]) -> None:
+        with suppress(OSError):  # the worker has ended
+            for packet in packets:
+                self.packets.socket.send(packet)
+
+    def cancel(self, tokens: tuple[int, ...], kind: str, argument: Any) -> None:
+        """A thread cannot be stopped."""
+
+    def call(self, job: Job) -> Any:
+        return trace.fast_trace_task(*job[1:NOTE])
+
+    def trace(self, job: Job) -> list[bytes]:
+        """Runs a job, and returns the packets of its answer."""
+        token, since = job[0], monotonic_ns()
+        self.notes.begins(job)
+        try:
+            self.packets.send(("began", token, since))
+        except OSError:  # the worker has ended, and the message is back in its queue
+            return []
+        try:
+            returned, value = True, self.call(job)
+        except BaseException:
+            returned, value = False, ExceptionInfo()
+        if os.getpid() != self.pid:  # the task has forked, and the copy has returned
+            os._exit(0)
+        packets: list[bytes] = answers.packets([answers.answer(token, returned, value, since, 0, "internal")])
+        return packets
+
+    def close(self) -> None:
+        """The thread that reads jobs ends with the messenger."""
+        for _ in self.threads:
+            self.jobs.put(None)
+
+    def has_abandoned_tasks(self) -> bool:
+        return bool(self.busy)

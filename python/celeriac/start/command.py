@@ -1,0 +1,71 @@
+"""`celeriac worker`: finds the app, and runs Celery's own command `worker`, which converts and checks the options.
+
+Celery's group of commands is not imported, because it loads all other commands and their plugins.
+"""
+
+from __future__ import annotations
+
+import sys
+from typing import Any
+
+import click
+from celery.bin.base import CLIContext
+from celery.bin.worker import worker as command
+
+from .. import application, process
+from ..messenger import link
+
+#: Options that older versions of Celery lack. `application.of` makes settings of them.
+AS_SETTINGS = ("disable_prefetch", "pool_start_method")
+
+
+def run(given: dict[str, Any]) -> None:
+    """Runs the worker, and exits with its code. `options.py` describes `given`."""
+    try:
+        with parse(application.of(given), given) as context:
+            command.invoke(context)
+    except (application.Unusable, click.ClickException) as error:
+        error.show()
+        code = getattr(error, "exit_code", 2)
+        link.report_failure(code, str(error))
+        sys.exit(code)
+    except click.exceptions.Exit as end:
+        link.report_failure(end.exit_code, "")
+        sys.exit(end.exit_code)
+    except Exception as error:
+        link.report_failure(1, repr(error))
+        raise
+
+
+def parse(app: Any, given: dict[str, Any]) -> Any:
+    """The context of the command, with the options that the app adds."""
+    words = [word for option in command.params for word in words_of(option, given)]
+    for kind in ("worker", "preload"):
+        command.params.extend(app.user_options.get(kind, ()))
+    state = CLIContext(app, bool(given.get("no_color")), given.get("workdir"), bool(given.get("quiet")))
+    group = click.Context(click.Group(), info_name="celery", obj=state, auto_envvar_prefix="CELERY")
+    context = command.make_context("worker", [*words, *given.get("user", ())], parent=group)
+    adjust(context.params, app.conf, given)
+    return context
+
+
+def words_of(option: Any, given: dict[str, Any]) -> list[str]:
+    """An option of the start message as it would stand on Celery's command line."""
+    value = given.get(option.name)
+    if value is None or value is False or option.name in AS_SETTINGS:
+        return []
+    if option.is_flag:
+        return [option.opts[0]]
+    return [option.opts[0], ",".join(map(str, value)) if isinstance(value, (list, tuple)) else str(value)]
+
+
+def adjust(values: dict[str, Any], conf: Any, given: dict[str, Any]) -> None:
+    """Does what Celery's command would do differently, or only from version 5.4 on."""
+    for name in ("logfile", "pidfile", "uid", "gid", "umask"):
+        values[name] = values[name] or conf.get(f"worker_{name}")
+    # The command `celeriac` has detached already. It applies the umask in the foreground, too.
+    process.become(values["uid"], values["gid"], values["umask"])
+    values.update(detach=False, uid=None, gid=None)
+    # Celery's command replaces 0, and fixes the setting before receivers of `celeryd_init` can change it.
+    multiplier = given.get("prefetch_multiplier")
+    values["prefetch_multiplier"] = None if multiplier is None else int(multiplier)

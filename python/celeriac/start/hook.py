@@ -1,0 +1,81 @@
+"""Changes Celery's modules when the program imports them, or at once if it has done so."""
+
+from __future__ import annotations
+
+import os
+import sys
+from collections.abc import Callable
+from functools import partial
+from types import ModuleType
+from typing import Any
+
+#: The pools that Celery does not have.
+POOLS = {"asyncio": "celeriac.pools.classes:Asyncio", "spawn": "celeriac.pools.classes:Spawn"}
+
+
+def install() -> None:
+    if any(isinstance(finder, Finder) for finder in sys.meta_path):
+        return
+    sys.meta_path.insert(0, Finder())
+    for name, change in CHANGES.items():
+        if name in sys.modules:
+            change(sys.modules[name])
+
+
+def change_worker(module: Any) -> None:
+    from ..main import worker
+
+    sys.modules["celery.concurrency"].ALIASES.update(POOLS)
+    worker.install(module.Worker)
+
+
+def change_command(module: Any) -> None:
+    module.concurrency.ALIASES.update(POOLS)
+    module.WORKERS_POOL.choices = module.concurrency.get_available_pool_names()
+    module.detach = partial(detach, module.detach)
+
+
+def detach(original: Callable[..., Any], path: str, argv: list[str], **options: Any) -> Any:
+    """`--detach` starts `python -m celery` in the background, which would be Celery's worker."""
+    from ..messenger.program import find_program
+
+    os.environ["CELERY_WORKER_EXECUTABLE"] = options.pop("executable", None) or path
+    return original(find_program(), argv[2:], **options)
+
+
+CHANGES: dict[str, Callable[[Any], None]] = {"celery.apps.worker": change_worker, "celery.bin.worker": change_command}
+
+
+class Finder:
+    """Lets the other finders look for a module, and wraps the loader that they choose."""
+
+    def __init__(self) -> None:
+        #: Instrumentation libraries have such finders too, and ask this one in turn.
+        self.searching: set[str] = set()
+
+    def find_spec(self, name: str, path: Any = None, target: ModuleType | None = None) -> Any:
+        if name not in CHANGES or name in self.searching:
+            return None
+        from importlib.util import find_spec
+
+        self.searching.add(name)
+        try:
+            spec: Any = find_spec(name)
+        finally:
+            self.searching.remove(name)
+        if spec is not None and not isinstance(spec.loader, Loader):
+            spec.loader = Loader(spec.loader, CHANGES[name])
+        return spec
+
+
+class Loader:
+    def __init__(self, loader: Any, change: Callable[[Any], None]) -> None:
+        self.loader = loader
+        self.change = change
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self.loader, name)
+
+    def exec_module(self, module: ModuleType) -> None:
+        self.loader.exec_module(module)
+        self.change(module)

@@ -1,0 +1,44 @@
+"""The first thing that an interpreter of the command `celeriac` does. A green pool patches Python before Celery loads."""
+
+from __future__ import annotations
+
+import os
+import sys
+from collections.abc import Callable
+from functools import partial
+
+from ..messenger import link
+from ..pools.green.libraries import LIBRARIES
+from . import hook, titles
+
+
+def prepare(fd: int, *known: int) -> Callable[[], None]:
+    """Imports Celery and the package. Returns the main function of the main process, or of a spawned child."""
+    titles.setproctitle("[celeryd]")
+    if (package := link.package_descriptor()) is not None:
+        os.set_inheritable(package, False)
+    if known:
+        from .. import spawn
+
+        titles.install()
+        return partial(spawn.main, fd, *known)
+    given = link.adopt(fd).options
+    patch(given.get("pool"))
+    hook.install()
+    # Before the current folder is in the module path, where an app's `celery.py` would hide Celery.
+    import celery.apps.worker  # noqa: F401
+
+    from . import command
+
+    titles.install()
+    return partial(command.run, given)
+
+
+def patch(pool: str | None) -> None:
+    """Applies the monkey patches of a green pool (`celery/__init__.py`, `maybe_patch_concurrency`)."""
+    if pool not in LIBRARIES:
+        return
+    try:
+        LIBRARIES[pool]().patch()
+    except ModuleNotFoundError as error:
+        sys.exit(f"Error: cannot use the pool {pool} ({error}).\nInstall it: {sys.executable} -m pip install {pool}")

@@ -1,0 +1,34 @@
+"""Process titles, which `ps` shows. Celery chooses them; this module sets them where setproctitle is missing."""
+
+import sys
+from contextlib import suppress
+from pathlib import Path
+
+
+def install() -> None:
+    """Makes Celery set its titles through this module."""
+    from celery import platforms
+
+    platforms._setproctitle = sys.modules[__name__]
+
+
+def setproctitle(title: str) -> None:
+    """Sets the title. An installed setproctitle comes first: it stops working once the command line has changed."""
+    try:
+        import setproctitle as library
+    except ImportError:
+        with suppress(ImportError, OSError, ValueError):  # no ctypes, no /proc, or an unusual C library
+            overwrite_command_line(title.encode(errors="replace"))
+    else:
+        library.setproctitle(title)
+
+
+def overwrite_command_line(title: bytes) -> None:
+    """Writes over the arguments of the process, which Python has copied. A longer title is cut."""
+    import ctypes
+
+    current = Path("/proc/self/cmdline").read_bytes()
+    address = ctypes.c_void_p.in_dll(ctypes.CDLL(None), "program_invocation_name").value
+    size = len(current)
+    if address and ctypes.string_at(address, size) == current:
+        ctypes.memmove(address, title[: size - 1].ljust(size, b"\0"), size)
