@@ -29,7 +29,7 @@ HELD_START = 64
 
 
 def page_of(fd):
-    """The fields that parent and child share."""
+    """The fields that messenger and child share."""
     try:
         return memoryview(mmap.mmap(fd, PAGE)).cast("Q")
     finally:
@@ -78,7 +78,7 @@ class Jobs:
         return job
 
     def give_back(self):
-        """The jobs that wait are the parent's again: another child may run them by now."""
+        """The jobs that wait are the messenger's again: another child may run them by now."""
         left, self.waiting = self.waiting, []
         if left:
             self.page[limits.RECALLED] = 0
@@ -112,7 +112,7 @@ class Jobs:
         page[limits.BEGUN] = self.begun
 
     def copy_to_page(self) -> bool:
-        """Shows the held answers to the parent, because the next job may hang or crash. Returns whether they fit."""
+        """Shows the held answers to the messenger, because the next job may hang or crash. Returns whether they fit."""
         data = wire.dumps(("done", tuple(self.answers)))
         end = HELD_START + len(data)
         if end > PAGE:
@@ -202,4 +202,4 @@ class Worker(billiard_pool.Worker):
             if not terminated and exc is None:
                 jobs.packets.send(("bye", "limit" if exitcode == billiard_pool.EX_RECYCLE else "exit"))
         except OSError:
-            pass  # the parent has gone
+            pass  # the messenger has gone

@@ -1,6 +1,6 @@
 """Interrupts a running task, in the child: soft and hard time limits, and revokes that terminate.
 
-The parent's side, with a sequence diagram, is `crates/python/src/pool/interrupt.rs`. A task in a process of its own is
+The messenger's side, with a sequence diagram, is `crates/python/src/pool/interrupt.rs`. A task in a process of its own is
 interrupted by a signal, see `guard`. A coroutine is cancelled and ends with an exception of `CANCELLED`, see
 `pools/coroutines.py`. The pool solo raises an exception in its task, see `pools/solo.py`.
 """
@@ -12,7 +12,7 @@ from billiard.common import _shutdown_cleanup
 from billiard.exceptions import SoftTimeLimitExceeded, TimeLimitExceeded
 from celery.exceptions import Ignore
 
-#: The fields of the page that parent and child share (`docs/internals/python-host.md`).
+#: The fields of the page that messenger and child share (`docs/internals/python-host.md`).
 RUNNING, SINCE, BEGUN, SIGNALLED, RECALLED, HELD, SIGNAL = range(7)
 
 #: Signals that end a child, with the handler that billiard installs or without one.
@@ -29,7 +29,7 @@ CANCELLED = {
 def guard(page):
     """Makes this process ignore signals for a job that it does not run.
 
-    A signal goes to a process, which may run the next job by the time it arrives. So the parent writes to the page which
+    A signal goes to a process, which may run the next job by the time it arrives. So the messenger writes to the page which
     job the signal is for.
     """
 
@@ -59,7 +59,7 @@ def guard(page):
     os.register_at_fork(after_in_child=restore)
     signal.signal(signal.SIGUSR1, soft)
     for signum in TERMINATING:
-        # billiard ignores SIGTERM where REMAP_SIGTERM is set, but the parent ends jobs with it.
+        # billiard ignores SIGTERM where REMAP_SIGTERM is set, but the messenger ends jobs with it.
         handlers = {_shutdown_cleanup: terminate, signal.SIG_IGN: terminate, signal.SIG_DFL: die}
         handler = handlers.get(signal.getsignal(signum))
         if handler is not None:

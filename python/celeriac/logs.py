@@ -1,4 +1,4 @@
-"""The parent's lines in the app's own logging: whether they go there, and as which records."""
+"""The messenger's lines in the app's own logging: whether they go there, and as which records."""
 
 import logging
 from datetime import datetime
@@ -8,7 +8,7 @@ from celery import signals
 from celery.app import trace
 from celery.utils.log import ColorFormatter
 
-#: The loggers of Celery's main process that the parent's lines have (`crates/cli/src/python/log.rs`).
+#: The loggers of Celery's main process that the messenger's lines have (`crates/cli/src/python/messenger/log.rs`).
 LOGGERS = (
     "celery.apps.worker", "celery.concurrency.asynpool", "celery.worker", "celery.worker.consumer.connection",
     "celery.worker.consumer.consumer", "celery.worker.consumer.gossip", "celery.worker.consumer.mingle",
@@ -19,7 +19,7 @@ PARENTS = ("celery", "celery.apps", "celery.concurrency", "celery.worker.consume
 
 
 def level(worker):
-    """The lowest level that any of these logs; None where they log as Celery sets them up, which the parent can do."""
+    """The lowest level that any of these logs; None where they log as Celery sets them up, which the messenger can do."""
     if worker._custom_logging or signals.after_setup_logger.receivers or is_changed(worker):
         return min(logging.getLogger(name).getEffectiveLevel() for name in LOGGERS)
     return None
@@ -54,7 +54,7 @@ def has_own_way(logger):
 
 
 def record(logger, level, text, data, created, pid):
-    """A record of the parent's, with what Celery's own has: `data` is of a task that was received."""
+    """A record of the messenger's, with what Celery's own has: `data` is of a task that was received."""
     message, arguments, extra = text, (), None
     if data:
         eta = data.get("eta")

@@ -23,7 +23,7 @@ from .request import complete, headers_of
 
 
 class Actions:
-    """What Celery's code would have done to the broker: the parent does it."""
+    """What Celery's code would have done to the broker: the messenger does it."""
 
     enabled = True
 

@@ -14,7 +14,7 @@ NOTE = 7
 
 
 class Notes:
-    """A file that the parent shares with its children if it has a statedb (`crates/worker/src/acks/journal.rs`)."""
+    """A file that the messenger shares with the children if it has a statedb (`crates/worker/src/acks/journal.rs`)."""
 
     def __init__(self, app: Celery, fd: int | None = None) -> None:
         self.tasks = app.tasks

@@ -1,4 +1,4 @@
-"""The start message: the command line as the parent has parsed it.
+"""The start message: the command line as the messenger has parsed it.
 
 What was not given is absent. All names are those of Celery's own options, with underscores:
 
@@ -9,7 +9,7 @@ global             ``app``, ``broker``, ``result_backend``, ``loader``, ``config
 daemon             ``logfile``, ``pidfile``, ``uid``, ``gid``, ``umask``; ``detach``: no terminal from the start on
 worker             the other options of Celery's command `worker`, as text or as values
 ``settings``       trailing configuration arguments: ``["worker.prefetch_multiplier=1", ...]``
-``user``           what the parent did not know: options that the app itself adds, unparsed
+``user``           what the messenger did not know: options that the app itself adds, unparsed
 =================  ==============================================================================================
 """
 

@@ -1,4 +1,4 @@
-"""Python values as the plain data that the parent reads."""
+"""Python values as the plain data that the messenger reads."""
 
 from collections.abc import Mapping
 from datetime import timedelta

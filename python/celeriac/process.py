@@ -43,7 +43,7 @@ def leave_terminal():
 
 
 def identity():
-    """What the parent is to become, too."""
+    """What the messenger is to become, too."""
     umask = os.umask(0)
     os.umask(umask)
     return {"uid": os.getuid(), "gid": os.getgid(), "groups": os.getgroups(), "umask": umask}

@@ -1,6 +1,6 @@
 """What Celery keeps of a worker between two starts: it is taken over from a worker of Celery's, and left for one.
 
-The parent's own file is another one, which outlives a sudden end.
+The messenger's own file is another one, which outlives a sudden end.
 """
 
 import dbm
@@ -11,7 +11,7 @@ from celery.utils.collections import LimitedSet
 from celery.utils.nodenames import node_format
 from celery.worker import state
 
-#: By which an SQLite file of the parent's is known, and where that stands.
+#: By which an SQLite file of the messenger's is known, and where that stands.
 OURS, PLACE = b"celr", 68
 
 
@@ -38,7 +38,7 @@ def is_ours(path):
 
 
 def make_room(path):
-    """Gives such a file the name that the parent now looks for."""
+    """Gives such a file the name that the messenger now looks for."""
     new = f"{path}.celeriac"
     if os.path.exists(new):
         raise SystemExit(f"Both {path} and {new} are celeriac's: remove the one that is not to be used")

@@ -61,8 +61,8 @@ class Link:
         """Answers every call with `None`."""
         with self.sock, contextlib.suppress(OSError):
             self.sock.settimeout(None)
-            while self.receive():
-                self.send((True, None))
+            while call := self.receive():
+                self.send((call[1], True, None))
 
     def exactly(self, size):
         data = b""

@@ -13,8 +13,8 @@
 mod calls;
 mod steps;
 
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use celeriac_protocol::{Map, Value};
@@ -34,7 +34,11 @@ const INFO_TIMEOUT: Duration = Duration::from_secs(5);
 const GOSSIP_QUEUE_SIZE: usize = 10_000;
 
 /// The bootsteps of an app.
-pub struct Bootsteps(Arc<Calls>);
+pub struct Bootsteps {
+    calls: Arc<Calls>,
+    /// Receivers of `worker_shutdown` still read the state of a worker that has ended.
+    _consumer: Arc<OnceLock<Arc<Consumer>>>,
+}
 
 impl Bootsteps {
     /// Adds the app's steps to a worker, and lets the main process call that worker. Needs a runtime.
@@ -52,9 +56,10 @@ impl Bootsteps {
             weak.upgrade().inspect(|main| main.keeps_unknown_tasks().store(true, Ordering::Relaxed));
             Ok(Value::Null)
         });
+        let consumer = Arc::<OnceLock<_>>::default();
         let needs_queues = report.steps.contains("consumer") || report.signals.contains("worker_ready");
         worker = worker
-            .step(WorkerSteps::new(main.clone(), calls.clone(), ignores_unsupported))
+            .step(WorkerSteps::new(main.clone(), calls.clone(), consumer.clone(), ignores_unsupported))
             .step(ConsumerSteps::new(main.clone(), needs_queues));
         if needs_queues || report.steps.contains("worker") {
             worker = relay_gossip(worker, main.clone());
@@ -64,12 +69,12 @@ impl Bootsteps {
             let command = move |consumer: Arc<Consumer>, _: Arguments| stats(consumer, main.clone());
             worker = worker.control_command("stats", command);
         }
-        (worker, Bootsteps(calls))
+        (worker, Bootsteps { calls, _consumer: consumer })
     }
 
     /// The exit code, if a step has failed or has ended the worker with a code other than 0.
     pub fn exit_code(&self) -> Option<u8> {
-        self.0.exit_code()
+        self.calls.exit_code()
     }
 }
 

@@ -117,6 +117,9 @@ impl CeleryPool {
     fn finished(&self, state: &mut State, token: Token, arguments: &Map) {
         state.slots.remove(&token);
         let Some(held) = state.requests.remove(token) else { return };
+        if held.request.info.progress.stage() != Stage::Active {
+            return; // it goes back to its queue
+        }
         let outcome = match arguments.get("outcome").and_then(Value::as_str) {
             Some("succeeded") => TaskState::Succeeded,
             Some("retried") => TaskState::Retried,

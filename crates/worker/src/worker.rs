@@ -145,6 +145,14 @@ impl Worker {
         self
     }
 
+    /// Lets later remote control commands overtake one of the program's own that is slow. This is for commands that wait
+    /// for another process, so that they cannot delay a revoke.
+    #[must_use]
+    pub fn overtake_slow_commands(mut self) -> Self {
+        self.commands.may_overtake = true;
+        self
+    }
+
     /// Sets a codec for control messages for which Rust has no serializer.
     #[must_use]
     pub fn control_codec(mut self, codec: Arc<dyn Codec>) -> Self {

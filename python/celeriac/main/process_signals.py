@@ -36,6 +36,11 @@ def install(worker: Any) -> None:
     sys.modules["celery.apps.worker"].install_rdb_handler()
 
 
+def replaced() -> list[str]:
+    """The signals that the app has given a handler of its own."""
+    return [name for name in _previous if getattr(platforms.signals[name], "func", None) is not handle]
+
+
 def restore() -> None:
     """A further `TERM` stays without effect, so that it cannot interrupt the app's exit handlers."""
     faulthandler.unregister(signal.SIGUSR1)

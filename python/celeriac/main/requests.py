@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 import os
+from functools import partial
 from typing import Any, NamedTuple
 
 from celery import signals
@@ -38,7 +39,6 @@ class Requests:
         self.link = link
         self.phases = Phases(worker)
         self.processes = Processes(worker.hub)
-        self.signals = listened(self.worker)
         self.is_relaying = False
         self.is_running_builtin = False
 
@@ -51,7 +51,7 @@ class Requests:
         if kind == "exit":
             return Exit(*arguments)
         if kind == "fork":
-            self.fork(*arguments, fds)
+            self.fork(arguments[0], fds)
         elif kind in NOTIFICATIONS:
             with self.phases.guarded():
                 getattr(self, "on_" + kind)(*arguments)
@@ -88,10 +88,8 @@ class Requests:
         if phase == "start":
             self.start()
         answer = self.phases.enter(phase, arguments)
-        # Steps and receivers of `worker_ready` connect further receivers.
-        if (names := listened(self.worker)) != self.signals:
-            self.signals = names
-            messenger.call("signals", names=names)
+        if phase in ("start", "ready"):
+            messenger.call("app_handles", names=process_signals.replaced())
         return plain(answer)
 
     def start(self) -> None:
@@ -101,10 +99,24 @@ class Requests:
         for name in ("celery.worker.control", "celery.worker.strategy"):
             logging.getLogger(name).addFilter(self.is_news)
         state.attach()
+        self.follow_receivers()
         process_signals.forward_early(self.worker)
         if self.worker.options.get("beat"):
             self.worker.beat = beat.Beat(self.worker, self.processes)
             self.worker.beat.start()
+
+    def follow_receivers(self) -> None:
+        """Tells the messenger of receivers that the app connects from now on."""
+
+        def connect(original: Any, *args: Any, **kwargs: Any) -> Any:
+            receiver = original(*args, **kwargs)
+            if messenger.is_connected():
+                messenger.call("signals", names=listened(self.worker))
+            return receiver
+
+        for signal in (signals.heartbeat_sent, signals.task_received, signals.task_rejected):
+            signal._connect_signal = partial(connect, signal._connect_signal)
+        messenger.call("signals", names=listened(self.worker))
 
     def on_quiet(self) -> None:
         """The worker begins to shut down."""

@@ -132,8 +132,8 @@ def fetching(base: Any, fetch: Callable[[], Any]) -> Any:
         return read
 
     names = (
-        "__contains__", "__eq__", "__getitem__", "__iter__", "__len__", "__reduce__", "__repr__", "copy", "get", "items",
-        "keys", "values",
+        "__contains__", "__eq__", "__getitem__", "__iter__", "__len__", "__reduce__", "__repr__", "copy", "get",
+        "items", "keys", "values",
     )  # fmt: skip
     return type(base.__name__, (base,), {name: reader(name) for name in names if name in dir(base)})
 
@@ -143,7 +143,7 @@ def totals() -> Any:
 
 
 def install() -> None:
-    """A `dict` and a `list` cannot change their class, so they are replaced, before the app imports them if possible."""
+    """A `dict` and a `list` cannot change their class, so they are replaced, if possible before the app loads."""
     for name, fetch in (("active", active), ("reserved", reserved), ("scheduled", scheduled)):
         if (request_set := getattr(state, f"{name}_requests", None)) is not None:
             request_set.__class__, request_set.fetch = RequestSet, fetch

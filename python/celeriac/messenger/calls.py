@@ -3,56 +3,82 @@
 from __future__ import annotations
 
 import _thread
+import marshal
 from collections.abc import Callable
 from typing import Any
 
 from .. import wire
 from ..plain import plain
 
-_socket: wire.Stream | None = None
-#: Answers have no numbers, so calls take turns. A call never yields to another greenlet, and this lock is not patched.
+#: Calls take turns. A call never yields to another greenlet, and this lock is not patched.
 _lock: Any = _thread.RLock()
-#: Signal handlers that wait for the end of a call in the main thread.
-_deferred: list[Callable[[], None]] = []
+_channel: Channel | None = None
+#: Signal handlers that wait for the end of a call in their thread, with the id of that thread.
+_deferred: list[tuple[int, Callable[[], None]]] = []
+_thread_id = _thread.get_ident
 
 
 class CallError(ValueError):
     """The messenger has refused a call."""
 
 
-def connect(socket: wire.Stream) -> None:
-    global _socket
-    _socket = socket
+class Channel:
+    """A signal handler of the app may raise an exception at any point of a call. The next call skips its answer."""
+
+    def __init__(self, stream: wire.Stream) -> None:
+        self.stream = stream
+        self.number = 0
+        self.received = bytearray()
+
+    def exchange(self, method: str, arguments: Any) -> tuple[bool, Any]:
+        self.number += 1
+        self.stream.send((method, self.number, arguments))
+        while True:
+            number, is_ok, value = self.next_answer()
+            if number == self.number:
+                return is_ok, value
+
+    def next_answer(self) -> Any:
+        received = self.received
+        while len(received) < (end := 4 + int.from_bytes(received[:4], "little")):
+            size = len(received)
+            # With `map`, no Python code runs between reading the bytes and keeping them, so no handler does.
+            next(map(received.extend, map(self.stream.socket.recv, [wire.PACKET])))
+            if len(received) == size:
+                raise RuntimeError("the worker has ended")
+        answer = received[4:end]
+        del received[:end]
+        return marshal.loads(answer)
+
+
+def connect(stream: wire.Stream) -> None:
+    global _channel
+    _channel = Channel(stream)
 
 
 def disconnect() -> None:
-    global _socket, _lock
-    _socket, _lock = None, _thread.RLock()
+    global _channel, _lock
+    _channel, _lock = None, _thread.RLock()
+    _deferred.clear()
 
 
 def is_connected() -> bool:
     """Whether the worker runs, and this is its main process."""
-    return _socket is not None
+    return _channel is not None
 
 
 def call(method: str, /, **arguments: Any) -> Any:
     """Runs a remote control command or another call in the messenger, and returns its answer."""
-    socket, lock = _socket, _lock
-    if socket is None:
+    channel, lock = _channel, _lock
+    if channel is None:
         raise RuntimeError(f"{method} needs a running worker: use it in the main process, from a bootstep's start() on")
     if lock._is_owned():
         raise RuntimeError(f"{method}: a signal handler has interrupted another call to the worker")
-    message = method, plain(arguments)
-    with lock:
-        socket.send(message)
-        answer = socket.receive()
-        interrupted = _deferred[:]
-        _deferred.clear()
-    for handler in interrupted:
-        handler()
-    if answer is None:
-        raise RuntimeError(f"{method}: the worker has ended")
-    (is_ok, value), _ = answer
+    try:
+        with lock:
+            is_ok, value = channel.exchange(method, plain(arguments))
+    finally:
+        run_deferred()
     if not is_ok:
         raise CallError(f"{method}: {value}")
     return value
@@ -61,6 +87,15 @@ def call(method: str, /, **arguments: Any) -> Any:
 def outside_of_calls(handler: Callable[[], None]) -> None:
     """Runs a signal handler now, or after the call that the signal has interrupted."""
     if _lock._is_owned():
-        _deferred.append(handler)
+        _deferred.append((_thread_id(), handler))
     else:
         handler()
+
+
+def run_deferred() -> None:
+    if _deferred and _deferred[0][0] == _thread_id():
+        _, handler = _deferred.pop(0)
+        try:
+            handler()
+        finally:
+            run_deferred()

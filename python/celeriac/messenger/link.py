@@ -27,7 +27,8 @@ class Link(wire.Stream):
         super().__init__(fd)
         os.set_inheritable(fd, False)
         self.environment = dict(os.environ)
-        (kind, *arguments), fds = self.receive() or (("exit", 1), ())
+        message: Any = self.receive() or (("exit", 1), ())
+        (kind, *arguments), fds = message
         if kind == "exit":  # the messenger has printed why
             sys.exit(arguments[0])
         self.options: dict[str, Any] = arguments[0]

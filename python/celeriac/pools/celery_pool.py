@@ -1,7 +1,7 @@
 """Runs tasks with Celery's own strategy, request and pool classes, or with those that the app puts in their place.
 
-The messenger (`crates/python/src/celery_pool.rs`) keeps countdowns, rate limits and the prefetched tasks. It hands a task
-over when a slot is free, or at once if the task has its own strategy. The calls of this module settle the message.
+The messenger (`crates/python/src/celery_pool.rs`) keeps countdowns, rate limits and the prefetched tasks. It hands a
+task over when a slot is free, or at once if the task has its own strategy. The calls of this module settle the message.
 """
 
 from __future__ import annotations
@@ -58,9 +58,12 @@ class CeleryPool(Runner):
         try:
             message = Message(self.app, delivery, *call)
             self.strategies[name](message, None, delivery.ack, delivery.reject, set())
-        except (ContentDisallowed, DecodeError, InvalidTaskError, ValueError) as error:
+        except (ContentDisallowed, DecodeError, InvalidTaskError) as error:
             logger.error("Received invalid task message: %s", error, exc_info=True)
             delivery.reject()
+        except BaseException:  # this ends the worker, which must not wait for the task
+            delivery.give_up()
+            raise
 
     def execute(self, request: Any) -> None:
         """`consumer.on_task_request`: gives a request to the pool, and follows it."""
@@ -132,8 +135,14 @@ class CeleryPool(Runner):
         self.pool.terminate()
 
     def quiet(self) -> None:
-        if self.worker.semaphore is not None:
-            self.worker.semaphore.clear()
+        """Requests that wait for Celery's semaphore return to their queue."""
+        if (semaphore := self.worker.semaphore) is None:
+            return
+        waiting = [argument for _, arguments, *_ in semaphore._waiting for argument in arguments]
+        semaphore._waiting.clear()
+        for request in waiting:
+            if isinstance(getattr(request, "message", None), Message):
+                request.message.actions.give_up()
 
     def close(self) -> None:
         if self.is_running:
@@ -166,6 +175,10 @@ class Delivery:
         self.call(method, **arguments)
         if not self.has_started:
             self.on_dropped()
+
+    def give_up(self) -> None:
+        """Returns the message to its queue, unless it is acknowledged."""
+        self.finish("rejected")
 
     def finish(self, outcome: str) -> None:
         self.on_dropped()

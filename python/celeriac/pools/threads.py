@@ -11,8 +11,9 @@ from typing import Any
 
 from billiard.einfo import ExceptionInfo
 from celery.app import trace
+from celery.utils.log import worker_logger
 
-from .. import answers, child, wire
+from .. import answers, child, messenger, wire
 from ..notes import NOTE
 from .runner import InMainProcess
 
@@ -41,23 +42,36 @@ class Threads(InMainProcess):
         Thread(target=self.read_jobs, name="Jobs", daemon=True).start()
 
     def read_jobs(self) -> None:
-        while message := self.receive():
-            (kind, *arguments), fds = message
-            if kind == "run":
-                for job in child.completed(arguments[0], fds):
-                    self.submit(job)
-            elif kind == "cancel":
-                self.cancel(*arguments)
+        try:
+            while message := self.receive():
+                (kind, *arguments), fds = message
+                if kind == "run":
+                    for job in child.completed(arguments[0], fds):
+                        self.submit(job)
+                elif kind == "cancel":
+                    self.cancel(*arguments)
+        except Exception as error:  # no further task would run
+            if messenger.is_connected():
+                worker_logger.critical("Unrecoverable error: %r", error, exc_info=True)
+                messenger.call("exit", code=1, cold=True)
 
     def receive(self) -> Any:
         return self.packets.receive()
 
     def submit(self, job: Job) -> None:
         self.jobs.put(job)
-        if not self.idle.acquire(blocking=False):
-            # Threads that a task starts inherit `daemon`.
-            self.threads.append(Thread(target=self.work, name=f"Task-{len(self.threads) + 1}", daemon=False))
-            self.threads[-1].start()
+        if self.idle.acquire(blocking=False):
+            return
+        # Threads that a task starts inherit `daemon`.
+        thread = Thread(target=self.work, name=f"Task-{len(self.threads) + 1}", daemon=False)
+        try:
+            thread.start()
+        except RuntimeError as error:
+            if not self.threads:
+                raise
+            worker_logger.error("A task waits for one of %d threads: %s", len(self.threads), error)
+        else:
+            self.threads.append(thread)
 
     def work(self) -> None:
         while (job := self.jobs.get()) is not None:

@@ -81,7 +81,7 @@ def pubsub_options(conn: Connection) -> dict[str, Any]:
 
 
 def sqs_options(conn: Connection) -> dict[str, Any]:
-    """The options with what boto3 takes from the environment: the messenger does not see variables that the app sets."""
+    """The options with what boto3 takes from the environment, which the app may have changed."""
     import boto3
 
     options = dict(simple(conn.transport_options))

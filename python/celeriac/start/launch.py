@@ -1,4 +1,4 @@
-"""The first thing that an interpreter of the command `celeriac` does. A green pool patches Python before Celery loads."""
+"""The start of an interpreter of the command `celeriac`. A green pool patches Python before Celery loads."""
 
 from __future__ import annotations
 

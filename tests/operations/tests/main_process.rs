@@ -128,11 +128,11 @@ fn children_and_heartbeats_go_on_while_the_main_process_hangs() {
     let code = "
 until(lambda: len(app.control.inspect(timeout=PATIENCE, limit=1).stats()['w@h']['pool']['processes']) == 2)
 app.control.broadcast('block')
-print(next_note(), price.delay().get(PATIENCE))
+print(next_note(), price.delay().get(PATIENCE), len(app.control.ping(timeout=5, limit=1)))
 with app.connection() as connection:
     receiver = app.events.Receiver(connection, handlers={'worker-heartbeat': lambda event: print(event['pid'])})
     receiver.capture(limit=1, timeout=PATIENCE, wakeup=False)";
-    assert_eq!(run(&project, code), format!("blocked old\n{}", worker.id()), "{}", worker.log());
+    assert_eq!(run(&project, code), format!("blocked old 1\n{}", worker.id()), "{}", worker.log());
     // As systemd does. The main process gets its copy later, and that is no second signal.
     kill("-INT", &[worker.id().to_string(), messenger(&project)]);
     worker.wait_for_line("Warm shutdown", DEADLINE);
@@ -178,4 +178,30 @@ fn the_death_of_either_process_ends_the_worker_and_loses_no_task() {
         assert_eq!(run(&project, results), "['done', 'old']", "{pool} {is_main}");
         assert!(!worker.log().contains("early[early] succeeded"), "{pool} {is_main}: {}", worker.log());
     }
+}
+
+#[test]
+fn the_app_reaches_the_state_of_the_worker_from_its_start_to_its_end() {
+    let project = project();
+    let worker = project.worker(Program::Celeriac, &[&OPTIONS[..], &["-P", "solo"]].concat());
+    let code = "print(interrupt_calls.delay().get(PATIENCE)); price.apply_async(task_id='late').get(PATIENCE); print(next_note())";
+    assert_eq!(run(&project, code), "[True, False]\nlate", "{}", worker.log());
+    worker.signal(Signal::TERM);
+    assert!(worker.wait(DEADLINE).success(), "{}", worker.log());
+    let total = fs::read_to_string(project.dir.path().join("total")).unwrap();
+    assert_eq!(total, "{'proj.interrupt_calls': 1, 'proj.price': 1} 0");
+}
+
+#[test]
+fn a_signal_that_the_app_handles_itself_does_not_end_the_worker() {
+    let project = project();
+    let mut command = project.command(Program::Celeriac, &["-A", "proj", "worker", "-l", "info"]);
+    let worker = Process::start(command.args(OPTIONS).env("TAKES_TERM", "1"));
+    worker.wait_for_line(" ready.", DEADLINE);
+    kill("-TERM", &[worker.id().to_string(), messenger(&project)]);
+    assert_eq!(run(&project, "print(next_note())"), "own handler");
+    // The messenger handles its signals in order.
+    kill("-QUIT", &[messenger(&project)]);
+    assert!(worker.wait(DEADLINE).success(), "{}", worker.log());
+    assert!(!worker.log().contains("Warm shutdown"), "{}", worker.log());
 }

@@ -6,6 +6,7 @@ use crate::project::{DEADLINE, Program, Project};
 
 const APP: &str = include_str!("apps/own_classes.py");
 const WORDS: [&str; 8] = ["-A", "proj", "worker", "-l", "info", "-c", "2", "--without-mingle"];
+const WAITING: &str = "import proj; print(proj.app.connection().default_channel.client.llen('celery'))";
 
 fn start(project: &Project, program: Program, with: &str) -> Process {
     let worker = Process::start(project.command(program, &WORDS).env("WITH", with));
@@ -68,7 +69,15 @@ app.conf.worker_consumer = 'proj:Own'";
         let worker = Process::start(project.command(Program::Celeriac, &WORDS).arg("--ignore-unsupported"));
         assert_eq!(worker.wait(DEADLINE).code(), Some(1), "{}", worker.log());
         assert!(worker.log().contains("it handles messages"), "{}", worker.log());
-        let left = "import proj; print(proj.app.connection().default_channel.client.llen('celery'))";
-        assert_eq!(project.python(left), "1");
+        assert_eq!(project.python(WAITING), "1");
     }
+}
+
+#[test]
+fn an_error_in_a_request_class_ends_the_worker_and_keeps_the_message() {
+    let project = Project::on_redis(APP);
+    let worker = start(&project, Program::Celeriac, "request");
+    project.python("import proj; proj.job.delay('breaks')");
+    assert_eq!(worker.wait(DEADLINE).code(), Some(1), "{}", worker.log());
+    assert_eq!(project.python(WAITING), "1", "{}", worker.log());
 }

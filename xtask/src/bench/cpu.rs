@@ -16,17 +16,24 @@ pub fn own(pid: u32) -> f64 {
     parse(pid, &text).map_or(0.0, |stat| stat.ticks / TICKS_PER_SECOND)
 }
 
-/// Resident memory of a process, in MiB.
+/// The process of a worker that holds its messages: the messenger of a Python app, else the worker itself.
+pub fn messaging(worker: u32) -> u32 {
+    let is_messenger =
+        |pid: &u32| fs::read_to_string(format!("/proc/{pid}/comm")).is_ok_and(|name| name == "celeriac\n");
+    tree(worker).iter().map(|stat| stat.pid).find(is_messenger).unwrap_or(worker)
+}
+
+/// Resident memory of the [`messaging`] process of a worker, in MiB.
 pub fn resident(pid: u32) -> Option<f64> {
-    mebibytes(pid, "status", "VmRSS:")
+    mebibytes(messaging(pid), "status", "VmRSS:")
 }
 
 /// The most that it has ever had.
 pub fn resident_at_most(pid: u32) -> Option<f64> {
-    mebibytes(pid, "status", "VmHWM:")
+    mebibytes(messaging(pid), "status", "VmHWM:")
 }
 
-/// The same, of pages that several processes have only the share.
+/// Resident memory of a process, with only its share of pages that several processes have.
 pub fn proportional(pid: u32) -> Option<f64> {
     mebibytes(pid, "smaps_rollup", "Pss:")
 }

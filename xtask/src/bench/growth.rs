@@ -40,7 +40,7 @@ pub fn growth(options: &Options) -> Result<()> {
             rows.push(row);
         }
     }
-    print(&["median", "tasks", "bytes", "seconds", "CPU seconds", "peak MiB, parent"], &rows);
+    print(&["median", "tasks", "bytes", "seconds", "CPU seconds", "peak MiB, Rust process"], &rows);
     Ok(())
 }
 

@@ -11,7 +11,7 @@ cargo xtask bench events   [--count N] [--rounds N]
                            the same with and without events of tasks: what an event costs celeriac and Celery
 cargo xtask bench hosted   [--count N] [--rounds N] [--seconds S] [--soak N] [--only PART,...]
                            one Python app by celeriac and by Celery: speed, cost, latency on an idle worker and at 100
-                           tasks/s for S seconds, memory, start; --soak: the parent's memory while N tasks go through
+                           tasks/s for S seconds, memory, start; --soak: the messenger's memory while N tasks go through
 cargo xtask bench earlier  FOLDER [--count N] [--rounds N]
                            this build and an earlier one, whose `celeriac` and `hello` FOLDER holds: no-op tasks of a Python
                            app and in Rust, on RabbitMQ and on Redis; the start; an idle cluster of 100 workers

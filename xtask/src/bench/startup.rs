@@ -33,11 +33,11 @@ pub fn startup(options: &Options) -> Result<()> {
         let (ready, resident): (Vec<f64>, Vec<f64>) = figures.iter().copied().unzip();
         vec![program.name().to_owned(), format!("{:.0}", median(ready)), format!("{:.1}", median(resident))]
     });
-    print(&["median", "ms to ready", "MiB resident, parent, idle"], &rows.collect::<Vec<_>>());
+    print(&["median", "ms to ready", "MiB resident, messaging process, idle"], &rows.collect::<Vec<_>>());
     Ok(())
 }
 
-/// Milliseconds until the line `ready.`, and MiB of the parent five seconds later.
+/// Milliseconds until the line `ready.`, and MiB of the process that does the messaging five seconds later.
 fn start(server: &RabbitMq, program: Program) -> Result<(f64, f64)> {
     let vhost = server.vhost();
     let (process, seconds) = start_until_ready(&program.worker(&vhost.url(), "info"))?;

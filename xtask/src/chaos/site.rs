@@ -116,9 +116,9 @@ impl<'a> Site<'a> {
     /// Kills one of the processes that run tasks.
     pub fn kill_child(&self, choice: u32) {
         let all = Marked::find(MARK, &self.mark());
-        // The children of a child of the worker: between them is the process that has imported the app.
-        let is_between = |id: u32| all.iter().any(|each| each.id == id && each.parent == self.worker.id());
-        let children: Vec<_> = all.iter().filter(|each| is_between(each.parent)).collect();
+        let (main, messenger) = (self.worker.id(), cpu::messaging(self.worker.id()));
+        let children: Vec<_> =
+            all.iter().filter(|each| each.parent == main && each.id != messenger).collect();
         if let Some(child) = children.get(choice as usize % children.len().max(1)) {
             child.kill();
         }

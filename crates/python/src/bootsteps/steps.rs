@@ -1,6 +1,6 @@
 //! The two steps of the worker that stand for the app's blueprints.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use async_trait::async_trait;
 use celeriac_broker::Error;
@@ -14,6 +14,7 @@ use crate::host::MainProcess;
 pub struct WorkerSteps {
     main: Arc<MainProcess>,
     calls: Arc<Calls>,
+    consumer: Arc<OnceLock<Arc<Consumer>>>,
     ignores_unsupported: bool,
     state: State,
 }
@@ -36,8 +37,13 @@ pub struct ConsumerSteps {
 }
 
 impl WorkerSteps {
-    pub fn new(main: Arc<MainProcess>, calls: Arc<Calls>, ignores_unsupported: bool) -> Self {
-        WorkerSteps { main, calls, ignores_unsupported, state: State::Stopped }
+    pub fn new(
+        main: Arc<MainProcess>,
+        calls: Arc<Calls>,
+        consumer: Arc<OnceLock<Arc<Consumer>>>,
+        ignores_unsupported: bool,
+    ) -> Self {
+        WorkerSteps { main, calls, consumer, ignores_unsupported, state: State::Stopped }
     }
 }
 
@@ -58,7 +64,7 @@ impl Step for WorkerSteps {
     }
 
     async fn start(&mut self, consumer: &Arc<Consumer>) -> Result<(), Error> {
-        self.calls.bind(consumer);
+        self.calls.bind(self.consumer.get_or_init(|| consumer.clone()));
         if self.state == State::Stopped {
             self.state = State::Running;
             let arguments = Map::from_iter([("ignore_unsupported", Value::from(self.ignores_unsupported))]);

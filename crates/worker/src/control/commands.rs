@@ -61,6 +61,8 @@ pub(crate) struct Commands {
     /// The program's own commands by name. They replace built-in ones.
     own: HashMap<String, Arc<dyn Handler>>,
     samples: MemorySamples,
+    /// Whether later commands may overtake one of the program's own that is slow.
+    pub(crate) may_overtake: bool,
 }
 
 impl Commands {

@@ -8,7 +8,7 @@ use async_trait::async_trait;
 use celeriac_broker::{Address, Delivery, Error};
 use celeriac_protocol::control::{ReplyTo, Request};
 use celeriac_protocol::{Map, Message, Value};
-use tokio::task::JoinHandle;
+use tokio::task::{JoinHandle, JoinSet};
 
 use super::arguments::cut;
 use super::commands::Commands;
@@ -28,6 +28,10 @@ const MAILBOX_RETRY: Duration = Duration::from_millis(500);
 /// The longest ticket that an answer repeats, in bytes: a header that is too large would close the
 /// connection.
 const TICKET: usize = 1024;
+/// After this time, later commands may overtake one of the program's own.
+const SLOW: Duration = Duration::from_millis(100);
+/// The most overtaken commands that run at once.
+const MAX_OVERTAKEN: usize = 1000;
 
 /// Answers requests, independently of the tasks.
 pub(crate) struct Control {
@@ -100,7 +104,7 @@ fn is_taken(error: &Error) -> bool {
 }
 
 /// Tries to open the mailbox again and again, while tasks already run.
-async fn wait_and_answer(consumer: &Arc<Consumer>, commands: &Commands) {
+async fn wait_and_answer(consumer: &Arc<Consumer>, commands: &Arc<Commands>) {
     loop {
         tokio::time::sleep(MAILBOX_RETRY).await;
         match open(consumer).await {
@@ -114,18 +118,28 @@ async fn wait_and_answer(consumer: &Arc<Consumer>, commands: &Commands) {
     }
 }
 
-async fn answer(consumer: &Arc<Consumer>, commands: &Commands, mut mailbox: Mailbox) {
+async fn answer(consumer: &Arc<Consumer>, commands: &Arc<Commands>, mut mailbox: Mailbox) {
+    let mut overtaken = JoinSet::new();
     while let Some(delivery) = mailbox.recv().await {
         // Acknowledged first, as in kombu: a command must not be repeated.
         if mailbox.done(delivery.tag).await.is_err() {
             return;
         }
-        handle(consumer, commands, delivery).await;
+        let Some((request, foreign)) = accept(consumer, commands, &delivery).await else { continue };
+        while overtaken.try_join_next().is_some() {}
+        let may_overtake =
+            commands.may_overtake && commands.is_own(&request.method) && overtaken.len() < MAX_OVERTAKEN;
+        let mut handling = Box::pin(handle(consumer.clone(), commands.clone(), delivery, request, foreign));
+        if !may_overtake {
+            handling.await;
+        } else if tokio::time::timeout(SLOW, &mut handling).await.is_err() {
+            overtaken.spawn(handling);
+        }
     }
 }
 
-/// Carries out a request if it is for this worker, and sends an answer if one is wanted.
-async fn handle(consumer: &Arc<Consumer>, commands: &Commands, delivery: Delivery) {
+/// Returns the request if it is for this worker, and whether the program's codec was needed.
+async fn accept(consumer: &Consumer, commands: &Commands, delivery: &Delivery) -> Option<(Request, bool)> {
     consumer.settings.control.hear(&delivery.message);
     // As in Celery, the clock of clients is ignored.
     consumer.clock().forward();
@@ -133,13 +147,23 @@ async fn handle(consumer: &Arc<Consumer>, commands: &Commands, delivery: Deliver
         Ok(read) => read,
         Err(error) => {
             consumer.counters.invalid_control.count();
-            return tracing::error!("Cannot decode a remote control request: {}", cut(&error));
+            tracing::error!("Cannot decode a remote control request: {}", cut(&error));
+            return None;
         }
     };
     consumer.traffic.received(&format!("control.{}", commands.known(&request.method)));
-    if !request.is_for(consumer.hostname()) {
-        return;
-    }
+    request.is_for(consumer.hostname()).then_some((request, foreign))
+}
+
+/// Carries out a request, and sends an answer if one is wanted.
+async fn handle(
+    consumer: Arc<Consumer>,
+    commands: Arc<Commands>,
+    delivery: Delivery,
+    request: Request,
+    foreign: bool,
+) {
+    let consumer = &consumer;
     let Request { method, arguments, ticket, reply_to, destination, .. } = request;
     let shown = ticket.as_deref().map_or("none", cut);
     tracing::debug!("pidbox received method {} [ticket:{shown}]", cut(&method));

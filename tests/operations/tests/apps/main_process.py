@@ -9,12 +9,14 @@ import signal
 import subprocess
 import sys
 import time
+from contextlib import suppress
 from logging.handlers import QueueHandler, QueueListener
 from pathlib import Path
 
 import billiard
 import prices
 from celery import Celery, signals
+from celery.worker import state
 from celery.worker.control import control_command
 
 app = Celery("proj")
@@ -67,6 +69,35 @@ def block(state):
 def leaving(sig, how, **_):
     with open("signals", "a") as file:
         file.write(f"{sig} {how}\n")
+
+
+@signals.worker_shutdown.connect
+def sum_up(**_):
+    Path("total").write_text(f"{dict(state.total_count)} {len(state.active_requests)}")
+
+
+@signals.worker_ready.connect
+def take_signal(**_):
+    if os.environ.get("TAKES_TERM"):
+        signal.signal(signal.SIGTERM, lambda *_: note("own handler"))
+
+
+@app.task
+def interrupt_calls():
+    """A timer raises an exception in the middle of calls to the messenger."""
+
+    def expire(*_):
+        raise TimeoutError
+
+    signal.signal(signal.SIGALRM, expire)
+    for number in range(200):
+        with suppress(TimeoutError):
+            signal.setitimer(signal.ITIMER_REAL, (number + 1) / 100_000)
+            while True:
+                assert "other" not in state.revoked
+    state.revoked.add("one")
+    signals.task_received.connect(lambda request, **_: note(request.id), weak=False)
+    return ["one" in state.revoked, "other" in state.revoked]
 
 
 @app.task

@@ -23,6 +23,11 @@ def notes(count):
 
 
 class Marking(Request):
+    def __init__(self, *args, **kwargs):
+        super().__init__(*args, **kwargs)
+        if self.args == ["breaks"]:
+            raise ValueError("of the request")
+
     def on_timeout(self, soft, timeout):
         note(f"timeout {timeout}")
         super().on_timeout(soft, timeout)

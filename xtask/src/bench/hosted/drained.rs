@@ -13,7 +13,7 @@ use crate::bench::fill::{QUEUE, fill};
 use crate::bench::table::print;
 use crate::bench::throughput::drain_by;
 
-/// After so many tasks the parent's memory is what it stays.
+/// After so many tasks the messenger's memory is what it stays.
 const SETTLED: u32 = 50_000;
 const POLL: Duration = Duration::from_millis(20);
 const DEADLINE: Duration = Duration::from_secs(1800);
@@ -34,7 +34,7 @@ pub fn drained(server: &RabbitMq, contender: Contender, plan: &Plan) -> Result<F
     ])
 }
 
-/// Many tasks through one worker of celeriac: whether its parent's memory stays what it is.
+/// Many tasks through one worker of celeriac: whether its messenger's memory stays what it is.
 pub fn soak(server: &RabbitMq, count: u32) -> Result<()> {
     let vhost = server.vhost();
     let mut probe = vhost.probe();
@@ -51,6 +51,6 @@ pub fn soak(server: &RabbitMq, count: u32) -> Result<()> {
     };
     let (settled, end) = (resident_after(count.saturating_sub(SETTLED))?, resident_after(0)?);
     let row = |tasks: u32, resident: f64| vec![tasks.to_string(), format!("{resident:.2}")];
-    print(&["tasks through -c 4", "MiB resident, parent"], &[row(SETTLED, settled), row(count, end)]);
+    print(&["tasks through -c 4", "MiB resident, messenger"], &[row(SETTLED, settled), row(count, end)]);
     Ok(())
 }

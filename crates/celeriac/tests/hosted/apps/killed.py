@@ -43,7 +43,7 @@ def note_what_processes_begin(**_: Any) -> None:
 
 
 def note_what_threads_begin() -> None:
-    threads = import_module("celeriac.threads").Threads
+    threads = import_module("celeriac.pools.threads").Threads
     trace = threads.trace
 
     def noting_trace(self: Any, job: Any) -> Any:

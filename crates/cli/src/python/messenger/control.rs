@@ -11,10 +11,11 @@ use celeriac_worker::{Consumer, Worker};
 /// Adds the commands that the app itself has registered, and those of Celery that need its Python objects.
 pub fn add_commands(mut worker: Worker, report: &Report, main: &Arc<MainProcess>) -> Worker {
     let reporter = main.clone();
-    worker = worker.control_command("report", move |_: Arc<Consumer>, _: Arguments| {
-        let reporter = reporter.clone();
-        async move { reporter.control("report", &Map::new()).await.map(with_version).map_err(failed) }
-    });
+    worker =
+        worker.overtake_slow_commands().control_command("report", move |_: Arc<Consumer>, _: Arguments| {
+            let reporter = reporter.clone();
+            async move { reporter.control("report", &Map::new()).await.map(with_version).map_err(failed) }
+        });
     if report.uses_celery_pool() {
         worker = in_both(worker, "time_limit", main);
     }

@@ -74,6 +74,8 @@ struct State {
     reported: HashMap<&'static str, Instant>,
     /// The signals that are applied, and that the main process has yet to report.
     unreported: HashMap<&'static str, Effect>,
+    /// The signals whose handlers the app has replaced. They mean nothing to the worker.
+    app_handles: Vec<Value>,
 }
 
 impl Signals {
@@ -81,6 +83,12 @@ impl Signals {
     pub fn attach(main: &Arc<MainProcess>, shutdown: ShutdownHandle, counters: Arc<Counters>) -> Arc<Self> {
         let state = Mutex::new(State { progress: ShutdownProgress::from_environment(), ..State::default() });
         let signals = Arc::new(Signals { shutdown, state, exits_now: Notify::new() });
+        let shared = signals.clone();
+        main.on_call("app_handles", move |arguments| {
+            shared.lock().app_handles =
+                arguments.get("names").and_then(Value::as_list).unwrap_or_default().to_vec();
+            Ok(Value::Null)
+        });
         let (shared, of) = (signals.clone(), Arc::downgrade(main));
         main.on_call("signal", move |arguments| {
             let name = arguments.get("name").and_then(Value::as_str);
@@ -101,7 +109,8 @@ impl Signals {
                 let (signal, name, meaning) = own.next().await;
                 sleep(SAME_SIGNAL).await;
                 let mut state = self.lock();
-                if state.reported.get(name).is_none_or(|at| at.elapsed() > 2 * SAME_SIGNAL) {
+                let is_reported = state.reported.get(name).is_some_and(|at| at.elapsed() < 2 * SAME_SIGNAL);
+                if !is_reported && !state.app_handles.contains(&name.into()) {
                     let effect = parts::react(&mut state.progress, meaning, &self.shutdown);
                     state.unreported.insert(name, effect);
                     main.kill(if effect == Effect::ExitNow { Signal::KILL } else { signal });

@@ -51,27 +51,26 @@ impl Handlers {
     }
 }
 
-/// Answers calls in order until the socket ends.
+/// Answers calls in order until the socket ends, or has something that is no call.
 pub async fn serve(stream: UnixStream, handlers: Arc<Handlers>) {
     let (sender, mut receiver) = split(stream);
     loop {
-        let answer = match receiver.receive().await {
-            Ok(message) => match parts(&message) {
-                Some((method, [Value::Map(arguments)])) => handlers.call(method, arguments).await,
-                _ => Err(unexpected(&message).to_string()),
-            },
-            Err(HostError::Marshal(error)) => Err(error.to_string()),
-            Err(_) => return,
+        let Ok(message) = receiver.receive().await else { return };
+        let Some((method, [number, arguments])) = parts(&message) else { return };
+        let answer = match arguments {
+            Value::Map(arguments) => handlers.call(method, arguments).await,
+            _ => Err(unexpected(&message).to_string()),
         };
-        let Ok(message) = encode(answer).or_else(|error| encode(Err(error.to_string()))) else { return };
+        let message = encode(number, answer).or_else(|error| encode(number, Err(error.to_string())));
+        let Ok(message) = message else { return };
         if sender.send(&message, &[]).await.is_err() {
             return;
         }
     }
 }
 
-fn encode(answer: Result<Value, String>) -> Result<Vec<u8>, HostError> {
+fn encode(number: &Value, answer: Result<Value, String>) -> Result<Vec<u8>, HostError> {
     let mut writer = Writer::new();
-    writer.tuple(2).bool(answer.is_ok()).value(&answer.unwrap_or_else(Value::from));
+    writer.tuple(3).value(number).bool(answer.is_ok()).value(&answer.unwrap_or_else(Value::from));
     Ok(writer.finish()?)
 }
