@@ -48,7 +48,7 @@ struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Run a command that starts a Celery worker, with celeriac as that worker: celeriac run airflow celery worker.
+    /// Run a command that starts its own Celery worker, such as Airflow, with celeriac as that worker.
     #[command(display_order = 1)]
     Run {
         /// The command and its arguments.

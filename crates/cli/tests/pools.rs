@@ -226,15 +226,14 @@ fn a_loss_of_the_connection_cancels_what_is_acknowledged_late_when_the_app_wants
 }
 
 #[test]
-fn a_custom_pool_is_refused_with_a_list_of_the_pools() {
+fn an_unknown_pool_is_refused_with_a_list_of_the_pools() {
     let folder = Folder::new(APP);
-    // `--ignore-unsupported` does not help if the pool itself is not supported.
-    for way in [&[][..], &["--ignore-unsupported"]] {
-        let mut command = folder.command(&[&["-A", "proj", "worker", "-P", "custom"], way].concat());
-        let out = command.env("BROKER", "memory://").output().unwrap();
-        let told = String::from_utf8_lossy(&out.stderr);
-        let word = "pool custom: there are asyncio, eventlet, gevent, prefork, solo, spawn, threads";
-        assert!(out.status.code() == Some(1) && told.contains(word), "{told}");
-        assert!(told.contains("Error: choose another pool"), "{told}");
-    }
+    let out = folder
+        .command(&["-A", "proj", "worker", "-P", "puddle"])
+        .env("BROKER", "memory://")
+        .output()
+        .unwrap();
+    let told = String::from_utf8_lossy(&out.stderr);
+    assert!(out.status.code() == Some(2) && told.contains("'puddle' is not one of 'prefork'"), "{told}");
+    assert!(told.contains("'asyncio'"), "{told}");
 }

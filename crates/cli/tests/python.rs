@@ -127,7 +127,7 @@ fn help_shows_the_commands_that_others_run() {
     let commands = help.lines().skip_while(|line| *line != "Commands:").skip(1);
     let names: Vec<_> = commands.map_while(|line| line.split_whitespace().next()).collect();
     let expected =
-        "worker multi status inspect control events list call result purge probe graph demo redis help";
+        "worker multi run status inspect control events list call result purge probe graph demo redis help";
     assert_eq!(names.join(" "), expected, "{help}");
     assert_eq!(run(&["help", "worker"]).stdout, run(&["worker", "--help"]).stdout);
     let ended = run(&["wroker"]);

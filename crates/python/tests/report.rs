@@ -24,7 +24,9 @@ from celeriac.report import report
 from celeriac.start import command
 found = {}
 def start(worker):
+    pidfile, worker.pidfile = worker.pidfile, None
     worker.on_start()
+    worker.pidfile = pidfile
     found.update(report(worker, worker.report_notes))
 celery.apps.worker.Worker.start = start
 try:
@@ -195,11 +197,11 @@ fn login_method_and_custom_logging_are_read() {
     let plain = report(APP, "{}").unwrap().worker;
     assert_eq!(plain.log_through_app, None);
     let own = "app.conf.broker_login_method = 'EXTERNAL'\nimport logging\nlogging.getLogger('celery').setLevel('ERROR')";
-    let own = report(&format!("{APP}\n{own}\n"), r#"{"pidfile": "%n.pid", "loglevel": "INFO"}"#).unwrap();
+    let own = report(&format!("{APP}\n{own}\n"), r#"{"pidfile": "one.pid", "loglevel": "INFO"}"#).unwrap();
     assert!(own.read.url.contains("&auth_mechanism=external&"), "{}", own.read.url);
     // The root logger does not matter.
     assert_eq!(own.worker.log_through_app, Some(40));
-    assert_eq!(own.worker.pidfile.as_deref(), Some("%n.pid"));
+    assert_eq!(own.worker.pidfile.as_deref(), Some("one.pid"));
     assert_eq!(own.worker.identity, plain.identity);
 }
 

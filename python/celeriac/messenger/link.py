@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import atexit
 import fcntl
 import os
 import signal
@@ -57,6 +58,8 @@ def adopt(fd: int) -> Link:
     """Takes the link of a messenger that runs already."""
     global _current
     _current = Link(fd)
+    # An interpreter that exits closes the link, and the end of the messenger would kill it in the middle of that.
+    atexit.register(lambda: _current and _current.end())
     return _current
 
 

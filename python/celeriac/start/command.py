@@ -14,6 +14,7 @@ from celery.bin.worker import worker as command
 
 from .. import application, process
 from ..messenger import link
+from ..report.values import path
 
 #: Options that older versions of Celery lack. `application.of` makes settings of them.
 AS_SETTINGS = ("disable_prefetch", "pool_start_method")
@@ -63,6 +64,8 @@ def adjust(values: dict[str, Any], conf: Any, given: dict[str, Any]) -> None:
     """Does what Celery's command would do differently, or only from version 5.4 on."""
     for name in ("logfile", "pidfile", "uid", "gid", "umask"):
         values[name] = values[name] or conf.get(f"worker_{name}")
+    for name in ("logfile", "pidfile", "statedb"):
+        values[name] = path(name, values[name], [])
     # The command `celeriac` has detached already. It applies the umask in the foreground, too.
     process.become(values["uid"], values["gid"], values["umask"])
     values.update(detach=False, uid=None, gid=None)

@@ -64,7 +64,8 @@ class Phases:
         self.worker.ready_callback(consumer)
 
     def on_disconnected(self) -> None:
-        self.consumer_steps.disconnect()
+        if self.blueprint.state == bootsteps.RUN:
+            self.consumer_steps.disconnect()
 
     def on_close(self) -> None:
         if self.has_started and self.blueprint.state == bootsteps.RUN:

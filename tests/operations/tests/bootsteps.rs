@@ -177,7 +177,7 @@ fn added_queues_keep_their_arguments_and_bindings() {
 
 #[test]
 fn a_thread_that_a_step_starts_when_it_is_created_runs() {
-    let body = "def create(self, w): import threading; threading.Thread(target=lambda: until(Path('go').exists) or Path('ran').touch()).start()";
+    let body = "def create(self, w): import threading; threading.Thread(target=lambda: until(Path('go').exists) and Path('ran').touch()).start()";
     let project = with_step("worker", body);
     let _worker = project.worker(Program::Celeriac, &OPTIONS);
     project.python("from proj import *; Path('go').touch(); until(Path('ran').exists)");

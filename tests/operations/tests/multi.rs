@@ -89,7 +89,8 @@ fn the_commands_of_a_systemd_unit_start_reload_and_stop_workers() {
     let options = format!("a b {FILES} --loglevel=INFO -c 1 -Q:a first -Q:2 second --without-mingle");
     nodes.ok(&format!("-A proj multi start {options}"));
     let pid = nodes.read("run/a.pid").unwrap();
-    let program = fs::read_link(format!("/proc/{}/exe", pid.trim())).unwrap();
+    let children = fs::read_to_string(format!("/proc/{0}/task/{0}/children", pid.trim())).unwrap();
+    let program = fs::read_link(format!("/proc/{}/exe", children.split(' ').next().unwrap())).unwrap();
     assert_eq!(program.file_name(), cargo_bin("celeriac").file_name());
     assert_eq!(nodes.consumers(&["first", "second"]), "a b");
 

@@ -120,7 +120,7 @@ async fn greet(
     let _ = sender.send(&message.finish().map_err(HostError::from)?, &fds).await;
     drop((their_calls, their_lifeline));
 
-    let answer = first_message(&mut receiver, &process).await?;
+    let answer = next_message(&mut receiver, &process).await?;
     let text = match answer.as_ref().map(|answer| (answer, parts(answer))) {
         Some((_, Some(("ready", [report])))) => {
             let connection = Connection { process, child, sender, receiver, calls, lifeline };
@@ -132,8 +132,9 @@ async fn greet(
         None => String::new(),
     };
     // The lifeline would kill a process that still prints why it has failed. One that has closed the link has let go of
-    // it, and may wait for this process.
-    if child.is_some() || answer.is_some() {
+    // the lifeline, and may wait for this process.
+    while next_message(&mut receiver, &process).await?.is_some() {}
+    if child.is_some() {
         process.ended().await;
     }
     let code = child.as_mut().map_or(-Signal::KILL.as_raw(), Owned::reap);
@@ -141,7 +142,7 @@ async fn greet(
 }
 
 /// `None` if the process has ended or closed its link without a message.
-async fn first_message(receiver: &mut Receiver, process: &Process) -> Result<Option<Value>, HostError> {
+async fn next_message(receiver: &mut Receiver, process: &Process) -> Result<Option<Value>, HostError> {
     tokio::select! {
         answer = receiver.receive() => match answer {
             Err(HostError::Gone) => Ok(None),

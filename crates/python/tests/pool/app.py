@@ -23,16 +23,16 @@ app = Celery("app", broker="memory://", backend=f"file://{FOLDER}/results")
 def begin_late(**_):
     """A job named `late` begins only when it has been cancelled."""
     if pool := sys.modules.get("celeriac.pools.coroutines"):
-        trace = pool.Asyncio.trace
+        trace = pool.Coroutines.trace
 
         def late(self, job):
             if job[2] == "late":
                 (FOLDER / "taken").write_text("late")
-                while self.flights[job[0]].verdict is None:
+                while self.running[job[0]].outcome is None:
                     time.sleep(0.001)
             return trace(self, job)
 
-        pool.Asyncio.trace = late
+        pool.Coroutines.trace = late
 
 
 @app.task

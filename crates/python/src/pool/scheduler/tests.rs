@@ -9,6 +9,17 @@ const NONE: [Token; 0] = [];
 /// The boost of two children.
 const TWO: usize = 2 * JOBS_PER_CHILD as usize;
 
+/// A turn of a scheduler whose main process forks at once.
+fn turn_and_fork(scheduler: &mut Scheduler, now: Instant) -> Vec<Action> {
+    let actions = scheduler.turn(now);
+    for action in &actions {
+        if let Action::Fork(id, _) = action {
+            scheduler.forked(*id, now);
+        }
+    }
+    actions
+}
+
 /// A scheduler in virtual time.
 struct Rig {
     scheduler: Scheduler,
@@ -55,7 +66,7 @@ impl Rig {
     }
 
     fn turn(&mut self) -> Vec<Action> {
-        self.scheduler.turn(self.now)
+        turn_and_fork(&mut self.scheduler, self.now)
     }
 
     fn later(&mut self, time: Duration) -> Vec<Action> {
@@ -305,7 +316,7 @@ fn the_startup_timeout_never_exceeds_that_of_the_first_child() {
 fn children_after_a_slow_first_one_may_be_slow_too() {
     let now = Instant::now();
     let mut scheduler = Scheduler::new(Kind::Prefork, 2, Duration::from_secs(4), now);
-    scheduler.turn(now);
+    turn_and_fork(&mut scheduler, now);
     let up = now + Duration::from_secs(60);
     assert_eq!(scheduler.turn(up), []);
     scheduler.children.started(1, up);
@@ -321,15 +332,25 @@ fn children_after_a_slow_first_one_may_be_slow_too() {
 fn the_first_children_have_a_timeout() {
     let now = Instant::now();
     let mut scheduler = Scheduler::new(Kind::Prefork, 1, Duration::from_secs(4), now);
-    scheduler.turn(now);
+    turn_and_fork(&mut scheduler, now);
     assert_eq!(scheduler.turn(now + FIRST_TIMEOUT - PAUSE), []);
     assert_eq!(scheduler.turn(now + FIRST_TIMEOUT), [Action::StartupTimedOut(1)]);
     // A child that takes too long may only be slow.
     scheduler.ended(1, &[], 0, now + FIRST_TIMEOUT);
     let now = now + FIRST_TIMEOUT + PAUSE;
-    assert_eq!(scheduler.turn(now), [Action::Fork(2, 0)]);
+    assert_eq!(turn_and_fork(&mut scheduler, now), [Action::Fork(2, 0)]);
     assert_eq!(scheduler.turn(now + 2 * FIRST_TIMEOUT - PAUSE), []);
     assert_eq!(scheduler.turn(now + 2 * FIRST_TIMEOUT), [Action::StartupTimedOut(2)]);
+}
+
+#[test]
+fn the_time_to_start_begins_when_a_busy_main_process_has_forked() {
+    let mut rig = Rig::new(1);
+    rig.scheduler.ended(1, &[], 0, rig.now);
+    assert_eq!(rig.scheduler.turn(rig.now), [Action::Fork(2, 0)]);
+    assert_eq!(rig.later(FIRST_TIMEOUT), []);
+    rig.scheduler.forked(2, rig.now);
+    assert_eq!(rig.later(Duration::from_secs(4)), [Action::StartupTimedOut(2)]);
 }
 
 #[test]

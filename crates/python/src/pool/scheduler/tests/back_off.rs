@@ -127,6 +127,6 @@ fn an_old_child_that_works_does_not_end_the_back_off() {
 fn a_startup_timeout_of_zero_does_not_stop_the_scheduler() {
     let now = Instant::now();
     let mut scheduler = Scheduler::new(Kind::Prefork, 1, Duration::ZERO, now);
-    assert_eq!(scheduler.turn(now), [Action::Fork(1, 0)]);
+    assert_eq!(turn_and_fork(&mut scheduler, now), [Action::Fork(1, 0)]);
     assert!(scheduler.next(now) > Some(now));
 }
