@@ -160,8 +160,9 @@ def observed(site: Site, situation: Situation, tasks: Sequence[str], left: dict[
     outcomes = ["; ".join(outcome(site, task, left)) for task in tasks]
     seen.words.append(f"each {outcomes[0]}" if len(set(outcomes)) == 1 < len(tasks) else summary(outcomes))
     seen.details["result"] = summary(normal(repr(site.result(task)["result"])) for task in tasks)
-    seen.details["events"] = summary(story(site.kinds(task)) or "none" for task in tasks)
-    seen.details["told of the task"] = summary(told(site.events_of(task)) for task in tasks)
+    if situation.worker.has_all_events:
+        seen.details["events"] = summary(story(site.kinds(task)) or "none" for task in tasks)
+        seen.details["told of the task"] = summary(told(site.events_of(task)) for task in tasks)
     seen.details["runs that end"] = summary(str(len(site.runs(task, "ends"))) for task in tasks)
     return seen
 

@@ -193,7 +193,7 @@ class Site:
         - `taken N`: the worker has been sent that many messages.
         - `left`: no worker has taken it for a while.
         - `both`: each of two messages has been run.
-        - `ended`: and there is a result, and the event that belongs to it.
+        - `stored`: it is settled, and there is a result; `ended`: and the event that belongs to it.
         """
         kinds = self.kinds(task)
         begun = len(self.runs(task))
@@ -209,6 +209,8 @@ class Site:
             return self.is_settled(task)
         if stage == "quiet":
             return self.is_settled(task) and 0 < begun == len(self.runs(task, "ends"))
+        if stage == "stored":
+            return self.is_settled(task) and self.result(task)["status"] in FINAL
         if stage == "ended":
             return self.is_settled(task) and FINAL.get(self.result(task)["status"]) in kinds
         if stage.startswith("taken"):

@@ -48,6 +48,8 @@ class Worker:
     steps: Sequence[Step] = ()
     #: Further options that only celeriac gets.
     own_options: Sequence[str] = ()
+    #: Whether events are compared. Celery's pool threads loses some.
+    has_all_events: bool = True
     #: What the app does when the worker imports it.
     at_import: Callable[[Any], None] | None = None
 

@@ -16,8 +16,8 @@ from typing import Any
 from celery import Celery, signals
 from celery.worker import state
 
-from parity.bodies import FILES, LONG, is_known, returns
-from parity.situation import Situation, Worker
+from parity.bodies import FILES, LONG, returns
+from parity.situation import Body, Situation, Worker
 
 #: What the import and the receivers leave for tasks.
 SHARED: dict[str, Any] = {}
@@ -74,31 +74,30 @@ def ends_worker(task: Any) -> str:
     return "sees the receiver's variable" if SHARED.get("is_leaving") else "does not see the receiver's variable"
 
 
-def ends_worker_when_known(task: Any) -> str:
-    is_known(task)
-    return ends_worker(task)
-
-
 def in_pool(pool: str) -> Iterator[Situation]:
-    options = ["-P", COMPARED.get(pool, pool)]
-    worker = Worker(f"main {pool}", options, own_options=["-P", pool], concurrency=2, at_import=at_import)
-    bodies = {
-        "the process of a task": names_its_process,
-        "a thread that the import has started": finds_thread,
-        "a variable that `worker_ready` sets": finds_variable,
-        "a task terminates a program": ends_program,
-    }
-    if pool in ("solo", "threads", "asyncio"):
-        bodies["a task spawns a Python process"] = spawns_process
-    note = f"Compared with Celery's pool {COMPARED[pool]}." if pool in COMPARED else ""
-    for title, body in bodies.items():
-        yield Situation(f"{pool}: {title}", "worker_pool", worker, body, shows=["result"], note=note)
-    title = f"{pool}: `worker_ready` adds a waiting task to `state.revoked`"
-    yield Situation(title, "worker_pool", worker, returns, calls=[{"task_id": "unwanted"}], when="before", note=note)
-    # Celery's pool solo sends no event while a task runs.
-    body = ends_worker if pool == "solo" else ends_worker_when_known
-    title = f"{pool}: a task sends SIGTERM to the main process"
-    yield Situation(title, "worker_shutting_down", worker, body, when="after", shows=["result"], note=note)
+    compared = COMPARED.get(pool, pool)
+    worker = Worker(
+        f"main {pool}",
+        ["-P", compared],
+        concurrency=2,
+        own_options=["-P", pool],
+        has_all_events=compared != "threads",
+        at_import=at_import,
+    )
+    note = f"Compared with Celery's pool {compared}." if pool in COMPARED else ""
+
+    def situation(title: str, body: Body, **fields: Any) -> Situation:
+        return Situation(f"{pool}: {title}", "worker_pool", worker, body, end="stored", note=note, **fields)
+
+    yield situation("the process of a task", names_its_process, shows=["result"])
+    yield situation("a thread that the import has started", finds_thread, shows=["result"])
+    yield situation("a variable that `worker_ready` sets", finds_variable, shows=["result"])
+    yield situation("a task terminates a program", ends_program, shows=["result"])
+    if compared in ("solo", "threads"):
+        yield situation("a task spawns a Python process", spawns_process, shows=["result"])
+    unwanted = [{"task_id": "unwanted"}]
+    yield situation("`worker_ready` adds a waiting task to `state.revoked`", returns, calls=unwanted, when="before")
+    yield situation("a task sends SIGTERM to the main process", ends_worker, when="after", shows=["result"])
 
 
 POOLS = ("prefork", "solo", "threads", "gevent", "eventlet", *COMPARED)

@@ -87,11 +87,11 @@ def interrupt_calls():
     """A timer raises an exception in the middle of calls to the messenger."""
 
     def expire(*_):
-        raise TimeoutError
+        raise KeyboardInterrupt
 
     signal.signal(signal.SIGALRM, expire)
     for number in range(200):
-        with suppress(TimeoutError):
+        with suppress(KeyboardInterrupt):
             signal.setitimer(signal.ITIMER_REAL, (number + 1) / 100_000)
             while True:
                 assert "other" not in state.revoked
