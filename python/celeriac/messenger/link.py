@@ -58,9 +58,14 @@ def adopt(fd: int) -> Link:
     """Takes the link of a messenger that runs already."""
     global _current
     _current = Link(fd)
-    # An interpreter that exits closes the link, and the end of the messenger would kill it in the middle of that.
-    atexit.register(lambda: _current and _current.end())
+    atexit.register(end)
     return _current
+
+
+def end() -> None:
+    """An interpreter that exits closes the link, and the end of the messenger would kill it in the middle of that."""
+    if _current is not None:
+        _current.end()
 
 
 def current() -> Link:
