@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use celeriac_protocol::{Map, Value};
 use celeriac_worker::control::{Arguments, CommandError, call_builtin};
-use celeriac_worker::{Consumer, Worker};
+use celeriac_worker::{Consumer, Revokes, Worker};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
@@ -37,7 +37,7 @@ const GOSSIP_QUEUE_SIZE: usize = 10_000;
 pub struct Bootsteps {
     calls: Arc<Calls>,
     /// Receivers of `worker_shutdown` still read the state of a worker that has ended.
-    _consumer: Arc<OnceLock<Arc<Consumer>>>,
+    consumer: Arc<OnceLock<Arc<Consumer>>>,
 }
 
 impl Bootsteps {
@@ -69,7 +69,12 @@ impl Bootsteps {
             let command = move |consumer: Arc<Consumer>, _: Arguments| stats(consumer, main.clone());
             worker = worker.control_command("stats", command);
         }
-        (worker, Bootsteps { calls, _consumer: consumer })
+        (worker, Bootsteps { calls, consumer })
+    }
+
+    /// The revoked tasks of the worker, from its start on and after its end.
+    pub fn revokes(&self) -> Option<&Revokes> {
+        self.consumer.get().map(|consumer| consumer.revokes())
     }
 
     /// The exit code, if a step has failed or has ended the worker with a code other than 0.

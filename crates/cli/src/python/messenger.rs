@@ -105,7 +105,7 @@ async fn prepare(words: &[String]) -> Result<(Given, Map, Health), Stop> {
 
 /// How the main process starts the worker anew. Relative paths in the command line refer to the first folder.
 fn restart(words: &[String]) -> std::io::Result<Map> {
-    let bytes = |path: std::path::PathBuf| Value::Bytes(path.into_os_string().into_encoded_bytes().into());
+    let bytes = |path: std::path::PathBuf| Value::Bytes(path.into_os_string().into_encoded_bytes());
     let command =
         [bytes(env::current_exe()?)].into_iter().chain(words.iter().map(|word| word.as_str().into()));
     Ok(Map::from_iter([("folder", bytes(env::current_dir()?)), ("command", Value::List(command.collect()))]))

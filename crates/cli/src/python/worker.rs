@@ -57,7 +57,6 @@ fn become_main_process(given: &Given, words: &[String]) -> Result<ExitCode, Stop
 }
 
 /// Returns the other end of its link. It ends when that is closed.
-#[expect(clippy::zombie_processes, reason = "the main process waits for it")]
 fn start_messenger(words: &[String], folder: &Path) -> std::io::Result<UnixStream> {
     let (ours, theirs) = UnixStream::pair()?;
     fcntl_setfd(&theirs, FdFlags::empty())?;

@@ -6,7 +6,7 @@
 //! 4. The [`Worker`] connects and runs until it is ended. `shutdown.rs` has what follows its last task.
 
 use std::pin::pin;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, anyhow};
@@ -21,7 +21,7 @@ use celeriac_python::pool::{Pool, PoolSettings};
 use celeriac_python::report::Report;
 use celeriac_python::signals::Signals as AppSignals;
 use celeriac_results::DisabledStore;
-use celeriac_worker::{Producer, Revokes, Settings, Shutdown, Worker};
+use celeriac_worker::{Producer, Settings, Shutdown, Worker};
 
 use super::setup::{Setup, notes, pool_kind};
 use super::signals::{OwnSignals, Signals};
@@ -65,7 +65,7 @@ pub async fn run(
     // Python stores the results.
     let worker =
         Worker::new(transport, Arc::new(DisabledStore), producer.clone(), report.registry(), setup.settings);
-    let (worker, revokes) = with_pool(worker, &report, &main, events)?;
+    let worker = with_pool(worker, &report, main.clone(), events)?.revoked(report.worker.revoked.clone());
     let facts = &report.worker;
     let codec = Arc::new(AppCodec::new(main.clone(), facts.accept.clone()));
     let app_signals = AppSignals::follow(&report.signals, main.clone(), &facts.hostname, &facts.accept);
@@ -88,7 +88,7 @@ pub async fn run(
         has_worker_ended = true;
         let ended = ended.inspect_err(|error| parts::log_failure(error));
         shutdown::notify_app(&app_signals, &ended, &handle).await;
-        if let Some((statedb, revokes)) = setup.celery_statedb.as_deref().zip(revokes.get()) {
+        if let Some((statedb, revokes)) = setup.celery_statedb.as_deref().zip(steps.revokes()) {
             shutdown::save_revokes(&main, statedb, revokes).await;
         }
         ended.is_ok()
@@ -132,27 +132,19 @@ fn announce(given: &Given, report: &Report) -> Result<(), Stop> {
     Ok(())
 }
 
-/// Gives a worker the app's pool. Also returns where its revoked tasks are, once it runs.
+/// Gives a worker the app's pool.
 fn with_pool(
     worker: Worker,
     report: &Report,
-    main: &Arc<MainProcess>,
+    main: Arc<MainProcess>,
     events: Events,
-) -> Result<(Worker, Arc<OnceLock<Arc<Revokes>>>), Stop> {
-    let revokes = Arc::new(OnceLock::new());
-    let (main, known_revokes) = (main.clone(), revokes.clone());
-    let start: Box<dyn FnOnce(_) -> _ + Send> = if report.uses_celery_pool() {
+) -> Result<Worker, Stop> {
+    if report.uses_celery_pool() {
         let report = report.clone();
-        Box::new(move |context| CeleryPool::start(main, &report, context))
-    } else {
-        let settings = pool_settings(report)?;
-        Box::new(move |context| Pool::start(main, events, settings, context))
-    };
-    let worker = worker.revoked(report.worker.revoked.clone()).executor(move |context| {
-        let _ = known_revokes.set(context.revokes.clone()); // this closure is called once
-        start(context)
-    });
-    Ok((worker, revokes))
+        return Ok(worker.executor(move |context| CeleryPool::start(main, &report, context)));
+    }
+    let settings = pool_settings(report)?;
+    Ok(worker.executor(move |context| Pool::start(main, events, settings, context)))
 }
 
 fn pool_settings(report: &Report) -> Result<PoolSettings, Stop> {
