@@ -23,7 +23,7 @@ def command_line(app, given):
 
 def known(worker, given, index, number):
     """A memfd with what the child cannot find out by itself."""
-    fd = os.memfd_create("celeriac-child")
+    fd = nameless_file()
     facts = {
         "given": given,
         "changes": plain(settings_set(worker.app)),
@@ -36,6 +36,16 @@ def known(worker, given, index, number):
     }
     os.write(fd, wire.dumps(facts))
     return fd
+
+
+def nameless_file():
+    """Pythons that were built for an old glibc, such as those of conda-forge, lack `memfd_create`."""
+    if hasattr(os, "memfd_create"):
+        return os.memfd_create("celeriac-child")
+    from tempfile import TemporaryFile
+
+    with TemporaryFile() as file:
+        return os.dup(file.fileno())
 
 
 def settings_set(app):

@@ -7,6 +7,7 @@ task over when a slot is free, or at once if the task has its own strategy. The 
 from __future__ import annotations
 
 import os
+import signal
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
@@ -19,7 +20,7 @@ from kombu.exceptions import ContentDisallowed, DecodeError
 
 from .. import answers, lost, messenger
 from .processes import Processes
-from .runner import Runner
+from .runner import Runner, has_own_strategy
 
 logger = get_logger("celery.worker.consumer.consumer")
 
@@ -117,22 +118,39 @@ class CeleryPool(Runner):
             if method := getattr(part, "grow" if change > 0 else "shrink", None):
                 with suppress(ValueError):  # billiard shrinks only by idle processes
                     method(abs(change))
+        # As Celery's autoscaler does; the pool's own timer would start the processes up to 5 s later.
+        if maintain := getattr(self.pool, "maintain_pool", None):
+            maintain()
 
     def on_stop(self, cold: bool) -> None:
-        """Waits for calls that a strategy has made by itself. A cold shutdown cancels the running tasks instead."""
+        """A cold shutdown cancels the running requests. A strategy's own calls finish, as in Celery."""
         self.quiet()
         self.is_running = False
-        if not (cold or state.should_terminate):
-            self.pool.close()
-            self.pool.stop()
-            return
-        state.should_terminate = True  # Celery's request then stores no failure
-        for request in list(self.requests.values()):
-            # The message of a late task goes back to its queue, whatever its request makes of the termination.
-            request.message.actions.is_abandoned = request.task.acks_late
-            if request.time_start and not request.task.acks_late:
-                request._announce_cancelled()
-        self.pool.terminate()
+        if cold or state.should_terminate:
+            state.should_terminate = True
+            are_terminated = [self.cancel(request) for request in list(self.requests.values())]
+            if not all(are_terminated) or not any(map(has_own_strategy, self.app.tasks.values())):
+                self.pool.terminate()
+                return
+        self.pool.close()
+        self.pool.stop()
+
+    def cancel(self, request: Any) -> bool:
+        """Returns whether the request is terminated."""
+        # The message of a late task goes back to its queue, whatever its request makes of the termination.
+        request.message.actions.is_abandoned = request.task.acks_late
+        if not request.time_start:
+            return False
+        if request.task.acks_late:
+            request._already_cancelled = True
+        else:
+            request._announce_cancelled()
+        try:
+            # It then ends with `Terminated`. A `WorkerLostError` would be stored as a failure.
+            self.pool.terminate_job(request.worker_pid, signal.SIGTERM)
+        except NotImplementedError:
+            return False
+        return True
 
     def quiet(self) -> None:
         """Requests that wait for Celery's semaphore return to their queue."""

@@ -18,12 +18,13 @@ from .runner import Runner
 
 
 class Prefork(Runner):
+    has_forked = False
+
     def shape(self) -> tuple[int, int]:
         return self.worker.concurrency, 1
 
     def start(self, processes: Processes) -> None:
         self.processes = processes
-        gc.freeze()  # keeps the collector from writing to pages that the children share
         if signal.getsignal(signal.SIGCHLD) is signal.SIG_IGN:
             with suppress(ValueError):  # outside of the main thread
                 signal.signal(signal.SIGCHLD, signal.SIG_DFL)  # or nobody would know how a child ended
@@ -40,6 +41,9 @@ class Prefork(Runner):
                 wire.close(fd)
 
     def create_process(self, index: int, fds: list[int]) -> int:
+        if not self.has_forked:
+            self.has_forked = True
+            share_memory()
         target = child.Worker(self.worker, fds, os.getpid())
         pid: int = process.forked(process.pool_process(ForkProcess, target, index), self.processes.let_go)
         return pid
@@ -63,3 +67,12 @@ class Spawn(Prefork):
             return pid
         finally:
             wire.close(known)
+
+
+def share_memory() -> None:
+    """Keeps the collector from writing to pages that the children share, and returns what the imports have freed."""
+    gc.freeze()
+    with suppress(AttributeError, ImportError, OSError):  # another C library, or no ctypes
+        import ctypes
+
+        ctypes.CDLL(None).malloc_trim(0)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import threading
 from contextlib import suppress
 from queue import SimpleQueue
 from threading import Semaphore, Thread
@@ -39,6 +40,8 @@ class Threads(InMainProcess):
 
     def take_jobs(self, packets: wire.Packets, page: int) -> None:
         wire.close(page)
+        # As `concurrent.futures` does: the worker may run in a daemon thread, which does not get to close its pool.
+        threading._register_atexit(self.close)  # type: ignore[attr-defined]
         Thread(target=self.read_jobs, name="Jobs", daemon=True).start()
 
     def read_jobs(self) -> None:

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import os
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from functools import partial
+from typing import Any
 
 from ..messenger import link
 from ..pools.green.libraries import LIBRARIES
@@ -28,10 +30,23 @@ def prepare(fd: int, *known: int) -> Callable[[], None]:
     # Before the current folder is in the module path, where an app's `celery.py` would hide Celery.
     import celery.apps.worker  # noqa: F401
 
-    from . import command
+    with hidden("pygments"):  # Celery's command would load it, for colours that a worker does not show
+        from . import command
 
     titles.install()
     return partial(command.run, given)
+
+
+@contextmanager
+def hidden(module: str) -> Iterator[None]:
+    """Makes the import of a module fail, unless it is loaded."""
+    modules: dict[str, Any] = sys.modules
+    modules.setdefault(module, None)
+    try:
+        yield
+    finally:
+        if modules[module] is None:
+            del modules[module]
 
 
 def patch(pool: str | None) -> None:

@@ -205,3 +205,18 @@ fn a_signal_that_the_app_handles_itself_does_not_end_the_worker() {
     assert!(worker.wait(DEADLINE).success(), "{}", worker.log());
     assert!(!worker.log().contains("Warm shutdown"), "{}", worker.log());
 }
+
+#[test]
+fn a_program_can_exit_while_its_worker_runs_in_a_daemon_thread() {
+    let project = project();
+    let script = "
+import threading
+from proj import *
+threading.Thread(target=app.worker_main, args=[['worker', '-P', 'threads']], daemon=True).start()
+price.delay()
+until(lambda: state.total_count)
+sys.exit(3)";
+    let program = Process::start(&project.command(Program::Celeriac, &["run", "python", "-c", script]));
+    assert_eq!(program.wait(DEADLINE).code(), Some(3), "{}", program.log());
+    wait_for_the_end(&project);
+}

@@ -81,3 +81,18 @@ fn an_error_in_a_request_class_ends_the_worker_and_keeps_the_message() {
     assert_eq!(worker.wait(DEADLINE).code(), Some(1), "{}", worker.log());
     assert_eq!(project.python(WAITING), "1", "{}", worker.log());
 }
+
+#[test]
+fn a_cold_shutdown_stores_no_failure_of_a_task_with_a_request_class() {
+    let project = Project::on_rabbitmq(APP);
+    let worker = start(&project, Program::Celeriac, "request");
+    project.python("from proj import *; job.apply_async(['waits'], task_id='one'); notes(1)");
+    worker.signal(Signal::QUIT);
+    assert!(worker.wait(DEADLINE).success(), "{}", worker.log());
+    assert_eq!(
+        project.python("from proj import *; print(app.AsyncResult('one').state)"),
+        "RETRY",
+        "{}",
+        worker.log()
+    );
+}

@@ -43,7 +43,9 @@ def job(way):
     time.sleep(1)  # Celery gives a task to another process if the first dies before the worker knows of its start
     if way == "dies":
         os.kill(os.getpid(), signal.SIGKILL)
-    if way == "hangs":
+    if way == "waits":
+        note("waits")
+    if way in ("hangs", "waits"):
         time.sleep(PATIENCE)
     return way
 
