@@ -9,6 +9,7 @@ from contextlib import suppress
 from typing import Any
 
 from billiard.context import ForkProcess
+from billiard.util import get_pdeathsig
 from celery import signals
 
 from .. import child, process, spawn, wire
@@ -71,6 +72,8 @@ class Spawn(Prefork):
 
 def share_memory() -> None:
     """Keeps the collector from writing to pages that the children share, and returns what the imports have freed."""
+    with suppress(OSError):
+        get_pdeathsig()  # where cffi is installed, each child would import its parser for this system call
     gc.freeze()
     with suppress(AttributeError, ImportError, OSError):  # another C library, or no ctypes
         import ctypes
