@@ -96,3 +96,21 @@ fn a_cold_shutdown_stores_no_failure_of_a_task_with_a_request_class() {
         worker.log()
     );
 }
+
+#[test]
+fn unknown_tasks_return_to_their_queue_if_a_step_is_left_out() {
+    let step = "
+from celery import bootsteps
+class Step(bootsteps.StartStopStep):
+    def start(self, consumer):
+        consumer.strategies['proj.hidden'] = print
+app.steps['consumer'].add(Step)";
+    let project = Project::on_redis(&format!("{APP}{step}"));
+    let worker = Process::start(project.command(Program::Celeriac, &WORDS).arg("--ignore-unsupported"));
+    let code = "from proj import *; app.send_task('proj.hidden', task_id='one'); print(job.delay('runs').get(PATIENCE))";
+    assert_eq!(project.python(code), "runs", "{}", worker.log());
+    worker.wait_for_line("proj.hidden[one] is not registered", DEADLINE);
+    worker.signal(Signal::TERM);
+    assert!(worker.wait(DEADLINE).success(), "{}", worker.log());
+    assert_eq!(project.python(&format!("{WAITING}; print(proj.app.AsyncResult('one').state)")), "1\nPENDING");
+}
