@@ -16,6 +16,7 @@ from typing import Any
 from celery.exceptions import Ignore, InvalidTaskError, Reject, Retry
 from celery.utils.log import get_logger
 from celery.worker import components, state
+from celery.worker import request as celery_request
 from kombu.exceptions import ContentDisallowed, DecodeError
 
 from .. import answers, lost, messenger
@@ -44,6 +45,7 @@ class CeleryPool(Runner):
         return 1, self.pool.limit or self.worker.concurrency
 
     def start(self, processes: Processes) -> None:
+        celery_request.__optimize__()  # it notes the log level at its import, which Celery's worker does later
         self.pool.start()
         self.is_running = True
         self.pool.register_with_event_loop(self.worker.hub)

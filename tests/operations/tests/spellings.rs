@@ -48,7 +48,7 @@ fn children_that_keep_dying_are_reported_and_the_worker_recovers() {
     let command = project.command(Program::Celeriac, &["-A", "proj", "worker", "-c", "2"]);
     let worker = Process::start(&command);
     worker.wait_for_line(
-        "keep dying before they finish a task (4 times in a row). The next one starts in 2 s",
+        "keep dying before they begin a task (4 times in a row). The next one starts in 2 s",
         DEADLINE,
     );
     project.dir.write("mended", "");

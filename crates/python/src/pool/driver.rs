@@ -110,7 +110,7 @@ impl Driver {
                 state.processes.kill(id);
             }
             Action::ChildrenKeepDying { times, pause } => tracing::error!(
-                "Pool processes keep dying before they finish a task ({times} times in a row). The next one starts \
+                "Pool processes keep dying before they begin a task ({times} times in a row). The next one starts \
                  in {} s. Look for the cause in the errors above and in the receivers of worker_process_init.",
                 pause.as_secs()
             ),

@@ -142,12 +142,9 @@ impl Children {
         let child = self.by_id.remove(&id)?;
         if child.has_timed_out {
             self.startup.timed_out(now);
-        } else if !works(&child) && !child.is_dismissed {
-            let failure = match (child.is_up, begun) {
-                (false, _) => Failure::Starting,
-                (true, 0) => Failure::Idle,
-                (true, _) => Failure::FirstTask,
-            };
+        } else if !works(&child) && !child.is_dismissed && begun == 0 {
+            // A child that has begun a task may have died of it, and other tasks must not wait because of that.
+            let failure = if child.is_up { Failure::Idle } else { Failure::Starting };
             self.failed(id, failure, now);
         }
         Some(child)

@@ -14,15 +14,13 @@ pub const FIRST_TIMEOUT: Duration = Duration::from_secs(120);
 /// The timeout is also the time between two checks, which must not be zero.
 const MIN_TIMEOUT: Duration = Duration::from_millis(10);
 
-/// How far a child had come when it died, soon after its fork and without having finished a task.
+/// How far a child had come when it died, soon after its fork and without having begun a task.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Failure {
     /// It was not up yet.
     Starting,
-    /// It was up, and had not begun a task.
+    /// It was up.
     Idle,
-    /// It ran its first task.
-    FirstTask,
 }
 
 /// The startup timeout adapts to the machine: a child that times out may only be slow.
@@ -84,8 +82,6 @@ impl Startup {
         let pause = match (self.failures.checked_sub(REPEATED), failure) {
             (None, Failure::Starting) => PAUSE,
             (None, _) => Duration::ZERO,
-            // The task may be the cause, and other tasks must not wait long because of it.
-            (Some(_), Failure::FirstTask) => PAUSE,
             (Some(doublings), _) => PAUSE.saturating_mul(2_u32.saturating_pow(doublings)).min(MAX_PAUSE),
         };
         *not_before = (*not_before).max(now + pause);

@@ -78,14 +78,14 @@ fn a_child_that_says_goodbye_without_a_task_has_failed() {
 }
 
 #[test]
-fn tasks_that_crash_their_children_delay_others_by_a_second_at_most() {
+fn tasks_that_crash_their_children_do_not_delay_others() {
     let crashes = |rig: &mut Rig, id| {
         rig.scheduler.children.started(id, rig.now);
         let running = rig.submit("any", 1);
         rig.turn();
         rig.scheduler.ended(id, &running, 1, rig.now);
     };
-    assert_eq!(Rig::new(1).rounds(6, crashes).0, [0, 0, 1, 1, 1, 1]);
+    assert_eq!(Rig::new(1).rounds(6, crashes), (vec![0; 6], vec![]));
 }
 
 #[test]
