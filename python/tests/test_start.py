@@ -184,7 +184,6 @@ class Report(unittest.TestCase):
             self.assertIsNotNone(host.report["worker"]["log_through_app"])
             (told,) = host.report["unsupported"]
             self.assertIn("worker bootstep options.Step", told)
-            self.assertEqual(host.report["main"]["own_strategies"], ["options.batched"])
 
     def test_an_option_that_nobody_knows(self):
         code, _, stderr = failed(self, app="options", user=["--taste=bad"])

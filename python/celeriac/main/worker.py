@@ -81,6 +81,20 @@ class Worker:
         """`process_signals.py` installs the handlers."""
 
     @property
+    def process_task(self: Any) -> Any:
+        """Only tasks for one of Celery's pools pass through here."""
+        if "process_task" not in vars(self):
+            raise blueprint.Unsupported("worker.process_task does not exist in celeriac")
+        return vars(self)["process_task"]
+
+    @process_task.setter
+    def process_task(self: Any, function: Any) -> None:
+        # Celery's pool sets it first, while the runner is created.
+        if hasattr(self, "runner") and not self.runner.uses_celery_pool:
+            raise blueprint.Unsupported("worker.process_task does not exist in celeriac")
+        vars(self)["process_task"] = function
+
+    @property
     def active_requests(self: Any) -> Any:
         return self.state.active_requests
 

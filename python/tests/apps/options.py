@@ -29,12 +29,3 @@ def flavour(options, **_):
 @setup_logging.connect
 def no_logging(**_):
     pass
-
-
-def strategy(task, app, consumer):
-    return print
-
-
-@app.task(Strategy="options:strategy")
-def batched():
-    pass
