@@ -12,10 +12,6 @@ use celeriac_testkit::workspace_root;
 use super::build::{LATEST, checkout};
 use crate::cargo::{cargo, run, succeeds};
 
-/// The protocol between the command `celeriac` and its Python processes, which are always of one release. Its changes are
-/// shown, but are no failure.
-const PRIVATE: &str = "celeriac-python";
-
 /// Checks each crate.
 ///
 /// # Errors
@@ -37,10 +33,6 @@ pub fn check() -> Result<()> {
         if !compare.status().context("cargo semver-checks")?.success() {
             broken.push(library.as_str());
         }
-    }
-    if broken.contains(&PRIVATE) {
-        println!("{PRIVATE} has changed, which it may");
-        broken.retain(|library| *library != PRIVATE);
     }
     ensure!(broken.is_empty(), "not compatible with {LATEST}: {}", broken.join(", "));
     println!("the libraries are compatible with {LATEST}");

@@ -16,6 +16,7 @@ mod messages;
 use std::fs::File;
 use std::io::PipeWriter;
 use std::os::fd::AsFd;
+use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
@@ -46,6 +47,10 @@ use super::stream::{Receiver, Sender};
 /// or the pool `solo` runs a task. All requests fail with [`HostError::Gone`] once it has ended.
 #[derive(Clone)]
 pub struct MainProcess(Arc<Shared>);
+
+// All that it shares is behind locks or atomic, and stays usable after a panic.
+impl UnwindSafe for MainProcess {}
+impl RefUnwindSafe for MainProcess {}
 
 /// A main process that has reported its app.
 pub(super) struct Connection {
