@@ -1,6 +1,17 @@
 //! The data with which chords are counted (`celery/backends/redis.py`, `on_chord_part_return`).
 
+use std::time::Duration;
+
 use celeriac_protocol::{State, TaskMeta, Value};
+
+use crate::Error;
+
+/// How long a worker's claim to call the body of a chord lasts, unless the worker renews it.
+pub const CHORD_CLAIM: Duration = Duration::from_secs(10);
+/// How long a store remembers that the body of a chord was called.
+pub(crate) const DONE_NOTE: Duration = Duration::from_secs(300);
+/// The delay between two checks whether another worker has called the body of a chord.
+const CLAIM_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// A task of a chord's header that has ended.
 #[derive(Debug, Clone, Copy)]
@@ -27,4 +38,43 @@ pub struct ChordHeader {
     pub parts: Vec<TaskMeta>,
     /// If the header contains groups: the structure of its results, to be read by [`Saved`](crate::Saved).
     pub saved: Option<Value>,
+}
+
+/// The answer of a store to a worker that wants to call the body of a chord.
+#[derive(Debug, Clone)]
+pub(crate) enum Claim<T> {
+    Granted(T),
+    /// Another worker has the claim.
+    Taken,
+    /// Parts are missing, or the body was called.
+    Needless,
+}
+
+impl<T> Claim<T> {
+    /// Asks until no other worker has the claim. That worker may have died, and only this one can notice it.
+    pub(crate) async fn wait<F>(mut ask: impl FnMut() -> F) -> Result<Option<T>, Error>
+    where
+        F: Future<Output = Result<Self, Error>>,
+    {
+        loop {
+            match ask().await? {
+                Claim::Granted(granted) => return Ok(Some(granted)),
+                Claim::Taken => tokio::time::sleep(CLAIM_CHECK_INTERVAL).await,
+                Claim::Needless => return Ok(None),
+            }
+        }
+    }
+}
+
+impl ChordPart<'_> {
+    /// The part as [`ChordHeader`] lists it.
+    pub(crate) fn meta(&self) -> TaskMeta {
+        let (state, result) = (self.state.clone(), self.result.clone());
+        TaskMeta { id: self.id.to_owned(), state, result, ..TaskMeta::default() }
+    }
+
+    /// Orders the parts of a chord.
+    pub(crate) fn position(&self) -> i64 {
+        self.index.unwrap_or(i64::MAX)
+    }
 }

@@ -23,7 +23,7 @@ mod store;
 mod stores;
 mod waiters;
 
-pub use chord::{ChordHeader, ChordPart};
+pub use chord::{CHORD_CLAIM, ChordHeader, ChordPart};
 pub use custom::register;
 pub use error::Error;
 pub use retry::Retry;

@@ -132,10 +132,30 @@ pub trait ResultStore: Send + Sync {
     /// still counts once.
     ///
     /// # Errors
-    /// [`Error::Unsupported`] if Celery's clients cannot use the store for chords, [`Error::Encode`],
+    /// [`Error::Unsupported`] if the store cannot count chords, [`Error::Encode`],
     /// [`Error::Unavailable`], [`Error::Invalid`] when the counted parts cannot be read.
     async fn chord_part(&self, _part: &ChordPart<'_>) -> Result<Option<ChordHeader>, Error> {
         Err(Error::Unsupported { store: self.name(), what: "count the parts of a chord" })
+    }
+
+    /// Counts a part like [`chord_part`](Self::chord_part). With all parts, `claimant` gets the claim to call the
+    /// body, which lasts for [`CHORD_CLAIM`](crate::CHORD_CLAIM). While another claimant has it, this waits.
+    ///
+    /// The default has no claims: a part that is delivered again while the body is being sent sends it too.
+    ///
+    /// # Errors
+    /// Those of `chord_part`.
+    async fn claim_chord(&self, part: &ChordPart<'_>, _claimant: &str) -> Result<Option<ChordHeader>, Error> {
+        self.chord_part(part).await
+    }
+
+    /// Extends a claim of [`claim_chord`](Self::claim_chord), or takes it again after it has expired. While another
+    /// claimant has it, this waits. Returns false if the body was called.
+    ///
+    /// # Errors
+    /// [`Error::Unavailable`].
+    async fn renew_chord_claim(&self, _group: &str, _claimant: &str) -> Result<bool, Error> {
+        Ok(true)
     }
 
     /// Sets the number of a chord's parts, before the last of them is sent.

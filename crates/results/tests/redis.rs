@@ -21,6 +21,7 @@ impl Fixture for Redis {
 }
 
 celeriac_results::suite!(Redis);
+celeriac_results::suite!(Redis, one_claimant_calls_the_body);
 
 /// A server that is as strict with scripts as Dragonfly and ElastiCache Serverless.
 mod strict {

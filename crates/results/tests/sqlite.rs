@@ -31,6 +31,7 @@ impl Fixture for Sqlite {
 }
 
 celeriac_results::suite!(Sqlite::new());
+celeriac_results::suite!(Sqlite::new(), one_claimant_calls_the_body);
 
 #[tokio::test]
 async fn invalid_files_are_errors() {

@@ -1,7 +1,7 @@
 use celeriac_protocol::{State, TaskMeta, Value};
 
 use super::fixture::{Fixture, Stores, id, settings};
-use crate::{ChordHeader, ChordPart, Error, Settings};
+use crate::{CHORD_CLAIM, ChordHeader, ChordPart, Error, Settings};
 
 async fn count(
     stores: &Stores,
@@ -97,4 +97,41 @@ pub async fn a_part_that_comes_again_counts_once(fixture: &dyn Fixture) {
         stores.close().await;
     });
     futures_util::future::join_all(kinds).await;
+}
+
+/// One claimant at a time may call the body. The others wait, and learn that it was called. Only for stores that
+/// implement [`claim_chord`](crate::ResultStore::claim_chord).
+pub async fn one_claimant_calls_the_body(fixture: &dyn Fixture) {
+    let Stores { caller, worker } = fixture.open(Settings::default()).await;
+    let (group, result) = (id(), Value::from(1));
+    let part = ChordPart {
+        group: &group,
+        index: Some(0),
+        id: "a",
+        state: &State::Success,
+        result: &result,
+        again: false,
+    };
+    caller.set_chord_size(&group, 1).await.unwrap();
+    assert_eq!(results(worker.claim_chord(&part, "first").await.unwrap()), [1]);
+    // Some brokers do not mark a message that they deliver again.
+    let others = async {
+        tokio::join!(caller.claim_chord(&part, "second"), caller.renew_chord_claim(&group, "third"))
+    };
+    let holder = async {
+        for _ in 0..3 {
+            assert!(worker.renew_chord_claim(&group, "first").await.unwrap());
+            tokio::time::sleep(CHORD_CLAIM * 2 / 5).await;
+        }
+    };
+    let mut others = std::pin::pin!(others);
+    tokio::select! {
+        answers = &mut others => panic!("{answers:?} while the claim is renewed"),
+        () = holder => {}
+    }
+    worker.chord_done(&group).await.unwrap();
+    assert_eq!(others.await, (Ok(None), Ok(false)));
+    // A claim of which the store knows nothing, because it has lost its data, still holds.
+    assert!(worker.renew_chord_claim(&id(), "first").await.unwrap());
+    tokio::join!(caller.close(), worker.close());
 }

@@ -1,4 +1,7 @@
+mod chords;
+
 use std::collections::{BTreeMap, HashMap};
+use std::future::ready;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 
 use async_trait::async_trait;
@@ -6,6 +9,8 @@ use bytes::Bytes;
 use celeriac_protocol::{State, TaskMeta};
 use tokio::time::Instant;
 
+use self::chords::Chords;
+use crate::chord::Claim;
 use crate::waiters::{Notice, Waiters};
 use crate::{ChordHeader, ChordPart, Error, ReplyTo, ResultStore, Settings, can_replace};
 
@@ -19,7 +24,7 @@ pub struct MemoryStore {
 
 struct Shared {
     results: Mutex<Results>,
-    chords: Mutex<HashMap<String, Chord>>,
+    chords: Mutex<Chords>,
     waiters: Arc<Waiters>,
 }
 
@@ -36,14 +41,6 @@ struct Stored {
     data: Bytes,
     state: State,
     expiry: Option<(Instant, u64)>,
-}
-
-/// The counted parts of a chord. A chord that never ends is kept as long as the store.
-#[derive(Default)]
-struct Chord {
-    /// The parts by position and id, since several parts may have the same position.
-    parts: BTreeMap<(i64, String), TaskMeta>,
-    size: Option<usize>,
 }
 
 impl MemoryStore {
@@ -71,7 +68,7 @@ impl Shared {
         Arc::new(Shared { results: Mutex::default(), chords: Mutex::default(), waiters: Waiters::new() })
     }
 
-    fn chords(&self) -> MutexGuard<'_, HashMap<String, Chord>> {
+    fn chords(&self) -> MutexGuard<'_, Chords> {
         self.chords.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -140,26 +137,30 @@ impl ResultStore for MemoryStore {
     }
 
     async fn chord_part(&self, part: &ChordPart<'_>) -> Result<Option<ChordHeader>, Error> {
-        let meta = TaskMeta {
-            id: part.id.to_owned(),
-            state: part.state.clone(),
-            result: part.result.clone(),
-            ..TaskMeta::default()
-        };
-        let mut chords = self.shared.chords();
-        let chord = chords.entry(part.group.to_owned()).or_default();
-        chord.parts.insert((part.index.unwrap_or(i64::MAX), part.id.to_owned()), meta);
-        let is_complete = chord.size == Some(chord.parts.len());
-        Ok(is_complete.then(|| ChordHeader { parts: chord.parts.values().cloned().collect(), saved: None }))
+        self.claim_chord(part, "").await
+    }
+
+    async fn claim_chord(&self, part: &ChordPart<'_>, claimant: &str) -> Result<Option<ChordHeader>, Error> {
+        let (mut again, expires) = (part.again, self.settings.expires());
+        Claim::wait(|| {
+            let part = ChordPart { again: std::mem::replace(&mut again, true), ..*part };
+            ready(Ok(self.shared.chords().count(&part, claimant, expires)))
+        })
+        .await
+    }
+
+    async fn renew_chord_claim(&self, group: &str, claimant: &str) -> Result<bool, Error> {
+        let expires = self.settings.expires();
+        Ok(Claim::wait(|| ready(Ok(self.shared.chords().renew(group, claimant, expires)))).await?.is_some())
     }
 
     async fn set_chord_size(&self, group: &str, size: usize) -> Result<(), Error> {
-        self.shared.chords().entry(group.to_owned()).or_default().size = Some(size);
+        self.shared.chords().set_size(group, size, self.settings.expires());
         Ok(())
     }
 
     async fn chord_done(&self, group: &str) -> Result<(), Error> {
-        self.shared.chords().remove(group);
+        self.shared.chords().finish(group);
         Ok(())
     }
 
@@ -184,4 +185,9 @@ mod tests {
     }
 
     crate::suite!(Memory);
+
+    #[tokio::test(start_paused = true)]
+    async fn one_claimant_calls_the_body() {
+        conformance::one_claimant_calls_the_body(&Memory).await;
+    }
 }

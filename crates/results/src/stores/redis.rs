@@ -14,7 +14,7 @@
 //! | `write_queue` | keeps results in memory while Redis is unavailable |
 //! | `fetcher` | combines concurrent reads into one command |
 //! | `subscriber` | receives notifications for the callers that wait |
-//! | `chords`, `chord_part`, `lua/count_part.lua` | count the parts of chords |
+//! | `chords`, `chord_part`, the other files in `lua` | count the parts of chords, and say who calls the body |
 //! | `denial` | names the key or command that the user may not use |
 //! | `groups` | the results that belong to a saved group |
 //! | `keys`, `script` | the names of keys; Lua scripts by their hash |
@@ -44,6 +44,7 @@ use celeriac_protocol::{TaskMeta, Value};
 use celeriac_redis_client::{Dialect, Target, Urls};
 use redis::Cmd;
 use tokio::sync::watch;
+use uuid::Uuid;
 
 use self::chords::Chords;
 use self::connection::Connection;
@@ -186,7 +187,15 @@ impl ResultStore for RedisStore {
     }
 
     async fn chord_part(&self, part: &ChordPart<'_>) -> Result<Option<ChordHeader>, Error> {
-        self.chords.count(part).await
+        self.chords.claim(part, &Uuid::new_v4().simple().to_string()).await
+    }
+
+    async fn claim_chord(&self, part: &ChordPart<'_>, claimant: &str) -> Result<Option<ChordHeader>, Error> {
+        self.chords.claim(part, claimant).await
+    }
+
+    async fn renew_chord_claim(&self, group: &str, claimant: &str) -> Result<bool, Error> {
+        self.chords.renew(group, claimant).await
     }
 
     async fn set_chord_size(&self, group: &str, size: usize) -> Result<(), Error> {

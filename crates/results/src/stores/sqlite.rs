@@ -6,6 +6,7 @@
 //!   └─────────▶ Waiters ◀─────────┘
 //! ```
 
+mod chords;
 mod database;
 mod schema;
 
@@ -17,11 +18,13 @@ use celeriac_broker::BrokerUrl;
 use celeriac_protocol::TaskMeta;
 use tokio::sync::oneshot;
 
+use self::chords::{Answer, Operation};
 use self::database::{Database, Read, Reply, Request, Write};
+use crate::chord::{Claim, DONE_NOTE};
 use crate::waiters::{Notice, Waiters};
-use crate::{Error, ReplyTo, ResultStore, Settings};
+use crate::{ChordHeader, ChordPart, Error, ReplyTo, ResultStore, Settings};
 
-/// Results in a table of an SQLite file.
+/// Results and chords in an SQLite file.
 ///
 /// A single thread accesses the file. It writes concurrent results in one transaction, and looks for the
 /// results of other processes only while somebody waits. The file is in WAL mode: results survive the end of
@@ -59,6 +62,13 @@ impl SqliteStore {
         Ok(SqliteStore { settings, display_url: url.to_string(), requests, waiters })
     }
 
+    async fn chord(&self, group: &str, operation: Operation) -> Result<Answer, Error> {
+        let expires =
+            if matches!(operation, Operation::Finish) { Some(DONE_NOTE) } else { self.settings.expires() };
+        let write = Write::Chord { group: group.to_owned(), operation, expires };
+        self.request(|reply| Request::Write(write, reply)).await
+    }
+
     /// Sends a request to the thread, and waits for the reply.
     async fn request<T>(&self, request: impl FnOnce(Reply<T>) -> Request) -> Result<T, Error> {
         let (sender, reply) = oneshot::channel();
@@ -85,7 +95,7 @@ impl ResultStore for SqliteStore {
             meta: self.settings.encode(meta)?,
             expires: self.settings.expires(),
         };
-        self.request(|reply| Request::Write(write, reply)).await
+        self.request(|reply| Request::Write(write, reply)).await.map(drop)
     }
 
     async fn fetch(&self, id: &str) -> Result<TaskMeta, Error> {
@@ -100,7 +110,39 @@ impl ResultStore for SqliteStore {
     }
 
     async fn forget(&self, id: &str) -> Result<(), Error> {
-        self.request(|reply| Request::Write(Write::Forget { id: id.to_owned() }, reply)).await
+        self.request(|reply| Request::Write(Write::Forget { id: id.to_owned() }, reply)).await.map(drop)
+    }
+
+    async fn chord_part(&self, part: &ChordPart<'_>) -> Result<Option<ChordHeader>, Error> {
+        self.claim_chord(part, "").await
+    }
+
+    async fn claim_chord(&self, part: &ChordPart<'_>, claimant: &str) -> Result<Option<ChordHeader>, Error> {
+        let (mut again, meta) = (part.again, self.settings.encode(&part.meta())?);
+        let count = || {
+            let (id, claimant) = (part.id.to_owned(), claimant.to_owned());
+            let again = std::mem::replace(&mut again, true);
+            self.chord(
+                part.group,
+                Operation::Count { position: part.position(), id, meta: meta.clone(), again, claimant },
+            )
+        };
+        let Some(parts) = Claim::wait(count).await? else { return Ok(None) };
+        let parts = parts.into_iter().map(|meta| self.settings.decode(part.group, meta));
+        Ok(Some(ChordHeader { parts: parts.collect::<Result<_, _>>()?, saved: None }))
+    }
+
+    async fn renew_chord_claim(&self, group: &str, claimant: &str) -> Result<bool, Error> {
+        let renew = || self.chord(group, Operation::Renew { claimant: claimant.to_owned() });
+        Ok(Claim::wait(renew).await?.is_some())
+    }
+
+    async fn set_chord_size(&self, group: &str, size: usize) -> Result<(), Error> {
+        self.chord(group, Operation::SetSize(i64::try_from(size).unwrap_or(i64::MAX))).await.map(drop)
+    }
+
+    async fn chord_done(&self, group: &str) -> Result<(), Error> {
+        self.chord(group, Operation::Finish).await.map(drop)
     }
 
     async fn close(&self) {

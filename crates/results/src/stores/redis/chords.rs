@@ -1,23 +1,20 @@
 //! Counts the parts of chords with Celery's keys (`celery/backends/redis.py`, `on_chord_part_return`).
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use celeriac_protocol::TaskMeta;
 use redis::{Cmd, Value};
-use uuid::Uuid;
 
 use super::connection::Connection;
 use super::keys::Keys;
 use super::script::Script;
 use super::{chord_part, denial, groups};
+use crate::chord::{CHORD_CLAIM, Claim, DONE_NOTE};
 use crate::{ChordHeader, ChordPart, Error, Settings};
 
 const COUNT_PART: &str = include_str!("lua/count_part.lua");
 const FINISH_CHORD: &str = include_str!("lua/finish_chord.lua");
-
-/// The delay between two checks whether another worker has called the body of a chord.
-const CLAIM_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+const RENEW_CLAIM: &str = include_str!("lua/renew_claim.lua");
 
 pub(super) struct Chords {
     connection: Arc<Connection>,
@@ -25,6 +22,7 @@ pub(super) struct Chords {
     settings: Arc<Settings>,
     count_part: Script,
     finish_chord: Script,
+    renew_claim: Script,
 }
 
 impl Chords {
@@ -35,15 +33,27 @@ impl Chords {
             settings,
             count_part: Script::new(COUNT_PART),
             finish_chord: Script::new(FINISH_CHORD),
+            renew_claim: Script::new(RENEW_CLAIM),
         }
     }
 
-    pub(super) async fn count(&self, part: &ChordPart<'_>) -> Result<Option<ChordHeader>, Error> {
-        let data = chord_part::encode(&self.settings, part)?;
+    pub(super) async fn claim(
+        &self,
+        part: &ChordPart<'_>,
+        claimant: &str,
+    ) -> Result<Option<ChordHeader>, Error> {
+        let mut again = part.again;
+        Claim::wait(|| {
+            self.count(ChordPart { again: std::mem::replace(&mut again, true), ..*part }, claimant)
+        })
+        .await
+    }
+
+    async fn count(&self, part: ChordPart<'_>, claimant: &str) -> Result<Claim<ChordHeader>, Error> {
+        let data = chord_part::encode(&self.settings, &part)?;
         let beginnings = chord_part::beginnings(&self.settings, part.id)?;
         let index = part.index.map_or_else(|| "+inf".to_owned(), |index| index.to_string());
         let member = format!("{}:{index}", part.id);
-        let token = Uuid::new_v4().simple().to_string();
         let add_arguments = |call: &mut Cmd, may_have_run| {
             call.arg(6);
             for suffix in [".j", ".t", ".s", "", ".d", ".c"] {
@@ -51,29 +61,36 @@ impl Chords {
             }
             call.arg(data.as_ref()).arg(&index).arg(u8::from(self.settings.chord_ordered));
             call.arg(self.settings.seconds().unwrap_or_default()).arg(&member);
-            call.arg(&token).arg(u8::from(part.again));
+            call.arg(claimant).arg(CHORD_CLAIM.as_secs()).arg(u8::from(part.again));
             if part.again || may_have_run {
                 call.arg(&beginnings);
             }
         };
-        let answer = loop {
-            match self.count_part.run(&self.connection, add_arguments).await? {
-                // The worker that must call the body may have died. Only the worker of a part that was
-                // delivered again can notice that.
-                Value::Int(_) if part.again => tokio::time::sleep(CLAIM_CHECK_INTERVAL).await,
-                answer => break answer,
-            }
-        };
-        match answer {
-            Value::Nil | Value::Int(_) => Ok(None),
+        match self.count_part.run(&self.connection, add_arguments).await? {
+            Value::Nil => Ok(Claim::Needless),
+            Value::Int(_) => Ok(Claim::Taken),
             Value::Array(answer) => match <[Value; 2]>::try_from(answer) {
                 Ok([Value::BulkString(saved), Value::Array(parts)]) => {
-                    self.header(part.group, saved, parts).map(Some)
+                    self.header(part.group, saved, parts).map(Claim::Granted)
                 }
                 other => Err(invalid(part.group, &Value::Array(other.map_or_else(|all| all, Vec::from)))),
             },
             other => Err(invalid(part.group, &other)),
         }
+    }
+
+    pub(super) async fn renew(&self, group: &str, claimant: &str) -> Result<bool, Error> {
+        let add_arguments = |call: &mut Cmd, _| {
+            call.arg(1).arg(self.keys.group(group, ".c")).arg(claimant).arg(CHORD_CLAIM.as_secs());
+        };
+        let ask = || async {
+            Ok(match self.renew_claim.run(&self.connection, add_arguments).await? {
+                Value::Nil => Claim::Needless,
+                Value::Int(_) => Claim::Taken,
+                _ => Claim::Granted(()),
+            })
+        };
+        Ok(Claim::wait(ask).await?.is_some())
     }
 
     fn header(&self, group: &str, saved: Vec<u8>, parts: Vec<Value>) -> Result<ChordHeader, Error> {
@@ -101,7 +118,7 @@ impl Chords {
     pub(super) async fn finish(&self, group: &str) -> Result<(), Error> {
         let keys = [".j", ".t", ".s", ".d", ".c"].map(|suffix| self.keys.group(group, suffix));
         let add_arguments = |call: &mut Cmd, _| {
-            call.arg(keys.len()).arg(&keys[..]);
+            call.arg(keys.len()).arg(&keys[..]).arg(DONE_NOTE.as_secs());
         };
         self.finish_chord.run(&self.connection, add_arguments).await.map(drop)
     }

@@ -11,6 +11,8 @@ use bytes::Bytes;
 use rusqlite::{Connection, OptionalExtension, TransactionBehavior, params};
 use tokio::sync::oneshot;
 
+use super::chords::{self, Answer, Operation, Times};
+use crate::chord::{CHORD_CLAIM, Claim};
 use crate::waiters::{Notice, Waiters};
 
 /// The maximum number of requests in one batch.
@@ -28,7 +30,7 @@ const MAX_POLL_INTERVAL: Duration = Duration::from_millis(100);
 pub(super) type Reply<T> = oneshot::Sender<Result<T, String>>;
 
 pub(super) enum Request {
-    Write(Write, Reply<()>),
+    Write(Write, Reply<Answer>),
     Read(Read, Reply<Option<Vec<u8>>>),
     Close(Reply<()>),
 }
@@ -36,6 +38,7 @@ pub(super) enum Request {
 pub(super) enum Write {
     Store { id: String, state: String, meta: Bytes, expires: Option<Duration> },
     Forget { id: String },
+    Chord { group: String, operation: Operation, expires: Option<Duration> },
 }
 
 pub(super) struct Read {
@@ -107,21 +110,24 @@ impl Database {
     }
 
     /// Executes all writes in one transaction. The replies are sent after it was committed or has failed.
-    fn write(&mut self, writes: Vec<(Write, Reply<()>)>) {
+    fn write(&mut self, writes: Vec<(Write, Reply<Answer>)>) {
         let (writes, replies): (Vec<_>, Vec<_>) = writes.into_iter().unzip();
-        let outcome = self.try_write(&writes).map_err(|error| error.to_string());
-        for reply in replies {
-            let _ = reply.send(outcome.clone());
+        match self.try_write(&writes) {
+            Ok(answers) => {
+                replies.into_iter().zip(answers).for_each(|(reply, answer)| drop(reply.send(Ok(answer))))
+            }
+            Err(error) => replies.into_iter().for_each(|reply| drop(reply.send(Err(error.to_string())))),
         }
     }
 
-    fn try_write(&mut self, writes: &[Write]) -> rusqlite::Result<()> {
+    fn try_write(&mut self, writes: &[Write]) -> rusqlite::Result<Vec<Answer>> {
         let transaction = self.connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
         let now = now();
+        let after = |time: Duration| now.saturating_add(millis(time));
+        let mut answers = Vec::with_capacity(writes.len());
         for write in writes {
-            match write {
+            answers.push(match write {
                 Write::Store { id, state, meta, expires } => {
-                    let expires = expires.map(|expires| now.saturating_add(millis(expires)));
                     transaction
                         .prepare_cached(
                             "INSERT OR REPLACE INTO celeriac_result (id, state, expires, meta)
@@ -130,12 +136,18 @@ impl Database {
                                  WHERE id = ?1 AND (expires IS NULL OR expires > ?5) AND (state = 'SUCCESS'
                                      OR ?2 = 'RETRY' AND state IN ('FAILURE', 'REVOKED')))",
                         )?
-                        .execute(params![id, state, expires, meta.as_ref(), now])?;
+                        .execute(params![id, state, expires.map(after), meta.as_ref(), now])?;
+                    Claim::Needless
                 }
                 Write::Forget { id } => {
                     transaction.prepare_cached("DELETE FROM celeriac_result WHERE id = ?1")?.execute([id])?;
+                    Claim::Needless
                 }
-            }
+                Write::Chord { group, operation, expires } => {
+                    let times = Times { now, claim_end: after(CHORD_CLAIM), expires: expires.map(after) };
+                    chords::apply(&transaction, group, operation, times)?
+                }
+            });
         }
         if Instant::now() >= self.next_sweep {
             let swept = transaction
@@ -144,12 +156,14 @@ impl Database {
                          SELECT seq FROM celeriac_result WHERE expires <= ?1 LIMIT ?2)",
                 )?
                 .execute(params![now, SWEEP_SIZE as i64])?;
+            let swept = swept.max(chords::sweep(&transaction, now, SWEEP_SIZE)?);
             // If the limit was reached, there may be more: the next write continues.
             if swept < SWEEP_SIZE {
                 self.next_sweep = Instant::now() + SWEEP_INTERVAL;
             }
         }
-        transaction.commit()
+        transaction.commit()?;
+        Ok(answers)
     }
 
     fn read(&self, read: &Read) -> rusqlite::Result<Option<Vec<u8>>> {

@@ -1,4 +1,4 @@
-//! Opens the file, and creates its table.
+//! Opens the file, and creates its tables.
 
 use std::path::Path;
 use std::time::Duration;
@@ -17,6 +17,24 @@ const SCHEMA: &str = "
     );
     CREATE INDEX IF NOT EXISTS celeriac_result_expires ON celeriac_result (expires)
         WHERE expires IS NOT NULL;
+    CREATE TABLE IF NOT EXISTS celeriac_chord (
+        id TEXT NOT NULL PRIMARY KEY,
+        size INTEGER,
+        counted INTEGER NOT NULL DEFAULT 0,
+        claimant TEXT,
+        claimed_until INTEGER,
+        done INTEGER NOT NULL DEFAULT 0,
+        expires INTEGER
+    ) WITHOUT ROWID;
+    CREATE INDEX IF NOT EXISTS celeriac_chord_expires ON celeriac_chord (expires)
+        WHERE expires IS NOT NULL;
+    CREATE TABLE IF NOT EXISTS celeriac_chord_part (
+        chord TEXT NOT NULL,
+        position INTEGER NOT NULL,
+        id TEXT NOT NULL,
+        meta BLOB NOT NULL,
+        PRIMARY KEY (chord, position, id)
+    );
 ";
 
 /// The maximum number of attempts to lock the file, some milliseconds apart: about half a minute.

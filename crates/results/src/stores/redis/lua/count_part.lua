@@ -13,11 +13,11 @@
 -- KEYS: the parts (.j), the number of additional parts (.t), the size (.s), the saved group, the counted ids (.d), the
 -- claim (.c).
 local parts, additional, size, saved, counted_ids, claim = unpack(KEYS)
--- `index` is the position of the part, `member` its entry in the counted ids, `token` identifies this call, and `again`
--- is whether the part was delivered again. From ARGV[8] on, and only if the part may be counted already: how its data
--- begins, in each format in which it may be written.
+-- `index` is the position of the part, `member` its entry in the counted ids, `token` identifies the caller, whose claim
+-- lasts for `lease` seconds, and `again` is whether the part was delivered again. From ARGV[9] on, and only if the part
+-- may be counted already: how its data begins, in each format in which it may be written.
 local part, index, ordered, seconds, member = ARGV[1], ARGV[2], ARGV[3] == '1', ARGV[4], ARGV[5]
-local token, again = ARGV[6], ARGV[7] == '1'
+local token, lease, again = ARGV[6], ARGV[7], ARGV[8] == '1'
 if redis.call('GET', claim) == 'done' then
     if again and not redis.call('GET', size) then
         return false
@@ -30,7 +30,7 @@ end
 -- An id without its part belongs to a previous run.
 local is_new = redis.pcall('SISMEMBER', counted_ids, member) ~= 1
     or ordered and #redis.call('ZRANGEBYSCORE', parts, index, index) == 0
-if ARGV[8] then
+if ARGV[9] then
     -- Delete the part if it was counted before. A compressed part is not recognized, and remains as it was counted.
     local candidates
     if ordered then
@@ -39,7 +39,7 @@ if ARGV[8] then
         candidates = redis.call('LRANGE', parts, 0, -1)
     end
     for _, candidate in ipairs(candidates) do
-        for format = 8, #ARGV do
+        for format = 9, #ARGV do
             local beginning = ARGV[format]
             if candidate:sub(1, #beginning) == beginning then
                 is_new = true
@@ -78,5 +78,5 @@ local holder = redis.call('GET', claim)
 if holder and holder ~= token then
     return 1
 end
-redis.call('SET', claim, token, 'EX', 10)
+redis.call('SET', claim, token, 'EX', lease)
 return {redis.call('GET', saved) or '', redis.call(ordered and 'ZRANGE' or 'LRANGE', parts, 0, -1)}
