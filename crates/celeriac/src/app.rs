@@ -7,6 +7,7 @@ use celeriac_broker::Transport;
 use celeriac_protocol::{LamportClock, Signature, Value};
 use celeriac_results::{ResultStore, Saved};
 use celeriac_worker::{Call, Producer, Registry, SendError, Settings, Worker};
+use tokio::sync::OnceCell;
 use uuid::Uuid;
 
 use crate::cluster::Cluster;
@@ -58,6 +59,8 @@ struct Inner {
     store: Arc<dyn ResultStore>,
     producer: Arc<Producer>,
     fitting: Fitting,
+    /// Set once the result store has counted a chord.
+    counts_chords: OnceCell<()>,
 }
 
 /// Adds the program's own parts to a worker.
@@ -201,9 +204,21 @@ impl App {
     /// example.
     pub fn worker_with(&self, settings: Settings) -> Worker {
         let Inner { transport, store, producer, registry, fitting, .. } = &*self.0;
-        let worker =
-            Worker::new(transport.clone(), store.clone(), producer.clone(), registry.clone(), settings);
-        fitting(worker)
+        let mut registry = registry.clone();
+        registry.add_state(self.clone());
+        fitting(Worker::new(transport.clone(), store.clone(), producer.clone(), registry, settings))
+    }
+
+    /// Checks that the result store can count chords, by one that has no parts. A chord later in a chain would only fail
+    /// after the steps before it have run.
+    pub(crate) async fn ensure_chords(&self) -> Result<(), celeriac_results::Error> {
+        let Inner { store, counts_chords, .. } = &*self.0;
+        let probe = || async {
+            let id = Uuid::new_v4().to_string();
+            store.set_chord_size(&id, 0).await?;
+            store.chord_done(&id).await
+        };
+        counts_chords.get_or_try_init(probe).await.copied()
     }
 
     pub(crate) fn periodic(&self) -> &[Periodic] {

@@ -10,7 +10,7 @@ use serde::de::DeserializeOwned;
 
 use crate::ResultError;
 
-/// The result of a call that was sent with [`App::send`](crate::App::send).
+/// The result of a call that was sent with [`App::send`](crate::App::send), or of a workflow.
 ///
 /// It consists of the call's id and the result store, and keeps no connection.
 /// [`App::result`](crate::App::result) creates it again from the id.
@@ -45,12 +45,64 @@ pub struct AsyncResult<T = Value> {
     id: String,
     store: Arc<dyn ResultStore>,
     ignored: bool,
+    /// Only for the result of a workflow.
+    lineage: Option<Arc<Lineage>>,
     value: PhantomData<fn() -> T>,
+}
+
+/// The tasks of a workflow that lead to one result.
+#[derive(Debug, Default)]
+pub(crate) struct Lineage {
+    /// The ids of the steps, and whether their results are ignored. The last one has the result.
+    pub(crate) steps: Vec<(String, bool)>,
+    /// The ids of the tasks in the headers of these steps.
+    pub(crate) parts: Vec<String>,
+    /// For a member of a group, the steps before the group.
+    pub(crate) earlier: Option<Arc<Lineage>>,
+}
+
+impl Lineage {
+    /// The ids of its own tasks.
+    pub(crate) fn ids(&self) -> impl Iterator<Item = &str> {
+        self.steps.iter().map(|(id, _)| id).chain(&self.parts).map(String::as_str)
+    }
+
+    pub(crate) fn stored_steps(&self) -> impl Iterator<Item = &str> {
+        self.steps.iter().filter(|(_, is_ignored)| !is_ignored).map(|(id, _)| id.as_str())
+    }
 }
 
 impl<T> AsyncResult<T> {
     pub(crate) fn new(id: String, store: Arc<dyn ResultStore>, ignored: bool) -> Self {
-        AsyncResult { id, store, ignored, value: PhantomData }
+        AsyncResult { id, store, ignored, lineage: None, value: PhantomData }
+    }
+
+    /// The result of the last step.
+    pub(crate) fn of(lineage: Lineage, store: Arc<dyn ResultStore>) -> Option<Self> {
+        let (id, ignored) = lineage.steps.last()?.clone();
+        Some(AsyncResult { lineage: Some(Arc::new(lineage)), ..AsyncResult::new(id, store, ignored) })
+    }
+
+    /// The id of the call, or those of all tasks of its workflow.
+    pub(crate) fn task_ids(&self) -> Vec<&str> {
+        self.lineage.as_ref().map_or_else(|| vec![self.id()], |lineage| lineage.ids().collect())
+    }
+
+    /// Waits until an earlier step has not succeeded; forever if all do. Celery's workers do not pass each failure on to
+    /// the last step, so its clients watch these too (`celery/result.py`, `_maybe_reraise_parent_error`).
+    async fn earlier_failure(&self) -> TaskMeta {
+        let own = self.lineage.as_deref();
+        for lineage in [own.and_then(|own| own.earlier.as_deref()), own].into_iter().flatten() {
+            for (id, _) in lineage.steps.iter().filter(|(id, is_ignored)| !is_ignored && *id != self.id) {
+                // The wait for the result itself reports a store that fails.
+                if let Ok(meta) = self.store.wait(id).await
+                    && meta.state != State::Success
+                {
+                    return meta;
+                }
+            }
+        }
+        std::future::pending().await
     }
 
     /// The id of the call.
@@ -103,12 +155,16 @@ impl<T: DeserializeOwned> AsyncResult<T> {
     /// Waits for the return value of the task, without a time limit.
     ///
     /// # Errors
-    /// [`ResultError::Task`] if the task failed, and the others of [`ResultError`].
+    /// [`ResultError::Task`] if the task or an earlier step of its workflow failed, and the others of [`ResultError`].
     pub async fn get(&self) -> Result<T, ResultError> {
         if self.ignored {
             return Err(ResultError::Ignored);
         }
-        value(self.store.wait(&self.id).await?)
+        tokio::select! {
+            biased;
+            meta = self.store.wait(&self.id) => value(meta?),
+            meta = self.earlier_failure() => value(meta),
+        }
     }
 
     /// Like [`get`](Self::get), with a limit for the time.
@@ -135,7 +191,7 @@ fn value<T: DeserializeOwned>(meta: TaskMeta) -> Result<T, ResultError> {
 
 impl<T> Clone for AsyncResult<T> {
     fn clone(&self) -> Self {
-        AsyncResult::new(self.id.clone(), self.store.clone(), self.ignored)
+        AsyncResult { id: self.id.clone(), store: self.store.clone(), lineage: self.lineage.clone(), ..*self }
     }
 }
 

@@ -6,6 +6,8 @@ use celeriac_worker::{Call, CallOptions, Expires, NativeTask, SendError};
 use chrono::{DateTime, Utc};
 use serde::Serialize;
 
+use crate::input::{Accepts, NoInput};
+
 /// A call of a task that returns a `T`, with the options of Celery's `apply_async`.
 /// [`App::send`](crate::App::send) sends it.
 ///
@@ -29,14 +31,16 @@ use serde::Serialize;
 ///
 /// let call = TaskCall::<i64>::new("tasks.add").arg(&1).kwarg("y", &2);
 /// ```
-#[derive(Debug, Clone)]
+///
+/// `I` says what it takes from the previous step of a [`workflow`](crate::workflow). By default that is nothing.
+#[derive(Debug)]
 #[must_use = "a call does nothing until it is sent with `app.send(call)`"]
-pub struct TaskCall<T = Value> {
+pub struct TaskCall<T = Value, I = NoInput> {
     call: Call,
     immutable: bool,
     /// The error of the first argument that cannot be serialized. Sending the call returns it.
     error: Option<ValueError>,
-    value: PhantomData<fn() -> T>,
+    value: PhantomData<fn(I) -> T>,
 }
 
 impl<T> TaskCall<T> {
@@ -63,6 +67,14 @@ impl<T> TaskCall<T> {
         Call { options, ..Call::new(task.name(), Vec::new()) }.into()
     }
 
+    /// Says what the call takes from the previous step.
+    #[doc(hidden)]
+    pub fn with_input<I>(self) -> TaskCall<T, I> {
+        TaskCall { call: self.call, immutable: self.immutable, error: self.error, value: PhantomData }
+    }
+}
+
+impl<T, I> TaskCall<T, I> {
     /// Adds a positional argument.
     pub fn arg<A: Serialize + ?Sized>(mut self, value: &A) -> Self {
         if let Some(value) = self.encode(value) {
@@ -194,7 +206,7 @@ impl<T> TaskCall<T> {
     /// let store = TaskCall::<()>::new("tasks.store").arg("sums");
     /// let call = add::new(1, 2).link(store).link(clean_up::new().immutable());
     /// ```
-    pub fn link<U>(mut self, next: TaskCall<U>) -> Self {
+    pub fn link<U>(mut self, next: TaskCall<U, impl Accepts<T>>) -> Self {
         match next.into_signature() {
             Ok(signature) => self.call.embed.callbacks.push(signature),
             Err(error) => self.fail(error),
@@ -204,7 +216,7 @@ impl<T> TaskCall<T> {
 
     /// Adds an error callback (Celery's `link_error`): the worker calls `next` when this task fails, with
     /// this task's id before `next`'s own arguments.
-    pub fn link_error<U>(mut self, next: TaskCall<U>) -> Self {
+    pub fn link_error<U>(mut self, next: TaskCall<U, impl Accepts<String>>) -> Self {
         match next.into_signature() {
             Ok(signature) => self.call.embed.errbacks.push(signature),
             Err(error) => self.fail(error),
@@ -246,6 +258,10 @@ impl<T> TaskCall<T> {
         }
     }
 
+    pub(crate) fn task(&self) -> &str {
+        &self.call.task
+    }
+
     fn with(mut self, set: impl FnOnce(&mut CallOptions)) -> Self {
         set(&mut self.call.options);
         self
@@ -257,6 +273,12 @@ impl<T> TaskCall<T> {
 
     fn fail(&mut self, error: ValueError) {
         self.error.get_or_insert(error);
+    }
+}
+
+impl<T, I> Clone for TaskCall<T, I> {
+    fn clone(&self) -> Self {
+        TaskCall { call: self.call.clone(), error: self.error.clone(), ..*self }
     }
 }
 

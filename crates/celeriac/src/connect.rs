@@ -10,14 +10,14 @@
 //! | an SQLite file | `sqlite:file` | `sqlite` |
 //! | memory of this process | `memory://name` | |
 //!
-//! `docs/results.md` lists the result stores with their URLs and features.
+//! A program can [register](crate::broker) further brokers. `docs/results.md` lists the result stores with their URLs and features.
 
 use std::sync::Arc;
 
 use celeriac_broker::{BrokerUrl, MemoryTransport, PublisherConnection, StandardFeature, Transport};
 use celeriac_results::ResultStore;
 
-use crate::{Config, ConfigError};
+use crate::{Config, ConfigError, broker};
 
 /// The schemes of the brokers that this build supports.
 const SCHEMES: &[&str] = &[
@@ -57,6 +57,9 @@ const SCHEMES: &[&str] = &[
 /// # Errors
 /// [`ConfigError::Broker`] when the URL is invalid, or this build does not support the broker.
 pub fn transport(url: &str) -> Result<Arc<dyn Transport>, ConfigError> {
+    if let Some(open) = broker::opener(url) {
+        return open(url);
+    }
     #[cfg(feature = "redis")]
     if celeriac_redis::RedisTransport::serves(url) {
         return Ok(Arc::new(url.parse::<celeriac_redis::RedisTransport>()?));
@@ -82,7 +85,11 @@ pub fn transport(url: &str) -> Result<Arc<dyn Transport>, ConfigError> {
                 "sqs" | "gcpubsub" => {
                     format!("this build lacks that broker; build celeriac with `--features {scheme}`")
                 }
-                _ => format!("there is no such broker here; there is {}", SCHEMES.join(", ")),
+                _ => {
+                    let urls: Vec<_> =
+                        SCHEMES.iter().map(|url| (*url).to_owned()).chain(broker::urls()).collect();
+                    format!("there is no such broker here; there is {}", urls.join(", "))
+                }
             };
             return Err(ConfigError::Broker { url: parsed.to_string(), reason });
         }

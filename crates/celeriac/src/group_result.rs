@@ -1,9 +1,14 @@
 mod save;
 
+use std::fmt;
+use std::pin::Pin;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use celeriac_protocol::{State, Value};
-use futures_util::future::try_join_all;
+use futures_util::future::{BoxFuture, try_join_all};
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, Stream, StreamExt};
 use serde::de::DeserializeOwned;
 
 use crate::{AsyncResult, ResultError};
@@ -75,11 +80,59 @@ impl<T: DeserializeOwned> GroupResult<T> {
         try_join_all(self.results.iter().map(AsyncResult::get)).await
     }
 
+    /// The outcomes of the calls as they finish, each with its position in the group.
+    ///
+    /// ```no_run
+    /// # async fn example(group: celeriac::GroupResult<i64>) {
+    /// let mut finished = group.stream();
+    /// while let Some((position, outcome)) = finished.next().await {
+    ///     println!("{position}: {outcome:?}");
+    /// }
+    /// # }
+    /// ```
+    pub fn stream(&self) -> GroupStream<T>
+    where
+        T: 'static,
+    {
+        let results = self.results.iter().cloned().enumerate();
+        GroupStream(
+            results.map(|(index, result)| async move { (index, result.get().await) }.boxed()).collect(),
+        )
+    }
+
     /// Like [`join`](Self::join), with a limit for the time.
     ///
     /// # Errors
     /// [`ResultError::Timeout`], and those of [`join`](Self::join).
     pub async fn join_timeout(&self, timeout: Duration) -> Result<Vec<T>, ResultError> {
         tokio::time::timeout(timeout, self.join()).await.unwrap_or(Err(ResultError::Timeout))
+    }
+}
+
+/// The outcomes of a group's calls as they finish, from [`GroupResult::stream`].
+#[must_use = "it waits for nothing until `next` is awaited"]
+pub struct GroupStream<T>(FuturesUnordered<BoxFuture<'static, Finished<T>>>);
+
+/// The position of a call in its group, and its outcome.
+type Finished<T> = (usize, Result<T, ResultError>);
+
+impl<T> GroupStream<T> {
+    /// Waits for the next call that finishes; `None` after the last one.
+    pub async fn next(&mut self) -> Option<Finished<T>> {
+        self.0.next().await
+    }
+}
+
+impl<T> Stream for GroupStream<T> {
+    type Item = Finished<T>;
+
+    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        self.0.poll_next_unpin(context)
+    }
+}
+
+impl<T> fmt::Debug for GroupStream<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("GroupStream").field("pending", &self.0.len()).finish()
     }
 }

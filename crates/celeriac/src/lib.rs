@@ -40,9 +40,13 @@
 //! |---|---|
 //! | write a task: options, parameters, retries, time limits, errors | [`task`], [`Task`], [`TaskError`] |
 //! | put together an app, change its settings | [`App`], [`AppBuilder`], [`Config`], [`ExtraConfig`] |
+//! | give tasks a pool of connections; wrap them all | [`extract`], [`AppBuilder::state`], [`AppBuilder::middleware`] |
 //! | call tasks: countdown, queue, callbacks | [`TaskCall`], [`App::send`] |
+//! | run chains, groups and chords | [`workflow`], [`App::start`] |
+//! | test tasks without a broker | [`testing`] |
 //! | read results | [`AsyncResult`], [`GroupResult`], [`ResultError`] |
 //! | run a worker | [`App::worker`], [`Worker`] |
+//! | run it beside an HTTP server | [`Worker::run_until`], [`Worker::health`] |
 //! | run tasks periodically | [`task`], [`Schedule`], [`Beat`] |
 //! | give the program Celery's command line | [`cli`] |
 //! | add steps or remote control commands to a worker | [`worker`] |
@@ -50,6 +54,7 @@
 //! | follow events, keep the state of workers and tasks | [`events`], [`state`] |
 //! | list the members of the cluster | [`cluster`] |
 //! | open a broker or a result store by its URL | [`connect`] |
+//! | bring a broker or a result store of your own | [`broker`], [`results`] |
 //!
 //! # Features
 //!
@@ -70,6 +75,7 @@ mod app;
 mod async_result;
 mod beat;
 mod binding;
+pub mod broker;
 mod call;
 #[cfg(feature = "cli")]
 pub mod cli;
@@ -79,12 +85,18 @@ pub mod connect;
 pub mod control;
 mod error;
 pub mod events;
+pub mod extract;
 mod group_result;
+mod input;
 mod mailbox;
 mod outcome;
+mod probe;
 pub mod results;
+mod revoke;
 mod schedule;
+pub mod testing;
 pub mod worker;
+pub mod workflow;
 
 pub use app::App;
 pub use app::builder::AppBuilder;
@@ -116,7 +128,7 @@ pub use celeriac_protocol::codec::{Compression, Serializer};
 pub use celeriac_protocol::result::Exception;
 pub use celeriac_protocol::types;
 pub use celeriac_protocol::{Map, Signature, State, TaskMeta, Value, ValueError, from_value, to_value};
-/// The first parameter of a [`task`] with the option `bind`: it has the details of the call, retries it, and
+/// A parameter of a [`task`] that the worker provides: it has the details of the call, retries or replaces it, and
 /// knows the soft time limit.
 ///
 /// ```
@@ -125,7 +137,7 @@ pub use celeriac_protocol::{Map, Signature, State, TaskMeta, Value, ValueError, 
 /// use celeriac::{Task, TaskError};
 ///
 /// /// Runs again after a minute until the file exists.
-/// #[celeriac::task(bind, max_retries = None)]
+/// #[celeriac::task(max_retries = None)]
 /// fn import(task: Task, path: String) -> Result<usize, TaskError> {
 ///     match std::fs::read(&path) {
 ///         Ok(content) => Ok(content.len()),
@@ -134,7 +146,7 @@ pub use celeriac_protocol::{Map, Signature, State, TaskMeta, Value, ValueError, 
 /// }
 ///
 /// /// Returns what it has after a minute. After 90 seconds the worker would stop it.
-/// #[celeriac::task(bind, soft_time_limit = 60, time_limit = 90)]
+/// #[celeriac::task(soft_time_limit = 60, time_limit = 90)]
 /// async fn count_pages(task: Task) -> u64 {
 ///     let mut pages = 0;
 ///     loop {
@@ -214,13 +226,13 @@ pub use celeriac_worker::Worker;
 pub use celeriac_worker::settings::Config;
 pub use celeriac_worker::settings::{ConfigError, ExtraConfig, PublishRetryPolicy};
 pub use celeriac_worker::{
-    ArgumentError, Call, CallOptions, Expires, Failure, GossipMode, NativeTask, Rate, RateError, Registry,
-    RetryOptions, Run, SendError, Settings, Shutdown, ShutdownHandle, TaskOptions, WorkerError,
+    ArgumentError, Call, CallOptions, Expires, Failure, GossipMode, NativeTask, Next, Rate, RateError,
+    Registry, RetryOptions, Run, SendError, Settings, Shutdown, ShutdownHandle, TaskOptions, WorkerError,
 };
 #[doc(hidden)]
 pub use client_context::of_parts::ClientParts;
 pub use error::{ControlError, ResultError};
-pub use group_result::GroupResult;
+pub use group_result::{GroupResult, GroupStream};
 pub use schedule::Schedule;
 
 #[cfg(feature = "otel")]
@@ -229,10 +241,12 @@ pub use celeriac_otel as otel;
 /// Used by the code that [`task`] generates.
 #[doc(hidden)]
 pub mod __private {
-    pub use celeriac_worker::Period;
+    pub use celeriac_worker::{Period, StateType};
 
     pub use crate::binding::{Parameter, Signature, task_name};
-    pub use crate::outcome::{Fallible, value};
+    pub use crate::extract::{Argument, Extractor, NoExtractor, is_task, states};
+    pub use crate::outcome::{Fallible, IsConvertible, IsDynamic, IsText, holds, is_caused_by, retry, value};
+    pub use crate::probe::Probe;
 }
 
 /// The examples of these pages are compiled as doc tests.

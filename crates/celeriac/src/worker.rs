@@ -103,4 +103,6 @@ pub use async_trait::async_trait;
 pub use celeriac_broker::Error as BrokerError;
 pub use celeriac_cluster::state::Worker as Member;
 pub use celeriac_worker::control::{Arguments, CommandError, Handler};
-pub use celeriac_worker::{Cluster, Consumer, Counters, Dispatcher, GraphError, Include, Step};
+pub use celeriac_worker::{
+    Cluster, Consumer, Counters, Dispatcher, GraphError, Health, Include, NotHealthy, Probe, Step,
+};

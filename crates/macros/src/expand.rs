@@ -1,38 +1,41 @@
 //! Generates the code of a task.
 //!
 //! The function becomes a type of its name, which implements `celeriac::NativeTask`. Its `run` is the function, and its
-//! `new` creates a call.
+//! `new` and `s` create calls.
+
+mod run;
 
 use proc_macro2::TokenStream;
-use quote::{quote, quote_spanned};
+use quote::{format_ident, quote, quote_spanned};
 use syn::ItemFn;
 use syn::ext::IdentExt;
 use syn::spanned::Spanned;
 
-use crate::function::{Absent, Function, Output, Parameter};
+use crate::function::{Absent, Function, Input, Output, Parameter, Reading, is_named};
 use crate::options::Options;
 
 pub(crate) fn task(options: TokenStream, item: TokenStream) -> syn::Result<TokenStream> {
     let options: Options = syn::parse2(options)?;
     let item: ItemFn = syn::parse2(item)
         .map_err(|error| syn::Error::new(error.span(), format!("a task is a function: {error}")))?;
-    let function = Function::new(item, options.bind.as_ref())?;
-    let required = function.parameters.iter().find(|parameter| matches!(parameter.absent, Absent::Error));
-    if let Some(((option, _), Parameter { ident, .. })) = options.period.as_ref().zip(required) {
-        let message = format!(
-            "`{option}` calls the task without arguments; give `{ident}` a `#[default(...)]`, or use `AppBuilder::schedule`"
-        );
-        return Err(syn::Error::new(ident.span(), message));
-    }
-    let (code, call, native) = (code(&function), call(&function), native(&function, &options));
+    let read = |reading| {
+        let function = Function::new(item.clone(), options.bind.as_ref(), reading)?;
+        check(&function, &options).map(|()| function)
+    };
+    let function = read(Reading::Extractors)?;
     let ItemFn { attrs, vis, sig, .. } = &function.item;
+    let (ident, code) = (&sig.ident, code(&function));
     let docs = attrs.iter().filter(|attribute| attribute.path().is_ident("doc"));
-    let ident = &sig.ident;
+    let head = quote!(#(#docs)* #[allow(non_camel_case_types)]);
+    let ty = match read(Reading::Arguments) {
+        Ok(other) if !function.unresolved.is_empty() => both_readings(&head, &function, &other, &options),
+        _ => {
+            let implementation = implementation(&function, &options, &quote!(#ident));
+            quote!(#head #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)] #vis struct #ident {} #implementation)
+        }
+    };
     Ok(quote! {
-        #(#docs)*
-        #[allow(non_camel_case_types)]
-        #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-        #vis struct #ident {}
+        #ty
 
         /// Returns the task, for `celeriac::AppBuilder::task`.
         // With a unit struct instead, no variable could have the task's name.
@@ -43,11 +46,84 @@ pub(crate) fn task(options: TokenStream, item: TokenStream) -> syn::Result<Token
 
         impl #ident {
             #code
-            #call
+        }
+    })
+}
+
+/// Checks the options against the function.
+fn check(function: &Function, options: &Options) -> syn::Result<()> {
+    let required = function.parameters.iter().find(|parameter| matches!(parameter.absent, Absent::Error));
+    if let Some(((option, _), Parameter { ident, .. })) = options.period.as_ref().zip(required) {
+        let message = format!(
+            "`{option}` calls the task without arguments; give `{ident}` a `#[default(...)]`, or use `AppBuilder::schedule`"
+        );
+        return Err(syn::Error::new(ident.span(), message));
+    }
+    if options.chooses_retries() && !matches!(function.output, Output::Fallible(_)) {
+        let message = "the task has no errors to retry: it does not return a `Result`";
+        return Err(syn::Error::new(function.item.sig.ident.span(), message));
+    }
+    Ok(())
+}
+
+/// The type of a task with a parameter such as `pool: State<Pool>`. That is an extractor, unless the program has its own
+/// `State`: then it is an argument, also of `new`. So there is a type for each reading, and the compiler chooses.
+///
+/// `for<'a>` keeps the compiler from refusing the bounds of the reading that does not apply.
+fn both_readings(
+    head: &TokenStream,
+    extracting: &Function,
+    other: &Function,
+    options: &Options,
+) -> TokenStream {
+    let (vis, ident, unresolved) = (&extracting.item.vis, &extracting.item.sig.ident, &extracting.unresolved);
+    let (both, first) = (format_ident!("__{}", ident), unresolved.first());
+    let private = quote!(::celeriac::__private);
+    let readings = [
+        implementation(
+            extracting,
+            options,
+            &quote!(#both<true> where #(for<'a> #unresolved: #private::Extractor),*),
+        ),
+        implementation(
+            other,
+            options,
+            &quote!(#both<false> where #(for<'a> #unresolved: #private::Argument),*),
+        ),
+    ];
+    let check = quote_spanned!(first.span()=> ::celeriac::__private::is_task::<#ident>);
+    quote! {
+        #[doc(hidden)]
+        #[allow(non_camel_case_types)]
+        #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+        #vis struct #both<const EXTRACTS: bool> {}
+
+        #head
+        #vis type #ident = #both<{
+            #[allow(unused_imports)]
+            use #private::NoExtractor as _;
+            #private::Probe::<#first>::IS_EXTRACTOR
+        }>;
+
+        const _: fn() = #check;
+
+        #(#readings)*
+    }
+}
+
+/// The calls and `NativeTask`, for a type with its `where` clause.
+fn implementation(function: &Function, options: &Options, ty: &TokenStream) -> TokenStream {
+    let (calls, native) = (calls(function), native(function, options));
+    quote! {
+        impl #ty {
+            #calls
         }
 
-        #native
-    })
+        #[automatically_derived]
+        impl ::celeriac::NativeTask for #ty {
+            #native
+        }
+    }
 }
 
 /// The function itself, under the name `run`.
@@ -63,24 +139,47 @@ fn code(function: &Function) -> TokenStream {
     }
 }
 
-/// `new`, which creates a call.
-fn call(function: &Function) -> TokenStream {
+/// `new`, which creates a call, and `s`, which leaves its first argument to the previous step of a workflow.
+fn calls(function: &Function) -> TokenStream {
+    let workflow = quote!(::celeriac::workflow);
+    let new = call(function, &quote!(new), &function.parameters, &quote!(#workflow::NoInput));
+    let partial = match function.parameters.split_first() {
+        Some((Parameter { ty, .. }, others)) if !is_named(ty, "Value") => {
+            Some((others, quote!(#workflow::Input<#ty>)))
+        }
+        Some((_, others)) => Some((others, quote!(#workflow::AnyInput))),
+        None => function.rest.as_ref().map(|_| (&[][..], quote!(#workflow::AnyInput))),
+    };
+    let partial = partial.iter().map(|(others, input)| call(function, &quote!(s), others, input));
+    quote! {
+        /// Creates a call of the task. `celeriac::App::send` sends it.
+        #new
+        #(
+            /// Creates a step of a workflow. Its first argument is the result of the previous step.
+            #partial
+        )*
+    }
+}
+
+fn call(
+    function: &Function,
+    name: &TokenStream,
+    parameters: &[Parameter],
+    input: &TokenStream,
+) -> TokenStream {
     let (vis, value) = (&function.item.vis, value_type(&function.output));
-    let inputs = function.parameters.iter().chain(&function.rest).chain(&function.more).map(|parameter| {
+    let inputs = parameters.iter().chain(&function.rest).chain(&function.more).map(|parameter| {
         let Parameter { ident, ty, .. } = parameter;
         quote!(#ident: #ty)
     });
-    let arguments = function
-        .parameters
-        .iter()
-        .map(|Parameter { ident, ty, .. }| quote_spanned!(ty.span()=> .arg(&#ident)));
+    let arguments =
+        parameters.iter().map(|Parameter { ident, ty, .. }| quote_spanned!(ty.span()=> .arg(&#ident)));
     let rest = function.rest.iter().map(|Parameter { ident, .. }| quote!(.args(#ident)));
     let more = function.more.iter().map(|Parameter { ident, .. }| quote!(.kwargs(#ident)));
     quote! {
-        /// Creates a call of the task. `celeriac::App::send` sends it.
         #[allow(dead_code, clippy::new_ret_no_self, clippy::too_many_arguments)]
-        #vis fn new(#(#inputs),*) -> ::celeriac::TaskCall<#value> {
-            ::celeriac::TaskCall::of(&Self {}) #(#arguments)* #(#rest)* #(#more)*
+        #vis fn #name(#(#inputs),*) -> ::celeriac::TaskCall<#value, #input> {
+            ::celeriac::TaskCall::of(&Self {}).with_input() #(#arguments)* #(#rest)* #(#more)*
         }
     }
 }
@@ -94,9 +193,9 @@ fn value_type(output: &Output) -> TokenStream {
     }
 }
 
-/// The implementation of `NativeTask`.
+/// The methods of `NativeTask`.
 fn native(function: &Function, options: &Options) -> TokenStream {
-    let (ident, name) = (&function.item.sig.ident, function.name());
+    let name = function.name();
     let task_name = match &options.name {
         Some(name) => quote!(#name),
         None => quote! {{
@@ -109,36 +208,43 @@ fn native(function: &Function, options: &Options) -> TokenStream {
     let mutable = (!options.fields.is_empty()).then(|| quote!(mut));
     let bindings = bindings(function);
     let signature = signature(function);
-    let run = run(function);
+    let run = run::run(function, options);
     let period = options.period.iter().map(|(_, period)| period);
+    let states = function.inputs.iter().filter_map(|input| match input {
+        Input::Extractor(ty) => {
+            Some(quote_spanned!(ty.span()=> <#ty as ::celeriac::__private::Extractor>::state()))
+        }
+        Input::Argument(_) => None,
+    });
     quote! {
-        #[automatically_derived]
-        impl ::celeriac::NativeTask for #ident {
-            fn name(&self) -> &str {
-                #task_name
-            }
+        fn name(&self) -> &str {
+            #task_name
+        }
 
-            fn options(&self) -> ::celeriac::TaskOptions {
-                let #mutable options = ::celeriac::TaskOptions::default();
-                #(#fields)*
-                options
-            }
+        fn options(&self) -> ::celeriac::TaskOptions {
+            let #mutable options = ::celeriac::TaskOptions::default();
+            #(#fields)*
+            options
+        }
 
-            #(fn period(&self) -> ::core::option::Option<::celeriac::__private::Period> {
-                ::core::option::Option::Some(#period)
-            })*
+        #(fn period(&self) -> ::core::option::Option<::celeriac::__private::Period> {
+            ::core::option::Option::Some(#period)
+        })*
 
-            fn prepare(
-                &self,
-                __task: &::celeriac::Task,
-                __args: ::std::vec::Vec<::celeriac::Value>,
-                __kwargs: ::celeriac::Map,
-            ) -> ::core::result::Result<::celeriac::Run, ::celeriac::ArgumentError> {
-                #signature
-                let __bound = __SIGNATURE.bind(__args, __kwargs)?;
-                #bindings
-                ::core::result::Result::Ok(#run)
-            }
+        fn states(&self) -> ::std::vec::Vec<::celeriac::__private::StateType> {
+            ::celeriac::__private::states([#(#states),*])
+        }
+
+        fn prepare(
+            &self,
+            __task: &::celeriac::Task,
+            __args: ::std::vec::Vec<::celeriac::Value>,
+            __kwargs: ::celeriac::Map,
+        ) -> ::core::result::Result<::celeriac::Run, ::celeriac::ArgumentError> {
+            #signature
+            let __bound = __SIGNATURE.bind(__args, __kwargs)?;
+            #bindings
+            ::core::result::Result::Ok(#run)
         }
     }
 }
@@ -182,38 +288,10 @@ fn bindings(function: &Function) -> TokenStream {
         .more
         .iter()
         .map(|Parameter { ident, ty, .. }| quote_spanned!(ty.span()=> let #ident: #ty = __bound.kwargs;));
-    let context =
-        function.context.iter().map(|ident| quote!(let #ident = ::core::clone::Clone::clone(__task);));
     quote! {
         let [#(#idents),*] = __bound.slots;
         #(#arguments)*
         #(#rest)*
         #(#more)*
-        #(#context)*
-    }
-}
-
-/// The future or the closure that runs the function and converts its result.
-fn run(function: &Function) -> TokenStream {
-    let named = function.parameters.iter().chain(&function.rest).chain(&function.more);
-    let inputs = function.context.iter().chain(named.map(|parameter| &parameter.ident));
-    let code = quote!(Self::run(#(#inputs),*));
-    let done = |code: TokenStream| match &function.output {
-        Output::Unit => quote!({ #code; ::core::result::Result::Ok(::celeriac::Value::Null) }),
-        Output::Plain(ty) => {
-            let value = quote_spanned!(ty.span()=> ::celeriac::__private::value::<#ty>);
-            quote!(#value(#code))
-        }
-        Output::Fallible(ty) => {
-            let fallible = quote_spanned!(ty.span()=> ::celeriac::__private::Fallible::outcome);
-            quote!(#fallible(#code))
-        }
-    };
-    if function.item.sig.asyncness.is_some() {
-        let done = done(quote!(#code.await));
-        quote!(::celeriac::Run::Async(::std::boxed::Box::pin(async move { #done })))
-    } else {
-        let done = done(code);
-        quote!(::celeriac::Run::Blocking(::std::boxed::Box::new(move || #done)))
     }
 }

@@ -8,14 +8,31 @@ use syn::{Attribute, Error, Expr, FnArg, Ident, ItemFn, Pat, PatType, ReturnType
 pub(crate) struct Function {
     /// The function, without the task's own attributes on its parameters.
     pub(crate) item: ItemFn,
-    /// The parameter for the `celeriac::Task`, with the option `bind`.
-    pub(crate) context: Option<Ident>,
+    /// All parameters, in their order.
+    pub(crate) inputs: Vec<Input>,
+    /// The types that may be extractors or the program's own, such as `State<Pool>`. Only the compiler knows.
+    pub(crate) unresolved: Vec<Type>,
+    /// The named parameters that take arguments.
     pub(crate) parameters: Vec<Parameter>,
     /// `#[args]`.
     pub(crate) rest: Option<Parameter>,
     /// `#[kwargs]`.
     pub(crate) more: Option<Parameter>,
     pub(crate) output: Output,
+}
+
+/// Where the value of a parameter comes from.
+pub(crate) enum Input {
+    Argument(Ident),
+    /// From the worker: the `Task`, state or an extension.
+    Extractor(Box<Type>),
+}
+
+/// How [`Function::unresolved`] is read.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Reading {
+    Extractors,
+    Arguments,
 }
 
 pub(crate) struct Parameter {
@@ -46,24 +63,32 @@ enum Mark {
 }
 
 impl Function {
-    pub(crate) fn new(mut item: ItemFn, bind: Option<&Ident>) -> syn::Result<Self> {
+    pub(crate) fn new(mut item: ItemFn, bind: Option<&Ident>, reading: Reading) -> syn::Result<Self> {
         check_signature(&item)?;
-        let mut inputs = item.sig.inputs.iter_mut();
-        let context = match bind {
-            None => None,
-            Some(bind) => Some(context(inputs.next(), bind)?),
-        };
+        if let Some(bind) = bind {
+            check_bound(item.sig.inputs.first_mut(), bind)?;
+        }
+        let (mut inputs, mut unresolved) = (Vec::new(), Vec::new());
         let (mut parameters, mut rest, mut more): (Vec<Parameter>, Option<Parameter>, Option<Parameter>) =
             (Vec::new(), None, None);
-        for input in inputs {
+        for input in &mut item.sig.inputs {
             let input = typed(input)?;
             let mark = take_mark(&mut input.attrs)?;
-            let ident = ident(input)?;
             check_type(&input.ty)?;
-            if is_named(&input.ty, "Task") {
-                let message = "the task's context comes first, and needs the option `bind`";
-                return Err(Error::new_spanned(&*input, message));
+            let is_extractor = match is_extractor(input).filter(|_| mark.is_none()) {
+                None => false,
+                Some(Certainty::Certain) => true,
+                Some(Certainty::ByName) => {
+                    unresolved.push((*input.ty).clone());
+                    reading == Reading::Extractors
+                }
+            };
+            if is_extractor {
+                inputs.push(Input::Extractor(input.ty.clone()));
+                continue;
             }
+            let ident = ident(input)?;
+            inputs.push(Input::Argument(ident.clone()));
             let is_late = rest.is_some() || more.is_some();
             let absent = match &mark {
                 Some(Mark::Default(value)) => Absent::Default(value.clone()),
@@ -90,7 +115,7 @@ impl Function {
             }
         }
         let output = output(&item.sig.output)?;
-        Ok(Function { context, parameters, rest, more, output, item })
+        Ok(Function { inputs, unresolved, parameters, rest, more, output, item })
     }
 
     /// The name of the function in error messages.
@@ -126,14 +151,33 @@ fn check_signature(item: &ItemFn) -> syn::Result<()> {
     Ok(())
 }
 
-/// The first parameter of a task with `bind`.
-fn context(input: Option<&mut FnArg>, bind: &Ident) -> syn::Result<Ident> {
+/// Checks the first parameter of a task with `bind`.
+fn check_bound(input: Option<&mut FnArg>, bind: &Ident) -> syn::Result<()> {
     let message = "`bind` needs a first parameter of type `celeriac::Task`";
     let input = typed(input.ok_or_else(|| Error::new_spanned(bind, message))?)?;
-    if !is_named(&input.ty, "Task") {
-        return Err(Error::new_spanned(&input.ty, message));
+    if is_named(&input.ty, "Task") { Ok(()) } else { Err(Error::new_spanned(&input.ty, message)) }
+}
+
+/// How sure it is that a parameter is an extractor.
+enum Certainty {
+    Certain,
+    /// A program may have a type of the same name, and take it as an argument.
+    ByName,
+}
+
+fn is_extractor(input: &PatType) -> Option<Certainty> {
+    let Type::Path(ty) = &*input.ty else { return None };
+    let (first, last) = (ty.path.segments.first()?, ty.path.segments.last()?);
+    let is_generic = !last.arguments.is_none();
+    let has_name = is_generic && (last.ident == "State" || last.ident == "Extension");
+    // Arguments need names, so `State(pool)` and `_` are none.
+    let is_nameless = matches!(*input.pat, Pat::TupleStruct(_) | Pat::Wild(_));
+    let is_unpacked = is_generic && matches!(*input.pat, Pat::TupleStruct(_));
+    if last.ident == "Task" || is_unpacked || has_name && (is_nameless || first.ident == "celeriac") {
+        Some(Certainty::Certain)
+    } else {
+        has_name.then_some(Certainty::ByName)
     }
-    ident(input)
 }
 
 fn typed(input: &mut FnArg) -> syn::Result<&mut PatType> {
@@ -180,6 +224,9 @@ fn take_mark(attributes: &mut Vec<Attribute>) -> syn::Result<Option<Mark>> {
 fn check_type(ty: &Type) -> syn::Result<()> {
     match ty {
         Type::Reference(reference) => {
+            if is_named(&reference.elem, "Task") {
+                return Err(Error::new_spanned(ty, "take the `Task` by value: it is cheap to clone"));
+            }
             let owned = match &*reference.elem {
                 Type::Path(path) if path.path.is_ident("str") => "`String`",
                 Type::Slice(_) => "a `Vec`",
@@ -220,7 +267,7 @@ fn output(output: &ReturnType) -> syn::Result<Output> {
 }
 
 /// Whether the last segment of a path type is `name`.
-fn is_named(ty: &Type, name: &str) -> bool {
+pub(crate) fn is_named(ty: &Type, name: &str) -> bool {
     match ty {
         Type::Path(path) => path.path.segments.last().is_some_and(|last| last.ident == name),
         _ => false,

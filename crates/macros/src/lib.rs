@@ -55,10 +55,17 @@ use proc_macro::TokenStream;
 /// }
 /// ```
 ///
+/// A parameter of type `celeriac::Task`, `celeriac::extract::State` or `celeriac::extract::Extension` is no argument:
+/// the worker provides it. It may stand anywhere.
+///
+/// # Calls
+/// `add::new(1, 2)` creates a call. `add::s(2)` creates a step of a `celeriac::workflow`, whose first argument is the
+/// result of the previous step.
+///
 /// # Result and errors
-/// A task returns anything that implements `Serialize`, or a `Result` of it. The error must convert to
-/// `celeriac::TaskError`, as every `std::error::Error` does. Any path or alias works whose name ends with
-/// `Result`.
+/// A task returns anything that implements `Serialize`, or a `Result` of it. Any path or alias works whose name ends
+/// with `Result`. The error is a `celeriac::TaskError`, a `std::error::Error`, an `anyhow::Error`, a `Box<dyn Error>`,
+/// or anything else that implements `Display`. The log and the stored traceback have its chain of causes.
 ///
 /// ```
 /// use celeriac::TaskError;
@@ -77,8 +84,9 @@ use proc_macro::TokenStream;
 /// ```
 ///
 /// # Retries
-/// With `autoretry`, every error starts a retry. A task with `bind` decides itself: its first parameter is
-/// the `celeriac::Task`, which creates the error for a retry.
+/// With `autoretry`, every error starts a retry. `autoretry_for` retries the errors that have one of some types, or are
+/// caused by one. `retry_if` asks a function. A task can also decide itself: its `celeriac::Task` creates the error
+/// for a retry.
 ///
 /// ```
 /// use std::time::Duration;
@@ -91,7 +99,18 @@ use proc_macro::TokenStream;
 ///     Ok(std::fs::read(path)?.len())
 /// }
 ///
-/// #[celeriac::task(bind, max_retries = None)]
+/// // Text that is not UTF-8 is not retried.
+/// #[celeriac::task(autoretry_for = (std::io::Error,))]
+/// fn read(path: String) -> Result<String, Box<dyn std::error::Error>> {
+///     Ok(String::from_utf8(std::fs::read(path)?)?)
+/// }
+///
+/// #[celeriac::task(retry_if = |error| error.kind() == std::io::ErrorKind::TimedOut)]
+/// fn remove(path: String) -> std::io::Result<()> {
+///     std::fs::remove_file(path)
+/// }
+///
+/// #[celeriac::task(max_retries = None)]
 /// fn import(task: Task, path: String) -> Result<usize, TaskError> {
 ///     std::fs::read(path).map(|content| content.len()).map_err(|_| task.retry_in(Duration::from_secs(60)))
 /// }
@@ -105,7 +124,7 @@ use proc_macro::TokenStream;
 /// ```
 /// use celeriac::Task;
 ///
-/// #[celeriac::task(bind, soft_time_limit = 60, time_limit = 90)]
+/// #[celeriac::task(soft_time_limit = 60, time_limit = 90)]
 /// fn search(task: Task) -> u64 {
 ///     let mut tried = 0;
 ///     while !task.is_over_soft_time_limit() {
@@ -137,13 +156,15 @@ use proc_macro::TokenStream;
 /// | option | meaning |
 /// |---|---|
 /// | `name = "..."` | name of the task |
-/// | `bind` | pass the `celeriac::Task` as the first parameter |
+/// | `bind` | has no effect, and requires the `celeriac::Task` as the first parameter |
 /// | `every = "5m"` | run at an interval: `30s`, `5m`, `1h30m`, `2d` |
 /// | `cron = "0 7 * * *"`, `timezone = "..."` | run at the times of a crontab, in UTC by default |
 /// | `max_retries = 5` | the most retries, 3 by default; `None` is no limit |
 /// | `default_retry_delay` | delay of retries that set none, 180 s by default |
 /// | `autoretry` | retry after every error (Celery's `autoretry_for=(Exception,)`) |
-/// | `retry_backoff`, `= 2` | delay of the first retry by `autoretry`, 1 s if it stands alone; it doubles with each further one |
+/// | `autoretry_for = (A, B)` | retry after errors that are of these types, or caused by them |
+/// | `retry_if = function` | retry after errors for which the function or closure returns true |
+/// | `retry_backoff`, `= 2` | delay of the first automatic retry, 1 s if it stands alone; it doubles with each further one |
 /// | `retry_backoff_max` | the longest such delay, 600 s by default |
 /// | `retry_jitter = false` | wait for the whole delay instead of a random part of it |
 /// | `acks_late` | acknowledge the message after the task has run |

@@ -6,16 +6,28 @@ use proc_macro2::TokenStream;
 use quote::quote;
 use syn::parse::{Parse, ParseStream};
 use syn::punctuated::Punctuated;
-use syn::{Error, Expr, ExprLit, Ident, Lit, LitStr, Token};
+use syn::{Error, Expr, ExprLit, ExprPath, Ident, Lit, LitStr, Token};
 
 /// The options of a task.
+#[derive(Default)]
 pub(crate) struct Options {
     pub(crate) name: Option<LitStr>,
     pub(crate) bind: Option<Ident>,
     /// The option `every` or `cron`, and its `Period`.
     pub(crate) period: Option<(Ident, TokenStream)>,
+    /// The option `retry_if`, a function of the error.
+    pub(crate) retry_if: Option<Expr>,
+    /// The types of errors in the option `autoretry_for`.
+    pub(crate) autoretry_for: Vec<ExprPath>,
     /// The fields of `TaskOptions` that are set, with their values.
     pub(crate) fields: Vec<(Ident, TokenStream)>,
+}
+
+impl Options {
+    /// Whether the task says which of its errors are retried.
+    pub(crate) fn chooses_retries(&self) -> bool {
+        self.retry_if.is_some() || !self.autoretry_for.is_empty()
+    }
 }
 
 /// The values that an option takes.
@@ -73,7 +85,7 @@ impl Parse for Setting {
 impl Parse for Options {
     fn parse(input: ParseStream<'_>) -> syn::Result<Self> {
         let settings = Punctuated::<Setting, Token![,]>::parse_terminated(input)?;
-        let mut options = Options { name: None, bind: None, period: None, fields: Vec::new() };
+        let mut options = Options::default();
         let mut seen: Vec<Ident> = Vec::new();
         let mut limits = (None, None);
         let (mut every, mut cron, mut timezone) = (None, None, None);
@@ -88,6 +100,8 @@ impl Parse for Options {
                 "every" => every = Some((setting.text()?, setting.name)),
                 "cron" => cron = Some((setting.text()?, setting.name)),
                 "timezone" => timezone = Some((setting.text()?, setting.name)),
+                "retry_if" => options.retry_if = Some(setting.function()?),
+                "autoretry_for" => options.autoretry_for = setting.types()?,
                 "bind" if setting.value.is_none() => options.bind = Some(setting.name),
                 "bind" => return Err(setting.wrong("nothing: it stands alone")),
                 _ => {
@@ -103,6 +117,12 @@ impl Parse for Options {
                     options.fields.push((setting.name, value));
                 }
             }
+        }
+        let choice = seen.iter().find(|name| *name == "retry_if" || *name == "autoretry_for");
+        if let Some((choice, all)) = choice.zip(seen.iter().find(|name| *name == "autoretry")) {
+            let message =
+                format!("`autoretry` retries all errors, and `{choice}` only some: remove one of them");
+            return Err(Error::new(all.span(), message));
         }
         options.period = period(every, cron, timezone)?;
         match limits {
@@ -234,6 +254,25 @@ impl Setting {
         }
     }
 
+    fn function(&self) -> syn::Result<Expr> {
+        match &self.value {
+            Some(function @ (Expr::Path(_) | Expr::Closure(_))) => Ok(function.clone()),
+            _ => Err(self.wrong("a function or closure from a reference to the error to `bool`")),
+        }
+    }
+
+    fn types(&self) -> syn::Result<Vec<ExprPath>> {
+        let listed: Vec<&Expr> = match &self.value {
+            Some(Expr::Tuple(tuple)) => tuple.elems.iter().collect(),
+            Some(Expr::Paren(one)) => vec![&one.expr],
+            one => one.iter().collect(),
+        };
+        let paths =
+            listed.into_iter().map(|ty| if let Expr::Path(path) = ty { Some(path.clone()) } else { None });
+        let paths = paths.collect::<Option<Vec<_>>>().filter(|paths| !paths.is_empty());
+        paths.ok_or_else(|| self.wrong("types of errors, such as `(std::io::Error, reqwest::Error)`"))
+    }
+
     fn wrong(&self, expected: &str) -> Error {
         let message = format!("`{}` takes {expected}", self.name);
         match &self.value {
@@ -243,7 +282,7 @@ impl Setting {
     }
 
     fn unknown(&self) -> Error {
-        let known: Vec<_> = ["name", "bind", "every", "cron", "timezone"]
+        let known: Vec<_> = ["name", "bind", "every", "cron", "timezone", "autoretry_for", "retry_if"]
             .into_iter()
             .chain(FIELDS.iter().map(|(name, _)| *name))
             .collect();

@@ -1,10 +1,26 @@
-//! What follows a native task: callbacks, the next task of a chain, errbacks, and the bodies of chords.
+//! Workflows of native tasks (`celery/canvas.py`): chains, groups, chords, callbacks and replacements.
+//!
+//! | file | job |
+//! |---|---|
+//! | `signatures` | reads and builds signatures in Celery's form |
+//! | `open` | says which tasks a signature starts with, and what they carry along |
+//! | `send` | sends these tasks |
+//! | `callbacks`, `replace` | what follows a task that succeeds, fails, or is replaced |
+//! | `chord` | counts the parts of chords, calls their bodies, and ends the tasks that never run |
+//! | `accumulate` | Celery's task that turns the results of a group into one result |
 
+mod accumulate;
 mod callbacks;
 mod chord;
+mod open;
+mod replace;
 mod send;
 mod signatures;
 
+pub(crate) use self::accumulate::Accumulate;
+pub use self::accumulate::accumulate;
 pub(crate) use self::callbacks::{after_failure, after_success};
-pub(crate) use self::chord::{ChordPart, Chords};
-pub(crate) use self::send::SignatureSender;
+pub(crate) use self::chord::{Chords, Ended};
+pub(crate) use self::replace::in_place_of;
+pub use self::send::start;
+pub use self::signatures::{chain, chord, group};

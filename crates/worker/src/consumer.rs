@@ -117,6 +117,23 @@ impl Consumer {
         self.queues.notify(Change::RateLimit(name.to_owned()));
     }
 
+    /// Consumes a queue too, as the settings describe it.
+    #[doc(hidden)]
+    pub fn consume(&self, name: &str) {
+        let mut queues = self.queues.lock();
+        if queues.iter().all(|queue| queue.name() != name) {
+            let queue = self.settings.queues.queue(Some(name));
+            queues.push(queue.clone());
+            self.queues.notify(Change::AddQueue(Box::new(queue)));
+        }
+    }
+
+    /// Whether it holds a task that waits or runs.
+    #[doc(hidden)]
+    pub fn holds_tasks(&self) -> bool {
+        !self.requests.is_empty()
+    }
+
     /// Declares the queues that it is about to consume. One that the broker refuses is reported when that happens.
     ///
     /// # Errors

@@ -10,7 +10,7 @@
 //! | `consume` | from a delivery to a request: prefetch limit, ETA, rate limits, watchdog |
 //! | `step`, `consumer` | the interface of steps, and the [`Consumer`] that they share |
 //! | `execute` | executors, time limits, outcomes and retries of native tasks |
-//! | `canvas`, `publish`, `events`, `revokes` | callbacks and chords; sending tasks; events; revoked tasks |
+//! | `canvas`, `publish`, `events`, `revokes` | workflows; sending tasks; events; revoked tasks |
 //! | `failed` | the messages of failed tasks, kept for a retry |
 //! | `connection`, `request`, `acks` | the connection that consumes; requests; settling deliveries |
 //! | `task`, `topology`, `settings`, `metrics` and the other files | plain data |
@@ -23,7 +23,8 @@
 mod acks;
 mod autoscale;
 mod backoff;
-mod canvas;
+#[doc(hidden)]
+pub mod canvas;
 mod cluster;
 mod cluster_traffic;
 mod connection;
@@ -68,7 +69,7 @@ pub use events::{Dispatcher, Observer};
 pub use execute::{Backend, Executor, ExecutorContext, HostedExecutor, PoolStats};
 #[doc(hidden)]
 pub use metrics::Exposition;
-pub use monitor::{ChildProcesses, Monitor, Probe};
+pub use monitor::{ChildProcesses, Health, Monitor, NotHealthy, Probe};
 pub use old_names::*;
 pub use publish::{Call, CallOptions, Expires, Producer, ProducerSettings};
 pub use request::{Origin, Policy, Progress, Request, RequestInfo, Stage, TaskEntry};
@@ -76,11 +77,11 @@ pub use revokes::{Revocation, Revokes};
 pub use settings::{GossipMode, Settings};
 pub use shutdown::{Shutdown, ShutdownHandle};
 pub use step::{Include, Step};
-#[doc(hidden)]
-pub use task::Period;
 pub use task::{
-    ArgumentError, Failure, NativeTask, Rate, RateError, Registry, RetryOptions, Run, Task, TaskError,
+    ArgumentError, Failure, NativeTask, Next, Rate, RateError, Registry, RetryOptions, Run, Task, TaskError,
     TaskOptions,
 };
+#[doc(hidden)]
+pub use task::{Period, Replacement, StateType};
 pub use topology::{ClusterExchange, ControlSettings, EventSettings, Queues, TaskQueue};
 pub use worker::Worker;

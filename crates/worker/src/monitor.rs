@@ -1,4 +1,5 @@
-//! Answers health checks and scrapes. `celeriac::cli` serves the answers by HTTP and in a file.
+//! Answers health checks and scrapes. `celeriac::cli` serves the answers by HTTP and in a file, and a program gets
+//! them from [`Health`].
 //!
 //! | the worker | started | live | ready |
 //! |---|---|---|---|
@@ -129,5 +130,46 @@ impl Monitor {
                 || self.children.get().is_none_or(|children| !children.started().is_empty())
         });
         self.has_started.fetch_or(has_pool, Ordering::Relaxed) || has_pool
+    }
+}
+
+/// The health checks and metrics of a worker, from [`Worker::health`](crate::Worker::health). Cheap to clone.
+///
+/// It answers before the worker runs and after its end, as the command line does with `--http`.
+#[derive(Clone)]
+pub struct Health(Arc<Monitor>);
+
+/// Why a health check fails.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct NotHealthy(String);
+
+impl Health {
+    pub(crate) fn new() -> Self {
+        // The timeout is for child processes, which native tasks do not have.
+        Health(Arc::new(Monitor::new(Duration::MAX, true)))
+    }
+
+    pub(crate) fn into_monitor(self) -> Arc<Monitor> {
+        self.0
+    }
+
+    /// Answers a probe. For a worker in Rust, [`Probe::Ready`] says most: the broker delivers, and the worker consumes.
+    ///
+    /// # Errors
+    /// When the probe fails.
+    pub fn check(&self, probe: Probe) -> Result<(), NotHealthy> {
+        self.0.check(probe).map_err(NotHealthy)
+    }
+
+    /// All metrics in the text format of Prometheus. This waits for the broker for at most 2 s.
+    pub async fn metrics(&self) -> String {
+        self.0.metrics().await
+    }
+}
+
+impl std::fmt::Debug for Health {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Health").field("ready", &self.check(Probe::Ready)).finish()
     }
 }

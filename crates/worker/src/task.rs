@@ -1,14 +1,19 @@
 //! Native tasks: the trait, their options, the context of a call, and their errors.
 
+mod code;
 mod context;
 mod error;
 mod options;
 mod rate;
 mod registry;
+mod type_map;
 
-pub(crate) use context::SoftLimit;
-pub use context::{Context, Task};
+pub use code::Run;
+pub(crate) use code::{BlockingCode, Caught};
+pub use context::{Context, Next, Replacement, Task};
+pub(crate) use context::{Environment, SoftLimit};
 pub use error::{ArgumentError, Failure, RetryOptions, TaskError};
 pub use options::TaskOptions;
 pub use rate::{Rate, RateError};
-pub use registry::{NativeTask, Period, Registered, Registry, Run};
+pub use registry::{NativeTask, Period, Registered, Registry};
+pub use type_map::StateType;

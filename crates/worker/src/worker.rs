@@ -12,7 +12,8 @@ mod second_broker;
 mod send_events;
 mod steps;
 
-use std::sync::Arc;
+use std::pin::pin;
+use std::sync::{Arc, OnceLock};
 
 use celeriac_broker::Transport;
 use celeriac_cluster::state::Worker as Member;
@@ -28,10 +29,10 @@ use crate::counters::Counters;
 use crate::error::{GraphError, WorkerError};
 use crate::events::Observer;
 use crate::execute::{ExecutorContext, HostedExecutor};
-use crate::monitor::Monitor;
+use crate::monitor::{Health, Monitor};
 use crate::publish::Producer;
 use crate::settings::Settings;
-use crate::shutdown::ShutdownHandle;
+use crate::shutdown::{Shutdown, ShutdownHandle};
 use crate::statedb::{self, PersistentState, StateDb};
 use crate::step::Step;
 use crate::task::Registry;
@@ -44,7 +45,10 @@ pub struct Worker {
     handlers: Handlers,
     steps: Vec<Box<dyn Step>>,
     revoked: Vec<String>,
+    /// That of the command line.
     monitor: Option<Arc<Monitor>>,
+    /// That of the program, once it has asked for it.
+    health: OnceLock<Health>,
 }
 
 impl Worker {
@@ -78,6 +82,7 @@ impl Worker {
             steps: Vec::new(),
             revoked: Vec::new(),
             monitor: None,
+            health: OnceLock::new(),
         }
     }
 
@@ -89,6 +94,12 @@ impl Worker {
     /// The counters of the worker.
     pub fn counters(&self) -> Arc<Counters> {
         self.assembly.counters.clone()
+    }
+
+    /// The health checks and metrics of the worker, for the program's own HTTP server. A worker measures its tasks only
+    /// after this call.
+    pub fn health(&self) -> Health {
+        self.health.get_or_init(Health::new).clone()
     }
 
     /// Adds a step. It starts after the steps that it requires, and before the worker is ready.
@@ -219,6 +230,27 @@ impl Worker {
         Ok(Blueprint::new(steps::all(self.steps, self.commands, self.handlers))?.dot())
     }
 
+    /// Like [`run`](Self::run), and starts a warm shutdown when `signal` completes.
+    ///
+    /// When the worker has ended, for whichever reason, its [`shutdown_handle`](Self::shutdown_handle) has reached
+    /// [`Shutdown::Warm`]. An HTTP server that waits for that ends together with the worker.
+    ///
+    /// # Errors
+    /// Those of [`run`](Self::run).
+    pub async fn run_until(self, signal: impl Future) -> Result<(), WorkerError> {
+        let shutdown = self.shutdown_handle();
+        let mut running = pin!(self.run());
+        let ended = tokio::select! {
+            ended = &mut running => Some(ended),
+            _ = signal => None,
+        };
+        shutdown.request(Shutdown::Warm);
+        match ended {
+            Some(ended) => ended,
+            None => running.await,
+        }
+    }
+
     /// Runs the worker until its shutdown. It connects again after each loss, as often as the settings allow.
     ///
     /// The worker ends in this order: it takes no more deliveries, and tasks that have not started go back to
@@ -230,7 +262,9 @@ impl Worker {
     /// When the broker cannot be used and no retry is left or would help, the state file cannot be used, or
     /// the steps cannot be ordered.
     pub async fn run(self) -> Result<(), WorkerError> {
-        let Worker { assembly, commands, handlers, steps, revoked, monitor } = self;
+        let Worker { mut assembly, commands, handlers, steps, revoked, monitor, health } = self;
+        let health = health.into_inner().map(Health::into_monitor);
+        assembly.measures_tasks |= health.is_some();
         let mut blueprint = Blueprint::new(steps::all(steps, commands, handlers))?;
         let path = assembly.settings.statedb.clone();
         let (file, acknowledged) = statedb::open(path.as_deref()).await?.unzip();
@@ -258,13 +292,15 @@ impl Worker {
                 outcome = running => outcome,
             }
         };
-        let outcome = match monitor {
-            Some(monitor) => tokio::select! {
-                biased;
-                never = monitor.watch(&consumer) => match never {},
-                outcome = running => outcome,
-            },
-            None => running.await,
+        let watch = async |monitor: Option<Arc<Monitor>>| match monitor {
+            Some(monitor) => monitor.watch(&consumer).await,
+            None => std::future::pending().await,
+        };
+        let outcome = tokio::select! {
+            biased;
+            never = watch(monitor) => match never {},
+            never = watch(health) => match never {},
+            outcome = running => outcome,
         };
         if let Some(statedb) = statedb {
             statedb.close().await;

@@ -173,7 +173,8 @@ async fn a_body_that_is_never_called_fails_as_a_part_of_another_chord() {
         let (error, text) = failure(&rig.result(&outer).await);
         let cause = if kind == "group" { "ValueError" } else { "ChordError" };
         assert_eq!(error, "ChordError");
-        assert!(text.starts_with(&format!("Dependency {inner} raised {cause}(")), "{text}");
+        let part = if kind == "chain that is told its place" { "last" } else { &inner };
+        assert!(text.starts_with(&format!("Dependency {part} raised {cause}(")), "{text}");
         assert!(rig.store.fetch(&inner).await.unwrap().exception().is_some(), "{kind}");
     }
     worker.end(Shutdown::Warm).await.unwrap();

@@ -45,6 +45,14 @@ impl MemoryTransport {
         self.broker.lock().time_out(queue);
     }
 
+    /// Whether a queue has messages that wait, or that a consumer has not settled.
+    pub fn has_messages(&self, queue: &str) -> bool {
+        let state = self.broker.lock();
+        let mut held = state.sessions.values().flat_map(|session| session.held.values());
+        state.queues.get(queue).is_some_and(|queue| queue.len() > 0)
+            || held.any(|held| &*held.queue == queue && held.unsettled.is_some())
+    }
+
     /// Closes every connection, as when the broker is lost. Queues and messages stay, and unsettled
     /// deliveries are requeued.
     pub fn sever(&self) {

@@ -1,12 +1,13 @@
 use std::fmt;
 use std::sync::Arc;
 
-use celeriac_broker::PublisherConnection;
-use celeriac_worker::{NativeTask, Producer, Registry, Worker};
+use celeriac_broker::{PublisherConnection, Transport};
+use celeriac_worker::{NativeTask, Next, Producer, Registry, StateType, Task, TaskError, Worker};
+use tokio::sync::OnceCell;
 
 use super::{App, Fitting, Inner};
 use crate::schedule::{Declared, Schedule, resolve};
-use crate::{Config, ConfigError, ExtraConfig, TaskCall, connect};
+use crate::{Config, ConfigError, ExtraConfig, TaskCall, Value, connect};
 
 /// Configures an [`App`]. Created by [`App::builder`].
 ///
@@ -62,9 +63,23 @@ impl App {
 
     /// Like [`with_config`](Self::with_config), and replaces the [`ExtraConfig`] too.
     pub(crate) fn with_all_config(&self, config: Config, extra: ExtraConfig) -> Result<App, ConfigError> {
-        let Inner { name, registry, schedule, fitting, .. } = &*self.0;
-        let (name, registry, fitting) = (name.clone(), registry.clone(), fitting.clone());
-        AppBuilder { name, config, extra, registry, schedule: schedule.clone(), fitting }.build()
+        AppBuilder { config, extra, ..self.into() }.build()
+    }
+}
+
+/// Starts with the tasks, state and settings of an app.
+impl From<&App> for AppBuilder {
+    fn from(app: &App) -> Self {
+        let Inner { name, config, extra, registry, schedule, fitting, .. } = &*app.0;
+        let (name, config, extra) = (name.clone(), config.clone(), extra.clone());
+        AppBuilder {
+            name,
+            config,
+            extra,
+            registry: registry.clone(),
+            schedule: schedule.clone(),
+            fitting: fitting.clone(),
+        }
     }
 }
 
@@ -90,6 +105,46 @@ impl AppBuilder {
     /// `.task(add)`. It replaces a task with the same name.
     pub fn task<T: NativeTask>(mut self, task: impl FnOnce() -> T) -> Self {
         self.registry.add(task());
+        self
+    }
+
+    /// Adds state that tasks take as a parameter of type [`State<T>`](crate::extract::State), such as a pool of
+    /// connections. It replaces state of the same type.
+    pub fn state<T: Clone + Send + Sync + 'static>(mut self, state: T) -> Self {
+        self.registry.add_state(state);
+        self
+    }
+
+    /// Wraps every task: for a transaction, a span or error reports. The first middleware is the outermost.
+    ///
+    /// What it returns is the outcome of the task, before automatic retries, results and a late acknowledgement. It runs
+    /// within the task's time limits, and is dropped when the task is stopped. Wrong arguments fail before it.
+    ///
+    /// ```
+    /// use celeriac::extract::Extension;
+    /// use celeriac::{App, TaskError};
+    ///
+    /// #[derive(Clone)]
+    /// struct Tenant(String);
+    ///
+    /// #[celeriac::task]
+    /// async fn invoice(Extension(tenant): Extension<Tenant>, order: u64) {}
+    ///
+    /// let builder = App::builder("hello").task(invoice).middleware(|task, next| async move {
+    ///     let tenant = task.request().headers.other.get("tenant").and_then(|name| name.as_str());
+    ///     task.insert_extension(Tenant(tenant.unwrap_or("public").to_owned()));
+    ///     let outcome = next.run().await;
+    ///     if let Err(TaskError::Failure(failure)) = &outcome {
+    ///         eprintln!("{} has failed: {}", task.name(), failure.message);
+    ///     }
+    ///     outcome
+    /// });
+    /// ```
+    pub fn middleware<F>(mut self, middleware: impl Fn(Task, Next) -> F + Send + Sync + 'static) -> Self
+    where
+        F: Future<Output = Result<Value, TaskError>> + Send + 'static,
+    {
+        self.registry.add_middleware(middleware);
         self
     }
 
@@ -147,16 +202,27 @@ impl AppBuilder {
     /// Creates the app.
     ///
     /// # Errors
-    /// When a setting or a schedule is invalid, or this build does not support the broker or the result store.
+    /// When a setting or a schedule is invalid, a task takes state that the app lacks, or this build does not support the
+    /// broker or the result store.
     pub fn build(self) -> Result<App, ConfigError> {
+        let transport = connect::transport(&self.config.broker_url)?;
+        self.build_on(transport, |producer| producer)
+    }
+
+    /// Creates the app on a broker, whatever its settings name. `fit` changes its producer.
+    pub(crate) fn build_on(
+        self,
+        transport: Arc<dyn Transport>,
+        fit: impl FnOnce(Producer) -> Producer,
+    ) -> Result<App, ConfigError> {
         let AppBuilder { name, config, extra, registry, schedule, fitting } = self;
+        check_state(&registry)?;
         let periodic = resolve(&schedule, &registry)?;
         let mut settings = config.worker_settings()?;
-        let transport = connect::transport(&config.broker_url)?;
         // Everything is published by this one connection.
         let publisher = Arc::new(PublisherConnection::new(transport.clone()));
         let store = connect::result_store(&config, &publisher)?;
-        let mut producer = Producer::new(publisher, config.producer_settings()?);
+        let mut producer = fit(Producer::new(publisher, config.producer_settings()?));
         if let Some(url) = extra.celeriac_control_url.as_deref().filter(|url| !url.is_empty()) {
             producer = producer.control_broker(connect::control_transport(url)?);
         }
@@ -180,8 +246,26 @@ impl AppBuilder {
             store,
             producer,
             fitting,
+            counts_chords: OnceCell::new(),
         })))
     }
+}
+
+/// Checks that the app has all state that its tasks take. It adds itself when it creates a worker.
+fn check_state(registry: &Registry) -> Result<(), ConfigError> {
+    for name in registry.names() {
+        let mut states = registry.task(name).into_iter().flat_map(|registered| registered.task.states());
+        if let Some(state) =
+            states.find(|state| !registry.has_state(*state) && *state != StateType::of::<App>())
+        {
+            let reason = format!(
+                "the task {name} takes State<{}>, but the app has no value of exactly this type; add one with `.state(..)`",
+                state.name
+            );
+            return Err(ConfigError::Setting { setting: "state", reason });
+        }
+    }
+    Ok(())
 }
 
 impl fmt::Debug for AppBuilder {

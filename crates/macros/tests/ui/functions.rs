@@ -34,7 +34,7 @@ fn bound_to_nothing() {}
 fn bound_to_a_number(x: i64) {}
 
 #[celeriac::task]
-fn not_bound(task: Task, x: i64) {}
+fn borrows_task(task: &Task, x: i64) {}
 
 #[celeriac::task]
 fn late(#[kwargs] more: Map, x: i64) {}

@@ -52,4 +52,15 @@ fn zone_without_cron() {}
 #[celeriac::task(every = "5m")]
 fn periodic_with_argument(path: String) {}
 
+#[celeriac::task(autoretry, retry_if = is_transient)]
+fn retries_all_and_some() -> std::io::Result<()> {
+    Ok(())
+}
+
+#[celeriac::task(autoretry_for = "OSError")]
+fn retries_by_text() {}
+
+#[celeriac::task(autoretry_for = std::io::Error)]
+fn retries_without_errors() {}
+
 fn main() {}

@@ -4,6 +4,7 @@ use celeriac_protocol::{Embed, Signature, Value};
 use celeriac_results::Saved;
 
 use super::send::SignatureSender;
+use super::signatures::{continue_with, list};
 use crate::error::SendError;
 
 /// Sends the callbacks and the next task of the chain. Returns the children in the format of
@@ -16,25 +17,24 @@ pub(crate) async fn after_success(
     embed: &mut Embed,
     value: &Value,
 ) -> Result<Vec<Value>, SendError> {
-    let mut children = Vec::new();
+    let (mut children, args) = (Vec::new(), std::slice::from_ref(value));
     for callback in std::mem::take(&mut embed.callbacks) {
-        children.extend(sender.send(callback, value).await?);
+        children.extend(sender.send(callback, args).await?);
     }
-    if let Some(mut next) = embed.chain.pop() {
-        let later = std::mem::take(&mut embed.chain);
-        if !later.is_empty() {
-            next.options.insert("chain", later.into_iter().map(Signature::into_value).collect::<Vec<_>>());
-        }
-        children.extend(sender.send(next, value).await?);
+    // The chain stays in `embed`: if it cannot be sent, its tasks fail with this one.
+    if let Some((next, later)) = embed.chain.split_last() {
+        let mut next = next.clone();
+        continue_with(&mut next.options, Some(list(later.iter().cloned())));
+        children.extend(sender.send(next, args).await?);
     }
     Ok(children.iter().map(|id| Saved::result(id)).collect())
 }
 
 /// Sends the errbacks, each with the id of the failed task.
 pub(crate) async fn after_failure(sender: &SignatureSender<'_>, id: &str, errbacks: Vec<Signature>) {
-    let argument = Value::from(id);
+    let args = [Value::from(id)];
     for errback in errbacks {
-        if let Err(error) = sender.send(errback, &argument).await {
+        if let Err(error) = sender.send(errback, &args).await {
             tracing::error!("{id}: an errback is not called: {error}");
         }
     }

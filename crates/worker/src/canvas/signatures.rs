@@ -1,63 +1,76 @@
-//! Works on signatures as Celery's clients serialize them (`celery/canvas.py`).
+//! Reads and builds signatures as Celery's clients serialize them (`celery/canvas.py`).
 
 use celeriac_protocol::{Map, Signature, Value};
 
-use crate::error::SendError;
-
-/// How deep signatures may be nested.
-const MAX_DEPTH: usize = 32;
-
-/// Checks the depth of a nested signature.
-pub(super) fn check_depth(depth: usize) -> Result<(), SendError> {
-    if depth > MAX_DEPTH {
-        return Err(SendError::Encode(format!("signatures lie more than {MAX_DEPTH} deep")));
-    }
-    Ok(())
+/// A chain of these steps.
+pub fn chain(steps: Vec<Signature>) -> Signature {
+    compound("chain", [("tasks", list(steps))])
 }
 
-/// How many parts of a chord a member of its header is: of nested signatures, only the last tasks count
-/// (`celery/canvas.py`, `_descend`).
-pub(super) fn size(member: &Signature, depth: usize) -> Result<usize, SendError> {
-    check_depth(depth)?;
-    let inner = |key: &str| member.kwargs.get(key).cloned().map(Signature::from_value);
-    match member.subtask_type.as_deref() {
-        Some("chord") => inner("body").and_then(Result::ok).map_or(Ok(1), |body| size(&body, depth + 1)),
-        Some("chain") => {
-            let tasks = splice(member.kwargs.get("tasks").cloned(), "chain", depth)?;
-            tasks.last().map_or(Ok(0), |last| size(last, depth + 1))
-        }
-        _ if is_empty_group(member) => Ok(0),
-        // Celery would nest its results in those of the header.
-        Some("group") => Err(SendError::Encode(
-            "native tasks cannot start a chord with a group behind another task".into(),
-        )),
-        _ => Ok(1),
+/// A group of these members.
+pub fn group(members: Vec<Signature>) -> Signature {
+    compound("group", [("tasks", list(members))])
+}
+
+/// A chord whose header is a group.
+pub fn chord(header: Signature, body: Signature) -> Signature {
+    compound(
+        "chord",
+        [("kwargs", Map::new().into()), ("header", header.into_value()), ("body", body.into_value())],
+    )
+}
+
+fn compound<const N: usize>(kind: &str, kwargs: [(&'static str, Value); N]) -> Signature {
+    Signature {
+        kwargs: kwargs.into_iter().collect(),
+        subtask_type: Some(kind.to_owned()),
+        ..Signature::new(format!("celery.{kind}"), Vec::new())
     }
 }
 
-/// The tasks of a group or chain. A nested one of the same kind is replaced by its tasks. A chain skips empty
-/// groups, as since Celery 5.7: before, a chord that waited for the end of such a chain waited forever.
-pub(super) fn splice(tasks: Option<Value>, kind: &str, depth: usize) -> Result<Vec<Signature>, SendError> {
-    check_depth(depth)?;
-    let mut all = Vec::new();
-    for mut task in signatures(tasks) {
-        if task.subtask_type.as_deref() == Some(kind) {
-            let (args, inner) = (std::mem::take(&mut task.args), task.kwargs.remove("tasks"));
-            let mut inner = splice(inner, kind, depth + 1)?;
-            let takes = if kind == "chain" { 1 } else { inner.len() };
-            inner.iter_mut().take(takes).for_each(|task| prepend(task, &args));
-            all.extend(inner);
-        } else if kind != "chain" || !is_empty_group(&task) {
-            all.push(task);
-        }
+/// Adds error callbacks: to the body of a chord, and to all tasks of a chain or group.
+pub(super) fn link_error(signature: &mut Signature, errbacks: &Value) {
+    if is(signature, "chord") {
+        change_body(signature, |body| link_error(body, errbacks));
+    } else if is(signature, "chain") || is(signature, "group") {
+        let mut tasks = signatures(signature.kwargs.remove("tasks"));
+        tasks.iter_mut().for_each(|task| link_error(task, errbacks));
+        signature.kwargs.insert("tasks", list(tasks));
+    } else {
+        extend(&mut signature.options, "link_error", Some(errbacks.clone()));
     }
-    Ok(all)
 }
 
-fn is_empty_group(signature: &Signature) -> bool {
-    let tasks = || signature.kwargs.get("tasks");
-    signature.subtask_type.as_deref() == Some("group")
-        && tasks().and_then(Value::as_list).is_none_or(|tasks| tasks.is_empty())
+/// Whether a signature is a `chain`, a `group` or a `chord`.
+pub(super) fn is(signature: &Signature, kind: &str) -> bool {
+    signature.subtask_type.as_deref() == Some(kind)
+}
+
+/// The tasks of a chain or group.
+pub(super) fn tasks(signature: &Signature) -> Vec<Signature> {
+    signatures(signature.kwargs.get("tasks").cloned())
+}
+
+/// The body of a chord.
+pub(super) fn body(signature: &Signature) -> Option<Signature> {
+    Signature::from_value(signature.kwargs.get("body")?.clone()).ok()
+}
+
+fn change_body(chord: &mut Signature, change: impl FnOnce(&mut Signature)) {
+    if let Some(mut body) = body(chord) {
+        change(&mut body);
+        chord.kwargs.insert("body", body.into_value());
+    }
+}
+
+/// Changes the options of the signature that has a step's result. For a chord, that is its body: Celery's workers
+/// would give the chord's own options to its header as well.
+pub(super) fn change_end(step: &mut Signature, change: &mut dyn FnMut(&mut Map)) {
+    if is(step, "chord") {
+        change_body(step, |body| change_end(body, change))
+    } else {
+        change(&mut step.options)
+    }
 }
 
 /// Inserts arguments before the ones of a signature, unless it is immutable.
@@ -67,29 +80,38 @@ pub(super) fn prepend(signature: &mut Signature, args: &[Value]) {
     }
 }
 
-/// The signatures in a list. Other values are skipped.
-pub(super) fn signatures(tasks: Option<Value>) -> Vec<Signature> {
-    match tasks {
-        Some(Value::List(tasks)) => {
-            tasks.into_iter().filter_map(|task| Signature::from_value(task).ok()).collect()
-        }
-        _ => Vec::new(),
+/// The signatures in a list, or a single one. Other values are skipped.
+pub(super) fn signatures(value: Option<Value>) -> Vec<Signature> {
+    items(value).into_iter().filter_map(|task| Signature::from_value(task).ok()).collect()
+}
+
+pub(super) fn list(signatures: impl IntoIterator<Item = Signature>) -> Value {
+    Value::List(signatures.into_iter().map(Signature::into_value).collect())
+}
+
+fn items(value: Option<Value>) -> Vec<Value> {
+    match value {
+        Some(Value::List(items)) => items,
+        Some(Value::Null) | None => Vec::new(),
+        Some(single) => vec![single],
     }
 }
 
 /// Adds to an option that is a signature or a list of signatures.
 pub(super) fn extend(options: &mut Map, key: &'static str, more: Option<Value>) {
-    let list = |value| match value {
-        Some(Value::List(items)) => items,
-        Some(Value::Null) | None => Vec::new(),
-        Some(single) => vec![single],
-    };
-    let more = list(more);
+    let more = items(more);
     if !more.is_empty() {
-        let mut all = list(options.remove(key));
+        let mut all = items(options.remove(key));
         all.extend(more);
         options.insert(key, all);
     }
+}
+
+/// Lets further steps run after those that a signature carries already. Both are in reverse order.
+pub(super) fn continue_with(options: &mut Map, later: Option<Value>) {
+    let earlier = options.remove("chain");
+    extend(options, "chain", later);
+    extend(options, "chain", earlier);
 }
 
 /// Sets an option unless it is set.

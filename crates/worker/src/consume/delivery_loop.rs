@@ -161,7 +161,9 @@ impl DeliveryLoop {
 
     /// Waits until a task can start, by its ETA or its rate limit.
     async fn next_due(&self) {
-        let wait = |due: DateTime<Utc>| (due - Utc::now()).to_std().unwrap_or_default().min(CLOCK_CHECK);
+        let wait = |due: DateTime<Utc>| {
+            (due - self.parts.receiver.now()).to_std().unwrap_or_default().min(CLOCK_CHECK)
+        };
         let eta = self.eta.next_due().map(|due| Instant::now() + wait(due));
         match eta.into_iter().chain(self.parts.submitter.next_due()).min() {
             Some(due) => tokio::time::sleep_until(due).await,
@@ -172,7 +174,7 @@ impl DeliveryLoop {
     /// Submits the tasks that are due, and adapts the prefetch limit to the held tasks. Tasks that wait for
     /// their rate limit count for it, as in Celery: a worker must not collect them.
     async fn adapt(&mut self, inbox: &mut Inbox) -> Result<(), Error> {
-        while let Some(request) = self.eta.pop_due(Utc::now()) {
+        while let Some(request) = self.eta.pop_due(self.parts.receiver.now()) {
             request.info.progress.set_stage(Stage::Reserved);
             self.parts.submitter.submit(request);
         }

@@ -77,6 +77,11 @@ impl Receiver {
         }
     }
 
+    /// The time by which ETAs and expiry times are checked.
+    pub(super) fn now(&self) -> DateTime<Utc> {
+        self.producer.now()
+    }
+
     /// Turns a delivery into a request, or handles it otherwise.
     pub(super) async fn receive(&mut self, mut delivery: Delivery, mut ack: AckHandle) -> Received {
         let body = delivery.message.body.clone();
@@ -131,7 +136,7 @@ impl Receiver {
         let listing = self.requests.list(&info);
         let request = Request::new(info.clone(), ack, listing);
         log_received(&info);
-        if let Some(revocation) = self.revokes.check(&info, Utc::now()) {
+        if let Some(revocation) = self.revokes.check(&info, self.now()) {
             let backend = self.backend.clone();
             self.discarding.spawn(async move { backend.discard(request, revocation).await });
             return Received::Discarded;
@@ -141,7 +146,7 @@ impl Receiver {
         }
         self.events.task("task-received", &info, |fields| add_received_fields(&info, fields));
         match info.headers.eta {
-            Some(eta) if eta > Utc::now() => {
+            Some(eta) if eta > self.now() => {
                 info.progress.set_stage(Stage::Scheduled);
                 Received::Scheduled(eta, request)
             }

@@ -6,11 +6,10 @@ use std::time::{Duration, Instant};
 
 use celeriac_protocol::result::{Exception, Extended};
 use celeriac_protocol::{Embed, Signature, State, TaskHeaders, TaskMeta, Value, repr};
-use celeriac_results::ReplyTo;
 
 use super::time_limits::seconds;
-use super::tracer::Tracer;
-use crate::canvas::{ChordPart, after_failure, after_success};
+use super::tracer::{Tracer, ended};
+use crate::canvas::{after_failure, after_success, in_place_of};
 use crate::counters::TaskState;
 use crate::failed::Failed;
 use crate::request::{Policy, Request, RequestInfo};
@@ -59,7 +58,7 @@ impl Running {
         let shown = (tracing::enabled!(tracing::Level::INFO) || tracer.events.wants_tasks())
             .then(|| repr::value(&value));
         let mut embed = std::mem::take(&mut self.embed);
-        let followed = after_success(&tracer.sender(self.headers()), &mut embed, &value).await;
+        let followed = after_success(&tracer.chords.sender(self.headers()), &mut embed, &value).await;
         let chord = embed.chord.take();
         let children = match followed {
             Ok(children) => children,
@@ -70,7 +69,7 @@ impl Running {
         };
         self.info.count(TaskState::Succeeded, &tracer.counters);
         self.span.record(|span| span.set_state(&State::Success));
-        let part = chord.map(|body| (body, value.clone()));
+        let part = chord.map(|body| (body, TaskMeta::success(self.task.id(), value.clone())));
         if !self.policy().ignore_result {
             let mut meta = TaskMeta::success(self.task.id(), value);
             meta.children = children;
@@ -78,11 +77,10 @@ impl Running {
                 return self.reject(tracer, true);
             }
         }
-        if let Some((body, value)) = part {
-            let settled = self.info.is_settled();
-            if !tracer.end_part(&self.info, body, &State::Success, &value, settled).await {
-                return self.reject(tracer, true);
-            }
+        if let Some((body, meta)) = part
+            && !tracer.chords.end_task(ended(&self.info), Some(body), &meta).await
+        {
+            return self.reject(tracer, true);
         }
         if let Some(shown) = shown {
             tracing::info!("Task {} succeeded in {runtime:.6}s: {shown}", self.label());
@@ -161,45 +159,14 @@ impl Running {
             return event;
         }
         let Embed { errbacks, chain, chord, .. } = std::mem::take(&mut self.embed);
-        if let Some(body) = chord {
-            let settled = self.info.is_settled();
-            self.undone = !tracer.end_part(&self.info, body, &meta.state, &meta.result, settled).await;
-        }
-        for next in chain {
-            if self.undone {
-                break;
-            }
-            self.undone = !self.fail_next(tracer, next, &meta).await;
-        }
+        let ended = ended(&self.info);
+        self.undone = !(tracer.chords.end_task(ended, chord, &meta).await
+            && tracer.chords.abandon(ended, chain, &meta).await);
         if self.undone {
             return event;
         }
-        after_failure(&tracer.sender(self.headers()), self.task.id(), errbacks).await;
+        after_failure(&tracer.chords.sender(self.headers()), self.task.id(), errbacks).await;
         event
-    }
-
-    /// Stores a failure for a later task of the chain, which never runs: a client may wait for it, or a chord
-    /// count it (`celery/backends/base.py`, `mark_as_failure`). Returns false when this task should run again
-    /// for that.
-    async fn fail_next(&self, tracer: &Tracer, next: Signature, failure: &TaskMeta) -> bool {
-        let text = |key: &str| next.options.get(key).and_then(Value::as_str).map(str::to_owned);
-        let Some(id) = text("task_id") else { return true };
-        let settled = self.info.is_settled();
-        if self.policy().store_errors {
-            let headers = TaskHeaders {
-                group: text("group_id"),
-                parent_id: text("parent_id"),
-                ..TaskHeaders::new(next.task.as_str(), id.as_str())
-            };
-            let reply_to = ReplyTo { correlation_id: id.clone(), ..self.info.reply_to() };
-            let meta = TaskMeta { id: id.clone(), ..failure.clone() };
-            if !tracer.store(meta, &headers, &reply_to, settled).await && !settled {
-                return false;
-            }
-        }
-        let Some(part) = ChordPart::of(&next, self.info.origin.redelivered, settled) else { return true };
-        let sender = tracer.sender(self.headers());
-        tracer.chords.end_part(&sender, part, &failure.state, &failure.result).await
     }
 
     async fn keep(&self, tracer: &Tracer, [(_, exception), (_, traceback)]: &FailedEvent) {
@@ -236,12 +203,24 @@ impl Running {
         self.report_failed(tracer, event);
     }
 
-    /// Handles `Ignore`: no state is stored.
-    pub(super) fn ignore(&mut self, tracer: &Tracer) {
+    /// Handles `Ignore`: no state is stored. If the task has asked for a replacement, that is sent first.
+    pub(super) async fn ignore(&mut self, tracer: &Tracer) {
+        if let Some(steps) = self.task.take_replacement()
+            && let Err(failure) = Box::pin(self.replace(tracer, steps)).await
+        {
+            return self.fail_and_settle(tracer, failure).await;
+        }
         self.info.count(TaskState::Rejected, &tracer.counters);
         self.span.record(|span| span.set_state(&State::from_name("IGNORED")));
         tracing::info!("Task {} ignored", self.label());
         self.request.ack();
+    }
+
+    async fn replace(&mut self, tracer: &Tracer, steps: Vec<Signature>) -> Result<(), Failure> {
+        let (headers, reply_to) = (&*self.info.headers, self.info.properties.reply_to.as_deref());
+        let workflow = in_place_of(headers, self.embed.clone(), reply_to, steps);
+        let sent = tracer.chords.sender(headers).send(workflow, &[]).await;
+        sent.map(drop).map_err(|error| Failure::from_error(&error))
     }
 
     /// Stores a state. Returns false when the task must run again because that failed.

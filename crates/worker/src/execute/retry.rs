@@ -9,7 +9,6 @@ use chrono::{DateTime, Utc};
 use super::outcome::{Running, traceback};
 use super::time_limits::seconds;
 use super::tracer::Tracer;
-use crate::backoff::random;
 use crate::counters::TaskState;
 use crate::publish::{expiration, retry_until_sent};
 use crate::task::{Failure, RetryOptions};
@@ -17,21 +16,16 @@ use crate::task::{Failure, RetryOptions};
 impl Running {
     /// Handles a failure: with `autoretry`, the task runs again while a retry is left.
     pub(super) async fn fail_or_retry(&mut self, tracer: &Tracer, failure: Failure) {
-        let options = self.options();
-        let left = options.max_retries.is_none_or(|limit| self.task.retries() < limit);
-        if !options.autoretry || !left {
-            return self.fail_and_settle(tracer, failure).await;
-        }
-        let countdown = match options.retry_backoff {
-            Some(first) => {
-                let whole = exponential(first, options.retry_backoff_max, self.task.retries());
-                if options.retry_jitter { whole.mul_f64(random()) } else { whole }
+        match self.options().automatic_retry_delay(self.task.retries()).filter(|_| self.options().autoretry) {
+            None => self.fail_and_settle(tracer, failure).await,
+            countdown => {
+                self.retry(
+                    tracer,
+                    RetryOptions { countdown, cause: Some(failure), ..RetryOptions::default() },
+                )
+                .await;
             }
-            None => options.default_retry_delay,
-        };
-        let retry =
-            RetryOptions { countdown: Some(countdown), cause: Some(failure), ..RetryOptions::default() };
-        self.retry(tracer, retry).await;
+        }
     }
 
     /// Sends the task again, with its ETA and one retry more.
@@ -42,7 +36,7 @@ impl Running {
             return self.fail_and_settle(tracer, failure).await;
         }
         let countdown = options.countdown.unwrap_or(self.options().default_retry_delay);
-        let eta = options.eta.unwrap_or_else(|| later(Utc::now(), countdown));
+        let eta = options.eta.unwrap_or_else(|| later(tracer.producer.now(), countdown));
         // The body is sent again as it was received.
         let mut message = TaskMessage {
             headers: self.headers().clone(),
@@ -52,7 +46,10 @@ impl Running {
         message.headers.retries = message.headers.retries.saturating_add(1);
         message.headers.eta = Some(eta);
         // The expiration is relative: it is the remaining time from now on.
-        let left = message.headers.expires.map(|expires| (expires - Utc::now()).to_std().unwrap_or_default());
+        let left = message
+            .headers
+            .expires
+            .map(|expires| (expires - tracer.producer.now()).to_std().unwrap_or_default());
         message.properties.expiration = left.and_then(expiration);
         let origin = &self.info.origin;
         let sent = retry_until_sent(|| tracer.producer.forward(origin, message.clone())).await;
@@ -63,8 +60,9 @@ impl Running {
         }
         self.info.count(TaskState::Retried, &tracer.counters);
 
-        let wait = seconds((eta - Utc::now()).to_std().unwrap_or_default());
+        let wait = seconds((eta - tracer.producer.now()).to_std().unwrap_or_default());
         let traceback = options.cause.as_ref().map(|cause| traceback(&self.label(), &tracer.hostname, cause));
+        let has_causes = options.cause.as_ref().is_some_and(|cause| !cause.causes.is_empty());
         let cause = options.cause.map(|cause| cause.repr());
         let reason = cause.as_ref().map(|cause| format!(": {cause}")).unwrap_or_default();
         let reason = format!("Retry in {wait}s{reason}");
@@ -74,9 +72,12 @@ impl Running {
         });
         if !self.policy().ignore_result {
             let exception = Exception::new("Retry", "celery.exceptions", &reason);
-            self.store(tracer, TaskMeta::retry(self.task.id(), exception, None)).await;
+            self.store(tracer, TaskMeta::retry(self.task.id(), exception, traceback.clone())).await;
         }
-        tracing::info!("Task {} retry: {reason}", self.label());
+        match traceback.as_ref().filter(|_| has_causes) {
+            Some(traceback) => tracing::info!("Task {} retry: {reason}\n{traceback}", self.label()),
+            None => tracing::info!("Task {} retry: {reason}", self.label()),
+        }
         if self.policy().acks_late {
             self.request.ack();
         }
@@ -102,9 +103,4 @@ impl Running {
 fn later(now: DateTime<Utc>, countdown: Duration) -> DateTime<Utc> {
     let countdown = chrono::Duration::from_std(countdown).unwrap_or(chrono::Duration::MAX);
     now.checked_add_signed(countdown).unwrap_or(DateTime::<Utc>::MAX_UTC)
-}
-
-/// The delay of a retry, without jitter (`celery/utils/time.py`, `get_exponential_backoff_interval`).
-fn exponential(first: Duration, limit: Duration, retries: u32) -> Duration {
-    first.checked_mul(2u32.saturating_pow(retries)).unwrap_or(limit).min(limit)
 }

@@ -2,10 +2,10 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::pin;
+use std::sync::Mutex;
 use std::time::Instant;
 
 use celeriac_protocol::{State, TaskMeta};
-use chrono::Utc;
 use tokio::sync::watch;
 
 use super::backend::Backend;
@@ -16,12 +16,12 @@ use crate::counters::TaskState;
 use crate::request::Request;
 use crate::revokes::Revocation;
 use crate::spans::OptionalSpan;
-use crate::task::{ArgumentError, Context, Failure, SoftLimit, Task, TaskError};
+use crate::task::{ArgumentError, Context, Failure, Run, SoftLimit, Task, TaskError};
 use crate::wall::now;
 
 /// Runs a request and settles it.
 pub(super) async fn run(tracer: &Tracer, request: Box<Request>) {
-    if let Some(revocation) = tracer.revokes.check(&request.info, Utc::now()) {
+    if let Some(revocation) = tracer.revokes.check(&request.info, tracer.producer.now()) {
         return tracer.discard(request, revocation).await;
     }
     let span = OptionalSpan::running(&request.info, &tracer.hostname);
@@ -45,6 +45,8 @@ async fn run_in(span: OptionalSpan, tracer: &Tracer, request: Box<Request>) {
         priority: info.properties.priority,
         hostname: tracer.hostname.clone(),
         soft_limit,
+        environment: tracer.environment.clone(),
+        additions: Mutex::default(),
     });
     // The types of the task parse the arguments: a panic there is a failure of the task.
     let prepare = || info.task.task.task.prepare(&task, body.args, body.kwargs);
@@ -62,6 +64,8 @@ async fn run_in(span: OptionalSpan, tracer: &Tracer, request: Box<Request>) {
             return running.reject_failed(tracer, event).await;
         }
     };
+    let blocks = matches!(code, Run::Blocking(_));
+    let code = running.task.with_middleware(code);
     let Some(code) = time_limits::start(code, &running.info.termination).await else {
         return tracer.discard(running.request, Revocation::Id).await;
     };
@@ -78,7 +82,7 @@ async fn run_in(span: OptionalSpan, tracer: &Tracer, request: Box<Request>) {
         running.store(tracer, meta).await;
     }
     running.started = code.since().into_std();
-    match time_limits::run(&running.task, code, &running.info, notify).await {
+    match time_limits::run(&running.task, code, blocks, &running.info, notify).await {
         Ended::Returned(Ok(value)) => running.succeed(tracer, value).await,
         Ended::Returned(Err(TaskError::Failure(failure))) => running.fail_or_retry(tracer, failure).await,
         Ended::Returned(Err(TaskError::Retry(options))) => running.retry(tracer, *options).await,
@@ -88,7 +92,7 @@ async fn run_in(span: OptionalSpan, tracer: &Tracer, request: Box<Request>) {
             tracing::info!("Task {} rejected: {reason}", running.info.label());
             running.reject(tracer, requeue);
         }
-        Ended::Returned(Err(TaskError::Ignore)) => running.ignore(tracer),
+        Ended::Returned(Err(TaskError::Ignore)) => running.ignore(tracer).await,
         Ended::TimedOut(limit) => running.time_out(tracer, limit).await,
         Ended::Terminated(signal) => running.terminate(tracer, signal).await,
     }

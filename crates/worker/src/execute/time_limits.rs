@@ -6,7 +6,6 @@
 //! - At the **hard limit**, an async task is dropped. Blocking code runs on without a slot, and its outcome
 //!   is ignored. The task fails with `TimeLimitExceeded` (`outcome.rs`).
 
-use std::any::Any;
 use std::panic::AssertUnwindSafe;
 use std::time::Duration;
 
@@ -14,11 +13,10 @@ use celeriac_protocol::Value;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use tokio::sync::{oneshot, watch};
-use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep_until};
 
 use crate::request::{RequestInfo, Termination};
-use crate::task::{Failure, Run, Task, TaskError};
+use crate::task::{BlockingCode, Caught, Failure, Run, Task, TaskError};
 
 /// How a run ended.
 pub(super) enum Ended {
@@ -54,10 +52,10 @@ pub(super) async fn start(run: Run, termination: &Termination) -> Option<Started
         Run::Async(future) => Some(StartedCode::Async(future)),
         Run::Blocking(code) => {
             let (started, has_started) = oneshot::channel();
-            let thread = BlockingCode(tokio::task::spawn_blocking(move || {
+            let thread = BlockingCode::spawn(move || {
                 let _ = started.send(Instant::now());
-                std::panic::catch_unwind(AssertUnwindSafe(code))
-            }));
+                code()
+            });
             tokio::select! {
                 biased;
                 since = has_started => Some(StartedCode::Blocking(thread, since.unwrap_or_else(|_| Instant::now()))),
@@ -68,10 +66,11 @@ pub(super) async fn start(run: Run, termination: &Termination) -> Option<Started
 }
 
 /// Runs a task until it ends, exceeds a limit or is terminated. `soft_limit` notifies it of the soft time
-/// limit.
+/// limit. `blocks` says whether its own code blocks, also if async middleware is around it.
 pub(super) async fn run(
     task: &Task,
     code: StartedCode,
+    blocks: bool,
     info: &RequestInfo,
     soft_limit: Option<watch::Sender<bool>>,
 ) -> Ended {
@@ -82,31 +81,17 @@ pub(super) async fn run(
             if policy.time_limit.is_none() && policy.soft_time_limit.is_none() {
                 return tokio::select! {
                     biased;
-                    caught = guarded => Ended::Returned(caught.unwrap_or_else(|panic| Err(panicked(panic.as_ref())))),
+                    caught = guarded => Ended::Returned(caught.unwrap_or_else(TaskError::of_panic)),
                     signal = info.termination.requested() => Ended::Terminated(signal),
                 };
             }
-            within_limits(task, info, soft_limit, true, Instant::now(), guarded).await
+            within_limits(task, info, soft_limit, !blocks, Instant::now(), guarded).await
         }
-        StartedCode::Blocking(mut thread, since) => {
-            let joined =
-                async { (&mut thread.0).await.unwrap_or_else(|error| Err(Box::new(error.to_string()) as _)) };
-            within_limits(task, info, soft_limit, false, since, joined).await
+        StartedCode::Blocking(thread, since) => {
+            within_limits(task, info, soft_limit, false, since, thread.join()).await
         }
     }
 }
-
-/// Blocking code. If it is dropped before a thread is free, the code never runs.
-pub(super) struct BlockingCode(JoinHandle<Caught>);
-
-impl Drop for BlockingCode {
-    fn drop(&mut self) {
-        self.0.abort();
-    }
-}
-
-/// The outcome of the code, or its panic.
-type Caught = Result<Result<Value, TaskError>, Box<dyn Any + Send>>;
 
 async fn within_limits(
     task: &Task,
@@ -130,7 +115,7 @@ async fn within_limits(
         tokio::select! {
             biased;
             caught = &mut run => {
-                return Ended::Returned(caught.unwrap_or_else(|panic| Err(panicked(panic.as_ref()))));
+                return Ended::Returned(caught.unwrap_or_else(TaskError::of_panic));
             }
             signal = info.termination.requested() => return Ended::Terminated(signal),
             () = &mut hard => return Ended::TimedOut(policy.time_limit.unwrap_or_default()),
@@ -154,15 +139,6 @@ async fn within_limits(
 /// Seconds as Python prints them: `30`, `0.5`.
 pub(super) fn seconds(time: Duration) -> String {
     time.as_secs_f64().to_string()
-}
-
-fn panicked(panic: &(dyn Any + Send)) -> TaskError {
-    let message = panic
-        .downcast_ref::<&str>()
-        .map(|text| (*text).to_owned())
-        .or_else(|| panic.downcast_ref::<String>().cloned())
-        .unwrap_or_else(|| "the task panicked".to_owned());
-    TaskError::Failure(Failure { module: None, ..Failure::new("Panic", message) })
 }
 
 #[cfg(test)]

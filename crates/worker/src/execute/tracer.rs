@@ -5,17 +5,18 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use celeriac_protocol::codec::Accept;
 use celeriac_protocol::result::{Exception, Extended};
-use celeriac_protocol::{Map, Signature, State, TaskHeaders, TaskMessage, TaskMeta, Value, repr, time};
+use celeriac_protocol::{EncodedBody, Map, State, TaskHeaders, TaskMessage, TaskMeta, Value, repr, time};
 use celeriac_results::{Error, ReplyTo, ResultStore, Retry};
 use chrono::Utc;
 
 use super::backend::Backend;
-use crate::canvas::{ChordPart, Chords, SignatureSender};
+use crate::canvas::{Chords, Ended};
 use crate::counters::Counters;
 use crate::events::Dispatcher;
 use crate::publish::Producer;
 use crate::request::{Origin, Request, RequestInfo, log_unregistered, reply_to};
 use crate::revokes::{Revocation, Revokes};
+use crate::task::Environment;
 
 /// The services that native tasks need around their code (`celery/app/trace.py`, `build_tracer`).
 pub(crate) struct Tracer {
@@ -31,14 +32,10 @@ pub(crate) struct Tracer {
     pub(crate) counters: Arc<Counters>,
     pub(crate) events: Arc<Dispatcher>,
     pub(crate) revokes: Arc<Revokes>,
+    pub(crate) environment: Arc<Environment>,
 }
 
 impl Tracer {
-    /// Sends signatures on behalf of a task.
-    pub(super) fn sender<'a>(&'a self, parent: &'a TaskHeaders) -> SignatureSender<'a> {
-        SignatureSender { producer: &self.producer, store: &*self.store, parent }
-    }
-
     /// Reports a revoked task to monitors, and stores its state.
     pub(super) async fn announce_revoked(
         &self,
@@ -53,14 +50,17 @@ impl Tracer {
             fields.insert("expired", expired);
         });
         let meta = TaskMeta::revoked(&info.headers.id, reason);
-        let (state, result) = (meta.state.clone(), meta.result.clone());
         if info.policy.store_errors {
-            self.store(meta, &info.headers, &info.reply_to(), true).await;
+            self.store(meta.clone(), &info.headers, &info.reply_to(), true).await;
         }
-        // Only tasks with a group can be parts of a chord: the bodies of others are not decoded.
-        let body = info.headers.group.as_ref().and_then(|_| info.body.decode(&self.accept).ok());
-        if let Some(body) = body.and_then(|body| body.embed.chord) {
-            self.end_part(info, body, &state, &result, true).await;
+        self.end_workflow(Ended { settled: true, ..ended(info) }, &info.body, &meta).await;
+    }
+
+    /// Passes the end of a task that has no outcome of its own to its chord and to the rest of its chain.
+    async fn end_workflow(&self, ended: Ended<'_>, body: &EncodedBody, meta: &TaskMeta) {
+        if let Ok(body) = body.decode(&self.accept) {
+            self.chords.end_task(ended, body.embed.chord, meta).await;
+            self.chords.abandon(ended, body.embed.chain, meta).await;
         }
     }
 
@@ -73,22 +73,6 @@ impl Tracer {
             let meta = TaskMeta::retry(&info.headers.id, exception, None);
             self.store(meta, &info.headers, &info.reply_to(), true).await;
         }
-    }
-
-    /// Counts a task in its chord. Returns false when the task should run again for that.
-    pub(super) async fn end_part(
-        &self,
-        info: &RequestInfo,
-        body: Signature,
-        state: &State,
-        result: &Value,
-        settled: bool,
-    ) -> bool {
-        let headers = &*info.headers;
-        let Some(group) = headers.group.clone() else { return true };
-        let (id, index, redelivered) = (headers.id.clone(), headers.group_index, info.origin.redelivered);
-        let part = ChordPart { id, group, index, redelivered, settled, body };
-        self.chords.end_part(&self.sender(headers), part, state, result).await
     }
 
     /// Rejects a message whose body cannot be decoded: a retry does not help.
@@ -116,7 +100,7 @@ impl Tracer {
         reply_to: &ReplyTo,
         settled: bool,
     ) -> bool {
-        meta.date_done = meta.state.is_ready().then(|| time::iso(Utc::now()));
+        meta.date_done = meta.state.is_ready().then(|| time::iso(self.producer.now()));
         meta.group_id = headers.group.clone();
         meta.parent_id = headers.parent_id.clone();
         let stored = if settled {
@@ -156,23 +140,37 @@ impl Backend for Tracer {
     }
 
     /// `celery/worker/consumer/consumer.py`, `on_unknown_task`.
-    async fn unregistered(&self, message: &TaskMessage, _: &Origin) {
+    async fn unregistered(&self, message: &TaskMessage, origin: &Origin) {
         log_unregistered(message);
         let headers = &message.headers;
         let name = repr::value(&headers.task.as_str().into());
         let fields =
             [("uuid", headers.id.as_str().into()), ("exception", format!("NotRegistered({name})").into())];
         self.events.send("task-failed", Map::from_iter(fields));
-        if headers.ignore_result {
-            return;
-        }
         let exception = Exception::new("NotRegistered", "celery.exceptions", name);
         let meta = TaskMeta::failure(&headers.id, exception, None);
-        self.store(meta, headers, &reply_to(headers, &message.properties), true).await;
+        let stores_errors = !headers.ignore_result;
+        if stores_errors {
+            self.store(meta.clone(), headers, &reply_to(headers, &message.properties), true).await;
+        }
+        let reply_to = message.properties.reply_to.as_deref();
+        let ended = Ended { headers, reply_to, again: origin.redelivered, settled: true, stores_errors };
+        self.end_workflow(ended, &message.body, &meta).await;
     }
 
     async fn mark_revoked(&self, id: &str) -> Result<(), String> {
         mark_revoked(&self.store, id).await.map_err(|error| error.to_string())
+    }
+}
+
+/// A request as its workflow sees it.
+pub(super) fn ended(info: &RequestInfo) -> Ended<'_> {
+    Ended {
+        headers: &info.headers,
+        reply_to: info.properties.reply_to.as_deref(),
+        again: info.origin.redelivered,
+        settled: info.is_settled(),
+        stores_errors: info.policy.store_errors,
     }
 }
 

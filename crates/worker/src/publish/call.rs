@@ -5,6 +5,9 @@ use std::time::Duration;
 use celeriac_protocol::{Body, Embed, Map, Signature, TaskHeaders, Value, repr};
 use chrono::{DateTime, Utc};
 
+/// The option and header that counts replacements. [`CallOptions`] carries it among the further headers.
+const NESTING: &str = "replaced_task_nesting";
+
 /// A call of a task by name. The options are Celery's `apply_async` ones.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Call {
@@ -129,9 +132,10 @@ impl Call {
                 "group_index" => to.group_index = value.as_i64(),
                 "headers" => {
                     if let Value::Map(headers) = value {
-                        to.headers = headers;
+                        to.headers = std::mem::take(&mut to.headers).into_iter().chain(headers).collect();
                     }
                 }
+                NESTING => drop(to.headers.insert(NESTING, value)),
                 "link" => self.embed.callbacks.extend(signatures(value)),
                 "link_error" => self.embed.errbacks.extend(signatures(value)),
                 "chain" => self.embed.chain = signatures(value),
@@ -166,6 +170,8 @@ impl Call {
         headers.kwargsrepr = Some(repr::kwargs(&kwargs));
         headers.origin = Some(origin.to_owned());
         headers.other = options.headers;
+        let nesting = headers.other.remove(NESTING).and_then(|nesting| nesting.as_i64()?.try_into().ok());
+        headers.replaced_task_nesting = nesting.unwrap_or_default();
         (headers, Body { args, kwargs, embed })
     }
 }

@@ -8,7 +8,8 @@ use celeriac_broker::{
 };
 use celeriac_protocol::codec::{Compression, Serializer};
 use celeriac_protocol::{LamportClock, Map, Message, TaskMessage};
-use chrono::Utc;
+use chrono::{DateTime, Utc};
+use tokio::time::Instant;
 
 use super::call::{Call, CallOptions, Expires};
 use super::delay::{Delayed, Delays};
@@ -32,7 +33,17 @@ pub struct Producer {
     delays: Delays,
     /// Set by `celeriac_keep_failed`.
     pub(crate) keeper: Option<Keeper>,
+    testing: Option<Testing>,
 }
+
+/// What a producer does for a program's tests.
+struct Testing {
+    /// The same moment by the wall clock and by tokio's clock, which a test can pause and advance.
+    epoch: (DateTime<Utc>, Instant),
+    record: Box<Record>,
+}
+
+type Record = dyn Fn(&TaskMessage, &Address, DateTime<Utc>) + Send + Sync;
 
 impl Producer {
     /// A producer that uses this connection.
@@ -45,6 +56,7 @@ impl Producer {
             publisher,
             control: None,
             keeper: None,
+            testing: None,
             settings,
             clock: Arc::default(),
         }
@@ -80,6 +92,24 @@ impl Producer {
             self.keeper = Some(Keeper::new(self.failed_store()?, config));
         }
         Ok(self)
+    }
+
+    /// Lets this producer and its workers follow tokio's clock. `record` gets each task before it is sent, with the time.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn for_tests(
+        mut self,
+        record: impl Fn(&TaskMessage, &Address, DateTime<Utc>) + Send + Sync + 'static,
+    ) -> Self {
+        self.testing = Some(Testing { epoch: (Utc::now(), Instant::now()), record: Box::new(record) });
+        self
+    }
+
+    /// The time by which ETAs and expiry times are set and checked.
+    pub(crate) fn now(&self) -> DateTime<Utc> {
+        self.testing
+            .as_ref()
+            .map_or_else(Utc::now, |Testing { epoch: (wall, start), .. }| *wall + start.elapsed())
     }
 
     /// Whether workers with this producer keep their failed tasks.
@@ -188,7 +218,7 @@ impl Producer {
         };
         let mut route = self.route(options);
         let (priority, reply_to) = (options.priority.or(self.settings.priority), options.reply_to.take());
-        let now = Utc::now();
+        let now = self.now();
         let left = options.expires.map(|expires| match expires {
             Expires::After(time) => time,
             Expires::At(time) => (time - now).to_std().unwrap_or_default(),
@@ -225,6 +255,9 @@ impl Producer {
     }
 
     async fn deliver(&self, route: Route, mut task: TaskMessage) -> Result<(), SendError> {
+        if let Some(testing) = &self.testing {
+            (testing.record)(&task, &route.address, self.now());
+        }
         let event = self.sent_event(&task, &route.address);
         let span = OptionalSpan::sending(&mut task, &route.address);
         let published = self.publish(&route, task.into_message()).await;

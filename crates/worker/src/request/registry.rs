@@ -99,6 +99,10 @@ impl HeldRequests {
         lock(&self.held).iter().filter(|entry| is_unsettled(&entry.0.progress)).count()
     }
 
+    pub(crate) fn is_empty(&self) -> bool {
+        lock(&self.held).is_empty() && lock(&self.replaced).is_empty()
+    }
+
     /// The number of requests at a stage.
     pub(crate) fn count(&self, stage: Stage) -> usize {
         let (held, replaced) = (lock(&self.held), lock(&self.replaced));

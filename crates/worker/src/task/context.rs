@@ -1,13 +1,20 @@
-//! What a task knows of its call.
+//! What a task and its middleware know of a call.
 
-use std::sync::Arc;
+use std::fmt;
+use std::panic::RefUnwindSafe;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use celeriac_protocol::TaskHeaders;
+use celeriac_protocol::{Signature, TaskHeaders, Value};
+use futures_util::future::BoxFuture;
 use tokio::sync::watch;
 
+use super::code::Run;
+use super::type_map::TypeMap;
 use super::{Failure, RetryOptions, TaskError};
+use crate::error::SendError;
+use crate::lock::lock;
 
 /// A call as its task sees it (Celery's `self` and `self.request`). Cheap to clone.
 #[derive(Debug, Clone)]
@@ -30,6 +37,77 @@ pub struct Context {
     pub hostname: Arc<str>,
     /// The soft time limit, if there is one.
     pub(crate) soft_limit: Option<SoftLimit>,
+    pub(crate) environment: Arc<Environment>,
+    pub(crate) additions: Mutex<Additions>,
+}
+
+/// What all tasks of a program share.
+#[derive(Clone, Default)]
+pub(crate) struct Environment {
+    pub(super) state: TypeMap,
+    /// The outermost first.
+    pub(super) middleware: Vec<Arc<Middleware>>,
+}
+
+type Middleware = dyn Fn(Task, Next) -> BoxFuture<'static, Result<Value, TaskError>> + Send + Sync;
+
+// It does not change while tasks run.
+impl RefUnwindSafe for Environment {}
+
+impl fmt::Debug for Environment {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Environment").finish_non_exhaustive()
+    }
+}
+
+/// What the task and its middleware add to a call.
+#[derive(Debug, Default)]
+pub(crate) struct Additions {
+    extensions: TypeMap,
+    replacement: Option<Vec<Signature>>,
+}
+
+/// A call or a workflow that can take the place of a task which returns `T`.
+#[doc(hidden)]
+#[diagnostic::on_unimplemented(
+    message = "`{Self}` cannot replace a task that returns `{T}`",
+    note = "a replacement has all its arguments, and returns the same type as the task"
+)]
+pub trait Replacement<T> {
+    /// The steps of its chain, of which the last has a single result.
+    fn into_steps(self) -> Result<Vec<Signature>, SendError>;
+}
+
+/// The rest of a call as middleware sees it: the middleware that was added later, and then the task.
+#[must_use = "the task does not run unless `next.run()` is awaited"]
+pub struct Next {
+    task: Task,
+    /// The number of middleware that has been entered.
+    entered: usize,
+    code: Run,
+}
+
+impl Next {
+    /// Runs the rest, and returns its outcome. A panic of the task is a failure.
+    ///
+    /// # Errors
+    /// The error of the task or of later middleware.
+    pub async fn run(self) -> Result<Value, TaskError> {
+        let Next { task, entered, code } = self;
+        let rest = match task.0.environment.middleware.get(entered) {
+            Some(middleware) => {
+                Run::Async(middleware(task.clone(), Next { task: task.clone(), entered: entered + 1, code }))
+            }
+            None => code,
+        };
+        rest.outcome().await
+    }
+}
+
+impl fmt::Debug for Next {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Next").field("task", &self.task.name()).finish_non_exhaustive()
+    }
 }
 
 /// The soft time limit as the task sees it.
@@ -74,6 +152,46 @@ impl Task {
     /// All details.
     pub fn request(&self) -> &Context {
         &self.0
+    }
+
+    /// The app's state of this type. Tasks usually take it as a parameter; this is for middleware.
+    pub fn state<T: 'static>(&self) -> Option<&T> {
+        self.0.environment.state.get()
+    }
+
+    /// Attaches a value to this call, and replaces one of the same type. Middleware passes a transaction to the task so.
+    pub fn insert_extension<T: Clone + Send + Sync + 'static>(&self, value: T) {
+        lock(&self.0.additions).extensions.insert(value);
+    }
+
+    /// The value of this type that is attached to this call.
+    pub fn extension<T: Clone + 'static>(&self) -> Option<T> {
+        lock(&self.0.additions).extensions.get().cloned()
+    }
+
+    /// Ends the task, and puts a call or a workflow in its place: `return task.replace(add::new(1, 2))`.
+    ///
+    /// The replacement takes the task's id, its callbacks, and its place in a chain or chord. The worker sends it before
+    /// a late acknowledgement.
+    ///
+    /// # Errors
+    /// Always: [`TaskError::Ignore`], which the task must return, or a failure if an argument cannot be serialized.
+    pub fn replace<T, E: From<TaskError>>(&self, replacement: impl Replacement<T>) -> Result<T, E> {
+        let steps = replacement.into_steps().map_err(TaskError::from)?;
+        lock(&self.0.additions).replacement = Some(steps);
+        Err(TaskError::Ignore.into())
+    }
+
+    pub(crate) fn take_replacement(&self) -> Option<Vec<Signature>> {
+        lock(&self.0.additions).replacement.take()
+    }
+
+    /// Puts the app's middleware around the code.
+    pub(crate) fn with_middleware(&self, code: Run) -> Run {
+        if self.0.environment.middleware.is_empty() {
+            return code;
+        }
+        Run::Async(Box::pin(Next { task: self.clone(), entered: 0, code }.run()))
     }
 
     /// Asks to be run again after the task's `default_retry_delay`: `return Err(task.retry())`.

@@ -1,5 +1,8 @@
 //! How a task ends when it does not return a value.
 
+use std::any::Any;
+use std::error::Error;
+use std::fmt;
 use std::time::Duration;
 
 use celeriac_protocol::{Value, ValueError};
@@ -59,6 +62,86 @@ impl TaskError {
     pub fn new(kind: impl Into<String>, message: impl Into<String>) -> Self {
         TaskError::Failure(Failure::new(kind, message))
     }
+
+    /// Converts an error that `?` does not: an `anyhow::Error`, a `Box<dyn Error>` or a text. Write
+    /// `.map_err(TaskError::other)?`, or let the task return that type itself.
+    pub fn other(error: impl Into<Box<dyn Error>>) -> Self {
+        TaskError::from_dyn(&*error.into())
+    }
+
+    /// Converts an error whose type is not known. If it was made from a `TaskError`, it is that again.
+    #[doc(hidden)]
+    pub fn from_dyn(error: &(dyn Error + 'static)) -> Self {
+        let mut chain = std::iter::successors(Some(error), |error| (*error).source()).take(MAX_CAUSES);
+        let (message, causes) = (error.to_string(), causes(error));
+        match chain.find_map(|error| error.downcast_ref()) {
+            None => TaskError::Failure(Failure { kind: "Error".to_owned(), module: None, message, causes }),
+            // The error has got more context on its way.
+            Some(Wrapped(TaskError::Failure(failure))) => {
+                let causes = causes.into_iter().chain(failure.causes.iter().cloned()).collect();
+                TaskError::Failure(Failure { message, causes, ..failure.clone() })
+            }
+            Some(Wrapped(request)) => request.clone(),
+        }
+    }
+
+    /// The outcome of code that has panicked.
+    pub(crate) fn of_panic(panic: Box<dyn Any + Send>) -> Result<Value, Self> {
+        let text = panic
+            .downcast_ref::<&str>()
+            .copied()
+            .or_else(|| panic.downcast_ref::<String>().map(String::as_str));
+        Err(TaskError::Failure(Failure {
+            module: None,
+            ..Failure::new("Panic", text.unwrap_or("the task panicked"))
+        }))
+    }
+}
+
+impl fmt::Display for TaskError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            TaskError::Failure(failure) => f.write_str(&failure.message),
+            TaskError::Retry(options) => match &options.cause {
+                Some(cause) => write!(f, "the task asks for a retry: {}", cause.message),
+                None => f.write_str("the task asks for a retry"),
+            },
+            TaskError::Reject { reason, .. } => write!(f, "the task rejects its message: {reason}"),
+            TaskError::Ignore => f.write_str("the task stores no state"),
+        }
+    }
+}
+
+/// A `TaskError` inside another error. It cannot implement [`Error`] itself, because all errors convert to it.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+struct Wrapped(TaskError);
+
+/// A task that returns `anyhow::Result` can ask for a retry: `Err(task.retry().into())`.
+impl From<TaskError> for anyhow::Error {
+    fn from(error: TaskError) -> Self {
+        Wrapped(error).into()
+    }
+}
+
+impl From<TaskError> for Box<dyn Error + Send + Sync> {
+    fn from(error: TaskError) -> Self {
+        Box::new(Wrapped(error))
+    }
+}
+
+impl From<TaskError> for Box<dyn Error> {
+    fn from(error: TaskError) -> Self {
+        Box::new(Wrapped(error))
+    }
+}
+
+/// The most causes that are read. An error may be its own source.
+const MAX_CAUSES: usize = 100;
+
+fn causes(error: &dyn Error) -> Vec<String> {
+    let causes = std::iter::successors(error.source(), |cause| (*cause).source());
+    causes.take(MAX_CAUSES).map(ToString::to_string).collect()
 }
 
 impl Failure {
@@ -78,16 +161,15 @@ impl Failure {
     }
 
     /// A failure by a Rust error: its type's name, its text, and its sources.
-    pub fn from_error<E: std::error::Error>(error: &E) -> Self {
+    pub fn from_error<E: Error>(error: &E) -> Self {
         let path = std::any::type_name::<E>();
         let path = path.split('<').next().unwrap_or(path);
         let (module, kind) = path.rsplit_once("::").unwrap_or(("", path));
-        let causes = std::iter::successors(error.source(), |cause| cause.source());
         Failure {
             kind: kind.to_owned(),
             module: Some(module.replace("::", ".")).filter(|module| !module.is_empty()),
             message: error.to_string(),
-            causes: causes.map(ToString::to_string).collect(),
+            causes: causes(error),
         }
     }
 
@@ -99,7 +181,7 @@ impl Failure {
 }
 
 /// Any Rust error is a failure.
-impl<E: std::error::Error> From<E> for TaskError {
+impl<E: Error> From<E> for TaskError {
     fn from(error: E) -> Self {
         TaskError::Failure(Failure::from_error(&error))
     }

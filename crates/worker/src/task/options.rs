@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::Rate;
+use crate::backoff::random;
 
 /// The options of a task, with the names and defaults of Celery's task attributes (`celery/app/task.py`).
 ///
@@ -49,6 +50,21 @@ pub struct TaskOptions {
     pub serializer: Option<String>,
     /// The compression of calls, by kombu's name.
     pub compression: Option<String>,
+}
+
+impl TaskOptions {
+    /// The delay of an automatic retry after this many; `None` if no retry is left (`celery/utils/time.py`,
+    /// `get_exponential_backoff_interval`).
+    #[doc(hidden)]
+    pub fn automatic_retry_delay(&self, retries: u32) -> Option<Duration> {
+        if self.max_retries.is_some_and(|limit| retries >= limit) {
+            return None;
+        }
+        let Some(first) = self.retry_backoff else { return Some(self.default_retry_delay) };
+        let limit = self.retry_backoff_max;
+        let whole = first.checked_mul(2u32.saturating_pow(retries)).unwrap_or(limit).min(limit);
+        Some(if self.retry_jitter { whole.mul_f64(random()) } else { whole })
+    }
 }
 
 impl Default for TaskOptions {

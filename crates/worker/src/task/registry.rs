@@ -6,9 +6,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use celeriac_protocol::{Map, Value};
-use futures_util::future::BoxFuture;
 
-use super::{ArgumentError, Task, TaskError, TaskOptions};
+use super::{ArgumentError, Environment, Next, Run, StateType, Task, TaskError, TaskOptions};
 
 /// A task written in Rust. The attribute `#[celeriac::task]` implements this.
 ///
@@ -26,6 +25,12 @@ pub trait NativeTask: Send + Sync + 'static {
         None
     }
 
+    /// The types of the state that it takes.
+    #[doc(hidden)]
+    fn states(&self) -> Vec<StateType> {
+        Vec::new()
+    }
+
     /// Matches the arguments with the parameters, without running the task.
     ///
     /// # Errors
@@ -41,14 +46,6 @@ pub enum Period {
     Every(&'static str),
     /// A crontab and its time zone.
     Cron(&'static str, Option<&'static str>),
-}
-
-/// A task with its arguments, ready to run.
-pub enum Run {
-    /// Runs on the async runtime and is dropped to cancel it.
-    Async(BoxFuture<'static, Result<Value, TaskError>>),
-    /// Runs on its own thread and cannot be stopped.
-    Blocking(Box<dyn FnOnce() -> Result<Value, TaskError> + Send>),
 }
 
 /// A registered task.
@@ -104,15 +101,19 @@ impl NativeTask for Declared {
     }
 }
 
-/// The tasks of a program by name.
+/// The tasks of a program by name, with the state and the middleware that they share.
 #[derive(Clone, Default)]
-pub struct Registry(HashMap<String, Arc<Registered>>);
+pub struct Registry {
+    tasks: HashMap<String, Arc<Registered>>,
+    pub(crate) environment: Environment,
+}
 
 impl Registry {
     /// Adds a task and replaces one with the same name.
     pub fn add(&mut self, task: impl NativeTask) {
         let (name, options) = (task.name().to_owned(), task.options());
-        self.0.insert(name, Arc::new(Registered { task: Box::new(task), options, pace: Pace::default() }));
+        self.tasks
+            .insert(name, Arc::new(Registered { task: Box::new(task), options, pace: Pace::default() }));
     }
 
     /// Declares a task that another executor runs, by name and options.
@@ -120,14 +121,35 @@ impl Registry {
         self.add(Declared(name.into(), options));
     }
 
+    /// Adds state, and replaces state of the same type.
+    #[doc(hidden)]
+    pub fn add_state<T: Send + Sync + 'static>(&mut self, state: T) {
+        self.environment.state.insert(state);
+    }
+
+    /// Whether there is state of a type.
+    #[doc(hidden)]
+    pub fn has_state(&self, state: StateType) -> bool {
+        self.environment.state.contains(state)
+    }
+
+    /// Adds middleware inside that which is there.
+    #[doc(hidden)]
+    pub fn add_middleware<F>(&mut self, middleware: impl Fn(Task, Next) -> F + Send + Sync + 'static)
+    where
+        F: Future<Output = Result<Value, TaskError>> + Send + 'static,
+    {
+        self.environment.middleware.push(Arc::new(move |task, next| Box::pin(middleware(task, next))));
+    }
+
     /// The task with this name.
     pub fn task(&self, name: &str) -> Option<&Arc<Registered>> {
-        self.0.get(name)
+        self.tasks.get(name)
     }
 
     /// All names, sorted.
     pub fn names(&self) -> Vec<&str> {
-        let mut names: Vec<_> = self.0.keys().map(String::as_str).collect();
+        let mut names: Vec<_> = self.tasks.keys().map(String::as_str).collect();
         names.sort_unstable();
         names
     }

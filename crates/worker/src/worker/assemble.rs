@@ -8,7 +8,7 @@ use celeriac_results::ResultStore;
 use chrono::Utc;
 
 use crate::acks::AckHistory;
-use crate::canvas::Chords;
+use crate::canvas::{Accumulate, Chords};
 use crate::cluster_traffic::ClusterTraffic;
 use crate::connection::BrokerConnection;
 use crate::consumer::{Cluster, ConsumedQueues, Consumer};
@@ -23,7 +23,7 @@ use crate::request::{HeldRequests, TaskEntries};
 use crate::revokes::{RevokedResults, Revokes};
 use crate::settings::{GossipMode, Settings};
 use crate::shutdown::ShutdownHandle;
-use crate::task::Registry;
+use crate::task::{NativeTask, Registry};
 use crate::topology::{ClusterExchange, Codec, ControlSettings};
 
 /// What a program provides for its worker.
@@ -158,7 +158,12 @@ impl Assembly {
                 producer: self.producer.clone(),
                 acknowledged: acknowledged.file(),
             }),
-            None => self.native_executor(shared),
+            None => {
+                if self.registry.task(Accumulate.name()).is_none() {
+                    self.registry.add(Accumulate);
+                }
+                self.native_executor(shared)
+            }
         };
         match shared.settings.autoscale {
             Some(bounds) => {
@@ -178,7 +183,9 @@ impl Assembly {
             result_extended: settings.result_extended,
             retry: settings.result_retry,
             store: self.store.clone(),
+            environment: Arc::new(self.registry.environment.clone()),
             chords: Chords {
+                producer: self.producer.clone(),
                 store: self.store.clone(),
                 retry: settings.result_retry,
                 join_timeout: settings.result_chord_join_timeout,

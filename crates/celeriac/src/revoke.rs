@@ -1,0 +1,24 @@
+//! Revokes calls by their results.
+
+use crate::{App, AsyncResult, ControlError, GroupResult};
+
+impl<T> AsyncResult<T> {
+    /// Revokes the call, or all tasks of its workflow: workers skip them. Tasks that already run continue.
+    ///
+    /// # Errors
+    /// Those of [`Control::revoke`](crate::control::Control::revoke).
+    pub async fn revoke(&self, app: &App) -> Result<(), ControlError> {
+        app.control().revoke(self.task_ids()).await.map(drop)
+    }
+}
+
+impl<T> GroupResult<T> {
+    /// Revokes all members with one message. Tasks that already run continue, and so do steps before the group.
+    ///
+    /// # Errors
+    /// Those of [`Control::revoke`](crate::control::Control::revoke).
+    pub async fn revoke(&self, app: &App) -> Result<(), ControlError> {
+        let ids: Vec<_> = self.results().iter().flat_map(AsyncResult::task_ids).collect();
+        app.control().revoke(ids).await.map(drop)
+    }
+}

@@ -1,0 +1,37 @@
+//! Tests of a program's tasks, without a broker.
+//!
+//! A [`TestApp`] is the program's app on a broker and a result store of its own, in memory. It records what is sent, and
+//! runs it with a real worker when the test asks for that. Countdowns, retries, expiry and time limits follow tokio's
+//! clock: with `start_paused`, which needs tokio's feature `test-util`, they take no time.
+//!
+//! ```
+//! use std::time::Duration;
+//!
+//! use celeriac::testing::TestApp;
+//! use celeriac::{App, Task, TaskError};
+//!
+//! #[celeriac::task]
+//! async fn deliver(task: Task, to: String) -> Result<String, TaskError> {
+//!     if task.retries() < 2 { Err(task.retry_in(Duration::from_secs(3600))) } else { Ok(to) }
+//! }
+//!
+//! // In a test: #[tokio::test(start_paused = true)]
+//! # #[tokio::main(flavor = "current_thread", start_paused = true)]
+//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! let app = TestApp::new(App::builder("hello").task(deliver))?;
+//!
+//! let result = app.send(deliver::new("Ada".to_owned())).await?;
+//! app.assert_sent(deliver::new("Ada".to_owned()));
+//!
+//! app.run_until_idle().await;
+//! assert_eq!(result.get().await?, "Ada");
+//! assert_eq!(app.sent()[2].countdown, Some(Duration::from_secs(3600)));
+//! # Ok(())
+//! # }
+//! ```
+
+mod sent;
+mod test_app;
+
+pub use self::sent::Sent;
+pub use self::test_app::TestApp;

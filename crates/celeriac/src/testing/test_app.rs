@@ -1,0 +1,200 @@
+use std::collections::BTreeSet;
+use std::fmt;
+use std::ops::Deref;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::Duration;
+
+use async_trait::async_trait;
+use celeriac_broker::{Error, MemoryTransport};
+use celeriac_protocol::repr;
+use celeriac_worker::{Consumer, Settings, Step, WorkerError};
+use tokio::sync::{Notify, OnceCell};
+use tokio::task::JoinSet;
+use uuid::Uuid;
+
+use super::sent::Sent;
+use crate::{App, AppBuilder, ConfigError, TaskCall};
+
+/// The first pause between two checks for the end of all tasks.
+const FIRST_PAUSE: Duration = Duration::from_millis(1);
+
+/// An [`App`] for a test. It dereferences to the app: give `app.clone()` to the code under test. Its worker ends when it
+/// is dropped. The [module](crate::testing) has an example.
+pub struct TestApp {
+    app: App,
+    broker: MemoryTransport,
+    record: Arc<Record>,
+    worker: OnceCell<JoinSet<Result<(), WorkerError>>>,
+}
+
+/// What the producer and the worker tell the test.
+#[derive(Default)]
+struct Record {
+    calls: Mutex<Calls>,
+    has_started: Notify,
+    task_ended: Notify,
+}
+
+#[derive(Default)]
+struct Calls {
+    sent: Vec<Sent>,
+    /// The queues that they were sent to.
+    queues: BTreeSet<String>,
+    consumer: Weak<Consumer>,
+}
+
+impl TestApp {
+    /// Builds an app from an [`AppBuilder`] or an `&App`, with its tasks, state, middleware and settings. It uses none of
+    /// the servers that the settings name, and shares nothing with other tests. Call it in the test's runtime.
+    ///
+    /// # Errors
+    /// Those of [`AppBuilder::build`].
+    pub fn new(app: impl Into<AppBuilder>) -> Result<Self, ConfigError> {
+        let (broker, record) = (MemoryTransport::new(), Arc::<Record>::default());
+        let (of_tasks, of_producer) = (record.clone(), record.clone());
+        let builder = app.into().broker("memory://").result_backend(format!("memory://{}", Uuid::new_v4()));
+        let builder = builder.control_broker("").extra_config(|extra| extra.celeriac_keep_failed = false);
+        let builder = builder.middleware(move |_, next| {
+            let record = of_tasks.clone();
+            async move {
+                let outcome = next.run().await;
+                record.task_ended.notify_waiters();
+                outcome
+            }
+        });
+        let app = builder.build_on(Arc::new(broker.clone()), |producer| {
+            producer.for_tests(move |message, address, now| of_producer.add(Sent::new(message, address, now)))
+        })?;
+        Ok(TestApp { app, broker, record, worker: OnceCell::new() })
+    }
+
+    /// All calls that were sent so far, in their order.
+    pub fn sent(&self) -> Vec<Sent> {
+        self.record.calls().sent.clone()
+    }
+
+    /// Returns the first call that was sent with this task and these arguments. Options are not compared.
+    ///
+    /// # Panics
+    /// When there is none. The message lists what was sent.
+    #[track_caller]
+    pub fn assert_sent<T>(&self, call: TaskCall<T>) -> Sent {
+        let call = match call.into_call() {
+            Ok(call) => call,
+            Err(error) => panic!("{error}"),
+        };
+        let sent = self.sent();
+        if let Some(found) = sent.iter().find(|sent| sent.matches(&call)) {
+            return found.clone();
+        }
+        let show = |task, args, kwargs| format!("{task}{} {}", repr::args(args), repr::kwargs(kwargs));
+        let others: Vec<_> = sent.iter().map(|sent| show(&sent.task, &sent.args, &sent.kwargs)).collect();
+        panic!("{} was not sent. Sent: [{}]", show(&call.task, &call.args, &call.kwargs), others.join(", "));
+    }
+
+    /// Starts a worker for all queues, unless it runs already. Then tasks run whenever the test waits, for example in
+    /// `result.get()` or `tokio::time::sleep`.
+    ///
+    /// # Panics
+    /// When the worker cannot start.
+    pub async fn start_worker(&self) {
+        let start = || async {
+            let alone = Settings {
+                mingle: false,
+                gossip: false,
+                heartbeat: false,
+                statedb: None,
+                ..self.app.settings().clone()
+            };
+            let mut worker = JoinSet::new();
+            worker.spawn(self.app.worker_with(alone).step(ConsumeAll(self.record.clone())).run());
+            tokio::select! {
+                () = self.record.has_started.notified() => worker,
+                ended = worker.join_next() => panic!("the worker has not started: {ended:?}"),
+            }
+        };
+        self.worker.get_or_init(start).await;
+    }
+
+    /// Starts the worker, and waits until no task is left: also those with a countdown, retries, and what tasks send.
+    /// With a task that retries forever this never returns; use `tokio::time::timeout`.
+    ///
+    /// # Panics
+    /// When the worker cannot start, or has ended.
+    pub async fn run_until_idle(&self) {
+        self.start_worker().await;
+        let mut pause = FIRST_PAUSE;
+        while !self.is_idle() {
+            // The pause grows, so that a countdown of weeks takes few checks.
+            pause = match tokio::time::timeout(pause, self.record.task_ended.notified()).await {
+                Ok(()) => FIRST_PAUSE,
+                Err(_) => pause + pause / 16,
+            };
+        }
+    }
+
+    /// A task is in the broker until the worker holds it, and held until it has sent what follows.
+    fn is_idle(&self) -> bool {
+        // While this is locked, nothing is sent.
+        let calls = self.record.calls();
+        let Some(consumer) = calls.consumer.upgrade() else { panic!("the worker has ended") };
+        let configured = self.app.settings().consumed();
+        !configured.iter().chain(&calls.queues).any(|queue| self.broker.has_messages(queue))
+            && !consumer.holds_tasks()
+    }
+}
+
+impl Deref for TestApp {
+    type Target = App;
+
+    fn deref(&self) -> &App {
+        &self.app
+    }
+}
+
+impl fmt::Debug for TestApp {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("TestApp").field("app", &self.app).field("sent", &self.sent()).finish()
+    }
+}
+
+impl Record {
+    fn calls(&self) -> MutexGuard<'_, Calls> {
+        self.calls.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn add(&self, sent: Sent) {
+        let mut calls = self.calls();
+        if let Some(queue) = &sent.queue
+            && calls.queues.insert(queue.clone())
+            && let Some(consumer) = calls.consumer.upgrade()
+        {
+            consumer.consume(queue);
+        }
+        calls.sent.push(sent);
+    }
+}
+
+/// Lets the worker consume the queues that were used before its start, and hands it to the record for later ones.
+struct ConsumeAll(Arc<Record>);
+
+#[async_trait]
+impl Step for ConsumeAll {
+    fn label(&self) -> &'static str {
+        "ConsumeAll"
+    }
+
+    fn requires(&self) -> &'static [&'static str] {
+        &["Tasks"]
+    }
+
+    async fn start(&mut self, consumer: &Arc<Consumer>) -> Result<(), Error> {
+        let mut calls = self.0.calls();
+        calls.queues.iter().for_each(|queue| consumer.consume(queue));
+        calls.consumer = Arc::downgrade(consumer);
+        self.0.has_started.notify_one();
+        Ok(())
+    }
+
+    async fn stop(&mut self) {}
+}

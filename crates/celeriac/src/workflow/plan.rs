@@ -1,0 +1,157 @@
+//! A workflow without its types, and its form on the wire.
+//!
+//! Celery has many forms for the same workflow, and its workers do not finish all of them. This is the plainest one: a
+//! flat chain of tasks and chords, where each body is one task, and only the last step of all may be a group. Where
+//! that takes one more task, it is `celery.accumulate`, as in Celery's `replace`.
+
+use std::sync::Arc;
+
+use celeriac_protocol::{Signature, Value};
+use celeriac_worker::canvas;
+use uuid::Uuid;
+
+use crate::async_result::Lineage;
+
+/// Steps that run one after the other.
+#[derive(Debug, Clone, Default)]
+pub struct Plan {
+    steps: Vec<Step>,
+    /// The members of a group after the steps. Each has a single result.
+    group: Option<Vec<Plan>>,
+}
+
+#[derive(Debug, Clone)]
+struct Step {
+    /// With a header, the task is the body of a chord.
+    header: Option<Vec<Plan>>,
+    task: Signature,
+}
+
+impl Plan {
+    pub(super) fn task(task: Signature) -> Self {
+        Plan { steps: vec![Step { header: None, task }], group: None }
+    }
+
+    pub(super) fn empty_group() -> Self {
+        Plan { steps: Vec::new(), group: Some(Vec::new()) }
+    }
+
+    /// Adds a member to a group. As in Celery, a group adds its members instead.
+    pub(super) fn and(mut self, member: Plan) -> Self {
+        let members = self.group.get_or_insert_default();
+        if member.steps.is_empty() {
+            members.extend(member.group.unwrap_or_default());
+        } else {
+            members.push(member.with_single_result());
+        }
+        self
+    }
+
+    pub(super) fn then(mut self, mut next: Plan) -> Self {
+        match next.steps.first_mut() {
+            Some(Step { header: header @ None, .. }) => *header = self.group.take(),
+            _ => self = self.with_single_result(),
+        }
+        self.steps.extend(next.steps);
+        Plan { steps: self.steps, group: next.group }
+    }
+
+    /// Collects the results of a final group in a list.
+    pub(super) fn with_single_result(mut self) -> Self {
+        if let Some(header) = self.group.take() {
+            let last = header.last().unwrap_or(&self).steps.last();
+            let task = canvas::accumulate(last.map(|step| &step.task));
+            self.steps.push(Step { header: Some(header), task });
+        }
+        self
+    }
+
+    /// Adds an error callback to all tasks, except those in headers: their failure fails the body.
+    pub(super) fn on_error(&mut self, errback: &Value) {
+        for Step { task, .. } in &mut self.steps {
+            let mut errbacks =
+                task.options.get("link_error").and_then(Value::as_list).unwrap_or_default().to_vec();
+            errbacks.push(errback.clone());
+            task.options.insert("link_error", errbacks);
+        }
+        self.group.iter_mut().flatten().for_each(|member| member.on_error(errback));
+    }
+
+    pub(super) fn has_chord(&self) -> bool {
+        self.steps.iter().any(|step| step.header.is_some())
+            || self.group.iter().flatten().any(Plan::has_chord)
+    }
+
+    /// Gives each task its id (`celery/canvas.py`, `freeze`).
+    pub(super) fn freeze(self, caller: Caller<'_>) -> Frozen {
+        let mut lineage = Lineage::default();
+        let mut steps: Vec<_> =
+            self.steps.into_iter().map(|step| step.freeze(caller, &mut lineage)).collect();
+        let Some(members) = self.group else { return Frozen { steps, group: None, results: vec![lineage] } };
+        let earlier = Arc::new(lineage);
+        let (members, results) = freeze_members(members, caller);
+        let results = results.into_iter().map(|member| Lineage { earlier: Some(earlier.clone()), ..member });
+        let id = new_id();
+        steps.push(with_id(canvas::group(members), &id));
+        Frozen { steps, group: Some(id), results: results.collect() }
+    }
+}
+
+/// What the program that waits for the results asks of the tasks.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Caller<'a> {
+    /// Its queue for `rpc://`.
+    pub(super) reply_to: Option<&'a str>,
+    /// `task_ignore_result`.
+    pub(super) ignores_results: bool,
+}
+
+/// A workflow whose tasks have ids.
+pub(super) struct Frozen {
+    /// The steps of its chain.
+    pub(super) steps: Vec<Signature>,
+    /// The id of its final group.
+    pub(super) group: Option<String>,
+    /// How its result comes about, or that of each member of the final group.
+    pub(super) results: Vec<Lineage>,
+}
+
+impl Step {
+    fn freeze(self, caller: Caller<'_>, lineage: &mut Lineage) -> Signature {
+        let Step { header, mut task } = self;
+        let id = task.options.get("task_id").and_then(Value::as_str).map_or_else(new_id, str::to_owned);
+        let is_ignored =
+            task.options.get("ignore_result").and_then(Value::as_bool).unwrap_or(caller.ignores_results);
+        if is_ignored {
+            task.options.insert("ignore_result", true);
+        }
+        if let Some(queue) = caller.reply_to.filter(|_| task.options.get("reply_to").is_none()) {
+            task.options.insert("reply_to", queue);
+        }
+        lineage.steps.push((id.clone(), is_ignored));
+        let task = with_id(task, &id);
+        let Some(header) = header else { return task };
+        let (members, parts) = freeze_members(header, caller);
+        lineage.parts.extend(parts.iter().flat_map(Lineage::ids).map(str::to_owned));
+        // After an earlier failure, Celery's worker stores that under the chord's id.
+        with_id(canvas::chord(with_id(canvas::group(members), &new_id()), task), &id)
+    }
+}
+
+fn freeze_members(members: Vec<Plan>, caller: Caller<'_>) -> (Vec<Signature>, Vec<Lineage>) {
+    let freeze = |member: Plan| {
+        let Frozen { steps, mut results, .. } = member.freeze(caller);
+        let signature = <[Signature; 1]>::try_from(steps).map_or_else(canvas::chain, |[only]| only);
+        (signature, results.pop().unwrap_or_default())
+    };
+    members.into_iter().map(freeze).unzip()
+}
+
+fn with_id(mut signature: Signature, id: &str) -> Signature {
+    signature.options.insert("task_id", id);
+    signature
+}
+
+fn new_id() -> String {
+    Uuid::new_v4().to_string()
+}

@@ -1,0 +1,60 @@
+//! Sends workflows: for a client, or in the place of a task.
+
+use celeriac_protocol::Signature;
+use celeriac_worker::{Replacement, SendError, canvas};
+
+use super::ending::Ending;
+use super::plan::{Caller, Frozen};
+use super::typed::{IntoWorkflow, Workflow};
+use crate::input::CanStart;
+use crate::{App, AsyncResult, TaskCall};
+
+impl App {
+    /// Sends the first tasks of a [`workflow`](crate::workflow), and returns when the broker has confirmed them. Workers
+    /// send the others.
+    ///
+    /// Returns a [`GroupResult`](crate::GroupResult) if the workflow ends with a group, and an [`AsyncResult`] otherwise.
+    ///
+    /// # Errors
+    /// [`SendError::Results`] if it has a chord that the result store cannot count; nothing is sent then. After
+    /// [`SendError::Broker`], some members of a group may have been sent.
+    pub async fn start<W: IntoWorkflow>(
+        &self,
+        workflow: W,
+    ) -> Result<<W::Ending as Ending>::Result<W::Item>, SendError>
+    where
+        W::Input: CanStart,
+    {
+        let plan = workflow.into_workflow().plan?;
+        let plan = if W::Ending::IS_SINGLE { plan.with_single_result() } else { plan };
+        if plan.has_chord() {
+            self.ensure_chords().await?;
+        }
+        let (store, ignores_results) = (self.result_store(), self.config().task_ignore_result);
+        let reply_to = store.reply_to();
+        let Frozen { steps, group, results } =
+            plan.freeze(Caller { reply_to: reply_to.as_deref(), ignores_results });
+        let earlier = results.first().and_then(|first| first.earlier.as_deref());
+        for lineage in results.iter().chain(earlier) {
+            for id in lineage.stored_steps() {
+                store.expect(id).await?;
+            }
+        }
+        canvas::start(self.producer(), &**store, canvas::chain(steps)).await?;
+        let results = results.into_iter().filter_map(|lineage| AsyncResult::of(lineage, store.clone()));
+        W::Ending::result(group.unwrap_or_default(), results.collect())
+            .ok_or_else(|| SendError::Encode("the workflow has no task".to_owned()))
+    }
+}
+
+impl<T, I: CanStart, E: Ending<Output<T> = R>, R> Replacement<R> for Workflow<T, I, E> {
+    fn into_steps(self) -> Result<Vec<Signature>, SendError> {
+        Ok(self.plan?.with_single_result().freeze(Caller::default()).steps)
+    }
+}
+
+impl<T, I: CanStart> Replacement<T> for TaskCall<T, I> {
+    fn into_steps(self) -> Result<Vec<Signature>, SendError> {
+        self.into_workflow().into_steps()
+    }
+}

@@ -1,0 +1,81 @@
+//! `TestApp`, as the tests of a program use it.
+
+use std::time::Duration;
+
+use celeriac::extract::State;
+use celeriac::testing::TestApp;
+use celeriac::{App, SendError, TaskError};
+use tokio::time::Instant;
+
+const DAY: Duration = Duration::from_secs(24 * 3600);
+
+#[celeriac::task(name = "sign_up")]
+async fn sign_up(State(app): State<App>, name: String) -> Result<(), SendError> {
+    tokio::time::sleep(DAY).await;
+    app.send(remind::new(name).countdown(30 * DAY)).await.map(drop)
+}
+
+#[celeriac::task(name = "remind", queue = "mail", autoretry, max_retries = 1, default_retry_delay = 86400)]
+fn remind(name: String) -> Result<(), TaskError> {
+    Err(TaskError::new("OSError", name))
+}
+
+fn app() -> TestApp {
+    // Nothing listens there.
+    let builder = App::builder("test").broker("amqp://127.0.0.1:1//").result_backend("redis://127.0.0.1:1/0");
+    TestApp::new(builder.task(sign_up).task(remind)).unwrap()
+}
+
+#[tokio::test(start_paused = true)]
+async fn weeks_of_countdowns_and_retries_pass_in_all_queues() {
+    let (app, other, start) = (app(), app(), Instant::now());
+    let result = app.send(sign_up::new("Ada".to_owned()).priority(3)).await.unwrap();
+    tokio::time::sleep(DAY).await;
+    assert_eq!((app.sent().len(), result.ready().await), (1, Ok(false)));
+
+    app.run_until_idle().await;
+    let days = start.elapsed().as_secs_f64() / DAY.as_secs_f64();
+    assert!((33.0..33.001).contains(&days), "{days}");
+    let sent = app.sent();
+    let sent: Vec<_> =
+        sent.iter().map(|sent| (&*sent.task, sent.queue.as_deref(), sent.countdown, sent.retries)).collect();
+    let mail = Some("mail");
+    assert_eq!(
+        sent,
+        [
+            ("sign_up", Some("celery"), None, 0),
+            ("remind", mail, Some(30 * DAY), 0),
+            ("remind", mail, Some(DAY), 1)
+        ]
+    );
+    assert_eq!(app.assert_sent(sign_up::new("Ada".to_owned())).priority, Some(3));
+    assert_eq!(other.sent(), []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn calls_expire_by_the_paused_clock() {
+    let app = app();
+    let result = app.send(remind::new(String::new()).countdown(2 * DAY).expires(DAY)).await.unwrap();
+    app.run_until_idle().await;
+    assert_eq!(result.state().await, Ok(celeriac::State::Revoked));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn it_is_idle_only_after_the_last_retry_on_a_real_clock() {
+    #[celeriac::task(autoretry, max_retries = 200, default_retry_delay = 0)]
+    fn fail() -> Result<(), String> {
+        Err(String::new())
+    }
+    let app = TestApp::new(App::builder("test").task(fail)).unwrap();
+    let result = app.send(fail::new()).await.unwrap();
+    app.run_until_idle().await;
+    assert_eq!((app.sent().len(), result.state().await), (201, Ok(celeriac::State::Failure)));
+}
+
+#[tokio::test]
+#[should_panic(expected = "sign_up('Bob',) {} was not sent. Sent: [sign_up('Ada',) {}]")]
+async fn a_missing_call_lists_what_was_sent() {
+    let app = app();
+    app.send(sign_up::new("Ada".to_owned())).await.unwrap();
+    app.assert_sent(sign_up::new("Bob".to_owned()));
+}

@@ -1,0 +1,73 @@
+//! Generates the future or the closure that runs a task's function and converts its result.
+
+use proc_macro2::TokenStream;
+use quote::{quote, quote_spanned};
+use syn::Type;
+use syn::spanned::Spanned;
+
+use crate::function::{Function, Input, Output};
+use crate::options::Options;
+
+pub(super) fn run(function: &Function, options: &Options) -> TokenStream {
+    // Extractors are read last, after middleware has added its extensions.
+    let inputs = function.inputs.iter().map(|input| match input {
+        Input::Argument(ident) => quote!(#ident),
+        Input::Extractor(ty) => {
+            let extract = quote_spanned!(ty.span()=> <#ty as ::celeriac::__private::Extractor>::extract);
+            quote!(#extract(&__task)?)
+        }
+    });
+    let (ident, is_async) = (&function.item.sig.ident, function.item.sig.asyncness.is_some());
+    let wait = is_async.then(|| quote!(.await));
+    let code = quote!(#ident::run(#(#inputs),*) #wait);
+    let outcome = match &function.output {
+        Output::Unit => quote!({ #code; ::core::result::Result::Ok(::celeriac::Value::Null) }),
+        Output::Plain(ty) => {
+            let value = quote_spanned!(ty.span()=> ::celeriac::__private::value::<#ty>);
+            quote!(#value(#code))
+        }
+        Output::Fallible(ty) => {
+            let fallible = quote_spanned!(ty.span()=> <#ty as ::celeriac::__private::Fallible>::outcome);
+            let convert = convert(ty, options);
+            quote!(#fallible(#code, |__error| #convert))
+        }
+    };
+    let needs_task =
+        options.chooses_retries() || function.inputs.iter().any(|input| matches!(input, Input::Extractor(_)));
+    let task = needs_task.then(|| quote!(let __task = ::core::clone::Clone::clone(__task);));
+    if is_async {
+        quote!({ #task ::celeriac::Run::Async(::std::boxed::Box::pin(async move { #outcome })) })
+    } else {
+        quote!({ #task ::celeriac::Run::Blocking(::std::boxed::Box::new(move || #outcome)) })
+    }
+}
+
+/// Converts `__error` to a `TaskError`. The module `outcome` of `celeriac` explains the references.
+fn convert(result: &Type, options: &Options) -> TokenStream {
+    let private = quote!(::celeriac::__private);
+    let method = |name: &str| syn::Ident::new(name, result.span());
+    let (convert, as_dyn) = (method("convert"), method("as_dyn"));
+    let mut converted = quote!(__kind.#convert(__error));
+    if options.chooses_retries() {
+        let by_function =
+            options.retry_if.iter().map(|function| quote!(#private::holds(&__error, #function)));
+        let by_type = options
+            .autoretry_for
+            .iter()
+            .map(|ty| quote!(#private::is_caused_by::<#ty>(__kind.#as_dyn(&__error))));
+        let conditions = by_function.chain(by_type);
+        converted = quote! {
+            if #(#conditions)||* {
+                #private::retry(&__task, &::celeriac::NativeTask::options(&Self {}), #converted)
+            } else {
+                #converted
+            }
+        };
+    }
+    quote!({
+        #[allow(unused_imports)]
+        use #private::{IsConvertible as _, IsDynamic as _, IsText as _};
+        let __kind = (&&&#private::Probe::of(&__error)).error_kind();
+        #converted
+    })
+}
