@@ -6,7 +6,7 @@ import argparse
 import sys
 from pathlib import Path
 
-from . import checks
+from . import checks, tutorial
 from .commands import check_commands
 from .run import run
 
@@ -17,6 +17,7 @@ CHECKS = (
     checks.check_paths,
     checks.check_log_lines,
     check_commands,
+    tutorial.check_example,
 )
 
 
@@ -25,7 +26,10 @@ def main() -> int:
         prog="python3 -m xtask.docs", description="Checks README.md and the pages in docs/."
     )
     parser.add_argument("--run", type=Path, metavar="FOLDER", help="also run snippets, with a build: target/debug")
+    parser.add_argument("--write", action="store_true", help="first copy the Rust tutorial to examples/tutorial.rs")
     options = parser.parse_args()
+    if options.write:
+        tutorial.write_example()
     wrong = [problem for check in CHECKS for problem in check()]
     if options.run and not wrong:
         wrong = list(run(options.run.resolve()))

@@ -13,6 +13,7 @@ from pathlib import Path
 
 from .commands import CELERIAC, HELLO
 from .pages import README, Snippet, pages, snippets
+from .tutorial import TUTORIAL
 
 #: How long a worker may take to start, and any other line to end, in seconds.
 PATIENCE = 60
@@ -87,6 +88,9 @@ class Runner:
 def run(programs: Path) -> Iterator[str]:
     """Runs the snippets of all pages that need nothing of the reader."""
     for page in pages():
+        if page == TUTORIAL:
+            # `cargo xtask tutorial` follows it.
+            continue
         chosen = [snippet for snippet in snippets(page) if snippet.language in ("sh", "python") and snippet.runs]
         with tempfile.TemporaryDirectory(prefix="celeriac-docs-") as folder:
             runner = Runner(programs, Path(folder))

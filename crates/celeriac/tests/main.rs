@@ -8,6 +8,7 @@ mod cluster;
 mod countdown;
 mod embedding;
 mod errors;
+mod examples;
 mod extending;
 mod extractors;
 mod hosted;
