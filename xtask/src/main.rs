@@ -14,6 +14,7 @@ mod released;
 mod runs;
 mod setup;
 mod test;
+mod tutorial;
 mod wheel;
 
 use std::process::ExitCode;
@@ -32,6 +33,8 @@ cargo xtask chaos --beat   the same for three schedulers on each broker, and cou
 cargo xtask kills          a worker killed 1,000 times under load, with RabbitMQ and with Redis (--rounds N)
 cargo xtask parity         what becomes of tasks with celeriac and with Celery, side by side (--help)
 cargo xtask released       programs, files and workers of the released versions work with this one (--api, --help)
+cargo xtask tutorial       follows the Rust tutorial outside the checkout, with the last commit as its git dependency;
+                           --prebuilt: only its requests, to the example `tutorial`
 cargo xtask wheel          installs the checkout and its wheel by pip, and runs an app; --debug: a debug build; --git: from
                            a git URL; --release: builds and tries a manylinux wheel, in target/dist
 
@@ -66,6 +69,7 @@ fn run(args: &[&str]) -> Result<ExitCode> {
         ["kills", args @ ..] => kills::kills(args),
         ["parity", args @ ..] => parity::parity(args),
         ["released", args @ ..] => released::released(args),
+        ["tutorial", args @ ..] => tutorial::tutorial(args).map(|()| ExitCode::SUCCESS),
         ["wheel", args @ ..] => wheel::wheel(args).map(|()| ExitCode::SUCCESS),
         ["bench", args @ ..] => bench::bench(args).map(|()| ExitCode::SUCCESS),
         [] | ["help" | "-h" | "--help"] => {
