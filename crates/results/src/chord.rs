@@ -8,8 +8,6 @@ use crate::Error;
 
 /// How long a worker's claim to call the body of a chord lasts, unless the worker renews it.
 pub const CHORD_CLAIM: Duration = Duration::from_secs(10);
-/// How long a store remembers that the body of a chord was called.
-pub(crate) const DONE_NOTE: Duration = Duration::from_secs(300);
 /// The delay between two checks whether another worker has called the body of a chord.
 const CLAIM_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 

@@ -54,6 +54,13 @@ impl Settings {
         self.expires.filter(|expires| !expires.is_zero())
     }
 
+    /// How long a store remembers that the body of a chord was called. A worker that was cut off with the claim to call it
+    /// must learn that.
+    pub(crate) fn chord_done_expires(&self) -> Duration {
+        const DAY: Duration = Duration::from_secs(24 * 3600);
+        self.expires().unwrap_or(DAY).clamp(Duration::from_secs(300), DAY)
+    }
+
     /// [`expires`](method@Self::expires) in whole seconds, for Redis.
     #[cfg(feature = "redis")]
     pub(crate) fn seconds(&self) -> Option<String> {

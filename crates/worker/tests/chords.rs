@@ -232,6 +232,19 @@ async fn empty_groups_at_the_end_of_a_chain_are_skipped() {
     worker.end(Shutdown::Warm).await.unwrap();
 }
 
+/// Each group would become the body of a chord around the one before it.
+#[tokio::test]
+async fn a_long_row_of_groups_does_not_overflow_the_stack() {
+    let rig = Rig::new().with(echo());
+    let worker = rig.start();
+    let pair = compound("group", vec![Signature::new("echo", Vec::new()); 2], Map::new());
+    let mut call = Call::new("echo", ints(&[1]));
+    call.embed.chain = vec![compound("chain", vec![pair; 5_000], Map::new())];
+    rig.send("a", call).await;
+    assert!(failure(&rig.result("a").await).1.contains("deep"));
+    worker.end(Shutdown::Warm).await.unwrap();
+}
+
 /// A message may contain very deeply nested signatures, which would overflow the stack.
 #[tokio::test]
 async fn the_depth_of_signatures_is_limited() {

@@ -160,7 +160,7 @@ impl ResultStore for MemoryStore {
     }
 
     async fn chord_done(&self, group: &str) -> Result<(), Error> {
-        self.shared.chords().finish(group);
+        self.shared.chords().finish(group, self.settings.chord_done_expires());
         Ok(())
     }
 

@@ -20,7 +20,7 @@ use tokio::sync::oneshot;
 
 use self::chords::{Answer, Operation};
 use self::database::{Database, Read, Reply, Request, Write};
-use crate::chord::{Claim, DONE_NOTE};
+use crate::chord::Claim;
 use crate::waiters::{Notice, Waiters};
 use crate::{ChordHeader, ChordPart, Error, ReplyTo, ResultStore, Settings};
 
@@ -63,8 +63,11 @@ impl SqliteStore {
     }
 
     async fn chord(&self, group: &str, operation: Operation) -> Result<Answer, Error> {
-        let expires =
-            if matches!(operation, Operation::Finish) { Some(DONE_NOTE) } else { self.settings.expires() };
+        let expires = if matches!(operation, Operation::Finish) {
+            Some(self.settings.chord_done_expires())
+        } else {
+            self.settings.expires()
+        };
         let write = Write::Chord { group: group.to_owned(), operation, expires };
         self.request(|reply| Request::Write(write, reply)).await
     }

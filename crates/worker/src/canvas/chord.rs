@@ -6,21 +6,28 @@
 
 mod join;
 
+use std::collections::HashSet;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use celeriac_protocol::result::Exception;
 use celeriac_protocol::{Signature, TaskHeaders, TaskMeta, Value, time};
 use celeriac_results::{CHORD_CLAIM, ChordHeader, ChordPart, Error, ReplyTo, ResultStore, Retry};
-use futures_util::future::BoxFuture;
 use tokio::time::{sleep, timeout};
 
 use self::join::{Reason, join};
 use super::callbacks;
-use super::open::unreached;
+use super::open::Unreached;
 use super::send::SignatureSender;
 use super::signatures::{is, new_id, signatures, tasks, text};
 use crate::publish::Producer;
+
+/// The interval between two renewals of a claim, and how long one may take.
+const RENEWAL: Duration = Duration::from_millis(CHORD_CLAIM.as_millis() as u64 / 4);
+/// How long the sending of a body is suspended for a renewal before it starts over. It may hold a connection that others
+/// wait for.
+const MAX_SUSPENSION: Duration = Duration::from_secs(30);
 
 /// Counts the parts of chords.
 pub(crate) struct Chords {
@@ -45,6 +52,25 @@ pub(crate) struct Ended<'a> {
     pub(crate) stores_errors: bool,
 }
 
+/// Tasks that never run.
+struct Abandoned {
+    tasks: Unreached,
+    failure: TaskMeta,
+    /// Whether the failure is stored for those tasks too that do not ask for their result.
+    stores_errors: bool,
+    /// The chord whose body they are. It is done when all of them have ended.
+    chord: Option<String>,
+}
+
+/// What is left to do after a part.
+enum Next {
+    Nothing,
+    /// The body is never called.
+    Abandon(Box<Abandoned>),
+    /// The store has failed, and the task should run again.
+    RunAgain,
+}
+
 impl Chords {
     /// Counts the task in its chord, if it has one.
     pub(crate) async fn end_task(
@@ -54,26 +80,60 @@ impl Chords {
         outcome: &TaskMeta,
     ) -> bool {
         let Some((body, group)) = body.zip(ended.headers.group.as_deref()) else { return true };
-        self.end_part(ended, group, ended.headers.group_index, outcome, &body).await
+        // Boxed, so that the futures of all other tasks stay small.
+        match Box::pin(self.end_part(ended, group, ended.headers.group_index, outcome, &body)).await {
+            Next::Nothing => true,
+            Next::Abandon(abandoned) => Box::pin(self.end_all(ended, *abandoned)).await,
+            Next::RunAgain => false,
+        }
     }
 
     /// Ends the steps that never run after a failure: a client may wait for them, or a chord count them
     /// (`celery/backends/base.py`, `mark_as_failure`, which does not look into groups and chords).
     pub(crate) async fn abandon(&self, ended: Ended<'_>, steps: Vec<Signature>, failure: &TaskMeta) -> bool {
-        for Signature { task, mut options, .. } in unreached(steps) {
+        let (tasks, failure) = (Unreached::new(steps), failure.clone());
+        Box::pin(
+            self.end_all(
+                ended,
+                Abandoned { tasks, failure, stores_errors: ended.stores_errors, chord: None },
+            ),
+        )
+        .await
+    }
+
+    /// Ends these tasks, and the bodies of the chords that fail with them.
+    async fn end_all(&self, ended: Ended<'_>, first: Abandoned) -> bool {
+        let mut failed_chords: HashSet<_> = first.chord.iter().cloned().collect();
+        let mut stack = vec![first];
+        while let Some(Abandoned { tasks, failure, stores_errors, chord }) = stack.last_mut() {
+            let Some(Signature { task, mut options, .. }) = tasks.next() else {
+                if let Some(group) = chord {
+                    self.done(group).await;
+                }
+                stack.pop();
+                continue;
+            };
             let id = text(&options, "task_id");
+            let asks = options.get("ignore_result").and_then(Value::as_bool) == Some(false);
+            let is_awaited = id.is_some() && (*stores_errors || asks);
             let (group_id, parent_id) = (text(&options, "group_id"), text(&options, "parent_id"));
-            let meta =
-                TaskMeta { id: id.clone().unwrap_or_else(new_id), group_id, parent_id, ..failure.clone() };
-            if ended.stores_errors && id.is_some() && !self.store_failure(ended, &task, meta.clone()).await {
+            let meta = TaskMeta { id: id.unwrap_or_else(new_id), group_id, parent_id, ..failure.clone() };
+            if is_awaited && !self.store_failure(ended, &task, meta.clone()).await {
                 return false;
             }
             let body = options.remove("chord").and_then(|body| Signature::from_value(body).ok());
-            let index = options.get("group_index").and_then(Value::as_i64);
-            if let Some((body, group)) = body.zip(meta.group_id.as_deref())
-                && !self.end_part(ended, group, index, &meta, &body).await
+            let group = meta.group_id.as_deref().filter(|group| !failed_chords.contains(*group));
+            let Some((body, group)) = body.zip(group) else { continue };
+            match self
+                .end_part(ended, group, options.get("group_index").and_then(Value::as_i64), &meta, &body)
+                .await
             {
-                return false;
+                Next::Nothing => {}
+                Next::Abandon(abandoned) => {
+                    failed_chords.insert(group.to_owned());
+                    stack.push(*abandoned);
+                }
+                Next::RunAgain => return false,
             }
         }
         true
@@ -83,108 +143,133 @@ impl Chords {
     ///
     /// A part that cannot be counted and cannot run again fails the chord, which would wait forever. Celery acknowledges
     /// such a part, and the chord never ends.
-    fn end_part<'a>(
-        &'a self,
-        ended: Ended<'a>,
-        group: &'a str,
+    async fn end_part(
+        &self,
+        ended: Ended<'_>,
+        group: &str,
         index: Option<i64>,
-        TaskMeta { id, state, result, .. }: &'a TaskMeta,
-        body: &'a Signature,
-    ) -> BoxFuture<'a, bool> {
-        Box::pin(async move {
-            let claimant = &new_id();
-            // The store may have counted it although it gave no answer.
-            let mut again = ended.again;
-            let count = move || {
-                let part =
-                    ChordPart { group, index, id, state, result, again: std::mem::replace(&mut again, true) };
-                async move { self.store.claim_chord(&part, claimant).await }
-            };
-            match self.retry.insist(id, count).await {
-                Ok(Some(header)) => self.finish(ended, group, claimant, &header, body).await,
-                Ok(None) => true,
-                Err(error) => {
-                    tracing::error!("{id} is not counted in the chord {group}: {error}");
-                    !runs_again(ended, &error)
-                        && self.fail(ended, group, body, format!("Join error: {error}").into()).await
-                }
+        TaskMeta { id, state, result, .. }: &TaskMeta,
+        body: &Signature,
+    ) -> Next {
+        let claimant = &new_id();
+        // The store may have counted it although it gave no answer.
+        let mut again = ended.again;
+        let count = move || {
+            let part =
+                ChordPart { group, index, id, state, result, again: std::mem::replace(&mut again, true) };
+            async move { self.store.claim_chord(&part, claimant).await }
+        };
+        match self.retry.insist(id, count).await {
+            Ok(Some(header)) => {
+                self.holding_claim(ended, group, claimant, || self.call(ended, group, &header, body)).await
             }
-        })
+            Ok(None) => Next::Nothing,
+            Err(error) => {
+                tracing::error!("{id} is not counted in the chord {group}: {error}");
+                if runs_again(ended, &error) {
+                    return Next::RunAgain;
+                }
+                Next::Abandon(Box::new(self.fail(group, body, format!("Join error: {error}").into()).await))
+            }
+        }
     }
 
-    /// Calls or fails the body while this worker has the claim to do so, however long the broker is away.
-    async fn finish(
+    /// Calls the body only while this worker has the claim to do so, however long the broker is away.
+    async fn holding_claim<F>(
         &self,
-        mut ended: Ended<'_>,
+        ended: Ended<'_>,
         group: &str,
         claimant: &str,
-        header: &ChordHeader,
-        body: &Signature,
-    ) -> bool {
+        start: impl Fn() -> F,
+    ) -> Next
+    where
+        F: Future<Output = Result<(), Abandoned>>,
+    {
         let renew = || self.store.renew_chord_claim(group, claimant);
         let keep_claim = || async {
-            sleep(CHORD_CLAIM / 4).await;
-            while matches!(timeout(CHORD_CLAIM / 4, renew()).await, Ok(Ok(true))) {
-                sleep(CHORD_CLAIM / 4).await;
+            sleep(RENEWAL).await;
+            while matches!(timeout(RENEWAL, renew()).await, Ok(Ok(true))) {
+                sleep(RENEWAL).await;
             }
         };
-        let has_ended = loop {
+        let mut call = Box::pin(start());
+        let called = loop {
             tokio::select! {
                 biased;
-                has_ended = self.call(ended, group, header, body) => break has_ended,
-                () = keep_claim() => ended.again = true,
+                called = &mut call => break called,
+                () = keep_claim() => {}
             }
-            // The claim may expire now, and a second delivery of a part may take it.
-            match self.retry.insist(group, renew).await {
+            // The claim may expire now, and a second delivery of a part may take it. The call is suspended, not dropped:
+            // a broker that only stalls still takes the message that is on its way.
+            let mut renewal = pin!(self.retry.insist(group, renew));
+            let renewed = match timeout(MAX_SUSPENSION, &mut renewal).await {
+                Ok(renewed) => renewed,
+                Err(_) => {
+                    call = Box::pin(start());
+                    renewal.await
+                }
+            };
+            match renewed {
                 Ok(true) => {}
-                Ok(false) => return true,
-                Err(error) if runs_again(ended, &error) => return false,
+                Ok(false) => return Next::Nothing,
+                Err(error) if runs_again(ended, &error) => return Next::RunAgain,
                 // A body that is called twice is better than one that is never called.
-                Err(_) => break self.call(ended, group, header, body).await,
+                Err(_) => break call.await,
             }
         };
-        if has_ended && let Err(error) = self.retry.insist(group, || self.store.chord_done(group)).await {
-            tracing::error!("Cannot delete the parts of the chord {group}: {error}");
+        match called {
+            Ok(()) => self.done(group).await,
+            Err(abandoned) => {
+                return Next::Abandon(Box::new(Abandoned { chord: Some(group.to_owned()), ..abandoned }));
+            }
         }
-        has_ended
+        Next::Nothing
     }
 
-    async fn call(&self, ended: Ended<'_>, group: &str, header: &ChordHeader, body: &Signature) -> bool {
+    async fn call(
+        &self,
+        ended: Ended<'_>,
+        group: &str,
+        header: &ChordHeader,
+        body: &Signature,
+    ) -> Result<(), Abandoned> {
         let reason = match join(header.clone(), &*self.store, self.join_timeout).await {
             Ok(results) => match self.sender(ended.headers).send(body.clone(), &[results]).await {
-                Ok(_) => return true,
+                Ok(_) => return Ok(()),
                 Err(error) => format!("Callback error: {error}").into(),
             },
             Err(reason) => reason,
         };
-        self.fail(ended, group, body, reason).await
+        Err(self.fail(group, body, reason).await)
     }
 
-    /// Stores that the body is never called, and sends its errbacks (`celery/backends/base.py`,
-    /// `chord_error_from_stack`; for the members of a group it stores the part's own error).
-    async fn fail(&self, ended: Ended<'_>, group: &str, body: &Signature, reason: Reason) -> bool {
+    /// Sends the errbacks of a body that is never called, and returns its tasks (`celery/backends/base.py`,
+    /// `chord_error_from_stack`; the members of a group fail with the part's own error).
+    async fn fail(&self, group: &str, body: &Signature, reason: Reason) -> Abandoned {
         tracing::error!("Chord {group} raised: {}", reason.text);
         let is_group = is(body, "group");
-        let exception = reason.cause.filter(|_| is_group);
-        let exception =
-            exception.unwrap_or_else(|| Exception::new("ChordError", "celery.exceptions", reason.text));
-        let failure = TaskMeta::failure("", exception, None);
-        let ended = Ended { stores_errors: true, ..ended };
-        // Python's clients may wait for the id of a chain or group itself.
-        if let Some(id) = text(&body.options, "task_id").filter(|_| body.subtask_type.is_some())
-            && !self.store_failure(ended, &body.task, TaskMeta { id, ..failure.clone() }).await
-        {
-            return false;
-        }
-        if !self.abandon(ended, vec![body.clone()], &failure).await {
-            return false;
-        }
         let failed = if is_group { tasks(body) } else { vec![body.clone()] };
         for id in failed.iter().filter_map(|task| text(&task.options, "task_id")) {
             let errbacks = signatures(body.options.get("link_error").cloned());
             callbacks::after_failure(&self.sender(&TaskHeaders::new(&body.task, &id)), &id, errbacks).await;
         }
-        true
+        let exception = reason.cause.filter(|_| is_group);
+        let exception =
+            exception.unwrap_or_else(|| Exception::new("ChordError", "celery.exceptions", reason.text));
+        let mut steps = vec![body.clone()];
+        // Python's clients may wait for the id of a chain or group itself.
+        if let Some(id) = text(&body.options, "task_id").filter(|_| body.subtask_type.is_some()) {
+            let options = [("task_id", id.into())].into_iter().collect();
+            steps.push(Signature { options, ..Signature::new(&body.task, Vec::new()) });
+        }
+        let failure = TaskMeta::failure("", exception, None);
+        Abandoned { tasks: Unreached::new(steps), failure, stores_errors: true, chord: None }
+    }
+
+    async fn done(&self, group: &str) {
+        if let Err(error) = self.retry.insist(group, || self.store.chord_done(group)).await {
+            tracing::error!("Cannot delete the parts of the chord {group}: {error}");
+        }
     }
 
     async fn store_failure(&self, ended: Ended<'_>, task: &str, mut meta: TaskMeta) -> bool {

@@ -3,6 +3,8 @@
 //!
 //! Ids that the caller has set are kept, because it waits for them.
 
+use std::sync::Arc;
+
 use celeriac_protocol::{Map, Signature, Value};
 
 use super::accumulate::accumulate;
@@ -21,8 +23,8 @@ const MEMBERSHIP: [&str; 3] = ["group_id", "group_index", "chord"];
 pub(super) enum Opened {
     /// One task. The later steps of its chain are in its option `chain`.
     Task(Signature),
-    /// Members that all get `args`.
-    Group { members: Vec<Signature>, args: Vec<Value> },
+    /// Members that all get `args`. If the group is in the header of a chord, they carry its body.
+    Group { members: Vec<Signature>, args: Vec<Value>, outer_body: Option<Value> },
     /// The members of a header, which all get `args` and carry the body. Each of them counts as one part.
     Chord { id: String, members: Vec<Signature>, args: Vec<Value>, body: Signature },
 }
@@ -44,27 +46,53 @@ pub(super) fn open(signature: Signature, depth: usize) -> Result<Opened, SendErr
     }
 }
 
-/// The tasks that a client or a chord may wait for when these signatures never run.
-pub(super) fn unreached(mut pending: Vec<Signature>) -> Vec<Signature> {
-    let mut found = Vec::new();
-    while let Some(signature) = pending.pop() {
-        let unopened =
-            Signature { options: signature.options.clone(), ..Signature::new(&signature.task, Vec::new()) };
-        match open(signature, 0).unwrap_or(Opened::Task(unopened)) {
-            Opened::Task(mut task) => {
-                pending.extend(signatures(task.options.remove("chain")));
-                found.push(task);
-            }
-            Opened::Group { members, .. } => pending.extend(members.into_iter().rev()),
-            Opened::Chord { body, .. } => pending.push(body),
-        }
+/// The tasks that a client or a chord may wait for when some steps never run.
+pub(super) struct Unreached {
+    /// The members of a group share the body that they carry until it is their turn.
+    pending: Vec<(Signature, Option<Arc<Value>>)>,
+}
+
+impl Unreached {
+    pub(super) fn new(steps: Vec<Signature>) -> Self {
+        Unreached { pending: steps.into_iter().map(|step| (step, None)).collect() }
     }
-    found
+
+    fn take_later_steps(&mut self, signature: &mut Signature) {
+        self.pending
+            .extend(signatures(signature.options.remove("chain")).into_iter().map(|step| (step, None)));
+    }
+}
+
+impl Iterator for Unreached {
+    type Item = Signature;
+
+    fn next(&mut self) -> Option<Signature> {
+        while let Some((mut signature, body)) = self.pending.pop() {
+            body.iter().for_each(|body| fill(&mut signature.options, "chord", Value::clone(body)));
+            self.take_later_steps(&mut signature);
+            let unopened = Signature {
+                options: signature.options.clone(),
+                ..Signature::new(&signature.task, Vec::new())
+            };
+            match open(signature, 0).unwrap_or(Opened::Task(unopened)) {
+                Opened::Task(mut task) => {
+                    self.take_later_steps(&mut task);
+                    return Some(task);
+                }
+                Opened::Group { members, outer_body, .. } => {
+                    let body = outer_body.map(Arc::new);
+                    self.pending.extend(members.into_iter().rev().map(|member| (member, body.clone())));
+                }
+                Opened::Chord { body, .. } => self.pending.push((body, None)),
+            }
+        }
+        None
+    }
 }
 
 fn open_chain(mut chain: Signature, depth: usize) -> Result<Opened, SendError> {
     let mut options = chain.options;
-    let mut steps = with_chords(splice(chain.kwargs.remove("tasks"), "chain", depth)?);
+    let mut steps = with_chords(splice(chain.kwargs.remove("tasks"), "chain", depth)?, depth)?;
     if let Some(last) = steps.last_mut() {
         let (id, link) = (options.remove("task_id"), options.remove("link"));
         let membership = MEMBERSHIP.map(|key| (key, options.remove(key).filter(|value| !value.is_null())));
@@ -84,7 +112,7 @@ fn open_chain(mut chain: Signature, depth: usize) -> Result<Opened, SendError> {
     let mut later = signatures(options.remove("chain"));
     later.extend(steps.into_iter().rev());
     let Some(mut first) = later.pop() else {
-        return Ok(Opened::Group { members: Vec::new(), args: Vec::new() });
+        return Ok(Opened::Group { members: Vec::new(), args: Vec::new(), outer_body: None });
     };
     continue_with(&mut first.options, Some(list(later)));
     for (key, value) in options {
@@ -95,17 +123,16 @@ fn open_chain(mut chain: Signature, depth: usize) -> Result<Opened, SendError> {
 }
 
 /// Replaces each group that is followed by another step with a chord.
-fn with_chords(steps: Vec<Signature>) -> Vec<Signature> {
-    let mut later: Vec<Signature> = Vec::with_capacity(steps.len());
+fn with_chords(steps: Vec<Signature>, depth: usize) -> Result<Vec<Signature>, SendError> {
+    let (mut later, mut nesting) = (Vec::with_capacity(steps.len()), 0);
     for step in steps.into_iter().rev() {
-        let step = match later.pop_if(|_| is(&step, "group")) {
-            Some(body) => upgrade(step, body),
-            None => step,
-        };
-        later.push(step);
+        let body = later.pop_if(|_| is(&step, "group"));
+        nesting = if body.is_some() { nesting + 1 } else { 0 };
+        check_depth(depth + nesting)?;
+        later.push(if let Some(body) = body { upgrade(step, body) } else { step });
     }
     later.reverse();
-    later
+    Ok(later)
 }
 
 fn upgrade(mut header: Signature, body: Signature) -> Signature {
@@ -124,16 +151,15 @@ fn open_group(mut group: Signature, depth: usize) -> Result<Opened, SendError> {
         return open_chord(chord, depth);
     }
     let mut members = splice(group.kwargs.remove("tasks"), "group", depth)?;
-    let body = group.options.remove("chord").filter(|body| !body.is_null());
-    let id = body.as_ref().and_then(|_| text(&group.options, "group_id"));
+    let outer_body = group.options.remove("chord").filter(|body| !body.is_null());
+    let id = outer_body.as_ref().and_then(|_| text(&group.options, "group_id"));
     let id = id.or_else(|| text(&group.options, "task_id")).unwrap_or_else(new_id);
     for (index, member) in (0_i64..).zip(&mut members) {
         // If it was frozen as a part of a larger canvas, it keeps its group there.
         fill(&mut member.options, "group_id", id.as_str());
         fill(&mut member.options, "group_index", index);
-        body.iter().for_each(|body| fill(&mut member.options, "chord", body.clone()));
     }
-    Ok(Opened::Group { members, args: group.args })
+    Ok(Opened::Group { members, args: group.args, outer_body })
 }
 
 fn open_chord(mut chord: Signature, depth: usize) -> Result<Opened, SendError> {
@@ -164,6 +190,7 @@ fn open_chord(mut chord: Signature, depth: usize) -> Result<Opened, SendError> {
     for (index, member) in (0_i64..).zip(&mut members) {
         member.options.insert("group_id", id.as_str());
         member.options.insert("group_index", index);
+        member.options.remove("chord");
     }
     Ok(Opened::Chord { id, members, args: chord.args, body })
 }

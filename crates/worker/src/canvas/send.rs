@@ -6,12 +6,15 @@ use futures_util::future::BoxFuture;
 use futures_util::{StreamExt, TryStreamExt, stream};
 
 use super::open::{Opened, open};
-use super::signatures::{new_id, prepend};
+use super::signatures::{fill, new_id, prepend};
 use crate::error::SendError;
 use crate::publish::{Call, Producer, retry_until_sent};
 
 /// How many members of a group wait for the broker's confirmation at once.
 const IN_FLIGHT: usize = 256;
+/// How deep the options of a task may be nested. Workers read 128 levels of a body, and could not even fail the chord of a
+/// task that has more. Each chord around a task adds two.
+const MAX_NESTING: usize = 120;
 
 /// Sends the first tasks of a workflow for a client.
 ///
@@ -53,7 +56,9 @@ impl SignatureSender<'_> {
             prepend(&mut signature, args);
             match open(signature, depth)? {
                 Opened::Task(task) => Ok(vec![self.task(task).await?]),
-                Opened::Group { members, args } => self.members(members, &args, None, depth).await,
+                Opened::Group { members, args, outer_body } => {
+                    self.members(members, &args, outer_body, depth).await
+                }
                 Opened::Chord { id, members, args, body } => {
                     self.deliver(|| async { Ok(self.store.set_chord_size(&id, members.len()).await?) })
                         .await?;
@@ -64,6 +69,9 @@ impl SignatureSender<'_> {
     }
 
     async fn task(&self, signature: Signature) -> Result<String, SendError> {
+        if signature.options.iter().any(|(_, option)| is_deeper(option, MAX_NESTING)) {
+            return Err(SendError::Encode(format!("{}: its workflow is nested too deeply", signature.task)));
+        }
         let mut call = Call::from_signature(signature, None);
         if let Some(parent) = self.parent {
             call.options.root_id = parent.root_id.clone().or_else(|| Some(parent.id.clone()));
@@ -84,7 +92,7 @@ impl SignatureSender<'_> {
     ) -> Result<Vec<String>, SendError> {
         let mut sends = members.into_iter().map(|mut member| {
             if let Some(body) = &body {
-                member.options.insert("chord", body.clone());
+                fill(&mut member.options, "chord", body.clone());
             }
             self.nested(member, args, depth + 1)
         });
@@ -103,5 +111,15 @@ impl SignatureSender<'_> {
         F: Future<Output = Result<(), SendError>>,
     {
         if self.parent.is_some() { retry_until_sent(attempt).await } else { attempt().await }
+    }
+}
+
+/// Whether lists and maps are nested in more than this many levels.
+fn is_deeper(value: &Value, levels: usize) -> bool {
+    let inner = |value| levels.checked_sub(1).is_none_or(|levels| is_deeper(value, levels));
+    match value {
+        Value::List(items) => items.iter().any(inner),
+        Value::Map(entries) => entries.iter().any(|(_, value)| inner(value)),
+        _ => false,
     }
 }

@@ -60,7 +60,12 @@ impl Tracer {
     async fn end_workflow(&self, ended: Ended<'_>, body: &EncodedBody, meta: &TaskMeta) {
         if let Ok(body) = body.decode(&self.accept) {
             self.chords.end_task(ended, body.embed.chord, meta).await;
-            self.chords.abandon(ended, body.embed.chain, meta).await;
+            // An earlier delivery that has succeeded has sent the next step.
+            let has_succeeded =
+                async || self.store.fetch(&meta.id).await.is_ok_and(|meta| meta.state == State::Success);
+            if !(body.embed.chain.is_empty() || ended.again && has_succeeded().await) {
+                self.chords.abandon(ended, body.embed.chain, meta).await;
+            }
         }
     }
 

@@ -182,6 +182,10 @@ impl Task {
         Err(TaskError::Ignore.into())
     }
 
+    pub(crate) fn has_replacement(&self) -> bool {
+        lock(&self.0.additions).replacement.is_some()
+    }
+
     pub(crate) fn take_replacement(&self) -> Option<Vec<Signature>> {
         lock(&self.0.additions).replacement.take()
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use celeriac_protocol::TaskMeta;
 use tokio::time::Instant;
 
-use crate::chord::{CHORD_CLAIM, Claim, DONE_NOTE};
+use crate::chord::{CHORD_CLAIM, Claim};
 use crate::{ChordHeader, ChordPart};
 
 /// The chords by the id of their header. They expire like results.
@@ -63,8 +63,8 @@ impl Chords {
         }
     }
 
-    pub(super) fn finish(&mut self, group: &str) {
-        let chord = self.open(group, Some(DONE_NOTE));
+    pub(super) fn finish(&mut self, group: &str, expires: Duration) {
+        let chord = self.open(group, Some(expires));
         *chord = Chord { is_done: true, expiry: chord.expiry, ..Chord::default() };
     }
 
@@ -104,11 +104,11 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn chords_that_have_ended_or_never_end_are_deleted() {
-        let mut chords = Chords::default();
+        let (mut chords, expires) = (Chords::default(), Duration::from_secs(60));
         for number in 0..1_000 {
-            chords.set_size(&format!("open {number}"), 2, Some(DONE_NOTE));
-            chords.finish(&format!("done {number}"));
-            tokio::time::advance(DONE_NOTE).await;
+            chords.set_size(&format!("open {number}"), 2, Some(expires));
+            chords.finish(&format!("done {number}"), expires);
+            tokio::time::advance(expires).await;
         }
         assert!(chords.by_id.len() < 10, "{}", chords.by_id.len());
     }

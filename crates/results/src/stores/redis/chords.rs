@@ -9,7 +9,7 @@ use super::connection::Connection;
 use super::keys::Keys;
 use super::script::Script;
 use super::{chord_part, denial, groups};
-use crate::chord::{CHORD_CLAIM, Claim, DONE_NOTE};
+use crate::chord::{CHORD_CLAIM, Claim};
 use crate::{ChordHeader, ChordPart, Error, Settings};
 
 const COUNT_PART: &str = include_str!("lua/count_part.lua");
@@ -118,7 +118,7 @@ impl Chords {
     pub(super) async fn finish(&self, group: &str) -> Result<(), Error> {
         let keys = [".j", ".t", ".s", ".d", ".c"].map(|suffix| self.keys.group(group, suffix));
         let add_arguments = |call: &mut Cmd, _| {
-            call.arg(keys.len()).arg(&keys[..]).arg(DONE_NOTE.as_secs());
+            call.arg(keys.len()).arg(&keys[..]).arg(self.settings.chord_done_expires().as_secs());
         };
         self.finish_chord.run(&self.connection, add_arguments).await.map(drop)
     }
