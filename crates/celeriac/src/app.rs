@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use celeriac_broker::Transport;
-use celeriac_protocol::{LamportClock, Signature, Value};
+use celeriac_protocol::{LamportClock, Signature, TaskHeaders, Value};
 use celeriac_results::{ResultStore, Saved};
 use celeriac_worker::{Call, Producer, Registry, SendError, Settings, Worker};
 use tokio::sync::OnceCell;
@@ -45,7 +45,7 @@ use crate::{AsyncResult, Config, ExtraConfig, ResultError, TaskCall};
 /// # }
 /// ```
 #[derive(Clone)]
-pub struct App(Arc<Inner>);
+pub struct App(Arc<Inner>, Option<Arc<TaskHeaders>>);
 
 struct Inner {
     name: String,
@@ -149,6 +149,10 @@ impl App {
         let mut call = call.into_call()?;
         let options = &mut call.options;
         let id = options.task_id.take().unwrap_or_else(|| Uuid::new_v4().to_string());
+        if let Some((root, parent)) = self.ancestors() {
+            options.root_id.get_or_insert_with(|| root.to_owned());
+            options.parent_id.get_or_insert_with(|| parent.to_owned());
+        }
         let ignored = *options.ignore_result.get_or_insert(config.task_ignore_result);
         if !ignored {
             store.expect(&id).await?;
@@ -207,6 +211,16 @@ impl App {
         let mut registry = registry.clone();
         registry.add_state(self.clone());
         fitting(Worker::new(transport.clone(), store.clone(), producer.clone(), registry, settings))
+    }
+
+    /// Makes what this handle sends a child of a task, as in Celery. Monitors draw workflows by that.
+    pub(crate) fn set_parent(&mut self, task: Arc<TaskHeaders>) {
+        self.1 = Some(task);
+    }
+
+    /// The ids of the root and the parent of what this handle sends.
+    pub(crate) fn ancestors(&self) -> Option<(&str, &str)> {
+        self.1.as_deref().map(|task| (task.root_id.as_deref().unwrap_or(&task.id), &*task.id))
     }
 
     /// Checks that the result store can count chords, by one that has no parts. A chord later in a chain would only fail

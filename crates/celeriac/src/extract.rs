@@ -4,18 +4,19 @@
 //! |---|---|
 //! | [`Task`] | the call: its id, its retries, its soft time limit |
 //! | [`State<T>`] | what [`AppBuilder::state`](crate::AppBuilder::state) was given, such as a pool of connections |
-//! | `State<App>` | the [`App`](crate::App) itself, to send further tasks |
+//! | `State<App>` | the [`App`] itself, to send further tasks as children of this one |
 //! | [`Extension<T>`] | what [middleware](crate::AppBuilder::middleware) has attached to this call |
 //!
 //! They may stand anywhere among the parameters. Callers do not see them.
 
-use std::any::type_name;
+use std::any::{Any, type_name};
 use std::ops::{Deref, DerefMut};
 
 use celeriac_worker::{NativeTask, StateType, Task, TaskError};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use crate::App;
 use crate::probe::Probe;
 
 /// A clone of the app's state of type `T`. Wrap state in an `Arc` if it is not cheap to clone.
@@ -106,7 +107,11 @@ impl<T: Clone + Send + Sync + 'static> Extractor for State<T> {
     }
 
     fn extract(task: &Task) -> Result<Self, TaskError> {
-        task.state().cloned().map(State).ok_or_else(|| missing::<T>(task, "state"))
+        let mut state = task.state::<T>().cloned().ok_or_else(|| missing::<T>(task, "state"))?;
+        if let Some(app) = (&mut state as &mut dyn Any).downcast_mut::<App>() {
+            app.set_parent(task.request().headers.clone());
+        }
+        Ok(State(state))
     }
 }
 

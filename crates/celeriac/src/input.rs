@@ -4,6 +4,8 @@ use std::fmt;
 use std::marker::PhantomData;
 
 /// A step has all its arguments, and ignores the previous result: `add::new(1, 2)`, Celery's `add.si(1, 2)`.
+///
+/// [`link`](crate::TaskCall::link) and `link_error` pass their argument to such a call too, unless it is `immutable`.
 #[derive(Debug, Clone, Copy)]
 #[non_exhaustive]
 pub struct NoInput;

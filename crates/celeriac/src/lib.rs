@@ -255,8 +255,11 @@ mod pages {
     #[doc = include_str!("../../../README.md")]
     struct Readme;
 
-    #[doc = include_str!("../../../docs/tutorial-rust.md")]
-    struct TutorialRust;
+    #[doc = include_str!("../../../docs/rust.md")]
+    struct Rust;
+
+    #[doc = include_str!("../../../docs/workflows.md")]
+    struct Workflows;
 
     #[doc = include_str!("../../../docs/periodic-tasks.md")]
     struct PeriodicTasks;

@@ -2,7 +2,8 @@
 //!
 //! A [`TestApp`] is the program's app on a broker and a result store of its own, in memory. It records what is sent, and
 //! runs it with a real worker when the test asks for that. Countdowns, retries, expiry and time limits follow tokio's
-//! clock: with `start_paused`, which needs tokio's feature `test-util`, they take no time.
+//! clock: with `start_paused`, which needs tokio's feature `test-util`, they take no time. That clock stands still
+//! while a blocking task runs: `tokio::time::advance` makes such a task reach its time limit.
 //!
 //! ```
 //! use std::time::Duration;

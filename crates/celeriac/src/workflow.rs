@@ -38,6 +38,15 @@
 //! # }
 //! ```
 //!
+//! A step that does not fit is a compile error:
+//!
+//! ```compile_fail,E0277
+//! # #[celeriac::task]
+//! # async fn add(x: i64, y: i64) -> i64 { x + y }
+//! // The body gets a `Vec<i64>`.
+//! celeriac::workflow::chord([add::new(1, 1)], add::s(1));
+//! ```
+//!
 //! | Celery | here |
 //! |---|---|
 //! | `add.s(2)` | `add::s(2)` |

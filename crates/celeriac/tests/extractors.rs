@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 
 use celeriac::extract::State;
 use celeriac::testing::TestApp;
+use celeriac::workflow::group;
 use celeriac::{App, SendError, Task, TaskCall};
 
 #[derive(Clone)]
@@ -23,8 +24,10 @@ fn named(prefix: State<Prefix>, text: String, total: State<Total>, task: Task) -
 }
 
 #[celeriac::task]
-async fn forward(app: celeriac::extract::State<App>) -> Result<String, SendError> {
-    Ok(app.send(unpacked::new(1, 1)).await?.id().to_owned())
+async fn forward(app: celeriac::extract::State<App>) -> Result<[String; 2], SendError> {
+    let (call, workflow) =
+        (app.send(unpacked::new(1, 1)).await?, app.start(group([unpacked::new(0, 0)])).await?);
+    Ok([call.id().to_owned(), workflow.results()[0].id().to_owned()])
 }
 
 /// A program that was written before extractors.
@@ -45,8 +48,11 @@ async fn tasks_share_state_and_callers_do_not_see_it() {
     let app = TestApp::new(builder.state(total.clone()).state(Prefix("> "))).unwrap();
     app.start_worker().await;
     assert_eq!(app.send(unpacked::new(1, 2)).await.unwrap().get().await, Ok(3));
-    let forwarded = app.send(forward::new()).await.unwrap().get().await.unwrap();
-    assert_eq!(app.result::<i64>(forwarded).get().await, Ok(5));
+    let parent = app.send(forward::new()).await.unwrap();
+    for child in parent.get().await.unwrap().map(|id| app.result::<i64>(id)) {
+        child.get().await.unwrap();
+        assert_eq!(child.meta().await.unwrap().parent_id.as_deref(), Some(parent.id()));
+    }
     for call in [named::new("a".to_owned()), TaskCall::new("named").kwarg("text", "a")] {
         assert_eq!(app.send(call).await.unwrap().get().await.unwrap(), "> a 5 named");
     }

@@ -117,7 +117,7 @@ impl AppBuilder {
 
     /// Wraps every task: for a transaction, a span or error reports. The first middleware is the outermost.
     ///
-    /// What it returns is the outcome of the task, before automatic retries, results and a late acknowledgement. It runs
+    /// What it returns is the outcome of the task, before `autoretry`, the result and a late acknowledgement. It runs
     /// within the task's time limits, and is dropped when the task is stopped. Wrong arguments fail before it.
     ///
     /// ```
@@ -234,25 +234,33 @@ impl AppBuilder {
         settings.events = settings.events.suited(producer.control_publisher().transport().capabilities());
         let producer =
             Arc::new(producer.delayed_queue_kind(config.broker_native_delayed_delivery_queue_type));
-        Ok(App(Arc::new(Inner {
-            name,
-            config,
-            extra,
-            registry,
-            schedule,
-            periodic,
-            settings,
-            transport,
-            store,
-            producer,
-            fitting,
-            counts_chords: OnceCell::new(),
-        })))
+        Ok(App(
+            Arc::new(Inner {
+                name,
+                config,
+                extra,
+                registry,
+                schedule,
+                periodic,
+                settings,
+                transport,
+                store,
+                producer,
+                fitting,
+                counts_chords: OnceCell::new(),
+            }),
+            None,
+        ))
     }
 }
 
 /// Checks that the app has all state that its tasks take. It adds itself when it creates a worker.
 fn check_state(registry: &Registry) -> Result<(), ConfigError> {
+    if registry.has_state(StateType::of::<App>()) {
+        let reason =
+            "State<App> is always the task's own app; put another app in a type of your own".to_owned();
+        return Err(ConfigError::Setting { setting: "state", reason });
+    }
     for name in registry.names() {
         let mut states = registry.task(name).into_iter().flat_map(|registered| registered.task.states());
         if let Some(state) =

@@ -104,6 +104,8 @@ pub(super) struct Caller<'a> {
     pub(super) reply_to: Option<&'a str>,
     /// `task_ignore_result`.
     pub(super) ignores_results: bool,
+    /// The ids of the root and the parent, if a task starts the workflow.
+    pub(super) ancestors: Option<(&'a str, &'a str)>,
 }
 
 /// A workflow whose tasks have ids.
@@ -122,11 +124,13 @@ impl Step {
         let id = task.options.get("task_id").and_then(Value::as_str).map_or_else(new_id, str::to_owned);
         let is_ignored =
             task.options.get("ignore_result").and_then(Value::as_bool).unwrap_or(caller.ignores_results);
-        if is_ignored {
-            task.options.insert("ignore_result", true);
-        }
+        task.options.insert("ignore_result", is_ignored);
         if let Some(queue) = caller.reply_to.filter(|_| task.options.get("reply_to").is_none()) {
             task.options.insert("reply_to", queue);
+        }
+        if let Some((root, parent)) = caller.ancestors {
+            task.options.insert("root_id", root);
+            task.options.insert("parent_id", parent);
         }
         lineage.steps.push((id.clone(), is_ignored));
         let task = with_id(task, &id);

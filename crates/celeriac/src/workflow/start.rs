@@ -32,8 +32,11 @@ impl App {
         }
         let (store, ignores_results) = (self.result_store(), self.config().task_ignore_result);
         let reply_to = store.reply_to();
-        let Frozen { steps, group, results } =
-            plan.freeze(Caller { reply_to: reply_to.as_deref(), ignores_results });
+        let Frozen { steps, group, results } = plan.freeze(Caller {
+            reply_to: reply_to.as_deref(),
+            ignores_results,
+            ancestors: self.ancestors(),
+        });
         let earlier = results.first().and_then(|first| first.earlier.as_deref());
         for lineage in results.iter().chain(earlier) {
             for id in lineage.stored_steps() {
