@@ -4,7 +4,7 @@ use celeriac::workflow::{chain, chord, group};
 struct State<T>(T);
 
 #[celeriac::task]
-async fn foreign_state(pool: State<u8>) {}
+async fn foreign_state(_pool: State<u8>) {}
 
 #[celeriac::task]
 async fn foreign_state_unpacked(State(_pool): State<u8>) {}
