@@ -11,6 +11,7 @@ mod fill;
 mod green;
 mod growth;
 mod hosted;
+mod library;
 mod monitor;
 mod options;
 mod programs;
@@ -44,6 +45,7 @@ pub fn bench(args: &[&str]) -> Result<()> {
         ["workloads", options @ ..] => workloads::workloads(&Options::with_count(workloads::COUNT, options)?),
         ["beat", options @ ..] => beat::beat(&Options::with_count(beat::COUNT, options)?),
         ["monitor", options @ ..] => monitor::monitor(&Options::with_count(monitor::COUNT, options)?),
+        ["library", options @ ..] => library::library(&Options::with_count(library::COUNT, options)?),
         ["earlier", options @ ..] => earlier::earlier(&earlier::Plan::parse(options)?),
         ["state", options @ ..] => state::state(&Options::parse(options)?),
         ["chatter", options @ ..] => chatter::chatter(&chatter::Plan::parse(options)?),

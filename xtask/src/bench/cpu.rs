@@ -16,6 +16,12 @@ pub fn own(pid: u32) -> f64 {
     parse(pid, &text).map_or(0.0, |stat| stat.ticks / TICKS_PER_SECOND)
 }
 
+/// CPU seconds, user and system, of all children that this process has waited for, with their own children.
+pub fn of_ended_children() -> f64 {
+    let text = fs::read_to_string("/proc/self/stat").unwrap_or_default();
+    parse(0, &text).map_or(0.0, |stat| stat.ticks_of_ended_children / TICKS_PER_SECOND)
+}
+
 /// The process of a worker that holds its messages: the messenger of a Python app, else the worker itself.
 pub fn messaging(worker: u32) -> u32 {
     let is_messenger =
@@ -65,6 +71,7 @@ struct Stat {
     pid: u32,
     parent: u32,
     ticks: f64,
+    ticks_of_ended_children: f64,
 }
 
 fn stat(entry: fs::DirEntry) -> Option<Stat> {
@@ -76,5 +83,10 @@ fn parse(pid: u32, text: &str) -> Option<Stat> {
     // The name, in parentheses, may hold anything.
     let fields: Vec<&str> = text.rsplit(')').next()?.split_whitespace().collect();
     let ticks = |at: usize| fields.get(at)?.parse::<f64>().ok();
-    Some(Stat { pid, parent: fields.get(1)?.parse().ok()?, ticks: ticks(11)? + ticks(12)? })
+    Some(Stat {
+        pid,
+        parent: fields.get(1)?.parse().ok()?,
+        ticks: ticks(11)? + ticks(12)?,
+        ticks_of_ended_children: ticks(13)? + ticks(14)?,
+    })
 }

@@ -14,6 +14,9 @@ cargo xtask bench monitor  [--count N] [--rounds N]
 cargo xtask bench throughput [--count N] [--rounds N] [--only NAME,...]
                            no-op tasks from a filled RabbitMQ queue: celeriac, rusty-celery, bare (a client that only
                            reads and acknowledges), and by --only celery (Python, prefork)
+cargo xtask bench library  [--count N] [--rounds N] [--only PART,...]
+                           the Rust library and apalis: N no-op tasks from a filled queue (redis, sqlite), one cold build of
+                           each worker (compile)
 cargo xtask bench events   [--count N] [--rounds N]
                            the same with and without events of tasks: what an event costs celeriac and Celery
 cargo xtask bench hosted   [--count N] [--rounds N] [--seconds S] [--soak N] [--only PART,...]

@@ -1,0 +1,182 @@
+//! No-op tasks from a queue that the same library filled beforehand.
+
+use std::process::Command;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use celeriac_testkit::{Process, Python, Redis, TempDir};
+
+use super::package::{self, Broker, Library};
+use crate::bench::cpu;
+use crate::bench::options::Options;
+use crate::bench::table::{median, print};
+
+/// Tasks that run at once, in every row.
+const CONCURRENCY: u32 = 100;
+/// Tasks that a tuned worker takes in advance: apalis's batch size, celeriac's prefetch count.
+const AHEAD: u32 = 1000;
+const DEADLINE: Duration = Duration::from_secs(300);
+
+/// apalis-redis 1.0.0 sends every task to its set of scheduled tasks. A worker moves all due ones to the queue in one
+/// call, which fails beyond about 8,000: "too many results to unpack". This moves them before the clock starts.
+const PROMOTE: &str = "
+for _, id in ipairs(redis.call('ZRANGE', 'library:scheduled', 0, -1)) do redis.call('RPUSH', 'library:active', id) end
+redis.call('DEL', 'library:scheduled')";
+
+/// The rows. The ratios refer to the first two.
+const CONTENDERS: [Contender; 6] = [
+    Contender { library: Library::Apalis, tuned: false, results: true },
+    Contender { library: Library::Apalis, tuned: true, results: true },
+    Contender { library: Library::Celeriac, tuned: false, results: true },
+    Contender { library: Library::Celeriac, tuned: true, results: true },
+    Contender { library: Library::Celeriac, tuned: false, results: false },
+    Contender { library: Library::Celeriac, tuned: true, results: false },
+];
+
+/// Runs all contenders in turn, and prints medians and ratios.
+pub fn drained(broker: Broker, options: &Options) -> Result<()> {
+    package::build_release()?;
+    let mut rounds = CONTENDERS.map(|_| Vec::new());
+    for number in 1..=options.rounds {
+        for (contender, rounds) in CONTENDERS.into_iter().zip(&mut rounds) {
+            let round = drain(contender, broker, options.count).with_context(|| contender.name())?;
+            eprintln!("round {number}: {}: {:.0} tasks/s", contender.name(), round.tasks_per_second);
+            rounds.push(round);
+        }
+    }
+    let of =
+        |figure: fn(&Round) -> f64| rounds.each_ref().map(|all| median(all.iter().map(figure).collect()));
+    let speeds @ [defaults, tuned, ..] = of(|round| round.tasks_per_second);
+    let costs = of(|round| round.cpu_per_task);
+    let row = |((contender, speed), cost): ((Contender, f64), f64)| {
+        let ratios = [defaults, tuned].map(|apalis| format!("{:.2}", speed / apalis));
+        [[contender.name(), format!("{speed:.0}"), format!("{cost:.1}")].as_slice(), &ratios].concat()
+    };
+    let rows: Vec<_> = CONTENDERS.into_iter().zip(speeds).zip(costs).map(row).collect();
+    let title = format!("{}, {CONCURRENCY} at once, late acknowledgement", broker.name());
+    print(&[&title, "tasks/s", "us CPU a task", "/ apalis defaults", "/ apalis tuned"], &rows);
+    Ok(())
+}
+
+#[derive(Clone, Copy)]
+struct Contender {
+    library: Library,
+    tuned: bool,
+    results: bool,
+}
+
+impl Contender {
+    fn name(self) -> String {
+        let settings = if self.tuned { "tuned" } else { "defaults" };
+        let results = if self.results { "results" } else { "no results" };
+        format!("{}, {settings}, {results}", self.library.name())
+    }
+
+    fn command(self, what: &str, url: &str, count: u32) -> Command {
+        let mut command = package::program(&format!("with-{}", self.library.name()));
+        command.args([what, url]).args([count, CONCURRENCY].map(|number| number.to_string()));
+        command.arg(if self.tuned { AHEAD.to_string() } else { "defaults".to_owned() });
+        command.arg(if self.results { "results" } else { "no-results" });
+        command
+    }
+}
+
+/// What one round gave, from the first task until the worker has stopped.
+struct Round {
+    tasks_per_second: f64,
+    /// Microseconds of the worker and of Redis.
+    cpu_per_task: f64,
+}
+
+fn drain(contender: Contender, broker: Broker, count: u32) -> Result<Round> {
+    let site = Site::new(broker);
+    finish(&contender.command("fill", &site.url(), count))?;
+    if let (Site::Redis(server), Library::Apalis) = (&site, contender.library) {
+        server.cli(&["EVAL", PROMOTE, "0"]);
+    }
+    let used = || cpu::of_ended_children() + site.cpu();
+    let before = used();
+    let seconds: f64 = finish(&contender.command("drain", &site.url(), count))?.trim().parse()?;
+    let cpu = used() - before;
+    let (left, stored) = site.left_and_stored(contender)?;
+    ensure!(left == 0, "{left} tasks are not acknowledged");
+    ensure!(!contender.results || stored == count, "{stored} of {count} results are stored");
+    let count = f64::from(count);
+    Ok(Round { tasks_per_second: count / seconds, cpu_per_task: cpu / count * 1e6 })
+}
+
+/// What a program prints.
+fn finish(command: &Command) -> Result<String> {
+    let process = Process::start(command);
+    ensure!(process.wait(DEADLINE).success(), "{command:?} failed:\n{}", process.log());
+    Ok(process.stdout())
+}
+
+/// A broker for one round.
+enum Site {
+    Redis(Redis),
+    Sqlite(TempDir),
+}
+
+impl Site {
+    fn new(broker: Broker) -> Self {
+        match broker {
+            Broker::Redis => Self::Redis(package::redis()),
+            Broker::Sqlite => Self::Sqlite(TempDir::new()),
+        }
+    }
+
+    fn url(&self) -> String {
+        match self {
+            Self::Redis(server) => server.url(0),
+            Self::Sqlite(dir) => format!("sqlite:{}", file(dir)),
+        }
+    }
+
+    /// CPU seconds of the server.
+    fn cpu(&self) -> f64 {
+        match self {
+            Self::Redis(server) => cpu::own(server.id()),
+            Self::Sqlite(_) => 0.0,
+        }
+    }
+
+    /// How many tasks wait or are leased, and how many results are stored.
+    fn left_and_stored(&self, contender: Contender) -> Result<(u32, u32)> {
+        let (left, stored) = match (self, contender.library) {
+            (Self::Redis(_), Library::Apalis) => (
+                "redis.call('LLEN', 'library:active') + #redis.call('KEYS', 'library:inflight:*')",
+                "redis.call('SCARD', 'library:done')",
+            ),
+            (Self::Redis(_), Library::Celeriac) => (
+                "redis.call('LLEN', 'celery') + redis.call('HLEN', 'unacked')",
+                "#redis.call('KEYS', 'celery-task-meta-*')",
+            ),
+            (Self::Sqlite(_), Library::Apalis) => {
+                ("Jobs WHERE status != 'Done'", "Jobs WHERE status = 'Done'")
+            }
+            (Self::Sqlite(_), Library::Celeriac) => (
+                "kombu_message JOIN kombu_queue q ON q.id = queue_id WHERE name = 'celery'",
+                "celeriac_result",
+            ),
+        };
+        Ok((self.count(left)?, if contender.results { self.count(stored)? } else { 0 }))
+    }
+
+    /// The value of an expression in Lua, or the number of some rows.
+    fn count(&self, what: &str) -> Result<u32> {
+        const SELECT: &str =
+            "import sqlite3, sys; print(*sqlite3.connect(sys.argv[1]).execute(sys.argv[2]).fetchone())";
+        let answer = match self {
+            Self::Redis(server) => server.cli(&["EVAL", &format!("return {what}"), "0"]),
+            Self::Sqlite(dir) => {
+                Python::find().run(SELECT, &[&file(dir), &format!("SELECT count(*) FROM {what}")], &[])
+            }
+        };
+        answer.trim().parse().with_context(|| format!("{what}: {answer}"))
+    }
+}
+
+fn file(dir: &TempDir) -> String {
+    dir.path().join("tasks.db").display().to_string()
+}

@@ -1,0 +1,66 @@
+//! The package `benches/library`, whose features choose library and broker.
+
+use std::process::Command;
+
+use anyhow::Result;
+use celeriac_testkit::{Redis, workspace_root};
+
+use crate::cargo::{cargo, run};
+
+const TARGET: &str = "target/library";
+
+/// A library for background tasks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Library {
+    Apalis,
+    Celeriac,
+}
+
+impl Library {
+    /// Its name in features and programs.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Apalis => "apalis",
+            Self::Celeriac => "celeriac",
+        }
+    }
+}
+
+/// A broker that both libraries have.
+#[derive(Clone, Copy, Debug)]
+pub enum Broker {
+    Redis,
+    Sqlite,
+}
+
+impl Broker {
+    pub const ALL: [Self; 2] = [Self::Redis, Self::Sqlite];
+
+    /// Its name in features and options.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Redis => "redis",
+            Self::Sqlite => "sqlite",
+        }
+    }
+}
+
+/// A subcommand of cargo for the package.
+pub fn cargo_for(subcommand: &str) -> Command {
+    cargo([subcommand, "--manifest-path", "benches/library/Cargo.toml"])
+}
+
+/// Builds all programs in release mode, together, so that they share their dependencies.
+pub fn build_release() -> Result<()> {
+    run(cargo_for("build").args(["--release", "--all-features", "--target-dir", TARGET]))
+}
+
+/// A program that [`build_release`] has built.
+pub fn program(name: &str) -> Command {
+    Command::new(workspace_root().join(TARGET).join("release").join(name))
+}
+
+/// A server without the log of commands, which is also off in Redis's default configuration.
+pub fn redis() -> Redis {
+    Redis::start_with(&["--appendonly", "no"])
+}
