@@ -1,5 +1,6 @@
-//! The Rust library beside apalis, by the programs in `benches/library`.
+//! The Rust library beside apalis and Celery, by the programs in `benches/library`.
 
+mod chord;
 mod compile;
 mod drained;
 mod package;
@@ -11,9 +12,9 @@ use super::options::Options;
 use crate::setup::setup;
 
 /// The default of `--count`.
-pub const COUNT: u32 = 50_000;
+pub const COUNT: u32 = 30_000;
 
-const PARTS: [&str; 3] = ["redis", "sqlite", "compile"];
+const PARTS: [&str; 4] = ["redis", "sqlite", "chord", "compile"];
 
 /// Measures the parts that are wanted, and prints medians and ratios.
 ///
@@ -29,6 +30,9 @@ pub fn library(options: &Options) -> Result<()> {
         if wants(broker.name()) {
             drained::drained(broker, options)?;
         }
+    }
+    if wants("chord") {
+        chord::chord(options.rounds)?;
     }
     if wants("compile") {
         compile::compile()?;

@@ -16,7 +16,7 @@ cargo xtask bench throughput [--count N] [--rounds N] [--only NAME,...]
                            reads and acknowledges), and by --only celery (Python, prefork)
 cargo xtask bench library  [--count N] [--rounds N] [--only PART,...]
                            the Rust library and apalis: N no-op tasks from a filled queue (redis, sqlite), one cold build of
-                           each worker (compile)
+                           each worker (compile); the library and Celery: a chord of 10,000 (chord)
 cargo xtask bench events   [--count N] [--rounds N]
                            the same with and without events of tasks: what an event costs celeriac and Celery
 cargo xtask bench hosted   [--count N] [--rounds N] [--seconds S] [--soak N] [--only PART,...]

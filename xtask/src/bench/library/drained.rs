@@ -1,12 +1,11 @@
 //! No-op tasks from a queue that the same library filled beforehand.
 
 use std::process::Command;
-use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use celeriac_testkit::{Process, Python, Redis, TempDir};
+use celeriac_testkit::{Python, Redis, TempDir};
 
-use super::package::{self, Broker, Library};
+use super::package::{self, Broker, Library, finish};
 use crate::bench::cpu;
 use crate::bench::options::Options;
 use crate::bench::table::{median, print};
@@ -15,7 +14,6 @@ use crate::bench::table::{median, print};
 const CONCURRENCY: u32 = 100;
 /// Tasks that a tuned worker takes in advance: apalis's batch size, celeriac's prefetch count.
 const AHEAD: u32 = 1000;
-const DEADLINE: Duration = Duration::from_secs(300);
 
 /// apalis-redis 1.0.0 sends every task to its set of scheduled tasks. A worker moves all due ones to the queue in one
 /// call, which fails beyond about 8,000: "too many results to unpack". This moves them before the clock starts.
@@ -103,13 +101,6 @@ fn drain(contender: Contender, broker: Broker, count: u32) -> Result<Round> {
     ensure!(!contender.results || stored == count, "{stored} of {count} results are stored");
     let count = f64::from(count);
     Ok(Round { tasks_per_second: count / seconds, cpu_per_task: cpu / count * 1e6 })
-}
-
-/// What a program prints.
-fn finish(command: &Command) -> Result<String> {
-    let process = Process::start(command);
-    ensure!(process.wait(DEADLINE).success(), "{command:?} failed:\n{}", process.log());
-    Ok(process.stdout())
 }
 
 /// A broker for one round.

@@ -1,13 +1,15 @@
 //! The package `benches/library`, whose features choose library and broker.
 
 use std::process::Command;
+use std::time::Duration;
 
-use anyhow::Result;
-use celeriac_testkit::{Redis, workspace_root};
+use anyhow::{Result, ensure};
+use celeriac_testkit::{Process, Redis, workspace_root};
 
 use crate::cargo::{cargo, run};
 
 const TARGET: &str = "target/library";
+const DEADLINE: Duration = Duration::from_secs(600);
 
 /// A library for background tasks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,6 +60,13 @@ pub fn build_release() -> Result<()> {
 /// A program that [`build_release`] has built.
 pub fn program(name: &str) -> Command {
     Command::new(workspace_root().join(TARGET).join("release").join(name))
+}
+
+/// Runs a program to its end, and returns what it printed.
+pub fn finish(command: &Command) -> Result<String> {
+    let process = Process::start(command);
+    ensure!(process.wait(DEADLINE).success(), "{command:?} failed:\n{}", process.log());
+    Ok(process.stdout())
 }
 
 /// A server without the log of commands, which is also off in Redis's default configuration.
