@@ -22,7 +22,7 @@ async fn in_transaction(task: Task, next: Next) -> Result<Value, TaskError> {
     let transaction = Transaction::default();
     task.insert_extension(transaction.clone());
     let outcome = next.run().await;
-    match &outcome {
+    match outcome.clone().map_err(TaskError::into_error) {
         Ok(_) => println!("commit {:?}", transaction.statements()),
         Err(error) => println!("roll back {:?}: {error}", transaction.statements()),
     }

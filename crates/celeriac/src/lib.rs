@@ -58,7 +58,7 @@
 //!
 //! # Features
 //!
-//! All features are on by default.
+//! These features are on by default:
 //!
 //! | feature | purpose |
 //! |---|---|
@@ -69,7 +69,8 @@
 //! | `statedb` | keeps revoked tasks, clock and counters over restarts |
 //! | `cli` | Celery's command line |
 //!
-//! The broker in memory and results by `rpc://` need no feature.
+//! The brokers `sqs` and `gcpubsub`, and `otel` for OpenTelemetry, are off. The broker in memory and results by
+//! `rpc://` need no feature.
 
 mod app;
 mod async_result;
@@ -227,7 +228,8 @@ pub use celeriac_worker::settings::Config;
 pub use celeriac_worker::settings::{ConfigError, ExtraConfig, PublishRetryPolicy};
 pub use celeriac_worker::{
     ArgumentError, Call, CallOptions, Expires, Failure, GossipMode, NativeTask, Next, Rate, RateError,
-    Registry, RetryOptions, Run, SendError, Settings, Shutdown, ShutdownHandle, TaskOptions, WorkerError,
+    Registry, Replaced, RetryOptions, Run, SendError, Settings, Shutdown, ShutdownHandle, TaskOptions,
+    WorkerError,
 };
 #[doc(hidden)]
 pub use client_context::of_parts::ClientParts;

@@ -47,7 +47,7 @@ async fn text() -> Result<(), String> {
 
 #[celeriac::task]
 async fn builtin() -> anyhow::Result<()> {
-    Err(anyhow::Error::from(TaskError::new("KeyError", "k")).context("while reading"))
+    Err(anyhow::Error::from(TaskError::new("KeyError", "k").into_error()).context("while reading"))
 }
 
 #[celeriac::task(retry_if = |error| matches!(error, Shop::Bank(_)), max_retries = 2, retry_backoff = 10, retry_jitter = false)]
@@ -63,7 +63,9 @@ fn by_cause(declined: bool) -> anyhow::Result<()> {
 #[celeriac::task]
 async fn asks(task: Task) -> anyhow::Result<u32> {
     if task.retries() == 0 {
-        return Err(anyhow::Error::from(task.retry_in(Duration::from_secs(5))).context("not yet"));
+        return Err(
+            anyhow::Error::from(task.retry_in(Duration::from_secs(5)).into_error()).context("not yet")
+        );
     }
     Ok(task.retries())
 }

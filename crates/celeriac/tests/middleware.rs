@@ -42,9 +42,12 @@ async fn transaction(task: Task, next: Next) -> Result<Value, TaskError> {
     let log = task.state::<Log>().unwrap();
     task.insert_extension(Transaction(log.clone()));
     let outcome = next.run().await;
-    log.lock()
-        .unwrap()
-        .push(outcome.as_ref().map_or_else(|error| format!("rollback: {error}"), |_| "commit".to_owned()));
+    log.lock().unwrap().push(
+        outcome.as_ref().map_or_else(
+            |error| format!("rollback: {}", error.clone().into_error()),
+            |_| "commit".to_owned(),
+        ),
+    );
     outcome
 }
 

@@ -78,8 +78,8 @@ pub use settings::{GossipMode, Settings};
 pub use shutdown::{Shutdown, ShutdownHandle};
 pub use step::{Include, Step};
 pub use task::{
-    ArgumentError, Failure, NativeTask, Next, Rate, RateError, Registry, RetryOptions, Run, Task, TaskError,
-    TaskOptions,
+    ArgumentError, Failure, NativeTask, Next, Rate, RateError, Registry, Replaced, RetryOptions, Run, Task,
+    TaskError, TaskOptions,
 };
 #[doc(hidden)]
 pub use task::{Period, Replacement, StateType};

@@ -12,7 +12,7 @@ pub use code::Run;
 pub(crate) use code::{BlockingCode, Caught};
 pub use context::{Context, Next, Replacement, Task};
 pub(crate) use context::{Environment, SoftLimit};
-pub use error::{ArgumentError, Failure, RetryOptions, TaskError};
+pub use error::{ArgumentError, Failure, Replaced, RetryOptions, TaskError};
 pub use options::TaskOptions;
 pub use rate::{Rate, RateError};
 pub use registry::{NativeTask, Period, Registered, Registry};

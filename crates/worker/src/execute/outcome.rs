@@ -11,6 +11,7 @@ use super::time_limits::seconds;
 use super::tracer::{Tracer, ended};
 use crate::canvas::{after_failure, after_success, in_place_of};
 use crate::counters::TaskState;
+use crate::error::SendError;
 use crate::failed::Failed;
 use crate::request::{Policy, Request, RequestInfo};
 use crate::spans::OptionalSpan;
@@ -206,9 +207,9 @@ impl Running {
     /// Handles `Ignore`: no state is stored. If the task has asked for a replacement, that is sent first.
     pub(super) async fn ignore(&mut self, tracer: &Tracer) {
         if let Some(steps) = self.task.take_replacement()
-            && let Err(failure) = Box::pin(self.replace(tracer, steps)).await
+            && let Err(error) = Box::pin(self.replace(tracer, steps)).await
         {
-            return self.fail_and_settle(tracer, failure).await;
+            return self.fail_and_settle(tracer, Failure::from_error(&error)).await;
         }
         self.info.count(TaskState::Rejected, &tracer.counters);
         self.span.record(|span| span.set_state(&State::from_name("IGNORED")));
@@ -216,11 +217,14 @@ impl Running {
         self.request.ack();
     }
 
-    async fn replace(&mut self, tracer: &Tracer, steps: Vec<Signature>) -> Result<(), Failure> {
+    async fn replace(
+        &mut self,
+        tracer: &Tracer,
+        steps: Result<Vec<Signature>, SendError>,
+    ) -> Result<(), SendError> {
         let (headers, reply_to) = (&*self.info.headers, self.info.properties.reply_to.as_deref());
-        let workflow = in_place_of(headers, self.embed.clone(), reply_to, steps);
-        let sent = tracer.chords.sender(headers).send(workflow, &[]).await;
-        sent.map(drop).map_err(|error| Failure::from_error(&error))
+        let workflow = in_place_of(headers, self.embed.clone(), reply_to, steps?);
+        tracer.chords.sender(headers).send(workflow, &[]).await.map(drop)
     }
 
     /// Stores a state. Returns false when the task must run again because that failed.

@@ -82,10 +82,12 @@ async fn run_in(span: OptionalSpan, tracer: &Tracer, request: Box<Request>) {
         running.store(tracer, meta).await;
     }
     running.started = code.since().into_std();
-    match time_limits::run(&running.task, code, blocks, &running.info, notify).await {
+    let ended = match time_limits::run(&running.task, code, blocks, &running.info, notify).await {
+        Ended::Returned(outcome) => Ended::Returned(running.task.or_replaced(outcome)),
+        stopped => stopped,
+    };
+    match ended {
         Ended::Returned(Ok(value)) => running.succeed(tracer, value).await,
-        // A task with an error type of its own has wrapped the `Ignore` that `replace` gave it.
-        Ended::Returned(Err(_)) if running.task.has_replacement() => running.ignore(tracer).await,
         Ended::Returned(Err(TaskError::Failure(failure))) => running.fail_or_retry(tracer, failure).await,
         Ended::Returned(Err(TaskError::Retry(options))) => running.retry(tracer, *options).await,
         Ended::Returned(Err(TaskError::Reject { requeue, reason })) => {

@@ -12,7 +12,7 @@ use tokio::sync::watch;
 
 use super::code::Run;
 use super::type_map::TypeMap;
-use super::{Failure, RetryOptions, TaskError};
+use super::{Failure, Replaced, RetryOptions, TaskError};
 use crate::error::SendError;
 use crate::lock::lock;
 
@@ -64,7 +64,7 @@ impl fmt::Debug for Environment {
 #[derive(Debug, Default)]
 pub(crate) struct Additions {
     extensions: TypeMap,
-    replacement: Option<Vec<Signature>>,
+    replacement: Option<Result<Vec<Signature>, SendError>>,
 }
 
 /// A call or a workflow that can take the place of a task which returns `T`.
@@ -100,7 +100,7 @@ impl Next {
             }
             None => code,
         };
-        rest.outcome().await
+        task.or_replaced(rest.outcome().await)
     }
 }
 
@@ -175,18 +175,21 @@ impl Task {
     /// a late acknowledgement.
     ///
     /// # Errors
-    /// Always: [`TaskError::Ignore`], which the task must return, or a failure if an argument cannot be serialized.
-    pub fn replace<T, E: From<TaskError>>(&self, replacement: impl Replacement<T>) -> Result<T, E> {
-        let steps = replacement.into_steps().map_err(TaskError::from)?;
+    /// Always [`Replaced`], which the task must return.
+    pub fn replace<T, E: From<Replaced>>(&self, replacement: impl Replacement<T>) -> Result<T, E> {
+        let steps = replacement.into_steps();
         lock(&self.0.additions).replacement = Some(steps);
-        Err(TaskError::Ignore.into())
+        Err(Replaced.into())
     }
 
-    pub(crate) fn has_replacement(&self) -> bool {
-        lock(&self.0.additions).replacement.is_some()
+    /// Turns the error of a task that is replaced into `Ignore`, whichever type it has passed through.
+    pub(crate) fn or_replaced(&self, outcome: Result<Value, TaskError>) -> Result<Value, TaskError> {
+        outcome.map_err(
+            |error| if lock(&self.0.additions).replacement.is_some() { TaskError::Ignore } else { error },
+        )
     }
 
-    pub(crate) fn take_replacement(&self) -> Option<Vec<Signature>> {
+    pub(crate) fn take_replacement(&self) -> Option<Result<Vec<Signature>, SendError>> {
         lock(&self.0.additions).replacement.take()
     }
 

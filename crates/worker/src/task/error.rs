@@ -69,6 +69,12 @@ impl TaskError {
         TaskError::from_dyn(&*error.into())
     }
 
+    /// Converts it to a standard error, which has a text. Inside an `anyhow::Error` or a `Box<dyn Error>` it keeps its
+    /// meaning, so a task that returns one can ask for a retry: `bail!(task.retry().into_error())`.
+    pub fn into_error(self) -> impl Error + Send + Sync + 'static {
+        Wrapped(self)
+    }
+
     /// Converts an error whose type is not known. If it was made from a `TaskError`, it is that again.
     #[doc(hidden)]
     pub fn from_dyn(error: &(dyn Error + 'static)) -> Self {
@@ -98,9 +104,15 @@ impl TaskError {
     }
 }
 
-impl fmt::Display for TaskError {
+/// A `TaskError` inside another error. It cannot implement [`Error`] itself, because all errors convert to it.
+#[derive(Debug)]
+struct Wrapped(TaskError);
+
+impl Error for Wrapped {}
+
+impl fmt::Display for Wrapped {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
+        match &self.0 {
             TaskError::Failure(failure) => f.write_str(&failure.message),
             TaskError::Retry(options) => match &options.cause {
                 Some(cause) => write!(f, "the task asks for a retry: {}", cause.message),
@@ -112,17 +124,12 @@ impl fmt::Display for TaskError {
     }
 }
 
-/// A `TaskError` inside another error. It cannot implement [`Error`] itself, because all errors convert to it.
-#[derive(Debug, thiserror::Error)]
-#[error("{0}")]
-struct Wrapped(TaskError);
-
-/// A task that returns `anyhow::Result` can ask for a retry: `Err(task.retry().into())`.
-impl From<TaskError> for anyhow::Error {
-    fn from(error: TaskError) -> Self {
-        Wrapped(error).into()
-    }
-}
+/// The error with which [`Task::replace`](crate::Task::replace) ends a task. An error type of the program's own needs to
+/// convert from it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error("the task is replaced")]
+#[non_exhaustive]
+pub struct Replaced;
 
 impl From<TaskError> for Box<dyn Error + Send + Sync> {
     fn from(error: TaskError) -> Self {
