@@ -49,9 +49,8 @@ async fn main() -> anyhow::Result<()> {
     println!("listening on http://{}", listener.local_addr()?);
 
     // The server follows the worker, so it also ends if the worker fails.
-    let shutdown = worker.shutdown_handle();
-    let server = axum::serve(listener, routes)
-        .with_graceful_shutdown(async move { shutdown.reached(Shutdown::Warm).await });
+    let shutdown = worker.shutdown_handle().reached(Shutdown::Warm);
+    let server = axum::serve(listener, routes).with_graceful_shutdown(shutdown);
     let (worked, served) = tokio::join!(worker.run_until(tokio::signal::ctrl_c()), server);
     worked?;
     served?;

@@ -97,9 +97,8 @@ async fn main() -> anyhow::Result<()> {
     let address = std::env::var("ADDRESS").unwrap_or("127.0.0.1:3000".to_owned());
     let listener = tokio::net::TcpListener::bind(&address).await?;
     tracing::info!("listening on {address}");
-    let shutdown = worker.shutdown_handle();
-    let server = axum::serve(listener, routes(app, worker.health()))
-        .with_graceful_shutdown(async move { shutdown.reached(Shutdown::Warm).await });
+    let shutdown = worker.shutdown_handle().reached(Shutdown::Warm);
+    let server = axum::serve(listener, routes(app, worker.health())).with_graceful_shutdown(shutdown);
 
     let (worked, served) = tokio::join!(worker.run_until(stop), server);
     worked?;

@@ -37,10 +37,12 @@ impl ShutdownHandle {
         *self.0.borrow()
     }
 
-    /// Waits until at least this shutdown is requested.
-    pub async fn reached(&self, shutdown: Shutdown) {
-        let mut changes = self.0.subscribe();
-        // This cannot fail: `self` holds the sender.
-        let _ = changes.wait_for(|current| *current >= shutdown).await;
+    /// Waits until at least this shutdown is requested. The future does not borrow the handle.
+    pub fn reached(&self, shutdown: Shutdown) -> impl Future<Output = ()> + Send + use<> {
+        let sender = self.0.clone();
+        async move {
+            // This cannot fail while the sender lives.
+            let _ = sender.subscribe().wait_for(|current| *current >= shutdown).await;
+        }
     }
 }

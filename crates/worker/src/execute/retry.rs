@@ -36,7 +36,8 @@ impl Running {
             return self.fail_and_settle(tracer, failure).await;
         }
         let countdown = options.countdown.unwrap_or(self.options().default_retry_delay);
-        let eta = options.eta.unwrap_or_else(|| later(tracer.producer.now(), countdown));
+        let now = tracer.producer.now();
+        let eta = options.eta.unwrap_or_else(|| later(now, countdown));
         // The body is sent again as it was received.
         let mut message = TaskMessage {
             headers: self.headers().clone(),
@@ -46,10 +47,7 @@ impl Running {
         message.headers.retries = message.headers.retries.saturating_add(1);
         message.headers.eta = Some(eta);
         // The expiration is relative: it is the remaining time from now on.
-        let left = message
-            .headers
-            .expires
-            .map(|expires| (expires - tracer.producer.now()).to_std().unwrap_or_default());
+        let left = message.headers.expires.map(|expires| (expires - now).to_std().unwrap_or_default());
         message.properties.expiration = left.and_then(expiration);
         let origin = &self.info.origin;
         let sent = retry_until_sent(|| tracer.producer.forward(origin, message.clone())).await;
@@ -60,7 +58,7 @@ impl Running {
         }
         self.info.count(TaskState::Retried, &tracer.counters);
 
-        let wait = seconds((eta - tracer.producer.now()).to_std().unwrap_or_default());
+        let wait = seconds(options.eta.map_or(countdown, |eta| (eta - now).to_std().unwrap_or_default()));
         let traceback = options.cause.as_ref().map(|cause| traceback(&self.label(), &tracer.hostname, cause));
         let has_causes = options.cause.as_ref().is_some_and(|cause| !cause.causes.is_empty());
         let cause = options.cause.map(|cause| cause.repr());
