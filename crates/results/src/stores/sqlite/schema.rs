@@ -39,6 +39,8 @@ const SCHEMA: &str = "
 
 /// The maximum number of attempts to lock the file, some milliseconds apart: about half a minute.
 const MAX_TRIES: i32 = 10_000;
+/// The first attempts follow each other quickly.
+const QUICK_TRIES: i32 = 30;
 
 pub(super) fn open(path: &Path, synchronous: &str) -> rusqlite::Result<Connection> {
     // Without SQLITE_OPEN_URI, so that paths are not read as URIs.
@@ -68,9 +70,10 @@ fn set_wal(connection: &Connection) -> rusqlite::Result<()> {
     }
 }
 
-/// Transactions of other processes take about a millisecond. SQLite's own busy handler would wait up to a
-/// hundred.
+/// Transactions of the broker and of other processes take less than a millisecond. SQLite's own busy handler would wait
+/// up to a hundred, and tasks keep their slots meanwhile.
 fn wait_for_lock(tries: i32) -> bool {
-    std::thread::sleep(Duration::from_millis(1 + u64::from(tries.unsigned_abs() % 5)));
+    let micros = if tries < QUICK_TRIES { 100 } else { 1_000 + 1_000 * u64::from(tries.unsigned_abs() % 5) };
+    std::thread::sleep(Duration::from_micros(micros));
     tries < MAX_TRIES
 }
