@@ -250,7 +250,7 @@ impl Chords {
         let is_group = is(body, "group");
         let failed = if is_group { tasks(body) } else { vec![body.clone()] };
         for id in failed.iter().filter_map(|task| text(&task.options, "task_id")) {
-            let errbacks = signatures(body.options.get("link_error").cloned());
+            let errbacks = own_errbacks(body);
             callbacks::after_failure(&self.sender(&TaskHeaders::new(&body.task, &id)), &id, errbacks).await;
         }
         let exception = reason.cause.filter(|_| is_group);
@@ -290,6 +290,21 @@ impl Chords {
     pub(crate) fn sender<'a>(&'a self, parent: &'a TaskHeaders) -> SignatureSender<'a> {
         SignatureSender { producer: &self.producer, store: &*self.store, parent: Some(parent) }
     }
+}
+
+/// The error callbacks of a body, without those of the chord around it. Celery copies them to the inner body, because its
+/// workers never fail the outer one. Here that fails too and calls them, so they would run once for each level.
+fn own_errbacks(body: &Signature) -> Vec<Signature> {
+    let errbacks = |signature: &Signature| signatures(signature.options.get("link_error").cloned());
+    let mut own = errbacks(body);
+    // Only Celery sets this option, when it starts the members of a group. Without it, none of them is a copy.
+    if body.options.get("add_to_parent").is_some() {
+        for outer in signatures(body.options.get("chord").cloned()) {
+            let copies = errbacks(&outer);
+            own.retain(|errback| !copies.contains(errback));
+        }
+    }
+    own
 }
 
 /// Whether the task should run again because of this error.
