@@ -5,6 +5,7 @@ mod chords;
 mod cluster;
 mod faults;
 mod mixed;
+mod outages;
 mod results;
 
 use std::process::Command;
