@@ -1,5 +1,6 @@
 //! Workflows that Rust programs build, on the broker in memory.
 
+mod kills;
 mod outages;
 
 use std::time::Duration;
