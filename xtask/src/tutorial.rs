@@ -12,6 +12,7 @@ use anyhow::{Context, Result, bail, ensure};
 use celeriac_testkit::{Process, Signal, TempDir, example_bin, free_port, workspace_root};
 
 use crate::cargo::output;
+use crate::setup::need;
 
 const PAGE: &str = "docs/tutorial-rust.md";
 /// What stands on the page for the reader's checkout.
@@ -34,6 +35,7 @@ pub fn tutorial(args: &[&str]) -> Result<()> {
         ["--prebuilt"] => Some(example_bin("tutorial")),
         _ => bail!("usage: cargo xtask tutorial [--prebuilt]"),
     };
+    need(&[("curl", "curl")])?;
     let page = fs::read_to_string(workspace_root().join(PAGE)).context(PAGE)?;
     let blocks = blocks(&page);
     let temporary = TempDir::new();
