@@ -46,8 +46,12 @@ fn triangle(task: Task, n: i64) -> anyhow::Result<i64> {
     }
 }
 
+#[derive(Debug, thiserror::Error)]
+#[error(transparent)]
+struct OwnError(#[from] celeriac::Replaced);
+
 #[celeriac::task(name = "spread")]
-async fn spread(task: Task, n: i64) -> Result<Vec<i64>, TaskError> {
+async fn spread(task: Task, n: i64) -> Result<Vec<i64>, OwnError> {
     task.replace(group((0..n).map(|i| add::new(i, i).queue("other"))))
 }
 
@@ -121,7 +125,10 @@ async fn a_failure_reaches_the_end_and_calls_the_error_callback_once() {
         (chain![bad(), group([add::s(1), add::s(2)]), sum::s(), add::s(1)], "ValueError"),
         (chain![group([bad(), bad(), good()]), sum::s(), add::s(1)], "ChordError"),
         (chain![group![deep, good()], sum::s(), add::s(1)], "ChordError"),
+        (chain![bad().ignore_result(true), add::s(1)], "ValueError"),
         (chain![triangle::new(-1), add::s(1)], "ValueError"),
+        // No worker could read the messages of the innermost chords.
+        (chain![triangle::new(70), add::s(1)], "ChordError"),
         (chain![group([triangle::new(-1), good()]), sum::s()], "ChordError"),
     ] {
         let app = app().await;
@@ -155,6 +162,7 @@ async fn a_replacement_takes_the_place_of_its_task() {
     let app = app().await;
     assert_eq!(get!(app, chain![add::new(2, 2), triangle::s(), add::s(100)]), Ok(110));
     assert_eq!(get!(app, chord([triangle::new(3), triangle::new(1)], sum::s())), Ok(7));
+    assert_eq!(get!(app, triangle::new(50)), Ok(1275));
     assert_eq!(get!(app, spread::new(0)), Ok(vec![]));
     let result = app.send(spread::new(3).link(echo::s())).await.unwrap();
     assert_eq!(result.get_timeout(PATIENCE).await, Ok(vec![0, 2, 4]));
