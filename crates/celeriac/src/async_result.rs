@@ -9,6 +9,7 @@ use celeriac_results::ResultStore;
 use serde::de::DeserializeOwned;
 
 use crate::ResultError;
+use crate::lineage::Lineage;
 
 /// The result of a call that was sent with [`App::send`](crate::App::send), or of a workflow.
 ///
@@ -50,59 +51,20 @@ pub struct AsyncResult<T = Value> {
     value: PhantomData<fn() -> T>,
 }
 
-/// The tasks of a workflow that lead to one result.
-#[derive(Debug, Default)]
-pub(crate) struct Lineage {
-    /// The ids of the steps, and whether their results are ignored. The last one has the result.
-    pub(crate) steps: Vec<(String, bool)>,
-    /// The ids of the tasks in the headers of these steps.
-    pub(crate) parts: Vec<String>,
-    /// For a member of a group, the steps before the group.
-    pub(crate) earlier: Option<Arc<Lineage>>,
-}
-
-impl Lineage {
-    /// The ids of its own tasks.
-    pub(crate) fn ids(&self) -> impl Iterator<Item = &str> {
-        self.steps.iter().map(|(id, _)| id).chain(&self.parts).map(String::as_str)
-    }
-
-    pub(crate) fn stored_steps(&self) -> impl Iterator<Item = &str> {
-        self.steps.iter().filter(|(_, is_ignored)| !is_ignored).map(|(id, _)| id.as_str())
-    }
-}
-
 impl<T> AsyncResult<T> {
     pub(crate) fn new(id: String, store: Arc<dyn ResultStore>, ignored: bool) -> Self {
         AsyncResult { id, store, ignored, lineage: None, value: PhantomData }
     }
 
     /// The result of the last step.
-    pub(crate) fn of(lineage: Lineage, store: Arc<dyn ResultStore>) -> Option<Self> {
-        let (id, ignored) = lineage.steps.last()?.clone();
-        Some(AsyncResult { lineage: Some(Arc::new(lineage)), ..AsyncResult::new(id, store, ignored) })
+    pub(crate) fn of(lineage: Arc<Lineage>, store: Arc<dyn ResultStore>) -> Option<Self> {
+        let (id, ignored) = lineage.steps.last().map(|last| (last.id.clone(), last.is_ignored))?;
+        Some(AsyncResult { lineage: Some(lineage), ..AsyncResult::new(id, store, ignored) })
     }
 
     /// The id of the call, or those of all tasks of its workflow.
     pub(crate) fn task_ids(&self) -> Vec<&str> {
-        self.lineage.as_ref().map_or_else(|| vec![self.id()], |lineage| lineage.ids().collect())
-    }
-
-    /// Waits until an earlier step has not succeeded; forever if all do. Celery's workers do not pass each failure on to
-    /// the last step, so its clients watch these too (`celery/result.py`, `_maybe_reraise_parent_error`).
-    async fn earlier_failure(&self) -> TaskMeta {
-        let own = self.lineage.as_deref();
-        for lineage in [own.and_then(|own| own.earlier.as_deref()), own].into_iter().flatten() {
-            for (id, _) in lineage.steps.iter().filter(|(id, is_ignored)| !is_ignored && *id != self.id) {
-                // The wait for the result itself reports a store that fails.
-                if let Ok(meta) = self.store.wait(id).await
-                    && meta.state != State::Success
-                {
-                    return meta;
-                }
-            }
-        }
-        std::future::pending().await
+        self.lineage.as_ref().map_or_else(|| vec![self.id()], |lineage| lineage.ids())
     }
 
     /// The id of the call.
@@ -160,10 +122,11 @@ impl<T: DeserializeOwned> AsyncResult<T> {
         if self.ignored {
             return Err(ResultError::Ignored);
         }
+        let Some(lineage) = &self.lineage else { return value(self.store.wait(&self.id).await?) };
         tokio::select! {
             biased;
             meta = self.store.wait(&self.id) => value(meta?),
-            meta = self.earlier_failure() => value(meta),
+            meta = Box::pin(lineage.blocking_failure(&*self.store)) => value(meta),
         }
     }
 

@@ -43,12 +43,18 @@ use crate::{AsyncResult, ResultError};
 pub struct GroupResult<T = Value> {
     id: String,
     results: Vec<AsyncResult<T>>,
+    /// The step before an empty group, which has no member that would report its failure.
+    before: Option<AsyncResult>,
 }
 
 impl<T> GroupResult<T> {
     /// Creates a group of these results. [`save`](Self::save) uses the id.
     pub fn new(id: impl Into<String>, results: impl IntoIterator<Item = AsyncResult<T>>) -> Self {
-        GroupResult { id: id.into(), results: results.into_iter().collect() }
+        GroupResult { id: id.into(), results: results.into_iter().collect(), before: None }
+    }
+
+    pub(crate) fn after(self, step: Option<AsyncResult>) -> Self {
+        GroupResult { before: step.filter(|_| self.results.is_empty()), ..self }
     }
 
     /// The id of the group.
@@ -77,6 +83,12 @@ impl<T: DeserializeOwned> GroupResult<T> {
     /// # Errors
     /// The error of the first call that fails; see [`AsyncResult::get`].
     pub async fn join(&self) -> Result<Vec<T>, ResultError> {
+        if let Some(before) = &self.before {
+            match before.get().await {
+                Ok(_) | Err(ResultError::Ignored) => {}
+                Err(error) => return Err(error),
+            }
+        }
         try_join_all(self.results.iter().map(AsyncResult::get)).await
     }
 

@@ -24,9 +24,10 @@ impl<T> fmt::Debug for Input<T> {
     }
 }
 
-/// One of the three types above. Programs cannot name this trait.
+/// [`NoInput`], [`Input`] or [`AnyInput`]: the bound for code that is generic over steps.
 pub trait InputKind {
     /// Celery's `immutable`.
+    #[doc(hidden)]
     const IS_IMMUTABLE: bool = false;
 }
 

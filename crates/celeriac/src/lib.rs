@@ -89,6 +89,7 @@ pub mod events;
 pub mod extract;
 mod group_result;
 mod input;
+mod lineage;
 mod mailbox;
 mod outcome;
 mod probe;

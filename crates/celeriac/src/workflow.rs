@@ -67,7 +67,7 @@ mod typed;
 
 pub use self::ending::{Ending, FanOut, Group, Single};
 pub use self::typed::{IntoWorkflow, Workflow, chord, group, signature};
-pub use crate::input::{Accepts, AnyInput, Beside, CanStart, Input, NoInput};
+pub use crate::input::{Accepts, AnyInput, Beside, CanStart, Input, InputKind, NoInput};
 #[doc(inline)]
 pub use crate::{__chain as chain, __group as group};
 

@@ -105,3 +105,27 @@ async fn a_missing_extension_fails_the_task() {
     let error = app.send(write::new(String::new())).await.unwrap().get().await.unwrap_err();
     assert!(error.to_string().ends_with("has no extension of type main::middleware::Transaction"), "{error}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_replacement_is_sent_only_if_middleware_succeeds() {
+    #[celeriac::task]
+    async fn hand_over(task: Task) -> Result<i64, TaskError> {
+        task.replace(write::new(String::new()))
+    }
+    for commits in [true, false] {
+        let builder =
+            App::builder("test").task(hand_over).task(write).middleware(move |task, next| async move {
+                let log = Log::default();
+                task.insert_extension(Transaction(log.clone()));
+                let value = next.run().await?;
+                drop(task.take_extension::<Transaction>());
+                assert_eq!(Arc::strong_count(&log), 1);
+                if commits { Ok(value) } else { Err(TaskError::new("OSError", "no commit")) }
+            });
+        let app = TestApp::new(builder).unwrap();
+        let result = app.send(hand_over::new()).await.unwrap();
+        app.run_until_idle().await;
+        let expected = if commits { (2, Ok(1)) } else { (1, Err("OSError: no commit".to_owned())) };
+        assert_eq!((app.sent().len(), result.get().await.map_err(|error| error.to_string())), expected);
+    }
+}

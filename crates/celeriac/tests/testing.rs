@@ -79,3 +79,12 @@ async fn a_missing_call_lists_what_was_sent() {
     app.send(sign_up::new("Ada".to_owned())).await.unwrap();
     app.assert_sent(sign_up::new("Bob".to_owned()));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_revoke_counts_also_before_the_worker_starts() {
+    let app = app();
+    let result = app.send(remind::new(String::new()).countdown(DAY)).await.unwrap();
+    result.revoke(&app).await.unwrap();
+    app.run_until_idle().await;
+    assert_eq!(result.state().await, Ok(celeriac::State::Revoked));
+}

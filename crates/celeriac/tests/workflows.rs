@@ -52,7 +52,7 @@ struct OwnError(#[from] celeriac::Replaced);
 
 #[celeriac::task(name = "spread")]
 async fn spread(task: Task, n: i64) -> Result<Vec<i64>, OwnError> {
-    task.replace(group((0..n).map(|i| add::new(i, i).queue("other"))))
+    task.replace(group((0..n).map(|i| add::new(i, i))).queue("other"))
 }
 
 fn builder() -> AppBuilder {
@@ -111,6 +111,7 @@ async fn results_have_the_shape_of_their_types() {
     let none = || group((0..0).map(|i| add::new(i, i)));
     assert_eq!((join!(app, none()), join!(app, one().then(none()))), (Ok(vec![]), Ok(vec![])));
     assert_eq!(get!(app, chain![one(), none(), sum::s(), add::s(1)]), Ok(1));
+    assert!(matches!(join!(app, fail::new(1).then(none())), Err(ResultError::Task { .. })));
     let mixed = group([one().untyped(), report::new("a".to_owned(), 1).untyped()]).untyped();
     assert_eq!(get!(app, mixed.returning::<(i64, String)>()), Ok((1, "1 a".to_owned())));
 }
@@ -125,6 +126,8 @@ async fn a_failure_reaches_the_end_and_calls_the_error_callback_once() {
         (chain![bad(), group([add::s(1), add::s(2)]), sum::s(), add::s(1)], "ValueError"),
         (chain![group([bad(), bad(), good()]), sum::s(), add::s(1)], "ChordError"),
         (chain![group![deep, good()], sum::s(), add::s(1)], "ChordError"),
+        (chord([chord([bad()], sum::s())], sum::s()), "ChordError"),
+        (chord([chord([good()], fail::new(1))], sum::s()), "ChordError"),
         (chain![bad().ignore_result(true), add::s(1)], "ValueError"),
         (chain![triangle::new(-1), add::s(1)], "ValueError"),
         // No worker could read the messages of the innermost chords.

@@ -115,11 +115,13 @@ fn both_readings(
 fn implementation(function: &Function, options: &Options, ty: &TokenStream) -> TokenStream {
     let (calls, native) = (calls(function), native(function, options));
     quote! {
+        #[allow(clippy::used_underscore_binding, clippy::needless_pass_by_value)]
         impl #ty {
             #calls
         }
 
         #[automatically_derived]
+        #[allow(clippy::used_underscore_binding)]
         impl ::celeriac::NativeTask for #ty {
             #native
         }
@@ -134,6 +136,8 @@ fn code(function: &Function) -> TokenStream {
     quote! {
         /// Runs the function itself, without sending a call.
         #(#attrs)*
+        // The documentation stands at the task's type, and a task cannot borrow.
+        #[allow(clippy::missing_errors_doc, clippy::missing_panics_doc, clippy::needless_pass_by_value)]
         #[allow(dead_code, clippy::too_many_arguments)]
         #vis #asyncness fn run(#inputs) #output #block
     }

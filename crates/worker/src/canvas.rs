@@ -19,6 +19,7 @@ mod signatures;
 
 pub(crate) use self::accumulate::Accumulate;
 pub use self::accumulate::accumulate;
+pub use self::callbacks::copy_for_celery;
 pub(crate) use self::callbacks::{after_failure, after_success};
 pub(crate) use self::chord::{Chords, Ended};
 pub(crate) use self::replace::in_place_of;

@@ -186,6 +186,8 @@ impl Control {
         terminate: bool,
         signal: &str,
     ) -> Replies {
+        let ids: Vec<String> = ids.into_iter().map(Into::into).collect();
+        self.app.producer().revoked_in_test(&ids);
         let arguments =
             [("task_id", texts(ids).into()), ("terminate", terminate.into()), ("signal", signal.into())];
         self.call("revoke", arguments).await

@@ -107,7 +107,10 @@ impl TestApp {
                 ..self.app.settings().clone()
             };
             let mut worker = JoinSet::new();
-            worker.spawn(self.app.worker_with(alone).step(ConsumeAll(self.record.clone())).run());
+            let revoked = self.app.producer().revoked_in_test(&[]);
+            worker.spawn(
+                self.app.worker_with(alone).revoked(revoked).step(ConsumeAll(self.record.clone())).run(),
+            );
             tokio::select! {
                 () = self.record.has_started.notified() => worker,
                 ended = worker.join_next() => panic!("the worker has not started: {ended:?}"),

@@ -33,7 +33,7 @@ pub trait Ending: Sealed {
 
     /// Makes the result from those of the final tasks.
     #[doc(hidden)]
-    fn result<T>(group: String, results: Vec<AsyncResult<T>>) -> Option<Self::Result<T>>;
+    fn result<T>(results: GroupResult<T>) -> Option<Self::Result<T>>;
 }
 
 pub trait Sealed {}
@@ -50,8 +50,8 @@ impl Ending for Single {
 
     const IS_SINGLE: bool = true;
 
-    fn result<T>(_: String, mut results: Vec<AsyncResult<T>>) -> Option<AsyncResult<T>> {
-        results.pop()
+    fn result<T>(results: GroupResult<T>) -> Option<AsyncResult<T>> {
+        results.results().last().cloned()
     }
 }
 
@@ -61,8 +61,8 @@ impl Ending for Group {
     type Result<T> = GroupResult<T>;
     type Later = FanOut;
 
-    fn result<T>(group: String, results: Vec<AsyncResult<T>>) -> Option<GroupResult<T>> {
-        Some(GroupResult::new(group, results))
+    fn result<T>(results: GroupResult<T>) -> Option<GroupResult<T>> {
+        Some(results)
     }
 }
 
@@ -72,7 +72,7 @@ impl Ending for FanOut {
     type Result<T> = GroupResult<T>;
     type Later = FanOut;
 
-    fn result<T>(group: String, results: Vec<AsyncResult<T>>) -> Option<GroupResult<T>> {
-        Group::result(group, results)
+    fn result<T>(results: GroupResult<T>) -> Option<GroupResult<T>> {
+        Some(results)
     }
 }

@@ -10,7 +10,7 @@ use celeriac_protocol::{Signature, Value};
 use celeriac_worker::canvas;
 use uuid::Uuid;
 
-use crate::async_result::Lineage;
+use crate::lineage::{Lineage, StepIds};
 
 /// Steps that run one after the other.
 #[derive(Debug, Clone, Default)]
@@ -18,6 +18,8 @@ pub struct Plan {
     steps: Vec<Step>,
     /// The members of a group after the steps. Each has a single result.
     group: Option<Vec<Plan>>,
+    /// Whether Celery would see one chord in it: a group, and all else as its body.
+    is_chord: bool,
 }
 
 #[derive(Debug, Clone)]
@@ -29,11 +31,11 @@ struct Step {
 
 impl Plan {
     pub(super) fn task(task: Signature) -> Self {
-        Plan { steps: vec![Step { header: None, task }], group: None }
+        Plan { steps: vec![Step { header: None, task }], ..Plan::default() }
     }
 
     pub(super) fn empty_group() -> Self {
-        Plan { steps: Vec::new(), group: Some(Vec::new()) }
+        Plan { group: Some(Vec::new()), ..Plan::default() }
     }
 
     /// Adds a member to a group. As in Celery, a group adds its members instead.
@@ -48,12 +50,13 @@ impl Plan {
     }
 
     pub(super) fn then(mut self, mut next: Plan) -> Self {
+        let is_chord = self.steps.is_empty();
         match next.steps.first_mut() {
             Some(Step { header: header @ None, .. }) => *header = self.group.take(),
             _ => self = self.with_single_result(),
         }
         self.steps.extend(next.steps);
-        Plan { steps: self.steps, group: next.group }
+        Plan { steps: self.steps, group: next.group, is_chord }
     }
 
     /// Collects the results of a final group in a list.
@@ -67,14 +70,20 @@ impl Plan {
     }
 
     /// Adds an error callback to all tasks, except those in headers: their failure fails the body.
-    pub(super) fn on_error(&mut self, errback: &Value) {
-        for Step { task, .. } in &mut self.steps {
-            let mut errbacks =
-                task.options.get("link_error").and_then(Value::as_list).unwrap_or_default().to_vec();
-            errbacks.push(errback.clone());
-            task.options.insert("link_error", errbacks);
-        }
+    pub(super) fn on_error(&mut self, errback: &Signature) {
+        self.steps.iter_mut().for_each(|step| step.on_error(errback));
         self.group.iter_mut().flatten().for_each(|member| member.on_error(errback));
+    }
+
+    /// Sends the tasks that have no destination of their own to a queue.
+    pub(super) fn queue(&mut self, queue: &str) {
+        for Step { task, .. } in &mut self.steps {
+            if ["queue", "exchange", "routing_key"].iter().all(|key| task.options.get(key).is_none()) {
+                task.options.insert("queue", queue);
+            }
+        }
+        let headers = self.steps.iter_mut().flat_map(|step| &mut step.header);
+        headers.chain(&mut self.group).flatten().for_each(|member| member.queue(queue));
     }
 
     pub(super) fn has_chord(&self) -> bool {
@@ -87,13 +96,15 @@ impl Plan {
         let mut lineage = Lineage::default();
         let mut steps: Vec<_> =
             self.steps.into_iter().map(|step| step.freeze(caller, &mut lineage)).collect();
-        let Some(members) = self.group else { return Frozen { steps, group: None, results: vec![lineage] } };
+        let Some(members) = self.group else {
+            return Frozen { steps, group: None, results: vec![lineage], earlier: Arc::default() };
+        };
         let earlier = Arc::new(lineage);
-        let (members, results) = freeze_members(members, caller);
-        let results = results.into_iter().map(|member| Lineage { earlier: Some(earlier.clone()), ..member });
+        let (members, mut results) = freeze_members(members, caller);
+        results.iter_mut().for_each(|member| member.earlier = Some(earlier.clone()));
         let id = new_id();
         steps.push(with_id(canvas::group(members), &id));
-        Frozen { steps, group: Some(id), results: results.collect() }
+        Frozen { steps, group: Some(id), results, earlier }
     }
 }
 
@@ -116,9 +127,25 @@ pub(super) struct Frozen {
     pub(super) group: Option<String>,
     /// How its result comes about, or that of each member of the final group.
     pub(super) results: Vec<Lineage>,
+    /// The steps before the final group.
+    pub(super) earlier: Arc<Lineage>,
 }
 
 impl Step {
+    fn on_error(&mut self, errback: &Signature) {
+        let mut errbacks =
+            self.task.options.get("link_error").and_then(Value::as_list).unwrap_or_default().to_vec();
+        errbacks.push(errback.clone().into_value());
+        self.task.options.insert("link_error", errbacks);
+        for member in self.header.iter_mut().flatten().filter(|member| member.is_chord) {
+            member
+                .steps
+                .iter_mut()
+                .take(1)
+                .for_each(|chord| chord.on_error(&canvas::copy_for_celery(errback)));
+        }
+    }
+
     fn freeze(self, caller: Caller<'_>, lineage: &mut Lineage) -> Signature {
         let Step { header, mut task } = self;
         let id = task.options.get("task_id").and_then(Value::as_str).map_or_else(new_id, str::to_owned);
@@ -132,11 +159,10 @@ impl Step {
             task.options.insert("root_id", root);
             task.options.insert("parent_id", parent);
         }
-        lineage.steps.push((id.clone(), is_ignored));
         let task = with_id(task, &id);
-        let Some(header) = header else { return task };
-        let (members, parts) = freeze_members(header, caller);
-        lineage.parts.extend(parts.iter().flat_map(Lineage::ids).map(str::to_owned));
+        let (members, header) = header.map(|header| freeze_members(header, caller)).unzip();
+        lineage.steps.push(StepIds { id: id.clone(), is_ignored, header: header.unwrap_or_default() });
+        let Some(members) = members else { return task };
         // After an earlier failure, Celery's worker stores that under the chord's id.
         with_id(canvas::chord(with_id(canvas::group(members), &new_id()), task), &id)
     }

@@ -7,13 +7,13 @@ use super::ending::Ending;
 use super::plan::{Caller, Frozen};
 use super::typed::{IntoWorkflow, Workflow};
 use crate::input::CanStart;
-use crate::{App, AsyncResult, TaskCall};
+use crate::{App, AsyncResult, GroupResult, TaskCall};
 
 impl App {
     /// Sends the first tasks of a [`workflow`](crate::workflow), and returns when the broker has confirmed them. Workers
     /// send the others.
     ///
-    /// Returns a [`GroupResult`](crate::GroupResult) if the workflow ends with a group, and an [`AsyncResult`] otherwise.
+    /// Returns a [`GroupResult`] if the workflow ends with a group, and an [`AsyncResult`] otherwise.
     ///
     /// # Errors
     /// [`SendError::Results`] if it has a chord that the result store cannot count; nothing is sent then. After
@@ -32,21 +32,22 @@ impl App {
         }
         let (store, ignores_results) = (self.result_store(), self.config().task_ignore_result);
         let reply_to = store.reply_to();
-        let Frozen { steps, group, results } = plan.freeze(Caller {
+        let Frozen { steps, group, results, earlier } = plan.freeze(Caller {
             reply_to: reply_to.as_deref(),
             ignores_results,
             ancestors: self.ancestors(),
         });
-        let earlier = results.first().and_then(|first| first.earlier.as_deref());
-        for lineage in results.iter().chain(earlier) {
-            for id in lineage.stored_steps() {
-                store.expect(id).await?;
+        for lineage in results.iter().chain([&*earlier]) {
+            for step in lineage.stored_steps() {
+                store.expect(&step.id).await?;
             }
         }
         canvas::start(self.producer(), &**store, canvas::chain(steps)).await?;
-        let results = results.into_iter().filter_map(|lineage| AsyncResult::of(lineage, store.clone()));
-        W::Ending::result(group.unwrap_or_default(), results.collect())
-            .ok_or_else(|| SendError::Encode("the workflow has no task".to_owned()))
+        let results =
+            results.into_iter().filter_map(|lineage| AsyncResult::of(lineage.into(), store.clone()));
+        let results = GroupResult::new(group.unwrap_or_default(), results)
+            .after(AsyncResult::of(earlier, store.clone()));
+        W::Ending::result(results).ok_or_else(|| SendError::Encode("the workflow has no task".to_owned()))
     }
 }
 

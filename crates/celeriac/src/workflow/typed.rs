@@ -95,9 +95,15 @@ impl<T, I, E: Ending> Workflow<T, I, E> {
     /// A chord calls it once, with the id of its body. A final group calls it for each member that fails.
     pub fn on_error<U>(self, callback: TaskCall<U, impl Accepts<String>>) -> Self {
         Workflow::new(self.plan.and_then(|mut plan| {
-            plan.on_error(&step(callback)?.into_value());
+            plan.on_error(&step(callback)?);
             Ok(plan)
         }))
+    }
+
+    /// Sends the steps so far to this queue, except those that name a queue or an exchange themselves.
+    pub fn queue(mut self, queue: &str) -> Self {
+        self.plan.iter_mut().for_each(|plan| plan.queue(queue));
+        self
     }
 
     /// Gives up the types, for workflows whose shape is only known at run time, and for groups whose members return

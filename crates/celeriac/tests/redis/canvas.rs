@@ -1,7 +1,7 @@
 //! The same workflows with a client and a worker of each language.
 //!
 //! Celery alone is the reference, but it hangs or changes results in some shapes. So a model says what should happen.
-//! Rust alone must always agree with the model, and the mixes wherever Celery does, except for one known hang.
+//! Rust alone must always agree with the model, and the mixes wherever Celery does.
 
 mod cases;
 mod model;
@@ -59,24 +59,13 @@ fn compare(cases: &[Case]) -> usize {
     for ((client, worker), finished) in mixes.into_iter().zip(&finished) {
         let is_strict: Vec<_> =
             is_right.iter().map(|&right| right || (client, worker) == (Rust, Rust)).collect();
-        // Celery's worker does not count the failed body of a chord in a chord around it, which then never ends. Its
-        // client still finds the failure among the parts; that of celeriac does not look there.
-        let may_hang = |i: usize| {
-            (client, worker) == (Rust, Python)
-                && matches!(expected[i].end, End::Failure(_))
-                && cases[i].workflow.any(&has_chord_in_member)
-        };
-        let must_end: Vec<_> = (0..cases.len()).map(|i| is_strict[i] && !may_hang(i)).collect();
         let mut classes = BTreeMap::<_, usize>::new();
-        for (i, seen) in finished.outcomes(&must_end).iter().enumerate() {
+        for (i, seen) in finished.outcomes(&is_strict).iter().enumerate() {
             let (workflow, expected) = (&cases[i].workflow, &expected[i]);
             *classes.entry(class(workflow, seen, expected)).or_default() += 1;
             let text =
                 format!("{client:?} client, {worker:?} worker: {workflow}\n  {seen:?}\n  {expected:?}");
-            let is_known_hang = may_hang(i)
-                && seen.end == End::Hangs
-                && seen.runs.iter().all(|run| expected.runs.contains(run));
-            if is_strict[i] && seen != expected && !is_known_hang {
+            if is_strict[i] && seen != expected {
                 faults.push(text);
             }
         }
@@ -84,15 +73,6 @@ fn compare(cases: &[Case]) -> usize {
     }
     assert!(faults.is_empty(), "{} differ (seen, then expected):\n{}", faults.len(), faults.join("\n"));
     is_right.into_iter().filter(|&right| right).count()
-}
-
-/// Whether the node is a group with a member that has a chord, or a replacement that may become one.
-fn has_chord_in_member(node: &Node) -> bool {
-    let is_chord = |node: &Node| match node.kind {
-        Kind::Chain => node.children.iter().any(|step| step.kind == Kind::Group),
-        kind => matches!(kind, Kind::Chord | Kind::Replace),
-    };
-    node.kind == Kind::Group && node.any(&is_chord)
 }
 
 /// How an outcome differs from that of the model.

@@ -7,6 +7,17 @@ use super::send::SignatureSender;
 use super::signatures::{continue_with, list};
 use crate::error::SendError;
 
+/// Marks an errback that [`copy_for_celery`] has made.
+const COPY: &str = "celeriac_copy";
+
+/// The errback of a chord, for a chord in its header. Celery's worker needs that, because it never fails the outer chord
+/// when the inner one fails. This worker does, and skips the copy.
+pub fn copy_for_celery(errback: &Signature) -> Signature {
+    let mut copy = errback.clone();
+    copy.other.insert(COPY, true);
+    copy
+}
+
 /// Sends the callbacks and the next task of the chain. Returns the children in the format of
 /// `AsyncResult.as_tuple`.
 ///
@@ -33,7 +44,7 @@ pub(crate) async fn after_success(
 /// Sends the errbacks, each with the id of the failed task.
 pub(crate) async fn after_failure(sender: &SignatureSender<'_>, id: &str, errbacks: Vec<Signature>) {
     let args = [Value::from(id)];
-    for errback in errbacks {
+    for errback in errbacks.into_iter().filter(|errback| errback.other.get(COPY).is_none()) {
         if let Err(error) = sender.send(errback, &args).await {
             tracing::error!("{id}: an errback is not called: {error}");
         }

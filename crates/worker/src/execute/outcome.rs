@@ -204,27 +204,25 @@ impl Running {
         self.report_failed(tracer, event);
     }
 
-    /// Handles `Ignore`: no state is stored. If the task has asked for a replacement, that is sent first.
-    pub(super) async fn ignore(&mut self, tracer: &Tracer) {
-        if let Some(steps) = self.task.take_replacement()
-            && let Err(error) = Box::pin(self.replace(tracer, steps)).await
-        {
-            return self.fail_and_settle(tracer, Failure::from_error(&error)).await;
-        }
+    /// Handles `Ignore`: no state is stored.
+    pub(super) fn ignore(&mut self, tracer: &Tracer) {
         self.info.count(TaskState::Rejected, &tracer.counters);
         self.span.record(|span| span.set_state(&State::from_name("IGNORED")));
         tracing::info!("Task {} ignored", self.label());
         self.request.ack();
     }
 
-    async fn replace(
-        &mut self,
-        tracer: &Tracer,
-        steps: Result<Vec<Signature>, SendError>,
-    ) -> Result<(), SendError> {
+    /// Sends the steps that take the place of the task, which then ends as by `Ignore`.
+    pub(super) async fn replace(&mut self, tracer: &Tracer, steps: Result<Vec<Signature>, SendError>) {
         let (headers, reply_to) = (&*self.info.headers, self.info.properties.reply_to.as_deref());
-        let workflow = in_place_of(headers, self.embed.clone(), reply_to, steps?);
-        tracer.chords.sender(headers).send(workflow, &[]).await.map(drop)
+        let sent = match steps.map(|steps| in_place_of(headers, self.embed.clone(), reply_to, steps)) {
+            Ok(workflow) => tracer.chords.sender(headers).send(workflow, &[]).await,
+            Err(error) => Err(error),
+        };
+        match sent {
+            Ok(_) => self.ignore(tracer),
+            Err(error) => self.fail_and_settle(tracer, Failure::from_error(&error)).await,
+        }
     }
 
     /// Stores a state. Returns false when the task must run again because that failed.

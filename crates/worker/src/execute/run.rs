@@ -82,10 +82,12 @@ async fn run_in(span: OptionalSpan, tracer: &Tracer, request: Box<Request>) {
         running.store(tracer, meta).await;
     }
     running.started = code.since().into_std();
-    let ended = match time_limits::run(&running.task, code, blocks, &running.info, notify).await {
-        Ended::Returned(outcome) => Ended::Returned(running.task.or_replaced(outcome)),
-        stopped => stopped,
-    };
+    let ended = time_limits::run(&running.task, code, blocks, &running.info, notify).await;
+    if let Ended::Returned(outcome) = &ended
+        && let Some(steps) = running.task.take_replacement(outcome.is_ok())
+    {
+        return Box::pin(running.replace(tracer, steps)).await;
+    }
     match ended {
         Ended::Returned(Ok(value)) => running.succeed(tracer, value).await,
         Ended::Returned(Err(TaskError::Failure(failure))) => running.fail_or_retry(tracer, failure).await,
@@ -96,7 +98,7 @@ async fn run_in(span: OptionalSpan, tracer: &Tracer, request: Box<Request>) {
             tracing::info!("Task {} rejected: {reason}", running.info.label());
             running.reject(tracer, requeue);
         }
-        Ended::Returned(Err(TaskError::Ignore)) => running.ignore(tracer).await,
+        Ended::Returned(Err(TaskError::Ignore)) => running.ignore(tracer),
         Ended::TimedOut(limit) => running.time_out(tracer, limit).await,
         Ended::Terminated(signal) => running.terminate(tracer, signal).await,
     }

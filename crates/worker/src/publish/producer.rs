@@ -1,6 +1,6 @@
 //! Sending tasks.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use celeriac_broker::{
@@ -18,6 +18,7 @@ use super::settings::ProducerSettings;
 use crate::backoff::Backoff;
 use crate::error::SendError;
 use crate::failed::{FailedStore, Keeper};
+use crate::lock::lock;
 use crate::request::Origin;
 use crate::settings::ExtraConfig;
 use crate::spans::OptionalSpan;
@@ -41,6 +42,8 @@ struct Testing {
     /// The same moment by the wall clock and by tokio's clock, which a test can pause and advance.
     epoch: (DateTime<Utc>, Instant),
     record: Box<Record>,
+    /// What the program has revoked. The worker of a test may start later.
+    revoked: Mutex<Vec<String>>,
 }
 
 type Record = dyn Fn(&TaskMessage, &Address, DateTime<Utc>) + Send + Sync;
@@ -101,8 +104,21 @@ impl Producer {
         mut self,
         record: impl Fn(&TaskMessage, &Address, DateTime<Utc>) + Send + Sync + 'static,
     ) -> Self {
-        self.testing = Some(Testing { epoch: (Utc::now(), Instant::now()), record: Box::new(record) });
+        self.testing = Some(Testing {
+            epoch: (Utc::now(), Instant::now()),
+            record: Box::new(record),
+            revoked: Mutex::default(),
+        });
         self
+    }
+
+    /// In a test, keeps revoked ids for workers that have not started. Returns all of them.
+    #[doc(hidden)]
+    pub fn revoked_in_test(&self, more: &[String]) -> Vec<String> {
+        let Some(testing) = &self.testing else { return Vec::new() };
+        let mut revoked = lock(&testing.revoked);
+        revoked.extend_from_slice(more);
+        revoked.clone()
     }
 
     /// The time by which ETAs and expiry times are set and checked.

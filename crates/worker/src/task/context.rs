@@ -88,19 +88,20 @@ pub struct Next {
 }
 
 impl Next {
-    /// Runs the rest, and returns its outcome. A panic of the task is a failure.
+    /// Runs the rest, and returns its outcome. A panic of the task is a failure. A task that has replaced itself has
+    /// succeeded, with a null value.
     ///
     /// # Errors
     /// The error of the task or of later middleware.
     pub async fn run(self) -> Result<Value, TaskError> {
         let Next { task, entered, code } = self;
-        let rest = match task.0.environment.middleware.get(entered) {
+        match task.0.environment.middleware.get(entered) {
             Some(middleware) => {
-                Run::Async(middleware(task.clone(), Next { task: task.clone(), entered: entered + 1, code }))
+                let next = Next { task: task.clone(), entered: entered + 1, code };
+                Run::Async(middleware(task.clone(), next)).outcome().await
             }
-            None => code,
-        };
-        task.or_replaced(rest.outcome().await)
+            None => task.or_replaced(code.outcome().await),
+        }
     }
 }
 
@@ -169,6 +170,11 @@ impl Task {
         lock(&self.0.additions).extensions.get().cloned()
     }
 
+    /// Removes the value of this type from this call: middleware gets its transaction back.
+    pub fn take_extension<T: Clone + Send + Sync + 'static>(&self) -> Option<T> {
+        lock(&self.0.additions).extensions.remove()
+    }
+
     /// Ends the task, and puts a call or a workflow in its place: `return task.replace(add::new(1, 2))`.
     ///
     /// The replacement takes the task's id, its callbacks, and its place in a chain or chord. The worker sends it before
@@ -182,15 +188,17 @@ impl Task {
         Err(Replaced.into())
     }
 
-    /// Turns the error of a task that is replaced into `Ignore`, whichever type it has passed through.
-    pub(crate) fn or_replaced(&self, outcome: Result<Value, TaskError>) -> Result<Value, TaskError> {
-        outcome.map_err(
-            |error| if lock(&self.0.additions).replacement.is_some() { TaskError::Ignore } else { error },
-        )
+    /// A task that is replaced has succeeded, whichever type of error it has made of [`Replaced`].
+    fn or_replaced(&self, outcome: Result<Value, TaskError>) -> Result<Value, TaskError> {
+        outcome.or_else(|error| {
+            if lock(&self.0.additions).replacement.is_some() { Ok(Value::Null) } else { Err(error) }
+        })
     }
 
-    pub(crate) fn take_replacement(&self) -> Option<Result<Vec<Signature>, SendError>> {
-        lock(&self.0.additions).replacement.take()
+    /// The steps that take the place of the task. There are none if middleware has failed it.
+    pub(crate) fn take_replacement(&self, has_succeeded: bool) -> Option<Result<Vec<Signature>, SendError>> {
+        let counts = has_succeeded || self.0.environment.middleware.is_empty();
+        lock(&self.0.additions).replacement.take().filter(|_| counts)
     }
 
     /// Puts the app's middleware around the code.

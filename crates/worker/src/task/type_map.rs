@@ -33,6 +33,10 @@ impl TypeMap {
         self.0.get(&TypeId::of::<T>())?.downcast_ref()
     }
 
+    pub(super) fn remove<T: Clone + Send + Sync + 'static>(&mut self) -> Option<T> {
+        self.0.remove(&TypeId::of::<T>())?.downcast().ok().map(Arc::unwrap_or_clone)
+    }
+
     pub(super) fn contains(&self, state: StateType) -> bool {
         self.0.contains_key(&state.id)
     }
