@@ -95,15 +95,17 @@ fn open_chain(mut chain: Signature, depth: usize) -> Result<Opened, SendError> {
     let mut steps = with_chords(splice(chain.kwargs.remove("tasks"), "chain", depth)?, depth)?;
     if let Some(last) = steps.last_mut() {
         let (id, link) = (options.remove("task_id"), options.remove("link"));
-        let membership = MEMBERSHIP.map(|key| (key, options.remove(key).filter(|value| !value.is_null())));
         change_end(last, &mut |end| {
             // The id of a chain is the id of its last task.
             id.iter().for_each(|id| fill(end, "task_id", id.clone()));
             extend(end, "link", link.clone());
-            for (key, value) in membership.iter().filter_map(|(key, value)| Some((*key, value.clone()?))) {
-                end.insert(key, value);
-            }
         });
+        // Also of a chord these are its own options: after an earlier failure, Celery's worker looks for them there.
+        for key in MEMBERSHIP {
+            if let Some(value) = options.remove(key).filter(|value| !value.is_null()) {
+                last.options.insert(key, value);
+            }
+        }
     }
     if let Some(errbacks) = options.remove("link_error") {
         steps.iter_mut().for_each(|step| link_error(step, &errbacks));
