@@ -63,7 +63,7 @@ pub fn value<T: Serialize + 'static>(value: T) -> Result<Value, TaskError> {
     })
 }
 
-/// Selects [`Convertible`].
+/// Selects `Convertible`.
 pub trait IsConvertible {
     /// The kind.
     fn error_kind(&self) -> Convertible {
@@ -89,7 +89,7 @@ impl Convertible {
     }
 }
 
-/// Selects [`Dynamic`].
+/// Selects `Dynamic`.
 pub trait IsDynamic {
     /// The kind.
     fn error_kind(&self) -> Dynamic {
@@ -115,7 +115,7 @@ impl Dynamic {
     }
 }
 
-/// Selects [`Text`].
+/// Selects `Text`.
 pub trait IsText {
     /// The kind.
     fn error_kind(&self) -> Text {
