@@ -44,7 +44,6 @@ use celeriac_protocol::{TaskMeta, Value};
 use celeriac_redis_client::{Dialect, Target, Urls};
 use redis::Cmd;
 use tokio::sync::watch;
-use uuid::Uuid;
 
 use self::chords::Chords;
 use self::connection::Connection;
@@ -187,7 +186,7 @@ impl ResultStore for RedisStore {
     }
 
     async fn chord_part(&self, part: &ChordPart<'_>) -> Result<Option<ChordHeader>, Error> {
-        self.chords.claim(part, &Uuid::new_v4().simple().to_string()).await
+        self.chords.count_anonymously(part).await
     }
 
     async fn claim_chord(&self, part: &ChordPart<'_>, claimant: &str) -> Result<Option<ChordHeader>, Error> {

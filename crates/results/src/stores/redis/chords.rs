@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use celeriac_protocol::TaskMeta;
 use redis::{Cmd, Value};
+use uuid::Uuid;
 
 use super::connection::Connection;
 use super::keys::Keys;
@@ -35,6 +36,15 @@ impl Chords {
             finish_chord: Script::new(FINISH_CHORD),
             renew_claim: Script::new(RENEW_CLAIM),
         }
+    }
+
+    /// Like [`claim`](Self::claim), but only a part that was delivered again waits for another claimant.
+    pub(super) async fn count_anonymously(&self, part: &ChordPart<'_>) -> Result<Option<ChordHeader>, Error> {
+        let claimant = Uuid::new_v4().simple().to_string();
+        if part.again {
+            return self.claim(part, &claimant).await;
+        }
+        Ok(if let Claim::Granted(header) = self.count(*part, &claimant).await? { Some(header) } else { None })
     }
 
     pub(super) async fn claim(
