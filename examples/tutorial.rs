@@ -1,4 +1,4 @@
-//! The web service of `docs/tutorial-rust.md`. `python3 -m xtask.docs --write` copies it from that page.
+//! The service of `docs/guides/tutorial-rust.md`. `python3 -m xtask.docs --write` copies it from there.
 
 use std::path::PathBuf;
 use std::time::Duration;

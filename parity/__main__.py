@@ -18,7 +18,7 @@ from parity.situations import SITUATIONS
 def main() -> int:
     parser = argparse.ArgumentParser(prog="cargo xtask parity", description="Compares celeriac with Celery's worker.")
     parser.add_argument("--only", metavar="AREA", help="an area, a part of titles, or the name of a worker")
-    parser.add_argument("--write", action="store_true", help="write docs/semantics.md")
+    parser.add_argument("--write", action="store_true", help="write docs/reference/semantics.md")
     parser.add_argument("--all", action="store_true", help="print what is the same, too")
     parser.add_argument("--keep", type=Path, metavar="FOLDER", help="keep the workers' logs there")
     parser.add_argument("--without-fast-paths", action="store_true", help="run celeriac with Celery's own functions")
@@ -51,7 +51,7 @@ def main() -> int:
     # A part of an area is no section of the page.
     changes = table.changes(rows) if options.only in (None, *areas) else ""
     if changes:
-        print("docs/semantics.md says something else. Check the changes, then run `cargo xtask parity --write`:")
+        print("docs/reference/semantics.md differs. Check the changes, then run `cargo xtask parity --write`:")
         print(changes)
     return int(is_wrong or bool(changes))
 

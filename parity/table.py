@@ -1,4 +1,4 @@
-"""What both workers did, side by side: for the terminal, and as `docs/semantics.md`."""
+"""What both workers did, side by side: for the terminal, and as `docs/reference/semantics.md`."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from parity.play import Observation
 from parity.site import ROOT, Kind
 from parity.situation import Situation
 
-PAGE = ROOT / "docs/semantics.md"
+PAGE = ROOT / "docs/reference/semantics.md"
 INTRODUCTION = """\
 # What becomes of a task
 
@@ -60,7 +60,7 @@ def row(situation: Situation, celery: Observation, celeriac: Observation) -> Row
 
 
 def page(table: Sequence[Row], rabbitmq: str) -> str:
-    """The whole of `docs/semantics.md`, with the broker's version."""
+    """The whole of `docs/reference/semantics.md`, with the broker's version."""
     areas = dict.fromkeys(row.situation.area for row in table)
     introduction = INTRODUCTION.format(celery=celery.__version__, rabbitmq=rabbitmq)
     return introduction + "".join(section(area, table) for area in areas)

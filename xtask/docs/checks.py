@@ -60,10 +60,10 @@ def source() -> str:
 def check_log_lines() -> Iterator[str]:
     """The log lines that troubleshooting explains; `...` stands for what differs."""
     code = source()
-    text = (DOCS / "troubleshooting.md").read_text()
+    text = (DOCS / "guides/troubleshooting.md").read_text()
     for table in re.findall(r"^\| log line .*?\n\n", text + "\n\n", re.M | re.S):
         for cell in re.findall(r"^\| (`.*?`) \|", table, re.M):
             for line in re.findall(r"`([^`]+)`", cell):
                 for part in (part.strip(" '") for part in line.split("...")):
                     if len(part) > 3 and part not in code:
-                        yield f"docs/troubleshooting.md: no code logs {part!r}"
+                        yield f"docs/guides/troubleshooting.md: no code logs {part!r}"

@@ -31,7 +31,7 @@ def commands(text: str) -> Iterator[list[str]]:
 def documented_options() -> dict[str, set[str]]:
     """The options on the page of the command line, by the section that names a command."""
     result: dict[str, set[str]] = {}
-    for section in re.split(r"^##+ ", (DOCS / "command-line.md").read_text(), flags=re.M)[1:]:
+    for section in re.split(r"^##+ ", (DOCS / "reference/command-line.md").read_text(), flags=re.M)[1:]:
         title, _, text = section.partition("\n")
         first_cells = " ".join(re.findall(r"^\| (.*?) \|", text, re.M))
         options = set(re.findall(r"(?<![\w-])--?[a-zA-Z][\w-]*", first_cells))

@@ -6,9 +6,9 @@ from collections.abc import Iterator
 
 from .pages import DOCS, ROOT, snippets
 
-TUTORIAL = DOCS / "tutorial-rust.md"
+TUTORIAL = DOCS / "guides/tutorial-rust.md"
 EXAMPLE = ROOT / "examples/tutorial.rs"
-HEADER = "//! The web service of `docs/tutorial-rust.md`. `python3 -m xtask.docs --write` copies it from that page.\n"
+HEADER = "//! The service of `docs/guides/tutorial-rust.md`. `python3 -m xtask.docs --write` copies it from there.\n"
 
 
 def program() -> str:

@@ -37,7 +37,10 @@ pub fn browser(args: &[&str]) -> Result<ExitCode> {
     let code = test_with(&["--test", "operations", "--", "--ignored", "monitor::a_browser"], &variables)?;
     if wants_pictures && code == ExitCode::SUCCESS {
         for name in IN_MANUAL {
-            fs::copy(pictures.join(format!("{name}.png")), root.join(format!("docs/monitor-{name}.png")))?;
+            fs::copy(
+                pictures.join(format!("{name}.png")),
+                root.join(format!("docs/images/monitor-{name}.png")),
+            )?;
         }
     }
     Ok(code)

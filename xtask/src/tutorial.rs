@@ -1,4 +1,4 @@
-//! Follows `docs/tutorial-rust.md` as a reader does, in a temporary folder.
+//! Follows `docs/guides/tutorial-rust.md` as a reader does, in a temporary folder.
 //!
 //! The `rust` blocks of the page are `src/main.rs`. Its `sh` blocks run in their order, and a `text` block is the output
 //! of the block before it. Only the git URL and the port are replaced.
@@ -14,7 +14,7 @@ use celeriac_testkit::{Process, Signal, TempDir, example_bin, free_port, workspa
 use crate::cargo::output;
 use crate::setup::need;
 
-const PAGE: &str = "docs/tutorial-rust.md";
+const PAGE: &str = "docs/guides/tutorial-rust.md";
 /// What stands on the page for the reader's checkout.
 const GIT_URL: &str = "file:///path/to/celeriac";
 const ADDRESS: &str = "127.0.0.1:3000";

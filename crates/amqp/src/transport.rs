@@ -22,7 +22,7 @@ const LEDGER_HEARTBEAT: u16 = 2;
 ///
 /// The URL has RabbitMQ's parameters: `heartbeat` (seconds), `connection_timeout` (milliseconds) and
 /// `auth_mechanism` (`plain`, `amqplain` or `external`). With `amqps` there are also `cacertfile`,
-/// `certfile`, `keyfile` (PEM files), `server_name_indication`, `verify=verify_none`, and those of `docs/tls.md`.
+/// `certfile`, `keyfile` (PEM files), `server_name_indication`, `verify=verify_none`, and those of `docs/guides/tls.md`.
 #[derive(Debug, Clone)]
 pub struct AmqpTransport {
     url: BrokerUrl,

@@ -61,7 +61,7 @@ use crate::{Capabilities, Connection, Error, StandardFeature};
 ///    and connections, and load. It skips what the capabilities exclude, or checks that it is refused.
 ///    Further tests of the crate cover what is special to the broker, such as a server that restarts.
 /// 8. **Map the URL scheme to the transport** in `transport` of `crates/celeriac/src/connect.rs`, behind a
-///    feature of that crate, and describe the broker in `docs/brokers.md`.
+///    feature of that crate, and describe the broker in `docs/brokers/overview.md`.
 ///
 /// `crates/broker/src/memory` is the smallest complete example. `crates/sqlite` shows a broker without a
 /// server, and `crates/redis` one that has neither exchanges nor acknowledgements of its own.

@@ -10,7 +10,7 @@
 //! | an SQLite file | `sqlite:file` | `sqlite` |
 //! | memory of this process | `memory://name` | |
 //!
-//! A program can [register](crate::broker) further brokers. `docs/results.md` lists the result stores with their URLs and features.
+//! A program can [register](crate::broker) further brokers. `docs/reference/results.md` lists the result stores with their URLs and features.
 
 use std::sync::Arc;
 

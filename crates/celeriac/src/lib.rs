@@ -258,12 +258,12 @@ mod pages {
     #[doc = include_str!("../../../README.md")]
     struct Readme;
 
-    #[doc = include_str!("../../../docs/rust.md")]
+    #[doc = include_str!("../../../docs/guides/rust.md")]
     struct Rust;
 
-    #[doc = include_str!("../../../docs/workflows.md")]
+    #[doc = include_str!("../../../docs/guides/workflows.md")]
     struct Workflows;
 
-    #[doc = include_str!("../../../docs/periodic-tasks.md")]
+    #[doc = include_str!("../../../docs/guides/periodic-tasks.md")]
     struct PeriodicTasks;
 }

@@ -1,4 +1,4 @@
-//! The table of commands, and who runs each. `--help` and `docs/command-line.md` are made from it.
+//! The table of commands, and who runs each. `--help` and `docs/reference/command-line.md` are made from it.
 
 use std::ffi::OsString;
 use std::process::ExitCode;

@@ -1,7 +1,7 @@
 //! The command `celeriac`.
 //!
 //! `commands.rs` has the table of all commands. `python.rs` runs those of a Python app, `monitor.rs`, `demo.rs` and `redis.rs` are
-//! celeriac's own. `help.rs` completes `--help`, and `page.rs` generates `docs/command-line.md`.
+//! celeriac's own. `help.rs` completes `--help`, and `page.rs` generates `docs/reference/command-line.md`.
 
 mod commands;
 mod demo;

@@ -1,4 +1,4 @@
-//! Generates `docs/command-line.md` from the table of options, clap's commands and the remote control
+//! Generates `docs/reference/command-line.md` from the table of options, clap's commands and the remote control
 //! commands.
 
 use celeriac::cli::options::{GROUPS, InRust, Opt};
@@ -24,8 +24,8 @@ Rust program the same commands for its own tasks.
 const OTHERS: &str = "\
 | `run`, `demo`, `redis` | See below |
 
-Only `celeriac` has [`multi`](multi.md), [`monitor`](monitor.md), [`failed`](failed-tasks.md), `run`, `demo` and `redis`. For a
-Python app, [`beat`](periodic-tasks.md) also takes all of Celery's options.
+Only `celeriac` has [`multi`](../guides/multi.md), [`monitor`](../guides/monitor.md), [`failed`](../guides/failed-tasks.md), `run`, `demo` and `redis`. For a
+Python app, [`beat`](../guides/periodic-tasks.md) also takes all of Celery's options.
 
 With `-A APP`, the app's own Celery runs all other commands, such as `shell` and `flower`; `amqp`, `graph`,
 `logtool`, `migrate`, `report`, `shell` and `upgrade` need no `-A`. It also runs those that need a broker if neither `-b` nor
@@ -55,8 +55,8 @@ const ENVIRONMENT: &str = "
 ## Environment
 
 The variables of a Rust program. Those for revokes, autoscaling and colours count for Python apps too. These also have
-`REMAP_SIGTERM=SIGQUIT`, by which SIGTERM starts a [cold shutdown](deployment.md#signals), `C_FORCE_ROOT`, by which Celery
-accepts pickle as root, and `VIRTUAL_ENV` for [the Python](migration.md#which-python-runs-the-app) that runs the app.
+`REMAP_SIGTERM=SIGQUIT`, by which SIGTERM starts a [cold shutdown](../guides/deployment.md#signals), `C_FORCE_ROOT`, by which Celery
+accepts pickle as root, and `VIRTUAL_ENV` for [the Python](../guides/migration.md#which-python-runs-the-app) that runs the app.
 
 ";
 
@@ -163,7 +163,7 @@ fn argument(argument: &Arg) -> String {
 /// With `UPDATE_DOCS=1`, this test writes the page.
 #[test]
 fn page_is_up_to_date() {
-    let file = celeriac_testkit::workspace_root().join("docs/command-line.md");
+    let file = celeriac_testkit::workspace_root().join("docs/reference/command-line.md");
     if std::env::var_os("UPDATE_DOCS").is_some() {
         std::fs::write(&file, page()).unwrap();
     }

@@ -21,7 +21,7 @@ pub struct PubsubTransport {
 
 impl PubsubTransport {
     /// Reads `gcpubsub://projects/ID?OPTION=VALUE` and the environment variables of Google's clients. It
-    /// does not connect. `docs/pubsub.md` lists the options and the variables.
+    /// does not connect. `docs/brokers/pubsub.md` lists the options and the variables.
     ///
     /// # Errors
     /// When the URL has another form, or an option is unknown or out of range.

@@ -14,7 +14,7 @@ struct Place {
 }
 
 impl Place {
-    /// A database, used with the permissions that docs/redis.md lists, and as strict with scripts as Dragonfly and
+    /// A database, used with the permissions that docs/brokers/redis.md lists, and as strict with scripts as Dragonfly and
     /// ElastiCache Serverless.
     fn database() -> Self {
         static SERVER: LazyLock<Redis> = LazyLock::new(|| celeriac_testkit::redis().with_strict_scripts());

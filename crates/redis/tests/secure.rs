@@ -8,7 +8,7 @@ use crate::refusals::ping_pong;
 use crate::support::*;
 
 /// This page lists the permissions.
-const DOCS: &str = include_str!("../../../docs/redis.md");
+const DOCS: &str = include_str!("../../../docs/brokers/redis.md");
 const SOURCES: &[&str] = &[
     include_str!("../src/client.rs"),
     include_str!("../src/connection/bindings.rs"),
@@ -20,7 +20,8 @@ const SOURCES: &[&str] = &[
 /// The permissions of a worker, as `ACL SETUSER` takes them.
 pub fn rules() -> Vec<&'static str> {
     let block = DOCS.split("```").find(|block| block.trim_start().starts_with("ACL SETUSER"));
-    let words = block.expect("the rules in docs/redis.md").split_whitespace().filter(|word| *word != "\\");
+    let words =
+        block.expect("the rules in docs/brokers/redis.md").split_whitespace().filter(|word| *word != "\\");
     words.skip(5).collect()
 }
 
@@ -36,7 +37,7 @@ fn let_in_with(server: &Redis, user: &str, rules: &[&str]) {
 /// The additional permissions for the doctor.
 fn rules_of_the_doctor() -> Vec<&'static str> {
     let (_, rest) =
-        DOCS.split_once("For `celeriac redis doctor` also `").expect("its rules in docs/redis.md");
+        DOCS.split_once("For `celeriac redis doctor` also `").expect("its rules in docs/brokers/redis.md");
     rest.split('`').next().unwrap().split_whitespace().collect()
 }
 
@@ -87,7 +88,10 @@ fn the_rules_have_every_command() {
         let command = text.split(['\'', '"']).next().unwrap();
         if command.chars().all(|letter| letter.is_ascii_uppercase()) && !ARGUMENTS.contains(&command) {
             let rule = format!("+{}", command.to_lowercase());
-            assert!(rules.contains(&rule.as_str()), "{command} is not among the rules in docs/redis.md");
+            assert!(
+                rules.contains(&rule.as_str()),
+                "{command} is not among the rules in docs/brokers/redis.md"
+            );
             known += 1;
         }
     }

@@ -30,7 +30,7 @@ pub struct ReplyTo {
 /// 4. If it needs further crates, give it a **feature** in `crates/results/Cargo.toml`, and one in
 ///    `crates/celeriac/Cargo.toml` that enables it. `sqlite` shows how.
 ///
-/// Then describe it for users in `docs/results.md`.
+/// Then describe it for users in `docs/reference/results.md`.
 ///
 /// A program can also bring its own store, without any change to celeriac: it calls
 /// [`register`](crate::register).

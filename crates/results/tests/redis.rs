@@ -190,15 +190,15 @@ async fn tls_and_unix_sockets_work() {
     assert!(refused.contains("certificate"), "{refused}");
 }
 
-/// Creates a user with the rights that docs/redis.md lists for a result store.
+/// Creates a user with the rights that docs/brokers/redis.md lists for a result store.
 #[tokio::test]
 async fn the_documented_rights_of_a_user_are_sufficient() {
-    let docs = include_str!("../../../docs/redis.md");
+    let docs = include_str!("../../../docs/brokers/redis.md");
     let rules = docs.split("A result store needs `").nth(1).and_then(|rest| rest.split('`').next());
-    let rules: Vec<_> = rules.expect("the rules in docs/redis.md").split_whitespace().collect();
+    let rules: Vec<_> = rules.expect("the rules in docs/brokers/redis.md").split_whitespace().collect();
     let server = celeriac_testkit::Redis::start();
     let keys = docs.split("for `~celery").nth(1).and_then(|rest| rest.split('`').next());
-    let keys = format!("~celery{}", keys.expect("the keys in docs/redis.md"));
+    let keys = format!("~celery{}", keys.expect("the keys in docs/brokers/redis.md"));
     let keys: Vec<_> = keys.split_whitespace().collect();
     server.cli(&[&["ACL", "SETUSER", "few", "on", ">word", "resetchannels"][..], &keys, &rules].concat());
     let url = format!("redis://few:word@127.0.0.1:{}/3", server.port());

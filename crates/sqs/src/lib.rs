@@ -1,4 +1,4 @@
-//! Amazon SQS as a broker of celeriac, with kombu's names and message format. `docs/sqs.md` is the manual.
+//! Amazon SQS as a broker of celeriac, with kombu's names and message format. `docs/brokers/sqs.md` is the manual.
 //!
 //! | file | purpose |
 //! |---|---|

@@ -32,7 +32,7 @@ pub struct Tls {
 }
 
 impl Tls {
-    /// Reads the parameters whose names start with `prefix` and `ssl_`; `docs/tls.md` lists them. Without any, the
+    /// Reads the parameters whose names start with `prefix` and `ssl_`; `docs/guides/tls.md` lists them. Without any, the
     /// server needs a certificate for its host name from an authority of the system. No file is opened.
     ///
     /// # Errors

@@ -2,13 +2,13 @@
 //!
 //! The macro in `settings/declare.rs` makes from a declaration the field with its documentation and default, the parser
 //! of the command line and the environment, the reader of a Python app's `app.conf`, the output of `inspect conf`, and
-//! the row in `docs/settings.md`.
+//! the row in `docs/reference/settings.md`.
 //!
 //! # How to add a setting
 //! [`Config`], [`PythonConfig`] and [`Settings`] get no new fields: programs may name all that they have.
 //!
 //! 1. Declare it in [`ExtraConfig`], in `settings/extra.rs`. Run
-//!    `UPDATE_DOCS=1 cargo test -p celeriac-worker --lib settings` to update `docs/settings.md`.
+//!    `UPDATE_DOCS=1 cargo test -p celeriac-worker --lib settings` to update `docs/reference/settings.md`.
 //! 2. Pass its value to the part that acts on it, by a builder method, as
 //!    [`Producer::control_broker`](crate::Producer::control_broker) takes `celeriac_control_url`. A Rust program's parts
 //!    are built in `crates/celeriac/src/app/builder.rs`, a Python app's in

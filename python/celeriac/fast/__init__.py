@@ -1,6 +1,6 @@
 """Fast paths: cheaper replacements for single functions of Celery, kombu and py-amqp, in the processes that run tasks.
 
-`docs/fast-paths.md` has the rules that each one keeps.
+`docs/reference/fast-paths.md` has the rules that each one keeps.
 """
 
 from __future__ import annotations

@@ -138,7 +138,7 @@ fn the_dashboard_and_the_manual_name_the_metrics_that_exist() {
     let worker = Monitored::start(&project, Language::Rust, &[]);
     call(&project, &["tasks.noop"]);
     let scrape = wait_for_count(&worker, "tasks.noop", "succeeded", 1);
-    let read = |name| fs::read_to_string(workspace_root().join("docs").join(name)).unwrap();
+    let read = |name| fs::read_to_string(workspace_root().join("docs/reference").join(name)).unwrap();
     let (manual, dashboard) = (read("metrics.md"), read("grafana-dashboard.json"));
     for text in [&manual, &dashboard] {
         assert_eq!(&names(text) - &names(&scrape), BTreeSet::new());

@@ -1,4 +1,4 @@
-//! RabbitMQ users with the least privileges that `docs/security.md` lists.
+//! RabbitMQ users with the least privileges that `docs/guides/security.md` lists.
 
 use celeriac_testkit::{Process, Vhost, eventually, rabbitmq};
 

@@ -31,7 +31,7 @@ fn log_in(project: &mut Project, server: &Redis, user: &str, rules: &str) {
 
 /// The rules that the documentation gives a user.
 fn documented(user: &str) -> String {
-    let text = fs::read_to_string(workspace_root().join("docs/security.md")).unwrap();
+    let text = fs::read_to_string(workspace_root().join("docs/guides/security.md")).unwrap();
     let (_, rest) = text.split_once(&format!("ACL SETUSER {user} on >password")).unwrap();
     rest.lines().skip(1).take_while(|line| line.starts_with(' ')).collect()
 }

@@ -271,7 +271,7 @@ fn the_environment_sets_the_authority_the_proxy_and_fips() {
     gateway.wait_for_line(&format!("sqs:SendMessage at {sqs} "), DEADLINE);
 }
 
-/// The policies of `docs/security.md`.
+/// The policies of `docs/guides/security.md`.
 fn policy(queue: &[&str], bucket: &[&str], is_predefined: bool) -> Value {
     let allow = |actions: &[&str], resource: &str| json!({"Action": actions, "Resource": resource});
     let mut statements = vec![

@@ -47,7 +47,7 @@ cargo xtask bench state    [--count N] [--rounds N]
 cargo xtask bench chatter  [--sizes N,...] [--stream N,...] [--classic N,...] [--python N,...] [--signed N,...]
                            [--seconds S] [--minutes-loaded M] [--out FOLDER]
                            what idle clusters of N workers say, and what they do when workers die: celeriac's gossips,
-                           Celery; for M minutes more the largest with all cores busy; data and plot go to docs/";
+                           Celery; for M minutes more the largest with all cores busy; data and plot go to docs/reference";
 
 /// What the command line asks for.
 #[derive(Debug)]

@@ -3,7 +3,7 @@
 //!
 //! # How to add an option
 //! 1. Declare it in `options/table.rs`. If it changes a setting, `.setting(...)` takes over the setting's documentation.
-//!    Run `UPDATE_DOCS=1 cargo test -p celeriac-cli --bin celeriac page` to update `docs/command-line.md`.
+//!    Run `UPDATE_DOCS=1 cargo test -p celeriac-cli --bin celeriac page` to update `docs/reference/command-line.md`.
 //! 2. Act on it. In a Rust program, `overrides.rs` reads it: `options.value("name")`. For a Python app, Celery gets it, or
 //!    `crates/cli/src/python` reads it: `given.flag("name")`.
 

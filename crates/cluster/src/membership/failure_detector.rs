@@ -43,7 +43,7 @@ pub(super) const CHECK_INTERVAL: f64 = 0.25;
 /// A member is lost after a silence of this many of its heartbeat intervals. In simulations where one of
 /// 10,000 heartbeats is 2.2 s late, 2.0 gave 26 false losses and 2.4 gave 5.
 ///
-/// The tests read this value. Of the pages, only `docs/cluster.md` repeats it.
+/// The tests read this value. Of the pages, only `docs/reference/cluster.md` repeats it.
 pub const SUSPICION_TIMEOUT: f64 = 2.4;
 /// A replayed event of an unknown worker adds it unless the event is older than this many heartbeat
 /// intervals.

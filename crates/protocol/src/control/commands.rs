@@ -7,7 +7,7 @@
 //!    Celery's command line refuses it.
 //! 2. Write its handler in `crates/worker/src/control/builtin.rs`, which shows how, and list it there.
 //! 3. Test it in `crates/worker/tests/control/inspect.rs`.
-//! 4. Run `UPDATE_DOCS=1 cargo test -p celeriac-cli --bin celeriac page`, which writes `docs/command-line.md`.
+//! 4. Run `UPDATE_DOCS=1 cargo test -p celeriac-cli --bin celeriac page`, which writes `docs/reference/command-line.md`.
 //!
 //! Clients need no change: the command line reads this table, and programs send any command by its name
 //! (`Control::broadcast`).

@@ -1,4 +1,4 @@
-//! The metrics that a scrape reads from the state of the worker. `docs/metrics.md` lists all metrics.
+//! The metrics that a scrape reads from the state of the worker. `docs/reference/metrics.md` lists all metrics.
 
 use super::procfs::ProcessStat;
 use crate::consumer::Consumer;

@@ -23,9 +23,9 @@ pub const OTHERS: &[Row] = &[
     row(App, &["enable_utc", "timezone", "imports", "include"], ""),
     row(Celeriac, &["broker_read_url", "broker_write_url", "broker_transport", "broker_host", "broker_port",
                     "broker_user", "broker_password", "broker_vhost"],
-        "see [brokers](brokers.md); tasks publish by the app's own Celery"),
+        "see [brokers](../brokers/overview.md); tasks publish by the app's own Celery"),
     row(Celeriac, &["broker_use_ssl"],
-        "as py-amqp and redis-py apply it, see [TLS](tls.md)"),
+        "as py-amqp and redis-py apply it, see [TLS](../guides/tls.md)"),
     row(Celeriac, &["broker_heartbeat", "broker_connection_timeout"], ""),
     row(Nobody, &["broker_connection_retry", "broker_channel_error_retry"],
         "a worker that loses the broker always reconnects, within `broker_connection_max_retries`; \
@@ -37,7 +37,7 @@ pub const OTHERS: &[Row] = &[
     row(Celeriac, &["broker_login_method"],
         "PLAIN, AMQPLAIN and EXTERNAL"),
     row(Celeriac, &["broker_transport_options"],
-        "see [Redis](redis.md), [SQS](sqs.md) and [Pub/Sub](pubsub.md); tasks publish by the app's own Celery, with all of them"),
+        "see [Redis](../brokers/redis.md), [SQS](../brokers/sqs.md) and [Pub/Sub](../brokers/pubsub.md); tasks publish by the app's own Celery, with all of them"),
     row(App, &["broker_pool_limit", "broker_pool_acquire_timeout"],
         "the worker itself uses one connection to consume and one to publish"),
     row(App, &["result_backend_transport_options", "result_cache_max", "result_exchange",
@@ -105,7 +105,7 @@ pub const OTHERS: &[Row] = &[
     row(Clients, &["beat_max_loop_interval", "beat_schedule", "beat_scheduler", "beat_schedule_filename",
                    "beat_sync_every", "beat_cron_starting_deadline", "beat_enable_remote_control",
                    "beat_remote_control_max_tick_age"],
-        "the [scheduler](periodic-tasks.md) of `-B` and `celeriac beat`"),
+        "the [scheduler](../guides/periodic-tasks.md) of `-B` and `celeriac beat`"),
 ];
 
 /// The settings that are new in Celery 5.7.

@@ -19,7 +19,7 @@ settings! {
     pub struct Config {
         /// URL of the broker.
         broker_url: String = "amqp://guest@localhost//".to_owned(), Celeriac
-            "see [brokers](brokers.md); tasks publish by the app's own Celery";
+            "see [brokers](../brokers/overview.md); tasks publish by the app's own Celery";
         /// Try again if the broker cannot be reached when a worker starts.
         broker_connection_retry_on_startup: bool = true => connection_retry_on_startup, Celeriac
             "attempts are logged and counted, with pauses that grow to 30 s; a broker that is back ends a pause";
@@ -27,7 +27,7 @@ settings! {
         broker_connection_max_retries: Option<u32> = Some(100) => connection_max_retries, Celeriac "0 is no limit either";
         /// Type of the queues in which RabbitMQ holds tasks until their ETA, where there are quorum queues.
         broker_native_delayed_delivery_queue_type: QueueKind = QueueKind::Quorum => delayed_queue_kind, Celeriac
-            "see [RabbitMQ](rabbitmq.md#countdowns-and-quorum-queues)";
+            "see [RabbitMQ](../brokers/rabbitmq.md#countdowns-and-quorum-queues)";
 
         /// URL of the result store; empty for none.
         result_backend: String = String::new(), App "every result backend that Celery has";

@@ -1,4 +1,4 @@
-//! `docs/settings.md`, made from the declarations.
+//! `docs/reference/settings.md`, made from the declarations.
 
 use celeriac_protocol::Value;
 
@@ -107,7 +107,7 @@ fn shown(default: &Value) -> String {
 /// `UPDATE_DOCS=1` writes the page anew.
 #[test]
 fn page_is_up_to_date() {
-    let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/settings.md");
+    let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/settings.md");
     if std::env::var_os("UPDATE_DOCS").is_some() {
         std::fs::write(file, page()).unwrap();
     }

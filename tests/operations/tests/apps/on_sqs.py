@@ -11,7 +11,7 @@ app.conf.broker_transport_options["client-config"] = {"read_timeout": 100}
 with open("settings.py") as settings:
     exec(settings.read(), {"conf": app.conf, "options": app.conf.broker_transport_options})
 if url := app.conf.get("celeriac_control_url"):
-    # The recipe of `docs/brokers.md`.
+    # The recipe of `docs/brokers/overview.md`.
     second = Celery(set_as_current=False)
     second.conf.broker_read_url = second.conf.broker_write_url = url
     app.control, app.events = second.control, second.events

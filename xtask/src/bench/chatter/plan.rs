@@ -61,7 +61,7 @@ impl Plan {
             ],
             seconds: 30,
             minutes_loaded: 0,
-            out: "docs".to_owned(),
+            out: "docs/reference".to_owned(),
         };
         for pair in args.chunks(2) {
             let &[name, value] = pair else { bail!("{} has no value\n{USAGE}", pair.concat()) };

@@ -1,5 +1,5 @@
 //! Decides whether more jobs are prefetched than Celery's prefetch count says. With short tasks, the children would
-//! otherwise be done before the next messages arrive (`docs/prefetching.md`).
+//! otherwise be done before the next messages arrive (`docs/reference/prefetching.md`).
 
 use std::time::{Duration, Instant};
 
