@@ -23,6 +23,7 @@ mod redis;
 mod redis_cluster;
 mod sentinels;
 mod shared;
+mod skip;
 mod temp;
 mod tls;
 
@@ -44,5 +45,6 @@ pub use redis::Redis;
 pub use redis_cluster::RedisCluster;
 pub use sentinels::Sentinels;
 pub use shared::{AMQP_MANAGEMENT, AMQP_URL, REDIS_URL, rabbitmq, redis, redis_cluster};
+pub use skip::{SKIPPED, skip};
 pub use temp::TempDir;
 pub use tls::Tls;

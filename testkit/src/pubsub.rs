@@ -1,14 +1,13 @@
 //! Google's emulator of Pub/Sub.
 
-use std::io::Write;
 use std::path::PathBuf;
 use std::process::Command;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
-use std::{env, fs, io};
+use std::{env, fs};
 
-use crate::{Process, free_port};
+use crate::{Process, free_port, skip};
 
 /// The folder of the Google Cloud SDK, if it is not where Debian's package puts it.
 const SDK: &str = "CLOUDSDK_ROOT_DIR";
@@ -22,31 +21,30 @@ pub struct Pubsub {
 }
 
 impl Pubsub {
-    /// Starts an emulator and waits until it listens. If it or Java is not installed, this says so and returns `None`.
+    /// Starts an emulator and waits until it listens. If it or Java is not installed, this reports the calling test as
+    /// skipped and returns `None`.
     ///
     /// # Panics
     /// When it does not start.
     pub fn start() -> Option<Self> {
-        let Some(jar) = jar().filter(|_| Command::new("java").arg("-version").output().is_ok()) else {
-            // The test harness would hide `eprintln!`.
-            let _ = writeln!(
-                io::stderr(),
-                "SKIPPED: Pub/Sub needs Java and the emulator of the Google Cloud SDK ({SDK})"
-            );
-            return None;
-        };
+        or_skip(Self::launch())
+    }
+
+    /// The emulator of this process, or `None` as from [`start`](Self::start). Tests share it, so each takes a
+    /// [`fresh_url`](Self::fresh_url).
+    pub fn shared() -> Option<&'static Self> {
+        static EMULATOR: OnceLock<Option<Pubsub>> = OnceLock::new();
+        or_skip(EMULATOR.get_or_init(Self::launch).as_ref())
+    }
+
+    fn launch() -> Option<Self> {
+        let jar = jar().filter(|_| Command::new("java").arg("-version").output().is_ok())?;
         let (port, mut command) = (free_port(), Command::new("java"));
         // Java's optimizing compiler takes more processor time than it saves in a short life.
         command.args(["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData", "-jar"]).arg(jar);
         let process = Process::start(command.args(["--host=127.0.0.1", &format!("--port={port}")]));
         process.wait_for_line("Server started", Duration::from_secs(120));
         Some(Pubsub { port, process, projects: AtomicU32::new(0) })
-    }
-
-    /// The emulator of this process. Tests share it, so each takes a [`fresh_url`](Self::fresh_url).
-    pub fn shared() -> Option<&'static Self> {
-        static EMULATOR: OnceLock<Option<Pubsub>> = OnceLock::new();
-        EMULATOR.get_or_init(Self::start).as_ref()
     }
 
     /// Its port on 127.0.0.1.
@@ -78,6 +76,13 @@ impl Pubsub {
             ("no_grpc_proxy", "127.0.0.1".to_owned()),
         ]
     }
+}
+
+fn or_skip<T>(emulator: Option<T>) -> Option<T> {
+    if emulator.is_none() {
+        skip(&format!("needs Java and the Pub/Sub emulator of the Google Cloud SDK ({SDK})"));
+    }
+    emulator
 }
 
 fn jar() -> Option<PathBuf> {

@@ -91,7 +91,7 @@ fn the_log_counts_the_tasks_that_are_too_many_to_name() {
 fn a_rust_program_reaps_orphans_as_process_1() {
     const UNSHARE: [&str; 3] = ["--pid", "--fork", "--kill-child"];
     if !Command::new("unshare").args(UNSHARE).arg("true").status().is_ok_and(|status| status.success()) {
-        return eprintln!("skipped: process namespaces are not allowed");
+        return celeriac_testkit::skip("needs the right to create process namespaces");
     }
     let project = Project::on_redis(APP);
     let (inner, mut command) =

@@ -57,8 +57,7 @@ fn a_worker_becomes_the_user_of_its_settings() {
         ["--python", "/usr/bin/python3", "-A", "proj", "worker", "-l", "info", "-n", "w1@box", "-c", "1"];
     let mut command = folder.command(&args);
     if !getuid().is_root() || !public_python(&mut command) {
-        eprintln!("not tested: that takes root, and a Python for everybody with Celery's packages");
-        return;
+        return celeriac_testkit::skip("needs root, and a Python with Celery that every user may run");
     }
     let worker = Process::start(command.env("BROKER", &broker));
     worker.wait_for_line(" ready.", DEADLINE);

@@ -23,7 +23,7 @@ const UNSHARE: [&str; 4] = ["--pid", "--fork", "--kill-child", "--mount-proc"];
 fn orphans_are_reaped_and_signals_passed_on() {
     let is_allowed = Command::new("unshare").args(UNSHARE).arg("true").status().is_ok_and(|it| it.success());
     if !is_allowed {
-        return eprintln!("skipped: no process namespaces may be made here");
+        return celeriac_testkit::skip("needs the right to create process namespaces");
     }
     let folder = Folder::new(&format!("{APP}{ORPHANS}"));
     let vhost = Vhost::new(rabbitmq());
