@@ -137,7 +137,7 @@ fn table(map: &Map, depth: usize) -> Result<FieldTable, Error> {
 
 fn field(value: &Value, depth: usize) -> Result<FieldValue, Error> {
     if depth > MAX_DEPTH {
-        return Err(Error::NotAccepted("headers are nested too deep".to_owned()));
+        return Err(Error::NotAccepted("headers are nested too deeply".to_owned()));
     }
     let too_long = || Error::NotAccepted("a header is too long".to_owned());
     Ok(match value {

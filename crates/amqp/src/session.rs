@@ -68,7 +68,7 @@ fn limit(prefetch: Prefetch) -> Result<u16, Error> {
         Prefetch::Unlimited => Ok(0),
         Prefetch::Session(limit) | Prefetch::Queue(limit) => Ok(limit),
         Prefetch::Nothing => {
-            Err(Error::Unsupported { transport: "amqp", what: "a prefetch count of nothing" })
+            Err(Error::Unsupported { transport: "amqp", what: "use a prefetch count of zero messages" })
         }
     }
 }

@@ -46,7 +46,7 @@ impl AmqpTransport {
         let timeout = match url.parameter("connection_timeout") {
             None => CONNECTION_TIMEOUT,
             Some(text) => Duration::from_millis(
-                text.parse().map_err(|_| fail("connection_timeout must be milliseconds"))?,
+                text.parse().map_err(|_| fail("connection_timeout must be a number of milliseconds"))?,
             ),
         };
         let heartbeat = match url.parameter("heartbeat") {
@@ -54,11 +54,13 @@ impl AmqpTransport {
             // Zero disables heartbeats. The client library would send them without pause, so this is the
             // longest interval instead.
             Some("0") => u16::MAX,
-            Some(text) => text.parse().map_err(|_| fail("heartbeat must be seconds, at most 65535"))?,
+            Some(text) => {
+                text.parse().map_err(|_| fail("heartbeat must be a number of seconds, at most 65535"))?
+            }
         };
         credentials(&url).map_err(|reason| fail(&reason))?;
         if url.host.len() > 255 || url.path.len() > 255 {
-            return Err(fail("host and virtual host hold at most 255 bytes"));
+            return Err(fail("the host and the virtual host must each be at most 255 bytes long"));
         }
         #[cfg(feature = "tls")]
         let tls = (url.scheme == "amqps").then(|| crate::tls::read(&url).map_err(|reason| fail(&reason)));
@@ -172,11 +174,11 @@ fn credentials(url: &BrokerUrl) -> Result<SecurityCredentials, String> {
         None | Some("plain") => Ok(SecurityCredentials::new_plain(user, password)),
         // The client library panics if the length is not an ASCII character.
         Some("amqplain") if user.len().max(password.len()) > 127 => {
-            Err("with amqplain, user and password hold at most 127 bytes".to_owned())
+            Err("with amqplain, the user name and the password must be at most 127 bytes long".to_owned())
         }
         Some("amqplain") => Ok(SecurityCredentials::new_amqplain(user, password)),
         Some("external") => Ok(SecurityCredentials::new_external()),
-        Some(other) => Err(format!("auth_mechanism {other}: there are plain, amqplain and external")),
+        Some(other) => Err(format!("unknown auth_mechanism {other}; use plain, amqplain or external")),
     }
 }
 
@@ -192,7 +194,7 @@ fn explain(error: &amqprs::error::Error) -> String {
         other => other.to_string(),
     };
     if text.to_lowercase().contains("peer shutdown") || text.contains("Connection reset") {
-        return format!("{text} (during login: are user, password and virtual host right?)");
+        return format!("{text} (during login; check the user name, password and virtual host)");
     }
     text
 }
@@ -210,10 +212,7 @@ mod tests {
         for mechanism in ["plain", "amqplain", "external"] {
             assert_eq!(refused(&format!("amqp://a:b@c//?auth_mechanism={mechanism}")), "");
         }
-        assert!(
-            refused("amqp://a:b@c//?auth_mechanism=gssapi")
-                .contains("there are plain, amqplain and external")
-        );
+        assert!(refused("amqp://a:b@c//?auth_mechanism=gssapi").contains("use plain, amqplain or external"));
         let long = "x".repeat(128);
         assert!(
             refused(&format!("amqp://a:{long}@c//?auth_mechanism=amqplain")).contains("at most 127 bytes")

@@ -29,7 +29,7 @@ pub enum EnvelopeError {
     #[error(transparent)]
     Json(#[from] DecodeError),
     /// They are JSON of another shape.
-    #[error("not an envelope: {0}")]
+    #[error("invalid message envelope: {0}")]
     Shape(&'static str),
 }
 
@@ -76,7 +76,7 @@ impl Envelope {
         let mut accept = Accept::default();
         accept.max_size = 1 << 30;
         let Value::Map(mut outer) = codec::decode(&json, &accept)? else {
-            return Err(EnvelopeError::Shape("it is no object"));
+            return Err(EnvelopeError::Shape("it is not a JSON object"));
         };
         let Some(Value::Map(mut inner)) = outer.remove("properties") else {
             return Err(EnvelopeError::Shape("it has no properties"));
@@ -84,7 +84,7 @@ impl Envelope {
         let mut headers = match outer.remove("headers") {
             Some(Value::Map(headers)) => headers,
             None | Some(Value::Null) => Map::new(),
-            Some(_) => return Err(EnvelopeError::Shape("its headers are no object")),
+            Some(_) => return Err(EnvelopeError::Shape("its headers are not a JSON object")),
         };
         let mut info = match inner.remove("delivery_info") {
             Some(Value::Map(info)) => info,
@@ -117,12 +117,12 @@ fn decode_body(body: Option<Value>, encoding: Option<&Value>) -> Result<Bytes, E
     let body = match body {
         Some(Value::String(body)) => body,
         None | Some(Value::Null) => return Ok(Bytes::new()),
-        Some(_) => return Err(EnvelopeError::Shape("its body is no text")),
+        Some(_) => return Err(EnvelopeError::Shape("its body is not a string")),
     };
     match encoding.and_then(Value::as_str) {
         Some("base64") => match STANDARD.decode(body) {
             Ok(body) => Ok(body.into()),
-            Err(_) => Err(EnvelopeError::Shape("its body is no base64")),
+            Err(_) => Err(EnvelopeError::Shape("its body is not valid base64")),
         },
         None => Ok(body.into()),
         Some(encoding) if encoding.eq_ignore_ascii_case("utf-8") => Ok(body.into()),

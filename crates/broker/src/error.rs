@@ -23,7 +23,7 @@ pub enum Error {
     #[error("connection to broker lost: {0}")]
     Lost(String),
     /// A queue or exchange exists with other arguments. Nothing was changed.
-    #[error("declared with other arguments: {0}")]
+    #[error("already declared with different arguments: {0}")]
     Precondition(String),
     /// A queue or exchange does not exist. Nothing was changed.
     #[error("not found: {0}")]

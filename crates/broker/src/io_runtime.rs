@@ -38,7 +38,7 @@ impl IoRuntime {
     /// [`Error::Lost`] when the system cannot start the thread.
     pub fn handle(&self) -> Result<&Handle, Error> {
         let handle = self.handle.get_or_init(|| self.start()).as_ref();
-        handle.map_err(|reason| Error::Lost(format!("no thread {}: {reason}", self.name)))
+        handle.map_err(|reason| Error::Lost(format!("cannot start the thread {}: {reason}", self.name)))
     }
 
     /// Runs a future on the runtime and waits for its result. If the caller stops waiting, the future still

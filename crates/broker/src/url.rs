@@ -27,7 +27,7 @@ pub struct BrokerUrl {
 
 /// The reason why a URL is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("bad broker URL {url}: {reason}")]
+#[error("invalid broker URL {url}: {reason}")]
 pub struct UrlError {
     /// The URL with its password hidden.
     pub url: String,
@@ -45,7 +45,7 @@ impl BrokerUrl {
         // `sqlite:file.db` and `memory:` are valid without slashes.
         let (scheme, rest) = url.split_once(':').ok_or_else(|| fail("it has no scheme, such as amqp://"))?;
         if scheme.is_empty() || !scheme.chars().all(|c| c.is_ascii_alphanumeric() || "+-.".contains(c)) {
-            return Err(fail("its scheme is empty or has odd characters"));
+            return Err(fail("its scheme is empty or has invalid characters"));
         }
         let (rest, query) = rest.split_once('?').unwrap_or((rest, ""));
         let (authority, path) = match rest.strip_prefix("//") {
@@ -68,10 +68,13 @@ impl BrokerUrl {
             None | Some("") => None,
             Some(digits) => {
                 let port = digits.parse().ok().filter(|port| *port > 0);
-                Some(port.ok_or_else(|| fail("its port is no number from 1 to 65535"))?)
+                Some(port.ok_or_else(|| fail("its port must be a number from 1 to 65535"))?)
             }
         };
-        let decode = |text: &str| percent_decode(text).ok_or_else(|| fail("a percent escape is broken"));
+        let decode = |text: &str| {
+            percent_decode(text)
+                .ok_or_else(|| fail("it has an invalid percent escape; write a literal % as %25"))
+        };
         Ok(BrokerUrl {
             scheme: scheme.to_ascii_lowercase(),
             user: user.map(decode).transpose()?,

@@ -52,7 +52,9 @@ fn tls(options: &Options) -> ClientTlsConfig {
     if let Some(file) = &options.ssl_roots_file {
         match std::fs::read(file) {
             Ok(pem) => return ClientTlsConfig::new().ca_certificate(Certificate::from_pem(pem)),
-            Err(error) => tracing::warn!("Pub/Sub: trusting the system's authorities, not {file}: {error}"),
+            Err(error) => tracing::warn!(
+                "Pub/Sub: cannot use {file}, so the system's CA certificates are used: {error}"
+            ),
         }
     }
     ClientTlsConfig::new().with_native_roots()

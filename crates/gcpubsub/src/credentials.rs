@@ -130,7 +130,7 @@ fn login_file() -> Option<PathBuf> {
 /// Python takes the authorities of token servers from other variables.
 fn hint(reason: &str) -> &'static str {
     if reason.contains("UnknownIssuer") {
-        " (SSL_CERT_FILE names the authorities of token servers)"
+        " (set SSL_CERT_FILE to the CA certificates of the token server)"
     } else {
         ""
     }

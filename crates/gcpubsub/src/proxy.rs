@@ -16,7 +16,9 @@ impl Proxy {
     pub fn for_endpoint(endpoint: &Uri, url: &str, exceptions: &str) -> Option<Self> {
         if !url.starts_with("http://") || url.parse::<Uri>().is_err() {
             // The URL may contain a password.
-            tracing::warn!("Pub/Sub: connecting without the proxy, whose URL is not http://HOST:PORT");
+            tracing::warn!(
+                "Pub/Sub: ignoring the proxy, because its URL is not of the form http://HOST:PORT"
+            );
             return None;
         }
         // gRPC knows no wildcard.

@@ -155,7 +155,7 @@ impl Resources {
         if self.is_temporary(queue)
             && tokio::time::timeout(CLEANUP_TIMEOUT, self.delete(queue)).await != Ok(Ok(()))
         {
-            tracing::warn!("Pub/Sub: cannot delete {}: it stays until it expires", self.path(queue));
+            tracing::warn!("Pub/Sub: cannot delete {}; it remains until it expires", self.path(queue));
         }
     }
 
@@ -193,7 +193,7 @@ impl Resources {
             String::new()
         } else {
             names::filter(&binding.routing_key)
-                .ok_or(unsupported("bind by a key with a quote or a backslash"))?
+                .ok_or(unsupported("bind with a key that contains a quote or a backslash"))?
         };
         let options = &self.client.options;
         let wanted = Subscription {

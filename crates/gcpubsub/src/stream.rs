@@ -51,7 +51,7 @@ pub async fn read(
         Ok::<(), Status>(())
     });
     tokio::select! {
-        outcome = &mut reading => return outcome.and(Err(Status::unavailable("the service has ended it"))),
+        outcome = &mut reading => return outcome.and(Err(Status::unavailable("Pub/Sub closed the stream"))),
         () = satisfied.notified() => {}
         () = demand.withdrawn() => {}
         () = sleep(lifetime) => {}
@@ -62,6 +62,6 @@ pub async fn read(
         // Any answer of the service will do. A status that tonic makes up has a source.
         Ok(Err(status)) if status.source().is_some() => Err(status),
         Ok(_) => Ok(()),
-        Err(_) => Err(Status::deadline_exceeded("the service has not ended it")),
+        Err(_) => Err(Status::deadline_exceeded("Pub/Sub did not close the stream in time")),
     }
 }

@@ -29,7 +29,8 @@ pub(crate) fn prefix(given: &str) -> Result<String, String> {
         ("", _) => Ok(DEFAULT_PREFIX.to_owned()),
         (_, Some((tag, _))) if !tag.is_empty() => Ok(given.to_owned()),
         _ => Err(format!(
-            "in a cluster global_keyprefix must have a hash tag, such as {{app}}: {given:?} has none"
+            "in a Redis cluster, global_keyprefix must contain a hash tag such as {{app}}, but it is \
+             {given:?}"
         )),
     }
 }
@@ -37,7 +38,8 @@ pub(crate) fn prefix(given: &str) -> Result<String, String> {
 impl Cluster {
     /// The node that has the slot of the keys.
     pub async fn master(&self, access: &Access, patience: Duration) -> RedisResult<Server> {
-        let failure = (ErrorKind::ClusterConnectionNotFound, "no node knows who has our keys");
+        let failure =
+            (ErrorKind::ClusterConnectionNotFound, "no cluster node knows the master for the key prefix");
         ask_all(&self.nodes, failure, |host, port| self.ask(host, port, access, patience)).await
     }
 
@@ -48,7 +50,11 @@ impl Cluster {
         let mut slots = Cmd::new();
         let slots: Value = slots.arg("CLUSTER").arg("SLOTS").query_async(&mut *node).await?;
         let (found, port) = master_of(slots, slot).ok_or_else(|| {
-            RedisError::from((ErrorKind::ClusterConnectionNotFound, "nobody has our slot", slot.to_string()))
+            RedisError::from((
+                ErrorKind::ClusterConnectionNotFound,
+                "no node serves the hash slot",
+                slot.to_string(),
+            ))
         })?;
         // A node that does not know its own address leaves it empty: it is the one that was asked.
         let host = if found.is_empty() { host } else { &found };

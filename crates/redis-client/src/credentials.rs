@@ -81,7 +81,7 @@ impl Provider {
             tokio::time::sleep(time).await;
             match self.log_in_again(&mut connection, &current).await {
                 Ok(renewed) => current = renewed,
-                Err(error) => tracing::warn!("cannot renew the login at Redis: {error}"),
+                Err(error) => tracing::warn!("cannot renew the Redis login: {error}"),
             }
         }
     }

@@ -29,13 +29,17 @@ impl Sentinels {
     /// one parameter each: `sentinel_username`, `sentinel_password`, `sentinel_ssl` and so on. The sentinels never
     /// get the master's password.
     pub fn read(urls: &Urls, hosts: Vec<(String, u16)>) -> Result<Self, UrlError> {
-        let missing = || urls.error("it needs master_name, the name that the sentinels have for the master");
+        let missing = || {
+            urls.error(
+                "master_name is missing; set it to the name under which the sentinels monitor the master",
+            )
+        };
         let master_name = urls.parameter("master_name").ok_or_else(missing)?.to_owned();
         let min_other_sentinels = match urls.parameter("min_other_sentinels") {
             None => 0,
             Some(count) => count
                 .parse()
-                .map_err(|_| urls.error(format!("min_other_sentinels is a number, not {count:?}")))?,
+                .map_err(|_| urls.error(format!("min_other_sentinels must be a number, not {count:?}")))?,
         };
         let mut login = RedisConnectionInfo::default();
         if let Some(user) = urls.parameter("sentinel_username") {
@@ -55,7 +59,7 @@ impl Sentinels {
 
     /// The master: the first server that a sentinel names and that confirms its role.
     pub async fn master(&self, access: &Access, patience: Duration) -> RedisResult<Server> {
-        let failure = (ErrorKind::MasterNameNotFoundBySentinel, "no sentinel has a master for us");
+        let failure = (ErrorKind::MasterNameNotFoundBySentinel, "no sentinel reports a usable master");
         ask_all(&self.hosts, failure, |host, port| self.ask(host, port, access, patience)).await
     }
 
@@ -71,7 +75,7 @@ impl Sentinels {
         let mut role = Cmd::new();
         match role.arg("ROLE").query_async::<Value>(&mut *master).await {
             Ok(Value::Array(role)) if role.first() != Some(&Value::BulkString(b"master".into())) => {
-                Err(none(format!("{host}:{port} is called the master, but is none yet, or no more")))
+                Err(none(format!("{host}:{port} is reported as the master, but does not have that role")))
             }
             // A user who may not ask for the role relies on what the sentinel said.
             Err(error) if !is_refused(&error) => Err(at(&host, port, error)),
@@ -83,20 +87,21 @@ impl Sentinels {
     fn pick(&self, masters: &[HashMap<String, String>]) -> Result<(String, u16), String> {
         let name = &self.master_name;
         let found = masters.iter().find(|master| master.get("name") == Some(name));
-        let master = found.ok_or_else(|| format!("knows no master of the name {name:?} (master_name)"))?;
+        let master = found.ok_or_else(|| format!("knows no master named {name:?} (master_name)"))?;
         let field = |field: &str| master.get(field).map_or("", String::as_str);
         let flags: Vec<_> = field("flags").split(',').collect();
         if !flags.contains(&"master") || flags.contains(&"s_down") || flags.contains(&"o_down") {
-            return Err(format!("takes the master {name} for down"));
+            return Err(format!("considers the master {name} down"));
         }
         let others = field("num-other-sentinels").parse().unwrap_or(0);
         if others < self.min_other_sentinels {
             return Err(format!(
-                "sees {others} others, not {} (min_other_sentinels)",
+                "sees {others} other sentinels, fewer than {} (min_other_sentinels)",
                 self.min_other_sentinels
             ));
         }
-        let port = field("port").parse().map_err(|_| format!("gives {:?} for a port", field("port")))?;
+        let port =
+            field("port").parse().map_err(|_| format!("reports the invalid port {:?}", field("port")))?;
         Ok((field("ip").to_owned(), port))
     }
 }
@@ -122,7 +127,7 @@ mod tests {
         let other = master(&[("name", "other"), ("port", "9")]);
         assert_eq!(lone.pick(&[other.clone(), master(&[])]), Ok(("10.0.0.1".to_owned(), 7)));
         for (wrong, reason) in [
-            (other, "no master of the name"),
+            (other, "no master named"),
             (master(&[("flags", "master,s_down")]), "down"),
             (master(&[("flags", "s_down,master,o_down,disconnected")]), "down"),
             (master(&[("flags", "slave")]), "down"),

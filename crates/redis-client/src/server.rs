@@ -93,7 +93,7 @@ impl Server {
         let addresses = lookup_host((host, port)).await?;
         let attempts: Vec<_> = addresses.map(|address| Box::pin(TcpStream::connect(address))).collect();
         if attempts.is_empty() {
-            return Err(io::Error::new(io::ErrorKind::NotFound, format!("{host} has no address")).into());
+            return Err(io::Error::new(io::ErrorKind::NotFound, format!("cannot resolve {host}")).into());
         }
         let socket = select_ok(attempts).await?.0;
         Ok(match &self.access.tls {
@@ -113,7 +113,7 @@ impl Server {
         let reason = error.to_string();
         if self.access.provider.is_some() && is_refused(&error) {
             // The provider's next token may be valid.
-            io::Error::other(format!("the credentials of the provider are refused: {reason}")).into()
+            io::Error::other(format!("the provider's credentials were refused: {reason}")).into()
         } else if error.is_io_error() && reason.contains(" alert ") {
             // In TLS 1.3 a server refuses the client's certificate after the handshake.
             io::Error::new(io::ErrorKind::InvalidData, reason).into()

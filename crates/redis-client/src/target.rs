@@ -75,7 +75,7 @@ impl Target {
             Kind::Sentinel => Place::Sentinel(Arc::new(Sentinels::read(urls, hosts())?)),
             Kind::Cluster => {
                 if database != 0 {
-                    return Err(urls.error("a cluster has the database 0 only"));
+                    return Err(urls.error("a Redis cluster has only database 0"));
                 }
                 prefix = cluster::prefix(&prefix).map_err(|reason| urls.error(reason))?;
                 Place::Cluster(Arc::new(Cluster { nodes: hosts(), key: prefix.clone() }))

@@ -68,7 +68,7 @@ impl Urls {
         let mut urls = urls.into_iter();
         let mut first = urls.next().ok_or_else(|| fail("it is empty"))?;
         let kind = Kind::of(&first.scheme).ok_or_else(|| {
-            fail("its scheme is none of Redis: redis, rediss, redis+socket, sentinel or redis+cluster")
+            fail("its scheme must be redis, rediss, redis+socket, sentinel or redis+cluster")
         })?;
         for other in urls {
             if other.scheme != first.scheme {
@@ -81,7 +81,7 @@ impl Urls {
             }
         }
         if hosts.len() > 1 && !matches!(kind, Kind::Sentinel | Kind::Cluster) {
-            return Err(fail("several hosts are for sentinel:// and redis+cluster:// only"));
+            return Err(fail("only sentinel:// and redis+cluster:// may have several hosts"));
         }
         Ok(Urls { first, hosts, kind, display })
     }

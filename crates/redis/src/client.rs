@@ -113,13 +113,13 @@ impl RedisClient {
         command.arg("CLIENT").arg("TRACKING").arg("ON").arg("NOLOOP");
         let refusal = match self.has_pushes {
             true => self.send(&command).await.err().map(|error| error.to_string()),
-            false => Some("it does not speak RESP3".to_owned()),
+            false => Some("it does not support RESP3".to_owned()),
         };
         if let Some(reason) = &refusal
             && !self.is_polling_logged.swap(true, Ordering::Relaxed)
         {
             tracing::warn!(
-                "{} does not tell when queues change: they are looked at more often ({reason})",
+                "{} does not report queue changes, so queues are polled more often ({reason})",
                 self.display_url
             );
         }

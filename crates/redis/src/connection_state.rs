@@ -78,7 +78,7 @@ impl Phase {
     fn end_reason(&self) -> Option<Error> {
         match self {
             Phase::Open | Phase::Registered => None,
-            Phase::Closing | Phase::Closed => Some(Error::Lost("closed by this side".to_owned())),
+            Phase::Closing | Phase::Closed => Some(Error::Lost("closed by the client".to_owned())),
             Phase::Lost(error) => Some(error.clone()),
         }
     }

@@ -12,7 +12,9 @@ pub(crate) fn error(broker: &str, error: &RedisError) -> Error {
     }
     match code(error) {
         Some(_) if is_refused_before_any_change(error) => Error::NotAccepted(reason),
-        Some("WRONGTYPE") => Error::Precondition(format!("a key of another type is in the way: {reason}")),
+        Some("WRONGTYPE") => {
+            Error::Precondition(format!("a key already exists with a different type: {reason}"))
+        }
         _ if is_misplaced(error) || is_lost(error) => Error::Lost(reason),
         _ => Error::NotAccepted(reason),
     }
@@ -35,8 +37,8 @@ pub(crate) fn connect_error(broker: &str, error: &RedisError) -> Error {
         || error.is_io_error() && reason.contains("broken pipe");
     if is_closed_at_once {
         reason.push_str(
-            " (the server hung up at once: it may have as many clients as its `maxclients` allows, \
-             or want a client certificate that it trusts)",
+            " (the server closed the connection at once: it may have reached `maxclients`, or require a \
+             trusted client certificate)",
         );
     }
     // `SELECT` of a database that the server does not have.

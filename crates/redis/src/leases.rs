@@ -38,7 +38,7 @@ pub(crate) async fn requeue(
         let batch: Vec<_> = tags.iter().rev().take(BATCH).cloned().collect();
         let answer = client.call(&client.scripts.read_leases, |call| call.arg(&batch)).await?;
         let Value::Array(leases) = answer else {
-            return Err(Error::NotAccepted("an odd answer from Redis".to_owned()));
+            return Err(Error::NotAccepted("unexpected reply from Redis".to_owned()));
         };
         let done = leases.len().clamp(1, batch.len());
         count += match leases.as_slice() {
@@ -66,7 +66,7 @@ pub(crate) async fn requeue(
             }
             // Only the socket for this message has failed, not the connection.
             Err(error) => {
-                let reason = format!("a message of {size} bytes cannot go back to its queue: {error}");
+                let reason = format!("cannot requeue a message of {size} bytes: {error}");
                 tracing::error!("{reason}");
                 failure = Some(Error::NotAccepted(reason));
             }
@@ -154,7 +154,7 @@ fn read(tag: &str, lease: &[u8], keys: &Keys) -> Option<RequeuedMessage> {
     let message = format::read(tag, lease, keys);
     if message.is_none() {
         let start = String::from_utf8_lossy(lease.get(..LOGGED_BYTES).unwrap_or(lease));
-        tracing::error!(tag, %start, "a lease makes no sense and stays as it is");
+        tracing::error!(tag, %start, "skipping a malformed lease");
     }
     message
 }

@@ -92,7 +92,7 @@ impl Options {
             let seconds = || {
                 let seconds = value.parse().ok().filter(|seconds: &f64| *seconds > 0.0);
                 let seconds = seconds.and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
-                seconds.ok_or_else(|| format!("{name} is a number of seconds, not {value:?}"))
+                seconds.ok_or_else(|| format!("{name} must be a number of seconds above 0, not {value:?}"))
             };
             let text = || value.clone();
             match name.as_str() {
@@ -106,7 +106,7 @@ impl Options {
                 "unacked_restore_limit" => {
                     let limit = value.parse().ok().filter(|limit| *limit > 0);
                     options.unacked_restore_limit =
-                        Some(limit.ok_or_else(|| format!("{name} is a number above 0, not {value:?}"))?);
+                        Some(limit.ok_or_else(|| format!("{name} must be a number above 0, not {value:?}"))?);
                 }
                 "visibility_timeout" => options.visibility_timeout = seconds()?,
                 "fanout_prefix" => {
@@ -117,7 +117,7 @@ impl Options {
                     }
                 }
                 "fanout_patterns" | "sentinel_fanout_compat" => {
-                    let wrong = || format!("{name} is true or false, not {value:?}");
+                    let wrong = || format!("{name} must be true or false, not {value:?}");
                     let flag = flag(value).ok_or_else(wrong)?;
                     match name.as_str() {
                         "fanout_patterns" => options.fanout_patterns = flag,
@@ -130,7 +130,9 @@ impl Options {
                         "sorted" => Order::Sorted,
                         "priority" => Order::Priority,
                         _ => {
-                            return Err(format!("{name} is round_robin, sorted or priority, not {value:?}"));
+                            return Err(format!(
+                                "{name} must be round_robin, sorted or priority, not {value:?}"
+                            ));
                         }
                     }
                 }
@@ -155,9 +157,9 @@ fn flag(value: &str) -> Option<bool> {
 /// The steps must be in order, because kombu finds them by bisection.
 fn steps(value: &str) -> Result<Vec<u8>, String> {
     let steps: Option<Vec<u8>> = value.split(',').map(|step| step.trim().parse().ok()).collect();
-    steps
-        .filter(|steps| steps.is_sorted_by(|one, next| one < next))
-        .ok_or_else(|| format!("priority_steps are rising numbers with commas between them, not {value:?}"))
+    steps.filter(|steps| steps.is_sorted_by(|one, next| one < next)).ok_or_else(|| {
+        format!("priority_steps must be comma-separated numbers in ascending order, not {value:?}")
+    })
 }
 
 #[cfg(test)]

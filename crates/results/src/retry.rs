@@ -38,7 +38,10 @@ impl Retry {
                 Err(error) if error.is_recoverable() && !self.is_over(tries) => {
                     let pause = self.pause(tries);
                     tries = tries.saturating_add(1);
-                    tracing::warn!("{what} waits, retry {tries} in {:.2}s: {error}", pause.as_secs_f64());
+                    tracing::warn!(
+                        "Reading the result of {what} failed, retry {tries} in {:.2}s: {error}",
+                        pause.as_secs_f64()
+                    );
                     tokio::time::sleep(pause).await;
                 }
                 answer => return answer,

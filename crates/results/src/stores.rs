@@ -123,6 +123,6 @@ pub fn open(
     }
     let urls = STORES.iter().flat_map(|entry| entry.urls).map(|url| (*url).to_owned());
     let urls: Vec<_> = urls.chain(custom::urls()).collect();
-    let reason = format!("there is no such result store here; there is {}", urls.join(", "));
+    let reason = format!("there is no such result store; use one of {}", urls.join(", "));
     Err(Error::Url { url: source.parse_url()?.to_string(), reason })
 }

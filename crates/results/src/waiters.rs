@@ -138,7 +138,7 @@ impl Waiter {
             }
             // The sender remains in the map as long as this waiter exists.
             if self.notices.changed().await.is_err() {
-                return Err(Error::unavailable(store.display_url(), "nobody listens for results any more"));
+                return Err(Error::unavailable(store.display_url(), "the result listener has stopped"));
             }
         }
     }

@@ -129,7 +129,7 @@ impl Drop for SqliteSession {
 fn countable(prefetch: Prefetch) -> Result<(), Error> {
     match prefetch {
         Prefetch::Nothing => {
-            Err(Error::Unsupported { transport: "sqlite", what: "a prefetch count of nothing" })
+            Err(Error::Unsupported { transport: "sqlite", what: "use a prefetch count of zero messages" })
         }
         _ => Ok(()),
     }

@@ -110,7 +110,7 @@ impl Session {
             }
             let payload = bytes::Bytes::from(message.payload);
             let envelope = Envelope::decode(payload.clone()).unwrap_or_else(|error| {
-                tracing::error!(queue = &**queue, %error, "a message without kombu's envelope is delivered as it is");
+                tracing::error!(queue = &**queue, %error, "no kombu envelope; delivering the message as it is");
                 raw_message::wrap(payload, queue)
             });
             self.send(Event::Delivery(Delivery {

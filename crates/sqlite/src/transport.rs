@@ -37,16 +37,16 @@ impl SqliteTransport {
         }
         if !url.host.is_empty() {
             return Err(fail(
-                "a file has no host: write sqlite:///relative/file or sqlite:////absolute/file",
+                "it must not have a host; use sqlite:///relative/file or sqlite:////absolute/file",
             ));
         }
         if matches!(url.path.as_str(), "" | ":memory:") {
-            return Err(fail("it names no file; memory: is the broker without one"));
+            return Err(fail("it names no file; use memory: for an in-memory broker"));
         }
         let synchronous = match url.parameter("synchronous").map(str::to_ascii_lowercase).as_deref() {
             None | Some("normal") => Synchronous::Normal,
             Some("full") => Synchronous::Full,
-            Some(_) => return Err(fail("synchronous is normal or full")),
+            Some(_) => return Err(fail("synchronous must be normal or full")),
         };
         Ok(SqliteTransport::open(&url.path).with_synchronous(synchronous))
     }

@@ -20,7 +20,7 @@ async fn reason(file: &Path) -> String {
 async fn unusable_files_are_reported() {
     let folder = TempDir::new();
     let missing = reason(&folder.path().join("no/such/folder/jobs.db")).await;
-    assert!(missing.contains("no folder") && missing.contains("such"), "{missing}");
+    assert!(missing.contains("does not exist") && missing.contains("such"), "{missing}");
     assert!(!reason(folder.path()).await.is_empty(), "a folder is no file");
     let garbage = folder.write("garbage.db", b"This is not a database. ".repeat(1000));
     let garbage = reason(&garbage).await;

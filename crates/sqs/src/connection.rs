@@ -99,13 +99,13 @@ impl Connection for SqsConnection {
     async fn declare(&self, topology: &Topology) -> Result<(), Error> {
         self.sessions.check()?;
         if topology.exchanges.iter().any(|exchange| exchange.kind == ExchangeKind::Fanout) {
-            return Err(unsupported("broadcast by a fanout exchange"));
+            return Err(unsupported("broadcast through a fanout exchange"));
         }
         for queue in &topology.queues {
             match queue.kind {
                 QueueKind::Stream => return Err(unsupported("declare streams")),
                 QueueKind::Quorum => {
-                    tracing::info!("SQS has no quorum queues: {} is a plain one", queue.name)
+                    tracing::info!("SQS has no quorum queues; using an ordinary queue for {}", queue.name)
                 }
                 QueueKind::Classic => {}
             }
@@ -122,7 +122,8 @@ impl Connection for SqsConnection {
         let names = self.routes.lock().await.queues(address)?;
         if names.is_empty() && !mandatory {
             tracing::warn!(
-                "A message is dropped: no queue of this program is bound to the exchange {:?} by the key {:?}",
+                "Dropping a message: no queue of this program is bound to the exchange {:?} with the key \
+                 {:?}",
                 address.exchange,
                 address.routing_key
             );

@@ -197,7 +197,7 @@ impl Predefined {
             return Err("it has no url");
         }
         if is_fifo(name) != is_fifo(&self.url) {
-            return Err("both the name and the url of a FIFO queue end with .fifo");
+            return Err("both the name and the url of a FIFO queue must end with .fifo");
         }
         self.access.check()
     }

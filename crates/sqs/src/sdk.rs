@@ -59,7 +59,7 @@ impl Sdk {
                 CredentialsCache::new(role.session_length(options.role_duration).build().await)
             }
             (None, Some(provider)) => CredentialsCache::new(provider),
-            (None, None) => return Err(RequestError::Denied("there is no source of credentials".to_owned())),
+            (None, None) => return Err(RequestError::Denied("no credentials are configured".to_owned())),
         };
         Ok(Sdk { http: http(&options.client)?, options, environment, config, credentials })
     }
@@ -146,7 +146,7 @@ fn retries(client: &ClientConfig, environment: &Environment) -> Result<RetryConf
     let config = if is_adaptive { RetryConfig::adaptive() } else { RetryConfig::standard() };
     let attempts = match (client.attempts(), environment.text("max_attempts")) {
         (None, Some(text)) => text.parse().ok().filter(|attempts| *attempts > 0).ok_or_else(|| {
-            RequestError::Invalid("AWS_MAX_ATTEMPTS or max_attempts is not a number above 0".to_owned())
+            RequestError::Invalid("AWS_MAX_ATTEMPTS or max_attempts must be a number above 0".to_owned())
         })?,
         (attempts, _) => attempts.unwrap_or(config.max_attempts()),
     };

@@ -109,7 +109,8 @@ impl Tls {
         // Always with a password, or OpenSSL would ask for one at the terminal.
         let password = self.password.as_deref().unwrap_or_default();
         let key = PKey::private_key_from_pem_passphrase(&pem, password.as_bytes());
-        let no_key = |error| invalid(format!("{what} has no key, or ssl_password does not open it"), error);
+        let no_key =
+            |error| invalid(format!("{what} contains no private key, or ssl_password is wrong"), error);
         Ok((chain, key.map_err(no_key)?))
     }
 }

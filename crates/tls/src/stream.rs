@@ -51,7 +51,12 @@ fn failed(error: ssl::Error) -> io::Error {
     if error.code() == ErrorCode::SSL {
         return refused(format!("the TLS handshake failed: {error}"));
     }
-    let hung_up = |_| io::Error::new(io::ErrorKind::UnexpectedEof, "the server hung up in the TLS handshake");
+    let hung_up = |_| {
+        io::Error::new(
+            io::ErrorKind::UnexpectedEof,
+            "the server closed the connection during the TLS handshake",
+        )
+    };
     error.into_io_error().unwrap_or_else(hung_up)
 }
 

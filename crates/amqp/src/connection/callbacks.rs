@@ -22,7 +22,7 @@ impl ConnectionCallback for Callbacks {
     }
 
     async fn unblocked(&mut self, _: &Client) {
-        tracing::info!("the broker takes messages again");
+        tracing::info!("the broker accepts messages again");
     }
 
     async fn secret_updated(&mut self, _: &Client) {}

@@ -123,7 +123,9 @@ impl CloseIfUnsent<'_> {
 impl Drop for CloseIfUnsent<'_> {
     fn drop(&mut self) {
         if let Some(unconfirmed) = self.0 {
-            lock(unconfirmed).close(Error::Lost("a publish was given up half-way".to_owned()));
+            lock(unconfirmed).close(Error::Lost(
+                "publishing was cancelled after a part of the message was sent".to_owned(),
+            ));
         }
     }
 }

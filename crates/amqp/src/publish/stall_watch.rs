@@ -47,7 +47,7 @@ pub(super) async fn run(publisher: Weak<Publisher>, link: Link, is_stalled: Arc<
         let was_stalled = is_stalled.swap(false, Relaxed);
         match publisher.upgrade() {
             Some(publisher) if waits() => publisher.give_up_through(last),
-            _ if was_stalled => tracing::info!("The broker takes messages again"),
+            _ if was_stalled => tracing::info!("The broker accepts messages again"),
             _ => {}
         }
     }
@@ -56,12 +56,13 @@ pub(super) async fn run(publisher: Weak<Publisher>, link: Link, is_stalled: Arc<
 fn log_stall(is_blocked: bool) {
     if is_blocked {
         tracing::warn!(
-            "The broker blocks publishing: it has confirmed nothing for {GRACE:?} and reads nothing more, as \
-             RabbitMQ does while a memory or disk alarm is on (`rabbitmq-diagnostics alarms`)"
+            "The broker blocks publishing: it has confirmed nothing for {GRACE:?} and has stopped \
+             reading. Check RabbitMQ for a memory or disk alarm (`rabbitmq-diagnostics alarms`)"
         );
     } else {
         tracing::warn!(
-            "The broker answers, but has not confirmed a message for {GRACE:?}: is a majority of its queue's nodes there?"
+            "The broker responds, but has not confirmed a message for {GRACE:?}. Check that a majority of \
+             the queue's nodes is running"
         );
     }
 }

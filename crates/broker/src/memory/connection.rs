@@ -49,7 +49,7 @@ impl MemoryConnection {
     }
 
     fn disconnect(&self) {
-        self.broker.lock().disconnect(self.id, Error::Lost("closed by this side".to_owned()), false);
+        self.broker.lock().disconnect(self.id, Error::Lost("closed by the client".to_owned()), false);
     }
 }
 

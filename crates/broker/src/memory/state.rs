@@ -91,6 +91,6 @@ impl State {
 pub(super) fn refused(queue: &str) -> Error {
     Error::AccessRefused {
         broker: "memory:".to_owned(),
-        reason: format!("queue {queue} is exclusive to somebody else"),
+        reason: format!("queue {queue} is in exclusive use by another connection"),
     }
 }

@@ -38,7 +38,7 @@ impl RedisClient {
                 answer => return Ok(answer),
             }
         }
-        Err(Error::NotAccepted(format!("a script has asked for other keys {MAX_CALLS} times")))
+        Err(Error::NotAccepted(format!("a script requested different keys {MAX_CALLS} times")))
     }
 
     /// Runs a script that must not run again after it has failed half way: such a failure is [`Error::Lost`].

@@ -5,7 +5,7 @@ use crate::client::RedisClient;
 
 /// All bindings, from kombu's table of each exchange. Fan-out exchanges have none there.
 pub(super) async fn bindings(client: &RedisClient) -> Result<Vec<Binding>, Error> {
-    let odd = |_| Error::NotAccepted("an odd answer to SCAN".to_owned());
+    let odd = |_| Error::NotAccepted("unexpected reply to SCAN".to_owned());
     let prefix = client.keys.prefixed("_kombu.binding.");
     let mut bindings = Vec::new();
     let mut cursor = "0".to_owned();

@@ -56,7 +56,7 @@ pub(super) async fn declare(
     let call =
         client.call(&client.scripts.declare, |call| call.arg(&connection.owner).arg(entries.as_flattened()));
     let answer: Vec<String> = redis::from_redis_value(call.await?)
-        .map_err(|error| Error::NotAccepted(format!("an odd answer: {error}")))?;
+        .map_err(|error| Error::NotAccepted(format!("unexpected reply from Redis: {error}")))?;
     let (status, rest) = answer.split_first().map_or(("", &[][..]), |(status, rest)| (status.as_str(), rest));
     let subject = || rest.first().cloned().unwrap_or_default();
     match status {
@@ -65,7 +65,7 @@ pub(super) async fn declare(
         "reaped" => return Err(connection.reaped()),
         "missing" => return Err(Error::NotFound(subject())),
         _ => {
-            let reason = format!("the queue {} is another connection's alone", subject());
+            let reason = format!("queue {} is in exclusive use by another connection", subject());
             return Err(Error::AccessRefused { broker: client.display_url().to_owned(), reason });
         }
     }
@@ -106,7 +106,7 @@ fn entries(declared: &Declarations, topology: &Topology) -> Result<Vec<[String; 
         match queue.kind {
             QueueKind::Classic => {}
             QueueKind::Quorum => {
-                tracing::warn!(queue = queue.name, "Redis has no quorum queues: this one is a classic queue");
+                tracing::warn!(queue = queue.name, "Redis has no quorum queues; using a classic queue");
             }
             QueueKind::Stream => {
                 return Err(Error::Unsupported { transport: "redis", what: "keep a stream" });

@@ -30,7 +30,8 @@ pub(super) async fn examine(queries: &Queries, report: &mut Report) -> Result<()
         let (count, oldest) = held.remove(&Some((*owner).to_owned())).unwrap_or_default();
         if is_dead {
             let text = format!(
-                "{owner} is dead for {seconds:.0} s and holds {count} messages: any worker that runs gives them back"
+                "{owner} has been dead for {seconds:.0} s and holds {count} messages; any running worker \
+                 will requeue them"
             );
             report.add(
                 text,
@@ -47,13 +48,13 @@ pub(super) async fn examine(queries: &Queries, report: &mut Report) -> Result<()
         let visibility = keys.options.visibility_timeout;
         match &owner {
             Some(owner) if is_own => {
-                let text = format!("{owner} is not known and holds {count} messages");
+                let text = format!("{owner} is not registered, but holds {count} messages");
                 report.add(text, Some(Repair::RequeueLeases(owner.clone())));
             }
             None if oldest > visibility => {
                 let text = format!(
-                    "Python's workers hold messages for longer than the visibility timeout, {} s: \
-                     any worker that runs gives them back",
+                    "Python workers have held messages for longer than the visibility timeout of {} s; \
+                     any running worker will requeue them",
                     visibility.as_secs_f64()
                 );
                 report.add(text, None);
@@ -110,8 +111,10 @@ async fn examine_unindexed(queries: &Queries, report: &mut Report) -> Result<(),
         }
     }
     if !found.is_empty() {
-        let text =
-            format!("{} messages are leased without a time: nobody would ever give them back", found.len());
+        let text = format!(
+            "{} messages are leased without a timestamp, so they would never be requeued",
+            found.len()
+        );
         report.add(text, Some(Repair::IndexLeases(found)));
     }
     Ok(())

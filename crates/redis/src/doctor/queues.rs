@@ -84,12 +84,12 @@ async fn examine_own_keys(
             } else if let Some(owner) = key.strip_prefix(&owner)
                 && number(&queries.ask("owned", false, &[owner]).await?) > 0
             {
-                let text = format!("{owner} is not known, and has left queues that go with it");
+                let text = format!("{owner} is not registered, but its temporary queues remain");
                 report.add(text, Some(Repair::RemoveOwner(owner.to_owned())));
             } else if let Some(queue) = key.strip_prefix(&bound)
                 && number(&queries.ask("bound", false, &[queue]).await?) > 0
             {
-                let text = format!("{queue} is bound by celeriac, and there is no such queue");
+                let text = format!("{queue} has bindings made by celeriac, but the queue does not exist");
                 // A Python worker may use the queue while it is empty.
                 let repair = report.alone.then(|| Repair::DeleteBindingsOfQueue(queue.to_owned()));
                 report.add(text, repair);
@@ -108,13 +108,13 @@ async fn examine_queue(queries: &Queries, report: &mut Report, name: String) -> 
     let lengths: Vec<_> =
         steps.iter().zip(lengths).map(|(step, length)| (*step, u64::try_from(*length).ok())).collect();
     if lengths.iter().any(|(_, length)| length.is_none()) {
-        report.add(format!("{name}: a key of this queue is no list"), None);
+        report.add(format!("{name}: a key of this queue is not a list; rename or delete that key"), None);
     }
     if *orphan == 1 {
-        let text = format!("{name} went with a worker or client that is gone");
+        let text = format!("{name} belongs to a worker or client that is gone");
         report.add(text, Some(Repair::CleanQueue(name.clone())));
     } else if *dead > 0 {
-        let text = format!("{name} has {dead} consumers that are gone");
+        let text = format!("{name} has {dead} dead consumers");
         report.add(text, Some(Repair::CleanQueue(name.clone())));
     }
     report.queues.push(QueueState { name, lengths, consumers: u64::try_from(*consumers).unwrap_or(0) });
@@ -170,7 +170,8 @@ async fn examine_table(
     if report.alone && !transient.is_empty() {
         let count = transient.len();
         let text = format!(
-            "exchange {exchange}: {count} bindings of Python's workers and clients, none of which is connected"
+            "exchange {exchange}: {count} bindings belong to Python workers and clients, none of which is \
+             connected"
         );
         report.add(text, Some(Repair::DeleteBindings { exchange, members: transient }));
     }

@@ -50,25 +50,27 @@ async fn carry_out(queries: &Queries, repair: &Repair) -> Result<Option<String>,
             if is_left {
                 client.call(&client.scripts.leave, |call| call.arg(owner)).await?;
             }
-            is_left.then(|| format!("{owner}: what went with it is gone"))
+            is_left.then(|| format!("{owner}: removed its temporary queues"))
         }
         Repair::CleanQueue(queue) => {
             match numbers(queries.ask("queue", true, &[queue.as_str()]).await?)[..] {
                 [1, ..] => Some(format!("{queue}: deleted")),
-                [_, _, dead, ..] if dead > 0 => Some(format!("{queue}: {dead} dead consumers are gone")),
+                [_, _, dead, ..] if dead > 0 => Some(format!("{queue}: removed {dead} dead consumers")),
                 _ => None,
             }
         }
         Repair::DeleteBindingsOfQueue(queue) => {
             let is_deleted = number(&queries.ask("bound", true, &[queue.as_str()]).await?) > 0;
-            is_deleted.then(|| format!("{queue}: its bindings are gone"))
+            is_deleted.then(|| format!("{queue}: removed its bindings"))
         }
         Repair::IndexLeases(tags) => {
             let mut count = 0;
             for tags in tags.chunks(PAGE) {
                 count += texts(queries.ask("timeless", true, tags).await?).len();
             }
-            Some(format!("{count} leases have a time: the next worker that looks gives them back"))
+            Some(format!(
+                "{count} leases now have a timestamp; the next worker that checks will requeue them"
+            ))
         }
         Repair::DeleteBindings { exchange, members } => {
             let mut count = 0;
@@ -76,7 +78,7 @@ async fn carry_out(queries: &Queries, repair: &Repair) -> Result<Option<String>,
                 let names: Vec<_> = [exchange].into_iter().chain(members).collect();
                 count += number(&queries.ask("bindings", true, &names).await?);
             }
-            Some(format!("exchange {exchange}: {count} bindings are gone"))
+            Some(format!("exchange {exchange}: removed {count} bindings"))
         }
     })
 }

@@ -28,16 +28,17 @@ pub(super) async fn examine(queries: &Queries, report: &mut Report) -> Result<()
     let Server { version, policy, has_aof, .. } = report.server.clone();
     let major = version.split('.').next().and_then(|major| major.parse::<u32>().ok());
     if major.is_some_and(|major| major < 6) {
-        report.add(format!("Redis {version} does not tell when queues change: 6 or newer does"), None);
+        report.add(format!("Redis {version} does not report queue changes; use version 6 or newer"), None);
     }
     if policy != "noeviction" && !policy.is_empty() {
         report.add(
-            format!("maxmemory-policy is {policy}: a full Redis throws queues away; use noeviction"),
+            format!("maxmemory-policy is {policy}: Redis may evict queues when it is full; use noeviction"),
             None,
         );
     }
     if !has_aof && !info.is_empty() {
-        let text = "there is no append-only file: a crash loses what came since the last snapshot; use appendonly yes";
+        let text = "there is no append-only file: a crash loses everything since the last snapshot; use \
+             appendonly yes";
         report.add(text, None);
     }
     // A user who may not read settings gets no findings about them.
@@ -47,12 +48,13 @@ pub(super) async fn examine(queries: &Queries, report: &mut Report) -> Result<()
     };
     let timeout = setting("timeout").await;
     if timeout.parse::<u64>().is_ok_and(|seconds| seconds > 0) {
-        report.add(format!("timeout is {timeout}: Redis closes connections that wait; use 0"), None);
+        report.add(format!("timeout is {timeout}: Redis closes idle connections; use 0"), None);
     }
     let limits = setting("client-output-buffer-limit").await;
     if let Some(limit) = pubsub_limit(&limits).filter(|limit| *limit > 0 && *limit < DEFAULT_BUFFER) {
         let text = format!(
-            "client-output-buffer-limit pubsub is {limit} bytes: who is slow is cut off; use 32mb or more"
+            "client-output-buffer-limit pubsub is {limit} bytes: slow subscribers are disconnected; use \
+             32mb or more"
         );
         report.add(text, None);
     }

@@ -19,7 +19,7 @@ pub(super) async fn sweep(connection: &ConnectionState) -> Result<(), Error> {
     if let Some(lock) = RedisLock::acquire(client, client.keys.own("aired"), INTERVAL).await?
         && let Err(error) = forget(connection).await
     {
-        tracing::warn!("Empty lists stay in Redis' memory until the next sweep: {error}");
+        tracing::warn!("Cannot free the memory of empty lists in Redis until the next sweep: {error}");
         lock.release().await?;
     }
     Ok(())

@@ -53,10 +53,13 @@ impl LeaseSnapshot {
             match requeue(connection, leases, Some(&time.to_string())).await {
                 Ok(0) => {}
                 Ok(count) => tracing::warn!(
-                    "{owner} renews no leases: {count} messages that it held are back in their queues"
+                    "{owner} stopped renewing its leases: {count} messages that it held are back in their \
+                     queues"
                 ),
                 Err(error @ Error::AccessRefused { .. }) => {
-                    tracing::warn!("what {owner} held is left to other workers: {error}");
+                    tracing::warn!(
+                        "Cannot requeue the messages of {owner}; leaving them to other workers: {error}"
+                    );
                 }
                 Err(error) => return Err(error),
             }

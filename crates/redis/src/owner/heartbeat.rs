@@ -65,7 +65,7 @@ pub(super) async fn run(connection: Weak<ConnectionState>, dead: mpsc::Sender<Si
                 suspects = silent;
             }
             Err(error) if is_temporary(&error) => {
-                tracing::warn!("Redis does not take a sign of life for the time being: {error}");
+                tracing::warn!("Cannot send a heartbeat to Redis, trying again: {error}");
             }
             Err(error) => return connection.lose(error),
         }

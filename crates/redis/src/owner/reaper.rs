@@ -70,7 +70,7 @@ fn can_wait(error: &Error) -> bool {
 }
 
 fn warn_of_temporary(error: &Error) {
-    tracing::warn!("Redis does not take back what others left for the time being: {error}");
+    tracing::warn!("Cannot requeue the messages of dead workers, trying again later: {error}");
 }
 
 /// Reaps the lost connections of this process at once: other workers would wait for their heartbeats first.
@@ -106,7 +106,9 @@ async fn reap_all(
     for (owner, last_seen) in dead {
         match reap_without_lock(connection, owner, last_seen).await {
             Err(error @ Error::AccessRefused { .. }) => {
-                tracing::warn!("what {owner} held is left to other workers: {error}");
+                tracing::warn!(
+                    "Cannot requeue the messages of {owner}; leaving them to other workers: {error}"
+                );
                 denied.insert(owner.clone(), Instant::now());
             }
             Err(error) if can_wait(&error) => {
@@ -199,7 +201,7 @@ async fn requeue_overdue(connection: &ConnectionState) -> Result<(), Error> {
         let limit = leases.remove(0);
         let count = requeue(connection, leases, Some(&limit)).await?;
         if count > 0 {
-            tracing::warn!("{count} messages that nobody has acknowledged in time are back in their queues");
+            tracing::warn!("{count} messages that were not acknowledged in time are back in their queues");
         }
     }
     Ok(())

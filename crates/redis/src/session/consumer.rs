@@ -140,7 +140,7 @@ impl Consumer {
             Ok(batch) => self.deliver_batch(&queues, batch).await,
             Err(error) if is_temporary(&error) => {
                 if !std::mem::replace(&mut self.polling.is_refused, true) {
-                    tracing::warn!("Redis gives no messages for the time being: {error}");
+                    tracing::warn!("Cannot fetch messages from Redis, trying again: {error}");
                 }
                 self.polling.restart_interval();
                 // Ending leases needs no memory, so Redis accepts it alone.
@@ -179,7 +179,7 @@ impl Consumer {
         self.polling.restart_interval();
         for (queue, messages) in batch.groups {
             let Some((queue, _)) = queues.get(queue) else {
-                return Err(Error::Lost("an odd answer from Redis".to_owned()));
+                return Err(Error::Lost("unexpected reply from Redis".to_owned()));
             };
             for message in messages {
                 match message {
@@ -202,7 +202,9 @@ impl Consumer {
     /// Logs invalid queues once until they are valid again. `checked` are the queues that the script has read.
     fn log_invalid_queues(&mut self, checked: &[(ConsumedQueue, usize)], invalid: HashSet<String>) {
         for queue in invalid.difference(&self.invalid_queues) {
-            tracing::error!("{queue}: a key of this queue is no list: nothing is taken from it");
+            tracing::error!(
+                "{queue}: skipping a key of this queue that is not a list; rename or delete that key"
+            );
         }
         self.invalid_queues.retain(|name| !checked.iter().any(|(queue, _)| *queue.name == **name));
         self.invalid_queues.extend(invalid);

@@ -19,7 +19,7 @@ impl OpenedMessage {
             Err(error) => {
                 let start = payload.get(..LOGGED_BYTES).unwrap_or(&payload);
                 let start = String::from_utf8_lossy(start).into_owned();
-                tracing::error!(queue, %error, start, "a message without kombu's envelope is delivered as it is");
+                tracing::error!(queue, %error, start, "no kombu envelope; delivering the message as it is");
                 let mut envelope = Envelope { routing_key: queue.to_owned(), ..Envelope::default() };
                 envelope.message.body = payload;
                 OpenedMessage { envelope, is_opaque: true }

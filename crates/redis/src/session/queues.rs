@@ -58,7 +58,7 @@ impl ConsumedQueues {
             -3 => return Err(self.connection.reaped()),
             _ => {
                 let broker = client.display_url().to_owned();
-                let reason = format!("somebody else consumes the queue {name} alone, or we cannot");
+                let reason = format!("exclusive use of the queue {name} conflicts with another consumer");
                 return Err(Error::AccessRefused { broker, reason });
             }
         }

@@ -61,7 +61,7 @@ impl LeaseRenewal {
         match leases.renew(&batch).await {
             Err(error) if is_temporary(&error) => {
                 if !std::mem::replace(&mut self.is_refused, true) {
-                    tracing::warn!("leases could not be renewed, trying again: {error}");
+                    tracing::warn!("Cannot renew leases, trying again: {error}");
                 }
                 self.remaining.extend(batch);
             }

@@ -91,7 +91,7 @@ impl SessionLeases {
         if answer == Value::Nil {
             return Err(self.connection.reaped());
         }
-        Batch::read(answer).ok_or_else(|| Error::Lost("an odd answer from Redis".to_owned()))
+        Batch::read(answer).ok_or_else(|| Error::Lost("unexpected reply from Redis".to_owned()))
     }
 
     /// Puts messages back into their queues, so that the first one is served first.

@@ -36,9 +36,7 @@ impl FanoutBuffer {
         while self.messages.len() > MAX_MESSAGES || self.bytes > MAX_BYTES && self.messages.len() > 1 {
             self.pop();
             if self.dropped == 0 {
-                tracing::warn!(
-                    "messages of fanout exchanges come faster than they are read: the oldest are dropped"
-                );
+                tracing::warn!("fanout messages arrive faster than they are read; dropping the oldest");
             }
             self.dropped += 1;
         }

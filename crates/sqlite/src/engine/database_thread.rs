@@ -42,10 +42,10 @@ impl DatabaseThread {
     pub fn open(file: &DatabaseFile, commands: Receiver<Command>) -> Result<(Self, Arc<Waker>), String> {
         let path = std::path::absolute(&file.path).map_err(|error| error.to_string())?;
         if let Some(folder) = path.parent().filter(|folder| !folder.is_dir()) {
-            return Err(format!("there is no folder {}", folder.display()));
+            return Err(format!("the directory {} does not exist", folder.display()));
         }
         let db = schema::open(&path, file.synchronous).map_err(|error| error.to_string())?;
-        let lock = |error| format!("cannot keep a locked file beside it: {error}");
+        let lock = |error| format!("cannot create a lock file next to it: {error}");
         let owner = Owner::new(&path).map_err(lock)?;
         let (waker, sleeper) =
             Sleeper::new(&path).map_err(|error| format!("cannot watch it for changes: {error}"))?;
@@ -69,7 +69,7 @@ impl DatabaseThread {
         let reason = loop {
             match self.step() {
                 Ok(true) => {}
-                Ok(false) => break Error::Lost("closed by this side".to_owned()),
+                Ok(false) => break Error::Lost("closed by the client".to_owned()),
                 Err(error) => {
                     tracing::error!(%error, file = %self.path.display(), "the embedded broker failed");
                     self.sessions.lose(&error);
@@ -86,7 +86,7 @@ impl DatabaseThread {
     pub fn release(mut self) {
         let owner = self.owner.id;
         if let Err(error) = self.transact(&mut [], |tx| tx.remove_owner(owner).map(drop)) {
-            tracing::warn!(%error, "could not give messages back: others will take them when they notice");
+            tracing::warn!(%error, "cannot requeue messages; other processes will recover them");
         }
     }
 

@@ -15,7 +15,11 @@ impl Transaction<'_> {
 
     pub fn refused(&self, queue: &str) -> TransactionError {
         let broker = format!("sqlite:///{}", self.path.display());
-        Error::AccessRefused { broker, reason: format!("queue {queue} is exclusive to somebody else") }.into()
+        Error::AccessRefused {
+            broker,
+            reason: format!("queue {queue} is in exclusive use by another connection"),
+        }
+        .into()
     }
 
     pub fn queue_len(&mut self, name: &str) -> Result<u64, TransactionError> {

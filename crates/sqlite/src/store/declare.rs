@@ -41,10 +41,7 @@ impl Transaction<'_> {
         match queue.kind {
             QueueKind::Classic => {}
             QueueKind::Quorum => {
-                tracing::warn!(
-                    queue = queue.name,
-                    "sqlite has no quorum queues: this one is a classic queue"
-                );
+                tracing::warn!(queue = queue.name, "SQLite has no quorum queues; using a classic queue");
             }
             QueueKind::Stream => {
                 return Err(Error::Unsupported { transport: "sqlite", what: "keep a stream" }.into());

@@ -34,7 +34,7 @@ impl Transaction<'_> {
             owner::remove_lock_file(self.path, owner);
             tracing::warn!(
                 messages = count,
-                "a process ended without closing its connection: its messages come back"
+                "a process ended without closing its connection; requeueing its messages"
             );
         }
         Ok(())

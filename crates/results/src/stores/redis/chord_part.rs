@@ -14,10 +14,10 @@ pub(super) fn encode(settings: &Settings, part: &ChordPart<'_>) -> Result<Bytes,
 pub(super) fn decode(settings: &Settings, group: &str, data: Vec<u8>) -> Result<TaskMeta, Error> {
     let fail = |reason: &str| Error::Invalid { id: group.to_owned(), reason: reason.to_owned() };
     let Value::List(fields) = settings.decode_value(group, data.into())? else {
-        return Err(fail("a part of its chord is no list"));
+        return Err(fail("a part of its chord is not a list"));
     };
     let Ok([_, Value::String(id), Value::String(state), result]) = <[Value; 4]>::try_from(fields) else {
-        return Err(fail("a part of its chord is not id, state and result"));
+        return Err(fail("a part of its chord does not consist of an id, a state and a result"));
     };
     Ok(TaskMeta { id, state: State::from_name(&state), result, ..TaskMeta::default() })
 }

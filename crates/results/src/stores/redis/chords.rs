@@ -135,5 +135,8 @@ impl Chords {
 }
 
 fn invalid(group: &str, answer: &Value) -> Error {
-    Error::Invalid { id: group.to_owned(), reason: format!("Redis gave {answer:?} for its chord") }
+    Error::Invalid {
+        id: group.to_owned(),
+        reason: format!("unexpected reply from Redis for its chord: {answer:?}"),
+    }
 }

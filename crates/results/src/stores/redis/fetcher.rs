@@ -135,7 +135,10 @@ impl Fetcher {
         match value {
             Value::Nil => Ok(TaskMeta::pending(id)),
             Value::BulkString(data) => self.settings.decode(id, data),
-            other => Err(Error::Invalid { id: id.to_owned(), reason: format!("Redis gave {other:?}") }),
+            other => Err(Error::Invalid {
+                id: id.to_owned(),
+                reason: format!("unexpected reply from Redis: {other:?}"),
+            }),
         }
     }
 }

@@ -140,11 +140,14 @@ impl Listen {
                     error
                 }
                 Ok(Err(error)) => error,
-                Err(_) => timed_out("no connection in time"),
+                Err(_) => timed_out("timed out while connecting"),
             };
             if retry >= backoff::MAX_RETRIES || !may_recover(&error) {
                 // The current waiters get the error. For later ones, the attempts go on.
-                tracing::error!("Redis results at {} are out of reach: {error}", self.target.display_url());
+                tracing::error!(
+                    "Cannot reach the Redis result store at {}: {error}",
+                    self.target.display_url()
+                );
                 let error = Error::unavailable(self.target.display_url(), error);
                 let error = denial::name(error, |_| format!("SUBSCRIBE {}", self.keys.result("*")));
                 self.waiters.notify_all(&Notice::Failed(error));

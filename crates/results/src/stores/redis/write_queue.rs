@@ -163,7 +163,10 @@ impl WriteQueue {
         if state.is_closed || state.queue.is_empty() || self.is_draining.swap(true, Relaxed) {
             return;
         }
-        tracing::warn!("Results wait in memory for {}, which is away", self.writer.connection.display_url());
+        tracing::warn!(
+            "Results wait in memory for {}, which is unavailable",
+            self.writer.connection.display_url()
+        );
         let task = DrainTask { queue: Arc::clone(self), is_done: false };
         state.task = Some(tokio::spawn(task.run()));
     }
@@ -176,7 +179,7 @@ impl WriteQueue {
             let batch = self.next_batch(size);
             if batch.is_empty() {
                 if written > 0 {
-                    tracing::info!("All {written} results that waited are stored");
+                    tracing::info!("Stored all {written} waiting results");
                 }
                 return;
             }

@@ -189,7 +189,7 @@ impl Database {
             Ok(true) => self.poll_interval = MIN_POLL_INTERVAL,
             Ok(false) => self.poll_interval = (self.poll_interval * 2).min(MAX_POLL_INTERVAL),
             Err(error) => {
-                tracing::warn!("Results cannot be looked for: {error}");
+                tracing::warn!("Cannot poll for results: {error}");
                 self.poll_interval = MAX_POLL_INTERVAL;
             }
         }
