@@ -33,7 +33,12 @@ impl Zone {
         let found = if name == "local" { TimeZone::try_system() } else { TimeZone::get(name) };
         // A database that the system has hides the bundled one, even if it lacks most zones.
         let found = found.or_else(|_| jiff::tz::TimeZoneDatabase::bundled().get(name));
-        found.map(Zone).map_err(|_| ScheduleError::new("timezone", format!("there is no time zone {name:?}")))
+        found.map(Zone).map_err(|_| {
+            ScheduleError::new(
+                "timezone",
+                format!("unknown time zone {name:?}; use a name such as \"Europe/Berlin\""),
+            )
+        })
     }
 }
 

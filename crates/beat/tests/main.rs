@@ -67,7 +67,7 @@ fn errors_name_the_field() {
         ("60 * * * *", "minute: expected 0 to 59, not \"60\""),
         ("* 1, * * *", "hour: expected 0 to 23, not \"\""),
         ("* * 30 feb *", "day_of_month: none of these days occurs in these months"),
-        ("* * * */0 *", "month_of_year: a step is a number above 0, not \"*/0\""),
+        ("* * * */0 *", "month_of_year: a step must be a number above 0, not \"*/0\""),
         ("* * * * mo", "day_of_week: expected 0 to 6 or a name such as sun, not \"mo\""),
         ("5/2 * * * *", "minute: a step needs * or a range before it, not \"5/2\""),
         (
@@ -79,7 +79,7 @@ fn errors_name_the_field() {
     }
     assert_eq!(
         Zone::named("Mars/Olympus").unwrap_err().to_string(),
-        "timezone: there is no time zone \"Mars/Olympus\""
+        "timezone: unknown time zone \"Mars/Olympus\"; use a name such as \"Europe/Berlin\""
     );
     for text in ["", "5", "0s", "-1h", "1 month", "soon"] {
         assert!(Schedule::parse_every(text).unwrap_err().to_string().starts_with("every: "), "{text}");

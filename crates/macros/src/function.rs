@@ -98,17 +98,20 @@ impl Function {
             let parameter = Parameter { ident, ty: (*input.ty).clone(), absent };
             match mark {
                 Some(Mark::Args) if is_late => {
-                    return Err(Error::new_spanned(&*input, "`#[args]` comes once, before `#[kwargs]`"));
+                    return Err(Error::new_spanned(
+                        &*input,
+                        "`#[args]` may appear only once, and before `#[kwargs]`",
+                    ));
                 }
                 Some(Mark::Kwargs) if more.is_some() => {
-                    return Err(Error::new_spanned(&*input, "`#[kwargs]` comes once"));
+                    return Err(Error::new_spanned(&*input, "`#[kwargs]` may appear only once"));
                 }
                 Some(Mark::Args) => rest = Some(parameter),
                 Some(Mark::Kwargs) => more = Some(parameter),
                 _ if is_late => {
                     return Err(Error::new_spanned(
                         &*input,
-                        "`#[args]` and `#[kwargs]` come after all others",
+                        "`#[args]` and `#[kwargs]` must come after all other parameters",
                     ));
                 }
                 _ => parameters.push(parameter),
@@ -137,13 +140,13 @@ fn check_signature(item: &ItemFn) -> syn::Result<()> {
         return fail(clause, "a task cannot be generic: its arguments come from a message");
     }
     if let Some(token) = &signature.constness {
-        return fail(token, "a task is a plain `fn` or an `async fn`");
+        return fail(token, "a task must be a plain `fn` or an `async fn`");
     }
     if let Some(token) = &signature.unsafety {
-        return fail(token, "a task is a plain `fn` or an `async fn`");
+        return fail(token, "a task must be a plain `fn` or an `async fn`");
     }
     if let Some(abi) = &signature.abi {
-        return fail(abi, "a task is a plain `fn` or an `async fn`");
+        return fail(abi, "a task must be a plain `fn` or an `async fn`");
     }
     if let Some(variadic) = &signature.variadic {
         return fail(variadic, "write `#[args] rest: Vec<Value>` for further arguments");
@@ -210,7 +213,7 @@ fn take_mark(attributes: &mut Vec<Attribute>) -> syn::Result<Option<Mark>> {
             continue;
         };
         if !marks.is_empty() {
-            let message = "only one of `#[args]`, `#[kwargs]` and `#[default(...)]`";
+            let message = "use only one of `#[args]`, `#[kwargs]` and `#[default(...)]`";
             return Err(Error::new_spanned(attribute, message));
         }
         marks.push(mark?);
@@ -251,16 +254,18 @@ fn output(output: &ReturnType) -> syn::Result<Output> {
         _ => false,
     };
     match &**ty {
-        Type::ImplTrait(_) => Err(Error::new_spanned(ty, "a task names the type of its result")),
+        Type::ImplTrait(_) => {
+            Err(Error::new_spanned(ty, "a task cannot return `impl Trait`; name the type of its result"))
+        }
         Type::Reference(reference)
             if reference.lifetime.as_ref().is_none_or(|life| life.ident != "static") =>
         {
             Err(Error::new_spanned(
                 ty,
-                "a task cannot lend its result; return an owned type such as `String`",
+                "a task cannot return a reference; return an owned type such as `String`",
             ))
         }
-        Type::Never(_) => Err(Error::new_spanned(ty, "a task ends: it cannot return `!`")),
+        Type::Never(_) => Err(Error::new_spanned(ty, "a task cannot return `!`; return `()` instead")),
         ty if ends_with_result(ty) => Ok(Output::Fallible(ty.clone())),
         ty => Ok(Output::Plain(ty.clone())),
     }

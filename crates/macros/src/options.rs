@@ -103,7 +103,7 @@ impl Parse for Options {
                 "retry_if" => options.retry_if = Some(setting.function()?),
                 "autoretry_for" => options.autoretry_for = setting.types()?,
                 "bind" if setting.value.is_none() => options.bind = Some(setting.name),
-                "bind" => return Err(setting.wrong("nothing: it stands alone")),
+                "bind" => return Err(setting.wrong("no value")),
                 _ => {
                     let kind = FIELDS.iter().find(|(field, _)| *field == name).map(|(_, kind)| *kind);
                     let value = setting.value_of(kind.ok_or_else(|| setting.unknown())?)?;
@@ -142,7 +142,7 @@ fn period(every: Text, cron: Text, timezone: Text) -> syn::Result<Option<(Ident,
     let period = quote!(::celeriac::__private::Period);
     match (every, cron, timezone) {
         (Some(_), Some((_, name)), _) => {
-            Err(Error::new(name.span(), "a task has `every` or `cron`, not both"))
+            Err(Error::new(name.span(), "use either `every` or `cron`, not both"))
         }
         (_, None, Some((_, name))) => Err(Error::new(name.span(), "`timezone` needs `cron`")),
         (Some((text, name)), ..) => Ok(Some((name, quote!(#period::Every(#text))))),
@@ -177,7 +177,7 @@ impl Setting {
                     return Ok(quote!(::core::option::Option::None));
                 }
                 _ => {
-                    let count: u32 = self.integer("a number from 0 to 4294967295, or `None` for ever")?;
+                    let count: u32 = self.integer("a number from 0 to 4294967295, or `None` for no limit")?;
                     quote!(#count)
                 }
             },
@@ -208,7 +208,7 @@ impl Setting {
         match (&self.value, self.literal()) {
             (None, _) => Ok(true),
             (_, Some(Lit::Bool(flag))) => Ok(flag.value),
-            _ => Err(self.wrong("`true` or `false`, or nothing")),
+            _ => Err(self.wrong("`true`, `false` or no value")),
         }
     }
 
@@ -250,7 +250,7 @@ impl Setting {
     fn text(&self) -> syn::Result<LitStr> {
         match self.literal() {
             Some(Lit::Str(text)) if !text.value().is_empty() => Ok(text.clone()),
-            _ => Err(self.wrong("text in double quotes")),
+            _ => Err(self.wrong("a string literal")),
         }
     }
 
@@ -270,7 +270,7 @@ impl Setting {
         let paths =
             listed.into_iter().map(|ty| if let Expr::Path(path) = ty { Some(path.clone()) } else { None });
         let paths = paths.collect::<Option<Vec<_>>>().filter(|paths| !paths.is_empty());
-        paths.ok_or_else(|| self.wrong("types of errors, such as `(std::io::Error, reqwest::Error)`"))
+        paths.ok_or_else(|| self.wrong("error types, such as `(std::io::Error, reqwest::Error)`"))
     }
 
     fn wrong(&self, expected: &str) -> Error {
@@ -286,7 +286,7 @@ impl Setting {
             .into_iter()
             .chain(FIELDS.iter().map(|(name, _)| *name))
             .collect();
-        let message = format!("there is no option `{}`; there are {}", self.name, known.join(", "));
+        let message = format!("unknown option `{}`; the options are {}", self.name, known.join(", "));
         Error::new(self.name.span(), message)
     }
 }

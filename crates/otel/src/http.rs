@@ -47,7 +47,7 @@ impl HttpClient for Client {
         let response = self.send(request);
         let failure = match &response {
             Ok(response) if response.status().is_success() => None,
-            Ok(response) => Some(format!("the collector answers {}", response.status())),
+            Ok(response) => Some(format!("the collector responded with {}", response.status())),
             Err(error) => Some(error.to_string()),
         };
         match (self.is_failing.swap(failure.is_some(), Ordering::Relaxed), failure) {

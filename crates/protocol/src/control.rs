@@ -58,7 +58,7 @@ pub struct ReplyTo {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ControlError {
     /// Not a dict.
-    #[error("a control request must be dict, not {0}")]
+    #[error("a control request must be a dict, not {0}")]
     NoDict(&'static str),
     /// A required key is absent.
     #[error("the control request has no {0}")]

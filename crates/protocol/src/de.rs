@@ -128,7 +128,7 @@ impl<'de> de::Deserializer<'de> for Value {
             Value::String(variant) => visitor.visit_enum(variant.into_deserializer()),
             Value::Map(map) if map.len() == 1 => match map.into_iter().next() {
                 Some((variant, content)) => visitor.visit_enum(Variant { variant, content }),
-                None => Err(ValueError::custom("an empty dict is no enum")),
+                None => Err(ValueError::custom("an empty dict is not an enum variant")),
             },
             value => {
                 let found = Unexpected::Other(value.type_name());

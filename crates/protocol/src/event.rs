@@ -32,7 +32,7 @@ pub struct Event {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum EventError {
     /// Not a dict.
-    #[error("an event must be dict, not {0}")]
+    #[error("an event must be a dict, not {0}")]
     NoDict(&'static str),
     /// A required field is absent.
     #[error("the event has no {0}")]

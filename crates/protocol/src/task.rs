@@ -80,7 +80,9 @@ impl TaskMessage {
         accept: &Accept,
     ) -> Result<Self, TaskError> {
         let Value::Map(mut fields) = codec::decode(body, accept)? else {
-            return Err(TaskError::Unknown("no `task` header, and the body is no dict".to_owned()));
+            return Err(TaskError::Unknown(
+                "there is no `task` header, and the body is not a dict".to_owned(),
+            ));
         };
         if fields.get("task").is_none() || fields.get("id").is_none() {
             return Err(TaskError::Unknown("neither headers nor body name a task and its id".to_owned()));

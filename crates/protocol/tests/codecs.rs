@@ -150,8 +150,8 @@ fn msgpack_keys_become_text() {
     refuses(Serializer::Msgpack, b"\xc1", "unsupported type");
     refuses(Serializer::Msgpack, b"\xa1\xff", "utf-8");
     refuses(Serializer::Msgpack, b"\xc0\xc0", "after the value");
-    refuses(Serializer::Msgpack, b"\xdd\xff\xff\xff\xff\xc0", "cut off");
-    refuses(Serializer::Msgpack, b"", "cut off");
+    refuses(Serializer::Msgpack, b"\xdd\xff\xff\xff\xff\xc0", "truncated");
+    refuses(Serializer::Msgpack, b"", "truncated");
 }
 
 #[test]
@@ -227,7 +227,7 @@ fn yaml_1_1_scalars() {
         ("2026-13-02", "out of range"),
         ("--- 1\n--- 2\n", "more than one document"),
         ("*a", ""),
-        ("&a [*a]", "part of"),
+        ("&a [*a]", "contains it"),
         ("[1", ""),
         ("{[1]: 2}", "a key cannot be list"),
         ("!!binary 'x'", "!!binary"),

@@ -42,7 +42,7 @@ pub enum GraphError {
         required: &'static str,
     },
     /// Steps require each other.
-    #[error("the step {0} requires itself, by others")]
+    #[error("the step {0} is part of a dependency cycle")]
     Cycle(&'static str),
 }
 

@@ -98,7 +98,7 @@ impl Monitor {
         let mut out = Exposition::default();
         let passes = |probe| u8::from(self.check(probe).is_ok());
         out.gauge("celeriac_worker_live", "Whether the liveness check passes.").value(passes(Probe::Live));
-        out.gauge("celeriac_worker_ready", "Whether the worker consumes.").value(passes(Probe::Ready));
+        out.gauge("celeriac_worker_ready", "Whether the worker is consuming.").value(passes(Probe::Ready));
         if let Some(consumer) = self.consumer() {
             scrape::write(&mut out, &consumer);
             self.queue_lengths.write(&mut out, &consumer).await;

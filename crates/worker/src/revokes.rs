@@ -184,11 +184,11 @@ impl Revokes {
         let mut count: usize = stamps.values().map(HashSet::len).sum();
         for (header, value) in added {
             if header.len() > SIZE || value.len() > SIZE {
-                tracing::warn!("a stamp of more than {SIZE} bytes is not revoked");
+                tracing::warn!("cannot revoke a stamp of more than {SIZE} bytes");
                 continue;
             }
             if count >= STAMPS {
-                tracing::warn!("{STAMPS} stamps are revoked: no more can be");
+                tracing::warn!("cannot revoke more stamps: the limit of {STAMPS} is reached");
                 break;
             }
             count += usize::from(stamps.entry(header).or_default().insert(value));

@@ -86,7 +86,7 @@ async fn a_broker_without_kept_slots_ignores_the_setting_with_a_warning() {
     let taken = || async { (worker.counters.received.value() == 10).then_some(()) };
     eventually("what is prefetched", taken).await;
     assert_eq!(rig.len("celery").await, 1);
-    let told = "worker_disable_prefetch is only supported for Redis brokers, not for memory: it is ignored";
+    let told = "worker_disable_prefetch is ignored: the memory transport does not support it";
     assert_eq!(log.count(&format!("WARN {told}")), 1, "{log}");
     gate.open();
     worker.end(Shutdown::Warm).await.unwrap();

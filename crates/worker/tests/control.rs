@@ -312,7 +312,10 @@ async fn a_refused_queue_is_an_error_and_not_added() {
     let mut client = Client::open(&rig).await;
     rig.connection().await;
     let refused = client.ask("add_consumer", &[("queue", "dead".into()), ("durable", false.into())]).await;
-    assert!(error(&refused).starts_with("ValueError('declared with other arguments"), "{refused:?}");
+    assert!(
+        error(&refused).starts_with("ValueError('already declared with different arguments"),
+        "{refused:?}"
+    );
     let queues = client.ask("active_queues", &[]).await;
     assert_eq!(queues.as_list().map(<[_]>::len), Some(1));
     worker.end(Shutdown::Warm).await.unwrap();

@@ -256,8 +256,9 @@ async fn a_stalled_consumer_reconnects() {
     let noticed = tokio::time::timeout(Duration::from_secs(300), rig.store.wait("a")).await;
     assert_eq!(noticed.expect("a result").unwrap().state, State::Success);
     for consequence in ["checking again in a minute", "connecting again"] {
-        let line =
-            format!("WARN Nothing was delivered for 60 s although messages wait (celery: 1): {consequence}");
+        let line = format!(
+            "WARN Nothing was delivered for 60 s although messages are waiting (celery: 1): {consequence}"
+        );
         assert_eq!(log.count(&line), 1, "{log}");
     }
     worker.end(Shutdown::Warm).await.unwrap();

@@ -324,7 +324,7 @@ async fn invalid_replies_are_ignored() {
     let clock = clock(&mut client).await;
     assert!((78..1_000_000).contains(&clock), "{clock}");
     assert_eq!(log.count("mingle: cannot decode a reply"), undecodable_count, "{log}");
-    assert_eq!(log.count("mingle: a reply is no dict"), 4, "{log}");
+    assert_eq!(log.count("mingle: a reply is not a dict"), 4, "{log}");
     for node in ["w3@test", "w4@test", "w5@test"] {
         assert_eq!(log.count(&format!("mingle: sync with {node} failed")), 1, "{log}");
     }

@@ -42,7 +42,7 @@ async fn a_blocked_hello_does_not_delay_the_start_for_long() {
     let worker = rig.start_as(Arc::new(rig.transport.clone()), |worker| worker.step(ready));
     awaited.wait().await;
     assert!(began.elapsed() < PATIENCE, "{:?}", began.elapsed());
-    assert_eq!(log.count("mingle: the broker does not take our question"), 1, "{log}");
+    assert_eq!(log.count("mingle: the broker did not accept the request"), 1, "{log}");
     runs_a_task(&rig, &client, "a").await;
     worker.end(Shutdown::Warm).await.unwrap();
 }

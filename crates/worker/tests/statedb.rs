@@ -232,11 +232,11 @@ async fn other_files_are_refused_and_not_changed() {
     let pragmas = "PRAGMA application_id = 1667591282; PRAGMA user_version = 9; CREATE TABLE more (id)";
     Connection::open(&newer).unwrap().execute_batch(pragmas).unwrap();
     for (path, reason) in [
-        (&text, "no database"),
+        (&text, "not a database"),
         (&gdbm, "Python"),
         (&other, "another program"),
         (&python, "Python"),
-        (&newer, "version is 9"),
+        (&newer, "format version 9"),
     ] {
         let before = fs::read(path).unwrap();
         let told = refused(path).await;

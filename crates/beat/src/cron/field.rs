@@ -81,7 +81,7 @@ impl Field {
             None => (self.value(range)?, self.value(range)?),
         };
         let step = step.map_or(Some(1), |step| step.parse().ok().filter(|step| *step > 0));
-        let step = step.ok_or_else(|| format!("a step is a number above 0, not {part:?}"))?;
+        let step = step.ok_or_else(|| format!("a step must be a number above 0, not {part:?}"))?;
         let values: Vec<_> = match first <= last {
             true => (first..=last).collect(),
             false => (first..=self.max).chain(self.min..=last).collect(),

@@ -70,7 +70,7 @@ pub enum Action {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum GossipError {
     /// A field that Celery sends is absent or has another type.
-    #[error("{kind} of {hostname} has no good {field}")]
+    #[error("{kind} from {hostname} has a missing or invalid {field}")]
     Field {
         /// The event's type.
         kind: &'static str,
@@ -80,9 +80,9 @@ pub enum GossipError {
         field: &'static str,
     },
     /// The id of an election is too long.
-    #[error("the id of an election has {0} bytes, more than 1024")]
+    #[error("an election id has {0} bytes; the limit is 1024")]
     LongId(usize),
     /// This worker is a candidate in too many undecided elections.
-    #[error("candidate in 100 elections already")]
+    #[error("this worker is already a candidate in 100 elections")]
     TooManyElections,
 }

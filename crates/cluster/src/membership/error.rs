@@ -2,16 +2,16 @@
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum MembershipError {
     /// It belongs to an earlier term, or was received before.
-    #[error("{0} that is over")]
+    #[error("an outdated {0} message")]
     Stale(&'static str),
     /// Only the leader may send it, and its sender neither leads nor can become the leader.
-    #[error("{0} of a node that does not lead")]
+    #[error("{0} message from a node that is not the leader")]
     Stranger(&'static str),
     /// Its term is more than 1,000 ahead.
     #[error("a term that is too far ahead: {0}")]
     Term(u64),
     /// A field of an event is absent or wrong.
-    #[error("{kind} of {hostname} has no good {field}")]
+    #[error("{kind} from {hostname} has a missing or invalid {field}")]
     Field {
         /// The event's type.
         kind: &'static str,
@@ -21,9 +21,9 @@ pub enum MembershipError {
         field: &'static str,
     },
     /// The id of an election is too long.
-    #[error("the id of an election has {0} bytes, more than 1024")]
+    #[error("an election id has {0} bytes; the limit is 1024")]
     LongId(usize),
     /// This worker is a candidate in too many undecided elections.
-    #[error("too many elections are not decided")]
+    #[error("too many elections are undecided")]
     TooManyElections,
 }

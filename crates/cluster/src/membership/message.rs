@@ -222,13 +222,13 @@ pub struct Elected {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum MessageError {
     /// It is not a dict.
-    #[error("a cluster message must be dict, not {0}")]
+    #[error("a cluster message must be a dict, not {0}")]
     NoDict(&'static str),
     /// Its type is unknown, perhaps because a later version sent it.
     #[error("a cluster message of an unknown type")]
     Unknown,
     /// A field is absent, has another type, or is out of its bounds.
-    #[error("{kind} has no good {field}")]
+    #[error("{kind} has a missing or invalid {field}")]
     Field {
         /// The message's type.
         kind: &'static str,

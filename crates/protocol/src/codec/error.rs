@@ -4,7 +4,7 @@ use crate::Value;
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 pub enum DecodeError {
     /// The receiver does not accept the content type. Nothing was decoded.
-    #[error("refusing content of type {content_type:?}: accept_content has {accepted}")]
+    #[error("content of type {content_type:?} is not accepted: accept_content allows {accepted}")]
     NotAccepted {
         /// The content type of the message.
         content_type: String,
@@ -12,7 +12,7 @@ pub enum DecodeError {
         accepted: String,
     },
     /// Pickle is code for Python's interpreter; nothing else can read it.
-    #[error("native tasks cannot read pickle: send json, msgpack or yaml (task_serializer)")]
+    #[error("Rust tasks cannot read pickle; set task_serializer to json, msgpack or yaml in the client")]
     Pickle,
     /// The content type is accepted, but there is no serializer for it.
     #[error("no serializer for content of type {0:?}")]
@@ -60,7 +60,7 @@ impl DecodeError {
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 pub enum EncodeError {
     /// The serializer does not support this type, neither here nor in Python.
-    #[error("{serializer} cannot hold {type_name}: {value}")]
+    #[error("{serializer} cannot encode {type_name}: {value}")]
     Unsupported {
         /// The serializer's name.
         serializer: &'static str,
@@ -98,6 +98,6 @@ impl EncodeError {
 /// An unknown name in `accept_content` or `task_serializer`.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "no serializer is called {0:?}: there are json, msgpack, yaml, pickle, and content types such as application/json"
+    "unknown serializer {0:?}; use json, msgpack, yaml, pickle, or a content type such as application/json"
 )]
 pub struct UnknownSerializer(pub String);

@@ -23,7 +23,7 @@ pub(super) fn canonical(text: &str) -> Result<Cow<'_, str>, &'static str> {
         None => ("", text),
     };
     if digits.is_empty() || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
-        return Err("an integer must be decimal digits");
+        return Err("an integer must consist of decimal digits");
     }
     if digits.len() > MAX_DIGITS {
         return Err("an integer may have 4300 digits at most");

@@ -109,7 +109,7 @@ impl<'a> Reader<'a> {
 }
 
 fn cut_off() -> DecodeError {
-    DecodeError::malformed(NAME, "the data is cut off")
+    DecodeError::malformed(NAME, "the data is truncated")
 }
 
 fn key_text(key: Value) -> Result<Cow<'static, str>, DecodeError> {

@@ -80,7 +80,7 @@ const fn control(name: &'static str, help: &'static str) -> Command {
 
 /// All commands, sorted by kind and name.
 pub const COMMANDS: &[Command] = &[
-    Command { alias: Some("dump_active"), ..inspect("active", "Show the tasks that run now.") },
+    Command { alias: Some("dump_active"), ..inspect("active", "Show the running tasks.") },
     inspect("active_queues", "Show the queues that the workers consume from."),
     inspect("clock", "Show the value of the logical clock."),
     Command {
@@ -93,7 +93,10 @@ pub const COMMANDS: &[Command] = &[
         signature: "[include_defaults=False]",
         ..inspect("conf", "Show the settings.")
     },
-    Command { visible: false, ..inspect("hello", "Exchange clock and revokes, at a worker's start.") },
+    Command {
+        visible: false,
+        ..inspect("hello", "Exchange the clock and revoked tasks when a worker starts.")
+    },
     Command {
         args: &[("samples", Int)],
         signature: "[n_samples=10]",
@@ -105,33 +108,33 @@ pub const COMMANDS: &[Command] = &[
         signature: "[object_type=Request] [num=200 [max_depth=10]]",
         ..inspect("objgraph", "Draw the objects that are not collected.")
     },
-    inspect("ping", "See which workers answer."),
+    inspect("ping", "Check which workers respond."),
     Command {
         variadic: Some("ids"),
         signature: "[id1 [id2 [... [idN]]]]",
-        ..inspect("query_task", "Look for tasks by id.")
+        ..inspect("query_task", "Look up tasks by id.")
     },
     Command {
         alias: Some("dump_tasks"),
         variadic: Some("taskinfoitems"),
         signature: "[attr1 [attr2 [... [attrN]]]]",
-        ..inspect("registered", "Show the tasks that the workers know.")
+        ..inspect("registered", "Show the registered tasks.")
     },
     inspect("report", "Show versions and settings, for a bug report."),
     Command {
         alias: Some("dump_reserved"),
-        ..inspect("reserved", "Show the tasks that were received and wait to run.")
+        ..inspect("reserved", "Show the tasks that were received and are waiting to run.")
     },
     Command { alias: Some("dump_revoked"), ..inspect("revoked", "Show the ids of revoked tasks.") },
     Command {
         alias: Some("dump_schedule"),
-        ..inspect("scheduled", "Show the tasks that wait for their time.")
+        ..inspect("scheduled", "Show the tasks that are waiting for their ETA.")
     },
-    inspect("stats", "Show what the workers are and have done."),
+    inspect("stats", "Show the workers' statistics."),
     Command {
         args: &[("queue", Str), ("exchange", Str), ("exchange_type", Str), ("routing_key", Str)],
         signature: "<queue> [exchange [type [routing_key]]]",
-        ..control("add_consumer", "Consume from one more queue.")
+        ..control("add_consumer", "Start consuming from a queue.")
     },
     Command {
         args: &[("max", Int), ("min", Int)],
@@ -141,11 +144,11 @@ pub const COMMANDS: &[Command] = &[
     Command {
         args: &[("queue", Str)],
         signature: "<queue>",
-        ..control("cancel_consumer", "Consume no longer from a queue.")
+        ..control("cancel_consumer", "Stop consuming from a queue.")
     },
-    control("disable_events", "Send no more events of tasks."),
-    control("election", "Hold an election: one worker of all runs the action."),
-    control("enable_events", "Send events of tasks."),
+    control("disable_events", "Stop sending task events."),
+    control("election", "Hold an election; the winner runs the action."),
+    control("enable_events", "Start sending task events."),
     control("heartbeat", "Send a heartbeat now."),
     Command {
         args: &[("n", Int)],
@@ -161,28 +164,28 @@ pub const COMMANDS: &[Command] = &[
     Command {
         args: &[("task_name", Str), ("rate_limit", Str)],
         signature: "<task_name> <rate_limit (e.g., 5/s | 5/m | 5/h)>",
-        ..control("rate_limit", "Change how often tasks of a name may start.")
+        ..control("rate_limit", "Change the rate limit of a task type.")
     },
     Command {
         variadic: Some("task_id"),
         signature: "[id1 [id2 [... [idN]]]]",
-        ..control("revoke", "Keep tasks from running, by id.")
+        ..control("revoke", "Revoke tasks by id.")
     },
     Command {
         variadic: Some("headers"),
         signature: "[key1=value1 [key2=value2 [... [keyN=valueN]]]]",
-        ..control("revoke_by_stamped_headers", "Keep tasks from running, by their stamps.")
+        ..control("revoke_by_stamped_headers", "Revoke tasks by their stamped headers.")
     },
-    control("shutdown", "Stop the workers, once their tasks have ended."),
+    control("shutdown", "Shut the workers down once their tasks have finished."),
     Command {
         args: &[("signal", Str)],
         variadic: Some("task_id"),
         signature: "<signal> [id1 [id2 [... [idN]]]]",
-        ..control("terminate", "Revoke tasks by id, and stop those that run.")
+        ..control("terminate", "Revoke tasks by id, and terminate those that are running.")
     },
     Command {
         args: &[("task_name", Str), ("soft", Float), ("hard", Float)],
         signature: "<task_name> <soft_secs> [hard_secs]",
-        ..control("time_limit", "Change how long tasks of a name may run.")
+        ..control("time_limit", "Change the time limits of a task type.")
     },
 ];

@@ -5,7 +5,7 @@ use crate::codec::DecodeError;
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 pub enum TaskError {
     /// Neither protocol: there is no `task` header, and the body is not a dict with `task`.
-    #[error("the message is no task: {0}")]
+    #[error("the message is not a task: {0}")]
     Unknown(String),
     /// A task with a field that has the wrong type or an invalid value.
     #[error("invalid task: {0}")]

@@ -27,7 +27,8 @@ impl NativeTask for Accumulate {
                 index.as_i64().and_then(|index| args.into_iter().nth(usize::try_from(index).ok()?))
             }
         };
-        let value = value.ok_or_else(|| ArgumentError::new("accumulate() has no argument at its index"))?;
+        let value =
+            value.ok_or_else(|| ArgumentError::new("accumulate() has no argument at the given index"))?;
         Ok(Run::Async(Box::pin(std::future::ready(Ok(value)))))
     }
 }

@@ -46,7 +46,7 @@ pub(crate) async fn after_failure(sender: &SignatureSender<'_>, id: &str, errbac
     let args = [Value::from(id)];
     for errback in errbacks.into_iter().filter(|errback| errback.other.get(COPY).is_none()) {
         if let Err(error) = sender.send(errback, &args).await {
-            tracing::error!("{id}: an errback is not called: {error}");
+            tracing::error!("{id}: cannot call an errback: {error}");
         }
     }
 }

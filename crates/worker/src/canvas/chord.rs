@@ -165,7 +165,7 @@ impl Chords {
             }
             Ok(None) => Next::Nothing,
             Err(error) => {
-                tracing::error!("{id} is not counted in the chord {group}: {error}");
+                tracing::error!("Cannot count {id} in the chord {group}: {error}");
                 if runs_again(ended, &error) {
                     return Next::RunAgain;
                 }

@@ -40,7 +40,7 @@ pub(super) fn open(signature: Signature, depth: usize) -> Result<Opened, SendErr
         Some("group") => open_group(signature, depth),
         Some("chord") => open_chord(signature, depth),
         Some(kind @ ("chunks" | "xmap" | "xstarmap")) => {
-            Err(SendError::Encode(format!("native tasks cannot start a {kind}")))
+            Err(SendError::Encode(format!("Rust tasks cannot start a {kind}")))
         }
         _ => Ok(Opened::Task(signature)),
     }
@@ -165,7 +165,7 @@ fn open_group(mut group: Signature, depth: usize) -> Result<Opened, SendError> {
 }
 
 fn open_chord(mut chord: Signature, depth: usize) -> Result<Opened, SendError> {
-    let missing = |what| SendError::Encode(format!("native tasks cannot start a chord without a {what}"));
+    let missing = |what| SendError::Encode(format!("Rust tasks cannot start a chord without a {what}"));
     let body = chord.kwargs.remove("body").and_then(|body| Signature::from_value(body).ok());
     let mut body = body.ok_or_else(|| missing("body"))?;
     let mut header = match chord.kwargs.remove("header") {

@@ -70,7 +70,7 @@ impl Step for Gossip {
                 if !has_streams && !std::mem::replace(&mut self.is_streamless_logged, true) {
                     let name = consumer.control_broker().transport.name();
                     tracing::warn!(
-                        "gossip: the {name} transport has no streams: watchers have queues instead"
+                        "gossip: the {name} transport has no streams, so watchers use queues instead"
                     );
                 }
                 watch(consumer, has_streams).await?
@@ -105,7 +105,7 @@ impl Step for Gossip {
             let mut won = std::mem::take(&mut *consumer.cluster.won());
             let ending = async { while won.join_next().await.is_some() {} };
             if tokio::time::timeout(ACTIONS_TIMEOUT, ending).await.is_err() {
-                tracing::error!("an election was won whose action could not be carried out");
+                tracing::error!("won an election, but its action did not finish in time");
             }
         }
     }
@@ -134,7 +134,9 @@ async fn classic(consumer: &Arc<Consumer>) -> Result<Option<Mode>, Error> {
     match classic::open(consumer).await {
         Ok(mailbox) => Ok(Some(Mode::Classic(mailbox))),
         Err(error) if is_refused(&error) => {
-            tracing::warn!("gossip: the events of the others may not be read: no gossip ({error})");
+            tracing::warn!(
+                "gossip: disabled, because reading other workers' events is not permitted ({error})"
+            );
             Ok(None)
         }
         Err(error) => Err(error),

@@ -102,7 +102,7 @@ async fn beat(consumer: &Consumer, input: Input) -> Option<Beat> {
 
 async fn publish(consumer: &Consumer, beat: Beat) -> Option<Published> {
     let publishing = consumer.events().publish_mandatory(beat.kind, beat.fields);
-    let late = |_| Err(Error::Lost(format!("no confirm within {STALE:?}")));
+    let late = |_| Err(Error::Lost(format!("no confirmation within {STALE:?}")));
     let published = tokio::time::timeout(STALE, publishing).await.unwrap_or_else(late);
     published.inspect_err(|error| tracing::debug!("a heartbeat may not have arrived: {error}")).ok()
 }
@@ -126,6 +126,6 @@ fn loadavg() -> Option<[f64; 3]> {
 /// unless its binding was removed.
 fn log_unheard(consumer: &Consumer, is_logged: &AtomicBool) {
     if consumer.cluster.receives_events() && !is_logged.swap(true, Ordering::Relaxed) {
-        tracing::warn!("nobody hears the heartbeats of this worker: nothing is bound to the event exchange");
+        tracing::warn!("no queue receives this worker's heartbeats: nothing is bound to the event exchange");
     }
 }

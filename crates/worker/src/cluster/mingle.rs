@@ -105,11 +105,16 @@ async fn sync(
             others.map(|others| Synced { replied: others.replied + 1, nodes: others.nodes + 1, ..others })
         }
         Found::Blocked => {
-            tracing::warn!("mingle: the broker does not take our question");
+            tracing::warn!(
+                "mingle: the broker did not accept the request; starting without other workers' revoked \
+                 tasks"
+            );
             None
         }
         Found::Silent => {
-            tracing::info!("mingle: the broker is busy: what others know comes by gossip");
+            tracing::info!(
+                "mingle: the broker is busy; the state of other workers will arrive through gossip"
+            );
             None
         }
     })

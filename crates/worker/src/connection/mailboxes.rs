@@ -182,7 +182,7 @@ async fn route(
             Event::Cancelled { queue } => {
                 if routes.lock().remove(&queue).is_some() {
                     return reporter
-                        .report(Error::Lost(format!("the broker ended the consumption of {queue}")));
+                        .report(Error::Lost(format!("the broker cancelled the consumer of {queue}")));
                 }
             }
             Event::Lost(error) => return reporter.report(error),

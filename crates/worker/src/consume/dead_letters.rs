@@ -66,7 +66,7 @@ impl Request {
         match producer.forward(&origin, message).await {
             Ok(()) => self.ack_for_copy(),
             Err(error) => {
-                tracing::error!("{} is given back without its count of deliveries: {error}", info.label());
+                tracing::error!("Requeueing {} without its delivery count: {error}", info.label());
                 self.refuse(true);
             }
         }

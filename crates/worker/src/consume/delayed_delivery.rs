@@ -72,7 +72,7 @@ impl DelayedBindings {
         }
         match connection.declare_delayed(self.settings.delayed_queue_kind, &bound).await {
             Err(error) if !error.is_recoverable() => {
-                tracing::error!("Clients cannot have RabbitMQ hold tasks until their time: {error}");
+                tracing::error!("Cannot set up native delayed delivery for clients: {error}");
                 Ok(())
             }
             declared => declared,

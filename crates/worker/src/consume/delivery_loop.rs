@@ -181,7 +181,7 @@ impl DeliveryLoop {
         let limit = self.parts.subscriber.settings.eta_task_limit;
         if self.eta.len() > 0 && self.eta.park(self.sessions.held(), limit) {
             tracing::info!(
-                "worker_eta_task_limit ({limit}) is reached: the broker keeps the tasks that are due last"
+                "worker_eta_task_limit ({limit}) is reached: the tasks that are due last stay in the broker"
             );
         }
         let changes = self.eta.take_changes();
@@ -362,7 +362,7 @@ impl DeliveryLoop {
 
     /// Subscribes to a queue again after the broker has cancelled the subscription.
     async fn subscribe_again(&mut self, name: &str) -> Result<(), Error> {
-        tracing::warn!("The broker ended the consumption of {name}: consuming it again");
+        tracing::warn!("The broker cancelled the consumer of {name}; subscribing again");
         let queue = self.parts.subscriber.queues.lock().iter().find(|queue| queue.name() == name).cloned();
         let Some(queue) = queue else { return Ok(()) };
         // RabbitMQ 4.3 takes back messages that a consumer of a quorum queue has not settled in time, and

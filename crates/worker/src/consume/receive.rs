@@ -102,7 +102,7 @@ impl Receiver {
             }
         };
         if let Some(reason) = dead_letter_reason(&message.headers) {
-            tracing::error!("Task {} is rejected for good: {reason}", label(&message.headers));
+            tracing::error!("Task {} is rejected permanently: {reason}", label(&message.headers));
             ack.refuse(false);
             return Received::Ignored;
         }
@@ -177,12 +177,14 @@ impl Receiver {
         match self.requests.recognize(&headers.id, key, is_redelivered, ack) {
             Recognized::New(ack) => Ok(ack),
             Recognized::Running => {
-                tracing::info!("Task {} was delivered again: it still runs", label(headers));
+                tracing::info!("Task {} was delivered again: it is still running", label(headers));
                 Err(Received::Ignored)
             }
             Recognized::Finished(mut ack) => {
                 let label = label(headers);
-                tracing::info!("Task {label} was delivered again: it has run, and is acknowledged again");
+                tracing::info!(
+                    "Task {label} was delivered again: it has already run, so it is only acknowledged"
+                );
                 ack.ack();
                 Err(Received::Repeated)
             }
@@ -199,7 +201,7 @@ impl Receiver {
         let finished = async { while self.discarding.join_next().await.is_some() {} };
         if tokio::time::timeout(PATIENCE, finished).await.is_err() {
             tracing::warn!(
-                "The result store does not answer: what was revoked or is not known here comes again"
+                "The result store is not responding: revoked and unregistered tasks will be delivered again"
             );
         }
     }

@@ -84,7 +84,10 @@ impl Open {
     async fn end(mut self) -> (Arc<dyn Session>, Arc<SessionAcks>) {
         self.acks.end();
         if tokio::time::timeout(PATIENCE, &mut self.flusher).await.is_err() {
-            tracing::warn!("The broker takes no acknowledgements: they are lost");
+            tracing::warn!(
+                "The broker is not accepting acknowledgements: the unacknowledged tasks will be delivered \
+                 again"
+            );
             self.flusher.abort();
         }
         self.acks.void();

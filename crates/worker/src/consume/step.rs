@@ -59,9 +59,7 @@ impl Step for ConsumeTasks {
         let is_prefetch_disabled = prefetch::is_disabled(&consumer.settings, capabilities);
         if consumer.settings.disable_prefetch && !is_prefetch_disabled {
             let name = transport.name();
-            tracing::warn!(
-                "worker_disable_prefetch is only supported for Redis brokers, not for {name}: it is ignored"
-            );
+            tracing::warn!("worker_disable_prefetch is ignored: the {name} transport does not support it");
         }
         let inputs = Inputs::new(&consumer.settings, capabilities, consumer.pool.max_concurrency());
         let fixed = consumer.queues.fixed_prefetch();

@@ -91,7 +91,9 @@ impl Subscriber {
             }
         };
         if tokio::time::timeout(PATIENCE, unsubscribing).await.is_err() {
-            tracing::warn!("The broker does not answer: the queues may still be consumed");
+            tracing::warn!(
+                "The broker is not responding: the consumers of the queues may not have been cancelled"
+            );
         }
     }
 

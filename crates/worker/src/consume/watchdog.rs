@@ -56,11 +56,13 @@ impl Watchdog {
         let reconnects = was_stalled && may_reconnect && !self.has_reconnected.swap(true, Ordering::Relaxed);
         let consequence = match (reconnects, self.has_reconnected.load(Ordering::Relaxed)) {
             (true, _) => "connecting again",
-            (false, true) => "a new connection has not helped, another consumer may have the queue to itself",
+            (false, true) => {
+                "reconnecting did not help; another consumer may have exclusive use of the queue"
+            }
             (false, false) => "checking again in a minute",
         };
         let observed = format!(
-            "Nothing was delivered for {} s although messages wait ({}): {consequence}",
+            "Nothing was delivered for {} s although messages are waiting ({}): {consequence}",
             INTERVAL.as_secs(),
             describe(queues)
         );
@@ -70,7 +72,7 @@ impl Watchdog {
             false => tracing::info!("{observed}"),
         }
         if reconnects {
-            return Err(Error::Lost(format!("nothing is delivered although {ready} messages wait")));
+            return Err(Error::Lost(format!("nothing is delivered although {ready} messages are waiting")));
         }
         Ok(())
     }

@@ -54,7 +54,7 @@ pub(super) fn election(consumer: &Arc<Consumer>, mut arguments: Arguments) -> Re
     let topic = arguments.text("topic")?;
     if consumer.settings.gossip && !consumer.cluster.election(id, topic, arguments.take("action")) {
         return Err(CommandError::Value(
-            "too many elections wait, or nobody listens to the others now".to_owned(),
+            "too many elections are pending, or gossip is not running".to_owned(),
         ));
     }
     Ok(Value::Null)

@@ -44,7 +44,7 @@ pub(super) fn learn_from_hello(consumer: &Consumer, arguments: &Map) -> Result<(
     let heard = consumer.revokes.change_ids(|ids| mingle::hear(hostname, arguments, ids, now()));
     if let Some(error) = heard.map_err(|error| CommandError::Argument(error.to_string()))? {
         consumer.counters.invalid_control.count();
-        tracing::error!("revokes of {} are not taken over: {error}", cut(from_node(arguments)));
+        tracing::error!("cannot merge the revoked tasks of {}: {error}", cut(from_node(arguments)));
     }
     Ok(())
 }

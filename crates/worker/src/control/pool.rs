@@ -14,7 +14,9 @@ const LARGEST: usize = 10_000;
 
 pub(super) fn pool_grow(consumer: &Arc<Consumer>, mut arguments: Arguments) -> Result<Value, CommandError> {
     if consumer.pool.autoscaler.is_some() {
-        return nok("pool_grow is not for a pool that scales itself: move its bounds by autoscale");
+        return nok(
+            "pool_grow is not supported with autoscale; change the limits with the autoscale command",
+        );
     }
     let concurrency = consumer.pool.executor.concurrency();
     let more = concurrency.saturating_add(arguments.count("n")?);
@@ -29,12 +31,14 @@ pub(super) fn pool_grow(consumer: &Arc<Consumer>, mut arguments: Arguments) -> R
 
 pub(super) fn pool_shrink(consumer: &Arc<Consumer>, mut arguments: Arguments) -> Result<Value, CommandError> {
     if consumer.pool.autoscaler.is_some() {
-        return nok("pool_shrink is not for a pool that scales itself: move its bounds by autoscale");
+        return nok(
+            "pool_shrink is not supported with autoscale; change the limits with the autoscale command",
+        );
     }
     let concurrency = consumer.pool.executor.concurrency();
     let fewer = concurrency.saturating_sub(arguments.count("n")?).max(1);
     if concurrency == 1 {
-        return Err(CommandError::Value("Can't shrink pool: it has one slot only".to_owned()));
+        return Err(CommandError::Value("Can't shrink pool: it has only one slot".to_owned()));
     }
     resize(consumer, fewer);
     ok("pool will shrink")
@@ -63,7 +67,9 @@ pub(super) fn autoscale(consumer: &Arc<Consumer>, mut arguments: Arguments) -> R
     let max = arguments.optional_count("max")?.unwrap_or(bounds.max);
     let min = arguments.optional_count("min")?.unwrap_or(bounds.min);
     if !(min.max(1)..=LARGEST).contains(&max) {
-        return Err(CommandError::Value(format!("max={max} min={min} are no bounds, which go to {LARGEST}")));
+        return Err(CommandError::Value(format!(
+            "invalid limits max={max} min={min}: max must be from 1 to {LARGEST}, and at least min"
+        )));
     }
     autoscaler.update(max, min);
     consumer.queues.notify(Change::Concurrency);

@@ -35,7 +35,9 @@ pub(super) async fn add_consumer(
     match consumer.connection() {
         Ok(connection) => match tokio::time::timeout(PATIENCE, connection.declare(&queue.topology())).await {
             Ok(Ok(())) => {}
-            Ok(Err(Error::Lost(reason))) => tracing::warn!("{} is declared later: {reason}", queue.name()),
+            Ok(Err(Error::Lost(reason))) => {
+                tracing::warn!("{} will be declared after reconnecting: {reason}", queue.name())
+            }
             Ok(Err(error)) => return Err(CommandError::Value(cut(&error.to_string()).to_owned())),
             Err(_) => return Err(CommandError::Value("the broker does not answer".to_owned())),
         },
@@ -43,7 +45,9 @@ pub(super) async fn add_consumer(
     }
     let mut queues = consumer.queues.lock();
     if queues.len() >= LIMIT {
-        return Err(CommandError::Value(format!("the worker consumes {LIMIT} queues already")));
+        return Err(CommandError::Value(format!(
+            "the worker already consumes from {LIMIT} queues, which is the limit"
+        )));
     }
     queues.push(queue.clone());
     drop(queues);

@@ -89,7 +89,7 @@ pub(super) fn revoke_by_stamped_headers(
     let headers = stamped_headers(arguments.take("headers"))?;
     let count: usize = headers.iter().map(|(_, stamps)| items(stamps).len()).sum();
     if count > STAMPS {
-        return Err(CommandError::Value(format!("more than {STAMPS} stamps: {count}")));
+        return Err(CommandError::Value(format!("too many stamps: {count}; the limit is {STAMPS}")));
     }
     if let Some((header, _)) = headers.iter().find(|(_, stamps)| stamps.is_null()) {
         return Err(CommandError::Argument(format!("the stamps of '{}' must not be None", cut(header))));

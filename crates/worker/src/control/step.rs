@@ -228,11 +228,16 @@ async fn reply(
     let exchange = settings.replies();
     if reply_to.exchange != exchange.exchanges[0].name {
         consumer.counters.invalid_control.count();
-        return tracing::warn!("an answer is not sent to the foreign exchange {:?}", cut(&reply_to.exchange));
+        return tracing::warn!(
+            "not replying to a remote control request: it names the unknown exchange {:?}",
+            cut(&reply_to.exchange)
+        );
     }
     if ticket.as_ref().is_some_and(|ticket| ticket.len() > TICKET) {
         consumer.counters.invalid_control.count();
-        return tracing::warn!("a request is not answered: its ticket is longer than {TICKET} bytes");
+        return tracing::warn!(
+            "not replying to a remote control request: its ticket is longer than {TICKET} bytes"
+        );
     }
     let encoded = match settings.reply(consumer.hostname(), outcome, ticket) {
         Ok(message) => encode(consumer.codec.as_deref(), message, &settings.accept, foreign).await,
@@ -240,13 +245,13 @@ async fn reply(
     };
     let message = match encoded {
         Ok(message) => message,
-        Err(error) => return tracing::error!("a remote control answer cannot be encoded: {error}"),
+        Err(error) => return tracing::error!("cannot encode a remote control reply: {error}"),
     };
     let address = Address::exchange(&reply_to.exchange, &reply_to.routing_key);
     let sending = consumer.producer.control_publisher().publish_to(&exchange, &address, message);
     match tokio::time::timeout(REPLY_TIMEOUT, sending).await {
         Ok(Ok(_)) => consumer.traffic.sent("reply"),
         Ok(Err(error)) => tracing::debug!("nobody waits for a remote control answer: {error}"),
-        Err(_) => tracing::warn!("a remote control answer could not leave within {REPLY_TIMEOUT:?}"),
+        Err(_) => tracing::warn!("cannot send a remote control reply within {REPLY_TIMEOUT:?}"),
     }
 }

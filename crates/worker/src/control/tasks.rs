@@ -147,6 +147,6 @@ fn duration(name: &str, value: &Value) -> Result<Option<Duration>, CommandError>
     }
     let seconds = value.as_f64().ok_or_else(|| wrong(name, "float", value))?;
     let limit = Duration::try_from_secs_f64(seconds)
-        .map_err(|_| CommandError::Value(format!("{name} is no time limit: {seconds}")))?;
+        .map_err(|_| CommandError::Value(format!("{name} is not a valid time limit: {seconds}")))?;
     Ok(Some(limit).filter(|limit| !limit.is_zero()))
 }

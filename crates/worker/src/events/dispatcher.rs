@@ -321,7 +321,7 @@ impl Dispatcher {
         let message = match encoded.await {
             Ok(message) => message,
             Err(error) => {
-                tracing::error!("an event cannot be encoded: {error}");
+                tracing::error!("cannot encode an event: {error}");
                 return Ok(Published::Accepted);
             }
         };

@@ -43,7 +43,7 @@ impl EventFormat {
     pub(super) async fn decode(&self, message: &Message) -> Result<Value, String> {
         let content_type = message.properties.content_type.as_deref().unwrap_or_default();
         if self.refuses_json && content_type == Serializer::Json.content_type() {
-            return Err("it is JSON, which neither event_serializer nor accept_content names".to_owned());
+            return Err("it is JSON, which neither event_serializer nor accept_content allows".to_owned());
         }
         Ok(decode(self.decoder.as_deref(), message, &self.accept).await?.0)
     }

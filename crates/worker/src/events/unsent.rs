@@ -63,7 +63,7 @@ impl UnsentEvents {
 
     fn drop_one(&self) {
         if self.counters.events_dropped.value() == 0 {
-            tracing::warn!("more than {LIMIT} events wait for the broker: the oldest are dropped");
+            tracing::warn!("more than {LIMIT} events are waiting for the broker; dropping the oldest");
         }
         self.counters.events_dropped.count();
     }

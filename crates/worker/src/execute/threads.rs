@@ -60,7 +60,9 @@ impl Apart {
         builder.worker_threads(cores.min(self.concurrency.max(1))).max_blocking_threads(blocking);
         let runtime = builder.thread_name("celeriac-task").enable_all().build();
         if let Err(error) = &runtime {
-            tracing::error!("no threads for tasks, which run beside all else: {error}");
+            tracing::error!(
+                "cannot start the task threads, so tasks share the worker's own threads: {error}"
+            );
         }
         runtime.ok()
     }

@@ -88,7 +88,7 @@ impl Keeper {
             sleep(TRIM_PAUSE).await;
             match timeout(TRIM_TIMEOUT, self.trim(is_age_check)).await {
                 Ok(Ok(())) => {}
-                Ok(Err(error)) => tracing::warn!("Old failed tasks are not deleted: {error}"),
+                Ok(Err(error)) => tracing::warn!("Cannot delete old failed tasks: {error}"),
                 Err(_) => self.added.notify_one(),
             }
         }

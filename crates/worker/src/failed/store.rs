@@ -153,9 +153,9 @@ impl Reader {
             match FailedTask::read(delivery.message) {
                 Some(task) if task.expires > now() => return Ok(Some(task)),
                 Some(_) => {}
-                None => tracing::warn!(
-                    "The queue {QUEUE} had a message that is not a failed task; it is deleted."
-                ),
+                None => {
+                    tracing::warn!("Deleted a message from the queue {QUEUE} that was not a failed task.")
+                }
             }
             self.delete().await?;
         }

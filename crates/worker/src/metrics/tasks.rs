@@ -52,7 +52,7 @@ impl TaskMetrics {
                 out.sample(&[("task", task), ("state", name)], series.states[state as usize].value());
             }
         }
-        out.histogram("celeriac_task_wait_seconds", "Time that tasks have waited for their start.");
+        out.histogram("celeriac_task_wait_seconds", "Time that tasks waited before they started.");
         for (task, series) in &tasks {
             series.wait.write(out, ("task", task));
         }

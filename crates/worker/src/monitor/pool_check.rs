@@ -97,7 +97,7 @@ fn find_fault(consumer: &Consumer, children: &[u32], taken_before: u64) -> Optio
         && consumer.pool.executor.load() > 0
         && taken(consumer) == taken_before
         && consumer.requests.count(Stage::Active) == 0;
-    is_stuck.then(|| "tasks wait, but no child process starts one".to_owned())
+    is_stuck.then(|| "tasks are waiting, but no child process starts them".to_owned())
 }
 
 /// The number of tasks that were started or discarded.

@@ -24,7 +24,7 @@ impl QueueLengths {
         let lengths = tokio::time::timeout(TIMEOUT, self.ask(consumer)).await;
         out.gauge(
             "celeriac_queue_messages",
-            "Messages that wait in the broker, without those that workers hold.",
+            "Messages waiting in the broker, excluding those that workers hold.",
         );
         for (queue, length) in lengths.ok().flatten().unwrap_or_default() {
             out.sample(&[("queue", &queue)], length);

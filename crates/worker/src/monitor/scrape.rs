@@ -18,13 +18,13 @@ fn tasks(out: &mut Exposition, consumer: &Consumer) {
         metrics.write(out);
     }
     let requests = &consumer.requests;
-    out.gauge("celeriac_tasks_running", "Tasks that run.").value(requests.count(Stage::Active));
-    out.gauge("celeriac_tasks_prefetched", "Tasks that wait for a free slot or for their rate limit.")
+    out.gauge("celeriac_tasks_running", "Running tasks.").value(requests.count(Stage::Active));
+    out.gauge("celeriac_tasks_prefetched", "Tasks waiting for a free slot or for their rate limit.")
         .value(requests.count(Stage::Reserved));
     // The delivery loop also counts the tasks beyond `worker_eta_task_limit`, but only while it runs.
     let scheduled =
         if consumer.lifecycle.state().consumes() { consumer.queues.prefetching().scheduled } else { 0 };
-    out.gauge("celeriac_tasks_scheduled", "Tasks that wait for their ETA.").value(scheduled);
+    out.gauge("celeriac_tasks_scheduled", "Tasks waiting for their ETA.").value(scheduled);
 }
 
 fn processes(out: &mut Exposition, consumer: &Consumer) {
@@ -48,7 +48,7 @@ fn processes(out: &mut Exposition, consumer: &Consumer) {
 
 fn messages(out: &mut Exposition, consumer: &Consumer) {
     let counters = &consumer.counters;
-    out.counter("celeriac_broker_reconnects_total", "Consuming connections after the first.")
+    out.counter("celeriac_broker_reconnects_total", "Reconnections of the consuming connection.")
         .value(consumer.broker.reconnects());
     out.counter("celeriac_messages_rejected_total", "Messages in task queues that the worker cannot run.");
     out.sample(&[("reason", "unregistered")], counters.unregistered.value());

@@ -59,7 +59,9 @@ impl Delays {
             Ok(()) => Ok(Some(&delayed.address)),
             Err(error) if error.is_recoverable() => Err(error),
             Err(error) => {
-                tracing::warn!("The broker does not hold tasks until their time, workers do: {error}");
+                tracing::warn!(
+                    "Cannot use native delayed delivery, so workers hold tasks until their ETA: {error}"
+                );
                 self.possible.store(false, Ordering::Relaxed);
                 Ok(None)
             }

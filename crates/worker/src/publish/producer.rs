@@ -222,7 +222,7 @@ impl Producer {
     }
 
     fn message(&self, id: String, mut call: Call) -> Result<(TaskMessage, Route), SendError> {
-        let unknown = |kind: &str, name: &str| SendError::Encode(format!("{kind} {name:?} is not known"));
+        let unknown = |kind: &str, name: &str| SendError::Encode(format!("unknown {kind} {name:?}"));
         let options = &mut call.options;
         let serializer = match options.serializer.take() {
             None => self.settings.serializer,

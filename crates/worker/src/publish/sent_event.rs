@@ -64,6 +64,6 @@ pub(super) async fn publish(
         Err(error) => Err(error.to_string()),
     };
     if let Err(error) = published {
-        tracing::warn!("the event task-sent was not sent: {error}");
+        tracing::warn!("cannot send the task-sent event: {error}");
     }
 }

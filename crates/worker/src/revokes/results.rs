@@ -37,7 +37,7 @@ impl RevokedResults {
         let count = u32::try_from(ids.len()).unwrap_or(u32::MAX);
         let Ok(slots) = self.0.clone().try_acquire_many_owned(count) else {
             return tracing::warn!(
-                "Failed to mark {count} tasks as revoked in backend: too many wait for it"
+                "Failed to mark {count} tasks as revoked in backend: too many writes are pending"
             );
         };
         tokio::spawn(async move {

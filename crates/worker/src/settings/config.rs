@@ -19,26 +19,26 @@ settings! {
     pub struct Config {
         /// URL of the broker.
         broker_url: String = "amqp://guest@localhost//".to_owned(), Celeriac
-            "see [brokers](../brokers/overview.md); tasks publish by the app's own Celery";
+            "see [brokers](../brokers/overview.md); tasks publish through the app's own Celery";
         /// Try again if the broker cannot be reached when a worker starts.
         broker_connection_retry_on_startup: bool = true => connection_retry_on_startup, Celeriac
-            "attempts are logged and counted, with pauses that grow to 30 s; a broker that is back ends a pause";
-        /// How many times a worker tries to connect again; none is no limit.
-        broker_connection_max_retries: Option<u32> = Some(100) => connection_max_retries, Celeriac "0 is no limit either";
+            "attempts are logged and counted; the pauses grow to 30 s, and end early when the broker is back";
+        /// How many times a worker tries to connect again; none means no limit.
+        broker_connection_max_retries: Option<u32> = Some(100) => connection_max_retries, Celeriac "0 also means no limit";
         /// Type of the queues in which RabbitMQ holds tasks until their ETA, where there are quorum queues.
         broker_native_delayed_delivery_queue_type: QueueKind = QueueKind::Quorum => delayed_queue_kind, Celeriac
             "see [RabbitMQ](../brokers/rabbitmq.md#countdowns-and-quorum-queues)";
 
         /// URL of the result store; empty for none.
         result_backend: String = String::new(), App "every result backend that Celery has";
-        /// How long results are kept, in seconds; none is for ever.
+        /// How long results are kept, in seconds; none means forever.
         result_expires: Option<Duration> = Some(Duration::from_secs(24 * 60 * 60)), App;
         /// Serializer of results: `json`, `msgpack` or `yaml`.
         result_serializer: String = "json".to_owned(), App;
         /// Compression of results in Redis, by the names that `task_compression` takes. Celery 5.7 and newer can read
         /// such results.
         result_compression: Option<String> = None, App;
-        /// Serializers of the results that are read; none is those of `accept_content`.
+        /// Serializers of the results that are read; none means those of `accept_content`.
         result_accept_content: Option<Vec<String>> = None, App;
         /// Store the task's name, arguments, worker, queue and number of retries with its result.
         result_extended: bool = false => result_extended, Both;
@@ -53,7 +53,7 @@ settings! {
         result_chord_join_timeout: Duration = Duration::from_secs(3) => result_chord_join_timeout, App;
         /// Try again when results are read and the store cannot be reached. Rust workers that store results always do.
         result_backend_always_retry: bool = false, App;
-        /// How many times a request to the store is tried again; none is no limit.
+        /// How many times a request to the store is tried again; none means no limit.
         result_backend_max_retries: Option<u32> = None, App;
         /// Pause before the second attempt, in milliseconds; it doubles with each further one.
         result_backend_base_sleep_between_retries_ms: u32 = 10, App;
@@ -62,13 +62,13 @@ settings! {
 
         /// Serializers of the tasks that are accepted, by name or content type.
         accept_content: Vec<String> = vec!["json".to_owned()], Celeriac
-            "what is not accepted is refused before it is read";
+            "other content is refused before it is decoded";
 
         /// Serializer of tasks and remote control: `json`, `msgpack` or `yaml`.
-        task_serializer: String = "json".to_owned(), Celeriac "of remote control; of tasks it is the client's";
+        task_serializer: String = "json".to_owned(), Celeriac "for remote control; the client chooses the serializer of a task";
         /// Compression of tasks: `zlib` (`gzip`), `bzip2`, `lzma`, `zstd` or `brotli`.
         task_compression: Option<String> = None, Clients;
-        /// Queue of tasks that name none.
+        /// Queue of tasks that do not name one.
         task_default_queue: String = "celery".to_owned(), Celeriac;
         /// Type of the default queue.
         task_default_queue_type: QueueKind = QueueKind::Classic, Celeriac;
@@ -79,7 +79,7 @@ settings! {
         task_create_missing_queue_type: QueueKind = QueueKind::Classic, Celeriac;
         /// The known queues; empty for the default queue alone.
         task_queues: Vec<Queue> = Vec::new(), Celeriac;
-        /// Highest priority of the queues; none is queues without priorities.
+        /// Highest priority of the queues; none means no priorities.
         task_queue_max_priority: Option<u8> = None, Celeriac;
         /// Priority of tasks that have none of their own.
         task_default_priority: Option<u8> = None, Clients;
@@ -101,22 +101,22 @@ settings! {
         task_default_rate_limit: Option<String> = None, Celeriac;
         /// Try again when a task cannot be sent.
         task_publish_retry: bool = true, Clients;
-        /// How sending is tried again: `max_retries` times.
+        /// How often sending is retried (`max_retries`).
         task_publish_retry_policy: PublishRetryPolicy = PublishRetryPolicy { max_retries: 3 }, Clients;
         /// Send the event `task-sent` for each task that is sent.
         task_send_sent_event: bool = false, Clients;
 
-        /// How many tasks run at once; none is the number of CPUs.
+        /// How many tasks run at once; none means the number of CPUs.
         worker_concurrency: Option<usize> = None, Options;
-        /// How many deliveries a worker holds for each task that can run at once; 0 is no limit.
+        /// How many deliveries a worker holds for each task that can run at once; 0 means no limit.
         worker_prefetch_multiplier: u16 = 4 => prefetch_multiplier, Options "see [prefetching](prefetching.md)";
-        /// On Redis, take a message only when a task can run at once.
+        /// Fetch a message only when a slot is free to run it. Redis, SQS, Pub/Sub and the memory broker support this.
         worker_disable_prefetch: bool = false => disable_prefetch, Celeriac;
         /// How long running tasks may continue before a cold shutdown cancels them, in seconds.
         worker_soft_shutdown_timeout: Duration = Duration::ZERO => soft_shutdown_timeout, Celeriac;
         /// Let a cold shutdown wait for `worker_soft_shutdown_timeout` even if no task runs.
         worker_enable_soft_shutdown_on_idle: bool = false => soft_shutdown_on_idle, Celeriac;
-        /// How many unacknowledged tasks a worker holds; none is 50,000. Beyond, the broker keeps those that wait for
+        /// How many unacknowledged tasks a worker holds; none means 50,000. Above that, the broker keeps those that await
         /// their ETA.
         worker_eta_task_limit: Option<usize> = None, Celeriac;
         /// Cancel running tasks with late acknowledgement when the connection is lost, since the broker delivers them
@@ -124,7 +124,7 @@ settings! {
         worker_cancel_long_running_tasks_on_connection_loss: bool = false => cancel_on_connection_loss, Celeriac;
         /// Answer remote control commands.
         worker_enable_remote_control: bool = true => enable_remote_control, Celeriac;
-        /// Send events of tasks.
+        /// Send task events.
         worker_send_task_events: bool = false => task_events, Options;
         /// Ignore rate limits.
         worker_disable_rate_limits: bool = false => disable_rate_limits, Options;
@@ -163,7 +163,7 @@ settings! {
         celeriac_gossip: GossipMode = GossipMode::Watch => gossip_mode, Nobody "use `--gossip`";
         /// How many workers listen to the heartbeats of all, 1 to 16.
         celeriac_gossip_watchers: usize = 2, Celeriac;
-        /// Interval of the messages of the worker that leads the cluster, in seconds: 0.5 to 60.
+        /// Interval between the messages of the cluster's leader, in seconds: 0.5 to 60.
         celeriac_gossip_beat: Duration = Duration::from_secs(5), Celeriac;
     }
 }
@@ -171,7 +171,7 @@ settings! {
 settings! {
     /// The settings of celeriac that only Python apps have.
     pub struct PythonConfig {
-        /// A task that has taken down this many of the processes that run tasks is dead-lettered; none is no limit.
+        /// A task is dead-lettered after it has crashed this many pool processes; none means no limit.
         celeriac_max_deliveries: Option<u32> = None => max_deliveries, Celeriac
             "see [losses](losses.md#a-task-that-keeps-taking-down-its-process)";
         /// A copy of [`ExtraConfig::celeriac_control_url`](super::ExtraConfig), for programs that read it here.

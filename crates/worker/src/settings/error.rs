@@ -34,7 +34,7 @@ impl From<UrlError> for ConfigError {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum SettingError {
     /// There is no such setting, or only code can set it.
-    #[error("there is no setting {0}")]
+    #[error("unknown setting {0}")]
     Unknown(String),
     /// The text is no value of the setting.
     #[error("{name}: {reason}")]

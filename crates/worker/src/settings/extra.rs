@@ -13,18 +13,18 @@ settings! {
     /// The settings that [`Config`](super::Config) has no field for. Later versions add more.
     #[non_exhaustive]
     pub struct ExtraConfig {
-        /// URL of a second broker for events, remote control, mingle and gossip; none is the broker of the tasks.
+        /// URL of a second broker for events, remote control, mingle and gossip; none means the broker of the tasks.
         celeriac_control_url: Option<String> = None, Celeriac
             "see [brokers](../brokers/overview.md#a-second-broker-for-events-and-remote-control)";
         /// Whether a periodic task whose runs were missed is sent once, as in Celery, instead of waiting for its next run.
         celeriac_beat_catch_up: bool = true, Clients "see [periodic tasks](../guides/periodic-tasks.md#missed-runs)";
-        /// The name under which schedulers share the last runs; none is the name of the app and its default queue.
+        /// The name under which schedulers share the last runs; none means the name of the app and its default queue.
         celeriac_beat_name: Option<String> = None, Clients "see [periodic tasks](../guides/periodic-tasks.md#several-apps-and-versions)";
         /// Whether each scheduler sends all periodic tasks by itself, as Celery's does.
         celeriac_beat_standalone: bool = false, Clients "see [periodic tasks](../guides/periodic-tasks.md#standalone)";
-        /// Whether workers keep the message of a task that has failed for good, so that it can be sent again.
+        /// Whether workers keep the message of a task that has failed permanently, so that it can be sent again.
         celeriac_keep_failed: bool = false, Celeriac "see [failed tasks](../guides/failed-tasks.md)";
-        /// The most failed tasks that the broker keeps. The oldest are deleted.
+        /// The maximum number of failed tasks that the broker keeps. The oldest are deleted.
         celeriac_failed_max_count: u32 = 10_000, Celeriac;
         /// The largest body of a failed task that is kept, in bytes.
         celeriac_failed_max_size: usize = 65_536, Celeriac;

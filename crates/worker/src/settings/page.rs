@@ -17,7 +17,7 @@ Settings have the names and defaults of Celery 5.6.2 and 5.7.0. A Python app has
 `worker_prefetch_multiplier=1`; a Rust program also from the environment, as `CELERIAC_WORKER_PREFETCH_MULTIPLIER=1`. The
 command line takes precedence over the environment, and that over the program.
 
-In a Rust program, `none` is the word `none` or an empty text, and names have commas between them. For a Python app Celery
+In a Rust program, `none` is the word `none` or an empty string, and lists are comma-separated. For a Python app Celery
 reads the arguments, which may name a type: `result_expires=(json)null`, `accept_content=(list)[\"json\",\"msgpack\"]`,
 `'celeriac_max_deliveries=(int)3'`.
 

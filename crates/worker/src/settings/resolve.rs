@@ -212,7 +212,7 @@ fn accept(setting: &'static str, names: &[String]) -> Result<Accept, ConfigError
 
 fn compression(setting: &'static str, name: Option<&str>) -> Result<Option<Compression>, ConfigError> {
     let unknown = |name: &str| {
-        let reason = format!("{name:?} is not known; there are zlib (gzip), bzip2, lzma, zstd, brotli");
+        let reason = format!("unknown compression {name:?}; use zlib (gzip), bzip2, lzma, zstd or brotli");
         ConfigError::Setting { setting, reason }
     };
     name.map(|name| Compression::from_name(name).ok_or_else(|| unknown(name))).transpose()
@@ -220,8 +220,8 @@ fn compression(setting: &'static str, name: Option<&str>) -> Result<Option<Compr
 
 fn serializer(setting: &'static str, name: &str) -> Result<Serializer, ConfigError> {
     let reason = || match name {
-        "pickle" => "pickle is for Python alone; there are json, msgpack, yaml".to_owned(),
-        name => format!("{name:?} is not known; there are json, msgpack, yaml"),
+        "pickle" => "pickle works only in Python apps; use json, msgpack or yaml".to_owned(),
+        name => format!("unknown serializer {name:?}; use json, msgpack or yaml"),
     };
     Serializer::from_name(name).ok_or_else(|| ConfigError::Setting { setting, reason: reason() })
 }

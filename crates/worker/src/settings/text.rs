@@ -10,7 +10,7 @@ pub fn flag(text: &str) -> Result<bool, String> {
     match text.to_lowercase().as_str() {
         "true" | "yes" | "1" | "on" => Ok(true),
         "false" | "no" | "0" | "off" => Ok(false),
-        _ => Err(format!("cannot make true or false of {text:?}")),
+        _ => Err(format!("expected true or false, not {text:?}")),
     }
 }
 

@@ -84,11 +84,15 @@ impl File {
         if !is_new && application != APPLICATION {
             // Since Python 3.13, `dbm` may use SQLite.
             let python = connection.table_exists(None, "Dict")?;
-            let reason = if python { foreign::PYTHON } else { "it is a database of another program" };
+            let reason =
+                if python { foreign::PYTHON } else { "it is another program's database; name another file" };
             return Ok(Err(reason.to_owned()));
         }
         if !is_new && version != VERSION {
-            return Ok(Err(format!("its version is {version}; this program knows {VERSION}")));
+            return Ok(Err(format!(
+                "it has format version {version}, but this program supports version {VERSION}; name \
+                 another file"
+            )));
         }
         connection.pragma_update(None, "journal_mode", "WAL")?;
         connection.pragma_update(None, "synchronous", "NORMAL")?;
@@ -219,7 +223,7 @@ fn said(error: &rusqlite::Error) -> String {
         Some(ErrorCode::DatabaseBusy | ErrorCode::DatabaseLocked) => {
             "another process uses it; each worker needs a file of its own".to_owned()
         }
-        Some(ErrorCode::NotADatabase) => "it is no database".to_owned(),
+        Some(ErrorCode::NotADatabase) => "it is not a database; name another file".to_owned(),
         _ => error.to_string(),
     }
 }

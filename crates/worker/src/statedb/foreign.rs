@@ -34,7 +34,7 @@ pub(super) fn check(path: &Path) -> Result<(), String> {
         return Err(format!("the folder {} does not exist", folder.display()));
     }
     match SUFFIXES.iter().map(|suffix| appended(path, suffix)).find(|sibling| sibling.exists()) {
-        Some(sibling) => Err(format!("{} is there: {PYTHON}", sibling.display())),
+        Some(sibling) => Err(format!("{} exists: {PYTHON}", sibling.display())),
         None => Ok(()),
     }
 }

@@ -122,7 +122,7 @@ fn keep(state: &PersistentState, mut file: File, mut saved: Saved, is_over: &Rec
             Ok(()) => failed = false,
             // It is tried again, but only logged once.
             Err(error) if !std::mem::replace(&mut failed, true) => {
-                tracing::error!("the statedb cannot be written: {error}");
+                tracing::error!("cannot write the statedb: {error}");
             }
             Err(_) => {}
         }

@@ -97,7 +97,7 @@ impl NativeTask for Declared {
     }
 
     fn prepare(&self, _: &Task, _: Vec<Value>, _: Map) -> Result<Run, ArgumentError> {
-        Err(ArgumentError::new(format!("{} is no native task", self.0)))
+        Err(ArgumentError::new(format!("{} is not a Rust task", self.0)))
     }
 }
 

@@ -149,7 +149,7 @@ async fn drain_and_stop(
     }
     returned.log();
     if tokio::time::timeout(STORE_TIMEOUT, consumer.revoked_results.settled()).await.is_err() {
-        tracing::warn!("The result store does not answer: it is not told of all that was revoked");
+        tracing::warn!("The result store is not responding: some revoked tasks were not marked as revoked");
     }
 }
 

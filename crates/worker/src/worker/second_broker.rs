@@ -57,7 +57,7 @@ impl Step for SecondBroker {
             Ok(Ok(Err(error))) if is_new && !may_retry(&error) => return Err(error),
             Ok(Ok(Ok(()))) => {}
             _ => tracing::warn!(
-                "control: Tasks start without the second broker, and without the revokes of other workers"
+                "control: Starting tasks without the second broker, and without other workers' revoked tasks"
             ),
         }
         Ok(())
@@ -89,7 +89,7 @@ async fn keep_running(
             _ = &mut stopped => return,
             error = running => error,
         };
-        tracing::warn!("control: Connection to the second broker lost. Tasks go on. ({error})");
+        tracing::warn!("control: Connection to the second broker lost. Tasks keep running. ({error})");
         steps.stop().await;
     }
 }

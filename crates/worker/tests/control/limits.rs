@@ -28,7 +28,7 @@ async fn the_pool_grows_and_shrinks() {
     assert_eq!(pool.get("max-concurrency"), Some(&1.into()), "one slot always stays");
     assert_eq!(
         error(&client.ask("pool_shrink", &[]).await),
-        "ValueError(\"Can't shrink pool: it has one slot only\")"
+        "ValueError(\"Can't shrink pool: it has only one slot\")"
     );
     gate.open();
     assert_eq!(rig.result("d").await.state, State::Success);

@@ -241,7 +241,11 @@ async fn on_a_busy_broker_the_new_leader_greets_workers_without_digests() {
         party.join_with("classic@test", |settings| settings.gossip_mode = GossipMode::Classic).await;
     revoke(&party, &classic, "r1").await;
     let a = party.join_by("a@test", Shim::busy(party.transport.clone()), mingles).await;
-    assert_eq!(log.count("INFO mingle: the broker is busy: what others know comes by gossip"), 1, "{log}");
+    assert_eq!(
+        log.count("INFO mingle: the broker is busy; the state of other workers will arrive through gossip"),
+        1,
+        "{log}"
+    );
     assert_eq!(known(&party, "a@test").await, Vec::<String>::new());
     a.sees(2).await;
     timeout(DEADLINE, async {

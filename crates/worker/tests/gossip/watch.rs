@@ -171,8 +171,9 @@ async fn a_worker_without_access_to_the_exchange_uses_classic_gossip() {
         assert_eq!(a.told().await, ["joined b@test"]);
         assert_eq!(b.told().await, ["joined a@test"]);
         let verb = if refused == Refused::Declare { "declared" } else { "published to" };
-        let line =
-            format!("WARN gossip: the exchange celeriac.cluster.celeryev may not be {verb}: classic gossip");
+        let line = format!(
+            "WARN gossip: the exchange celeriac.cluster.celeryev cannot be {verb}; falling back to classic gossip"
+        );
         assert_eq!(log.count(&line), 1, "{log}");
         // Its heartbeats have no node, so that it is never chosen as a watcher.
         let member = a.consumer.cluster().members().into_iter().find(|member| &*member.hostname == "b@test");
@@ -194,7 +195,11 @@ async fn a_worker_without_access_to_events_works_without_gossip() {
     let b = party.join_by("b@test", shim, |settings| settings.gossip_mode = GossipMode::Classic).await;
     assert_eq!(a.told().await, ["joined b@test"]);
     assert_eq!(b.consumer.cluster().members(), []);
-    assert_eq!(log.count("WARN gossip: the events of the others may not be read: no gossip"), 1, "{log}");
+    assert_eq!(
+        log.count("WARN gossip: disabled, because reading other workers' events is not permitted"),
+        1,
+        "{log}"
+    );
     b.leave().await;
     assert_eq!(a.told().await, ["left b@test"]);
     a.leave().await;
@@ -208,7 +213,7 @@ async fn losing_access_leads_to_classic_gossip() {
     a.sees(1).await;
     a.shim.refuse(Refused::Publish);
     eventually("classic gossip", || async { a.consumer.cluster().standing().is_none().then_some(()) }).await;
-    assert_eq!(log.count("may not be published to: classic gossip instead"), 1, "{log}");
+    assert_eq!(log.count("cannot be published to; falling back to classic gossip"), 1, "{log}");
     let b = party.join_with("b@test", |settings| settings.gossip_mode = GossipMode::Classic).await;
     assert_eq!(a.told().await, ["joined b@test"]);
     let cluster: Vec<_> = party.bindings().await.into_iter().filter(|(_, key)| key != "worker.#").collect();

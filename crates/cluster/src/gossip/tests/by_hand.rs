@@ -243,7 +243,7 @@ fn what_is_kept_is_bounded() {
     assert!(said.iter().all(|told| told.starts_with("worker-elect-ack ")));
 
     let long = hear(&mut gossip, &flood(0, "id", "x".repeat(1025)), NOW);
-    assert_eq!(told(&long), ["refused: worker-elect of w0 has no good id"]);
+    assert_eq!(told(&long), ["refused: worker-elect from w0 has a missing or invalid id"]);
     let mut refused = 0;
     for number in 0..200 {
         let input =
@@ -261,7 +261,7 @@ fn an_election_without_what_celery_asks_for_is_refused() {
         let mut event = elect("a", 1);
         event.fields.remove(field);
         let said = told(&hear(&mut gossip, &event, NOW));
-        assert_eq!(said, [format!("refused: worker-elect of a has no good {field}")]);
+        assert_eq!(said, [format!("refused: worker-elect from a has a missing or invalid {field}")]);
     }
     for event in [Event { clock: None, ..elect("a", 1) }, Event { pid: None, ..elect("a", 1) }] {
         assert!(matches!(hear(&mut gossip, &event, NOW)[..], [Action::Refused(_)]));

@@ -71,7 +71,10 @@ fn what_no_worker_says_changes_no_roster() {
     let custom = event("custom-thing", "a", 1, &[]);
     assert_eq!(told(&hear(&mut gossip, &custom, NOW)), [""; 0]);
     let elect = event("worker-elect", "a", 1, &[]);
-    assert_eq!(told(&hear(&mut gossip, &elect, NOW)), ["refused: worker-elect of a has no good id"]);
+    assert_eq!(
+        told(&hear(&mut gossip, &elect, NOW)),
+        ["refused: worker-elect from a has a missing or invalid id"]
+    );
     assert_eq!(names(&gossip), [""; 0]);
 }
 

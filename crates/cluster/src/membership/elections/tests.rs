@@ -353,9 +353,9 @@ fn what_is_kept_is_bounded() {
     let mut member = Member::new(2, 0);
     assert_eq!(
         told(&member.stand_in(&"x".repeat(1025), 0.0)),
-        ["ignored: the id of an election has 1025 bytes, more than 1024"]
+        ["ignored: an election id has 1025 bytes; the limit is 1024"]
     );
     let said: Vec<_> = (0..200).flat_map(|number| told(&member.stand_in(&number.to_string(), 0.0))).collect();
-    let ignored = said.iter().filter(|said| *said == "ignored: too many elections are not decided").count();
+    let ignored = said.iter().filter(|said| *said == "ignored: too many elections are undecided").count();
     assert_eq!((ignored, said.len()), (100, 200));
 }

@@ -44,7 +44,7 @@ impl<'a> Reader<'a> {
         match self.parser.next_event() {
             Some(Ok((event, _))) => Ok(event),
             Some(Err(error)) => Err(DecodeError::malformed(NAME, error)),
-            None => Err(DecodeError::malformed(NAME, "the document is cut off")),
+            None => Err(DecodeError::malformed(NAME, "the document is truncated")),
         }
     }
 
@@ -119,7 +119,7 @@ impl<'a> Reader<'a> {
                 self.anchors.insert(anchor, value);
                 copy
             }
-            None => Err(DecodeError::malformed(NAME, "an alias refers to what it is a part of")),
+            None => Err(DecodeError::malformed(NAME, "an alias refers to a node that contains it")),
         }
     }
 

@@ -62,7 +62,8 @@ fn nested(saved: &Value, parts: &HashMap<String, TaskMeta>) -> Result<Value, Rea
         Some(Saved::Result(id)) => parts.get(id),
         None => None,
     };
-    let part = part.ok_or_else(|| "Join error: what was saved of its header is no result".to_owned())?;
+    let part =
+        part.ok_or_else(|| "Join error: the saved header of the chord is not a valid result".to_owned())?;
     match part.exception() {
         Some(exception) => Err(format!("Join error: {}", exception.repr()).into()),
         None => Ok(part.result.clone()),

@@ -93,7 +93,9 @@ async fn carry_out(consumer: &Arc<Consumer>, handlers: &Arc<Handlers>, action: A
         Action::Lost(member) => handlers.lost(&member.hostname, || &*member),
         Action::Drifted(drift) => handlers::log_drift(&drift),
         Action::Crowded { limit } => {
-            tracing::warn!("there are more than {limit} workers: those heard longest ago are forgotten");
+            tracing::warn!(
+                "there are more than {limit} workers; forgetting those that have been silent the longest"
+            );
         }
         Action::Publish { kind, fields } => {
             let sent = tokio::time::timeout(TIMEOUT, consumer.events().publish(kind, fields)).await;

@@ -81,7 +81,7 @@ pub(super) async fn read_events(consumer: &Consumer, delivery: &Delivery) -> Vec
     }
     // One line for each message, however many events are invalid.
     if let Some(error) = wrong {
-        tracing::error!("an event is ignored ({routing_key}): {error}");
+        tracing::error!("ignoring an invalid event ({routing_key}): {error}");
     }
     events
 }

@@ -95,9 +95,7 @@ impl Outbox {
 /// Counts a dropped message. Workers that miss it ask for its content.
 fn drop_one(consumer: &Consumer) {
     if consumer.counters.cluster_dropped.value() == 0 {
-        tracing::warn!(
-            "gossip: the broker takes too little: some of what the cluster is to be told is dropped"
-        );
+        tracing::warn!("gossip: the broker accepts messages too slowly; dropping some cluster messages");
     }
     consumer.counters.cluster_dropped.count();
 }

@@ -17,6 +17,8 @@ impl Refusal {
     pub(super) fn log(&self, consumer: &Consumer) {
         let exchange = consumer.cluster.exchange().name();
         let Refusal { what, error } = self;
-        tracing::warn!("gossip: the exchange {exchange} may not be {what}: classic gossip instead ({error})");
+        tracing::warn!(
+            "gossip: the exchange {exchange} cannot be {what}; falling back to classic gossip ({error})"
+        );
     }
 }

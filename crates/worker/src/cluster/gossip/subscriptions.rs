@@ -151,7 +151,7 @@ async fn subscribe_to_events(consumer: &Consumer, streams: bool) -> Result<Mailb
     if streams {
         match subscribe_to_stream(consumer, &events.heartbeat_stream()).await {
             Err(error) if is_refused(&error) => {
-                tracing::warn!("gossip: the stream of heartbeats cannot be used: a queue instead ({error})");
+                tracing::warn!("gossip: cannot use the heartbeat stream; falling back to a queue ({error})");
             }
             opened => return opened,
         }

@@ -248,11 +248,14 @@ impl Driver {
             Action::Drifted(drift) => handlers::log_drift(&drift),
             Action::Twins(hostname) => {
                 tracing::warn!(
-                    "gossip: there are two workers named {hostname}, of which the newer one counts"
+                    "gossip: there are two workers named {hostname}; only the newer one counts. Give each \
+                     a unique name with -n"
                 );
             }
             Action::Crowded { limit } => {
-                tracing::warn!("gossip: there are more than {limit} workers: further ones are not known");
+                tracing::warn!(
+                    "gossip: there are more than {limit} workers; additional ones are not tracked"
+                );
             }
             Action::Follows { lead, term } if *lead == *consumer.hostname() => {
                 tracing::info!("gossip: leading (term {term})");

@@ -75,7 +75,10 @@ pub(super) async fn send_hello(
             return Err(error);
         }
         Ok(Err(_)) | Err(_) => {
-            tracing::warn!("mingle: the broker does not take our question");
+            tracing::warn!(
+                "mingle: the broker did not accept the request; starting without other workers' revoked \
+                 tasks"
+            );
             None
         }
     };
@@ -160,7 +163,7 @@ async fn on_reply(consumer: &Consumer, message: &Message, synced: &mut Synced) {
     let replies =
         match decode(consumer.codec.as_deref(), message, &settings.accept).await.map(|(body, _)| body) {
             Ok(Value::Map(replies)) => replies,
-            Ok(_) => return tracing::error!("mingle: a reply is no dict"),
+            Ok(_) => return tracing::error!("mingle: a reply is not a dict"),
             Err(error) => return tracing::error!("mingle: cannot decode a reply: {error}"),
         };
     let replies = replies.into_iter().map(|(node, value)| {

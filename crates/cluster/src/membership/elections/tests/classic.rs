@@ -186,7 +186,7 @@ fn a_candidacy_without_celerys_fields_is_ignored() {
         let mut event = candidate("p", 1);
         event.fields.remove(field);
         let said = told(&lead.hear_candidate(&event, 0.0));
-        assert_eq!(said, [format!("ignored: worker-elect of p has no good {field}")]);
+        assert_eq!(said, [format!("ignored: worker-elect from p has a missing or invalid {field}")]);
     }
     let mut long = candidate("p", 1);
     long.fields.insert("id", "x".repeat(1025));
