@@ -70,7 +70,7 @@ def request_of(worker, actions, name, request, body, content_type, content_encod
     """Celery's request; a body without a content type is decoded."""
     decoded = content_type is None
     if decoded and type(body) is bytes:
-        raise ValueError("a body without content type is no bytes")
+        raise ValueError("a body without a content type must be bytes")
     message = Delivered(worker.app, actions, request, body, content_type, content_encoding)
     return symbol_by_name(worker.app.tasks[name].Request)(
         message,
@@ -101,7 +101,7 @@ def settle(worker, name, id, request, body, content_type, content_encoding, kind
         # Celery acknowledges before it stores a failure: that stands when the result backend is away.
         if ("ack",) not in actions.wanted:
             raise
-        logging.getLogger("celery.worker").critical("Cannot store what became of %s", lost.humaninfo(), exc_info=True)
+        logging.getLogger("celery.worker").critical("Cannot store the outcome of %s", lost.humaninfo(), exc_info=True)
     return actions.wanted
 
 

@@ -41,7 +41,7 @@ def make_room(path):
     """Gives such a file the name that the messenger now looks for."""
     new = f"{path}.celeriac"
     if os.path.exists(new):
-        raise SystemExit(f"Both {path} and {new} are celeriac's: remove the one that is not to be used")
+        raise SystemExit(f"Both {path} and {new} are celeriac state files; remove the one that you do not need")
     for part in ("-wal", "-shm", ""):  # what belongs to it first, so that it is whole when it has its name
         try:
             os.replace(path + part, new + part)

@@ -77,7 +77,7 @@ class Lost(Asking):
         self.addCleanup(away.rename, results)
         internal = {"exception": "ConnectionError('away')", "traceback": "T"}
         self.assertEqual(self.lost("internal", "basic.late", (), internal), [("ack",)])
-        self.assertIn("Cannot store what became of basic.late", self.host.stderr())
+        self.assertIn("Cannot store the outcome of basic.late", self.host.stderr())
         ok, _ = self.ask("lost", *job(0, "basic.add", id=self.id())[1:], "internal", internal)
         self.assertFalse(ok, "it was acknowledged before, or is to come again")
 

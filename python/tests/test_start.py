@@ -240,7 +240,7 @@ class StateDb(unittest.TestCase):
             new.write_text("mine")
             code, text, stderr = failed(self, statedb=f"{folder}/%n.state")
             self.assertEqual((code, new.read_text(), old.exists()), (1, "mine", True))
-            self.assertIn("remove the one that is not to be used", stderr)
+            self.assertIn("remove the one that you do not need", stderr)
 
 
 class Logs(unittest.TestCase):

@@ -24,7 +24,7 @@ use crate::App;
 /// # }
 /// ```
 #[derive(Debug)]
-#[must_use = "it sends nothing until it runs"]
+#[must_use = "the scheduler sends nothing until it is run"]
 pub struct Beat {
     app: App,
     pub(crate) status: Arc<Status>,

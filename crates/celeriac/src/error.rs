@@ -19,13 +19,13 @@ pub enum ResultError {
     #[error("the result is not ready yet")]
     Timeout,
     /// The call was sent with `ignore_result`, so it never has a result.
-    #[error("the call asked for no result")]
+    #[error("the task was sent with ignore_result, so it has no result")]
     Ignored,
     /// The result store reported an error.
     #[error(transparent)]
     Store(#[from] celeriac_results::Error),
     /// The result does not have the type that the caller expects.
-    #[error("the result is of another type: {0}")]
+    #[error("the result does not have the expected type: {0}")]
     Decode(ValueError),
 }
 
@@ -52,7 +52,7 @@ pub enum ControlError {
         reason: String,
     },
     /// The leader of the cluster has not answered within this time.
-    #[error("the lead of the cluster has not answered within {0:?}")]
+    #[error("the cluster's leader has not answered within {0:?}")]
     Silent(std::time::Duration),
     /// The broker reported an error. The request may or may not have arrived.
     #[error(transparent)]

@@ -51,7 +51,7 @@ impl Mailbox {
             Some(Event::Delivery(delivery)) => delivery,
             Some(Event::Lost(error)) => return Err(error),
             Some(Event::Cancelled { .. }) | None => {
-                return Err(Error::Lost("the queue of replies is gone".to_owned()));
+                return Err(Error::Lost("the reply queue no longer exists".to_owned()));
             }
         };
         self.session.settle(&[Settlement::Ack(delivery.tag)]).await?;

@@ -17,7 +17,7 @@ use crate::probe::Probe;
 
 /// A `Result` that a task returns.
 #[diagnostic::on_unimplemented(
-    message = "`{Self}` is no `Result`, but its name ends like one",
+    message = "`{Self}` is not a `Result`, although its name ends in `Result`",
     note = "return `Result<{Self}, celeriac::TaskError>`"
 )]
 pub trait Fallible {

@@ -49,7 +49,7 @@ impl Schedule {
                 .map_or(Ok(Zone::UTC), Zone::named)
                 .and_then(|zone| Cron::parse(expression, zone))
                 .map(Checked::Cron),
-            (_, Some(_)) => return Err("timezone: only a crontab has one".to_owned()),
+            (_, Some(_)) => return Err("timezone: only a crontab schedule can have a time zone".to_owned()),
             (When::Every(interval), None) => Checked::every(*interval),
             (When::EveryText(text), None) => Checked::parse_every(text),
         };

@@ -54,7 +54,7 @@ fn a_bad_schedule_names_its_entry_and_its_field() {
         (builder().task(report), "schedule: report: hour: expected 0 to 23, not \"25\""),
         (
             with(Schedule::cron("0 7 * * *").timezone("Berlin")),
-            "schedule: daily: timezone: there is no time zone \"Berlin\"",
+            "schedule: daily: timezone: unknown time zone \"Berlin\"; use a name such as \"Europe/Berlin\"",
         ),
         (
             with(Schedule::every(Duration::ZERO)),
@@ -62,7 +62,7 @@ fn a_bad_schedule_names_its_entry_and_its_field() {
         ),
         (
             with(Schedule::every(Duration::MAX).timezone("UTC")),
-            "schedule: daily: timezone: only a crontab has one",
+            "schedule: daily: timezone: only a crontab schedule can have a time zone",
         ),
     ] {
         assert_eq!(builder.build().unwrap_err().to_string(), error);

@@ -38,7 +38,7 @@ const COMMANDS: &[(&str, Runner, &str)] = &[
     ("beat", Python(python::beat::run), "Send the periodic tasks of an app; any number of instances may run"),
     ("multi", Python(python::multi::run), "Start and stop several workers in the background"),
     ("schedule", AppOrBroker(python::beat::schedule), "List, pause, resume or run periodic tasks"),
-    ("monitor", Python(monitor::run), "Show the cluster in a browser, and retry what has failed"),
+    ("monitor", Python(monitor::run), "Show the cluster in a browser, and retry failed tasks"),
     ("failed", Python(monitor::run), "List, show, retry or delete the failed tasks that workers keep"),
     ("status", BrokerOrCelery, "Show the workers that are online"),
     ("inspect", BrokerOrCelery, "Ask workers for information"),

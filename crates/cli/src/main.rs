@@ -62,7 +62,7 @@ enum Command {
         #[arg(long, default_value_t = 5555, requires = "monitor")]
         port: u16,
     },
-    /// Look at a Redis that is used as a broker.
+    /// Inspect a Redis server that is used as a broker.
     #[command(display_order = 100)]
     Redis {
         #[command(subcommand)]

@@ -25,7 +25,7 @@ pub fn run(words: &[String], at: usize) -> Result<ExitCode, Stop> {
     }
     let app = parts::configured(App::builder("celeriac").build().map_err(parts::Error::from)?, &words[..at])?;
     let code = parts::on_one_thread(async || {
-        let interrupted = interrupted().context("cannot listen to signals")?;
+        let interrupted = interrupted().context("cannot install signal handlers")?;
         Ok::<_, Stop>(command.run(app.into(), interrupted).await)
     })??;
     Ok(ExitCode::from(code))

@@ -35,7 +35,7 @@ Exit codes: 0: success; 1: failure; 2: invalid command line; 69: no worker repli
 
 ## Global options
 
-They stand before the command. For a Python app, they can also come from the environment: from the variables in the table, and
+They go before the command. For a Python app, they can also come from the environment: from the variables in the table, and
 from Celery's `CELERY_APP`, `CELERY_BROKER`, `CELERY_RESULT_BACKEND`, `CELERY_LOADER`, `CELERY_CONFIG` and `CELERY_SKIP_CHECKS`.
 
 ";
@@ -54,7 +54,7 @@ and `--gid`.
 const ENVIRONMENT: &str = "
 ## Environment
 
-The variables of a Rust program. Those for revokes, autoscaling and colours count for Python apps too. These also have
+The variables of a Rust program. Those for revokes, autoscaling and colours apply to Python apps too. These also have
 `REMAP_SIGTERM=SIGQUIT`, by which SIGTERM starts a [cold shutdown](../guides/deployment.md#signals), `C_FORCE_ROOT`, by which Celery
 accepts pickle as root, and `VIRTUAL_ENV` for [the Python](../guides/migration.md#which-python-runs-the-app) that runs the app.
 

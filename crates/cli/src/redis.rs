@@ -16,15 +16,15 @@ const DEFAULT: &str = "redis://127.0.0.1:6379/0";
 /// What is done to it.
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Show queues, who holds messages, and what is wrong; exits with 1 when something is.
+    /// Show queues, held messages and problems; exit with 1 if there is a problem.
     Doctor {
-        /// Mend what can be mended for certain.
+        /// Repair the problems that are safe to repair.
         #[arg(long, conflicts_with = "dry_run")]
         fix: bool,
-        /// Only look, as by default.
+        /// Change nothing (the default).
         #[arg(long)]
         dry_run: bool,
-        /// As JSON, in one line.
+        /// Print the report as one line of JSON.
         #[arg(short, long)]
         json: bool,
         /// The broker's URL, with its transport options as parameters; CELERY_BROKER_URL by default.
@@ -59,7 +59,7 @@ fn show(report: &Report, fix: bool, done: &[String]) {
     let server = &report.server;
     let mebibytes = server.used_memory >> 20;
     match server.version.is_empty() {
-        true => say("Redis; this user may not ask about the server (INFO)"),
+        true => say("Redis; this user is not allowed to run INFO"),
         false => say(&format!("Redis {}, {mebibytes} MiB used, {}", server.version, server.policy)),
     }
     let steps: Vec<String> = report
@@ -88,14 +88,14 @@ fn show(report: &Report, fix: bool, done: &[String]) {
         .map(|(exchange, count, transient)| vec![exchange.clone(), count.to_string(), transient.to_string()]);
     table(&head, rows.collect());
     if report.is_partial {
-        say("\nThere is more than is shown.");
+        say("\nThis report is incomplete: there are too many entries, or this user may not read them all.");
     }
     if report.findings.is_empty() {
-        return say("\nNothing is wrong.");
+        return say("\nNo problems found.");
     }
     say("");
     for finding in &report.findings {
-        let hint = if finding.remedy.is_some() && !fix { " (--fix mends it)" } else { "" };
+        let hint = if finding.remedy.is_some() && !fix { " (--fix repairs this)" } else { "" };
         say(&format!("- {}{hint}", clean(&finding.text)));
     }
     if fix {

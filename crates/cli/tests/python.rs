@@ -83,10 +83,10 @@ fn a_command_line_that_makes_no_sense_is_told() {
             "'nopool' is not one of 'prefork', 'eventlet', 'gevent',",
         ),
         (&["-A", "proj", "worker", "worker.nonsense=1"], 2, "Unable to parse extra configuration"),
-        (&["-A", "proj", "worker", "--heartbeat-interval", "86401"], 2, "a day at most"),
+        (&["-A", "proj", "worker", "--heartbeat-interval", "86401"], 2, "at most one day"),
         (&["-A", "proj", "worker", "--uid", "no such user"], 1, "User does not exist: no such user"),
         (&["-A", "proj", "worker", "--umask", "9x"], 2, "--umask: expected a file mode"),
-        (&["-A", "proj", "--python", "/no/python", "worker"], 1, "/no/python is no program"),
+        (&["-A", "proj", "--python", "/no/python", "worker"], 1, "/no/python is not an executable file"),
         (&["-A", "proj", "worker", "--workdir", "/no/where"], 1, "/no/where"),
         (&["-A", "proj", "-b", "filesystem://", "worker", "-q"], 1, ""),
     ] {
@@ -144,7 +144,7 @@ app.steps['consumer'].add(Mine)
 ";
     let ended = Folder::new(&format!("{APP}{step}")).run(&["-A", "proj", "worker"]);
     assert_eq!(ended.code, Some(1), "{ended:?}");
-    assert!(ended.stderr.contains("celeriac: this does not run here: consumer bootstep"), "{ended:?}");
+    assert!(ended.stderr.contains("celeriac: unsupported feature: consumer bootstep"), "{ended:?}");
     assert!(ended.stderr.contains("--ignore-unsupported"), "{ended:?}");
     let ended = Folder::new(APP).run(&["-A", "proj", "worker", "-P", "custom"]);
     assert!(ended.code != Some(0) && ended.stderr.contains("custom"), "{ended:?}");

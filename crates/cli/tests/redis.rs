@@ -32,7 +32,7 @@ fn findings(report: &Value) -> Vec<(&str, bool)> {
 fn settings_that_hurt_are_named() {
     let server = Redis::start();
     let (code, out) = doctor(&server, &[]);
-    assert!(code == 0 && out.contains("Nothing is wrong."), "{out}");
+    assert!(code == 0 && out.contains("No problems found."), "{out}");
     let bad = [
         ["maxmemory-policy", "allkeys-lru"],
         ["timeout", "60"],
@@ -123,16 +123,16 @@ fn what_others_left_is_shown_and_mended() {
     let (code, out) = doctor(&server, &["--dry-run"]);
     assert_eq!(code, 1);
     let wanted = [
-        "is dead for",
+        "has been dead for",
         "and holds 2 messages",
-        "is not known and holds 1 messages",
-        "is not known, and has left queues",
-        "1 messages are leased without a time",
-        "celery has 1 consumers that are gone",
-        "orphan went with a worker",
+        "is not registered, but holds 1 messages",
+        "is not registered, but its temporary queues remain",
+        "1 messages are leased without a timestamp",
+        "celery has 1 dead consumers",
+        "orphan belongs to a worker",
         "exchange celery.pidbox: 1 bindings",
-        "celery: a key of this queue is no list",
-        "ghost is bound by celeriac, and there is no such queue",
+        "celery: a key of this queue is not a list",
+        "ghost has bindings made by celeriac, but the queue does not exist",
     ];
     for text in wanted {
         assert!(out.contains(text), "{text}: {out}");

@@ -47,7 +47,7 @@ fn the_banner_shows_what_is_configured() {
     ] {
         assert!(shown.contains(line), "{line:?} is not in\n{shown}");
     }
-    assert!(worker.stderr().contains("-P prefork: native tasks have one pool"), "{}", worker.log());
+    assert!(worker.stderr().contains("-P prefork: Rust tasks have only one pool"), "{}", worker.log());
 }
 
 #[test]

@@ -71,7 +71,7 @@ impl Action {
             Action::Shrink(worker) => resize(monitor, worker, "pool_shrink", "shrinks").await,
             Action::Shutdown(worker) => {
                 monitor.client.control().destination([&worker]).broadcast("shutdown", Map::new()).await?;
-                Ok(format!("{worker} shuts down when its tasks have ended."))
+                Ok(format!("{worker} will shut down when its tasks have finished."))
             }
             Action::EnableEvents => {
                 let online: Vec<_> = monitor.live().cluster.online().map(|(name, _)| name.clone()).collect();
@@ -141,7 +141,7 @@ async fn revoke(monitor: &Monitor, seqs: &[i64], terminate: bool) -> Result<Stri
             .await?;
     }
     Ok(format!(
-        "Revoked {}. One that waits keeps its state until a worker discards it.",
+        "Revoked {}. A waiting task keeps its state until a worker discards it.",
         counted(count, "task")
     ))
 }
@@ -151,7 +151,7 @@ async fn change_entry(monitor: &Monitor, operation: Operation, id: String) -> Re
     let entry =
         monitor.live().schedule.entries.iter().find(|entry| entry.id == id).cloned().ok_or_else(gone)?;
     if operation == Operation::Run && !entry.is_served {
-        return Err(Error::Refused("no scheduler runs; start beat or worker -B".to_owned()));
+        return Err(Error::Refused("no scheduler is running; start beat or worker -B".to_owned()));
     }
     let name = entry.record.name.clone();
     let apply = |connection: std::sync::Arc<dyn celeriac_broker::Connection>| async move {

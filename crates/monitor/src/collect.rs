@@ -43,7 +43,7 @@ async fn delete_old(monitor: Arc<Monitor>) {
         match monitor.history.write(|writer| writer.enforce_age(now())).await {
             Ok(true) => continue,
             Ok(false) => {}
-            Err(error) => tracing::error!("Old tasks are not deleted: {error}"),
+            Err(error) => tracing::error!("Cannot delete old tasks: {error}"),
         }
         tokio::time::sleep(pause).await;
     }

@@ -223,7 +223,7 @@ async fn retry_or_delete(
                 Err(celeriac::SendError::Broker(error)) if error.is_recoverable() => return Err(error.into()),
                 Err(error) => {
                     refused = Some(Error::Refused(format!(
-                        "task {:?} is not sent, and stays: {error}",
+                        "cannot send task {:?}, so it is still kept: {error}",
                         headers.id
                     )));
                     continue;

@@ -82,7 +82,7 @@ impl Metrics {
                 tasks.iter().map(move |(task, series)| (("task", &**task), ("worker", &**worker), series))
             })
         };
-        out.counter("flower_events_total", "Events of tasks.");
+        out.counter("flower_events_total", "Task events.");
         for (task, worker, series) in all() {
             series.events.iter().for_each(|(kind, count)| out.sample(&[task, ("type", kind), worker], count));
         }
@@ -99,11 +99,11 @@ impl Metrics {
             out.suffixed("_count", &[task, worker], count);
             out.suffixed("_sum", &[task, worker], series.runtime_sum);
         }
-        out.gauge("flower_task_prefetch_time_seconds", "Time that a running task has waited in its worker.");
+        out.gauge("flower_task_prefetch_time_seconds", "Time that a running task waited in its worker.");
         all().for_each(|(task, worker, series)| {
             series.prefetch_time.iter().for_each(|time| out.sample(&[task, worker], time))
         });
-        out.gauge("flower_worker_prefetched_tasks", "Tasks that wait in a worker.");
+        out.gauge("flower_worker_prefetched_tasks", "Tasks waiting in a worker.");
         all().for_each(|(task, worker, series)| {
             series.prefetched.iter().for_each(|count| out.sample(&[task, worker], count))
         });
@@ -112,7 +112,7 @@ impl Metrics {
             .workers
             .iter()
             .for_each(|(name, worker)| out.sample(&[("worker", name)], u8::from(worker.is_online())));
-        out.gauge("flower_worker_number_of_currently_executing_tasks", "Tasks that a worker runs.");
+        out.gauge("flower_worker_number_of_currently_executing_tasks", "Tasks that a worker is running.");
         cluster
             .workers
             .iter()

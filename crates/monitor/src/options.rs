@@ -23,26 +23,26 @@ const WITHOUT_EFFECT: [&str; 18] = [
     "tasks-columns", "task-runtime-metric-buckets", "xheaders",
 ];
 
-/// Show the cluster in a browser, and retry what has failed.
+/// Show the cluster in a browser, and retry failed tasks.
 #[derive(Debug, Clone, Parser)]
 #[command(name = "monitor", args_override_self = true)]
 pub struct Options {
-    /// The port; 0 takes a free one.
+    /// The port; 0 picks a free one.
     #[arg(long, env = "FLOWER_PORT", default_value_t = PORT, value_parser = port)]
     pub(crate) port: u16,
-    /// The address to listen on. Any but loopback needs --basic-auth or --auth-header.
+    /// The address to listen on. Any address other than loopback needs --basic-auth or --auth-header.
     #[arg(long, env = "FLOWER_ADDRESS", default_value = "127.0.0.1")]
     pub(crate) address: String,
     /// The path under which a proxy serves the monitor.
     #[arg(long, env = "FLOWER_URL_PREFIX", value_name = "PATH", value_parser = prefix)]
     url_prefix: Option<String>,
-    /// The logins, with commas between them.
+    /// Comma-separated logins.
     #[arg(long, env = "FLOWER_BASIC_AUTH", hide_env_values = true, value_name = "USER:PASSWORD")]
     basic_auth: Option<String>,
-    /// The header in which a proxy names the user whom it has logged in.
+    /// The header in which a proxy names the authenticated user.
     #[arg(long, env = "FLOWER_AUTH_HEADER", value_name = "NAME")]
     pub(crate) auth_header: Option<axum::http::HeaderName>,
-    /// The addresses or networks whose --auth-header counts.
+    /// The addresses or networks whose --auth-header is trusted.
     #[arg(long, env = "FLOWER_TRUSTED_PROXIES", value_name = "NETWORKS")]
     #[arg(action = ArgAction::Set, value_delimiter = ',', default_value = "127.0.0.1,::1", value_parser = network)]
     pub(crate) trusted_proxies: Vec<IpNet>,
@@ -69,14 +69,14 @@ pub struct Options {
     /// The SQLite file of the history.
     #[arg(long, env = "FLOWER_DB", value_name = "FILE", default_value = "celeriac-monitor.db")]
     pub(crate) db: PathBuf,
-    /// The most tasks in the history.
+    /// The maximum number of tasks in the history.
     #[arg(long, env = "FLOWER_MAX_TASKS", value_name = "COUNT", default_value_t = 1_000_000)]
     #[arg(value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) max_tasks: u32,
     /// How long a task stays in the history, such as 12h.
     #[arg(long, env = "FLOWER_MAX_AGE", value_name = "TIME", default_value = "7d", value_parser = duration)]
     pub(crate) max_age: Duration,
-    /// The largest size of the history, in MiB.
+    /// The maximum size of the history, in MiB.
     #[arg(long, env = "FLOWER_MAX_DB_SIZE", value_name = "MIB", default_value_t = 1024)]
     #[arg(value_parser = clap::value_parser!(u32).range(2..))]
     pub(crate) max_db_size: u32,
@@ -129,7 +129,9 @@ impl Options {
                     ));
                 }
                 Some(name) if name == "broker" => {
-                    return refusal("the broker stands before the command: celeriac -b URL monitor".into());
+                    return refusal(
+                        "the broker option goes before the command: celeriac -b URL monitor".into(),
+                    );
                 }
                 Some(name) if WITHOUT_EFFECT.contains(&&*name) => ignored.push(name),
                 Some(name) => line.push(format!("--{name}{value}")),
@@ -162,7 +164,7 @@ impl Options {
         if !self.logins().all(|login| login.split_once(':').is_some_and(|(_, password)| !password.is_empty()))
         {
             return Err(Error::Usage(
-                "--basic-auth takes USER:PASSWORD, with commas between logins".to_owned(),
+                "--basic-auth takes USER:PASSWORD; separate several logins with commas".to_owned(),
             ));
         }
         for name in &self.ignored {

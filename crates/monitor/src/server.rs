@@ -31,7 +31,8 @@ impl Server {
         if !broker.supports(StandardFeature::Broadcast) {
             let name = broker.name();
             return Err(Error::Usage(format!(
-                "the {name} transport has no events; set celeriac_control_url as for the workers"
+                "the {name} transport does not support events; set celeriac_control_url to the same URL \
+                 as on the workers"
             )));
         }
         // As in Flower, an empty address means all.
@@ -43,7 +44,8 @@ impl Server {
         let addresses: Vec<_> = lookup_host((host, options.port)).await.map_err(failed)?.collect();
         if !options.has_login() && !addresses.iter().all(|address| address.ip().is_loopback()) {
             return Err(Error::Usage(format!(
-                "anybody who reaches {host} could read and control the cluster; add --basic-auth or --auth-header"
+                "anyone who can reach {host} could read and control the cluster; add --basic-auth or \
+                 --auth-header"
             )));
         }
         let listener = TcpListener::bind(&*addresses).await.map_err(failed)?;

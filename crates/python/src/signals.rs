@@ -81,7 +81,9 @@ impl Signals {
         let arguments =
             [("sig", Value::from(signal)), ("how", how.into()), ("exitcode", i64::from(code).into())];
         if self.send("worker_shutting_down", &Map::from_iter(arguments), None).now_or_never().is_none() {
-            tracing::warn!("The receivers are too slow to hear of worker_shutting_down");
+            tracing::warn!(
+                "worker_shutting_down was not sent, because the receivers of earlier signals are too slow"
+            );
         }
     }
 
@@ -109,7 +111,7 @@ impl Signals {
         if self.wants(name)
             && let Err(error @ HostError::Marshal(_)) = self.main.signal(name, arguments, about).await
         {
-            tracing::error!("The receivers of {name} are not reached: {error}");
+            tracing::error!("Cannot send the signal {name} to its receivers: {error}");
         }
     }
 }

@@ -242,13 +242,13 @@ fn invalid_settings_are_named() {
         ),
         (
             "worker_max_tasks_per_child=len",
-            "worker_max_tasks_per_child: expected a whole number in its range, not <built-in function len>",
+            "worker_max_tasks_per_child: expected a whole number within the setting's range, not <built-in function len>",
         ),
         (
             "worker_eta_task_limit='many'",
-            "worker_eta_task_limit: expected a whole number in its range, not 'many'",
+            "worker_eta_task_limit: expected a whole number within the setting's range, not 'many'",
         ),
-        ("event_serializer='morse'", "event_serializer: no serializer is named morse"),
+        ("event_serializer='morse'", "event_serializer: unknown serializer morse"),
         ("celeriac_gossip_watchers=17", "celeriac_gossip_watchers: expected 1 to 16, not 17"),
         (
             "task_queues=[Queue('q', Exchange('e', 'headers'))]",

@@ -27,7 +27,7 @@ def read(filename: str | None) -> dict[Any, tuple[int, int]]:
             entries = store.get("entries", {})
             return {name: (micros(entry.last_run_at), int(entry.total_run_count)) for name, entry in entries.items()}
     except Exception as error:
-        logger.warning("beat: Cannot take over the last runs in %r: %r", filename, error)
+        logger.warning("beat: Cannot import the last runs from %r: %r", filename, error)
         return {}
 
 

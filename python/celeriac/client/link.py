@@ -120,7 +120,7 @@ class Link:
         if self.slow_questions.qsize() < MAX_WAITING:
             self.slow_questions.put(question)
         else:
-            self.send(("answer", question[0], "the app does not keep up with the monitor's questions"))
+            self.send(("answer", question[0], "the app cannot keep up with the monitor's requests"))
 
     def answer_slow_questions(self, questions: SimpleQueue[tuple[Any, ...]]) -> None:
         while True:

@@ -14,7 +14,7 @@ from .path import FastPath, Unavailable, replace, require_stock
 
 def install(app: Any, path: FastPath) -> None:
     if app.amqp.Producer is not Producer:
-        raise Unavailable("the app has a producer class of its own")
+        raise Unavailable("the app has its own producer class")
     for owner in (Producer, amqp.Message, serialization.GenericContent):
         require_stock(owner)
     path.bypasses(messaging, "maybe_declare")

@@ -92,7 +92,7 @@ def applies(backend: Any, path: FastPath) -> bool:
         return False
     client = backend.client
     if type(client) is not redis.Redis or type(client.connection_pool) is not redis.ConnectionPool:
-        path.switch_off("the result backend has a Redis client of the app's own")
+        path.switch_off("the result backend has a custom Redis client")
     elif not (STORING.isdisjoint(vars(backend)) and CLIENT.isdisjoint(vars(client))):
         path.switch_off("an instance of the result backend is patched")
     elif "encoding" in client.connection_pool.connection_kwargs:
@@ -100,7 +100,7 @@ def applies(backend: Any, path: FastPath) -> bool:
     elif records_metrics():
         path.switch_off("redis-py records metrics")
     elif type(backend.expires or 0) is not int:
-        path.switch_off("the lifetime of results is no integer")
+        path.switch_off("result_expires is not an integer")
     else:
         return bool(getattr(client.connection_pool, "_available_connections", None))
     return False

@@ -47,7 +47,7 @@ class Requests:
     def handle_next(self) -> Exit | None:
         message = self.link.receive()
         if message is None:
-            worker_logger.critical("Unrecoverable error: the process celeriac has ended")
+            worker_logger.critical("Unrecoverable error: the celeriac process has ended")
             return Exit(1)
         (kind, *arguments), fds = message
         if kind == "exit":

@@ -108,7 +108,7 @@ class CeleryPool(Runner):
             try:
                 request.terminate(self.pool, signal)
             except NotImplementedError:
-                logger.warning("%s runs on: its pool cannot terminate a task", request.humaninfo())
+                logger.warning("%s keeps running: its pool cannot terminate a task", request.humaninfo())
 
     def on_cancel_late(self) -> None:
         for request in list(self.requests.values()):

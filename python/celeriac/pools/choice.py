@@ -31,7 +31,7 @@ def create_runner(worker: Any) -> Runner:
         warnings.warn(UserWarning(W_POOL_SETTING), stacklevel=1)
     if special := next(filter(needs_celery_pool, worker.app.tasks.values()), None):
         if name in ("asyncio", "spawn"):
-            sys.exit(f"Error: the pool {name} cannot run {special.name}, which has its own Request or Strategy")
+            sys.exit(f"Error: {special.name} has its own Request or Strategy; use the prefork pool, not {name}")
         _, module, runner = CUSTOM
     elif name == "prefork" and getattr(worker, "pool_start_method", conf.get("worker_pool_start_method")) == "spawn":
         name, runner = "spawn", "Spawn"

@@ -72,7 +72,7 @@ class Threads(InMainProcess):
         except RuntimeError as error:
             if not self.threads:
                 raise
-            worker_logger.error("A task waits for one of %d threads: %s", len(self.threads), error)
+            worker_logger.error("A task is waiting for one of %d threads: %s", len(self.threads), error)
         else:
             self.threads.append(thread)
 

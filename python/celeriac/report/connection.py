@@ -29,7 +29,7 @@ def connection_facts(connect: Connect, notes: Notes) -> dict[str, Any]:
                 alternates.append(address_facts(alternate(connect, url.strip()), notes))
         except Exception as error:
             # Celery starts all the same. The text of the error may contain a part of the password.
-            notes.append(f"broker_url: URL {place} of the list is left out: it is not valid ({type(error).__name__})")
+            notes.append(f"broker_url: URL {place} of the list is invalid and is ignored ({type(error).__name__})")
     return {**address_facts(conn, notes), "alternates": alternates}
 
 
@@ -71,7 +71,7 @@ def tls_facts(conn: Connection, scheme: str, notes: Notes) -> Parameters | bool:
         return redis_parameters(conn.ssl, "broker_use_ssl", notes)
     if scheme == "rediss":
         return redis_parameters({}, "broker_use_ssl", notes)
-    notes.append("broker_use_ssl: Redis takes a dict, so the connection is not encrypted, as in Celery")
+    notes.append("broker_use_ssl: Redis needs a dict here, so the connection is not encrypted, as in Celery")
     return False
 
 

@@ -45,7 +45,7 @@ def priority_steps(name: str, value: Any, notes: Notes) -> Any:
     if not isinstance(value, list) or not all(isinstance(step, int) for step in value):
         return value
     if value != sorted(value):
-        notes.append(f"{name}: the steps are served in rising order")
+        notes.append(f"{name}: the steps are served in ascending order")
     # No priority reaches a higher step.
     return sorted({step for step in value if step <= 255})
 

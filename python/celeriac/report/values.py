@@ -54,7 +54,7 @@ class Quantity:
     #: What stands for a number above `most`, and for a negative one.
     above: int | None = None
     below: int | None = None
-    #: What a negative number is taken as, in words.
+    #: What a negative number is treated as, in words.
     negative: str = "no limit"
 
     def __call__(self, name: str, value: Any, notes: Notes) -> Any:
@@ -65,7 +65,7 @@ class Quantity:
         if read is None:
             return None
         if read < 0:
-            notes.append(f"{name}: {value!r} is taken as {self.negative}")
+            notes.append(f"{name}: {value!r} is treated as {self.negative}")
             return self.below
         if not read <= self.most:  # true of NaN too, which Celery's comparisons never reach
             return self.above
@@ -82,7 +82,7 @@ def timeout(name: str, value: Any, notes: Notes) -> Any:
     """A time for which `None` is the default, and within which something has to be possible."""
     read = Quantity(LONGEST, is_whole=False, above=LONGEST, negative="not set")(name, value, notes)
     if read == 0:
-        notes.append(f"{name}: {value!r} is taken as not set")
+        notes.append(f"{name}: {value!r} is treated as not set")
         return None
     return read
 
@@ -94,7 +94,7 @@ def rate(name: str, value: Any, notes: Notes) -> Any:
     except (KeyError, TypeError, ValueError, OverflowError):
         return value
     if starts < 0:
-        notes.append(f"{name}: {value!r} is taken as no limit")
+        notes.append(f"{name}: {value!r} is treated as no limit")
     if not 0 < starts <= LARGEST:
         return None
     if not isinstance(value, str):

@@ -130,7 +130,7 @@ def unsupported(worker: Any) -> Iterator[str]:
     yield from sorted(worker.blueprint.refused + worker.consumer.blueprint.refused)
     replaced = {name: conf[name] for name, own in PARTS.items() if conf[name] and conf[name] != own}
     if "worker_consumer" in replaced and handles_messages(symbol_by_name(conf.worker_consumer)):
-        sys.exit(f"Error: this does not run here: worker_consumer = {conf.worker_consumer}; {CANNOT_LEAVE_OUT}")
+        sys.exit(f"Error: unsupported feature: worker_consumer = {conf.worker_consumer}; {CANNOT_LEAVE_OUT}")
     yield from (f"{name} = {value}" for name, value in replaced.items())
 
 

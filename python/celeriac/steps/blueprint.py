@@ -77,7 +77,7 @@ class Blueprint(bootsteps.Blueprint):
             yield
         except Unsupported as error:
             if error.handles_messages:
-                sys.exit(f"Error: this does not run here: {self.describe(step, error)}; {CANNOT_LEAVE_OUT}")
+                sys.exit(f"Error: unsupported feature: {self.describe(step, error)}; {CANNOT_LEAVE_OUT}")
             self.refused.append(self.describe(step, error))
 
     def start(self, parent: Any) -> None:
@@ -88,11 +88,11 @@ class Blueprint(bootsteps.Blueprint):
                 getattr(step, "start_in_blueprint", step.start)(parent)
                 self.started += 1
             except Unsupported as error:
-                text = f"this does not run here: {self.describe(step, error)}"
+                text = f"unsupported feature: {self.describe(step, error)}"
                 if error.handles_messages:
                     raise Unsupported(f"{text}; {CANNOT_LEAVE_OUT}") from error
                 if not self.ignores_unsupported:
-                    raise Unsupported(f"{text}; leave it out by --ignore-unsupported") from error
+                    raise Unsupported(f"{text}; pass --ignore-unsupported to start without it") from error
                 worker_logger.warning("%s", text)
                 parent.steps.remove(step)
                 messenger.call("left_out")

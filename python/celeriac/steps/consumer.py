@@ -132,7 +132,7 @@ class Consumer:
             return
         for name in changed:
             if needs_celery_pool(self.app.tasks[name]) and not runner.uses_celery_pool:
-                worker_logger.error("%s has its own Request or Strategy, which need a restart of the worker", name)
+                worker_logger.error("%s has its own Request or Strategy; restart the worker to use it", name)
         if changed:
             messenger.call("tasks", tasks=changed)
 

@@ -117,7 +117,7 @@ class Gossip(gossip.Gossip):
         try:
             # kombu accepts text and an empty body from anybody.
             if not isinstance(message.payload, (dict, list)):
-                raise DecodeError("it is no event")
+                raise DecodeError("it is not an event")
         except (ContentDisallowed, DecodeError) as error:
             gossip.logger.error("cannot decode an event (%s): %r", key, error)
             return

@@ -101,7 +101,7 @@ fn send_what_is_due(site: &Site, program: Program, options: &str, last: &str) {
     let line = if program == Program::Celery { "beat: Waking up in" } else { last };
     let beat = start(&site.command(program, &format!("beat -l debug {options}")), line);
     stop(&beat);
-    assert!(!beat.log().contains("ERROR") && !beat.log().contains("not sent"), "{}", beat.log());
+    assert!(!beat.log().contains("ERROR") && !beat.log().contains("cannot send"), "{}", beat.log());
 }
 
 fn output(command: &Command) -> String {

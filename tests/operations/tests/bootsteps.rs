@@ -128,7 +128,7 @@ fn a_step_that_fails_to_start_ends_the_worker_as_in_celery() {
 fn what_cannot_work_is_refused_by_name_or_left_out() {
     for method in ["__init__", "start"] {
         let project = with_step("consumer", &format!("def {method}(self, c, **_): c.strategies.clear()"));
-        let refusal = "this does not run here: consumer bootstep proj.Odd: consumer.strategies";
+        let refusal = "unsupported feature: consumer bootstep proj.Odd: consumer.strategies";
         let worker = start(&project, Program::Celeriac, &[]);
         assert_eq!(worker.wait(DEADLINE).code(), Some(1), "{}", worker.log());
         assert!(worker.log().contains(refusal) && !worker.log().contains(" ready."), "{}", worker.log());

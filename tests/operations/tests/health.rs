@@ -156,7 +156,7 @@ fn processes_that_do_not_respond_fail_liveness_until_they_recover() {
         project.dir.path().join("hold-child.reached").exists().then_some(())
     });
     call(&project, &["tasks.noop"]);
-    worker.wait_for("/livez", 503, "no child process starts one");
+    worker.wait_for("/livez", 503, "no child process starts them");
     fs::remove_file(hold).unwrap();
     worker.wait_for("/livez", 200, "ok");
 }

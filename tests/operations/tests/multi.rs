@@ -136,7 +136,7 @@ fn errors_are_named_and_have_an_exit_code() {
         ("show a -c:2 1", 2, "No node at index '2'"),
         ("show 2 -c:1-10001 1", 2, "at most 10000 nodes"),
         ("show a --cmd=manage.py", 2, "--cmd must start with"),
-        ("show a --python=/no/python", 1, "/no/python is no program"),
+        ("show a --python=/no/python", 1, "/no/python is not an executable file"),
     ] {
         let error = nodes.run(Program::Celeriac, &format!("multi {line} {FILES}"), code).stderr();
         assert!(error.contains(text) && !error.contains("Traceback"), "{line}: {error}");

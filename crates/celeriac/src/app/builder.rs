@@ -30,7 +30,7 @@ use crate::{Config, ConfigError, ExtraConfig, TaskCall, Value, connect};
 /// # }
 /// ```
 #[derive(Clone)]
-#[must_use = "an app is there when `build()` is called"]
+#[must_use = "call `build()` to create the app"]
 pub struct AppBuilder {
     name: String,
     config: Config,
@@ -258,7 +258,7 @@ impl AppBuilder {
 fn check_state(registry: &Registry) -> Result<(), ConfigError> {
     if registry.has_state(StateType::of::<App>()) {
         let reason =
-            "State<App> is always the task's own app; put another app in a type of your own".to_owned();
+            "State<App> is always the task's own app; wrap another app in a type of your own".to_owned();
         return Err(ConfigError::Setting { setting: "state", reason });
     }
     for name in registry.names() {

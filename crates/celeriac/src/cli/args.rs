@@ -15,16 +15,16 @@ use crate::Expires;
 
 const ENVIRONMENT: &str = "\
 Environment:
-  CELERY_BROKER_URL      the broker, unless -b names one
-  CELERY_RESULT_BACKEND  the result backend, unless --result-backend names one
+  CELERY_BROKER_URL      the broker, unless -b is given
+  CELERY_RESULT_BACKEND  the result backend, unless --result-backend is given
   CELERY_WORKER_REVOKES_MAX, CELERY_WORKER_REVOKE_EXPIRES
                          how many revokes a worker remembers, and for how many seconds
   AUTOSCALE_KEEPALIVE    how many seconds a pool that has grown keeps its size, 30 by default
-  CELERIAC_<SETTING>     any setting, for example CELERIAC_WORKER_CONCURRENCY=4; those of celeriac's own
+  CELERIAC_<SETTING>     any setting, for example CELERIAC_WORKER_CONCURRENCY=4; celeriac's own settings
                          have the prefix once: CELERIAC_GOSSIP=classic
   CELERIAC_HTTP, CELERIAC_LIVENESS_FILE
                          --http and --liveness-file, for worker, beat and probe
-  NO_COLOR               no colours, as -C";
+  NO_COLOR               no colours, like -C";
 
 /// Runs workers, sends tasks and controls workers.
 #[derive(Debug, Parser)]
@@ -123,7 +123,7 @@ pub(super) struct Call {
     /// When to run it, in ISO 8601.
     #[arg(long, value_name = "TIME", value_parser = values::time, help_heading = "Calling Options")]
     pub eta: Option<DateTime<Utc>>,
-    /// Seconds from now when to run it.
+    /// Run it after this many seconds.
     #[arg(long, value_name = "SECONDS", allow_negative_numbers = true, value_parser = values::seconds, help_heading = "Calling Options")]
     pub countdown: Option<std::time::Duration>,
     /// When it expires, in ISO 8601 or seconds from now.
@@ -159,13 +159,13 @@ pub(super) struct TaskResult {
 #[derive(Debug, Args)]
 #[command(args_override_self = true)]
 pub(super) struct Purge {
-    /// Do not ask.
+    /// Do not ask for confirmation.
     #[arg(short, long)]
     pub force: bool,
-    /// The queues to purge, with commas between them.
+    /// Comma-separated queues to purge.
     #[arg(short = 'Q', long, value_name = "QUEUES", value_parser = values::list)]
     pub queues: Option<values::List>,
-    /// Queues not to purge, with commas between them.
+    /// Comma-separated queues not to purge.
     #[arg(short = 'X', long, value_name = "QUEUES", value_parser = values::list)]
     pub exclude_queues: Option<values::List>,
 }
@@ -212,7 +212,7 @@ pub(super) struct Asked {
     /// Seconds to wait for another reply.
     #[arg(short, long, default_value = "1", value_name = "SECONDS", allow_negative_numbers = true, value_parser = values::seconds)]
     pub timeout: std::time::Duration,
-    /// Names of the workers to ask, with commas between them.
+    /// Comma-separated names of the workers to ask.
     #[arg(short, long, value_name = "NAMES", value_parser = values::list)]
     pub destination: Option<values::List>,
     /// Print the replies as JSON.

@@ -63,7 +63,7 @@ pub(super) fn run(
 }
 
 async fn serve(app: &App, options: &Options) -> Result<(), Error> {
-    let listen = |kind| signal(kind).map_err(|error| Error::system("cannot listen to signals", error));
+    let listen = |kind| signal(kind).map_err(|error| Error::system("cannot install signal handlers", error));
     let (mut terminate, mut interrupt) = (listen(SignalKind::terminate())?, listen(SignalKind::interrupt())?);
     let given = |name: &str| match name {
         "http" => options.http.clone(),

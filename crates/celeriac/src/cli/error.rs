@@ -88,18 +88,20 @@ impl Error {
         use celeriac_results::Error as Results;
 
         let results = |error: &Results| match error {
-            Results::Disabled => Some("Name one: --result-backend URL, or CELERY_RESULT_BACKEND."),
-            Results::Unavailable { .. } => {
-                Some("Is it running? Another one: --result-backend URL, or CELERY_RESULT_BACKEND.")
-            }
+            Results::Disabled => Some("Set one with --result-backend URL or CELERY_RESULT_BACKEND."),
+            Results::Unavailable { .. } => Some(
+                "Check that the result backend is running, or set another with --result-backend URL \
+                 or CELERY_RESULT_BACKEND.",
+            ),
             _ => None,
         };
         match self {
             Error::Broker(Connect { .. })
             | Error::Send(crate::SendError::Broker(Connect { .. }))
-            | Error::Control(crate::ControlError::Broker(Connect { .. })) => {
-                Some("Is it running? Another one: -b URL before the command, or CELERY_BROKER_URL.")
-            }
+            | Error::Control(crate::ControlError::Broker(Connect { .. })) => Some(
+                "Check that the broker is running, or set another with -b URL (before the command) or \
+                 CELERY_BROKER_URL.",
+            ),
             Error::Send(crate::SendError::Results(error))
             | Error::Result(crate::ResultError::Store(error))
             | Error::Config(crate::ConfigError::Results(error)) => results(error),

@@ -15,7 +15,9 @@ pub(super) async fn run(app: &App, console: Console, options: &Events) -> Result
         return dump::run(app, console).await;
     }
     if options.camera.is_some() {
-        return Err(Error::Usage("-c: snapshots by a camera are not built yet; see --dump".to_owned()));
+        return Err(Error::Usage(
+            "-c: snapshot cameras are not supported; use --dump to print the events".to_owned(),
+        ));
     }
     screen::run(app, console).await
 }

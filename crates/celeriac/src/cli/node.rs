@@ -38,7 +38,7 @@ fn expand(text: &str, host: &str, name: &str, node: Option<&str>) -> Result<Stri
             // The index of a child process; this is the parent.
             (Some('i'), _) => out.push('0'),
             (Some('I'), _) => {}
-            (Some(letter), _) if word => return Err(format!("%{letter} means nothing in {text:?}")),
+            (Some(letter), _) if word => return Err(format!("unknown placeholder %{letter} in {text:?}")),
             _ => out.push('%'),
         }
         rest = letter.filter(|_| word).map_or(after, |letter| after.split_at(letter.len_utf8()).1);

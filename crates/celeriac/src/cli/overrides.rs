@@ -112,7 +112,7 @@ pub fn heartbeat(settings: &Settings) -> Result<(), Error> {
     let is_watched = settings.heartbeat && settings.gossip && settings.gossip_mode != GossipMode::Classic;
     if settings.heartbeat_interval > SLOWEST && is_watched {
         let text =
-            "--heartbeat-interval: other workers wait for a day at most; use --without-heartbeat instead";
+            "--heartbeat-interval must be at most one day; use --without-heartbeat to turn heartbeats off";
         return Err(Error::Usage(text.to_owned()));
     }
     Ok(())
@@ -147,7 +147,7 @@ pub(super) fn node(mut settings: Settings, options: &Given) -> Result<Settings, 
         settings.exclude_queues = queues;
     }
     if settings.consumed().is_empty() {
-        return Err(Error::Usage("there is no queue left to consume".to_owned()));
+        return Err(Error::Usage("no queue is left to consume from; check -Q and -X".to_owned()));
     }
     Ok(settings)
 }
@@ -174,7 +174,8 @@ pub fn autoscale_keepalive() -> Result<Duration, Error> {
 fn seconds(name: &str) -> Result<Option<Duration>, Error> {
     let seconds: Option<f64> = number(name)?;
     let time = seconds.map(|seconds| {
-        let wrong = |_| Error::Usage(format!("{name}: {seconds} is no time"));
+        let wrong =
+            |_| Error::Usage(format!("{name}: expected a number of seconds, 0 or more, not {seconds}"));
         Duration::try_from_secs_f64(seconds).map_err(wrong)
     });
     time.transpose()
@@ -183,8 +184,9 @@ fn seconds(name: &str) -> Result<Option<Duration>, Error> {
 /// A number from a variable of the environment (`celery/worker/state.py`).
 fn number<T: FromStr>(name: &str) -> Result<Option<T>, Error> {
     let text = env::var(name).ok().filter(|text| !text.is_empty());
-    let read =
-        |text: String| text.parse().map_err(|_| Error::Usage(format!("{name}: {text:?} is no number")));
+    let read = |text: String| {
+        text.parse().map_err(|_| Error::Usage(format!("{name}: {text:?} is not a valid number")))
+    };
     text.map(read).transpose()
 }
 

@@ -33,7 +33,8 @@ impl Signals {
     /// # Errors
     /// When a signal handler cannot be installed.
     pub fn listen() -> Result<Self, Error> {
-        let listen = |kind| signal(kind).map_err(|error| Error::system("cannot listen to signals", error));
+        let listen =
+            |kind| signal(kind).map_err(|error| Error::system("cannot install signal handlers", error));
         let hangup = (!std::io::stdout().is_terminal()).then(|| listen(SignalKind::hangup())).transpose()?;
         Ok(Signals {
             terminate: listen(SignalKind::terminate())?,
@@ -165,5 +166,5 @@ pub fn restart() -> Error {
     let program =
         std::env::current_exe().unwrap_or_else(|_| std::env::args_os().next().unwrap_or_default().into());
     let error = Command::new(program).args(std::env::args_os().skip(1)).exec();
-    Error::system("cannot start the worker anew", error)
+    Error::system("cannot restart the worker", error)
 }

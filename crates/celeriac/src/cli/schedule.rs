@@ -27,7 +27,7 @@ pub struct Options {
 enum Command {
     /// Show each periodic task with its last, next and missed runs.
     List(Format),
-    /// Skip the runs of a periodic task, in all instances and over restarts.
+    /// Skip the runs of a periodic task, in all instances and across restarts.
     Pause(Chosen),
     /// Send the runs of a paused task again.
     Resume(Chosen),
@@ -59,7 +59,9 @@ impl Options {
         let connection = broker.map_err(failed)?.connect_for_ledgers().await?;
         let done = tokio::time::timeout(TIMEOUT, self.run_on(&*connection, app)).await;
         connection.close().await;
-        done.unwrap_or_else(|_| Err(failed(format!("the broker has not released it within {TIMEOUT:?}"))))
+        done.unwrap_or_else(|_| {
+            Err(failed(format!("the broker has not released it within {TIMEOUT:?}; try again")))
+        })
     }
 
     async fn run_on(&self, connection: &dyn Connection, app: Option<&str>) -> Result<(), Error> {
@@ -123,7 +125,7 @@ fn choose<'a>(
         return Err(format!("several entries are named {name:?}; give one of their ids: {}", ids.join(", ")));
     }
     if operation == Operation::Run && !first.is_served {
-        return Err(format!("no scheduler runs for {}; start `beat` or `worker -B`", first.app));
+        return Err(format!("no scheduler is running for {}; start `beat` or `worker -B`", first.app));
     }
     Ok((&first.app, found.iter().map(|entry| entry.id.as_str()).collect()))
 }

@@ -38,7 +38,7 @@ const IDLE_FRAMES: u32 = 10;
 /// [`Error::Usage`] without a terminal, [`Error::System`] when it fails.
 pub(super) async fn run(app: &App, console: Console) -> Result<(), Error> {
     if !std::io::stdout().is_terminal() || !std::io::stdin().is_terminal() {
-        return Err(Error::Usage("the full-screen view needs a terminal; see --dump".to_owned()));
+        return Err(Error::Usage("the full-screen view needs a terminal; use --dump instead".to_owned()));
     }
     // From here on, the terminal is restored even if the program panics.
     let mut terminal = ratatui::try_init().map_err(failed)?;

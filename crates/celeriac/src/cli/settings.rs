@@ -87,7 +87,7 @@ mod tests {
         }
         for (bad, told) in [
             ("hello", "hello: expected SETTING=VALUE"),
-            ("task_acks_late=perhaps", "task_acks_late: cannot make true or false of \"perhaps\""),
+            ("task_acks_late=perhaps", "task_acks_late: expected true or false, not \"perhaps\""),
             ("worker_concurrency=-1", "worker_concurrency: invalid digit found in string"),
             ("task_time_limit=inf", "task_time_limit: expected a number of seconds, 0 or more"),
             ("task_default_queue_type=big", "task_default_queue_type: expected classic, quorum or stream"),

@@ -9,7 +9,7 @@ use super::options::Given;
 /// [`Error::Usage`] with the reason.
 pub(super) fn refuse(options: &Given) -> Result<(), Error> {
     let refused = [
-        (options.flag("detach"), "-D: start it by systemd, or by `setsid -f`, with -f and --pidfile"),
+        (options.flag("detach"), "-D: use systemd or `setsid -f` instead, with -f and --pidfile"),
         (options.has("uid"), "--uid: start the worker as that user"),
         (options.has("gid"), "--gid: start the worker in that group"),
     ];
@@ -24,13 +24,13 @@ pub(super) fn notes(options: &Given) -> Vec<String> {
     let mut notes = Vec::new();
     if let Some(pool) = options.value::<String>("pool").filter(|pool| pool != "tokio") {
         notes.push(format!(
-            "-P {pool}: native tasks have one pool: async tasks on tokio, blocking tasks on threads"
+            "-P {pool}: Rust tasks have only one pool: async tasks run on tokio, blocking tasks on threads"
         ));
     }
     let ignored = [
-        ("max-tasks-per-child", "--max-tasks-per-child: native tasks have no child processes"),
-        ("max-memory-per-child", "--max-memory-per-child: native tasks have no child processes"),
-        ("include", "-I: tasks are compiled in, there is nothing to import"),
+        ("max-tasks-per-child", "--max-tasks-per-child: Rust tasks do not run in child processes"),
+        ("max-memory-per-child", "--max-memory-per-child: Rust tasks do not run in child processes"),
+        ("include", "-I: Rust tasks are compiled in, so there is nothing to import"),
         ("schedule-filename", "-s: the broker keeps the last runs of periodic tasks"),
         ("scheduler", "--scheduler: only Python apps have scheduler classes"),
     ];

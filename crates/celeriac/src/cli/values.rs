@@ -74,7 +74,7 @@ pub(super) fn autoscale(text: &str) -> Result<Autoscale, String> {
     match bounds.as_deref() {
         Ok([one]) => Ok(Autoscale { max: *one, min: 0 }),
         Ok([one, other]) => Ok(Autoscale { max: *one.max(other), min: *one.min(other) }),
-        _ => Err("expected one or two whole numbers with a comma".to_owned()),
+        _ => Err("expected one whole number, or two separated by a comma".to_owned()),
     }
 }
 
@@ -87,7 +87,7 @@ pub fn umask(text: &str) -> Result<u32, String> {
     u32::from_str_radix(text, base)
         .ok()
         .filter(|mask| *mask <= 0o777)
-        .ok_or_else(|| "expected a file mode".into())
+        .ok_or_else(|| "expected a file mode, such as 022".into())
 }
 
 #[cfg(test)]

@@ -130,11 +130,11 @@ async fn read(app: &dyn ClientContext, ticket: &str, message: Message) -> Option
             Some(Reply { node: node.into_owned(), value })
         }
         Ok((other, _)) => {
-            tracing::warn!("a reply to remote control must be dict, not {}", other.type_name());
+            tracing::warn!("a remote control reply must be a dict, not {}", other.type_name());
             None
         }
         Err(error) => {
-            tracing::warn!("a reply to remote control cannot be decoded: {error}");
+            tracing::warn!("cannot decode a remote control reply: {error}");
             None
         }
     }

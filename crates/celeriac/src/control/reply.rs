@@ -25,7 +25,7 @@ pub(crate) fn by_node(replies: Vec<Reply>, warn: impl FnOnce(String)) -> Map {
         let names = if duplicates.len() > 1 { "nodes" } else { "node" };
         let duplicates = Vec::from_iter(duplicates).join(", ");
         warn(format!(
-            "Received multiple replies from {names} {duplicates}: give each worker a name of its own, by -n"
+            "Received multiple replies from {names} {duplicates}: give each worker a unique name with -n"
         ));
     }
     nodes

@@ -192,7 +192,7 @@ impl Listener {
                 }
                 Some(Arrival::Lost(error)) => return error,
                 Some(Arrival::Cancelled { .. }) | None => {
-                    return Error::Lost("the queue of events is gone".to_owned());
+                    return Error::Lost("the event queue no longer exists".to_owned());
                 }
             }
         }
@@ -230,7 +230,7 @@ impl Listener {
         // A broken sender sends many such messages: only the first and then every hundredth is logged.
         let count = self.skipped.fetch_add(1, Relaxed);
         if count.is_multiple_of(100) {
-            tracing::warn!("skipped what is no event ({} so far): {why}", count + 1);
+            tracing::warn!("skipped an invalid event ({} so far): {why}", count + 1);
         }
     }
 }

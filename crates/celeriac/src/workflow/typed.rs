@@ -24,7 +24,7 @@ pub struct Workflow<T = Value, I = NoInput, E = Single> {
 
 /// A [`TaskCall`] or a [`Workflow`].
 #[diagnostic::on_unimplemented(
-    message = "`{Self}` is no step of a workflow",
+    message = "`{Self}` is not a workflow step",
     note = "a step is `task::new(..)`, `task::s(..)`, `signature(..)`, or a chain, group or chord of steps"
 )]
 pub trait IntoWorkflow {

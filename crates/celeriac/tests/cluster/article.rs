@@ -63,10 +63,10 @@ fn a_worker_whose_heartbeats_nobody_hears_carries_on_and_says_so_once() {
         return; // as on RabbitMQ 3.13 and newer: nobody else can unbind it
     }
     rabbitmq().delete(&format!("bindings/{}/e/celeryev/q/{queue}/worker.%23", vhost.name()));
-    worker.wait_for_line("nobody hears the heartbeats of this worker", DEADLINE);
+    worker.wait_for_line("no queue receives this worker's heartbeats", DEADLINE);
     let ping = "print(json.dumps(app.control.ping(timeout=20, limit=1)))";
     assert_eq!(python(&vhost, ping).trim(), r#"[{"w1@test": {"ok": "pong"}}]"#);
-    assert_eq!(worker.log().matches("nobody hears").count(), 1, "{}", worker.log());
+    assert_eq!(worker.log().matches("no queue receives").count(), 1, "{}", worker.log());
     assert!(!worker.log().contains("Connection to broker lost"), "{}", worker.log());
 }
 

@@ -66,9 +66,9 @@ fn rubbish_is_told_counted_and_ignored() {
     assert_eq!(out.trim(), r#"{"w1@test": {"ok": "pong"}}"#, "{}", worker.log());
     let log = worker.log();
     assert!(log.contains("Cannot decode a remote control request"), "{log}");
-    assert!(log.contains("an event is ignored"), "{log}");
+    assert!(log.contains("ignoring an invalid event"), "{log}");
     assert!(log.contains("cannot decode an event"), "{log}");
-    assert!(log.contains("foreign exchange"), "{log}");
+    assert!(log.contains("unknown exchange"), "{log}");
     for trouble in ["panicked", "Connection to broker lost", "Unrecoverable"] {
         assert!(!log.contains(trouble), "{trouble}");
     }

@@ -265,8 +265,8 @@ fn without_the_right_to_the_exchange_gossip_is_classic() {
         [("w2", NOT_THE_CLUSTER, ".*", "declared"), ("w3", ".*", NOT_THE_CLUSTER, "published to")]
     {
         let worker = restricted(&vhost, name, configure, write);
-        worker.wait_for_line("classic gossip instead", DEADLINE);
-        let line = format!("the exchange celeriac.cluster.celeryev may not be {what}");
+        worker.wait_for_line("falling back to classic gossip", DEADLINE);
+        let line = format!("the exchange celeriac.cluster.celeryev cannot be {what}");
         assert_eq!(worker.log().matches(&line).count(), 1, "{}", worker.log());
         worker.wait_for_line("w1@test joined the party", DEADLINE);
         watching.wait_for_line(&format!("{name}@test joined the party"), DEADLINE);

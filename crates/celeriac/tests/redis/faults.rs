@@ -91,12 +91,12 @@ fn a_redis_that_restarts_loses_nothing() {
 fn a_key_that_is_no_list_is_told_once() {
     let site = Site::new();
     let worker = site.ours("rs", &["-c", "1", "-Q", "celery,odd"]);
-    let told = || worker.log().matches("no list: nothing is taken from it").count();
+    let told = || worker.log().matches("not a list; rename or delete that key").count();
     let run = |queue: &str| {
         site.python(&format!("app.send_task('tasks.add', (1, 2), queue='{queue}').get(timeout=60)"));
     };
     for times in 1..=2 {
-        site.redis(&["SET", "odd", "no list"]);
+        site.redis(&["SET", "odd", "not a list"]);
         // Each task makes the worker read both queues.
         for _ in 0..3 {
             run("celery");

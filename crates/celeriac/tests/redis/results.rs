@@ -28,9 +28,7 @@ fn results_wait_for_a_redis_that_is_away() {
     assert_eq!(done(late.log()), 1, "{}", late.log());
     server.restart();
     eventually(DEADLINE, "all are done", || (done(late.log()) == 61).then_some(()));
-    eventually(DEADLINE, "all are stored", || {
-        early.log().contains("results that waited are stored").then_some(())
-    });
+    eventually(DEADLINE, "all are stored", || early.log().contains("waiting results").then_some(()));
     let ids = ids.trim();
     let script = format!(
         "print([app.AsyncResult(id).result for id in '{ids}'.split()] == [2 * n for n in range(60)] * 2)"

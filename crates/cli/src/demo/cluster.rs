@@ -55,7 +55,7 @@ impl Cluster {
             .await
             .is_ok_and(|roster| roster.is_some_and(|roster| roster.members.len() == COUNT))
         {
-            ensure!(Instant::now() < deadline, "the workers do not find each other");
+            ensure!(Instant::now() < deadline, "the workers did not find each other");
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
         Ok(())
@@ -132,7 +132,7 @@ impl Cluster {
                 .await
                 .ok()
                 .flatten()
-                .context("the workers are silent")?
+                .context("the workers have stopped responding")?
             {
                 (name, Some((line, at))) => return Ok((name, line, at)),
                 (name, None) if name == VICTIM && self.killed.is_some() => {}

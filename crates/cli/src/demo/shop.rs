@@ -39,7 +39,7 @@ async fn receipt(task: Task, order: u64) -> Result<(), TaskError> {
     match luck(&task, 41) {
         0 => Err(TaskError::new(
             "TimeoutError",
-            format!("the mail server did not take the receipt of order {order}"),
+            format!("the mail server rejected the receipt for order {order}"),
         )),
         _ => Ok(()),
     }

@@ -99,7 +99,7 @@ impl fmt::Display for Summary {
             writeln!(f, "  {:>9.1} ms {bytes:>14} bytes  {path}", seconds * 1000.0)?;
         }
         if self.unreadable > 0 {
-            writeln!(f, "\nUnreadable (their tasks failed, the others went on):")?;
+            writeln!(f, "\nUnreadable (their tasks failed, the others continued):")?;
         }
         for (path, error) in &self.listed {
             writeln!(f, "  {path}: {error}")?;

@@ -19,7 +19,7 @@ use crate::python::{Stop, failover, inherited, link};
 /// Runs until the command ends, or the app's process stops it or has ended.
 pub fn run(words: &[String], at: usize) -> Result<ExitCode, Stop> {
     let socket = words.get(at + 1).and_then(|fd| inherited::socket(fd));
-    let socket = socket.ok_or_else(|| anyhow!("a monitor starts this command by itself"))?;
+    let socket = socket.ok_or_else(|| anyhow!("this command is internal; use `celeriac monitor`"))?;
     parts::on_one_thread(|| serve(socket))??;
     Ok(ExitCode::SUCCESS)
 }

@@ -29,7 +29,7 @@ impl PythonApp {
                     data: data.clone().into(),
                 })
             }
-            _ => Err("the app's answer is not a body".to_owned()),
+            _ => Err("the app did not return a message body".to_owned()),
         }
     }
 

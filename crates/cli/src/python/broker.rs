@@ -19,7 +19,7 @@ use super::start_message::start_message;
 pub fn of(globals: &[String]) -> Result<String, Stop> {
     let given = parse(globals).map_err(Stop::Usage)?;
     let python = env::current_dir()
-        .context("the current folder")?
+        .context("cannot read the current directory")?
         .join(find_python(given.text("executable").map(Path::new))?);
     if let Some(folder) = given.text("workdir") {
         env::set_current_dir(folder).with_context(|| folder.to_owned())?;

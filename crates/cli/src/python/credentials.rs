@@ -47,7 +47,8 @@ pub fn provide(transport: RedisTransport, name: String, app: AskApp) -> RedisTra
 fn ask(name: String, app: AskApp, state: Arc<Mutex<State>>) -> Question {
     let asking = tokio::spawn(async move {
         let answer = app(name).await;
-        let answer = answer.and_then(|answer| read(&answer).ok_or_else(|| "it gives no password".to_owned()));
+        let answer =
+            answer.and_then(|answer| read(&answer).ok_or_else(|| "it returned no password".to_owned()));
         let mut state = state.lock().unwrap_or_else(PoisonError::into_inner);
         state.open = None;
         state.last = answer.clone().ok().or(state.last.take());

@@ -46,7 +46,7 @@ pub fn detach() -> Result<Option<ExitCode>> {
     drop(command); // closes this process's copy of the other end
     Ok(Some(match ours.read(&mut [0]) {
         Ok(1..) => ExitCode::SUCCESS,
-        _ => code(worker.wait().context("the process in the background")?),
+        _ => code(worker.wait().context("cannot wait for the background process")?),
     }))
 }
 

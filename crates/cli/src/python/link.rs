@@ -15,7 +15,7 @@ use super::credentials::AskApp;
 pub async fn open(socket: UnixStream) -> Result<Option<(Arc<AppLink>, Value)>> {
     // A terminal or a service manager signals all processes, and Python decides.
     for kind in [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup(), SignalKind::quit()] {
-        drop(signal(kind).context("cannot listen to signals")?);
+        drop(signal(kind).context("cannot install signal handlers")?);
     }
     Ok(AppLink::open(socket).await.ok())
 }

@@ -197,7 +197,7 @@ app.conf.task_queues = [Queue('celery', queue_arguments={'x-queue-type': 'quorum
     let vhost = Vhost::new(rabbitmq());
     let worker = start(&folder, &vhost, &[]);
     client(&folder, &vhost, &worker, LONG_FIRST);
-    worker.wait_for_line("The broker ended the consumption of celery", Duration::from_secs(120));
+    worker.wait_for_line("The broker cancelled the consumer of celery", Duration::from_secs(120));
     client(&folder, &vhost, &worker, GO);
     assert_eq!(end(&worker, &[Signal::TERM]), Some(0), "{}", worker.log());
     let ran = std::fs::read_to_string(folder.dir.path().join("ran")).unwrap();

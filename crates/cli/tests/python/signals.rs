@@ -173,7 +173,7 @@ def hang(**_):
     worker.signal(Signal::TERM);
     worker.wait_for_line("it hangs", DEADLINE);
     assert_eq!(end(&worker, &[Signal::QUIT]), None, "{}", worker.log());
-    worker.wait_for_line("The main process has not answered for 10 s: it is killed", DEADLINE);
+    worker.wait_for_line("The main process has not answered for 10 s; killing it", DEADLINE);
     eventually(DEADLINE, "the end of all its processes", || {
         let left = started.iter().any(|pid| std::path::Path::new(&format!("/proc/{pid}")).exists());
         (!left).then_some(())

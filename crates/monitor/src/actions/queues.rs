@@ -21,7 +21,10 @@ pub(super) async fn pause(monitor: &Monitor, queue: &str) -> Result<String, Erro
         let silent = counted(asked - stopped, "worker");
         return Err(Error::Refused(format!("{silent} did not answer, and may still consume {queue}")));
     }
-    Ok(format!("Paused {queue} on {}. Tasks that they have taken still run.", counted(stopped, "worker")))
+    Ok(format!(
+        "Paused {queue} on {}. Tasks that were already received will still run.",
+        counted(stopped, "worker")
+    ))
 }
 
 /// Has workers that have started during a pause take part in it.

@@ -13,11 +13,11 @@ use crate::monitor::Monitor;
 use crate::text::counted;
 
 /// Why a task cannot be retried.
-const NO_SOURCE: &str = "its exact arguments are not stored, and events hold only a shortened text of them. \
-                         Set celeriac_keep_failed for the tasks to come";
-const GONE: &str = "its kept message is gone: somebody has retried or deleted it, or it was too old";
+const NO_SOURCE: &str = "its exact arguments are not stored, and events hold only a shortened form. \
+     Set celeriac_keep_failed to make future failures retryable";
+const GONE: &str = "its kept message no longer exists: it was retried or deleted, or has expired";
 const CHANGED: &str = "the arguments in its result differ from those that it was sent with. \
-                       Set celeriac_keep_failed for the tasks to come";
+     Set celeriac_keep_failed to make future failures retryable";
 
 /// What has become of the tasks of one retry, by their ids. `None` until a source has the task.
 type Outcomes = BTreeMap<String, Option<Result<(), String>>>;
@@ -43,7 +43,9 @@ pub async fn queue_by_result(monitor: &Monitor, task: &Task, patience: Duration)
     let by_key = stored.routing_key.filter(|key| monitor.live().queues.0.contains_key(key));
     let queue =
         if task.is_queue_inferred { by_key.or(task.queue.clone()) } else { task.queue.clone().or(by_key) };
-    queue.ok_or_else(|| "its queue is not known. Set task_send_sent_event".to_owned())
+    queue.ok_or_else(|| {
+        "its queue is unknown. Set task_send_sent_event to record the queues of future tasks".to_owned()
+    })
 }
 
 /// Compares two reprs. Tuples count as lists, and of a text that may be shortened only the beginning counts.
@@ -70,9 +72,9 @@ pub(super) async fn retry(monitor: &Monitor, seqs: Vec<i64>) -> Result<String, E
     let (done, rest) = (counted(sent as u64, "task"), counted((seqs.len() - sent) as u64, "task"));
     match stopped.or_else(|| outcomes.into_values().flatten().find_map(Result::err)) {
         None if sent == seqs.len() => Ok(format!("Sent {done} again.")),
-        None => Ok(format!("Sent {done} again. Left out {rest} that somebody else has retried meanwhile.")),
+        None => Ok(format!("Sent {done} again. Skipped {rest} that someone else has already retried.")),
         Some(reason) => {
-            Err(Error::Refused(format!("sent {done} again, and {rest} not. One reason: {reason}")))
+            Err(Error::Refused(format!("sent {done} again, but could not send {rest}. One reason: {reason}")))
         }
     }
 }
@@ -137,7 +139,7 @@ async fn send_kept(monitor: &Monitor, reader: &mut Reader, outcomes: &mut Outcom
 }
 
 async fn note_sent(monitor: &Monitor, id: &str, new_id: String) -> Result<(), Error> {
-    tracing::info!("Task {id:?} is sent again as {new_id}");
+    tracing::info!("Task {id:?} was sent again as {new_id}");
     let id = id.to_owned();
     let note = move |task: &mut Task| (task.retried_as, task.is_kept) = (Some(new_id), false);
     Ok(monitor.history.write(move |writer| writer.update(&id, note)).await?)

@@ -46,7 +46,7 @@ pub(super) async fn follow(monitor: Arc<Monitor>) {
         };
         let reason = error.to_string();
         if monitor.live().disconnected.replace(reason.clone()).is_none_or(|known| known != reason) {
-            tracing::warn!("No events arrive: {reason}. Trying again.");
+            tracing::warn!("Cannot receive events: {reason}. Trying again.");
         }
         let pause = reconnect.pause();
         reconnect.wait(pause).await;
@@ -113,7 +113,7 @@ impl Batch {
             let delivery = match timeout_at(deadline, inbox.recv()).await {
                 Ok(Some(Arrival::Delivery(delivery))) => delivery,
                 Ok(Some(Arrival::Lost(error))) => return Err(error),
-                Ok(_) => return Err(Error::Lost("the queue of events is gone".to_owned())),
+                Ok(_) => return Err(Error::Lost("the event queue no longer exists".to_owned())),
                 Err(_) => break,
             };
             deadline = deadline.min(Instant::now() + BATCH_TIME);
@@ -199,7 +199,7 @@ async fn record(monitor: &Arc<Monitor>, events: Vec<Event>) -> bool {
     let error = stored.await.err().map(|error| error.to_string());
     let known = std::mem::replace(&mut monitor.live().unwritable, error.clone());
     if let Some(error) = error.as_ref().filter(|_| known.is_none()) {
-        tracing::error!("Events are not stored: {error}");
+        tracing::error!("Cannot store events: {error}");
     }
     error.is_none()
 }

@@ -33,7 +33,7 @@ pub(super) async fn follow(monitor: Arc<Monitor>) {
         };
         let error = round.await.err().filter(|_| monitor.live().disconnected.is_none());
         if let Some(error) = error.as_ref().filter(|_| !has_failed) {
-            tracing::warn!("The kept tasks cannot be read: {error}");
+            tracing::warn!("Cannot read the kept failed tasks: {error}");
         }
         has_failed = error.is_some();
         // Reading a large store takes at most a tenth of the time.

@@ -39,10 +39,8 @@ pub async fn refresh(monitor: &Monitor) {
         }
         Ok(schedule)
     });
-    let failed = |error| Schedule {
-        notes: vec![format!("The schedule cannot be read: {error}")],
-        ..Schedule::default()
-    };
+    let failed =
+        |error| Schedule { notes: vec![format!("Cannot read the schedule: {error}")], ..Schedule::default() };
     let schedule = read.await.unwrap_or_else(failed);
     monitor.live().schedule = Schedule { is_read: true, ..schedule };
 }

@@ -43,7 +43,7 @@ pub(super) async fn follow(monitor: Arc<Monitor>) {
             Ok::<_, Error>(())
         };
         if let Err(error) = round.await {
-            tracing::warn!("The workers cannot be asked: {error}");
+            tracing::warn!("Cannot query the workers: {error}");
             tokio::time::sleep(Duration::from_secs_f64(RETRY)).await;
         }
     }

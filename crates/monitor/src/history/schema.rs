@@ -36,7 +36,7 @@ CREATE TABLE monitor (id TEXT NOT NULL, complete_until REAL);
 
 /// Opens the file for writing, and creates the tables in an empty one. Any other file stays as it is.
 pub(super) fn open(path: &Path) -> Result<Connection, Box<dyn std::error::Error>> {
-    const FOREIGN: &str = "this is not a history of celeriac's monitor; name a new file with --db";
+    const FOREIGN: &str = "this file is not a celeriac monitor history; name a new file with --db";
     let mut connection = Connection::open(path)?;
     let number = |sql| connection.query_row(sql, [], |row| row.get::<_, i32>(0));
     let tables = match number("SELECT count(*) FROM sqlite_schema") {
@@ -45,7 +45,10 @@ pub(super) fn open(path: &Path) -> Result<Connection, Box<dyn std::error::Error>
     };
     match (tables, number("PRAGMA application_id")?, number("PRAGMA user_version")?) {
         (0, ..) | (_, APPLICATION, VERSION) => {}
-        (_, APPLICATION, version) => Err(format!("a newer celeriac wrote this history (version {version})"))?,
+        (_, APPLICATION, version) => Err(format!(
+            "a newer celeriac wrote this history (version {version}); upgrade celeriac, or name a new \
+             file with --db"
+        ))?,
         _ => Err(FOREIGN)?,
     }
     // A commit survives the death of the process. A power failure may lose the last ones, and leaves the file whole.

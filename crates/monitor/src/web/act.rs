@@ -44,8 +44,9 @@ pub async fn start(
             let messages = depth(&site.monitor, &queue)
                 .await
                 .map_or("all messages".to_owned(), |depth| counted(depth, "message"));
-            let details =
-                vec!["This deletes all that wait in the queue at that moment. There is no undo.".to_owned()];
+            let details = vec![
+                "This deletes all messages that are waiting in the queue. It cannot be undone.".to_owned(),
+            ];
             let (title, button) = (format!("Delete {messages} from {queue}?"), "Purge".to_owned());
             return Ok(pose(&site, Question { action: Action::Purge(queue), title, details, button, back }));
         }
@@ -106,7 +107,7 @@ fn expired(frame: Frame) -> Page {
         frame,
         StatusCode::GONE,
         "Nothing to confirm",
-        "This action has been carried out already, or has waited too long.",
+        "This action has already been carried out, or has expired.",
     )
 }
 
@@ -149,7 +150,7 @@ async fn about_tasks(
                 "Nothing to retry: choose tasks that have failed and were not retried yet.".to_owned()
             ));
         }
-        (false, 0) => return Ok(Err("Nothing to revoke: choose tasks that have not ended.".to_owned())),
+        (false, 0) => return Ok(Err("Nothing to revoke: choose tasks that have not finished.".to_owned())),
         (true, _) => {
             let share = |part| match (part == total, total) {
                 (true, 1) => "this task".to_owned(),
@@ -157,20 +158,22 @@ async fn about_tasks(
                 _ => format!("{} of them", count(part)),
             };
             details.push(
-                "A task runs again under a new id. A chord that has failed by it stays failed.".to_owned(),
+                "A retried task runs under a new id. A chord that failed because of it stays failed."
+                    .to_owned(),
             );
             details.extend((kept > 0).then(|| format!("The original message is kept for {}.", share(kept))));
             details.extend((kept < total).then(|| {
                 let fallback = match monitor.client.app.has_results() {
                     true => "Such a task is sent only if its result has the arguments (result_extended), and without its chain, callbacks, priority and headers.",
-                    false => "Such a task cannot be sent, because events hold only a shortened text of its arguments.",
+                    false => "Such a task cannot be sent, because events hold only a shortened form of its \
+                         arguments.",
                 };
                 format!("No original message is known for {}. {fallback}", share(total - kept))
             }));
             (Action::Retry(seqs), "Retry")
         }
         (false, _) => {
-            details.push("Workers discard them instead of running them. There is no undo.".to_owned());
+            details.push("Workers discard them instead of running them. This cannot be undone.".to_owned());
             (Action::Revoke { tasks: seqs, terminate: false }, "Revoke")
         }
     };

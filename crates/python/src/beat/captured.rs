@@ -84,8 +84,8 @@ async fn announce(publisher: Arc<PublisherConnection>, events: Vec<Outgoing>) {
         let publishing = async { if publish().await.is_ok() { Ok(()) } else { publish().await.map(drop) } };
         match tokio::time::timeout(EVENT_TIMEOUT, publishing).await {
             Ok(Ok(())) => {}
-            Ok(Err(error)) => tracing::warn!("the event task-sent was not sent: {error}"),
-            Err(_) => tracing::warn!("the event task-sent was not sent within {EVENT_TIMEOUT:?}"),
+            Ok(Err(error)) => tracing::warn!("cannot send the task-sent event: {error}"),
+            Err(_) => tracing::warn!("cannot send the task-sent event within {EVENT_TIMEOUT:?}"),
         }
     }
 }

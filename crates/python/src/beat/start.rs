@@ -53,7 +53,7 @@ impl Start {
         let text = |name| start.text(name).unwrap_or_default();
         if text("celeriac") != env!("CARGO_PKG_VERSION") {
             let reason = format!(
-                "the package has version {}, the command {}",
+                "the package has version {}, but the command has version {}; reinstall celeriac",
                 text("celeriac"),
                 env!("CARGO_PKG_VERSION")
             );

@@ -44,7 +44,7 @@ impl Calls {
 #[async_trait]
 impl CallHandler for Calls {
     async fn call(&self, method: &str, arguments: &Map) -> Result<Value, String> {
-        let consumer = || self.consumer.get().and_then(Weak::upgrade).ok_or("the worker does not run");
+        let consumer = || self.consumer.get().and_then(Weak::upgrade).ok_or("the worker is not running");
         let argument = |name| arguments.get(name).unwrap_or(&Value::Null);
         match method {
             "exit" => {

@@ -34,7 +34,7 @@ pub fn relay(worker: Worker, main: &Arc<MainProcess>) -> Worker {
         move |member: &Member| {
             let arguments = || Map::from_iter([("change", change.into()), ("member", fields(member))]);
             if is_wanted.load(Ordering::Relaxed) && queue.try_send(arguments()).is_err() {
-                tracing::warn!("The app's bootsteps are too slow: they miss a {change}");
+                tracing::warn!("The app's bootsteps are too slow and missed a cluster change: {change}");
             }
         }
     });
@@ -63,11 +63,11 @@ pub fn stand(consumer: &Consumer, arguments: &Map) -> Result<(), String> {
     };
     let action = codec::decode(&action, &Accept::default()).map_err(|error| error.to_string())?;
     if !consumer.settings().gossip {
-        return Err("this worker has no gossip".to_owned());
+        return Err("gossip is disabled on this worker".to_owned());
     }
     let stands =
         consumer.cluster().election_when_connected(text("id")?.into(), text("topic")?.into(), action);
-    if stands { Ok(()) } else { Err("too many elections wait".to_owned()) }
+    if stands { Ok(()) } else { Err("too many elections are pending".to_owned()) }
 }
 
 pub fn list(members: &[Member]) -> Value {

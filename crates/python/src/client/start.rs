@@ -43,7 +43,10 @@ impl MonitorStart {
         let start = Fields::of("app", start)?;
         let (conf, text) = (start.part("conf")?, |name| start.text(name).unwrap_or_default());
         if text("celeriac") != env!("CARGO_PKG_VERSION") {
-            return Err(start.wrong("celeriac", "the package and the command have different versions"));
+            return Err(start.wrong(
+                "celeriac",
+                "the package and the command have different versions; reinstall celeriac",
+            ));
         }
         let broker = Broker::read(&start.part("connection")?, &conf)?;
         let accept =

@@ -34,13 +34,13 @@ pub enum HostError {
     #[error("the Python process has ended")]
     Gone,
     /// A system call failed. The message was not sent.
-    #[error("cannot talk to the Python process: {0}")]
+    #[error("cannot communicate with the Python process: {0}")]
     Io(#[from] io::Error),
     /// A message was not a value. It is lost; the next one may be valid.
-    #[error("a message of the Python process: {0}")]
+    #[error("invalid message to or from the Python process: {0}")]
     Marshal(#[from] MarshalError),
     /// A message was not part of the protocol. It is lost; the next one may be valid.
-    #[error("an unexpected message of the Python process: {0}")]
+    #[error("unexpected message from the Python process: {0}")]
     Unexpected(String),
     /// The headers of the job with this token do not fit into a packet. The job was not sent.
     #[error("the headers of job {0} are too large")]

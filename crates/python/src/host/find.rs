@@ -34,7 +34,9 @@ fn find(
         } else {
             on_path(given)
         };
-        return found.ok_or_else(|| StartError::NoPython(format!("{} is no program", given.display())));
+        return found.ok_or_else(|| {
+            StartError::NoPython(format!("{} is not an executable file; check --python", given.display()))
+        });
     }
     if let Some(beside) = program.and_then(beside) {
         return Ok(beside);
@@ -44,13 +46,18 @@ fn find(
         return if is_program(&own) {
             Ok(own)
         } else {
-            Err(StartError::NoPython(format!("VIRTUAL_ENV is set, and {} is no program", own.display())))
+            Err(StartError::NoPython(format!(
+                "VIRTUAL_ENV is set, but {} is not an executable file; unset it or use --python",
+                own.display()
+            )))
         };
     }
-    ["python3", "python"]
-        .into_iter()
-        .find_map(|name| on_path(Path::new(name)))
-        .ok_or_else(|| StartError::NoPython("neither python3 nor python is in PATH".to_owned()))
+    ["python3", "python"].into_iter().find_map(|name| on_path(Path::new(name))).ok_or_else(|| {
+        StartError::NoPython(
+            "neither python3 nor python is in PATH; activate the app's virtual environment or use --python"
+                .to_owned(),
+        )
+    })
 }
 
 /// The interpreter of the virtual environment in which a program is installed.

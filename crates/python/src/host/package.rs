@@ -64,7 +64,10 @@ pub fn package_file() -> io::Result<PathBuf> {
     }
     let found = folder.symlink_metadata()?;
     if !found.is_dir() || found.uid() != uid || found.mode() & 0o022 != 0 {
-        return Err(io::Error::other(format!("other users can change {}", folder.display())));
+        return Err(io::Error::other(format!(
+            "{} is not a private directory of this user; remove it or set TMPDIR",
+            folder.display()
+        )));
     }
     let content = zip(&[FILES, &[SITE]].concat());
     let path = folder.join(format!("{}-{:08x}.zip", env!("CARGO_PKG_VERSION"), crc32fast::hash(&content)));

@@ -41,8 +41,8 @@ impl<R: HoldsRequests> Backend for AppBackend<R> {
         let TaskMessage { headers, properties, body } = message;
         if self.main.keeps_unknown_tasks().load(Ordering::Relaxed) {
             tracing::error!(
-                "{}[{}] is not registered, but a part of the app that --ignore-unsupported leaves out may handle it. \
-                 Its message goes back to the queue when this worker ends.",
+                "{}[{}] is not registered, but a part of the app that --ignore-unsupported disables may \
+                 handle it. Its message returns to the queue when this worker stops.",
                 headers.task,
                 headers.id
             );

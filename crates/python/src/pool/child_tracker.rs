@@ -59,7 +59,7 @@ impl ChildTracker {
             if let Some(token) = state.scheduler.recall(id, now)
                 && let Err(error) = child.recall(token)
             {
-                tracing::error!("Jobs of child pid:{} are not taken back: {error}", child.pid());
+                tracing::error!("Cannot take back the jobs of child pid:{}: {error}", child.pid());
             }
         }
         if running.is_some() && running != state.scheduler.assigned(id).next() {
@@ -143,7 +143,7 @@ impl ChildTracker {
         for token in tokens {
             let Some(held) = state.requests.remove(token) else { continue };
             tracing::warn!(
-                "{} has ended, but its child has died before it said how",
+                "{} has finished, but its child process died before reporting the outcome",
                 held.request.info.label()
             );
             if held.request.info.policy.acks_late {

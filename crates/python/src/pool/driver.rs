@@ -104,8 +104,8 @@ impl Driver {
                 let name = self.kind.process_name(id);
                 tracing::error!(
                     target: "celery.concurrency.asynpool",
-                    "Timed out waiting for UP message from <{name}>: the next process has twice as long \
-                     (worker_proc_alive_timeout)"
+                    "Timed out waiting for UP message from <{name}>: the next process gets twice as long. \
+                     Raise worker_proc_alive_timeout if the app starts slowly"
                 );
                 state.processes.kill(id);
             }
@@ -153,7 +153,7 @@ impl Driver {
             }
             Err(error) => {
                 if !matches!(error, HostError::Gone) {
-                    tracing::error!("A child cannot be started: {error}");
+                    tracing::error!("Cannot start a child process: {error}");
                 }
                 self.state.lock().scheduler.ended(id, &[], 0, Instant::now());
                 self.turn();
@@ -180,7 +180,7 @@ impl Driver {
                     Ok(message) => self.message(id, message),
                     Err(error) => {
                         // A task has tampered with the socket, so the child can no longer be trusted.
-                        tracing::error!("Child pid:{} is killed: {error}", child.pid());
+                        tracing::error!("Killing child pid:{}: {error}", child.pid());
                         let _ = child.kill();
                         break exited.await;
                     }

@@ -199,7 +199,7 @@ impl Interrupts {
                 }
             }
             Kind::Threads => {
-                tracing::warn!("{} runs on: a thread cannot be terminated", info.label());
+                tracing::warn!("{} keeps running: a thread cannot be terminated", info.label());
             }
         }
     }

@@ -42,7 +42,7 @@ impl JobSender {
                 self.reject(state, id, token, &HostError::TooLarge(token));
             }
             Err(error) => {
-                tracing::error!("Child pid:{} takes no jobs and is killed: {error}", child.pid());
+                tracing::error!("Killing child pid:{}, which does not accept jobs: {error}", child.pid());
                 state.scheduler.children.retire(id);
                 let _ = child.kill();
             }

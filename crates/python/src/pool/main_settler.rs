@@ -45,7 +45,7 @@ impl MainSettler {
         let call = match TaskCall::new(&request.info, &parts.settings.hostname, &parts.settings.accept) {
             Ok(call) => call,
             Err(error) => {
-                tracing::error!("What became of {} is not stored: {error}", request.info.label());
+                tracing::error!("Cannot store the outcome of {}: {error}", request.info.label());
                 return settle::reject(parts, request, false);
             }
         };
@@ -61,7 +61,7 @@ impl MainSettler {
                 None => settle::act(parts, request, actions),
             },
             Err(error) => {
-                tracing::error!("What became of {} is not stored: {error}", request.info.label());
+                tracing::error!("Cannot store the outcome of {}: {error}", request.info.label());
                 // A message that Celery cannot handle would fail again. After any other error it comes again, if it can.
                 if matches!(error, HostError::Refused(_)) {
                     settle::reject(parts, request, false);
@@ -99,7 +99,7 @@ impl MainSettler {
             let Ok(call) = TaskCall::new(&info, &settings.hostname, &settings.accept) else { return };
             let about = About::Task(&call.as_call());
             if let Err(error) = settler.main.signal("task_revoked", &arguments, Some(about)).await {
-                tracing::error!("The app is not told that {} was revoked: {error}", info.label());
+                tracing::error!("Cannot notify the app that {} was revoked: {error}", info.label());
             }
         });
     }

@@ -81,7 +81,7 @@ impl State {
         let Some(child) = self.processes.get(id) else { return };
         match child.take_back() {
             Ok(tokens) => self.scheduler.requeue(id, &tokens),
-            Err(error) => tracing::error!("Jobs of child pid:{} are not taken back: {error}", child.pid()),
+            Err(error) => tracing::error!("Cannot take back the jobs of child pid:{}: {error}", child.pid()),
         }
     }
 

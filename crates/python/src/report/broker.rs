@@ -164,7 +164,7 @@ fn redis(
             } else if name == "sentinel_kwargs" && has_sentinels {
                 sentinel_kwargs(value, &mut parameters, unsupported)?;
             } else if !(REDIS_IDLE.contains(&name) || name == "ack_emulation" && value.is_true()) {
-                unsupported.push(format!("broker_transport_options: {name} does nothing on Redis"));
+                unsupported.push(format!("broker_transport_options: {name} has no effect on Redis"));
             }
         }
     }
@@ -194,8 +194,9 @@ fn sentinel_kwargs(
             }
             // One timeout covers all requests on the way to the master.
             _ if name.starts_with("socket_") => {}
-            _ => unsupported
-                .push(format!("broker_transport_options: sentinel_kwargs has {name}, which does nothing")),
+            _ => {
+                unsupported.push(format!("broker_transport_options: {name} in sentinel_kwargs has no effect"))
+            }
         }
     }
     Ok(())

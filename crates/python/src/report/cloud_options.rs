@@ -92,7 +92,8 @@ impl CloudOptions {
         parameters.retain(|(name, _)| {
             let is_taken = is_among(name, self.taken) || self.broker == SQS.broker && is_of_queue(name);
             if !is_taken && !is_among(name, self.unneeded) {
-                unsupported.push(format!("broker_transport_options: {name} does nothing on {}", self.broker));
+                unsupported
+                    .push(format!("broker_transport_options: {name} has no effect on {}", self.broker));
             }
             is_taken
         });

@@ -87,7 +87,10 @@ impl<'a> Fields<'a> {
         };
         let number = number.and_then(|number| T::try_from(number).ok());
         number.map(Some).ok_or_else(|| {
-            self.wrong(name, format!("expected a whole number in its range, not {}", shown(value)))
+            self.wrong(
+                name,
+                format!("expected a whole number within the setting's range, not {}", shown(value)),
+            )
         })
     }
 

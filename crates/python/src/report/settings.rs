@@ -267,6 +267,6 @@ fn shared(conf: &Fields<'_>, prefix: &str, queue: Queue) -> Result<Queue, Report
 
 fn serializer(conf: &Fields<'_>, name: &str) -> Result<Serializer, ReportError> {
     let Some(text) = conf.text(name) else { return Ok(Serializer::default()) };
-    let reason = || format!("no serializer is named {text}");
+    let reason = || format!("unknown serializer {text}");
     Serializer::from_name(&text).ok_or_else(|| conf.wrong(name, reason()))
 }

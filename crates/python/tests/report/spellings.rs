@@ -70,7 +70,7 @@ fn numbers_and_paths_are_read_as_python_reads_them() {
     assert_eq!((worker.statedb.as_deref(), &*settings.control.namespace), (Some("/nowhere/state"), ""));
     assert!(report.read.url.contains("?heartbeat=65535&connection_timeout=4000&ssl_ca_certs=/ca.pem&"));
     assert_eq!(report.seconds("worker_proc_alive_timeout"), Ok(None));
-    assert_eq!(report.read.unsupported, ["worker_proc_alive_timeout: 0 is taken as not set"]);
+    assert_eq!(report.read.unsupported, ["worker_proc_alive_timeout: 0 is treated as not set"]);
 }
 
 #[test]
@@ -100,7 +100,7 @@ fn kombu_reads_every_url_of_a_list() {
     ];
     let without_defaults = report.read.urls().map(|url| url.split('&').next().unwrap());
     assert_eq!(without_defaults.collect::<Vec<_>>(), expected);
-    let left_out = "broker_url: URL 5 of the list is left out: it is not valid (ValueError)";
+    let left_out = "broker_url: URL 5 of the list is invalid and is ignored (ValueError)";
     assert_eq!(report.read.unsupported, [left_out]);
     let by_class = with("broker_url='one', broker_transport='kombu.transport.redis:Transport'");
     assert_eq!(by_class.read.url, "redis://one:6379//");
@@ -131,7 +131,7 @@ fn what_the_worker_does_not_take_as_written_has_one_note() {
     let expected = [
         "queue q: consumer_arguments is ignored",
         "broker_use_ssl: ssl_validate_ocsp is ignored",
-        "broker_transport_options: priority_steps: the steps are served in rising order",
+        "broker_transport_options: priority_steps: the steps are served in ascending order",
         "broker_transport_options: queue_order_strategy: 'my:cycle' is not supported, so the queues are served by \
          round_robin",
     ];

@@ -22,7 +22,8 @@ fn entries_are_listed_paused_resumed_and_run() {
         stop(&beat);
         let refused = Process::start(&site.project.command(Program::Celeriac, &["schedule", "run", RARE]));
         assert!(
-            refused.wait(DEADLINE).code() == Some(1) && refused.log().contains("no scheduler runs for proj")
+            refused.wait(DEADLINE).code() == Some(1)
+                && refused.log().contains("no scheduler is running for proj")
         );
         let beat = site.beat(LEADING);
         eventually(DEADLINE, "the scheduler", || (site.entry(RARE)["state"] == "active").then_some(()));

@@ -13,14 +13,14 @@ type Metric = (bool, &'static str, &'static str, fn(&EntryStatus) -> Option<f64>
 
 #[rustfmt::skip]
 const METRICS: [Metric; 7] = [
-    (false, "celeriac_beat_entry_lateness_seconds", "How late the next run is if it is overdue, else the last one.",
+    (false, "celeriac_beat_entry_lateness_seconds", "How late the next run is if it is overdue, otherwise how late the last run was.",
         |entry| Some(seconds(entry.lateness(now())))),
     (false, "celeriac_beat_entry_last_run_timestamp_seconds", "When the last run was sent.", |entry| entry.last.map(seconds)),
     (false, "celeriac_beat_entry_next_run_timestamp_seconds", "When the next run is due.", |entry| entry.next.map(seconds)),
     (true, "celeriac_beat_entry_runs_total", "Runs that were sent.", |entry| Some(entry.runs as f64)),
     (true, "celeriac_beat_entry_missed_total", "Runs that were not sent.", |entry| Some(entry.missed as f64)),
-    (false, "celeriac_beat_entry_paused", "Whether it is paused.", |entry| Some(u8::from(entry.is_paused).into())),
-    (false, "celeriac_beat_entry_failing", "Whether its last attempt failed.", |entry| Some(u8::from(entry.is_failing).into())),
+    (false, "celeriac_beat_entry_paused", "Whether the periodic task is paused.", |entry| Some(u8::from(entry.is_paused).into())),
+    (false, "celeriac_beat_entry_failing", "Whether the last attempt to send the periodic task failed.", |entry| Some(u8::from(entry.is_failing).into())),
 ];
 
 /// A scheduler, as health checks and metrics see it.

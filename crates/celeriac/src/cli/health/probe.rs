@@ -86,7 +86,7 @@ impl Probe {
             (Some(503), Some(reason)) => {
                 Err(io::Error::other(reason.trim_ascii().escape_ascii().to_string()))
             }
-            _ => Err(io::Error::other("this is not the answer of a worker")),
+            _ => Err(io::Error::other("the response is not from a celeriac worker; check the address")),
         }
     }
 

@@ -37,7 +37,7 @@ pub(super) fn json(entries: &[Listed]) -> String {
 
 pub(super) fn table(entries: &[Listed]) -> String {
     if entries.is_empty() {
-        return "No periodic tasks: the broker knows them once `beat` or `worker -B` has run.".to_owned();
+        return "No periodic tasks. They are listed once `beat` or `worker -B` has run.".to_owned();
     }
     let time = |time: Option<Time>| time.map_or_else(|| "-".to_owned(), |time| iso(time - time % SECOND));
     let row = |entry: &Listed| {

@@ -27,7 +27,7 @@ const REPORT: Duration = Duration::from_secs(180);
 /// Runs until the app's process stops it or has ended.
 pub fn run(words: &[String], at: usize) -> Result<ExitCode, Stop> {
     let socket = words.get(at + 1).and_then(|fd| inherited::socket(fd));
-    let socket = socket.ok_or_else(|| anyhow!("a scheduler starts this command by itself"))?;
+    let socket = socket.ok_or_else(|| anyhow!("this command is internal; use `celeriac beat`"))?;
     parts::on_one_thread(|| serve(socket))??;
     Ok(ExitCode::SUCCESS)
 }
@@ -185,7 +185,7 @@ impl App<'_> {
     /// Waits while the app's process is silent. Returns false if it stops or has ended.
     async fn responds(&self) -> bool {
         if self.link.is_silent() {
-            tracing::warn!("beat: The app's process did not respond, so this instance stepped back.");
+            tracing::warn!("beat: The app's process did not respond, so this instance gave up the lead.");
             self.health.set_responding(false);
         }
         let responds = self.link.responds().await;

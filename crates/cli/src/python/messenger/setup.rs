@@ -35,11 +35,12 @@ impl Setup {
     pub fn new(given: &Given, report: &Report) -> Result<Self, Stop> {
         if !report.unsupported.is_empty() {
             for what in &report.unsupported {
-                eprintln!("celeriac: this does not run here: {what}");
+                eprintln!("celeriac: unsupported feature: {what}");
             }
             if !given.flag("ignore_unsupported") {
                 return Err(Stop::Other(anyhow!(
-                    "run the app with `celery worker`, or leave it out by --ignore-unsupported"
+                    "run the app with `celery worker`, or pass --ignore-unsupported to start without \
+                     these features"
                 )));
             }
         }
@@ -96,14 +97,18 @@ pub fn notes(report: &Report) -> Vec<String> {
     );
     let (facts, kind) = (&report.worker, pool_kind(report));
     if facts.autoscale.is_some() && autoscale(report).is_none() {
-        notes.push("--autoscale: the pool solo runs one task at a time".to_owned());
+        notes.push("--autoscale has no effect: the solo pool runs one task at a time".to_owned());
     }
     if kind == Some(Kind::Threads) && (facts.time_limit.is_some() || facts.soft_time_limit.is_some()) {
-        notes.push("The pool threads has no time limits, as in Celery: nobody can end a thread".to_owned());
+        notes.push(
+            "Time limits have no effect in the threads pool, as in Celery: a thread cannot be terminated"
+                .to_owned(),
+        );
     }
     if report.uses_celery_pool() && report.has("celeriac_max_deliveries") {
-        notes
-            .push("celeriac_max_deliveries has no effect: the app's own classes settle its tasks".to_owned());
+        notes.push(
+            "celeriac_max_deliveries has no effect: the app's own classes acknowledge its tasks".to_owned(),
+        );
     }
     notes
 }

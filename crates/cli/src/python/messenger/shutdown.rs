@@ -44,7 +44,7 @@ pub async fn kill_if_hung(
         sleep(HANG_TIMEOUT / 10).await;
     }
     let seconds = HANG_TIMEOUT.as_secs();
-    tracing::error!(target: CRITICAL, "The main process has not answered for {seconds} s: it is killed");
+    tracing::error!(target: CRITICAL, "The main process has not answered for {seconds} s; killing it");
     main.kill(Signal::KILL);
     std::future::pending().await
 }
@@ -52,6 +52,6 @@ pub async fn kill_if_hung(
 /// Writes the revoked tasks to Celery's own statedb, for the case that Celery's worker runs the app next.
 pub async fn save_revokes(main: &MainProcess, statedb: &str, revokes: &Revokes) {
     if let Err(error) = main.keep_revoked(statedb, &revokes.all()).await {
-        tracing::error!("the revokes are not left in {statedb}: {error}");
+        tracing::error!("Cannot save the revoked tasks to {statedb}: {error}");
     }
 }

@@ -17,7 +17,8 @@ pub fn become_user(identity: &Identity) -> anyhow::Result<()> {
         return Ok(());
     }
     // The user comes last, because only root can change groups.
-    set(&identity.groups, identity.gid, identity.uid).context("cannot become the user of --uid and --gid")
+    set(&identity.groups, identity.gid, identity.uid)
+        .context("cannot switch to the user and group given by --uid and --gid")
 }
 
 /// Uses the C library, because the system calls themselves change one thread only.

@@ -9,7 +9,7 @@ use super::answer::Shared;
 pub async fn metrics(State(site): Shared) -> impl IntoResponse {
     let (live, mut out) = (site.monitor.live(), Exposition::default());
     live.metrics.write(&live.cluster, &mut out);
-    out.gauge("celeriac_monitor_queue_depth", "Messages that wait in a queue.");
+    out.gauge("celeriac_monitor_queue_depth", "Messages waiting in a queue.");
     for (name, queue) in &live.queues.0 {
         queue.depth().iter().for_each(|depth| out.sample(&[("queue", name)], depth));
     }

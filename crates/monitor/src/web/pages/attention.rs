@@ -57,7 +57,7 @@ pub fn findings(live: &Live, recent: &Recent) -> Vec<Finding> {
         ));
     }
     if live.schedule.entries.iter().any(|entry| entry.state() == "stopped") {
-        all.push(finding("warning", ["No scheduler sends the periodic tasks.", "", ""], "/schedule"));
+        all.push(finding("warning", ["No scheduler is sending the periodic tasks.", "", ""], "/schedule"));
     }
     if recent.failed > 0 {
         all.push(finding(
@@ -67,7 +67,7 @@ pub fn findings(live: &Live, recent: &Recent) -> Vec<Finding> {
         ));
     }
     if recent.unknown > 0 {
-        let text = format!("The end of {} is not known. ", counted(recent.unknown, "task"));
+        let text = format!("The outcome of {} is unknown. ", counted(recent.unknown, "task"));
         all.push(finding("warning", [&text, "", ""], &tasks_path("state:unknown since:1h")));
     }
     if !recent.gaps.is_empty() {
@@ -104,17 +104,17 @@ fn of_workers(live: &Live, recent: &Recent) -> Vec<Finding> {
             all.push(offer(
                 "warning",
                 [
-                    "No events of tasks have arrived. Workers send them only with ",
+                    "No task events have arrived. Workers send them only with ",
                     "-E",
                     ", or when they are enabled here.",
                 ],
             ));
         }
         [] => {}
-        [name] => all.push(offer("warning", ["", name, " runs tasks and sends no events of them."])),
+        [name] => all.push(offer("warning", ["", name, " runs tasks but sends no task events."])),
         [name, ..] => {
             let rest = format!(
-                " and {} more workers run tasks and send no events of them.",
+                " and {} more workers run tasks but send no task events.",
                 count(silent.len() as u64 - 1)
             );
             all.push(Finding { offers_events: true, ..finding("warning", ["", name, &rest], "") });

@@ -36,7 +36,7 @@ pub async fn show(State(site): State<Arc<Site>>, frame: Frame) -> Page {
         (site.monitor.history.read(tasks::failure_groups).await?, site.monitor.client.app.has_results());
     let total = groups.iter().map(|group| group.count).sum();
     let summary = format!(
-        "{} in {}, without those that were retried",
+        "{} in {}, excluding those that were retried",
         counted(total, "task"),
         counted(groups.len() as u64, "group")
     );

@@ -73,8 +73,8 @@ impl FromRequestParts<Arc<Site>> for Frame {
             .or(live
                 .disconnected
                 .as_ref()
-                .map(|reason| format!("No events arrive, so this page may be out of date: {reason}")))
-            .or(live.unwritable.as_ref().map(|reason| format!("Events are not stored: {reason}")))
+                .map(|reason| format!("Events are not arriving, so this page may be out of date: {reason}")))
+            .or(live.unwritable.as_ref().map(|reason| format!("Cannot store events: {reason}")))
             .or(behind.map(|behind| {
                 format!("The monitor has not caught up with the events for {}.", seconds(behind))
             }));

@@ -80,7 +80,7 @@ pub async fn show(State(site): State<Arc<Site>>, frame: Frame, query: Parameters
     let running = running.fold(0i64, i64::saturating_add);
     let since = format!("since:{}m", range.minutes * range.bars as i64);
     let share =
-        format!("{:.1} % of all that ended", failed as f64 * 100.0 / (succeeded + failed).max(1) as f64);
+        format!("{:.1} % of all finished tasks", failed as f64 * 100.0 / (succeeded + failed).max(1) as f64);
     let tile = |name, (value, remark), path: &str| Tile { name, value, remark, path: path.to_owned() };
     let tiles = vec![
         tile(

@@ -51,7 +51,7 @@ pub async fn show(State(site): State<Arc<Site>>, Path(name): Path<String>, frame
             frame,
             StatusCode::NOT_FOUND,
             "No such worker",
-            "No worker of this name has been seen lately.",
+            "No worker with this name has been seen recently.",
         );
     };
     let held = Filter(vec![

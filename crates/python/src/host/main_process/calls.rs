@@ -46,7 +46,7 @@ impl Handlers {
         match (function, self.other.get()) {
             (Some(function), _) => function(arguments),
             (None, Some(handler)) => handler.call(method, arguments).await,
-            (None, None) => Err("the worker does not run".to_owned()),
+            (None, None) => Err("the worker is not running".to_owned()),
         }
     }
 }

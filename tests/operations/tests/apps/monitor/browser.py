@@ -99,7 +99,7 @@ def empty_pages():
 
 def enable_events():
     go("")
-    expect(page.locator(".findings")).to_contain_text("No events of tasks have arrived")
+    expect(page.locator(".findings")).to_contain_text("No task events have arrived")
     until(lambda: len(monitor.api("workers?status=1")) == 3)
     press("Enable events")
     notice("Events are enabled on 3 workers")
@@ -201,7 +201,7 @@ def queues_and_revokes():
     monitor.wait_for_state(running.id, "STARTED")
     go(f"task/{running.id}")
     press("Revoke")
-    page.get_by_label("Also stop those that are running").check()
+    page.get_by_label("Also terminate running tasks").check()
     press("Revoke 1 task")
     expect(page.locator("h1 .state")).to_have_text("revoked")
     until(lambda: running.state == "REVOKED")

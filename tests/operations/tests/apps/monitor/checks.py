@@ -98,7 +98,7 @@ def retry_of_kept_message():
     deleted = send(mail, "x")
     until(lambda: "original message" in monitor.page(f"task/{deleted}"))
     celeriac("failed", "delete", deleted)
-    assert "its kept message is gone" in monitor.act("retry", id=deleted), "although its result has the arguments"
+    assert "no longer exists" in monitor.act("retry", id=deleted), "although its result has the arguments"
 
 
 def a_killed_reader_hides_nothing():
@@ -260,7 +260,7 @@ def access():
     sqlite3.connect("other.db").execute("CREATE TABLE Dict (key, value)")
     for name in ("flower.db", "other.db"):
         content = Path(name).read_bytes()
-        assert "not a history" in celeriac("monitor", "--port=0", "--db", name, code=1)
+        assert "not a celeriac monitor history" in celeriac("monitor", "--port=0", "--db", name, code=1)
         assert Path(name).read_bytes() == content
 
     monitor = Monitor(before=(), FLOWER_URL_PREFIX="/jobs/", FLOWER_BASIC_AUTH="ada:pw,bob:other")
