@@ -159,7 +159,7 @@ impl ConnectionState {
 
     /// Registered → Lost, because other workers have reaped this owner and requeued what it held. Returns the error.
     pub fn reaped(&self) -> Error {
-        let reason = "nothing was heard of us for too long: what we held is given to others";
+        let reason = "this connection missed its heartbeats for too long, so its messages were requeued";
         let error = Error::Lost(reason.to_owned());
         self.lose(error.clone());
         error

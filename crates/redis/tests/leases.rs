@@ -176,7 +176,7 @@ async fn a_stopped_process_learns_that_it_was_reaped() {
         assert_eq!((body(&delivery).as_str(), delivery.redelivered), (expected, true));
     }
     stopped.signal(Signal::CONT);
-    stopped.wait_for_line("what we held is given to others", DEADLINE);
+    stopped.wait_for_line("so its messages were requeued", DEADLINE);
 }
 
 /// Not even before its next heartbeat.
@@ -194,7 +194,7 @@ async fn a_reaped_owner_takes_nothing() {
     assert_eq!(ask(server, database, &["EVAL", script, "0", owner]), "1");
     let event = tokio::time::timeout(DEADLINE, inbox.recv()).await.unwrap();
     assert!(
-        matches!(&event, Some(Event::Lost(Error::Lost(reason))) if reason.contains("given to others")),
+        matches!(&event, Some(Event::Lost(Error::Lost(reason))) if reason.contains("were requeued")),
         "{event:?}"
     );
     assert!(matches!(session.settle(&[]).await, Err(Error::Lost(_))));

@@ -31,7 +31,7 @@ const STORES: &[Entry] = &[
         accepts: |url| scheme(url) == "rpc",
         open: |source| {
             let url = source.parse_url()?;
-            let reason = "it answers by the broker, and there is none".to_owned();
+            let reason = "it sends results through the broker, but no broker is configured".to_owned();
             let publisher = source.publisher.ok_or_else(|| Error::Url { url: url.to_string(), reason })?;
             Ok(Arc::new(RpcStore::new(publisher, source.settings)))
         },

@@ -44,7 +44,7 @@ impl SqliteStore {
     /// [`Error::Url`] when the URL contains no file, [`Error::Unavailable`] when the file cannot be opened.
     pub fn open(url: &BrokerUrl, settings: Settings) -> Result<Self, Error> {
         if url.path.is_empty() || url.path == ":memory:" {
-            let reason = "it names no file; write sqlite:results.db, or memory:// for none".to_owned();
+            let reason = "it names no file; use sqlite:results.db, or memory:// instead".to_owned();
             return Err(Error::Url { url: url.to_string(), reason });
         }
         let synchronous = if url.parameter("synchronous") == Some("full") { "FULL" } else { "NORMAL" };
