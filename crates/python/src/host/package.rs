@@ -1,4 +1,5 @@
 //! The package `python/celeriac`, which is built into this program and given to Python as a zip in memory.
+//! `package` is a symbolic link to it, because a packaged crate has only its own folder.
 
 use std::fs::{self, DirBuilder, File, Permissions};
 use std::io::{self, Write};
@@ -9,14 +10,14 @@ use std::path::PathBuf;
 use rustix::fs::{MemfdFlags, SealFlags, fcntl_add_seals, memfd_create};
 
 /// The script for `python -c`. Its arguments are the path of the package and the descriptor of the socket.
-pub const BOOTSTRAP: &str = include_str!("../../../../python/celeriac/bootstrap.py");
+pub const BOOTSTRAP: &str = include_str!("../../package/bootstrap.py");
 /// What installs the hook in every interpreter that has the package in its path.
 const SITE: (&str, &[u8]) =
-    ("sitecustomize.py", include_bytes!("../../../../python/celeriac/start/sitecustomize.py"));
+    ("sitecustomize.py", include_bytes!("../../package/start/sitecustomize.py"));
 
 macro_rules! files {
     ($($name:literal)*) => {
-        &[$((concat!("celeriac/", $name), include_bytes!(concat!("../../../../python/celeriac/", $name)))),*]
+        &[$((concat!("celeriac/", $name), include_bytes!(concat!("../../package/", $name)))),*]
     };
 }
 
@@ -40,7 +41,7 @@ const FILES: &[(&str, &[u8])] = files! {
     "report/queues.py" "report/tls.py"
     "report/settings.py" "report/tasks.py" "report/transport_options.py" "report/values.py" "report/worker.py"
     "start/__init__.py" "start/command.py" "start/hook.py" "start/launch.py" "start/sitecustomize.py"
-    "start/titles.py"
+    "start/importer.py" "start/titles.py"
     "steps/__init__.py" "steps/blueprint.py" "steps/connection.py" "steps/consumer.py"
     "steps/consumer_steps.py" "steps/gossip.py" "steps/members.py" "steps/mingle.py"
     "steps/phases.py" "steps/proxies.py"
