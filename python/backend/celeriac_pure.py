@@ -1,0 +1,32 @@
+"""Builds the pure Python wheel: `python/handover` as the package `celeriac`, with the metadata of all wheels."""
+
+from __future__ import annotations
+
+import os
+import shutil
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+ROOT = Path(__file__).resolve().parents[2]
+#: What the metadata in `pyproject.toml` refers to.
+DOCUMENTS = ("LICENSE-APACHE", "LICENSE-MIT", "README.md")
+#: In `pyproject.toml` itself, this would collide with the compiled command.
+SCRIPTS = b'\n[project.scripts]\nceleriac = "celeriac.command:main"\n'
+
+
+def build(folder: str) -> str:
+    """Writes the wheel into the folder, and returns its name."""
+    from flit_core import buildapi
+
+    folder, previous = os.path.abspath(folder), os.getcwd()
+    with TemporaryDirectory() as temporary:
+        project = Path(temporary)
+        shutil.copytree(ROOT / "python/handover", project / "celeriac")
+        for name in DOCUMENTS:
+            shutil.copy(ROOT / name, project)
+        (project / "pyproject.toml").write_bytes((ROOT / "pyproject.toml").read_bytes() + SCRIPTS)
+        os.chdir(project)
+        try:
+            return str(buildapi.build_wheel(folder))
+        finally:
+            os.chdir(previous)

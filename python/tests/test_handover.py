@@ -1,0 +1,79 @@
+"""The pure Python wheel: what Celery gets of a command line, and what the user is told."""
+
+import json
+import os
+import re
+import runpy
+import shutil
+import signal
+import subprocess
+import sys
+import tempfile
+import unittest
+from pathlib import Path
+
+from celery.bin.celery import celery
+
+ROOT = Path(__file__).resolve().parents[2]
+#: Reports the worker's options, as Celery has parsed them, instead of starting it.
+APP = """
+import json, os, celery
+app = celery.Celery(broker="memory://")
+@celery.signals.celeryd_init.connect
+def report(options, **_):
+    print(json.dumps([options["concurrency"], options["beat"], options["queues"]]), flush=True)
+    os._exit(7)
+"""
+
+
+class HandOver(unittest.TestCase):
+    def setUp(self):
+        self.folder = Path(tempfile.mkdtemp())
+        self.addCleanup(shutil.rmtree, self.folder)
+        shutil.copytree(ROOT / "python/handover", self.folder / "celeriac")
+        (self.folder / "monitor.py").write_text(APP)
+
+    def python(self, *words, **variables):
+        inherited = {name: value for name, value in os.environ.items() if not name.startswith("CELER")}
+        done = subprocess.run(
+            [sys.executable, *words], cwd=self.folder, env=inherited | variables, capture_output=True, text=True
+        )
+        return done.returncode, done.stdout, done.stderr.splitlines()
+
+    def test_celery_gets_its_options_and_one_line_names_the_others(self):
+        words = "-A monitor worker --http 127.0.0.1:1 -c 3 --gossip=watch --ignore-unsupported -EB -Q demo"
+        code, out, (line,) = self.python("-m", "celeriac", *words.split(), CELERIAC_KEEP_FAILED="1")
+        self.assertEqual((code, json.loads(out)), (7, [3, True, ["demo"]]))
+        self.assertIn("handing over to Celery's worker", line)
+        self.assertIn("Ignored: --http, --gossip, --ignore-unsupported, CELERIAC_KEEP_FAILED,", line)
+        self.assertIn("only one beat", line)
+
+    def test_what_celery_cannot_do_is_refused(self):
+        for words, subject in [
+            ("-b memory:// monitor", "the command monitor"),
+            ("-A monitor worker -Pasyncio", "the pool asyncio"),
+            ("multi start w1 --pool:w1 spawn", "the pool spawn"),
+            ("worker --python=other", "the option --python"),
+        ]:
+            code, _, (line,) = self.python("-m", "celeriac", *words.split())
+            self.assertEqual(code, 2)
+            self.assertIn(f"{subject} is not available", line)
+
+    def test_run_and_install_announce_the_hand_over(self):
+        code, _, (line,) = self.python("-m", "celeriac", "run", "sh", "-c", "kill -PIPE $$")
+        self.assertEqual(code, -signal.SIGPIPE)
+        self.assertIn("handing over", line)
+        self.assertEqual(self.python("-m", "celeriac", "run", "./missing")[0], 127)
+        script = "import celeriac, sys; celeriac.install(); celeriac.install(); print('celery' in sys.modules)"
+        self.assertEqual(self.python("-c", script), (0, "False\n", [line]))
+
+    def test_it_knows_all_that_celeriac_adds(self):
+        compiled, pure = (runpy.run_path(f"{ROOT}/python/{name}/__init__.py") for name in ("celeriac", "handover"))
+        self.assertEqual((set(pure), pure["__version__"]), (set(compiled), compiled["__version__"]))
+
+        own = runpy.run_path(f"{ROOT}/python/handover/arguments.py")
+        page = (ROOT / "docs/reference/command-line.md").read_text()
+        commands = set(re.findall(r"^## ([a-z]+)", page, re.M)) - set(celery.commands) - {"run"}
+        self.assertLessEqual(commands, set(own["OWN_COMMANDS"]))
+        options = re.findall(r"^\| `(--[a-z-]+)( \S+)?` \|.*\| `CELERIAC_\w+` \|", page, re.M)
+        self.assertEqual({name: bool(value) for name, value in options}, own["OWN_OPTIONS"])
