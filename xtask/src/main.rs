@@ -7,9 +7,12 @@ mod cargo;
 mod chaos;
 mod check;
 mod cloud;
+mod dist;
+mod files;
 mod kills;
 mod lint;
 mod parity;
+mod publishable;
 mod released;
 mod runs;
 mod setup;
@@ -35,8 +38,12 @@ cargo xtask parity         what becomes of tasks with celeriac and with Celery, 
 cargo xtask released       programs, files and workers of the released versions work with this one (--api, --help)
 cargo xtask tutorial       follows the Rust tutorial outside the checkout, with the last commit as its git dependency;
                            --prebuilt: only its requests, to the example `tutorial`
-cargo xtask wheel          installs the checkout and its wheel by pip, and runs an app; --debug: a debug build; --git: from
-                           a git URL; --release: builds and tries a manylinux wheel, in target/dist
+cargo xtask wheel          installs the checkout by pip, and runs an app; --git: from a git URL; --sdist: from the sdist;
+                           --debug: with the build of the tests, and the pure Python wheel too
+cargo xtask dist           builds and tries the sdist and all wheels, in target/dist (--target NAME, --debug, --help)
+cargo xtask package        packages and verifies the crates, and builds the API documentation with all features
+cargo xtask advisories     looks for dependencies that are vulnerable or yanked; needs the network
+cargo xtask workflows      checks the GitHub workflows with actionlint, if it is installed
 
 CELERIAC_TEST_CELERY=5.7.0 tests with that Celery instead of the pinned one, in a venv of its own.
 CELERIAC_TEST_RABBITMQ=4   tests on RabbitMQ 4 instead of the machine's own; root only.
@@ -71,6 +78,10 @@ fn run(args: &[&str]) -> Result<ExitCode> {
         ["released", args @ ..] => released::released(args),
         ["tutorial", args @ ..] => tutorial::tutorial(args).map(|()| ExitCode::SUCCESS),
         ["wheel", args @ ..] => wheel::wheel(args).map(|()| ExitCode::SUCCESS),
+        ["dist", args @ ..] => dist::dist(args).map(|()| ExitCode::SUCCESS),
+        ["package"] => publishable::package().map(|()| ExitCode::SUCCESS),
+        ["advisories"] => publishable::advisories().map(|()| ExitCode::SUCCESS),
+        ["workflows"] => publishable::workflows().map(|()| ExitCode::SUCCESS),
         ["bench", args @ ..] => bench::bench(args).map(|()| ExitCode::SUCCESS),
         [] | ["help" | "-h" | "--help"] => {
             println!("{USAGE}\n\n{}", bench::USAGE);

@@ -1,119 +1,72 @@
-//! The ways to install celeriac with pip. Each is tried in a new virtual environment, with the example app.
+//! The ways to install celeriac from source with pip. Each is tried in a new virtual environment, with the example app.
 
-use std::ffi::OsStr;
-use std::fs;
-use std::path::{Path, PathBuf};
-use std::process::Command;
-use std::time::{Duration, Instant};
+use std::env::consts::ARCH;
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt;
+use std::path::PathBuf;
 
-use anyhow::{Context, Result, bail, ensure};
-use celeriac_testkit::{Process, Signal, TempDir, workspace_root};
+use anyhow::{Context, Result, bail};
+use celeriac_testkit::{FEATURES, TempDir, workspace_root};
+use serde_json::Value;
 
-use crate::cargo::{output, run};
-use crate::setup::{setup, tools};
+use crate::cargo::{cargo, output};
+use crate::dist::environment::Environment;
+use crate::dist::{dist, portable};
 
-const USAGE: &str = "usage: cargo xtask wheel [--debug | --git | --release]";
-const DEADLINE: Duration = Duration::from_secs(60);
+const USAGE: &str = "usage: cargo xtask wheel [--debug | --git | --sdist | --release]";
 
-/// Installs celeriac in the ways that the arguments choose.
+/// Answers maturin's build with the messages of a finished one, and leaves its other questions to cargo.
+const PREBUILT: &str = r#"#!/bin/sh
+case "$1" in
+    build | rustc) cat "$(dirname "$0")/messages" ;;
+    *) exec cargo "$@" ;;
+esac
+"#;
+
+/// Installs celeriac in the way that the arguments choose.
 ///
 /// # Errors
 /// When it does not build, install or run.
 pub fn wheel(args: &[&str]) -> Result<()> {
+    let folder = TempDir::new();
     match args {
-        [] => from_checkout("pip"),
-        ["--debug"] => from_checkout("dev"),
+        [] => Environment::new()?.try_source(workspace_root()),
+        ["--debug"] => with_build_of_tests(&folder),
         // pip compiles the last commit in a clone of its own, so this shows how long a new user waits.
-        ["--git"] => Environment::new()?.try_out(format!("git+file://{}", workspace_root().display()), None),
-        ["--release"] => Environment::new()?.try_out(manylinux()?, None),
+        ["--git"] => Environment::new()?.try_source(format!("git+file://{}", workspace_root().display())),
+        ["--sdist"] => Environment::new()?.try_source(portable::sdist(folder.path())?),
+        ["--release"] => dist(&["--target", &format!("{ARCH}-unknown-linux-gnu")]),
         _ => bail!("{USAGE}"),
     }
 }
 
-/// Installs the checkout, and a wheel that pip makes of it.
-fn from_checkout(profile: &str) -> Result<()> {
-    let (environment, wheels) = (Environment::new()?, TempDir::new());
-    environment.try_out(workspace_root(), Some(profile))?;
-    run(environment.pip("wheel", Some(profile)).arg("--wheel-dir").arg(wheels.path()).arg(workspace_root()))?;
-    Environment::new()?.try_out(only_file(wheels.path())?, None)
+/// Installs the checkout without compiling anything anew. Then tries the sdist and the pure Python wheel.
+fn with_build_of_tests(folder: &TempDir) -> Result<()> {
+    let environment = Environment::new()?
+        .with("CARGO", prebuilt_cargo(folder)?)
+        .with("MATURIN_PEP517_ARGS", "--profile dev --compression-method stored");
+    environment.try_source(workspace_root())?;
+    portable::check_sdist(&portable::sdist(folder.path())?)?;
+    environment.try_hand_over(&portable::pure_wheel(folder.path())?)
 }
 
-/// Builds a wheel with all brokers for every Linux with glibc 2.17 or newer, into `target/dist`.
-fn manylinux() -> Result<PathBuf> {
-    let python = tools("maturin", "xtask/wheel-requirements.txt")?;
-    let folder = workspace_root().join("target/dist");
-    if folder.exists() {
-        fs::remove_dir_all(&folder)?;
-    }
-    let mut maturin = Command::new(python.with_file_name("maturin"));
-    maturin
-        .args([
-            "build",
-            "--profile=release",
-            "--features=gcpubsub,sqs",
-            "--zig",
-            "--compatibility",
-            "manylinux2014",
-            "--out",
-        ])
-        .arg(&folder);
-    run(maturin.env("CARGO_ZIGBUILD_PYTHON_PATH", python).current_dir(workspace_root()))?;
-    only_file(&folder)
-}
+/// A stand-in for cargo that gives maturin the command as the tests have built it. maturin builds one package, which
+/// selects other features of the dependencies than the workspace does, so nearly everything would compile again.
+fn prebuilt_cargo(folder: &TempDir) -> Result<PathBuf> {
+    let mut build = cargo(["build", "--workspace", FEATURES, "--bins", "--examples"]);
+    let messages = output(build.arg("--message-format=json-render-diagnostics"))?;
+    let mut messages = messages.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
+    let mut artifact = messages
+        .find(|message| message["target"]["name"] == "celeriac" && message["executable"].is_string())
+        .context("cargo has not built the command")?;
 
-fn only_file(folder: &Path) -> Result<PathBuf> {
-    Ok(fs::read_dir(folder)?.next().context("no wheel was built")??.path())
-}
-
-/// A virtual environment with Celery. It is not activated.
-struct Environment(TempDir);
-
-impl Environment {
-    fn new() -> Result<Self> {
-        let environment = Self(TempDir::new());
-        run(Command::new(setup()?).args(["-m", "venv"]).arg(environment.0.path().join("venv")))?;
-        run(environment.pip("install", None).args(["--no-compile", "celery[sqlalchemy]"]))?;
-        Ok(environment)
-    }
-
-    fn program(&self, name: &str) -> Command {
-        let mut program = Command::new(self.0.path().join("venv/bin").join(name));
-        program.env_remove("VIRTUAL_ENV").current_dir(self.0.path());
-        program
-    }
-
-    /// `profile` is cargo's.
-    fn pip(&self, command: &str, profile: Option<&str>) -> Command {
-        let mut pip = self.program("pip");
-        pip.args([command, "--quiet", "--disable-pip-version-check"]);
-        pip.envs(profile.map(|profile| ("MATURIN_PEP517_ARGS", format!("--profile {profile}"))));
-        pip
-    }
-
-    /// Installs celeriac, and has it run the tasks of the example.
-    fn try_out(&self, source: impl AsRef<OsStr>, profile: Option<&str>) -> Result<()> {
-        let begun = Instant::now();
-        run(self.pip("install", profile).arg(&source))?;
-        let took = begun.elapsed();
-
-        let module =
-            output(self.program("python").args(["-c", "import celeriac; print(celeriac.__version__)"]))?;
-        let command = output(self.program("python").args(["-m", "celeriac", "--version"]))?;
-        ensure!(
-            command.split(' ').nth(1) == Some(module.trim()),
-            "the module is {module}, the command {command}"
-        );
-
-        self.0.write("words.py", fs::read(workspace_root().join("examples/python_app/words.py"))?);
-        self.0.write("text", "root leaf root");
-        let worker = Process::start(self.program("celeriac").args(["-A", "words", "worker", "-l", "info"]));
-        worker.wait_for_line(" ready.", DEADLINE);
-        let counted =
-            output(self.program("python").args(["words.py", "text"])).with_context(|| worker.log())?;
-        ensure!(counted.split_whitespace().eq(["2", "root", "1", "leaf"]), "the app printed {counted}");
-        worker.signal(Signal::TERM);
-        ensure!(worker.wait(DEADLINE).success(), "the worker does not end in order:\n{}", worker.log());
-        eprintln!("{} installs in {took:.0?} and runs an app", source.as_ref().display());
-        Ok(())
-    }
+    // maturin moves the file that it is given.
+    let copy = folder.path().join("celeriac");
+    fs::copy(artifact["executable"].as_str().unwrap_or_default(), &copy)?;
+    artifact["executable"] = copy.to_str().into();
+    artifact["filenames"] = vec![copy.to_str()].into();
+    folder.write("messages", format!("{artifact}\n"));
+    let script = folder.write("cargo", PREBUILT);
+    fs::set_permissions(&script, Permissions::from_mode(0o755))?;
+    Ok(script)
 }

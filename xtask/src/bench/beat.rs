@@ -12,6 +12,7 @@ use super::options::Options;
 use super::programs::build_as_pip;
 use super::table::{median, print, quantile};
 use crate::broker::Broker;
+use crate::files::workspace_file;
 use crate::setup::setup;
 
 /// Entries, unless `--count` says otherwise.
@@ -79,7 +80,7 @@ fn minute(
     spread: u32,
 ) -> Result<[f64; 5]> {
     let files = TempDir::new();
-    files.write("beatapp.py", include_str!("../../../benches/beat/beatapp.py"));
+    files.write("beatapp.py", workspace_file("benches/beat/beatapp.py"));
     let start = (SystemTime::now() + STARTUP).duration_since(UNIX_EPOCH)?.as_secs();
     let command = |program: &Path, args: &[&str]| {
         let mut command = Command::new(program);

@@ -10,6 +10,7 @@ use celeriac_testkit::{Process, Python, RabbitMq, TempDir, workspace_root};
 use super::options::Options;
 use super::programs::build_release;
 use super::table::{median, print};
+use crate::files::workspace_file;
 use crate::setup::setup;
 
 const DEADLINE: Duration = Duration::from_secs(120);
@@ -41,7 +42,7 @@ pub fn green(options: &Options) -> Result<()> {
 /// The seconds from the request to consume a full queue to the end of its last task.
 fn round(server: &RabbitMq, program: &mut Command, pool: &str) -> Result<f64> {
     let (vhost, dir) = (server.vhost(), TempDir::new());
-    dir.write("greenapp.py", include_str!("../../../benches/green/greenapp.py"));
+    dir.write("greenapp.py", workspace_file("benches/green/greenapp.py"));
     let start = |command: &mut Command| {
         command.env("CELERY_BROKER_URL", vhost.url()).env("C_FORCE_ROOT", "1");
         Process::start(command.current_dir(dir.path()))

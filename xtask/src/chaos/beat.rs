@@ -13,6 +13,7 @@ use serde_json::Value;
 use crate::bench::table::print;
 use crate::broker::Broker;
 use crate::cargo::output;
+use crate::files::workspace_file;
 
 pub const USAGE: &str =
     "cargo xtask chaos --beat [--times N] [--broker rabbitmq|redis|sqlite] [--again SECONDS]";
@@ -139,7 +140,7 @@ impl<'a> Site<'a> {
     fn start(broker: Option<Broker>, python: &'a Path) -> Self {
         let proxies = broker.iter().flat_map(|broker| [broker.port(); 3]).map(Proxy::start).collect();
         let mut site = Site { instances: Vec::new(), proxies, broker, files: TempDir::new(), python };
-        site.files.write("proj.py", include_str!("../../../tests/operations/tests/apps/periodic.py"));
+        site.files.write("proj.py", workspace_file("tests/operations/tests/apps/periodic.py"));
         site.instances = (0..3).map(|index| site.start_instance(index)).collect();
         site
     }

@@ -12,6 +12,7 @@ use celeriac_testkit::{Marked, Process, Proxy, Redis, TempDir};
 use crate::bench::cpu;
 use crate::broker::Broker;
 use crate::cargo::output;
+use crate::files::workspace_file;
 use crate::runs::Runs;
 
 const READY: Duration = Duration::from_secs(60);
@@ -23,7 +24,7 @@ const FAKETIME: &str = "/usr/$LIB/faketime/libfaketimeMT.so.1";
 /// Writes the app into a folder.
 pub fn write_app(files: &TempDir) {
     files.write("app.py", include_str!("app.py"));
-    files.write("workflows.py", include_str!("../../../crates/celeriac/tests/hosted/apps/workflows.py"));
+    files.write("workflows.py", workspace_file("crates/celeriac/tests/hosted/apps/workflows.py"));
 }
 
 /// One worker, and what it is to do.
