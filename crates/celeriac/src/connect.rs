@@ -82,18 +82,27 @@ pub fn transport(url: &str) -> Result<Arc<dyn Transport>, ConfigError> {
         }
         scheme => {
             let reason = match scheme {
-                "sqs" | "gcpubsub" => {
-                    format!("this build lacks that broker; build celeriac with `--features {scheme}`")
-                }
+                "sqs" | "gcpubsub" => missing_feature(scheme),
                 _ => {
                     let urls: Vec<_> =
                         SCHEMES.iter().map(|url| (*url).to_owned()).chain(broker::urls()).collect();
-                    format!("there is no such broker here; there is {}", urls.join(", "))
+                    format!("this kind of broker is not supported; use one of {}", urls.join(", "))
                 }
             };
             return Err(ConfigError::Broker { url: parsed.to_string(), reason });
         }
     })
+}
+
+/// Says how to add a cloud broker, both to the command and to a Rust program.
+fn missing_feature(feature: &str) -> String {
+    // A reinstallation must keep the cloud broker that this build has.
+    let features = if cfg!(any(feature = "gcpubsub", feature = "sqs")) { "gcpubsub,sqs" } else { feature };
+    format!(
+        "this build does not include that broker. Install a wheel of celeriac, or compile it again: \
+         `pip install --force-reinstall --no-cache-dir --config-settings=build-args=--features={features} \
+         path/to/celeriac`. In a Rust program, enable the feature `{feature}` of the crate celeriac"
+    )
 }
 
 /// Creates the transport for `celeriac_control_url`. It does not connect.
