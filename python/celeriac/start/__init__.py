@@ -6,3 +6,7 @@
 | `celeriac run COMMAND` | `sitecustomize`, then `hook` |
 | `celeriac.install()` | `hook` |
 """
+
+from . import importer
+
+importer.install()
