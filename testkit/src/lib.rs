@@ -44,7 +44,7 @@ pub use rabbitmq::{Proxy, RABBITMQ, RabbitMq, RabbitMqCluster, rabbitmq_root};
 pub use redis::Redis;
 pub use redis_cluster::RedisCluster;
 pub use sentinels::Sentinels;
-pub use shared::{AMQP_MANAGEMENT, AMQP_URL, REDIS_URL, rabbitmq, redis, redis_cluster};
+pub use shared::{AMQP_MANAGEMENT, AMQP_URL, rabbitmq, redis, redis_cluster};
 pub use skip::{SKIPPED, skip};
 pub use temp::TempDir;
 pub use tls::Tls;

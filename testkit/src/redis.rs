@@ -15,7 +15,7 @@ const DATABASES: u32 = 1000;
 /// Databases that [`Redis::fresh_url`] leaves to those who choose one by its number.
 const CHOSEN: u32 = 16;
 
-/// A server of our own, or the address of one that `cargo xtask test` started.
+/// A server of our own, or only the address of one.
 #[derive(Debug)]
 pub struct Redis {
     port: u16,

@@ -9,8 +9,6 @@ use crate::{RabbitMq, Redis, RedisCluster};
 pub const AMQP_URL: &str = "CELERIAC_TEST_AMQP_URL";
 /// The address of its management API, `http://127.0.0.1:PORT`.
 pub const AMQP_MANAGEMENT: &str = "CELERIAC_TEST_AMQP_MANAGEMENT";
-/// The URL of a Redis that runs already.
-pub const REDIS_URL: &str = "CELERIAC_TEST_REDIS_URL";
 
 /// The RabbitMQ of this test run: that of `cargo xtask test`, or one for this process, which dies with it.
 ///
@@ -23,15 +21,12 @@ pub fn rabbitmq() -> &'static RabbitMq {
     })
 }
 
-/// The Redis of this test run: that of `cargo xtask test`, or one for this process, which dies with it.
+/// A Redis for this process, which dies with it.
 ///
 /// Tests share it, so each takes a [`fresh_url`](Redis::fresh_url) of its own.
 pub fn redis() -> &'static Redis {
     static SERVER: OnceLock<Redis> = OnceLock::new();
-    SERVER.get_or_init(|| match port(REDIS_URL) {
-        Some(port) => Redis::at(port),
-        None => Redis::start(),
-    })
+    SERVER.get_or_init(Redis::start)
 }
 
 /// A cluster for this process, which dies with it; nothing moves there.

@@ -1,4 +1,4 @@
-//! The chores of celeriac, each a word after `cargo xtask`; without one it lists them.
+//! The development tasks of celeriac. `cargo xtask` lists them.
 
 mod bench;
 mod broker;
@@ -26,10 +26,10 @@ use anyhow::{Result, bail};
 
 const USAGE: &str = "\
 cargo xtask setup          install what the tests need: Debian packages (as root) and a Python venv
-cargo xtask test [ARGS]    setup, start the servers, then `cargo test --workspace ARGS`
+cargo xtask test           setup, then the quick suites on real servers; --all: the slow ones too (--help)
 cargo xtask check          formatting, clippy, documentation, lint, licences
 cargo xtask lint           who may depend on whom, and the length of files
-cargo xtask ci             check, then test
+cargo xtask ci             check, then test --all
 cargo xtask browser        the monitor's pages in Chromium; --screenshots: also replaces the pictures of the manual
 cargo xtask chaos          kills, restarts and cuts off workers and brokers, and counts lost and repeated tasks (--minutes N)
 cargo xtask chaos --beat   the same for three schedulers on each broker, and counts missing and repeated runs (--times N)
@@ -69,7 +69,7 @@ fn run(args: &[&str]) -> Result<ExitCode> {
         ["lint"] => lint::lint().map(|()| ExitCode::SUCCESS),
         ["ci"] => {
             check::check()?;
-            test::test(&[])
+            test::test(&["--all"])
         }
         ["browser", args @ ..] => browser::browser(args),
         ["chaos", args @ ..] => chaos::chaos(args),
@@ -87,6 +87,6 @@ fn run(args: &[&str]) -> Result<ExitCode> {
             println!("{USAGE}\n\n{}", bench::USAGE);
             Ok(ExitCode::SUCCESS)
         }
-        _ => bail!("no such chore: {}\n{USAGE}", args.join(" ")),
+        _ => bail!("no such task: {}\n{USAGE}", args.join(" ")),
     }
 }

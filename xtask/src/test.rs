@@ -1,22 +1,32 @@
-//! Runs every test against real servers that are started once.
+//! Runs the tests against real servers: several suites at once, each with a log of its own.
 
-use std::io::{self, BufRead, BufReader};
+mod selection;
+mod suite;
+mod tally;
+
+use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::{Command, ExitCode, ExitStatus, Output, Stdio};
+use std::process::{Command, ExitCode};
+use std::sync::{Mutex, PoisonError};
 use std::thread::{self, available_parallelism};
+use std::time::Instant;
 
-use anyhow::{Context, Result, anyhow};
-use celeriac_testkit::{
-    AMQP_MANAGEMENT, AMQP_URL, BUILT, FEATURES, REDIS_URL, RabbitMq, Redis, workspace_root,
-};
+use anyhow::{Context, Result, ensure};
+use celeriac_testkit::{AMQP_MANAGEMENT, AMQP_URL, BUILT, FEATURES, RabbitMq, workspace_root};
 
+use self::selection::{Selection, USAGE};
+use self::suite::Suite;
+use self::tally::Tally;
 use crate::cargo::{cargo, run};
 use crate::setup::setup;
 
-/// Runs `cargo test --workspace ARGS`, and without ARGS Python's own tests; the first exit code that is bad is ours.
+/// How many tests of one suite run at once. Most of them wait for a server or a timeout.
+const THREADS: usize = 5;
+
+/// Runs the tests that the arguments select, and prints what passed, failed and was skipped.
 ///
 /// # Errors
-/// When the tests could not be started.
+/// When the tests could not be started, or the arguments select none.
 pub fn test(args: &[&str]) -> Result<ExitCode> {
     test_with(args, &[])
 }
@@ -24,52 +34,41 @@ pub fn test(args: &[&str]) -> Result<ExitCode> {
 /// The same with further variables for the tests.
 ///
 /// # Errors
-/// When the tests could not be started.
+/// As [`test`].
 pub fn test_with(args: &[&str], variables: &[(&str, PathBuf)]) -> Result<ExitCode> {
+    if args == ["--help"] {
+        println!("{USAGE}");
+        return Ok(ExitCode::SUCCESS);
+    }
+    let selection = Selection::parse(args)?;
     let python = setup()?;
     build()?;
-    run(&mut cargo(["test", "--workspace", FEATURES, "--no-run", "--quiet"]))?;
-    eprintln!("starting RabbitMQ and Redis");
-    let (rabbitmq, redis) = (RabbitMq::start(), Redis::start());
-    let mut tests = cargo(["test", "--workspace", FEATURES, "--no-fail-fast"]);
-    tests
-        .args(args)
-        .envs(variables.iter().cloned())
-        .env(AMQP_URL, rabbitmq.url())
-        .env(AMQP_MANAGEMENT, format!("http://127.0.0.1:{}", rabbitmq.management_port()))
-        .env(REDIS_URL, redis.url(0))
-        .env("RUST_TEST_THREADS", abreast().to_string())
-        .env("CELERIAC_TEST_PYTHON", &python)
-        .env(BUILT, "1");
-    // They take half a minute, in which the others mostly wait.
-    let beside = args.is_empty().then(|| thread::spawn(move || hosted(&python)));
-    let (status, failed) = run_and_list_failures(&mut tests).context("cargo test")?;
-    if let Some(beside) = beside {
-        let ran = beside.join().map_err(|_| anyhow!("the thread of python -m unittest"))??;
-        eprint!("python/celeriac:\n{}", String::from_utf8_lossy(&ran.stderr));
-        if status.success() && !ran.status.success() {
-            return Ok(ExitCode::FAILURE);
-        }
-    }
-    for line in failed {
-        eprintln!("{line}");
-    }
-    let code = status.code().and_then(|code| u8::try_from(code).ok());
-    Ok(code.map_or(ExitCode::FAILURE, ExitCode::from))
-}
+    let mut suites = selection.apply(suite::discover(&python)?)?;
 
-/// Returns the lines that name failed tests too, which are hard to find in the whole output.
-fn run_and_list_failures(tests: &mut Command) -> io::Result<(ExitStatus, Vec<String>)> {
-    let mut child = tests.stdout(Stdio::piped()).spawn()?;
-    let mut failed = Vec::new();
-    for line in child.stdout.take().into_iter().flat_map(|output| BufReader::new(output).split(b'\n')) {
-        let line = String::from_utf8_lossy(&line?).into_owned();
-        println!("{line}");
-        if line.ends_with("... FAILED") || line.contains(" panicked at ") {
-            failed.push(line);
-        }
+    let started = Instant::now();
+    let logs = workspace_root().join("target/test-logs");
+    fs::create_dir_all(&logs)?;
+    eprintln!("running {} suites; their logs are in {}", suites.len(), logs.display());
+    let rabbitmq = RabbitMq::start();
+    for suite in &mut suites {
+        suite
+            .command
+            .envs(variables.iter().cloned())
+            .env(AMQP_URL, rabbitmq.url())
+            .env(AMQP_MANAGEMENT, format!("http://127.0.0.1:{}", rabbitmq.management_port()))
+            .env("RUST_TEST_THREADS", THREADS.to_string())
+            .env("CELERIAC_TEST_PYTHON", &python)
+            .env(BUILT, "1");
     }
-    Ok((child.wait()?, failed))
+    let total = run_all(suites, &logs, selection.shows_output())?;
+
+    print!("\n{}", total.details());
+    println!("{total} in {} s", started.elapsed().as_secs());
+    if selection.is_quick() {
+        println!("`cargo xtask test --all` also runs the slow suites.");
+    }
+    ensure!(!total.is_empty(), "no test matches `{}`", args.join(" "));
+    Ok(if total.has_failures() { ExitCode::FAILURE } else { ExitCode::SUCCESS })
 }
 
 /// Builds the programs of the workspace. Another choice of them would have cargo compile most of it again.
@@ -80,16 +79,36 @@ pub fn build() -> Result<()> {
     run(&mut cargo(["build", "--workspace", FEATURES, "--bins", "--examples"]))
 }
 
-/// How many tests run at once: most wait for a server or a timeout, and leave the processors to others meanwhile.
-fn abreast() -> usize {
-    3 * available_parallelism().map_or(2, usize::from)
+/// Runs one suite for each processor at a time, in the given order.
+fn run_all(suites: Vec<Suite>, logs: &Path, shows_output: bool) -> Result<Tally> {
+    let waiting = Mutex::new(suites.into_iter());
+    let next = || waiting.lock().unwrap_or_else(PoisonError::into_inner).next();
+    let work =
+        || std::iter::from_fn(next).map(|suite| run_one(suite, logs, shows_output)).sum::<Result<Tally>>();
+    thread::scope(|scope| {
+        let count = available_parallelism().map_or(2, usize::from);
+        let threads: Vec<_> = (0..count).map(|_| scope.spawn(work)).collect();
+        threads.into_iter().map(|thread| thread.join().ok().context("a thread panicked")?).sum()
+    })
 }
 
-/// Runs the tests of what runs inside Python.
-fn hosted(python: &Path) -> Result<Output> {
-    let mut tests = Command::new(python);
-    tests
-        .args(["-m", "unittest", "discover", "-s", "tests", "-t", "."])
-        .current_dir(workspace_root().join("python"));
-    tests.output().context("python -m unittest")
+fn run_one(Suite { name, mut command, .. }: Suite, logs: &Path, shows_output: bool) -> Result<Tally> {
+    let started = Instant::now();
+    let (succeeded, log) =
+        run_logged(&mut command, &logs.join(format!("{name}.log"))).with_context(|| name.clone())?;
+    let tally = Tally::read(&name, &log, succeeded);
+    if shows_output || tally.has_failures() {
+        print!("{log}");
+    }
+    if !tally.is_empty() {
+        println!("{name:<28} {:>4} s  {tally}", started.elapsed().as_secs());
+    }
+    Ok(tally)
+}
+
+/// The output goes to a file, because a process that a test leaves behind would keep a pipe open.
+fn run_logged(command: &mut Command, path: &Path) -> Result<(bool, String)> {
+    let file = fs::File::create(path)?;
+    let status = command.stdout(file.try_clone()?).stderr(file).status()?;
+    Ok((status.success(), String::from_utf8_lossy(&fs::read(path)?).into_owned()))
 }
