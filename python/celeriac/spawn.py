@@ -3,10 +3,13 @@
 import marshal
 import os
 import sys
+from contextlib import suppress
 from types import SimpleNamespace
 
 from . import application, child, process, wire
 from .plain import plain
+
+MFD_CLOEXEC = 1
 
 
 def command_line(app, given):
@@ -42,6 +45,11 @@ def nameless_file():
     """Pythons that were built for an old glibc, such as those of conda-forge, lack `memfd_create`."""
     if hasattr(os, "memfd_create"):
         return os.memfd_create("celeriac-child")
+    with suppress(AttributeError, ImportError, OSError):  # an old C library, or no ctypes
+        import ctypes
+
+        if (fd := ctypes.CDLL(None).memfd_create(b"celeriac-child", MFD_CLOEXEC)) >= 0:
+            return fd
     from tempfile import TemporaryFile
 
     with TemporaryFile() as file:

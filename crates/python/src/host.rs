@@ -2,7 +2,7 @@
 //! the protocol.
 //!
 //! The [`MainProcess`] has imported the app. [`MainProcess::fork`] returns a [`Child`], which takes [`Job`]s and sends
-//! [`Message`]s. [`Events`] tells which processes have ended. Linux only, since it needs pidfds and memfds.
+//! [`Message`]s. [`Events`] tells which processes have ended. Linux only, since it needs memfds and `/proc`.
 
 mod async_fd;
 mod call;

@@ -113,7 +113,7 @@ def package_path() -> str:
 def package_descriptor() -> int | None:
     """The memfd that has the package, if the command `celeriac` has started this interpreter."""
     folder, name = os.path.split(package_path())
-    return int(name) if folder == "/dev/fd" else None
+    return int(name) if folder in ("/dev/fd", "/proc/self/fd") else None
 
 
 os.register_at_fork(after_in_child=forget)

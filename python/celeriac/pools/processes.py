@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import os
 import signal
+import time
 from collections.abc import Callable
 from contextlib import suppress
 from typing import Any
 
 from .. import wire
 
-#: Seconds between two checks of a process, where Python has no descriptors for processes.
+#: Seconds between two checks of a process, where Python or the kernel has no pidfds.
 CHECK_INTERVAL = 0.1
 
 
@@ -45,6 +46,11 @@ class Processes:
             poll = wire.poll()
             poll.register(pidfd, wire.POLLIN)
             poll.poll(seconds * 1000)
+            return
+        deadline = time.monotonic() + seconds
+        with suppress(ChildProcessError):  # the app has reaped it
+            while not os.waitid(os.P_PID, pid, os.WEXITED | os.WNOHANG | os.WNOWAIT) and time.monotonic() < deadline:
+                wire.sleep(CHECK_INTERVAL)
 
     def kill_all(self) -> None:
         for pid in list(self.watched):

@@ -5,12 +5,12 @@ mod packets;
 use std::fs::File;
 use std::io::{self, Write};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use celeriac_protocol::{Map, Value};
 use rustix::fs::{MemfdFlags, memfd_create};
 use rustix::io::Errno;
-use rustix::process::{Pid, Signal, getpgid, kill_process_group, pidfd_send_signal};
+use rustix::process::{Pid, Signal, getpgid, kill_process_group};
 
 use self::packets::{MAX_FDS, PACKET, Packets};
 use super::call::Job;
@@ -18,6 +18,7 @@ use super::error::HostError;
 use super::marshal::{Writer, loads};
 use super::message::{Answer, Message, parts, unsigned};
 use super::page::{Page, Running};
+use super::process::Process;
 
 /// The size of a packet without its jobs: two tuples and the kind.
 const OVERHEAD: usize = 18;
@@ -43,8 +44,7 @@ pub enum Cancel<'a> {
 #[derive(Debug)]
 pub struct Child {
     index: u32,
-    pid: i32,
-    pidfd: OwnedFd,
+    process: Arc<Process>,
     is_main_process: bool,
     packets: Packets,
     page: Page,
@@ -68,9 +68,9 @@ impl PendingChild {
     }
 
     /// The main process has forked the child.
-    pub fn forked(self, index: u32, pid: i32, pidfd: OwnedFd, is_main_process: bool) -> Child {
+    pub fn forked(self, index: u32, process: Arc<Process>, is_main_process: bool) -> Child {
         let PendingChild { packets, page } = self;
-        Child { index, pid, pidfd, is_main_process, packets, page, fast_paths: Mutex::default() }
+        Child { index, process, is_main_process, packets, page, fast_paths: Mutex::default() }
     }
 }
 
@@ -82,7 +82,7 @@ impl Child {
 
     /// Its process id.
     pub fn pid(&self) -> i32 {
-        self.pid
+        self.process.pid
     }
 
     /// Sends jobs without waiting, as many in a packet as fit. Returns how many were sent, from the first on.
@@ -226,7 +226,7 @@ impl Child {
     /// `_trywaitkill`). Returns whether it did.
     pub(crate) fn signal_group(&self, signal: Signal, token: u64) -> bool {
         let leader =
-            Pid::from_raw(self.pid).filter(|pid| !self.is_main_process && getpgid(Some(*pid)) == Ok(*pid));
+            Pid::from_raw(self.pid()).filter(|pid| !self.is_main_process && getpgid(Some(*pid)) == Ok(*pid));
         // A signal without effect shows that the id is still that of the child.
         leader.is_some_and(|pid| {
             self.page.signal_is_for(token, signal.as_raw()).is_ok()
@@ -344,7 +344,7 @@ impl Child {
     }
 
     fn signal_process(&self, signal: Signal) -> Result<(), HostError> {
-        match pidfd_send_signal(&self.pidfd, signal) {
+        match self.process.try_signal(signal) {
             Err(Errno::SRCH) => Err(HostError::Gone),
             other => Ok(other?),
         }

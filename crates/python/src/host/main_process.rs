@@ -147,8 +147,9 @@ impl MainProcess {
         let pending = PendingChild::new()?;
         let fds = pending.descriptors().into_iter().chain(notes.as_deref().map(File::as_fd));
         let fds = fds.map(|fd| fd.try_clone_to_owned()).collect::<Result<_, _>>()?;
-        let (pid, pidfd) = self.0.link.fork(index, fds)?.await.map_err(|_| HostError::Gone)??;
-        Ok(pending.forked(index, pid, pidfd, pid == self.0.process.pid))
+        let process = self.0.link.fork(index, fds)?.await.map_err(|_| HostError::Gone)??;
+        let is_main_process = process.pid == self.0.process.pid;
+        Ok(pending.forked(index, process, is_main_process))
     }
 
     /// The children of the pool that can take jobs, with their names.

@@ -1,38 +1,81 @@
-//! Watches processes by pidfds, which also tell the end of a process that is not a child of this one.
+//! Watches and signals processes that need not be children of this one.
+//!
+//! A pidfd does both. Where the kernel has none (before Linux 5.3) or a sandbox denies them, the process is polled.
+
+mod polled;
 
 use std::io;
 use std::os::fd::OwnedFd;
 use std::os::unix::process::ExitStatusExt;
 use std::process::Child;
 
-use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::io::Errno;
+use rustix::process::{Pid, PidfdFlags, Signal, kill_process, pidfd_open, pidfd_send_signal};
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
+use self::polled::Polled;
 use super::async_fd;
 
-/// A process by its pidfd.
+/// A process, which is not mistaken for a later one with the same id.
 #[derive(Debug)]
 pub struct Process {
     pub pid: i32,
-    pub pidfd: AsyncFd<OwnedFd>,
+    handle: Handle,
+}
+
+#[derive(Debug)]
+enum Handle {
+    Pidfd(Pid, AsyncFd<OwnedFd>),
+    Polled(Polled),
 }
 
 impl Process {
     pub fn watch(pid: i32) -> io::Result<Self> {
-        let pidfd = pidfd_open(Pid::from_raw(pid).ok_or(io::ErrorKind::InvalidInput)?, PidfdFlags::empty())?;
-        Ok(Process { pid, pidfd: async_fd::watch(pidfd, Interest::READABLE)? })
+        let id = Pid::from_raw(pid).ok_or(io::ErrorKind::InvalidInput)?;
+        let handle = match pidfd_open(id, PidfdFlags::empty()) {
+            Ok(pidfd) => Handle::Pidfd(id, async_fd::watch(pidfd, Interest::READABLE)?),
+            Err(error) if is_unavailable(error) => Handle::Polled(Polled::new(id)?),
+            Err(error) => return Err(error.into()),
+        };
+        Ok(Process { pid, handle })
     }
 
     /// Sends a signal, unless it has ended.
     pub fn signal(&self, signal: Signal) {
-        let _ = pidfd_send_signal(&self.pidfd, signal);
+        let _ = self.try_signal(signal);
+    }
+
+    /// Sends a signal. The error is `SRCH` if it has ended.
+    pub fn try_signal(&self, signal: Signal) -> Result<(), Errno> {
+        match &self.handle {
+            Handle::Pidfd(id, pidfd) => match pidfd_send_signal(pidfd, signal) {
+                Err(error) if is_unavailable(error) => {
+                    let mut ended = [PollFd::new(pidfd, PollFlags::IN)];
+                    match poll(&mut ended, Some(&Timespec::default())) {
+                        Ok(1..) => Err(Errno::SRCH),
+                        _ => kill_process(*id, signal),
+                    }
+                }
+                sent => sent,
+            },
+            Handle::Polled(polled) => polled.signal(signal),
+        }
     }
 
     /// Returns when it has ended.
     pub async fn ended(&self) {
-        let _ = self.pidfd.readable().await;
+        match &self.handle {
+            Handle::Pidfd(_, pidfd) => drop(pidfd.readable().await),
+            Handle::Polled(polled) => polled.ended().await,
+        }
     }
+}
+
+/// Whether this is how old kernels and seccomp filters refuse a system call.
+fn is_unavailable(error: Errno) -> bool {
+    matches!(error, Errno::NOSYS | Errno::PERM | Errno::ACCESS | Errno::NODEV | Errno::OPNOTSUPP)
 }
 
 /// A child of this process, which is killed and reaped when this is dropped.

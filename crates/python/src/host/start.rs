@@ -52,7 +52,9 @@ pub fn python_command(python: &Path, link: OwnedFd) -> io::Result<Command> {
 pub fn python_with_package(python: &Path, script: &str) -> io::Result<Command> {
     let package = package()?;
     let mut command = Command::new(python);
-    command.args(["-c", script, &format!("/dev/fd/{}", package.as_raw_fd())]);
+    // Some sandboxes lack the link `/dev/fd`.
+    let folder = if Path::new("/dev/fd").exists() { "/dev/fd" } else { "/proc/self/fd" };
+    command.args(["-c", script, &format!("{folder}/{}", package.as_raw_fd())]);
     inherit(&mut command, package);
     Ok(command)
 }

@@ -25,7 +25,7 @@ pub struct Driver {
     receiver: Receiver,
     events: mpsc::UnboundedSender<Event>,
     /// The children that have not ended.
-    children: HashMap<i32, Process>,
+    children: HashMap<i32, Arc<Process>>,
 }
 
 impl Driver {
@@ -110,11 +110,10 @@ impl Driver {
     }
 
     fn watch(&mut self, pid: i32) -> Forked {
-        let process = Process::watch(pid)?;
-        let pidfd = process.pidfd.get_ref().try_clone()?;
+        let process = Arc::new(Process::watch(pid)?);
         if pid != self.process.pid {
-            self.children.insert(pid, process);
+            self.children.insert(pid, process.clone());
         }
-        Ok((pid, pidfd))
+        Ok(process)
     }
 }

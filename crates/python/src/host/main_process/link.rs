@@ -5,7 +5,7 @@
 use std::collections::{HashMap, VecDeque};
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use celeriac_protocol::Value;
 use tokio::sync::{Notify, oneshot, watch};
@@ -13,14 +13,15 @@ use tokio::sync::{Notify, oneshot, watch};
 use super::messages;
 use crate::host::error::HostError;
 use crate::host::marshal::Writer;
+use crate::host::process::Process;
 use crate::host::stream::{Sender, framed};
 
 /// Senders wait while this many bytes are not written. That is about 10,000 log lines.
 const BACKLOG: usize = 4 << 20;
 
 pub type Answer = Result<Value, HostError>;
-/// The id and the pidfd of a new child.
-pub type Forked = Result<(i32, OwnedFd), HostError>;
+/// The process of a new child.
+pub type Forked = Result<Arc<Process>, HostError>;
 
 pub struct Link {
     sender: Sender,
