@@ -83,7 +83,9 @@ pub async fn run(
     let signals = Signals::attach(&main, handle.clone(), worker.counters());
 
     let mut work = pin!(async {
-        let ended = tokio::join!(worker.run(), shutdown::quiet_app(&main, &handle)).0;
+        // Unlike `run`, this reaches the shutdown also if the worker fails before it starts.
+        let running = worker.run_until(std::future::pending::<()>());
+        let ended = tokio::join!(running, shutdown::quiet_app(&main, &handle)).0;
         producer.close().await;
         ended
     });
