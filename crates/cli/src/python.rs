@@ -8,6 +8,7 @@
 //! | `messenger` | the process that talks to the broker |
 //! | `beat` | the scheduler, and its messenger |
 //! | `failover`, `credentials`, `inherited`, `link` | what several messengers need |
+//! | `system` | checks what the operating system must provide |
 //! | `detach`, `init` | background, process 1 of a container |
 //! | `multi` | starts and stops several workers |
 //! | `celery`, `broker` | every other command |
@@ -28,6 +29,7 @@ mod options;
 mod parse;
 pub mod run;
 mod start_message;
+mod system;
 pub mod worker;
 
 use std::env;

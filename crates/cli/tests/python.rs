@@ -10,6 +10,7 @@ mod processes;
 mod queues;
 mod redis;
 mod same_id;
+mod sandbox;
 mod signals;
 mod unfit;
 
@@ -183,7 +184,7 @@ fn other_commands_are_celery_s() {
 /// Calls a task and pings the worker with a plain Celery client, and prints the replies.
 const CLIENT: &str = "
 from proj import app, add
-print(add.delay(2, 2).get(timeout=60), app.control.ping(timeout=5))
+print(add.delay(2, 2).get(timeout=60), app.control.ping(timeout=60, limit=1))
 ";
 
 fn runs(broker: &str, backend: &str) {

@@ -18,10 +18,10 @@ use celeriac_python::host::{find_python, python_with_package};
 use clap::Parser;
 
 pub use self::messenger::run as run_messenger;
-use super::celery;
 use super::error::Stop;
 use super::parse::parse;
 use super::start_message::start_message;
+use super::{celery, system};
 
 /// Its arguments are the package, the global options, and the words from the command on. The current folder leaves the module
 /// path first, because an app's `celery.py` would hide Celery.
@@ -43,6 +43,7 @@ pub fn run(words: &[String], at: usize) -> Result<ExitCode, Stop> {
     if let Some(unknown) = given.user.first() {
         return Err(Stop::Usage(format!("No such option: {unknown}")));
     }
+    system::check()?;
     let python = find_python(given.text("executable").map(Path::new))?;
     let mut options = start_message(&given, words);
     options.insert("workdir", given.text("workdir"));

@@ -1,5 +1,6 @@
 //! Errors of the command line for Python apps, and their exit codes.
 
+use std::io::ErrorKind;
 use std::process::ExitCode;
 
 use celeriac::cli::parts;
@@ -37,8 +38,19 @@ impl Stop {
             Stop::Parts(error) => (error, error.exit_code()),
             Stop::Other(error) => (error, 1),
         };
-        eprintln!("Error: {error}");
+        eprintln!("Error: {error}{}", self.advice());
         code
+    }
+
+    fn advice(&self) -> &'static str {
+        match self {
+            Stop::Parts(parts::Error::File { error, .. })
+                if error.kind() == ErrorKind::ReadOnlyFilesystem =>
+            {
+                ". Choose a path in a writable folder."
+            }
+            _ => "",
+        }
     }
 }
 

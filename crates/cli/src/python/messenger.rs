@@ -36,15 +36,16 @@ use tokio::time::{Instant, sleep};
 use self::signals::OwnSignals;
 use super::beat::metrics;
 use super::error::Stop;
-use super::inherited;
 use super::parse::{Given, parse_own_variables, parse_worker};
 use super::start_message::start_message;
+use super::{inherited, system};
 
 /// How long the messenger of a worker that was just killed may keep the port of `--http`.
 const PORT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Runs until the main process has been told its exit code, or has ended.
 pub fn run(words: &[String], at: usize) -> Result<ExitCode, Stop> {
+    system::check()?;
     let link = words[at + 1..].split_first().and_then(|(fd, words)| Some((inherited::socket(fd)?, words)));
     let (link, words) = link.ok_or_else(|| anyhow!("a worker starts this command by itself"))?;
     main_pid::set(std::os::unix::process::parent_id());

@@ -9,11 +9,12 @@ use std::process::{Command, ExitCode};
 use anyhow::{Context, Result};
 use celeriac_python::host::package_file;
 
-use super::init;
+use super::{init, system};
 
 /// Replaces this process by the command. Its interpreters find `python/celeriac/start/sitecustomize.py` first in their path.
 pub fn run(words: &[OsString]) -> Result<ExitCode> {
     let (program, arguments) = words.split_first().context("the command is missing")?;
+    system::check()?;
     if let Some(code) = init::run()? {
         return Ok(code);
     }

@@ -18,7 +18,7 @@ use rustix::io::{FdFlags, fcntl_setfd};
 
 use super::error::Stop;
 use super::parse::{Given, parse_worker};
-use super::{detach, init, options};
+use super::{detach, init, options, system};
 
 /// Returns only if no worker runs in this process.
 pub fn run(words: &[String], _at: usize) -> Result<ExitCode, Stop> {
@@ -31,6 +31,7 @@ pub fn run(words: &[String], _at: usize) -> Result<ExitCode, Stop> {
         println!("celeriac {}", crate::version::VERSION);
         return Ok(ExitCode::SUCCESS);
     }
+    system::check()?;
     if let Some(code) = init::run()? {
         return Ok(code);
     }

@@ -32,7 +32,9 @@ impl History {
     pub fn open(path: &Path, limits: Limits) -> Result<Self, Error> {
         let open = || -> Result<Self, Box<dyn std::error::Error>> {
             // The arguments of tasks may be secret.
-            let lock = File::options().create(true).append(true).mode(0o600).open(path)?;
+            let lock = File::options().create(true).append(true).mode(0o600).open(path);
+            let lock =
+                lock.map_err(|error| format!("{error}; choose a path in a writable folder with --db"))?;
             match lock.try_lock() {
                 Err(TryLockError::WouldBlock) => {
                     Err("another monitor uses this history; name another file with --db")?

@@ -224,6 +224,9 @@ fn said(error: &rusqlite::Error) -> String {
             "another process uses it; each worker needs a file of its own".to_owned()
         }
         Some(ErrorCode::NotADatabase) => "it is not a database; name another file".to_owned(),
+        Some(ErrorCode::CannotOpen | ErrorCode::ReadOnly) => {
+            format!("the file and its folder must be writable ({error})")
+        }
         _ => error.to_string(),
     }
 }
