@@ -21,7 +21,7 @@ def command_line(app, given):
         for attribute, value in list(getattr(module, "__dict__", {}).items()) if is_importable else ():
             if value is app:
                 return {"argv": sys.argv, "app": f"{name}:{attribute}", "path": list(map(str, sys.path))}
-    sys.exit("Error: the pool spawn needs an app that a module other than __main__ defines")
+    sys.exit("Error: the spawn pool needs an app that is defined in a module other than __main__")
 
 
 def known(worker, given, index, number):

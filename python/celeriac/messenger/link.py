@@ -83,7 +83,7 @@ def current() -> Link:
     link = adopt(ours.detach())
     if (version := link.options["version"]) != celeriac.__version__:
         link.end()
-        sys.exit(f"Error: {program} has version {version}, but the package celeriac has {celeriac.__version__}")
+        sys.exit(f"Error: {program} has version {version}, but the package has {celeriac.__version__}; reinstall it")
     return link
 
 

@@ -47,14 +47,14 @@ const PORT_TIMEOUT: Duration = Duration::from_secs(1);
 pub fn run(words: &[String], at: usize) -> Result<ExitCode, Stop> {
     system::check()?;
     let link = words[at + 1..].split_first().and_then(|(fd, words)| Some((inherited::socket(fd)?, words)));
-    let (link, words) = link.ok_or_else(|| anyhow!("a worker starts this command by itself"))?;
+    let (link, words) = link.ok_or_else(|| anyhow!("this command is internal; use `celeriac worker`"))?;
     main_pid::set(std::os::unix::process::parent_id());
     parts::on_one_thread(|| serve(link, words))??;
     Ok(ExitCode::SUCCESS)
 }
 
 async fn serve(link: UnixStream, words: &[String]) -> Result<(), Stop> {
-    let mut signals = OwnSignals::listen().context("cannot listen to signals")?;
+    let mut signals = OwnSignals::listen().context("cannot install signal handlers")?;
     let (given, mut options, health) = match prepare(words).await {
         Ok(prepared) => prepared,
         Err(stop) => return Ok(MainProcess::refuse(link, stop.print()).await.context("the main process")?),
@@ -91,7 +91,8 @@ async fn prepare(words: &[String]) -> Result<(Given, Map, Health), Stop> {
     } else {
         let given = parse_worker(words).map_err(Stop::Usage)?;
         let mut options = start_message(&given, words);
-        options.insert("restart", restart(words).context("cannot find this program and its folder")?);
+        options
+            .insert("restart", restart(words).context("cannot find this program or the current directory")?);
         (given, options)
     };
     if let Some(folder) = given.text("workdir") {

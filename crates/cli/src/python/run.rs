@@ -13,7 +13,8 @@ use super::{init, system};
 
 /// Replaces this process by the command. Its interpreters find `python/celeriac/start/sitecustomize.py` first in their path.
 pub fn run(words: &[OsString]) -> Result<ExitCode> {
-    let (program, arguments) = words.split_first().context("the command is missing")?;
+    let (program, arguments) =
+        words.split_first().context("the command is missing; use `celeriac run COMMAND`")?;
     system::check()?;
     if let Some(code) = init::run()? {
         return Ok(code);

@@ -47,7 +47,7 @@ pub fn run(words: &[String], _at: usize) -> Result<ExitCode, Stop> {
 }
 
 fn become_main_process(given: &Given, words: &[String]) -> Result<ExitCode, Stop> {
-    let started_in = env::current_dir().context("the current folder")?;
+    let started_in = env::current_dir().context("cannot read the current directory")?;
     let python = started_in.join(find_python(given.text("executable").map(Path::new))?);
     if let Some(folder) = given.text("workdir") {
         env::set_current_dir(folder).map_err(|error| parts::Error::file(Path::new(folder), error))?;

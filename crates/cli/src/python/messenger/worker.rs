@@ -128,7 +128,7 @@ pub async fn run(
 /// Ends the command that waits for a detached worker, and shows the banner and the warnings of the start.
 fn announce(given: &Given, report: &Report) -> Result<(), Stop> {
     if given.flag("detach") {
-        detach::started().context("cannot leave the terminal")?;
+        detach::started().context("cannot detach from the terminal")?;
     }
     if !report.banner.is_empty() {
         Console::new(true, false).say(&report.banner);
@@ -158,7 +158,12 @@ fn pool_settings(report: &Report) -> Result<PoolSettings, Stop> {
     let alive = report.seconds("worker_proc_alive_timeout").map_err(anyhow::Error::from)?;
     let kind = pool_kind(report);
     Ok(PoolSettings {
-        kind: kind.ok_or_else(|| Stop::Other(anyhow!("there is no pool {}", report.worker.pool)))?,
+        kind: kind.ok_or_else(|| {
+            Stop::Other(anyhow!(
+                "unknown pool {}; see --pool in `celeriac worker --help`",
+                report.worker.pool
+            ))
+        })?,
         proc_alive_timeout: alive.unwrap_or(Duration::from_secs(4)),
         max_tasks_per_child: report.worker.max_tasks_per_child,
         stocks: report.worker.prefetch_is_open && report.flag("worker_disable_prefetch") != Some(true),

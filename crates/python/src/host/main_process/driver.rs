@@ -41,7 +41,7 @@ impl Driver {
     /// Runs until the main process has ended or has closed the link. `child` is set if this process has started it.
     pub async fn run(mut self, mut child: Option<Owned>, calls: JoinHandle<()>) {
         if let Err(error) = self.serve().await {
-            tracing::error!("The main process is killed: {error}");
+            tracing::error!("Killing the main process: {error}");
             self.process.signal(Signal::KILL);
         }
         self.link.close();
