@@ -57,6 +57,11 @@ impl Platform {
             .env("MATURIN_NO_MISSING_BUILD_BACKEND_WARNING", "1");
         // A wheel must not need the system's OpenSSL.
         maturin.env_remove("OPENSSL_NO_VENDOR");
+        if self.arch == "x86_64" {
+            // zig switches this off, and OpenSSL's functions for AVX-512 do not compile without it. The wheel still
+            // runs on every x86-64, because OpenSSL chooses among its functions when it runs.
+            maturin.env(format!("CFLAGS_{}", self.target().replace('-', "_")), "-mevex512");
+        }
         // Cargo has set these for this program. Build scripts that read them would run again.
         for (name, _) in env::vars_os() {
             if ["CARGO_PKG_", "CARGO_MANIFEST_"].iter().any(|start| name.to_string_lossy().starts_with(start))
