@@ -7,8 +7,8 @@ use celeriac::App;
 use celeriac_broker::StandardFeature;
 
 use self::Runner::{AppOrBroker, BrokerOrCelery, Local, Own, Python};
-use crate::monitor;
 use crate::python::{self, Stop};
+use crate::{check, monitor};
 
 /// Runs a command line, whose command is at this position.
 type Run = fn(&[String], usize) -> Result<ExitCode, Stop>;
@@ -35,6 +35,7 @@ const CELERY: Runner = Python(python::celery::run);
 #[rustfmt::skip]
 const COMMANDS: &[(&str, Runner, &str)] = &[
     ("worker", Python(python::worker::run), "Run the tasks of a Python Celery app"),
+    ("check", Python(check::run), "Tell whether the worker would work with an app; consumes no task"),
     ("beat", Python(python::beat::run), "Send the periodic tasks of an app; any number of instances may run"),
     ("multi", Python(python::multi::run), "Start and stop several workers in the background"),
     ("schedule", AppOrBroker(python::beat::schedule), "List, pause, resume or run periodic tasks"),
@@ -52,6 +53,7 @@ const COMMANDS: &[(&str, Runner, &str)] = &[
     ("graph", Local, "Print a graph of a worker's steps, for dot; needs no broker"),
     ("run", Own, ""), ("demo", Own, ""), ("redis", Own, ""), ("help", Own, ""),
     ("demo-worker", Own, ""), ("demo-python", Own, ""),
+    (check::OTHER_NAME, Python(check::run), ""),
     ("messenger", Python(python::messenger::run), ""),
     ("beat-messenger", Python(python::beat::run_messenger), ""),
     ("monitor-messenger", Python(monitor::messenger::run), ""),

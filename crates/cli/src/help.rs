@@ -9,8 +9,8 @@ use crate::commands::described;
 
 /// The text at the end of `--help`.
 pub const FOOTER: &str = "\
-worker and beat need an app. Commands that need a broker take its URL, an app, or CELERY_BROKER_URL. Celery's other
-commands (shell, ...) are run by the app's own Celery: celeriac -A APP COMMAND.";
+worker, check and beat need an app. Commands that need a broker take its URL, an app, or CELERY_BROKER_URL. Celery's
+other commands (shell, ...) are run by the app's own Celery: celeriac -A APP COMMAND.";
 
 /// Adds Celery's commands before the program's own.
 pub fn add_celery_commands(own: Command) -> Command {

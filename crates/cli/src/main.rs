@@ -1,8 +1,10 @@
 //! The command `celeriac`.
 //!
-//! `commands.rs` has the table of all commands. `python.rs` runs those of a Python app, `monitor.rs`, `demo.rs` and `redis.rs` are
-//! celeriac's own. `help.rs` completes `--help`, and `page.rs` generates `docs/reference/command-line.md`.
+//! `commands.rs` has the table of all commands. `python.rs` runs those of a Python app, `check.rs`, `monitor.rs`,
+//! `demo.rs` and `redis.rs` are celeriac's own.
+//! `help.rs` completes `--help`, and `page.rs` generates `docs/reference/command-line.md`.
 
+mod check;
 mod commands;
 mod demo;
 mod help;

@@ -24,14 +24,14 @@ Rust program the same commands for its own tasks.
 const OTHERS: &str = "\
 | `run`, `demo`, `redis` | See below |
 
-Only `celeriac` has [`multi`](../guides/multi.md), [`monitor`](../guides/monitor.md), [`failed`](../guides/failed-tasks.md), `run`, `demo` and `redis`. For a
+Only `celeriac` has [`check`](../guides/check.md), [`multi`](../guides/multi.md), [`monitor`](../guides/monitor.md), [`failed`](../guides/failed-tasks.md), `run`, `demo` and `redis`. For a
 Python app, [`beat`](../guides/periodic-tasks.md) also takes all of Celery's options.
 
 With `-A APP`, the app's own Celery runs all other commands, such as `shell` and `flower`; `amqp`, `graph`,
 `logtool`, `migrate`, `report`, `shell` and `upgrade` need no `-A`. It also runs those that need a broker if neither `-b` nor
 `CELERY_BROKER_URL` names one.
 
-Exit codes: 0: success; 1: failure; 2: invalid command line; 69: no worker replied; 73: a live worker holds the pidfile.
+Exit codes: 0: success; 1: failure; 2: invalid command line; 3: `check --strict` has warnings; 69: no worker replied; 73: a live worker holds the pidfile.
 
 ## Global options
 
@@ -49,6 +49,12 @@ Arguments `SETTING=VALUE` change [settings](settings.md). Options that the app i
 each option can also come from the environment; the command line takes precedence. A Rust program refuses `-D`, `--uid`
 and `--gid`.
 
+";
+
+const CHECK: &str = "\
+| `-Q`, `-P`, `--ignore-unsupported`, ... | All options and arguments of [`worker`](#worker). |
+
+[The guide](../guides/check.md) describes its output.
 ";
 
 const ENVIRONMENT: &str = "
@@ -74,6 +80,8 @@ fn page() -> String {
     page += WORKER;
     page += &options(false);
     let program = parts::command();
+    page += &section(&crate::check::options::command(), "check");
+    page += CHECK;
     page += &sections(&program, "");
     page += &sections(&Command::new("").subcommands(crate::monitor::commands()), "");
     page += &sections(&crate::Cli::command(), "");

@@ -1,6 +1,7 @@
 //! Tests the command lines as a user runs them.
 #![allow(clippy::unwrap_used, reason = "a test that fails panics")]
 
+mod check;
 mod client;
 mod demo;
 mod hello;

@@ -1,0 +1,141 @@
+//! What the worker's start says about an app. It takes the steps of `python/messenger/worker.rs` that open nothing.
+
+use std::sync::{Arc, mpsc};
+
+use celeriac::cli::parts::{self, Level, Lines};
+use celeriac_broker::PublisherConnection;
+use celeriac_protocol::{Value, from_value};
+use celeriac_python::report::Report;
+use celeriac_worker::{Producer, Settings};
+use serde::Deserialize;
+
+use super::findings::{About, Area, Findings};
+use super::process::AppProcess;
+use super::start::setup::{Setup, notes};
+use crate::python::parse::Given;
+use crate::python::{Stop, failover};
+
+/// The versions of Celery that are tested: from the first one, and below the second.
+const TESTED: [[u32; 3]; 2] = [[5, 3, 6], [5, 8, 0]];
+/// The most log lines that are kept.
+const MAX_WARNINGS: usize = 100;
+
+/// The worker that would start.
+pub struct Worker {
+    pub report: Report,
+    pub settings: Settings,
+    pub facts: Facts,
+    pub control_url: Option<String>,
+}
+
+/// The parts of the report that [`Report`] does not show.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub struct Facts {
+    pub main: MainFacts,
+    pub has_beat: bool,
+    /// The signals whose receivers `main.py` has left out.
+    skipped_signals: Vec<String>,
+    steps: Vec<String>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub struct MainFacts {
+    pub event_content_type: Option<String>,
+    pub replaces_json: bool,
+}
+
+/// Receives the warnings that are logged from now on, such as those about a broker's options.
+pub fn collect_warnings() -> mpsc::Receiver<String> {
+    let (sender, lines) = mpsc::sync_channel(MAX_WARNINGS);
+    let keep = move |event: &tracing::Event<'_>| drop(sender.try_send(parts::text(event)));
+    let _ = tracing::subscriber::set_global_default(Lines::new(Level::Warning, keep));
+    lines
+}
+
+/// Returns the worker, unless its settings are invalid.
+pub fn examine(process: &AppProcess, given: &Given, findings: &mut Findings) -> Option<Worker> {
+    let report = Report::read(&process.report);
+    findings.versions.extend(report.iter().flat_map(|report| report.versions.clone()));
+    let mut about = findings.about(Area::App, None);
+    let worker = report.map_err(|error| error.to_string()).and_then(|mut report| {
+        let facts = from_value(process.report.clone()).map_err(|error| error.to_string())?;
+        describe(&report, &facts, &mut about);
+        refuse(std::mem::take(&mut report.unsupported), given, &mut about);
+        for note in notes(&report) {
+            about.warning("settings", note);
+        }
+        set_up(report, facts, given, process)
+    });
+    if let Err(error) = &worker {
+        about.error("settings", error).advise("The worker ends with this error. Correct the setting.");
+        findings.about(Area::Broker, None).not_checked("connection", "the settings are invalid");
+    }
+    worker.ok()
+}
+
+fn describe(report: &Report, facts: &Facts, about: &mut About<'_>) {
+    let version = |name| report.versions.get(name).map_or("unknown", String::as_str);
+    let (celery, python, pool) = (version("celery"), version("python"), &report.worker.pool);
+    let tasks = report.tasks.keys().filter(|name| !name.starts_with("celery.")).count();
+    let tasks = if tasks == 1 { "1 task".to_owned() } else { format!("{tasks} tasks") };
+    about.ok("start", format!("{tasks}, pool {pool}, Celery {celery}, Python {python}"));
+    let numbers =
+        celery.split(|letter: char| !letter.is_ascii_digit()).map_while(|number| number.parse().ok());
+    if !(&TESTED[0][..]..&TESTED[1][..]).contains(&numbers.collect::<Vec<u32>>().as_slice()) {
+        let advice = format!("Install a version that fits celeriac {}.", crate::version::VERSION);
+        about.warning("version", format!("celeriac is not tested with Celery {celery}")).advise(advice);
+    }
+    if !facts.skipped_signals.is_empty() {
+        let signals = facts.skipped_signals.join(" and ");
+        about.not_checked(
+            "signals",
+            format!("receivers of {signals} did not run; they may change settings or fast paths"),
+        );
+    }
+    if facts.steps.iter().any(|part| part != "info") {
+        about.not_checked(
+            "bootsteps",
+            "they were created but not started; the worker may refuse what start() uses",
+        );
+    }
+}
+
+fn refuse(unsupported: Vec<String>, given: &Given, about: &mut About<'_>) {
+    for what in unsupported {
+        if given.flag("ignore_unsupported") {
+            about.warning("unsupported", what).advise("--ignore-unsupported leaves it out.");
+        } else {
+            about
+                .error("unsupported", what)
+                .advise("Remove it, or start the worker with --ignore-unsupported.");
+        }
+    }
+}
+
+fn set_up(report: Report, facts: Facts, given: &Given, process: &AppProcess) -> Result<Worker, String> {
+    let of_app = report.text("celeriac_control_url").filter(|url| !url.is_empty());
+    let control_url = parts::control_url().or(of_app.map(str::to_owned));
+    let settings = Setup::new(given, &report).map_err(|stop| match stop {
+        Stop::Usage(error) => error,
+        Stop::Parts(error) => error.to_string(),
+        Stop::Other(error) => format!("{error:#}"),
+        Stop::Reported(code) => format!("exit code {code}"),
+    })?;
+    let validate = || {
+        if let Some(mask) = given.app.get("umask").and_then(Value::as_str) {
+            parts::umask(mask).map_err(|error| anyhow::anyhow!("--umask: {error}"))?;
+        }
+        report.seconds("worker_proc_alive_timeout")?;
+        failover::transport(&report.read, &process.credentials())?;
+        let publisher = PublisherConnection::new(failover::transport(&report.write, &process.credentials())?);
+        let mut producer = Producer::new(Arc::new(publisher), report.producer_settings()?);
+        if let Some(url) = &control_url {
+            producer = producer.control_broker(celeriac::connect::control_transport(url)?);
+        }
+        anyhow::Context::context(producer.keep_failed(&report.extra_config()?), "celeriac_keep_failed")
+    };
+    validate().map_err(|error| format!("{error:#}"))?;
+    Ok(Worker { settings: settings.settings, report, facts, control_url })
+}

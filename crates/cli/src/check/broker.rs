@@ -1,0 +1,225 @@
+//! Connects to each address of the brokers, once, and looks at the queues. No session is opened: it would consume, and
+//! register this process as a worker.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use celeriac::cli::parts;
+use celeriac_broker::{BrokerUrl, Connection, Error, StandardFeature, Transport};
+use celeriac_python::report::Broker;
+use celeriac_worker::TaskQueue;
+use futures_util::future::join_all;
+use rustix::fs::{Access, access};
+use tokio::time::timeout;
+
+use super::app::Worker;
+use super::findings::{About, Area, Findings, Status};
+use super::process::AppProcess;
+use super::rights;
+use super::tls::Tls;
+use super::uses::{self, Use};
+use crate::python::failover;
+
+/// One broker, and what the worker would do there.
+struct Role {
+    area: Area,
+    /// Each URL with its transport, in the order of the failover.
+    addresses: Vec<(String, Arc<dyn Transport>)>,
+    queues: Vec<TaskQueue>,
+    uses: Vec<Use>,
+}
+
+pub async fn examine(worker: &Worker, process: &AppProcess, findings: &mut Findings) {
+    for role in roles(worker, process, findings) {
+        let opened =
+            join_all(role.addresses.iter().map(|(_, transport)| open(&**transport, &role, process))).await;
+        let used = opened.iter().position(Result::is_ok);
+        for (index, ((url, transport), opened)) in role.addresses.iter().zip(opened).enumerate() {
+            let mut about = findings.about(role.area, Some(&transport.display_url()));
+            match opened {
+                Err(reason) if used.is_some() => {
+                    about.warning("connection", reason).advise("The worker uses another address of the list.")
+                }
+                Err(reason) => about
+                    .error("connection", reason)
+                    .advise("Check the address, the credentials and the TLS options."),
+                Ok(None) => examine_local(url, &mut about),
+                Ok(Some(connection)) => {
+                    describe(url, &**transport, &mut about);
+                    if used == Some(index) {
+                        examine_use(&role, url, &**transport, &*connection, process, &mut about).await;
+                    }
+                    let _ = timeout(process.timeout, connection.close()).await;
+                }
+            }
+        }
+    }
+    if worker.facts.has_beat {
+        findings.about(Area::App, None).not_checked("beat", "the schedule was not loaded");
+    }
+}
+
+/// Divides the uses among the brokers. `app::examine` has accepted their URLs.
+fn roles(worker: &Worker, process: &AppProcess, findings: &mut Findings) -> Vec<Role> {
+    let role = |area, urls: Vec<&str>| {
+        let address = |url: &str| {
+            let alone = Broker { url: url.to_owned(), alternatives: Vec::new(), unsupported: Vec::new() };
+            Some((url.to_owned(), failover::transport(&alone, &process.credentials()).ok()?))
+        };
+        let addresses: Vec<_> = urls.into_iter().filter_map(address).collect();
+        let first = addresses.first()?.1.clone();
+        Some((Role { area, addresses, queues: Vec::new(), uses: Vec::new() }, first))
+    };
+    let report = &worker.report;
+    let Some((mut read, transport)) = role(Area::Broker, report.read.urls().collect()) else {
+        return Vec::new();
+    };
+    let is_apart = !report.read.urls().eq(report.write.urls());
+    let mut write =
+        role(Area::WriteBroker, report.write.urls().filter(|_| is_apart).collect()).map(|(role, _)| role);
+    let mut control = role(Area::ControlBroker, worker.control_url.as_deref().into_iter().collect());
+    (read.queues, read.uses) = (uses::queues(worker), uses::consuming(worker, &*transport));
+    write.as_mut().unwrap_or(&mut read).uses.extend(uses::sending(worker));
+    let keeper = match &mut control {
+        Some((control, _)) if !transport.has_ledgers() => control,
+        _ => write.as_mut().unwrap_or(&mut read),
+    };
+    keeper.uses.extend(uses::keeping(worker));
+    let broadcasts = uses::broadcasts(worker, &**control.as_ref().map_or(&transport, |(_, second)| second));
+    match (&mut control, &mut write) {
+        (Some((control, _)), _) => control.uses.extend(broadcasts),
+        _ if broadcasts.is_empty() => {}
+        _ if !transport.supports(StandardFeature::Broadcast) => findings
+            .about(Area::Broker, Some(&transport.display_url()))
+            .warning("broadcasts", "this broker has none: events, remote control, mingle and gossip are off")
+            .advise("Set celeriac_control_url to a second broker to turn them on."),
+        (None, Some(write)) => {
+            let (listening, sending): (Vec<_>, Vec<_>) = broadcasts.into_iter().map(Use::split).unzip();
+            read.uses.extend(listening.into_iter().filter(|one| !one.consumes.is_empty()));
+            write.uses.extend(sending.into_iter().filter(|one| !one.sends.is_empty()));
+        }
+        (None, None) => read.uses.extend(broadcasts),
+    }
+    [Some(read), write, control.map(|(role, _)| role)].into_iter().flatten().collect()
+}
+
+/// `None` for a broker without a server. Opening SQLite would create its file and register this process in it.
+async fn open(
+    transport: &dyn Transport,
+    role: &Role,
+    process: &AppProcess,
+) -> Result<Option<Arc<dyn Connection>>, String> {
+    if matches!(transport.name(), "sqlite" | "memory") {
+        return Ok(None);
+    }
+    let connection = within(process, transport.connect()).await.map_err(reason)?;
+    // A replica of Redis accepts connections, but none of the transport's scripts.
+    let queue = role.queues.first().map_or("celery", TaskQueue::name);
+    if transport.name() == "redis"
+        && let Err(error @ Error::Lost(_)) = within(process, connection.queue_len(queue)).await
+    {
+        return Err(reason(error));
+    }
+    Ok(Some(connection))
+}
+
+fn describe(url: &str, transport: &dyn Transport, about: &mut About<'_>) {
+    match url.split(';').next().map(BrokerUrl::parse) {
+        Some(Ok(url)) if matches!(transport.name(), "amqp" | "redis") => Tls::of(&url).report(about),
+        _ => about.ok("connection", "connected"),
+    }
+}
+
+async fn examine_use(
+    role: &Role,
+    url: &str,
+    transport: &dyn Transport,
+    connection: &dyn Connection,
+    process: &AppProcess,
+    about: &mut About<'_>,
+) {
+    for queue in &role.queues {
+        let subject = uses::subject(queue);
+        match within(process, connection.queue_len(queue.name())).await {
+            Ok(0) => about.ok(&subject, "no messages waiting"),
+            Ok(count) => about.ok(&subject, format!("{count} {} waiting", parts::plural(count, "message"))),
+            Err(Error::Unsupported { .. }) => about.ok(&subject, "it exists"),
+            // Redis has no empty lists, and consumes any name.
+            Err(Error::NotFound(_)) if transport.name() == "redis" => {
+                about.ok(&subject, "no messages waiting")
+            }
+            Err(Error::NotFound(reason)) if queue.no_declare || reason.contains("predefined_queues") => {
+                about
+                    .error(&subject, reason)
+                    .advise("The worker does not create this queue. Create it, or leave it out with -X.");
+            }
+            Err(Error::NotFound(_)) => about.ok(&subject, "it does not exist yet; the worker declares it"),
+            // The probe of the rights names all that is missing.
+            Err(error @ Error::AccessRefused { .. }) if transport.name() == "amqp" => {
+                about.not_checked(&subject, reason(error))
+            }
+            Err(error) => {
+                let is_lost = matches!(error, Error::Lost(_));
+                about.error(&subject, reason(error));
+                if is_lost {
+                    return about.not_checked("rights", "the broker does not answer");
+                }
+            }
+        }
+    }
+    let name = match role.area {
+        Area::WriteBroker => "write",
+        Area::ControlBroker => "control",
+        _ => "read",
+    };
+    match transport.name() {
+        "amqp" => rights::on_rabbitmq(connection, &role.uses, process, about).await,
+        "redis" => rights::on_redis(name, url, &role.uses, process, about).await,
+        _ => about
+            .add(
+                Status::NotChecked,
+                "rights",
+                "this service shows the rights to create, receive, delete and send only by doing so",
+            )
+            .advise("Compare the policy with the manual's page on security."),
+    }
+}
+
+fn examine_local(url: &str, about: &mut About<'_>) {
+    let Some(url) = BrokerUrl::parse(url).ok().filter(|url| url.scheme != "memory") else {
+        let message = "a broker in memory belongs to one process, so no client can send tasks to the worker";
+        return about.warning("connection", message).advise("Name another broker in broker_url.");
+    };
+    // SQLite keeps its journal beside the file.
+    let file = Path::new(".").join(&url.path);
+    let folder = file.parent().unwrap_or(&file);
+    let of_file = || if file.exists() { access(&file, Access::READ_OK | Access::WRITE_OK) } else { Ok(()) };
+    match access(folder, Access::WRITE_OK | Access::EXEC_OK).and_then(|()| of_file()) {
+        Ok(()) => {
+            about.ok("rights", "the file and its folder can be written");
+            about.not_checked("connection", "opening the file would change it");
+        }
+        Err(error) => about
+            .error(
+                "rights",
+                format!("cannot write to {} or its folder: {}", url.path, std::io::Error::from(error)),
+            )
+            .advise("Create the folder, and let the worker's user write to both."),
+    }
+}
+
+async fn within<T>(
+    process: &AppProcess,
+    request: impl Future<Output = Result<T, Error>>,
+) -> Result<T, Error> {
+    let silence = |_| Error::Lost(format!("no answer within {} s", process.timeout.as_secs_f64()));
+    timeout(process.timeout, request).await.map_err(silence)?
+}
+
+/// An error without the broker's URL, which a finding has anyway.
+fn reason(error: Error) -> String {
+    match error {
+        Error::Connect { reason, .. } | Error::AccessRefused { reason, .. } | Error::Lost(reason) => reason,
+        other => other.to_string(),
+    }
+}

@@ -1,0 +1,149 @@
+//! What the check has found. These types are the JSON that `docs/guides/check.md` describes.
+
+use std::collections::BTreeMap;
+
+use celeriac_broker::url::sanitize;
+use serde::{Deserialize, Serialize};
+
+/// kombu quotes the start of a password that has an unescaped `/`, `?` or `#` after these words.
+const BAD_PORT: &str = "Port could not be cast to integer value";
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Area {
+    App,
+    Broker,
+    WriteBroker,
+    ControlBroker,
+    ResultStore,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Status {
+    Ok,
+    NotChecked,
+    /// The worker would run, but not quite as it is configured.
+    Warning,
+    /// The worker would not start, or a part of it that is on would not work.
+    Error,
+}
+
+#[derive(Debug, Serialize)]
+pub struct Finding {
+    pub area: Area,
+    pub server: Option<String>,
+    pub subject: String,
+    pub status: Status,
+    pub message: String,
+    pub advice: Option<String>,
+}
+
+#[derive(Debug, Default, Serialize)]
+pub struct Findings {
+    pub versions: BTreeMap<String, String>,
+    pub findings: Vec<Finding>,
+    /// `on`, or `off: ` and the reason, as in `inspect stats`.
+    pub fast_paths: BTreeMap<String, String>,
+}
+
+/// Adds findings about one server, or about the app.
+pub struct About<'a> {
+    findings: &'a mut Vec<Finding>,
+    area: Area,
+    server: Option<String>,
+}
+
+impl Findings {
+    /// The parameters of the server's URL are left out.
+    pub fn about(&mut self, area: Area, server: Option<&str>) -> About<'_> {
+        let server = server.and_then(|url| sanitize(url, "**").split('?').next().map(str::to_owned));
+        About { findings: &mut self.findings, area, server }
+    }
+
+    pub fn count(&self, status: Status) -> usize {
+        self.findings.iter().filter(|finding| finding.status == status).count()
+    }
+
+    pub fn exit_code(&self, is_strict: bool) -> u8 {
+        match (self.count(Status::Error), self.count(Status::Warning)) {
+            (1.., _) => 1,
+            (0, 1..) if is_strict => 3,
+            _ => 0,
+        }
+    }
+}
+
+impl About<'_> {
+    /// Adds a finding, unless it is there already.
+    pub fn add(&mut self, status: Status, subject: &str, message: impl ToString) -> &mut Finding {
+        let (area, server, message) =
+            (self.area, self.server.clone(), without_passwords(&message.to_string()));
+        let is_same = |known: &Finding| {
+            (known.area, &known.server, &*known.subject, &known.message) == (area, &server, subject, &message)
+        };
+        let at = self.findings.iter().position(is_same).unwrap_or_else(|| {
+            self.findings.push(Finding {
+                area,
+                server,
+                subject: subject.to_owned(),
+                status,
+                message,
+                advice: None,
+            });
+            self.findings.len() - 1
+        });
+        &mut self.findings[at]
+    }
+
+    pub fn ok(&mut self, subject: &str, message: impl ToString) {
+        self.add(Status::Ok, subject, message);
+    }
+
+    pub fn not_checked(&mut self, subject: &str, message: impl ToString) {
+        self.add(Status::NotChecked, subject, message);
+    }
+
+    pub fn warning(&mut self, subject: &str, message: impl ToString) -> &mut Finding {
+        self.add(Status::Warning, subject, message)
+    }
+
+    pub fn error(&mut self, subject: &str, message: impl ToString) -> &mut Finding {
+        self.add(Status::Error, subject, message)
+    }
+}
+
+impl Finding {
+    /// Says what to do.
+    pub fn advise(&mut self, advice: impl Into<String>) {
+        self.advice = Some(advice.into()).filter(|advice| !advice.is_empty());
+    }
+}
+
+/// Hides the passwords of the URLs in a text, which may be that of any exception.
+pub fn without_passwords(text: &str) -> String {
+    let text = match text.split_once(BAD_PORT) {
+        Some((start, _)) => {
+            format!("{start}a URL has an invalid port, or a password that is not percent-encoded")
+        }
+        None => text.to_owned(),
+    };
+    text.split(' ').map(|word| sanitize(word, "**")).collect::<Vec<_>>().join(" ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::without_passwords;
+
+    #[test]
+    fn passwords_are_hidden_in_any_text() {
+        for text in [
+            "ValueError: cannot use 'redis://me:s3cret@host/0' (app.py:3)",
+            "amqp://me:s3cret/more@host//;amqp://me:s3cret@other// fails",
+            "rediss://host/0?ssl_password=s3cret fails",
+            "ValueError: Port could not be cast to integer value as 's3cret'",
+        ] {
+            assert!(!without_passwords(text).contains("s3cret"), "{text}");
+        }
+    }
+}

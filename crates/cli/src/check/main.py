@@ -1,0 +1,132 @@
+"""Sets up the app's worker as `celeriac worker` does, reports it, and answers questions instead of running it."""
+
+from __future__ import annotations
+
+import os
+import sys
+import sysconfig
+import traceback
+import weakref
+from collections.abc import Callable
+from functools import partial
+from types import SimpleNamespace
+from typing import Any, NoReturn
+
+import celery.apps.worker
+import click
+from celeriac import application, fast
+from celeriac.messenger import link
+from celeriac.plain import plain
+from celeriac.report import report
+from celeriac.report.credentials import ask_provider
+from celeriac.start import command
+from celeriac_check_redis import broker_rights
+from celeriac_check_store import examine_store
+from celery import signals
+
+#: The exit codes that `process.rs` knows.
+FAILED, USAGE, OWN_COMMAND = 1, 2, 42
+#: Their receivers open connections and start servers. They may also change what the report says.
+SKIPPED_SIGNALS = ("worker_init", "worker_process_init")
+
+
+def main(run_command: Callable[[], None]) -> None:
+    signals.worker_init.send = lambda *_, **__: []
+    application.of = partial(load, application.of)
+    command.parse = partial(parse, command.parse)
+    command.command.invoke = partial(set_up, command.command.invoke)
+    celery.apps.worker.Worker.start = serve
+    run_command()
+
+
+def load(find_app: Callable[[Any], Any], given: dict[str, Any]) -> Any:
+    try:
+        app = find_app(given)
+        # SQLAlchemy's backend would create its tables as soon as it exists.
+        app.conf.database_create_tables_at_setup = False
+    except BaseException as error:
+        cause = error.__cause__ if isinstance(error, application.Unusable) else None
+        fail(FAILED, f"cannot import the app: {describe(cause or error)}")
+    # Celery's command finds what an import adds only if it loads the app while it reads its options.
+    group = getattr(sys.modules.get("celery.bin.celery"), "celery", None)
+    loads_early = group is not None and any(option.type.name == "application" for option in group.params)
+    if group and loads_early and "check" in group.commands and given["check_may_be_hidden"]:
+        fail(OWN_COMMAND, "the app has a command of this name")
+    return app
+
+
+def parse(parse_options: Callable[[Any, Any], Any], app: Any, given: dict[str, Any]) -> Any:
+    try:
+        context = parse_options(app, given)
+    except click.ClickException as error:
+        fail(USAGE, error.format_message())
+    except BaseException as error:
+        fail(FAILED, describe(error))
+    # The log of a running worker stays as it is.
+    if context.params["logfile"]:
+        context.params["logfile"] = os.devnull
+    # The banner would create the result backend, which may connect.
+    context.obj.quiet = True
+    context.obj.error = partial(fail, FAILED)
+    return context
+
+
+def set_up(invoke: Callable[[Any], Any], context: Any) -> None:
+    try:
+        invoke(context)
+    except BaseException as error:
+        fail(FAILED, describe(error))
+    fail(FAILED, "the app's worker class has returned from start() without starting")
+
+
+def serve(worker: Any) -> NoReturn:
+    """Takes the place of `Worker.start`. The pool and the bootsteps do not start."""
+    # The files of a running worker stay as they are.
+    worker.pidfile = worker.statedb = None
+    worker.on_start()
+    skipped = [name for name in SKIPPED_SIGNALS if has_receivers_of_app(getattr(signals, name))]
+    messenger = link.current()
+    messenger.send(("ready", {**report(worker, worker.report_notes), "skipped_signals": skipped}))
+    questions: dict[str, Callable[..., Any]] = {
+        "redis_rights": partial(broker_rights, worker.app),
+        "fast_paths": partial(fast_paths, worker),
+        "result_store": partial(examine_store, worker.app),
+    }
+    while message := messenger.receive():
+        (kind, number, name, *arguments), _ = message
+        try:
+            answer = True, plain(ask_provider(name) if kind == "credentials" else questions[name](**arguments[0]))
+        except Exception as error:
+            answer = False, describe(error)
+        messenger.send(("answer", number, *answer))
+    os._exit(0)
+
+
+def has_receivers_of_app(signal: Any) -> bool:
+    receivers = (one() if isinstance(one, weakref.ReferenceType) else one for _, one in signal.receivers)
+    return any(one and not str(getattr(one, "__module__", "")).startswith("celery.") for one in receivers)
+
+
+def fast_paths(worker: Any, timeout: float) -> dict[str, str]:
+    """The state of each path, as a process of the pool would report it."""
+    if worker.runner.uses_celery_pool:
+        return {"all": "off: the app's own classes run its tasks"}
+    states: dict[str, str] = {}
+    pool: Any = SimpleNamespace(send=lambda message: states.update(message[1]))
+    fast.install(worker.app, pool)
+    return states
+
+
+def describe(error: BaseException) -> str:
+    """An exception in one line, with the app's last line that led to it. The source may have passwords."""
+    if isinstance(error, SystemExit) and isinstance(error.code, str):
+        return error.code.removeprefix("Error: ")
+    libraries = ("<", "/dev/fd", "/proc/", *(sysconfig.get_path(name) for name in ("stdlib", "purelib", "platlib")))
+    own = [frame for frame in traceback.extract_tb(error.__traceback__) if not frame.filename.startswith(libraries)]
+    place = f" ({own[-1].filename}:{own[-1].lineno})" if own else ""
+    return f"{type(error).__name__}: {' '.join(str(error).split())}{place}"
+
+
+def fail(code: int, text: str) -> NoReturn:
+    link.report_failure(code, text)
+    os._exit(code)

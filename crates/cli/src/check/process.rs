@@ -1,0 +1,153 @@
+//! The Python process that has loaded the app and set up its worker. `main.py` answers its questions.
+
+use std::cell::Cell;
+use std::env;
+use std::os::fd::AsRawFd;
+use std::os::unix::net::UnixStream;
+use std::path::Path;
+use std::process::Stdio;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::Context;
+use celeriac_protocol::{Map, Value, from_value};
+use celeriac_python::host::{HostError, MainProcess, StartError, Started, find_python, python_with_package};
+use futures_util::FutureExt;
+use rustix::io::{FdFlags, fcntl_setfd};
+use serde::de::DeserializeOwned;
+use tokio::process::{Child, Command};
+use tokio::time::timeout;
+
+use super::options::Options;
+use crate::python::failover::AskApp;
+use crate::python::start_message::start_message;
+use crate::python::system;
+
+/// How long the import of the app may take.
+const IMPORT_TIMEOUT: Duration = Duration::from_secs(300);
+/// The time for a question besides that for its servers: it may import libraries.
+const ALLOWANCE: Duration = Duration::from_secs(10);
+
+/// The modules that `bootstrap.py` loads, in this order.
+const MODULES: [(&str, &str); 3] = [
+    ("celeriac_check_redis", include_str!("redis_rights.py")),
+    ("celeriac_check_store", include_str!("store.py")),
+    ("celeriac_check", include_str!("main.py")),
+];
+/// The exit codes of `main.py`.
+const USAGE: i32 = 2;
+const OWN_COMMAND: i32 = 42;
+
+/// Why there is no report.
+pub enum NotLoaded {
+    /// Celery refuses the command line.
+    Usage(String),
+    /// The import has added a command `check` to Celery.
+    OwnCommand,
+    Failed {
+        reason: String,
+        advice: &'static str,
+    },
+}
+
+/// The process is killed when this is dropped, so none of the app's exit handlers runs.
+pub struct AppProcess {
+    pub report: Value,
+    /// How long a server may take for each answer.
+    pub timeout: Duration,
+    main: Arc<MainProcess>,
+    is_stuck: Cell<bool>,
+    _child: Child,
+}
+
+impl AppProcess {
+    /// Loads the app. With `may_be_hidden`, an own command of the app comes first.
+    pub async fn start(options: &Options, may_be_hidden: bool) -> Result<Self, NotLoaded> {
+        let failed = |reason: String, advice| NotLoaded::Failed { reason, advice };
+        let (mut child, link) = spawn(options).map_err(|error| failed(format!("{error:#}"), ""))?;
+        let mut message = start_message(&options.given, &options.words);
+        message
+            .insert("check_modules", Map::from_iter(MODULES.map(|(name, text)| (name, Value::from(text)))));
+        message.insert("check_may_be_hidden", may_be_hidden);
+        let attached =
+            timeout(IMPORT_TIMEOUT, MainProcess::attach(link, child.id().unwrap_or_default(), message));
+        let text = match attached.await {
+            Ok(Ok(Started { zygote, report, .. })) => {
+                let (main, is_stuck) = (Arc::new(zygote), Cell::new(false));
+                return Ok(AppProcess { report, timeout: options.timeout, main, is_stuck, _child: child });
+            }
+            Ok(Err(StartError::Ended { text, .. })) => text,
+            Ok(Err(error)) => return Err(failed(error.to_string(), "")),
+            Err(_) => {
+                let reason = format!("the app has not loaded within {} s", IMPORT_TIMEOUT.as_secs());
+                return Err(failed(reason, "Find out what its import waits for."));
+            }
+        };
+        let status = timeout(ALLOWANCE, child.wait()).await.ok().and_then(Result::ok);
+        let advice = "`celeriac -A APP report` imports the app too, and shows its output and the traceback.";
+        Err(match status.and_then(|status| status.code()) {
+            _ if text.is_empty() => {
+                let status = status.map(|status| format!(" ({status})")).unwrap_or_default();
+                failed(format!("Python has ended while it loaded the app{status}"), advice)
+            }
+            Some(USAGE) => NotLoaded::Usage(text),
+            Some(OWN_COMMAND) => NotLoaded::OwnCommand,
+            _ if text.starts_with("cannot import") => failed(text, advice),
+            _ => failed(text, ""),
+        })
+    }
+
+    /// Calls a function of `main.py`. After a timeout, the process gets no further questions.
+    pub async fn ask<T: DeserializeOwned>(&self, question: &str, mut arguments: Map) -> Result<T, String> {
+        let patience = self.timeout * 2 + ALLOWANCE;
+        let silence = || format!("no answer within {} s", patience.as_secs_f64());
+        if self.is_stuck.get() {
+            return Err("the app's process still waits for an earlier answer".to_owned());
+        }
+        arguments.insert("timeout", self.timeout.as_secs_f64());
+        let answer = timeout(patience, self.main.control(question, &arguments)).await;
+        self.is_stuck.set(answer.is_err());
+        let answer = answer.map_err(|_| silence())?.map_err(reason)?;
+        from_value(answer).map_err(|error| error.to_string())
+    }
+
+    /// Whether a question has timed out.
+    pub fn is_stuck(&self) -> bool {
+        self.is_stuck.get()
+    }
+
+    /// Asks the app's credential providers.
+    pub fn credentials(&self) -> AskApp {
+        let main = self.main.clone();
+        Arc::new(move |name| {
+            let main = main.clone();
+            async move { main.credentials(&name).await.map_err(reason) }.boxed()
+        })
+    }
+}
+
+/// The app's output is dropped: it may contain passwords, and must not mix with JSON.
+fn spawn(options: &Options) -> anyhow::Result<(Child, UnixStream)> {
+    system::check()?;
+    let python = find_python(options.given.text("executable").map(Path::new))?;
+    let python = env::current_dir().context("the current folder")?.join(python);
+    if let Some(folder) = options.given.text("workdir") {
+        env::set_current_dir(folder).with_context(|| format!("--workdir {folder}"))?;
+    }
+    let spawn = || {
+        let (ours, theirs) = UnixStream::pair()?;
+        fcntl_setfd(&theirs, FdFlags::empty())?;
+        let mut command = Command::from(python_with_package(&python, include_str!("bootstrap.py"))?);
+        command.arg(theirs.as_raw_fd().to_string()).kill_on_drop(true);
+        command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
+        std::io::Result::Ok((command.spawn()?, ours))
+    };
+    spawn().with_context(|| format!("cannot run {}", python.display()))
+}
+
+fn reason(error: HostError) -> String {
+    match error {
+        HostError::Refused(text) => text,
+        other => other.to_string(),
+    }
+}

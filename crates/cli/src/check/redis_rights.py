@@ -1,0 +1,129 @@
+"""Asks Redis what its user may do, without doing it."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from typing import Any
+
+from celeriac.report.connection import alternate
+from kombu import Connection
+
+#: The commands of `crates/redis` besides those for channels. Each has as many arguments as it needs, after its key.
+COMMANDS = {
+    "DEL": 0, "EXISTS": 0, "GET": 0, "HDEL": 1, "HEXISTS": 1, "HGET": 1, "HSET": 2, "LLEN": 0, "LPUSH": 1, "LRANGE": 2,
+    "LTRIM": 2, "PEXPIRE": 1, "RPUSH": 1, "SADD": 1, "SET": 1, "SMEMBERS": 0, "SREM": 1, "ZADD": 2, "ZRANGE": 2,
+    "ZRANGEBYSCORE": 2, "ZREM": 1, "ZSCAN": 1, "ZSCORE": 1,
+}  # fmt: skip
+#: A worker keeps its own keys under the first of these that it may use (`crates/redis/src/namespace.rs`).
+NAMESPACES = ("celeriac.", "_kombu.binding_celeriac.", "_kombu.binding._celeriac.")
+OWN_KEYS = ("owners", "queues", "exchanges", "owner.name", "consumers.name", "bound.name")
+
+
+class Rehearsal:
+    """Redis checks a command when a transaction queues it, and this transaction never runs.
+
+    For a user without `MULTI`, a script asks instead, which needs Redis 7.
+    """
+
+    def __init__(self, pool: Any) -> None:
+        self.connection = pool.get_connection("PING")
+        self.socket = self.connection._sock
+        self.has_multi = self.refusal_of("MULTI") is None
+        if self.has_multi and self.send("PING") not in (b"QUEUED", "QUEUED"):
+            raise RuntimeError("this server does not queue the commands of a transaction")
+
+    def send(self, *words: Any) -> Any:
+        # redis-py would connect again, and run the command outside of the transaction.
+        if self.connection._sock is not self.socket:
+            raise ConnectionError("the connection was lost")
+        self.connection.send_command(*words, check_health=False)
+        return self.connection.read_response()
+
+    def refusal_of(self, *words: Any) -> Exception | None:
+        from redis import ResponseError  # other apps need not have redis-py
+
+        try:
+            self.send(*words)
+        except ResponseError as error:
+            refusal: Exception = error
+            return refusal
+        return None
+
+    def denies(self, *words: Any) -> bool:
+        if self.has_multi:
+            refusal = self.refusal_of(*words)
+            return type(refusal).__name__ == "NoPermissionError" or "unknown" in str(refusal).lower()
+        return not self.send("EVAL", "return redis.acl_check_cmd(unpack(ARGV))", 0, *words)
+
+    def denies_key(self, key: str | bytes) -> bool:
+        """A script needs the right to read and to write each of its keys."""
+        return self.denies("EVAL", "return 0", 1, key)
+
+    def denied_commands(self, commands: dict[str, int], key: str | bytes) -> list[str]:
+        return [f"+{name.lower()}" for name, count in commands.items() if self.denies(name, key, *[0] * count)]
+
+
+def broker_rights(app: Any, role: str, url: str, host: str, port: int | None, uses: Any, timeout: float) -> Any:
+    """What is missing, in the words of `ACL SETUSER`: of what every worker needs, and for each use (`rights.rs`)."""
+    if role == "control":
+        connection = Connection(url)
+    else:
+        connection = address(app.connection_for_read if role == "read" else app.connection_for_write, host, port)
+    limits = {"socket_timeout": timeout, "socket_connect_timeout": timeout, "retry_on_timeout": False}
+    connection.transport_options = {**connection.transport_options, **limits}
+    # Unlike `connection.channel()`, this tries once.
+    channel = connection.transport.create_channel(connection.transport)
+    redis = Rehearsal(channel.pool)
+    if redis.denies("EVAL", "return 0", 0):
+        return {"basics": ["+eval"], "has_tracking": True, "uses": []}
+    return {
+        "basics": list(denied_basics(redis, channel)),
+        "has_tracking": not redis.denies("CLIENT", "TRACKING", "OFF"),
+        "uses": [list(dict.fromkeys(denied_steps(redis, channel, steps))) for steps in uses],
+    }
+
+
+def address(connect: Any, host: str, port: int | None) -> Any:
+    """The connection to one of the URLs of a failover list."""
+    first = connect()
+    for url in first.alt[1:] if (first.hostname, first.port) != (host, port) else ():
+        with suppress(ValueError):  # the report has a note on it
+            other = alternate(connect, url.strip())
+            if (other.hostname, other.port) == (host, port):
+                return other
+    return first
+
+
+def denied_basics(redis: Rehearsal, channel: Any) -> Iterator[str]:
+    prefix = channel.global_keyprefix
+    yield from denied_keys(redis, prefix, (channel.unacked_key, channel.unacked_index_key, channel.unacked_mutex_key))
+    own = next((prefix + name for name in NAMESPACES if not redis.denies_key(f"{prefix}{name}owners")), None)
+    if own is None:
+        yield f"~{prefix}{NAMESPACES[0]}*"
+        return
+    if any(denied_keys(redis, own, OWN_KEYS)):
+        yield f"~{own}*"
+    yield from redis.denied_commands(COMMANDS, f"{own}owners")
+    yield from (f"+{words[0].lower()}" for words in (["TIME"], ["EVALSHA", "0" * 40, "0"]) if redis.denies(*words))
+
+
+def denied_steps(redis: Rehearsal, channel: Any, steps: Iterable[list[str]]) -> Iterator[str]:
+    prefix = channel.global_keyprefix
+    for action, name, key in steps:
+        if action == "lists":
+            lists = [channel._q_for_pri(name, step) for step in channel.priority_steps]
+            yield from denied_keys(redis, prefix, lists)
+        elif action == "table":
+            yield from denied_keys(redis, prefix, [channel.keyprefix_queue % name])
+        else:
+            topic = prefix + channel._get_publish_topic(name, key).replace("#", "*")
+            command = "PUBLISH" if action == "publish" else "PSUBSCRIBE" if "*" in topic else "SUBSCRIBE"
+            if redis.denies(command, topic, *[""] * (action == "publish")):
+                yield f"+{command.lower()} &{topic}"
+
+
+def denied_keys(redis: Rehearsal, prefix: str, names: Iterable[str]) -> Iterator[str]:
+    """The lists of priorities have control characters, which a rule matches by `?`."""
+    return (re.sub(r"[\x00-\x1f]", "?", f"~{prefix}{name}") for name in names if redis.denies_key(prefix + name))

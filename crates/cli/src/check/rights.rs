@@ -1,0 +1,133 @@
+//! Whether the user of a broker may do what the worker would.
+
+use celeriac_broker::{BrokerUrl, Connection, Error, ExchangeKind};
+use celeriac_protocol::{Map, Value};
+use serde::Deserialize;
+
+use super::findings::About;
+use super::process::AppProcess;
+use super::rabbitmq::Probe;
+use super::uses::{GRANT, RANDOM, Use};
+
+/// What `redis_rights.py` has found missing.
+#[derive(Deserialize)]
+struct Denied {
+    /// What every worker needs.
+    basics: Vec<String>,
+    has_tracking: bool,
+    uses: Vec<Vec<String>>,
+}
+
+pub async fn on_rabbitmq(
+    connection: &dyn Connection,
+    uses: &[Use],
+    process: &AppProcess,
+    about: &mut About<'_>,
+) {
+    let probed = async {
+        let mut probe = Probe::new(connection, process.timeout, uses).await?;
+        for one in uses {
+            let (missing, is_complete) = probe.missing(one).await?;
+            if let Some(reason) = probe.conflict(one).await? {
+                let advice = "Give it the same type and arguments in the app as it has on the broker.";
+                about.add(one.severity, &one.subject, reason).advise(advice);
+            }
+            if missing.is_empty() && !is_complete {
+                about.not_checked(&one.subject, "only consuming would show whether this user may read");
+            } else {
+                report(one, &missing, about);
+            }
+        }
+        Ok::<_, Error>(())
+    };
+    if let Err(error) = probed.await {
+        about.error("rights", error);
+    }
+}
+
+/// Python asks, since it has kombu's names of keys and channels, and needs the same means for the result store.
+/// `role` is `read`, `write` or `control`.
+pub async fn on_redis(role: &str, url: &str, uses: &[Use], process: &AppProcess, about: &mut About<'_>) {
+    let first = url.split(';').next().and_then(|url| BrokerUrl::parse(url).ok());
+    let arguments = Map::from_iter([
+        ("role", Value::from(role)),
+        ("url", url.into()),
+        ("host", first.as_ref().map_or(Value::Null, |url| url.host.as_str().into())),
+        ("port", first.and_then(|url| url.port).map_or(Value::Null, |port| Value::Int(port.into()))),
+        ("uses", Value::List(uses.iter().map(for_redis).collect())),
+    ]);
+    let denied: Denied = match process.ask("redis_rights", arguments).await {
+        Ok(denied) => denied,
+        Err(reason) => return about.not_checked("rights", reason),
+    };
+    if !denied.basics.is_empty() {
+        about
+            .error("rights", format!("the user lacks these rights: {}", denied.basics.join(", ")))
+            .advise(GRANT);
+    }
+    if !denied.has_tracking {
+        about
+            .warning("rights", "CLIENT TRACKING is refused, so the worker polls its queues")
+            .advise("Allow +client|tracking.");
+    }
+    for (one, missing) in uses.iter().zip(&denied.uses) {
+        if denied.basics.is_empty() || !missing.is_empty() {
+            report(one, missing, about);
+        }
+    }
+}
+
+/// A fanout exchange is a channel, any other one a table of bindings. Only the queues of the latter are lists.
+fn for_redis(one: &Use) -> Value {
+    let exchanges = &one.declares.exchanges;
+    let is_fanout =
+        |name: &str| exchanges.iter().any(|known| known.name == name && known.kind == ExchangeKind::Fanout);
+    let step = |action: &str, name: &str, key: &str| Value::List([action, name, key].map(Value::from).into());
+    let mut steps = Vec::new();
+    for binding in &one.declares.bindings {
+        match (is_fanout(&binding.exchange), one.consumes.contains(&binding.queue)) {
+            (true, true) => steps.push(step("subscribe", &binding.exchange, &binding.routing_key)),
+            (true, false) => {}
+            (false, _) => steps.push(step("table", &binding.exchange, "")),
+        }
+    }
+    let has_lists = |queue: &&String| {
+        !one.declares.bindings.iter().any(|to| to.queue == **queue && is_fanout(&to.exchange))
+    };
+    steps.extend(one.consumes.iter().filter(has_lists).map(|queue| step("lists", queue, "")));
+    steps.extend(one.sends.iter().map(|to| match to.exchange.as_str() {
+        "" => step("lists", &to.routing_key, ""),
+        exchange if is_fanout(exchange) => step("publish", exchange, &to.routing_key),
+        exchange => step("table", exchange, ""),
+    }));
+    Value::List(steps)
+}
+
+fn report(one: &Use, missing: &[String], about: &mut About<'_>) {
+    if missing.is_empty() {
+        about.ok(&one.subject, "the rights suffice");
+        return;
+    }
+    let message = format!("the user lacks these rights: {}", missing.join(", ").replace(RANDOM, "UUID"));
+    about.add(one.severity, &one.subject, message).advise(one.advice);
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    /// `redis_rights.py` has the commands and the namespaces of the transport a second time.
+    #[test]
+    fn python_knows_what_the_redis_transport_uses() {
+        let (python, source) =
+            (include_str!("redis_rights.py"), celeriac_testkit::workspace_root().join("crates/redis/src"));
+        let scripts = fs::read_dir(source.join("lua")).unwrap().map(|entry| entry.unwrap().path());
+        let scripts = scripts.filter(|path| !path.ends_with("doctor.lua")).map(|path| (path, "call('", '\''));
+        for (path, start, end) in scripts.chain([(source.join("namespace.rs"), "key_prefix: \"", '"')]) {
+            for rest in fs::read_to_string(&path).unwrap().split(start).skip(1) {
+                let name = rest.split(end).next().unwrap();
+                assert!(python.contains(&format!("\"{name}\"")), "{name} of {}", path.display());
+            }
+        }
+    }
+}

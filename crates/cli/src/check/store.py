@@ -1,0 +1,184 @@
+"""Examines the app's result backend. It stores no result, and creates no table, index or container."""
+
+from __future__ import annotations
+
+import os
+import ssl
+from collections.abc import Callable
+from typing import Any
+from urllib.parse import unquote, urlsplit
+from uuid import uuid4
+
+from celeriac_check_redis import Rehearsal
+
+GRANT = "Grant them: the manual's page on security has the least privileges."
+#: The commands for chords (`celery/backends/redis.py`), with the number of their arguments after the key.
+ORDERED_CHORDS = {"ZADD": 2, "ZCOUNT": 2, "ZRANGE": 2}
+UNORDERED_CHORDS = {"RPUSH": 1, "LLEN": 0, "LRANGE": 2}
+ALL_CHORDS = {"GET": 0, "SET": 1, "INCRBY": 1, "EXPIRE": 1, "DEL": 0}
+
+
+class Store:
+    """The answer for `store.rs`."""
+
+    def __init__(self) -> None:
+        self.server: str | None = None
+        self.tls: str | None = None
+        self.findings: list[tuple[str, str, str, str]] = []
+        self.refuses_scripts = False
+
+    def add(self, status: str, subject: str, message: str, advice: str = "") -> None:
+        self.findings.append((status, subject, message, advice))
+
+    def add_rights(self, subject: str, missing: list[str], severity: str) -> None:
+        if missing:
+            self.add(severity, subject, f"the user lacks these rights: {', '.join(missing)}", GRANT)
+        else:
+            self.add("ok", subject, "the rights suffice")
+
+    def add_readable(self) -> None:
+        self.add("ok", "connection", "connected, and results can be read")
+        self.add("not_checked", "results", "only storing a result would show the right to write")
+        self.add("not_checked", "TLS", "the store's own library decides on it")
+
+
+def examine_store(app: Any, timeout: float) -> dict[str, Any]:
+    store = Store()
+    try:
+        backend = app.backend
+        kinds = (f"{cls.__module__}.{cls.__name__}" for cls in type(backend).__mro__)
+        examine = next((KINDS[kind] for kind in kinds if kind in KINDS), examine_other)
+        examine(backend, store, timeout)
+    except Exception as error:
+        text = hide_password(f"{type(error).__name__}: {' '.join(str(error).split())}", app)
+        store.add("error", "connection", text, "Check result_backend, its credentials and its TLS options.")
+    return vars(store)
+
+
+def hide_password(text: str, app: Any) -> str:
+    """The error of a library may quote a password outside of its URL."""
+    try:
+        password = unquote(urlsplit(str(app.conf.result_backend)).password or "")
+    except ValueError:
+        return text
+    return text.replace(f"'{password}'", "'**'").replace(f"={password}", "=**") if password else text
+
+
+def examine_redis(backend: Any, store: Store, timeout: float) -> None:
+    store.server = backend.as_uri()
+    backend.connparams.update(socket_timeout=timeout, socket_connect_timeout=timeout, retry_on_timeout=False)
+    redis = Rehearsal(backend._create_client(**backend.connparams).connection_pool)
+    store.tls = tls_of(getattr(redis.socket, "context", None))
+    if not redis.has_multi:
+        store.add_rights("results", ["+multi"], "error")
+        return
+    key, group = backend.get_key_for_task(str(uuid4())), backend.get_key_for_group(str(uuid4()), ".j")
+    storing = {"GET": 0, "SETEX": 2} if backend.expires else {"GET": 0, "SET": 1}
+    missing = denied(redis, storing, key, backend.task_keyprefix)
+    if redis.denies("PUBLISH", key, ""):
+        missing.append(f"+publish &{text_of(backend.task_keyprefix)}*")
+    if not missing and (refusal := redis.refusal_of(list(storing)[-1], key, *[0] * list(storing.values())[-1])):
+        store.add("error", "results", f"Redis stores nothing: {refusal}", "Use a master that has free memory.")
+        return
+    store.add_rights("results", missing, "error")
+    counting = {**(ORDERED_CHORDS if backend._chord_zset else UNORDERED_CHORDS), **ALL_CHORDS}
+    store.add_rights("chords", denied(redis, counting, group, backend.group_keyprefix), "warning")
+    store.refuses_scripts = redis.denies_key(key)
+
+
+def denied(redis: Any, commands: dict[str, int], key: bytes, prefix: bytes) -> list[str]:
+    """Redis refuses a command and a key in the same way, so the key is named if no command may use it."""
+    missing: list[str] = redis.denied_commands(commands, key)
+    return [" ".join([*missing, f"~{text_of(prefix)}*"])] if len(missing) == len(commands) else missing
+
+
+def text_of(key: bytes | str) -> str:
+    return key.decode(errors="replace") if isinstance(key, bytes) else key
+
+
+def tls_of(context: Any) -> str:
+    if context is None:
+        return "off"
+    if context.verify_mode == ssl.CERT_NONE:
+        return "unverified"
+    return "verified" if context.check_hostname else "any_host"
+
+
+def examine_database(backend: Any, store: Store, timeout: float) -> None:
+    """A session of the backend would create the tables."""
+    from sqlalchemy import inspect, select
+
+    store.server = backend.url
+    engine = backend.session_manager.get_engine(backend.url, **backend.engine_options)
+    if engine.name == "sqlite" and not is_file_there(engine.url.database, store):
+        return
+    table = backend.task_cls.__table__
+    with engine.connect() as connection:
+        if not inspect(connection).has_table(table.name, schema=table.schema):
+            store.add("ok", "connection", "connected")
+            store.add("not_checked", "results", f"the table {table.name} does not exist yet; the worker creates it")
+            return
+        connection.execute(select(table).where(table.c.task_id == str(uuid4())))
+    store.add_readable()
+
+
+def is_file_there(path: Any, store: Store) -> bool:
+    """Connecting to SQLite creates the file."""
+    if not path or str(path).startswith((":memory:", "file:")) or os.path.exists(path):
+        return True
+    if os.access(os.path.dirname(os.path.abspath(path)), os.W_OK):
+        store.add("not_checked", "connection", f"{path} does not exist yet, and connecting would create it")
+    else:
+        store.add("error", "connection", f"{path} cannot be created", "Create its folder, and allow writing to it.")
+    return False
+
+
+def examine_django(backend: Any, store: Store, timeout: float) -> None:
+    from django.db import connections
+
+    results = backend.TaskModel._default_manager.filter(task_id=str(uuid4()))
+    connection = connections[results.db]
+    store.server = "django-db"
+    if connection.vendor == "sqlite" and not os.path.exists(name := connection.settings_dict["NAME"]):
+        store.add("error", "connection", f"the database {name} does not exist", "Run Django's migrations.")
+        return
+    results.exists()
+    store.add_readable()
+
+
+def examine_by_reading(backend: Any, store: Store, timeout: float) -> None:
+    store.server = type(backend).__name__
+    backend.get(backend.get_key_for_task(str(uuid4())))
+    store.add_readable()
+
+
+def examine_folder(backend: Any, store: Store, timeout: float) -> None:
+    store.server = backend.url
+    store.add("ok", "results", "the backend has written, read and deleted its test file")
+
+
+def examine_rpc(backend: Any, store: Store, timeout: float) -> None:
+    store.add("ok", "results", "rpc:// sends them through the broker")
+
+
+def examine_disabled(backend: Any, store: Store, timeout: float) -> None:
+    store.add("ok", "results", "the app stores none")
+
+
+def examine_other(backend: Any, store: Store, timeout: float) -> None:
+    # Its URL may have a key in any place.
+    store.server = type(backend).__name__
+    store.add("not_checked", "connection", "using this backend may change the store; it is the same as with Celery")
+
+
+#: By the class of the backend, or a base of it.
+KINDS: dict[str, Callable[[Any, Store, float], None]] = {
+    "celery.backends.base.DisabledBackend": examine_disabled,
+    "celery.backends.database.DatabaseBackend": examine_database,
+    "celery.backends.elasticsearch.ElasticsearchBackend": examine_by_reading,
+    "celery.backends.filesystem.FilesystemBackend": examine_folder,
+    "celery.backends.redis.RedisBackend": examine_redis,
+    "celery.backends.rpc.RPCBackend": examine_rpc,
+    "celery.backends.s3.S3Backend": examine_by_reading,
+    "django_celery_results.backends.database.DatabaseBackend": examine_django,
+}

@@ -1,0 +1,55 @@
+//! The result store and the fast paths. Both are Python's: the app's own backend stores its results.
+
+use celeriac_protocol::Map;
+use serde::Deserialize;
+
+use super::findings::{Area, Findings, Status, without_passwords};
+use super::process::AppProcess;
+use super::tls::Tls;
+
+/// What `store.py` has found.
+#[derive(Deserialize)]
+struct Store {
+    server: Option<String>,
+    /// Set if the connection to a Redis has opened.
+    tls: Option<Tls>,
+    /// The status, subject, message and advice of each.
+    findings: Vec<(Status, String, String, String)>,
+    refuses_scripts: bool,
+}
+
+pub async fn examine(process: &AppProcess, findings: &mut Findings) {
+    if process.is_stuck() {
+        let reason = "the app's process still waits for the broker or a credential provider";
+        findings.about(Area::ResultStore, None).not_checked("connection", reason);
+        return;
+    }
+    let advice = "Check result_backend, and that this host can reach the store.";
+    // This creates the backend, which may connect.
+    match process.ask("fast_paths", Map::new()).await {
+        Ok(paths) => findings.fast_paths = paths,
+        Err(reason) => {
+            return findings.about(Area::ResultStore, None).error("connection", reason).advise(advice);
+        }
+    }
+    findings.fast_paths.values_mut().for_each(|state| *state = without_passwords(state));
+    let store: Store = match process.ask("result_store", Map::new()).await {
+        Ok(store) => store,
+        Err(reason) => {
+            return findings.about(Area::ResultStore, None).error("connection", reason).advise(advice);
+        }
+    };
+    if let Some(state) = findings.fast_paths.get_mut("redis_results")
+        && store.refuses_scripts
+        && state == "on"
+    {
+        "off: Redis refuses the script".clone_into(state);
+    }
+    let mut about = findings.about(Area::ResultStore, store.server.as_deref());
+    if let Some(tls) = store.tls {
+        tls.report(&mut about);
+    }
+    for (status, subject, message, advice) in store.findings {
+        about.add(status, &subject, message).advise(advice);
+    }
+}

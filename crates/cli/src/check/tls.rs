@@ -1,0 +1,58 @@
+//! How well an open connection is protected.
+
+use celeriac_broker::BrokerUrl;
+use serde::Deserialize;
+
+use super::findings::About;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Tls {
+    Off,
+    Unverified,
+    /// The certificate is verified, but may be that of another host.
+    AnyHost,
+    Verified,
+}
+
+impl Tls {
+    /// What the URL of RabbitMQ or Redis asks for (`docs/guides/tls.md`).
+    pub fn of(url: &BrokerUrl) -> Self {
+        let is = |name, values: &[&str]| {
+            url.parameter(name)
+                .is_some_and(|given| values.iter().any(|value| given.eq_ignore_ascii_case(value)))
+        };
+        let has_options =
+            url.parameter("ssl").is_none() && url.query.iter().any(|(name, _)| name.starts_with("ssl_c"));
+        let is_on = match url.scheme.as_str() {
+            "sentinel" => is("ssl", &["true", "1", "yes"]) || has_options,
+            scheme => scheme == "amqps" || scheme.starts_with("rediss"),
+        };
+        let is_unverified = match url.parameter("verify").filter(|_| url.scheme == "amqps") {
+            Some(verify) => verify == "verify_none",
+            None => is("ssl_cert_reqs", &["none", "CERT_NONE"]),
+        };
+        match (is_on, is_unverified, is("ssl_check_hostname", &["false"])) {
+            (false, ..) => Tls::Off,
+            (true, true, _) => Tls::Unverified,
+            (true, false, true) => Tls::AnyHost,
+            (true, false, false) => Tls::Verified,
+        }
+    }
+
+    /// Adds the finding about a connection that has opened in this way.
+    pub fn report(self, about: &mut About<'_>) {
+        match self {
+            Tls::Off => about.ok("connection", "connected without TLS"),
+            Tls::Verified => {
+                about.ok("connection", "connected by TLS; certificate and host name are verified")
+            }
+            Tls::AnyHost => about
+                .warning("connection", "connected by TLS; the certificate is verified, but not its host name")
+                .advise("Turn the check of the host name on: see the manual's page on TLS."),
+            Tls::Unverified => about
+                .warning("connection", "connected by TLS, but the certificate is not verified")
+                .advise("Require a certificate and name its authority: see the manual's page on TLS."),
+        }
+    }
+}
