@@ -16,6 +16,7 @@ from celery.bin.base import CeleryOption, CLIContext
 from celery.bin.beat import beat
 
 from .. import application
+from ..own_settings import own_setting
 from ..start import titles
 from . import start
 from .service import Service
@@ -41,7 +42,7 @@ def main(options: str, command: str, *words: str) -> None:
     elif command in ("monitor", "failed"):
         from ..client import monitor
 
-        monitor.run(app, [command, *words], start.setting(app, "celeriac_beat_name"))
+        monitor.run(app, [command, *words], own_setting(app, "celeriac_beat_name"))
     else:
         run_beat(app, given, words)
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 from typing import Any
 
 from celery.utils.serialization import strtobool
@@ -10,6 +9,7 @@ from celery.utils.serialization import strtobool
 import celeriac
 
 from ..client.link import Link
+from ..own_settings import own_setting
 from ..plain import plain
 from ..report.connection import connection_facts
 from . import logger
@@ -33,18 +33,12 @@ def facts(app: Any, mode: str) -> dict[str, Any]:
         "loglevel": logger.getEffectiveLevel(),
         "beat_cron_starting_deadline": app.conf.beat_cron_starting_deadline,
         "celeriac_beat_catch_up": flag(app, "celeriac_beat_catch_up", True),
-        "celeriac_beat_name": setting(app, "celeriac_beat_name"),
-        "celeriac_control_url": setting(app, "celeriac_control_url"),
+        "celeriac_beat_name": own_setting(app, "celeriac_beat_name"),
+        "celeriac_control_url": own_setting(app, "celeriac_control_url"),
     })  # fmt: skip
     return described
 
 
-def setting(app: Any, name: str) -> Any:
-    """One of celeriac's own settings. The environment takes precedence; old configurations have upper-case names."""
-    values = (os.environ.get(name.upper()) or None, getattr(app.conf, name, None), app.conf.get(name.upper()))
-    return next((value for value in values if value is not None), None)
-
-
 def flag(app: Any, name: str, default: bool) -> bool:
-    value = setting(app, name)
+    value = own_setting(app, name)
     return default if value is None else bool(strtobool(value))

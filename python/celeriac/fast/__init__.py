@@ -15,6 +15,7 @@ import celery
 from celery.utils.serialization import strtobool
 
 from .. import wire
+from ..own_settings import own_setting
 from . import log_line, lookups, publishing, reprs
 from .path import FastPath, Unavailable
 
@@ -51,7 +52,7 @@ def install(app: Any, messenger: wire.Packets) -> None:
 
 
 def require_allowed(app: Any) -> None:
-    setting = app.conf.get("celeriac_fast_paths")
+    setting = own_setting(app, "celeriac_fast_paths")
     if setting is not None and not strtobool(setting):
         raise Unavailable("celeriac_fast_paths is false")
     if celery.VERSION[:2] > NEWEST:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import logging
-import os
 from collections.abc import Callable
 from functools import partial
 from typing import Any
@@ -15,6 +14,7 @@ from kombu.serialization import prepare_accept_content
 from kombu.utils import json
 
 from .. import messenger
+from ..own_settings import own_setting
 from .blueprint import Unsupported
 from .members import Members
 
@@ -98,7 +98,7 @@ class Gossip(gossip.Gossip):
     shutdown = stop
 
     def subscribe(self, key: str) -> None:
-        if self.app.conf.get("celeriac_control_url") or os.environ.get("CELERIAC_CONTROL_URL"):
+        if own_setting(self.app, "celeriac_control_url"):
             raise Unsupported("gossip.event_handlers does not receive the events of celeriac_control_url")
         if not self.consumer.blueprint.types:
             raise Unsupported("gossip.event_handlers needs the connection of a consumer bootstep")

@@ -24,7 +24,7 @@ macro_rules! files {
 const FILES: &[(&str, &[u8])] = files! {
     "__init__.py" "__main__.py" "answers.py" "application.py" "bootstrap.py" "child.py" "limits.py"
     "logs.py" "lost.py" "notes.py" "options.py" "plain.py" "process.py" "request.py" "serializer.py" "spawn.py" "statedb.py"
-    "stacks.py" "versions.py" "wire.py"
+    "own_settings.py" "stacks.py" "versions.py" "wire.py"
     "beat/__init__.py" "beat/command.py" "beat/embedded.py" "beat/entries.py" "beat/leased.py"
     "beat/producer.py" "beat/schedule_file.py" "beat/service.py" "beat/shared.py" "beat/start.py"
     "client/__init__.py" "client/answers.py" "client/link.py" "client/monitor.py" "client/shield.py"
