@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use celeriac::App;
 use celeriac_broker::StandardFeature;
 
-use self::Runner::{AppOrBroker, BrokerOrCelery, Local, Own, Python};
+use self::Runner::{AppOrBroker, BrokerOrCelery, CeleryOrBroker, Local, Own, Python};
 use crate::python::{self, Stop};
 use crate::{check, monitor};
 
@@ -20,6 +20,9 @@ enum Runner {
     Python(Run),
     /// `celeriac::cli` if the command line names a broker or no app, else the app's own Celery.
     BrokerOrCelery,
+    /// The app's own Celery, which knows its routes, queues and serializers. `celeriac::cli` if the command line names no
+    /// app, or an SQLite broker, which Celery does not have.
+    CeleryOrBroker,
     /// This function if the command line names an app, else `celeriac::cli`.
     AppOrBroker(Run),
     /// `celeriac::cli`, without an app and without a broker.
@@ -35,7 +38,7 @@ const CELERY: Runner = Python(python::celery::run);
 #[rustfmt::skip]
 const COMMANDS: &[(&str, Runner, &str)] = &[
     ("worker", Python(python::worker::run), "Run the tasks of a Python Celery app"),
-    ("check", Python(check::run), "Tell whether the worker would work with an app; consumes no task"),
+    ("check", Python(check::run), "Report whether the worker would work with an app; consumes no task"),
     ("beat", Python(python::beat::run), "Send the periodic tasks of an app; any number of instances may run"),
     ("multi", Python(python::multi::run), "Start and stop several workers in the background"),
     ("schedule", AppOrBroker(python::beat::schedule), "List, pause, resume or run periodic tasks"),
@@ -46,9 +49,9 @@ const COMMANDS: &[(&str, Runner, &str)] = &[
     ("control", BrokerOrCelery, "Control workers"),
     ("events", BrokerOrCelery, "Show events as they happen"),
     ("list", BrokerOrCelery, "Get information from the broker"),
-    ("call", BrokerOrCelery, "Call a task by name and print its id"),
+    ("call", CeleryOrBroker, "Call a task by name and print its id"),
     ("result", BrokerOrCelery, "Wait for a task and print its result"),
-    ("purge", BrokerOrCelery, "Erase all messages from task queues"),
+    ("purge", CeleryOrBroker, "Erase all messages from task queues"),
     ("probe", Local, "Check the health of a worker or a scheduler; needs no app and no broker"),
     ("graph", Local, "Print a graph of a worker's steps, for dot; needs no broker"),
     ("run", Own, ""), ("demo", Own, ""), ("redis", Own, ""), ("help", Own, ""),
@@ -81,10 +84,15 @@ pub fn run(args: &[OsString], words: &[String]) -> Option<ExitCode> {
         Own => return None,
         Python(run) => run,
         AppOrBroker(run) if globals.has_app => run,
-        BrokerOrCelery if globals.has_app && !globals.broker.is_some_and(|url| needs_no_app(&url)) => {
+        BrokerOrCelery if globals.has_app && !globals.broker.as_deref().is_some_and(needs_no_app) => {
             python::celery::run
         }
-        AppOrBroker(_) | BrokerOrCelery | Local => return Some(without_app(args)),
+        CeleryOrBroker
+            if globals.has_app && !globals.broker.is_some_and(|url| url.starts_with("sqlite:")) =>
+        {
+            python::celery::run
+        }
+        AppOrBroker(_) | BrokerOrCelery | CeleryOrBroker | Local => return Some(without_app(args)),
     };
     Some(run(words, at).unwrap_or_else(Stop::report))
 }

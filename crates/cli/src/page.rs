@@ -145,7 +145,7 @@ fn section(command: &Command, name: &str) -> String {
     section += "\n| command | effect |\n|---|---|\n";
     for command in commands::COMMANDS.iter().filter(|command| command.kind == kind && command.visible) {
         let usage = format!("{} {}", command.name, command.signature);
-        section += &format!("| `{}` | {} |\n", usage.trim(), command.help);
+        section += &format!("| `{}` | {} |\n", usage.trim().replace('|', "\\|"), command.help);
     }
     section
 }

@@ -181,6 +181,32 @@ fn other_commands_are_celery_s() {
     assert!(help.code == Some(0) && help.stdout.contains("-Q, --queues"), "{help:?}");
 }
 
+#[test]
+fn call_and_purge_use_the_routes_of_the_app_when_the_environment_names_the_broker() {
+    let routes = "app.conf.task_routes = {'proj.add': 'sums'}\napp.conf.task_queues = {'sums': {}}\n";
+    let (folder, broker) = (Folder::new(&format!("{APP}{routes}")), redis().fresh_url());
+    let run = |args| Ended::from(folder.command(args).env("CELERY_BROKER_URL", &broker).output().unwrap());
+    assert_eq!(run(&["-A", "proj", "call", "proj.add"]).code, Some(0));
+    let database = broker.rsplit('/').next().unwrap();
+    assert_eq!(redis().cli(&["-n", database, "LLEN", "sums"]).trim(), "1");
+    let purged = run(&["-A", "proj", "purge", "-f"]);
+    assert!(purged.stdout.contains("Purged 1 message"), "{purged:?}");
+}
+
+#[test]
+fn own_settings_come_from_the_environment_and_from_upper_case_names() {
+    let folder = Folder::new(&format!("{APP}app.conf.CELERIAC_MAX_DELIVERIES = 7\n"));
+    let broker = redis().fresh_url();
+    let mut command = folder.command(&["-A", "proj", "-b", &broker, "worker", "-n", "own@box", "-l", "info"]);
+    let worker = Process::start(command.env("CELERIAC_KEEP_FAILED", "true"));
+    worker.wait_for_line(" ready.", DEADLINE);
+    let mut inspect = Command::new(env!("CARGO_BIN_EXE_celeriac"));
+    inspect.args(["-b", &broker, "inspect", "conf", "--json", "--timeout", "60", "-d", "own@box"]);
+    let shown: serde_json::Value = serde_json::from_slice(&inspect.output().unwrap().stdout).unwrap();
+    assert_eq!(shown["own@box"]["celeriac_keep_failed"], true, "{shown}");
+    assert_eq!(shown["own@box"]["celeriac_max_deliveries"], 7, "{shown}");
+}
+
 /// Calls a task and pings the worker with a plain Celery client, and prints the replies.
 const CLIENT: &str = "
 from proj import app, add
