@@ -106,6 +106,15 @@ fn invalid_patterns_match_no_node() {
     ] {
         assert!(!matches("w1@host", pattern, matcher), "{}", &pattern[..10.min(pattern.len())]);
     }
+}
+
+#[test]
+fn the_work_for_a_pattern_is_bounded() {
+    // All of these would match. The second of each pair is too long, or too large when it is compiled.
+    let long = |length: usize| format!("w|{}", "x".repeat(length - 2));
+    for (within, beyond) in [(long(4096), long(4097)), (r"w|\w{10}".to_owned(), r"w|\w{100}".to_owned())] {
+        assert!(matches("w1@host", &within, "pcre") && !matches("w1@host", &beyond, "pcre"), "{beyond:.10}");
+    }
     // A backtracking engine needs exponential time for this.
     assert!(!matches(&"a".repeat(5000), "(a*)*b", "pcre"));
     assert!(!matches(&"a".repeat(5000), &("*a".repeat(1000) + "b"), "glob"));
@@ -124,7 +133,7 @@ proptest! {
     }
 
     #[test]
-    fn matching_any_pattern_is_fast(pattern in ".{0,60}") {
+    fn no_pattern_causes_a_panic(pattern in ".{0,60}") {
         matches("w1@host", &pattern, "glob");
         matches("w1@host", &pattern, "pcre");
     }

@@ -91,14 +91,33 @@ fn headers_are_encoded_as_received() {
 
 #[test]
 fn bodies_are_encoded_as_received() {
+    let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).unwrap();
+    let mut compared = 0;
     for (step, message) in recorded() {
-        let Ok(task) = TaskMessage::decode(message, &accept()) else { panic!("{step}") };
-        let Ok(body) = task.body.decode(&accept()) else { continue };
-        let serializer =
-            celeriac_protocol::codec::Serializer::from_content_type(&task.body.content_type).unwrap();
+        let (received, is_protocol_2) = (message.body.clone(), message.headers.get("task").is_some());
+        let task = TaskMessage::decode(message, &accept()).unwrap();
+        let Some(serializer) = Serializer::from_content_type(&task.body.content_type) else { continue };
+        let body = task.body.decode(&accept()).unwrap();
         let again = body.encode(serializer, None).unwrap();
         assert_eq!(again.decode(&accept()).unwrap(), body, "{step}");
+        // Compressors differ, and our YAML is in flow style.
+        if !is_protocol_2 || task.body.compression.is_some() || serializer == Serializer::Yaml {
+            continue;
+        }
+        if serializer == Serializer::Json {
+            // Python writes spaces, and either value for a chain without further tasks.
+            let compact = text(&received).replace(", ", ",").replace(": ", ":");
+            assert_eq!(
+                text(&again.data),
+                compact.replace(r#""chain":[],"chord""#, r#""chain":null,"chord""#),
+                "{step}"
+            );
+        } else {
+            assert_eq!(again.data, received, "{step}");
+        }
+        compared += 1;
     }
+    assert_eq!(compared, 33);
 }
 
 #[test]
