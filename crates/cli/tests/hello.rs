@@ -6,7 +6,7 @@ use std::time::Duration;
 use celeriac::{App, AsyncResult, State, Value};
 use celeriac_testkit::{Process, Signal, TempDir, eventually, example_bin};
 
-pub const DEADLINE: Duration = Duration::from_secs(30);
+pub const DEADLINE: Duration = Duration::from_secs(120);
 
 /// The folder with the files of the broker and the results.
 pub struct Hello {

@@ -19,9 +19,9 @@ fn python_workers_answer() {
 
     let hello = Hello::new();
     let ask = |args: &[&str]| hello.ok(&[&["-b", &vhost.url(), "status"], args].concat());
-    assert_eq!(ask(&["-t", "5", "-d", "py1@here"]), "->  py1@here: OK\n\n1 node online.\n");
+    assert_eq!(ask(&["-t", "60", "-d", "py1@here"]), "->  py1@here: OK\n\n1 node online.\n");
     assert_eq!(
-        ask(&["-t", "5", "-d", "py1@here", "--json"]),
+        ask(&["-t", "60", "-d", "py1@here", "--json"]),
         "{\"py1@here\": {\"ok\": \"pong\"}}\n\n1 node online.\n"
     );
     let ended = hello.run(&["-b", &vhost.url(), "status", "-t", "0.1", "-d", "other@here"]);

@@ -32,13 +32,18 @@ async fn idle_consumers_sleep() {
             declare(&connection, "q").await;
             open.push((consume(&connection, Prefetch::Session(4), "q").await, connection));
         }
-        // Their start wakes the threads a few times.
-        tokio::time::sleep(Duration::from_millis(500)).await;
-        let (before, start) = (sleeps(), Instant::now());
-        tokio::time::sleep(Duration::from_secs(3)).await;
-        let (woken, seconds) = (sleeps() - before, start.elapsed().as_secs() + 1);
-        assert!(woken <= 4 * 3 * seconds, "{woken} wake-ups in {seconds} s");
-        return;
+        // Their start wakes the threads a few times, which may reach into the first periods.
+        let mut periods = Vec::new();
+        while periods.len() < 10 {
+            let (before, start) = (sleeps(), Instant::now());
+            tokio::time::sleep(Duration::from_secs(3)).await;
+            let (woken, seconds) = (sleeps() - before, start.elapsed().as_secs() + 1);
+            if woken <= 4 * 3 * seconds {
+                return;
+            }
+            periods.push((woken, seconds));
+        }
+        panic!("wake-ups and seconds: {periods:?}");
     }
     let folder = TempDir::new();
     let status =

@@ -140,12 +140,12 @@ async fn times_in_events_have_the_format_of_python() {
     let mut monitor = heard(&mut rig).await;
     let worker = rig.start();
     let mut call = Call::new("echo", ints(&[1]));
-    call.options.eta = Some("2030-01-02T03:04:05Z".parse().unwrap());
-    call.options.expires = Some(celeriac_worker::Expires::At("2031-01-02T03:04:05.600Z".parse().unwrap()));
+    call.options.eta = Some("2130-01-02T03:04:05Z".parse().unwrap());
+    call.options.expires = Some(celeriac_worker::Expires::At("2131-01-02T03:04:05.600Z".parse().unwrap()));
     rig.send("a", call).await;
     let (_, event) = monitor.until("a", "task-received").await;
-    assert_eq!(event.fields.get("eta"), Some(&"2030-01-02T03:04:05+00:00".into()));
-    assert_eq!(event.fields.get("expires"), Some(&"2031-01-02T03:04:05.600000+00:00".into()));
+    assert_eq!(event.fields.get("eta"), Some(&"2130-01-02T03:04:05+00:00".into()));
+    assert_eq!(event.fields.get("expires"), Some(&"2131-01-02T03:04:05.600000+00:00".into()));
     worker.end(Shutdown::Warm).await.unwrap();
 }
 

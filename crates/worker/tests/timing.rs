@@ -21,6 +21,14 @@ async fn a_task_that_waits_for_its_eta_blocks_no_others() {
     rig.settings.concurrency = 1;
     rig.settings.prefetch_multiplier = 1;
     let worker = rig.start();
+    for id in ["far1", "far2", "far3"] {
+        let mut call = Call::new("now", Vec::new());
+        call.options.eta = Some(Utc::now() + TimeDelta::days(1));
+        rig.send(id, call).await;
+    }
+    // Three tasks wait with a window of one: this one still runs.
+    rig.send("d", Call::new("echo", ints(&[1]))).await;
+    assert_eq!(rig.result("d").await.state, State::Success);
     let mut due = Vec::new();
     for id in ["a", "b", "c"] {
         let mut call = Call::new("now", Vec::new());
@@ -29,10 +37,6 @@ async fn a_task_that_waits_for_its_eta_blocks_no_others() {
         rig.send(id, call).await;
         due.push((id, eta));
     }
-    // Three tasks wait with a window of one: this one still runs at once.
-    rig.send("d", Call::new("echo", ints(&[1]))).await;
-    rig.result("d").await;
-    assert!(Utc::now() < due[0].1 || rig.result("a").await.state == State::Success);
     for (id, eta) in due {
         let ran = rig.result(id).await.result.as_i64().unwrap();
         assert!(ran >= eta.timestamp_micros(), "{id} ran early");

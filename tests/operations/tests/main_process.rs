@@ -128,7 +128,7 @@ fn children_and_heartbeats_go_on_while_the_main_process_hangs() {
     let code = "
 until(lambda: len(app.control.inspect(timeout=PATIENCE, limit=1).stats()['w@h']['pool']['processes']) == 2)
 app.control.broadcast('block')
-print(next_note(), price.delay().get(PATIENCE), len(app.control.ping(timeout=5, limit=1)))
+print(next_note(), price.delay().get(PATIENCE), len(app.control.ping(timeout=PATIENCE, limit=1)))
 with app.connection() as connection:
     heartbeats = []
     receiver = app.events.Receiver(connection, handlers={'worker-heartbeat': heartbeats.append})

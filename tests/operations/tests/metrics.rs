@@ -54,6 +54,9 @@ app.send_task('tasks.block', [0.3])
 app.send_task('tasks.flaky', [2])
 ",
         );
+        wait_for_count(&worker, "tasks.noop", "succeeded", 5);
+        wait_for_count(&worker, "tasks.fail", "failed", 1);
+        wait_for_count(&worker, "tasks.block", "succeeded", 1);
         let samples = parse(&project, &wait_for_count(&worker, "tasks.flaky", "succeeded", 1));
         for (name, value) in [
             ("tasks_total tasks.noop received", 6),

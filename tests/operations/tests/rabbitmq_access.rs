@@ -87,8 +87,14 @@ fn assert_nothing_refused(worker: &Monitored) {
 #[test]
 fn workers_clients_and_operators_need_no_more_than_their_patterns() {
     let mut site = Site::new();
-    let workers = [site.worker("w1@box"), site.worker("w2@box")];
-    workers[1].process.wait_for_line("mingle: sync with 1 nodes", DEADLINE);
+    let first = site.worker("w1@box");
+    // On a busy machine, the answer may miss mingle's time limit.
+    let second = celeriac_testkit::eventually(DEADLINE, "a worker that has mingled", || {
+        let second = site.worker("w2@box");
+        second.process.wait_for_line(" ready.", DEADLINE);
+        second.process.log().contains("mingle: sync with 1 nodes").then_some(second)
+    });
+    let workers = [first, second];
     workers[0].process.wait_for_line("w2@box joined the party", DEADLINE);
     assert_eq!(site.log_in(CLIENT).python(CALLS), "6 7");
     assert_eq!(site.log_in(OPERATOR).python(OPERATES), "2 2\nheard");

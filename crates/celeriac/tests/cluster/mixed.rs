@@ -5,7 +5,7 @@ use celeriac_testkit::{Process, Python, Signal, Vhost, eventually, rabbitmq};
 use super::{DEADLINE, heard, ours, python, start, theirs};
 
 /// Revokes a task while only the first worker runs. The second one has to learn it.
-const REVOKE: &str = "app.control.revoke('r1', reply=True, timeout=5, limit=1)";
+const REVOKE: &str = "app.control.revoke('r1', reply=True, timeout=60, limit=1)";
 
 fn revoked(vhost: &Vhost, node: &str) -> String {
     let script = format!(

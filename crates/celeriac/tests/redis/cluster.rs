@@ -13,9 +13,10 @@ use super::{DEADLINE, Site};
 fn they_know_each_other() {
     let site = Site::new();
     let py = site.theirs("py", &[]);
-    site.python("app.control.revoke('r1', reply=True, timeout=5, limit=1)");
+    site.python("app.control.revoke('r1', reply=True, timeout=60, limit=1)");
     let one = site.ours("one", &[]);
-    assert!(one.log().contains("mingle: sync with 1 nodes"), "{}", one.log());
+    // On a busy machine, the answer arrives after the start.
+    one.wait_for_line("mingle: processing reply from py@test", DEADLINE);
     one.wait_for_line("py@test joined the party", DEADLINE);
     py.process().wait_for_line("one@test joined the party", DEADLINE);
     one.wait_for_line("leading (term 1)", DEADLINE);

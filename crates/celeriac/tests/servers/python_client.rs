@@ -73,8 +73,9 @@ assert datetime.datetime.now(datetime.timezone.utc) - before >= datetime.timedel
 assert get('tasks.add', 1, 2, eta=before) == 3
 assert get('tasks.add', 1, 2, expires=60, priority=3, headers={'x-mine': 'yes'}, shadow='shown') == 3
 if backend != 'rpc://':
-    # The broker drops what has expired, so its expiry lies between the delivery and the time that it waits for.
-    fails(TaskRevokedError, 'expired', 'tasks.add', 1, 2, countdown=1, expires=0.5)
+    # By the header alone: with the option, the broker drops a message that no worker takes in time.
+    soon = datetime.datetime.now(datetime.timezone.utc) + datetime.timedelta(seconds=0.5)
+    fails(TaskRevokedError, 'expired', 'tasks.add', 1, 2, countdown=1, headers={'expires': soon.isoformat()})
 fails(Exception, '0.05', 'tasks.sleep', 60, time_limit=0.05)
 
 add = lambda *args: signature('tasks.add', args, app=app)
@@ -95,7 +96,7 @@ app.amqp.__dict__['create_task_message'] = v2
 results = [send('tasks.add', i, 1) for i in range(300)]
 assert [result.get(timeout=TIMEOUT) for result in results] == [i + 1 for i in range(300)]
 
-replies = app.control.ping(timeout=5, limit=1)
+replies = app.control.ping(timeout=TIMEOUT, limit=1)
 assert replies == [{'w1@test': {'ok': 'pong'}}], replies
 print('done')
 "#;

@@ -25,7 +25,7 @@ def add(x, y):
 
 const CLIENT: &str = "
 from proj import app, add
-print(add.delay(2, 2).get(timeout=60), app.control.ping(timeout=5))
+print(add.delay(2, 2).get(timeout=60), app.control.ping(timeout=60, limit=1))
 ";
 
 #[test]

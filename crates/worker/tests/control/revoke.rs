@@ -135,14 +135,23 @@ async fn revoked_tasks_do_not_start() {
 
 #[tokio::test]
 async fn revoked_tasks_that_wait_for_their_eta_do_not_run() {
-    let rig = rig();
-    let worker = rig.start();
-    let mut client = Client::open(&rig).await;
-    let mut call = Call::new("echo", ints(&[1]));
-    call.options.eta = Some(Utc::now() + Duration::from_secs(3));
-    rig.send("a", call).await;
-    eventually("it", || async { (worker.counters.received.value() == 1).then_some(()) }).await;
-    client.ask("revoke", &[("task_id", "a".into())]).await;
+    let mut countdown = Duration::from_millis(250);
+    let (rig, worker) = loop {
+        let rig = rig();
+        let worker = rig.start();
+        let mut client = Client::open(&rig).await;
+        let (mut call, eta) = (Call::new("echo", ints(&[1])), Utc::now() + countdown);
+        call.options.eta = Some(eta);
+        rig.send("a", call).await;
+        eventually("it", || async { (worker.counters.received.value() == 1).then_some(()) }).await;
+        client.ask("revoke", &[("task_id", "a".into())]).await;
+        if Utc::now() < eta {
+            break (rig, worker);
+        }
+        // On a busy machine the revoke may come too late.
+        worker.end(Shutdown::Warm).await.unwrap();
+        countdown *= 2;
+    };
     eventually("its end", || async { (worker.counters.revoked.value() == 1).then_some(()) }).await;
     assert_eq!((reason(&rig, "a").await.as_str(), worker.counters.started.value()), ("revoked", 0));
     worker.end(Shutdown::Warm).await.unwrap();

@@ -35,7 +35,8 @@ def revoke(result, **options):
 @check
 def etas(heard):
     eta = datetime.datetime.now(datetime.timezone.utc) + datetime.timedelta(seconds=1)
-    calls = [now.apply_async(countdown=1), now.apply_async(eta=eta), now.apply_async(eta=eta.replace(year=2001))]
+    past = eta - datetime.timedelta(days=9000)
+    calls = [now.apply_async(countdown=1), now.apply_async(eta=eta), now.apply_async(eta=past)]
     for call in calls:
         call.get(timeout=TIMEOUT)
     return [float(journal(call.id)[0]) >= eta.timestamp() - 0.01 for call in calls]
