@@ -23,6 +23,7 @@ from celeriac.start import command
 from celeriac_check_redis import broker_rights
 from celeriac_check_store import examine_store
 from celery import signals
+from celery.app import backends
 
 #: The exit codes that `process.rs` knows.
 FAILED, USAGE, OWN_COMMAND = 1, 2, 42
@@ -32,6 +33,7 @@ SKIPPED_SIGNALS = ("worker_init", "worker_process_init")
 
 def main(run_command: Callable[[], None]) -> None:
     signals.worker_init.send = lambda *_, **__: []
+    backends.by_url = partial(find_backend, backends.by_url)
     application.of = partial(load, application.of)
     command.parse = partial(parse, command.parse)
     command.command.invoke = partial(set_up, command.command.invoke)
@@ -39,11 +41,17 @@ def main(run_command: Callable[[], None]) -> None:
     run_command()
 
 
+def find_backend(by_url: Callable[..., Any], *args: Any, **kwargs: Any) -> Any:
+    """SQLAlchemy's backend would create its tables as soon as it exists."""
+    cls, url = by_url(*args, **kwargs)
+    if hasattr(cls, "_create_tables"):
+        cls._create_tables = lambda _: None
+    return cls, url
+
+
 def load(find_app: Callable[[Any], Any], given: dict[str, Any]) -> Any:
     try:
         app = find_app(given)
-        # SQLAlchemy's backend would create its tables as soon as it exists.
-        app.conf.database_create_tables_at_setup = False
     except BaseException as error:
         cause = error.__cause__ if isinstance(error, application.Unusable) else None
         fail(FAILED, f"cannot import the app: {describe(cause or error)}")

@@ -17,7 +17,7 @@ It takes all options of the worker too, such as -Q and -P: see `celeriac worker 
 
 Exit codes: 0: ready; 1: the worker would not start or not work; 2: invalid command line; 3: warnings, with --strict.";
 
-/// Tell whether the worker would work with an app, its broker and its result store; consumes no task.
+/// Report whether the worker would work with an app, its broker and its result store; consumes no task.
 #[derive(Parser)]
 #[command(name = "check", bin_name = "celeriac check", after_help = MORE, args_override_self = true)]
 #[command(override_usage = "celeriac -A APP check [OPTIONS] [WORKER OPTIONS] [SETTING=VALUE]...")]

@@ -106,10 +106,11 @@ def tls_of(context: Any) -> str:
 
 def examine_database(backend: Any, store: Store, timeout: float) -> None:
     """A session of the backend would create the tables."""
+    from celery.backends.database.session import SessionManager
     from sqlalchemy import inspect, select
 
     store.server = backend.url
-    engine = backend.session_manager.get_engine(backend.url, **backend.engine_options)
+    engine = SessionManager().get_engine(backend.url, **backend.engine_options)
     if engine.name == "sqlite" and not is_file_there(engine.url.database, store):
         return
     table = backend.task_cls.__table__
