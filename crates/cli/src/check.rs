@@ -1,4 +1,4 @@
-//! `check`: tells whether the worker of a Python app would work, without starting it (`docs/guides/check.md`).
+//! `check`: reports whether the worker of a Python app would work, without starting it (`docs/guides/check.md`).
 //!
 //! | file | purpose |
 //! |---|---|
@@ -22,14 +22,6 @@ mod rights;
 mod store;
 mod tls;
 mod uses;
-
-/// The part of the worker's start that judges the app.
-#[path = "python/messenger"]
-#[allow(dead_code, clippy::duplicate_mod, reason = "the messenger's modules are private")]
-mod start {
-    mod log;
-    pub mod setup;
-}
 
 use std::process::ExitCode;
 

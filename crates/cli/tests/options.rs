@@ -9,7 +9,7 @@ fn what_is_not_understood_is_a_usage_error() {
         (&["worker", "--no-such-option"][..], "--no-such-option"),
         (&["no-such-command"], "no-such-command"),
         (&["worker", "-l", "loud"], "expected DEBUG, INFO"),
-        (&["worker", "-n", "w1@%z"], "%z means nothing"),
+        (&["worker", "-n", "w1@%z"], "unknown placeholder %z"),
         (&["worker", "no_such_setting=1"], "unknown setting no_such_setting"),
         (&["worker", "-Q", "a", "-X", "a"], "no queue is left"),
         (&["worker", "--gossip", "loud"], "watch, classic, stream"),

@@ -1,17 +1,16 @@
 //! What the worker's start says about an app. It takes the steps of `python/messenger/worker.rs` that open nothing.
 
-use std::sync::{Arc, mpsc};
+use std::sync::mpsc;
 
 use celeriac::cli::parts::{self, Level, Lines};
-use celeriac_broker::PublisherConnection;
 use celeriac_protocol::{Value, from_value};
 use celeriac_python::report::Report;
-use celeriac_worker::{Producer, Settings};
+use celeriac_worker::Settings;
 use serde::Deserialize;
 
 use super::findings::{About, Area, Findings};
 use super::process::AppProcess;
-use super::start::setup::{Setup, notes};
+use crate::python::messenger::setup::{Setup, control_url, notes, producer};
 use crate::python::parse::Given;
 use crate::python::{Stop, failover};
 
@@ -115,8 +114,7 @@ fn refuse(unsupported: Vec<String>, given: &Given, about: &mut About<'_>) {
 }
 
 fn set_up(report: Report, facts: Facts, given: &Given, process: &AppProcess) -> Result<Worker, String> {
-    let of_app = report.text("celeriac_control_url").filter(|url| !url.is_empty());
-    let control_url = parts::control_url().or(of_app.map(str::to_owned));
+    let control_url = control_url(&report);
     let settings = Setup::new(given, &report).map_err(|stop| match stop {
         Stop::Usage(error) => error,
         Stop::Parts(error) => error.to_string(),
@@ -129,12 +127,7 @@ fn set_up(report: Report, facts: Facts, given: &Given, process: &AppProcess) -> 
         }
         report.seconds("worker_proc_alive_timeout")?;
         failover::transport(&report.read, &process.credentials())?;
-        let publisher = PublisherConnection::new(failover::transport(&report.write, &process.credentials())?);
-        let mut producer = Producer::new(Arc::new(publisher), report.producer_settings()?);
-        if let Some(url) = &control_url {
-            producer = producer.control_broker(celeriac::connect::control_transport(url)?);
-        }
-        anyhow::Context::context(producer.keep_failed(&report.extra_config()?), "celeriac_keep_failed")
+        producer(&report, &process.credentials())
     };
     validate().map_err(|error| format!("{error:#}"))?;
     Ok(Worker { settings: settings.settings, report, facts, control_url })

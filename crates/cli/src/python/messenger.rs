@@ -12,7 +12,7 @@
 
 mod control;
 mod log;
-mod setup;
+pub mod setup;
 mod shutdown;
 mod signals;
 mod user;

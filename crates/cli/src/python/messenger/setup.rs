@@ -3,16 +3,18 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use anyhow::anyhow;
+use anyhow::{Context, anyhow};
 use celeriac::GossipMode;
 use celeriac::cli::parts::{self, Format, Level};
+use celeriac_broker::PublisherConnection;
 use celeriac_python::host::MainProcess;
 use celeriac_python::pool::Kind;
 use celeriac_python::report::Report;
-use celeriac_worker::{Autoscale, Settings};
+use celeriac_worker::{Autoscale, Producer, Settings};
 
 use super::log::relay;
 use crate::python::error::Stop;
+use crate::python::failover;
 use crate::python::parse::Given;
 
 /// The configuration of a worker.
@@ -111,4 +113,20 @@ pub fn notes(report: &Report) -> Vec<String> {
         );
     }
     notes
+}
+
+/// The URL of the second broker, for events and remote control.
+pub fn control_url(report: &Report) -> Option<String> {
+    let of_app = report.text("celeriac_control_url").filter(|url| !url.is_empty());
+    parts::control_url().or(of_app.map(str::to_owned))
+}
+
+/// What sends the worker's own messages. It connects when it first sends.
+pub fn producer(report: &Report, credentials: &failover::AskApp) -> anyhow::Result<Producer> {
+    let publisher = Arc::new(PublisherConnection::new(failover::transport(&report.write, credentials)?));
+    let mut producer = Producer::new(publisher, report.producer_settings()?);
+    if let Some(url) = control_url(report) {
+        producer = producer.control_broker(celeriac::connect::control_transport(&url)?);
+    }
+    producer.keep_failed(&report.extra_config()?).context("celeriac_keep_failed")
 }

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use anyhow::{Context, anyhow};
 use celeriac::cli::parts::{self, Console, Health, Pidfile, ShutdownProgress};
-use celeriac_broker::{PublisherConnection, Transport};
+use celeriac_broker::Transport;
 use celeriac_protocol::Value;
 use celeriac_python::bootsteps::Bootsteps;
 use celeriac_python::celery_pool::CeleryPool;
@@ -21,9 +21,9 @@ use celeriac_python::pool::{Pool, PoolSettings};
 use celeriac_python::report::Report;
 use celeriac_python::signals::Signals as AppSignals;
 use celeriac_results::DisabledStore;
-use celeriac_worker::{Producer, Settings, Shutdown, Worker};
+use celeriac_worker::{Settings, Shutdown, Worker};
 
-use super::setup::{Setup, notes, pool_kind};
+use super::setup::{Setup, notes, pool_kind, producer};
 use super::signals::{OwnSignals, Signals};
 use super::user::become_user;
 use super::{control, shutdown};
@@ -61,7 +61,7 @@ pub async fn run(
         purge(&*transport, &setup.settings).await?;
     }
     let soft_timeout = report.seconds("worker_soft_shutdown_timeout").ok().flatten().unwrap_or_default();
-    let producer = Arc::new(producer(&report, &main)?);
+    let producer = Arc::new(producer(&report, &credentials(&main))?);
     // Python stores the results.
     let worker = Worker::new(
         transport,
@@ -171,19 +171,6 @@ fn pool_settings(report: &Report) -> Result<PoolSettings, Stop> {
         floats: report.floats.clone(),
         spares_running: report.is_celery_5_7(),
     })
-}
-
-/// What sends the worker's own messages.
-fn producer(report: &Report, main: &Arc<MainProcess>) -> anyhow::Result<Producer> {
-    let publisher =
-        Arc::new(PublisherConnection::new(failover::transport(&report.write, &credentials(main))?));
-    let producer = Producer::new(publisher, report.producer_settings()?);
-    let of_app = report.text("celeriac_control_url").filter(|url| !url.is_empty());
-    let producer = match parts::control_url().as_deref().or(of_app) {
-        Some(url) => producer.control_broker(celeriac::connect::control_transport(url)?),
-        None => producer,
-    };
-    producer.keep_failed(&report.extra_config()?).context("celeriac_keep_failed")
 }
 
 fn credentials(main: &Arc<MainProcess>) -> failover::AskApp {
