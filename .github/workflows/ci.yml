@@ -113,7 +113,7 @@ jobs:
           docker run --rm --volume "$PWD:/src:ro" python:3.13-alpine sh -ec '
           pip install "celery[sqlalchemy]";
           pip install --no-index --find-links /src/target/dist celeriac;
-          python /src/.github/run_app.py'
+          python /src/.github/scripts/run_app.py'
       - uses: actions/upload-artifact@v5
         with:
           name: dist-${{ matrix.arch }}-${{ matrix.libc }}
@@ -145,8 +145,8 @@ jobs:
       - name: Install from the folder with all packages
         run: |
           pip install --no-index --find-links target/dist celeriac
-          python .github/run_app.py --hand-over
+          python .github/scripts/run_app.py --hand-over
       - name: Install the checkout
         run: |
           pip install --force-reinstall .
-          python .github/run_app.py --hand-over
+          python .github/scripts/run_app.py --hand-over

@@ -34,7 +34,7 @@ pub fn test(args: &[&str]) -> Result<ExitCode> {
 /// The same with further variables for the tests.
 ///
 /// # Errors
-/// As [`test`].
+/// As [`test()`].
 pub fn test_with(args: &[&str], variables: &[(&str, PathBuf)]) -> Result<ExitCode> {
     if args == ["--help"] {
         println!("{USAGE}");

@@ -24,6 +24,7 @@ from celeriac_check_redis import broker_rights
 from celeriac_check_store import examine_store
 from celery import signals
 from celery.app import backends
+from celery.bin.worker import worker as worker_command
 
 #: The exit codes that `process.rs` knows.
 FAILED, USAGE, OWN_COMMAND = 1, 2, 42
@@ -36,7 +37,7 @@ def main(run_command: Callable[[], None]) -> None:
     backends.by_url = partial(find_backend, backends.by_url)
     application.of = partial(load, application.of)
     command.parse = partial(parse, command.parse)
-    command.command.invoke = partial(set_up, command.command.invoke)
+    worker_command.invoke = partial(set_up, worker_command.invoke)
     celery.apps.worker.Worker.start = serve
     run_command()
 

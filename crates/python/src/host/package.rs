@@ -12,8 +12,7 @@ use rustix::fs::{MemfdFlags, SealFlags, fcntl_add_seals, memfd_create};
 /// The script for `python -c`. Its arguments are the path of the package and the descriptor of the socket.
 pub const BOOTSTRAP: &str = include_str!("../../package/bootstrap.py");
 /// What installs the hook in every interpreter that has the package in its path.
-const SITE: (&str, &[u8]) =
-    ("sitecustomize.py", include_bytes!("../../package/start/sitecustomize.py"));
+const SITE: (&str, &[u8]) = ("sitecustomize.py", include_bytes!("../../package/start/sitecustomize.py"));
 
 macro_rules! files {
     ($($name:literal)*) => {

@@ -12,7 +12,7 @@ import tempfile
 import time
 from pathlib import Path
 
-APP = Path(__file__).resolve().parents[1] / "examples/python_app/words.py"
+APP = Path(__file__).resolve().parents[2] / "examples/python_app/words.py"
 #: Celery's pool prefork does not work on Windows.
 POOL = "solo" if sys.platform == "win32" else "prefork"
 START_SECONDS = 120
