@@ -195,15 +195,16 @@ fn call_and_purge_use_the_routes_of_the_app_when_the_environment_names_the_broke
 
 #[test]
 fn own_settings_come_from_the_environment_and_from_upper_case_names() {
-    let folder = Folder::new(&format!("{APP}app.conf.CELERIAC_MAX_DELIVERIES = 7\n"));
+    let folder =
+        Folder::new(&format!("{APP}app.conf.update(CELERIAC_MAX_DELIVERIES=7, celeriac_keep_failed=True)\n"));
     let broker = redis().fresh_url();
     let mut command = folder.command(&["-A", "proj", "-b", &broker, "worker", "-n", "own@box", "-l", "info"]);
-    let worker = Process::start(command.env("CELERIAC_KEEP_FAILED", "true"));
+    let worker = Process::start(command.env("CELERIAC_KEEP_FAILED", "false"));
     worker.wait_for_line(" ready.", DEADLINE);
     let mut inspect = Command::new(env!("CARGO_BIN_EXE_celeriac"));
     inspect.args(["-b", &broker, "inspect", "conf", "--json", "--timeout", "60", "-d", "own@box"]);
     let shown: serde_json::Value = serde_json::from_slice(&inspect.output().unwrap().stdout).unwrap();
-    assert_eq!(shown["own@box"]["celeriac_keep_failed"], true, "{shown}");
+    assert_eq!(shown["own@box"]["celeriac_keep_failed"], false, "{shown}");
     assert_eq!(shown["own@box"]["celeriac_max_deliveries"], 7, "{shown}");
 }
 

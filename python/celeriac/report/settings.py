@@ -6,6 +6,7 @@ from typing import Any
 
 from celery.app.defaults import NAMESPACES, SETTING_KEYS, flatten
 from celery.app.utils import HIDDEN_SETTINGS
+from celery.utils.serialization import strtobool
 
 from ..own_settings import own_setting
 from .values import (
@@ -47,6 +48,11 @@ def in_name(name: str, value: Any, notes: Notes) -> str:
     return "%s" % (value,)  # noqa: UP031, since `format` treats enums differently
 
 
+def spelled_flag(name: str, value: Any, notes: Notes) -> bool | None:
+    """A variable holds text, and `false` would be true for Python."""
+    return flag(name, strtobool(value or "false") if isinstance(value, str) else value, notes)
+
+
 def retry_policy(name: str, value: Any, notes: Notes) -> Any:
     return normalised(value, {"max_retries": LIMIT}, notes, f"{name}: ") if isinstance(value, dict) else value
 
@@ -75,7 +81,7 @@ READERS: dict[str, Reader] = {
     "worker_soft_shutdown_timeout": Quantity(LONGEST, is_whole=False, above=LONGEST, negative="no soft shutdown"),
     "celeriac_control_url": text,
     "celeriac_max_deliveries": LIMIT,
-    "celeriac_keep_failed": flag,
+    "celeriac_keep_failed": spelled_flag,
     "celeriac_failed_max_count": KEPT,
     "celeriac_failed_max_size": KEPT,
     "celeriac_failed_max_age": Quantity(LONGEST, is_whole=False, above=LONGEST, negative="not set"),

@@ -27,7 +27,8 @@ class Context(celery.CLIContext):
         if COMMANDS.intersection(sys.argv):
             for kind in ('control_queue', 'event_queue'):
                 app.conf[kind + '_exclusive'] = not app.conf.get(kind + '_durable')
-            url = os.environ.get('CELERIAC_CONTROL_URL') or app.conf.get('celeriac_control_url')
+            name = 'CELERIAC_CONTROL_URL'
+            url = os.environ.get(name) or app.conf.get(name.lower()) or app.conf.get(name)
             if url and click.get_current_context().invoked_subcommand in COMMANDS:
                 os.environ.update(CELERY_BROKER_URL=url, CELERY_BROKER_READ_URL=url, CELERY_BROKER_WRITE_URL=url)
                 app.connection_for_read = app.connection_for_write = app.connection = lambda *_, **options: (
