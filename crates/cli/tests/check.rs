@@ -259,6 +259,12 @@ for signal in (signals.worker_init, signals.worker_process_init, signals.worker_
         "no receiver has run, and no database is created"
     );
 
+    let globals_with_password = "-b memory:// --result-backend db+sqlite://app:7/s3cret@db/x";
+    let checked =
+        app.check("", globals_with_password, "-f no/log --pidfile %n.pid -S no/state --http 127.0.0.1:0");
+    let files = ["error app files: --logfile", "error app files: --statedb", "not_checked app health checks"];
+    checked.expect(1, &[&files[..], &["warning broker", "error result_store"]].concat());
+
     let checked = app.check("raise ValueError('redis://:s3cret@host')", globals, "");
     checked.expect(1, &["error app start: cannot import the app: ValueError: "]);
     assert_eq!(app.run("", &format!("{globals} check --json --no-such-option")), (2, String::new()));

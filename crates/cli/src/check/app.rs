@@ -36,6 +36,8 @@ pub struct Facts {
     /// The signals whose receivers `main.py` has left out.
     skipped_signals: Vec<String>,
     steps: Vec<String>,
+    /// A message for each file that the worker could not write.
+    unwritable: Vec<String>,
 }
 
 #[derive(Default, Deserialize)]
@@ -61,6 +63,9 @@ pub fn examine(process: &AppProcess, given: &Given, findings: &mut Findings) -> 
     let worker = report.map_err(|error| error.to_string()).and_then(|mut report| {
         let facts = from_value(process.report.clone()).map_err(|error| error.to_string())?;
         describe(&report, &facts, &mut about);
+        if ["http", "liveness_file"].iter().any(|option| given.text(option).is_some()) {
+            about.not_checked("health checks", "a running worker may be using their address or file");
+        }
         refuse(std::mem::take(&mut report.unsupported), given, &mut about);
         for note in notes(&report) {
             about.warning("settings", note);
@@ -85,6 +90,9 @@ fn describe(report: &Report, facts: &Facts, about: &mut About<'_>) {
     if !(&TESTED[0][..]..&TESTED[1][..]).contains(&numbers.collect::<Vec<u32>>().as_slice()) {
         let advice = format!("Install a version that fits celeriac {}.", crate::version::VERSION);
         about.warning("version", format!("celeriac is not tested with Celery {celery}")).advise(advice);
+    }
+    for file in &facts.unwritable {
+        about.error("files", file).advise("Create the folder, and let the worker's user write to it.");
     }
     if !facts.skipped_signals.is_empty() {
         let signals = facts.skipped_signals.join(" and ");

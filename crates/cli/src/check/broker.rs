@@ -7,9 +7,11 @@ use std::sync::Arc;
 use celeriac::cli::parts;
 use celeriac_broker::{BrokerUrl, Connection, Error, StandardFeature, Transport};
 use celeriac_python::report::Broker;
+use celeriac_python::report::Identity;
 use celeriac_worker::TaskQueue;
 use futures_util::future::join_all;
 use rustix::fs::{Access, access};
+use rustix::process::geteuid;
 use tokio::time::timeout;
 
 use super::app::Worker;
@@ -43,7 +45,7 @@ pub async fn examine(worker: &Worker, process: &AppProcess, findings: &mut Findi
                 Err(reason) => about
                     .error("connection", reason)
                     .advise("Check the address, the credentials and the TLS options."),
-                Ok(None) => examine_local(url, &mut about),
+                Ok(None) => examine_local(url, &worker.report.worker.identity, &mut about),
                 Ok(Some(connection)) => {
                     describe(url, &**transport, &mut about);
                     if used == Some(index) {
@@ -185,11 +187,14 @@ async fn examine_use(
     }
 }
 
-fn examine_local(url: &str, about: &mut About<'_>) {
+fn examine_local(url: &str, user: &Identity, about: &mut About<'_>) {
     let Some(url) = BrokerUrl::parse(url).ok().filter(|url| url.scheme != "memory") else {
         let message = "a broker in memory belongs to one process, so no client can send tasks to the worker";
         return about.warning("connection", message).advise("Name another broker in broker_url.");
     };
+    if user.uid != geteuid().as_raw() {
+        return about.not_checked("rights", "the worker changes its user; run the check as that user");
+    }
     // SQLite keeps its journal beside the file.
     let file = Path::new(".").join(&url.path);
     let folder = file.parent().unwrap_or(&file);

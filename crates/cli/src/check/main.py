@@ -25,11 +25,14 @@ from celeriac_check_store import examine_store
 from celery import signals
 from celery.app import backends
 from celery.bin.worker import worker as worker_command
+from celery.utils.nodenames import node_format
 
 #: The exit codes that `process.rs` knows.
 FAILED, USAGE, OWN_COMMAND = 1, 2, 42
 #: Their receivers open connections and start servers. They may also change what the report says.
 SKIPPED_SIGNALS = ("worker_init", "worker_process_init")
+#: The files that the worker would write, by option.
+FILES: dict[str, Any] = {}
 
 
 def main(run_command: Callable[[], None]) -> None:
@@ -71,6 +74,7 @@ def parse(parse_options: Callable[[Any, Any], Any], app: Any, given: dict[str, A
         fail(USAGE, error.format_message())
     except BaseException as error:
         fail(FAILED, describe(error))
+    FILES.update((name, context.params[name]) for name in ("logfile", "pidfile"))
     # The log of a running worker stays as it is.
     if context.params["logfile"]:
         context.params["logfile"] = os.devnull
@@ -90,12 +94,14 @@ def set_up(invoke: Callable[[Any], Any], context: Any) -> None:
 
 def serve(worker: Any) -> NoReturn:
     """Takes the place of `Worker.start`. The pool and the bootsteps do not start."""
+    FILES["statedb"] = worker.statedb
     # The files of a running worker stay as they are.
     worker.pidfile = worker.statedb = None
     worker.on_start()
     skipped = [name for name in SKIPPED_SIGNALS if has_receivers_of_app(getattr(signals, name))]
     messenger = link.current()
-    messenger.send(("ready", {**report(worker, worker.report_notes), "skipped_signals": skipped}))
+    facts = {"skipped_signals": skipped, "unwritable": unwritable_files(worker.hostname)}
+    messenger.send(("ready", {**report(worker, worker.report_notes), **facts}))
     questions: dict[str, Callable[..., Any]] = {
         "redis_rights": partial(broker_rights, worker.app),
         "fast_paths": partial(fast_paths, worker),
@@ -109,6 +115,17 @@ def serve(worker: Any) -> NoReturn:
             answer = False, describe(error)
         messenger.send(("answer", number, *answer))
     os._exit(0)
+
+
+def unwritable_files(hostname: str) -> list[str]:
+    """This process has the worker's user and folder by now. Only the log is written in place."""
+    found = []
+    for option, name in FILES.items():
+        if name:
+            path = os.path.abspath(node_format(os.fspath(name), hostname))
+            if not os.access(path if option == "logfile" and os.path.exists(path) else os.path.dirname(path), os.W_OK):
+                found.append(f"--{option}: cannot write {path}")
+    return found
 
 
 def has_receivers_of_app(signal: Any) -> bool:

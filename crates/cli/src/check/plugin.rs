@@ -10,9 +10,10 @@ use crate::python::parse::parse;
 /// The exit code of [`PROGRAM`] if there is such a command.
 const FOUND: i32 = 42;
 
-/// A command has its own name, whatever that of its entry point is.
+/// A command has its own name, whatever that of its entry point is. The alarm ends an import that hangs.
 const PROGRAM: &str = "
-import os
+import os, signal
+signal.alarm(60)
 from importlib.metadata import entry_points
 found = entry_points()
 group = 'celery.commands'

@@ -125,7 +125,12 @@ impl<'a> Probe<'a> {
             (Right::Read, Some(queue)) => (self.bind(queue, name).await?, "access to exchange '"),
             (Right::Read, None) => return Ok(None),
         };
-        let has = !matches!(refusal, Some(Error::AccessRefused { reason, .. }) if reason.contains(kind));
+        let has = match refusal {
+            Some(Error::AccessRefused { reason, .. }) => !reason.contains(kind),
+            // RabbitMQ comes to these only after it has checked the right.
+            None | Some(Error::Precondition(_) | Error::NotFound(_)) => true,
+            Some(_) => return Ok(None),
+        };
         self.known.insert((right, name.to_owned()), has);
         Ok(Some(has))
     }

@@ -108,8 +108,9 @@ def examine_database(backend: Any, store: Store, timeout: float) -> None:
     """A session of the backend would create the tables."""
     from celery.backends.database.session import SessionManager
     from sqlalchemy import inspect, select
+    from sqlalchemy.engine import make_url
 
-    store.server = backend.url
+    store.server = make_url(backend.url).render_as_string(hide_password=True)
     engine = SessionManager().get_engine(backend.url, **backend.engine_options)
     if engine.name == "sqlite" and not is_file_there(engine.url.database, store):
         return

@@ -22,8 +22,10 @@ impl Tls {
             url.parameter(name)
                 .is_some_and(|given| values.iter().any(|value| given.eq_ignore_ascii_case(value)))
         };
+        let options =
+            ["ssl_cert_reqs", "ssl_ca_certs", "ssl_ca_data", "ssl_ca_path", "ssl_certfile", "ssl_keyfile"];
         let has_options =
-            url.parameter("ssl").is_none() && url.query.iter().any(|(name, _)| name.starts_with("ssl_c"));
+            url.parameter("ssl").is_none() && options.iter().any(|name| url.parameter(name).is_some());
         let is_on = match url.scheme.as_str() {
             "sentinel" => is("ssl", &["true", "1", "yes"]) || has_options,
             scheme => scheme == "amqps" || scheme.starts_with("rediss"),
