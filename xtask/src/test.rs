@@ -26,7 +26,7 @@ const THREADS: usize = 5;
 /// Runs the tests that the arguments select, and prints what passed, failed and was skipped.
 ///
 /// # Errors
-/// When the tests could not be started, or the arguments select none.
+/// When the tests could not be started, or a filter selects none.
 pub fn test(args: &[&str]) -> Result<ExitCode> {
     test_with(args, &[])
 }
@@ -67,7 +67,10 @@ pub fn test_with(args: &[&str], variables: &[(&str, PathBuf)]) -> Result<ExitCod
     if selection.is_quick() {
         println!("`cargo xtask test --all` also runs the slow suites.");
     }
-    ensure!(!total.is_empty(), "no test matches `{}`", args.join(" "));
+    // A test that was renamed must not drop out of a list unnoticed.
+    for filter in selection.filters() {
+        ensure!(total.names().any(|name| name.contains(filter)), "no test matches `{filter}`");
+    }
     Ok(if total.has_failures() { ExitCode::FAILURE } else { ExitCode::SUCCESS })
 }
 

@@ -30,7 +30,8 @@ const LONGEST: [&str; 6] = ["operations", "celeriac", "redis", "amqp", "cli", "m
 pub struct Selection<'a> {
     all: bool,
     suites: Vec<&'a str>,
-    /// Filters and options for Rust's test harness.
+    filters: Vec<&'a str>,
+    /// Options for Rust's test harness.
     harness: Vec<&'a str>,
 }
 
@@ -56,7 +57,7 @@ impl<'a> Selection<'a> {
                 }
                 [option, ..] if option.starts_with('-') => bail!("unknown option {option}\n{USAGE}"),
                 [filter, rest @ ..] => {
-                    selection.harness.push(filter);
+                    selection.filters.push(filter);
                     rest
                 }
             };
@@ -64,7 +65,11 @@ impl<'a> Selection<'a> {
     }
 
     pub fn is_quick(&self) -> bool {
-        !self.all && self.suites.is_empty() && self.harness.is_empty()
+        !self.all && self.suites.is_empty() && !self.has_arguments()
+    }
+
+    pub fn filters(&self) -> &[&str] {
+        &self.filters
     }
 
     /// Whether the output of tests that pass is wanted.
@@ -86,7 +91,7 @@ impl<'a> Selection<'a> {
         }
         suites.retain(|suite| self.includes(suite));
         for suite in &mut suites {
-            suite.command.args(&self.harness);
+            suite.command.args(&self.filters).args(&self.harness);
             let slow = SLOW_MODULES.iter().filter(|(name, _)| self.is_quick() && *name == suite.name);
             suite.command.args(slow.flat_map(|(_, module)| ["--skip", module]));
         }
@@ -102,7 +107,11 @@ impl<'a> Selection<'a> {
             return !SLOW_SUITES.contains(&name);
         }
         (self.suites.is_empty() || self.suites.contains(&name))
-            && (suite.takes_filters || self.harness.is_empty())
+            && (suite.takes_filters || !self.has_arguments())
+    }
+
+    fn has_arguments(&self) -> bool {
+        !self.filters.is_empty() || !self.harness.is_empty()
     }
 }
 

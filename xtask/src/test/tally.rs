@@ -7,10 +7,12 @@ use std::iter::Sum;
 use celeriac_testkit::SKIPPED;
 
 /// What became of the tests of one suite, or of several.
-#[derive(Debug, Default, PartialEq, Eq)]
+#[derive(Debug, Default)]
 pub struct Tally {
     passed: usize,
     failed: Vec<String>,
+    /// Every Rust test that the harness has started or listed.
+    names: Vec<String>,
     /// The reason by the name of the test.
     skipped: BTreeMap<String, String>,
 }
@@ -24,6 +26,8 @@ impl Tally {
         let mut counted = 0;
         let name = |test: &str| format!("{suite} {test}");
         for line in log.lines() {
+            let started = rust_test(line, " ... ").map(|(test, _)| test);
+            tally.names.extend(started.or(line.strip_suffix(": test")).map(str::to_owned));
             if let Some(rest) = line.strip_prefix("test result: ") {
                 counted += number_before(rest, " passed;");
             } else if let Some(rest) = line.strip_prefix("Ran ") {
@@ -56,7 +60,11 @@ impl Tally {
     }
 
     pub fn is_empty(&self) -> bool {
-        *self == Self::default()
+        self.passed == 0 && self.failed.is_empty() && self.skipped.is_empty()
+    }
+
+    pub fn names(&self) -> impl Iterator<Item = &str> {
+        self.names.iter().map(String::as_str)
     }
 
     pub fn has_failures(&self) -> bool {
@@ -87,6 +95,7 @@ impl Sum for Tally {
     fn sum<I: Iterator<Item = Self>>(tallies: I) -> Self {
         tallies.fold(Self::default(), |mut total, tally| {
             total.passed += tally.passed;
+            total.names.extend(tally.names);
             total.failed.extend(tally.failed);
             total.skipped.extend(tally.skipped);
             total
