@@ -16,12 +16,12 @@ const OTHER_SYSTEMS: [&str; 3] = ["macosx_14_0_arm64", "macosx_11_0_x86_64", "wi
 /// Checks that pip takes the compiled wheel where the folder has one, and the pure one on macOS and Windows.
 pub fn check(folder: &Path) -> Result<()> {
     let files = names(folder)?;
-    let linux = PLATFORMS.map(|platform| (platform.tag(), format!("{}.whl", platform.tag())));
+    let linux = PLATFORMS.map(|platform| (platform.tag(), platform.tag()));
     let others = OTHER_SYSTEMS.map(|tag| (tag.to_owned(), "-py3-none-any.whl".to_owned()));
-    for (tag, ending) in linux.into_iter().chain(others) {
-        if files.iter().any(|file| file.ends_with(&ending)) {
+    for (tag, expected) in linux.into_iter().chain(others) {
+        if files.iter().any(|file| file.contains(&expected)) {
             let chosen = choice(folder, &tag)?;
-            ensure!(chosen.ends_with(&ending), "pip chooses {chosen} for {tag}");
+            ensure!(chosen.contains(&expected), "pip chooses {chosen} for {tag}");
         }
     }
     Ok(())
