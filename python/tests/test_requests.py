@@ -86,7 +86,7 @@ class Lost(Asking):
         self.assertEqual(self.stored()["result"]["exc_type"], "TimeLimitExceeded")
         self.assertEqual([action[0] for action in actions], ["ack", "event"])
 
-    @unittest.skipIf(celery.VERSION < (5, 7), "an older one calls nothing")
+    @unittest.skipIf(celery.VERSION < (5, 7), "needs Celery 5.7")
     def test_a_hard_limit_is_told_to_the_handlers_of_the_task(self):
         actions = self.lost("timeout", "basic.noting", (7,), {"timeout": 2.5})
         self.assertEqual(self.host.note("on_failure"), "TimeLimitExceeded(2.5) [7] ExceptionInfo")
@@ -94,7 +94,7 @@ class Lost(Asking):
         self.assertEqual([action[1] for action in actions], ["task-failed"])
         self.assertIn("ValueError: of the handler", self.host.stderr())
 
-    @unittest.skipIf(celery.VERSION < (5, 7), "an older one stores nothing")
+    @unittest.skipIf(celery.VERSION < (5, 7), "needs Celery 5.7")
     def test_rejected_for_good(self):
         actions = self.lost("reject", "basic.late", (), {"reason": "no", "traceback": "T"})
         stored = self.stored()["result"]

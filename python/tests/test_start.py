@@ -69,7 +69,7 @@ class Lookup(unittest.TestCase):
         self.assertEqual(code, 2)
         self.assertIn("Unable to parse extra configuration from command line.", stderr)
 
-    @unittest.skipUnless(os.getuid() == 0, "is about root")
+    @unittest.skipUnless(os.getuid() == 0, "needs root")
     def test_root_and_pickle(self):
         code, _, stderr = failed(self, app="pickles")
         self.assertEqual(code, 1)
@@ -199,7 +199,7 @@ class Newer(unittest.TestCase):
             with Host(pool=pool, pool_start_method="spawn") as host:
                 self.assertEqual(host.report["worker"]["pool"], spawns)
 
-    @unittest.skipIf(celery.VERSION < (5, 7), "an older one has no such settings")
+    @unittest.skipIf(celery.VERSION < (5, 7), "needs Celery 5.7")
     def test_settings_of_the_pool_and_the_log(self):
         settings = ["worker.pool_start_method=spawn", "worker.log_datefmt=%H"]
         with Host(concurrency="auto", settings=settings) as host:
@@ -207,7 +207,7 @@ class Newer(unittest.TestCase):
             self.assertEqual((worker["pool"], type(worker["concurrency"])), ("spawn", int))
             self.assertIsNotNone(worker["log_through_app"])
 
-    @unittest.skipIf(celery.VERSION >= (5, 7), "a newer one knows how many")
+    @unittest.skipIf(celery.VERSION >= (5, 7), "needs a Celery before 5.7")
     def test_an_automatic_concurrency_is_no_number(self):
         code, text, _ = failed(self, concurrency="auto")
         self.assertEqual(code, 2)

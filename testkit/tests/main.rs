@@ -151,7 +151,7 @@ fn a_temporary_folder_is_removed() {
 
 /// Run by the next test in a process of its own.
 #[test]
-#[ignore = "parks for ever"]
+#[ignore] // No test: another one starts it as a process.
 fn park_with_servers() {
     // From a thread that ends: the servers must outlive it.
     let server = thread::spawn(RabbitMq::start).join().unwrap();

@@ -21,7 +21,7 @@ use crate::cargo::{cargo, run};
 use crate::setup::setup;
 
 /// How many tests of one suite run at once. Most of them wait for a server or a timeout.
-const THREADS: usize = 5;
+const THREADS: usize = 4;
 
 /// Runs the tests that the arguments select, and prints what passed, failed and was skipped.
 ///

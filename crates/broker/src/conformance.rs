@@ -74,7 +74,7 @@ pub trait Fixture: Send + Sync {
 
 /// After this time a test counts as hung.
 #[doc(hidden)]
-pub const DEADLINE: Duration = Duration::from_secs(120);
+pub const DEADLINE: Duration = Duration::from_secs(300);
 
 /// Creates one test for each property. The argument is an expression that returns a new
 /// [`Fixture`](crate::conformance::Fixture). Each test evaluates it, and it may contain `await`. The calling

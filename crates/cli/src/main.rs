@@ -45,7 +45,7 @@ struct Cli {
 #[derive(Debug, Subcommand)]
 enum Command {
     /// Run a command that starts its own Celery worker, such as Airflow, with celeriac as that worker.
-    #[command(display_order = 1)]
+    #[command(display_order = 2)]
     Run {
         /// The command and its arguments.
         #[arg(required = true, trailing_var_arg = true)]

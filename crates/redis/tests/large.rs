@@ -1,4 +1,5 @@
-//! Messages that are larger than the output buffer of a subscribed socket, 32 MB.
+//! Messages that are larger than the output buffer of a subscribed socket, 32 MB. Each test has a server of its
+//! own, because Redis serves nobody else while it copies one.
 
 use std::sync::Arc;
 
@@ -37,7 +38,7 @@ async fn send_bytes(connection: &Arc<dyn Connection>, size: usize) {
 
 #[tokio::test]
 async fn a_large_message_is_delivered_once() {
-    let server = celeriac_testkit::redis();
+    let server = &Redis::start();
     let url = server.fresh_url();
     let connection = connect(&url).await;
     declare(&connection, "q").await;
@@ -59,7 +60,7 @@ async fn a_large_message_is_delivered_once() {
 /// By its receiver, by the reaper of a lost connection, and by a connection that closes.
 #[tokio::test]
 async fn a_large_message_is_requeued() {
-    let server = celeriac_testkit::redis();
+    let server = &Redis::start();
     let url = server.fresh_url();
     let database = database(&url);
     let victim = format!("large-{database}");

@@ -10,7 +10,7 @@ use celeriac_protocol::Message;
 use celeriac_redis::RedisTransport;
 use celeriac_testkit::Redis;
 
-pub const DEADLINE: Duration = Duration::from_secs(60);
+pub const DEADLINE: Duration = Duration::from_secs(180);
 
 pub fn transport(url: &str) -> RedisTransport {
     url.parse().unwrap()

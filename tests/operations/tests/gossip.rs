@@ -31,7 +31,7 @@ fn state_attributes_and_mingle_are_as_in_celery() {
         let script = r#"from proj import *
 app.control.cancel_consumer('celery', destination=['one@h'], reply=True, timeout=60)
 note.delay('work').get(60)
-until(lambda: on('one@h', 'gossip.state.workers["two@h"].processed') == '1')
+until(lambda: on('one@h', '[(w.processed, w.active) for w in gossip.state.alive_workers()]') == '[(1, 0)]')
 print(on('one@h', '[(w.active, len(w.loadavg), w.clock > 0, w.status_string) for w in gossip.state.alive_workers()]'))
 print(on('one@h', 'gossip.label, gossip.name, gossip.enabled, gossip.interval, gossip.compatible_transport(c.app)'))
 print(on('one@h', 'gossip.periodic(), gossip.register_timer(), len(gossip.get_consumers(c.connection.channel()))'))

@@ -151,7 +151,11 @@ print(until(ran))";
 fn a_worker_that_does_not_trust_its_own_key_gossips_like_celery() {
     let project = with_keys(Project::on_redis(APP));
     let worker = worker(&project, Program::Celeriac, &[("KEY", "other"), ("STORE", "app.pem")], &[]);
-    assert!(worker.log().contains("refuses its own messages: classic gossip instead"), "{}", worker.log());
+    assert!(
+        worker.log().contains("refuses its own messages; falling back to classic gossip"),
+        "{}",
+        worker.log()
+    );
     project.python("from proj import *; app.control.election('one', 'task', note.s('elected'))");
     worker.wait_for_line("I won the election", DEADLINE);
 }

@@ -187,7 +187,7 @@ fn a_predefined_queue_of_a_role_has_its_backoff_policy() {
     let mut worker = site.command(Program::Celeriac, "-A proj worker -l info -c 1");
     let worker = ready(worker.env_remove("AWS_ACCESS_KEY_ID").env("AWS_REGION", "eu-west-1"));
     assert!(worker.log().contains("broker_transport_options: odd has no effect on SQS"), "{}", worker.log());
-    assert!(worker.log().contains("profile (use AWS_PROFILE) does nothing"), "{}", worker.log());
+    assert!(worker.log().contains("profile (use AWS_PROFILE) has no effect"), "{}", worker.log());
     site.runs(3);
 }
 

@@ -12,18 +12,22 @@ usage: cargo xtask test                      the quick suites
                                              the Rust tests whose names contain a filter; OPTIONS go to the harness";
 
 /// Suites that only `--all` runs.
-const SLOW_SUITES: [&str; 2] = ["operations", "macros"];
-/// Modules that only `--all` runs, with their suites.
-const SLOW_MODULES: [(&str, &str); 6] = [
-    ("celeriac", "cluster::"),
-    ("celeriac", "hosted::kills"),
-    ("celeriac", "redis::canvas"),
-    ("celeriac", "servers::"),
-    ("celeriac", "workflows::kills"),
-    ("celeriac", "workflows::outages"),
+const SLOW_SUITES: [&str; 5] = ["operations", "macros", "python-package", "doc", "testkit"];
+/// Modules that only `--all` runs, by suite.
+const SLOW_MODULES: [(&str, &[&str]); 6] = [
+    (
+        "celeriac",
+        &["cluster::", "hosted::", "servers::", "redis::canvas", "workflows::kills", "workflows::outages"],
+    ),
+    ("redis", &["load::", "crashes::", "large::"]),
+    ("amqp", &["load::"]),
+    ("gcpubsub", &["load::"]),
+    ("sqlite", &["load::"]),
+    ("sqs", &["load::"]),
 ];
 /// The longest suites. They start first, so that none of them runs alone at the end.
-const LONGEST: [&str; 6] = ["operations", "celeriac", "redis", "amqp", "cli", "macros"];
+const LONGEST: [&str; 9] =
+    ["operations", "celeriac", "cli", "redis", "amqp", "macros", "python-package", "doc", "testkit"];
 
 /// The arguments of `cargo xtask test`.
 #[derive(Debug, Default)]
@@ -93,7 +97,7 @@ impl<'a> Selection<'a> {
         for suite in &mut suites {
             suite.command.args(&self.filters).args(&self.harness);
             let slow = SLOW_MODULES.iter().filter(|(name, _)| self.is_quick() && *name == suite.name);
-            suite.command.args(slow.flat_map(|(_, module)| ["--skip", module]));
+            suite.command.args(slow.flat_map(|(_, modules)| *modules).flat_map(|module| ["--skip", module]));
         }
         suites.sort_by_key(|suite| {
             LONGEST.iter().position(|name| *name == suite.name).unwrap_or(LONGEST.len())
@@ -126,9 +130,9 @@ mod tests {
         let suite = |name: &str| Suite {
             name: name.to_owned(),
             command: Command::new("test"),
-            takes_filters: name != "doc",
+            takes_filters: name != "other",
         };
-        let suites = ["doc"].into_iter().chain(LONGEST).map(suite).collect();
+        let suites = ["other"].into_iter().chain(LONGEST).map(suite).collect();
         let line = |suite: Suite| {
             let args = suite.command.get_args().map(|arg| format!(" {}", arg.display()));
             suite.name.clone() + &args.collect::<String>()
@@ -138,7 +142,7 @@ mod tests {
 
     #[test]
     fn only_the_quick_run_leaves_tests_out() -> Result<()> {
-        assert_eq!(select(&["--all"])?, [&LONGEST[..], &["doc"]].concat());
+        assert_eq!(select(&["--all"])?, [&LONGEST[..], &["other"]].concat());
         let quick = select(&[])?;
         assert_eq!(quick.len(), LONGEST.len() + 1 - SLOW_SUITES.len());
         assert!(quick[0].starts_with("celeriac --skip cluster::"), "{quick:?}");

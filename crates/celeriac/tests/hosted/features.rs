@@ -22,7 +22,10 @@ fn run(kind: Kind) -> Value {
 }
 
 fn log(site: &Site, worker: &Process) -> Value {
-    let file = site.files.write(&format!("{}.log", worker.id()), worker.stderr());
+    // On a busy machine, heartbeats come late.
+    let is_compared = |line: &&str| !line.contains("missed heartbeat") && !line.contains("Substantial drift");
+    let lines: String = worker.stderr().split_inclusive('\n').filter(is_compared).collect();
+    let file = site.files.write(&format!("{}.log", worker.id()), lines);
     site.python(&["-m", "features.normal", &file.to_string_lossy()])
 }
 

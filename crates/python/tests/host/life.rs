@@ -124,7 +124,7 @@ fn no_process_outlives_a_killed_parent() {
 }
 
 #[tokio::test]
-#[ignore = "the parent that the test above kills"]
+#[ignore] // No test: the one above starts it as a process, and kills it.
 async fn a_parent() {
     if std::env::var_os(PARENT).is_none() {
         return;

@@ -88,7 +88,7 @@ fn only_what_has_started_is_lost_beside_an_event_loop() {
 
 /// For comparison: how many tasks Celery's worker begins again.
 #[test]
-#[ignore = "tests Celery"]
+#[ignore = "tests Celery, not celeriac: run it with `-- --ignored`"]
 fn only_what_has_started_is_lost_with_celery() {
     kill_again_and_again(Kind::Celery, "prefork", &Site::new("", "killed"));
 }
