@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use celeriac::{App, Map, Task, TaskError, Value};
 
-/// A worker frees on one thread what it allocated on another: this saves it a quarter of its CPU time.
+/// A worker frees on one thread what it allocated on another: glibc's allocator is slow at that.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
