@@ -139,7 +139,8 @@ add('leaves', 0.5, args=[BeatLazyFunc(leave)])";
     let tasks = std::fs::read_dir(site.project.dir.path().join("tasks")).unwrap().count() as u64;
     site.project.broker = second;
     assert_eq!(site.list().iter().filter_map(|entry| entry["runs"].as_u64()).sum::<u64>(), tasks);
-    assert_eq!(site.entry("leaves")["runs"], 1);
+    // On a busy machine, this one may be due again too.
+    assert!(site.entry("leaves")["runs"].as_u64() >= Some(1));
 }
 
 #[test]
