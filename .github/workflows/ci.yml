@@ -73,6 +73,8 @@ jobs:
           echo "$(go env GOPATH)/bin" >> "$GITHUB_PATH"
       - run: cargo xtask workflows
       - run: cargo xtask package
+      - name: Test TLS with the OpenSSL that releases contain
+        run: cargo test --package celeriac-tls
 
   sources:
     name: sdist and pure wheel
