@@ -140,7 +140,9 @@ add('leaves', 0.5, args=[BeatLazyFunc(leave)])";
     site.project.broker = second;
     assert_eq!(site.list().iter().filter_map(|entry| entry["runs"].as_u64()).sum::<u64>(), tasks);
     // On a busy machine, this one may be due again too.
-    assert!(site.entry("leaves")["runs"].as_u64() >= Some(1));
+    let sent = beat.log().matches("Sending due task leaves").count();
+    assert!(sent > 0, "{}", beat.log());
+    assert_eq!(site.entry("leaves")["runs"], sent);
 }
 
 #[test]
