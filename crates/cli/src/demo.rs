@@ -94,7 +94,7 @@ async fn play(folder: &Path, dir: &Path, cluster: &mut Cluster, monitor: Option<
     // The demo succeeds without the Python tasks.
     match python::count(dir, &first).await {
         Ok(Some(words)) => print!("{words}"),
-        Ok(None) => println!("\nPython tasks are left out: there is no Python with Celery."),
+        Ok(None) => println!("\nPython tasks are left out: there is no Python with Celery and SQLAlchemy."),
         Err(error) => println!("\nThe Python tasks did not run: {error:#}"),
     }
     Ok(())

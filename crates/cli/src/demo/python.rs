@@ -45,10 +45,13 @@ pub async fn count(dir: &Path, files: &[PathBuf]) -> Result<Option<WordCount>> {
     Ok(Some(WordCount { celery, words, files: files.len(), elapsed }))
 }
 
-/// The version of Celery in an interpreter; `None` without Celery.
+/// The version of Celery in an interpreter; `None` without Celery, or without SQLAlchemy for its SQLite broker.
 async fn celery(python: &Path) -> Option<String> {
     let mut command = Command::new(python);
-    command.args(["-c", "import celery; print(celery.__version__)"]).stdin(Stdio::null()).kill_on_drop(true);
+    command
+        .args(["-c", "import celery, sqlalchemy; print(celery.__version__)"])
+        .stdin(Stdio::null())
+        .kill_on_drop(true);
     let output = command.output().await.ok().filter(|output| output.status.success())?;
     Some(String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }
