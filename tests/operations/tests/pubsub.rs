@@ -101,6 +101,10 @@ fn workers_and_commands_leave_only_the_task_queue_behind() {
     assert!(site.celeriac("inspect -t 100 -d rust@test ping").contains("pong"));
     worker.signal(Signal::TERM);
     output(&worker);
+    let checked = site.celeriac("check --timeout 60 -Q celery,other");
+    for line in ["queue celery: it exists", "queue other: it does not exist yet"] {
+        assert!(checked.contains(line), "{checked}");
+    }
     let project = site.project.broker.trim_start_matches("gcpubsub://");
     let left = site.python(&format!(
         "from google.cloud.pubsub_v1 import SubscriberClient\n\

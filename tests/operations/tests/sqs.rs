@@ -104,6 +104,20 @@ fn celery_and_celeriac_share_a_queue() {
 }
 
 #[test]
+fn check_counts_messages_and_neither_receives_nor_creates() {
+    let site = Site::new("");
+    site.python("add.delay(1, 2)");
+    let before = site.moto.requests();
+    let shown = output(&site.command(Program::Celeriac, "-A proj check --timeout 60 -Q celery,other"));
+    for line in ["queue celery: 1 message waiting", "queue other: it does not exist yet", "broadcasts: "] {
+        assert!(shown.contains(line), "{shown}");
+    }
+    let mut made = site.moto.requests();
+    made.retain(|action, count| before.get(action) != Some(count));
+    assert!(made.keys().all(|action| action.starts_with("Get") || action.starts_with("List")), "{made:?}");
+}
+
+#[test]
 fn a_task_stays_hidden_while_it_runs_and_returns_when_its_worker_dies() {
     let site = Site::new("options['visibility_timeout'] = 15");
     let names = ["first@h", "second@h"];
