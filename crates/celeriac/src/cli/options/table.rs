@@ -90,7 +90,7 @@ pub const GROUPS: &[Group] = &[
         option("gid").takes(Text, "GID").hidden().help("Switch to this group, if started as root."),
         option("umask").takes(Umask, "UMASK").help("The umask of new files, octal if it starts with 0."),
         option("executable").alias("python").takes(Text, "EXECUTABLE").hidden().read_by_worker()
-            .help("The Python interpreter; by default the one next to this command, the one in VIRTUAL_ENV, \
+            .help("The Python interpreter; by default the first that has Celery: the one next to this command, the one in VIRTUAL_ENV, \
                  or python3."),
     ] },
     Group { title: "Options of celeriac only", global: false, environment: Some("CELERIAC_"), options: &[
