@@ -191,12 +191,19 @@ fn explain(error: &amqprs::error::Error) -> String {
             // rustls puts this before the reason for which OpenSSL has refused a certificate.
             text.strip_prefix("unexpected error: ").unwrap_or(text).to_owned()
         }
+        amqprs::error::Error::ConnectionOpenError(text) => reply_text(text).unwrap_or(text).to_owned(),
         other => other.to_string(),
     };
     if text.to_lowercase().contains("peer shutdown") || text.contains("Connection reset") {
         return format!("{text} (during login; check the user name, password and virtual host)");
     }
     text
+}
+
+/// The broker's reason for refusing a virtual host. The client library gives only the debug form of the frame.
+fn reply_text(frame: &str) -> Option<&str> {
+    let (_, quoted) = frame.split_once("reply_text: ")?.1.split_once('"')?;
+    Some(quoted.rsplit_once('"')?.0)
 }
 
 #[cfg(test)]

@@ -74,6 +74,9 @@ async fn wrong_logins_and_closed_ports_are_reported_without_the_password() {
         assert!(matches!(error, Error::Connect { .. }), "{error:?}");
         assert!(!error.to_string().contains("hidden"), "{error}");
     }
+    let url = format!("{}/no-such-vhost", url.trim_end_matches('/'));
+    let error = timeout(DEADLINE, transport(&url).connect()).await.unwrap().err().expect(&url);
+    assert!(error.to_string().ends_with(": NOT_ALLOWED - vhost no-such-vhost not found"), "{error}");
 }
 
 #[tokio::test]
