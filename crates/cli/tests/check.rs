@@ -271,6 +271,32 @@ for signal in (signals.worker_init, signals.worker_process_init, signals.worker_
 }
 
 #[test]
+fn what_would_fail_with_the_first_task_is_an_error() {
+    const SETUP: &str = "
+import tempfile
+from celery.worker.request import Request
+app.conf.update(result_serializer='missing', timezone='Europe/Nowhere', beat_scheduler='proj.Missing')
+@app.task(name='odd', Request=type('Own', (Request,), {}))
+def odd(): pass
+tempfile.tempdir, tempfile._candidate_tempdir_list = None, list
+";
+    let checked = App::new().check(SETUP, "-b memory:// --result-backend cache+memory://", "-B");
+    checked.expect(
+        1,
+        &[
+            "error app files: the app's own classes need Celery's prefork pool, which finds no writable",
+            "error app settings: result_serializer: the serializer missing is not installed",
+            "error app settings: timezone: Europe/Nowhere is unknown",
+            "error app beat: cannot import the scheduler proj.Missing: AttributeError",
+            "warning broker connection: ",
+            "not_checked app beat: ",
+            "error result_store connection: ",
+        ],
+    );
+    assert_eq!(checked.1["fast_paths"]["all"], "off: odd has its own Request or Strategy");
+}
+
+#[test]
 fn a_command_of_this_name_in_a_package_takes_precedence() {
     let app = App::new();
     app.0.write("proj.py", "import celery, click\napp = celery.Celery(broker='memory://')\ncheck = click.Command('check', callback=lambda: print('theirs'))\n");

@@ -102,7 +102,7 @@ fn workers_and_commands_leave_only_the_task_queue_behind() {
     worker.signal(Signal::TERM);
     output(&worker);
     let checked = site.celeriac("check --timeout 60 -Q celery,other");
-    for line in ["queue celery: it exists", "queue other: it does not exist yet"] {
+    for line in ["queue celery: found", "queue other: not found"] {
         assert!(checked.contains(line), "{checked}");
     }
     let project = site.project.broker.trim_start_matches("gcpubsub://");

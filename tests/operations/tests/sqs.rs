@@ -109,7 +109,7 @@ fn check_counts_messages_and_neither_receives_nor_creates() {
     site.python("add.delay(1, 2)");
     let before = site.moto.requests();
     let shown = output(&site.command(Program::Celeriac, "-A proj check --timeout 60 -Q celery,other"));
-    for line in ["queue celery: 1 message waiting", "queue other: it does not exist yet", "broadcasts: "] {
+    for line in ["queue celery: 1 message waiting", "queue other: not found", "broadcasts: "] {
         assert!(shown.contains(line), "{shown}");
     }
     let mut made = site.moto.requests();

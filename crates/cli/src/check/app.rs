@@ -36,8 +36,8 @@ pub struct Facts {
     /// The signals whose receivers `main.py` has left out.
     skipped_signals: Vec<String>,
     steps: Vec<String>,
-    /// A message for each file that the worker could not write.
-    unwritable: Vec<String>,
+    /// The subject, message and advice of each error that `prerequisites.py` has found.
+    problems: Vec<(String, String, String)>,
 }
 
 #[derive(Default, Deserialize)]
@@ -91,8 +91,8 @@ fn describe(report: &Report, facts: &Facts, about: &mut About<'_>) {
         let advice = format!("Install a version that fits celeriac {}.", crate::version::VERSION);
         about.warning("version", format!("celeriac is not tested with Celery {celery}")).advise(advice);
     }
-    for file in &facts.unwritable {
-        about.error("files", file).advise("Create the folder, and let the worker's user write to it.");
+    for (subject, message, advice) in &facts.problems {
+        about.error(subject, message).advise(advice);
     }
     if !facts.skipped_signals.is_empty() {
         let signals = facts.skipped_signals.join(" and ");

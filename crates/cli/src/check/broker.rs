@@ -145,7 +145,7 @@ async fn examine_use(
         match within(process, connection.queue_len(queue.name())).await {
             Ok(0) => about.ok(&subject, "no messages waiting"),
             Ok(count) => about.ok(&subject, format!("{count} {} waiting", parts::plural(count, "message"))),
-            Err(Error::Unsupported { .. }) => about.ok(&subject, "it exists"),
+            Err(Error::Unsupported { .. }) => about.ok(&subject, "found"),
             // Redis has no empty lists, and consumes any name.
             Err(Error::NotFound(_)) if transport.name() == "redis" => {
                 about.ok(&subject, "no messages waiting")
@@ -155,7 +155,7 @@ async fn examine_use(
                     .error(&subject, reason)
                     .advise("The worker does not create this queue. Create it, or leave it out with -X.");
             }
-            Err(Error::NotFound(_)) => about.ok(&subject, "it does not exist yet; the worker declares it"),
+            Err(Error::NotFound(_)) => about.ok(&subject, "not found; the worker creates missing queues"),
             // The probe of the rights names all that is missing.
             Err(error @ Error::AccessRefused { .. }) if transport.name() == "amqp" => {
                 about.not_checked(&subject, reason(error))

@@ -120,7 +120,7 @@ impl Finding {
     }
 }
 
-/// Hides the passwords of the URLs in a text, which may be that of any exception.
+/// Hides the passwords of the URLs in a text, which may be that of any exception, and joins its lines.
 pub fn without_passwords(text: &str) -> String {
     let text = match text.split_once(BAD_PORT) {
         Some((start, _)) => {
@@ -128,7 +128,7 @@ pub fn without_passwords(text: &str) -> String {
         }
         None => text.to_owned(),
     };
-    text.split(' ').map(|word| sanitize(word, "**")).collect::<Vec<_>>().join(" ")
+    text.split_whitespace().map(|word| sanitize(word, "**")).collect::<Vec<_>>().join(" ")
 }
 
 #[cfg(test)]

@@ -17,15 +17,16 @@ import click
 from celeriac import application, fast
 from celeriac.messenger import link
 from celeriac.plain import plain
+from celeriac.pools.runner import needs_celery_pool
 from celeriac.report import report
 from celeriac.report.credentials import ask_provider
 from celeriac.start import command
+from celeriac_check_prerequisites import problems
 from celeriac_check_redis import broker_rights
 from celeriac_check_store import examine_store
 from celery import signals
 from celery.app import backends
 from celery.bin.worker import worker as worker_command
-from celery.utils.nodenames import node_format
 
 #: The exit codes that `process.rs` knows.
 FAILED, USAGE, OWN_COMMAND = 1, 2, 42
@@ -100,7 +101,7 @@ def serve(worker: Any) -> NoReturn:
     worker.on_start()
     skipped = [name for name in SKIPPED_SIGNALS if has_receivers_of_app(getattr(signals, name))]
     messenger = link.current()
-    facts = {"skipped_signals": skipped, "unwritable": unwritable_files(worker.hostname)}
+    facts = {"skipped_signals": skipped, "problems": problems(worker, FILES, bool(skipped))}
     messenger.send(("ready", {**report(worker, worker.report_notes), **facts}))
     questions: dict[str, Callable[..., Any]] = {
         "redis_rights": partial(broker_rights, worker.app),
@@ -117,17 +118,6 @@ def serve(worker: Any) -> NoReturn:
     os._exit(0)
 
 
-def unwritable_files(hostname: str) -> list[str]:
-    """This process has the worker's user and folder by now. Only the log is written in place."""
-    found = []
-    for option, name in FILES.items():
-        if name:
-            path = os.path.abspath(node_format(os.fspath(name), hostname))
-            if not os.access(path if option == "logfile" and os.path.exists(path) else os.path.dirname(path), os.W_OK):
-                found.append(f"--{option}: cannot write {path}")
-    return found
-
-
 def has_receivers_of_app(signal: Any) -> bool:
     receivers = (one() if isinstance(one, weakref.ReferenceType) else one for _, one in signal.receivers)
     return any(one and not str(getattr(one, "__module__", "")).startswith("celery.") for one in receivers)
@@ -136,7 +126,9 @@ def has_receivers_of_app(signal: Any) -> bool:
 def fast_paths(worker: Any, timeout: float) -> dict[str, str]:
     """The state of each path, as a process of the pool would report it."""
     if worker.runner.uses_celery_pool:
-        return {"all": "off: the app's own classes run its tasks"}
+        task = next(filter(needs_celery_pool, worker.app.tasks.values()), None)
+        reason = f"{task.name} has its own Request or Strategy" if task else "the app has its own pool class"
+        return {"all": f"off: {reason}"}
     states: dict[str, str] = {}
     pool: Any = SimpleNamespace(send=lambda message: states.update(message[1]))
     fast.install(worker.app, pool)

@@ -1,5 +1,6 @@
 //! The command line: that of `worker`, and three options of its own.
 
+use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -65,7 +66,8 @@ impl Options {
         let Own { json, strict, timeout } = Own::try_parse_from(own).unwrap_or_else(|error| error.exit());
         let is_configured =
             ["app", "config", "loader", "broker"].iter().any(|key| given.app.get(key).is_some())
-                || std::env::var_os("CELERY_CONFIG_MODULE").is_some();
+                || std::env::var_os("CELERY_CONFIG_MODULE").is_some()
+                || Path::new(given.text("workdir").unwrap_or(".")).join("celeryconfig.py").exists();
         if !is_configured && !Globals::read(&words[..at]).may_have_app() {
             return Err("There is no app to check. Name it with -A.".to_owned());
         }

@@ -12,7 +12,9 @@ const FOUND: i32 = 42;
 
 /// A command has its own name, whatever that of its entry point is. The alarm ends an import that hangs.
 const PROGRAM: &str = "
-import os, signal
+import os, sys
+sys.path[:] = [*filter(None, sys.path), os.getcwd()]
+import signal
 signal.alarm(60)
 from importlib.metadata import entry_points
 found = entry_points()

@@ -29,7 +29,8 @@ const IMPORT_TIMEOUT: Duration = Duration::from_secs(300);
 const ALLOWANCE: Duration = Duration::from_secs(10);
 
 /// The modules that `bootstrap.py` loads, in this order.
-const MODULES: [(&str, &str); 3] = [
+const MODULES: [(&str, &str); 4] = [
+    ("celeriac_check_prerequisites", include_str!("prerequisites.py")),
     ("celeriac_check_redis", include_str!("redis_rights.py")),
     ("celeriac_check_store", include_str!("store.py")),
     ("celeriac_check", include_str!("main.py")),

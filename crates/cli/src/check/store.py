@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import ssl
 from collections.abc import Callable
+from textwrap import shorten
 from typing import Any
 from urllib.parse import unquote, urlsplit
 from uuid import uuid4
@@ -12,6 +13,9 @@ from uuid import uuid4
 from celeriac_check_redis import Rehearsal
 
 GRANT = "Grant them: the manual's page on security has the least privileges."
+CORRECT = "Check result_backend, its credentials and its TLS options, and that its library is installed."
+#: The characters of an exception that are shown. Those about sentinels describe every connection pool.
+LONGEST_ERROR = 300
 #: The commands for chords (`celery/backends/redis.py`), with the number of their arguments after the key.
 ORDERED_CHORDS = {"ZADD": 2, "ZCOUNT": 2, "ZRANGE": 2}
 UNORDERED_CHORDS = {"RPUSH": 1, "LLEN": 0, "LRANGE": 2}
@@ -50,8 +54,10 @@ def examine_store(app: Any, timeout: float) -> dict[str, Any]:
         examine = next((KINDS[kind] for kind in kinds if kind in KINDS), examine_other)
         examine(backend, store, timeout)
     except Exception as error:
-        text = hide_password(f"{type(error).__name__}: {' '.join(str(error).split())}", app)
-        store.add("error", "connection", text, "Check result_backend, its credentials and its TLS options.")
+        text = hide_password(f"{type(error).__name__}: {error}", app)
+        # The cut is between words: a part of a URL would not be recognized, and would show its password.
+        text = shorten(text, LONGEST_ERROR, placeholder=" ...", break_long_words=False, break_on_hyphens=False)
+        store.add("error", "connection", text, CORRECT)
     return vars(store)
 
 
@@ -138,7 +144,8 @@ def is_file_there(path: Any, store: Store) -> bool:
 def examine_django(backend: Any, store: Store, timeout: float) -> None:
     from django.db import connections
 
-    results = backend.TaskModel._default_manager.filter(task_id=str(uuid4()))
+    # A subclass may have a model with other fields.
+    results = backend.TaskModel._default_manager.all()
     connection = connections[results.db]
     store.server = "django-db"
     if connection.vendor == "sqlite" and not os.path.exists(name := connection.settings_dict["NAME"]):
