@@ -76,6 +76,18 @@ jobs:
       - name: Test TLS with the OpenSSL that releases contain
         run: cargo test --package celeriac-tls
 
+  oldest-rust:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    env:
+      RUSTUP_TOOLCHAIN: "1.89.0"
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
+      - run: cargo check --workspace --all-features --locked
+
   sources:
     name: sdist and pure wheel
     runs-on: ubuntu-24.04
