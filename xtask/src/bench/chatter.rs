@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Error, Result, bail};
 use celeriac_testkit::{Process, workspace_root};
 
-use crate::cargo::{cargo, run};
+use super::programs::build_release;
 use crate::setup::setup;
 use faults::{crash, elect, kill_watchers};
 pub use plan::Plan;
@@ -31,10 +31,7 @@ const CANDIDATES: usize = 40;
 /// # Errors
 /// When a program does not build, or some cluster did not do what it must.
 pub fn chatter(plan: &Plan) -> Result<()> {
-    run(&mut cargo(["build", "--release", "--package", "celeriac-chatter"]))?;
-    if plan.clusters().any(|(system, _)| system == System::Signed) {
-        run(&mut cargo(["build", "--release", "--package", "celeriac-cli"]))?;
-    }
+    build_release()?;
     setup()?;
     let (mut rows, mut failed) = (Vec::new(), Vec::new());
     for (system, size) in plan.clusters() {

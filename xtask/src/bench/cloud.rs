@@ -14,8 +14,8 @@ use celeriac_testkit::workspace_root;
 use self::site::{Site, finish, stop};
 use super::cpu;
 use super::options::USAGE;
+use super::programs::build_release;
 use super::table::{median, print};
-use crate::cargo::{cargo, run};
 use crate::cloud::Cloud;
 use crate::setup::setup;
 use crate::test::build;
@@ -71,7 +71,7 @@ pub fn cloud(plan: &Plan) -> Result<()> {
         build()?;
         workspace_root().join("target/debug/celeriac")
     } else {
-        run(&mut cargo(["build", "--release", "--package", "celeriac-cli", "--features", "gcpubsub,sqs"]))?;
+        build_release()?;
         workspace_root().join("target/release/celeriac")
     };
     for broker in &plan.brokers {

@@ -6,7 +6,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail, ensure};
-use celeriac_testkit::{Process, Python, Vhost, workspace_root};
+use celeriac_testkit::{FEATURES, Process, Python, Vhost, workspace_root};
 
 use crate::cargo::{cargo, run};
 use crate::setup::setup;
@@ -119,10 +119,12 @@ pub fn start_until_ready(worker: &Command) -> Result<(Process, f64)> {
     Ok((process, begun.elapsed().as_secs_f64()))
 }
 
-/// Builds the command and the example `hello` in release mode. Built apart, they would not share their dependencies.
+/// Builds the command, the example `hello` and the programs of `benches` in release mode, with all brokers as in the
+/// wheels. Built apart, they would select different features, and each would compile the dependencies again.
 pub fn build_release() -> Result<()> {
-    let packages = ["--package", "celeriac-cli", "--package", "celeriac"];
-    run(cargo(["build", "--release", "--bin", "celeriac", "--example", "hello"]).args(packages))
+    let packages = ["celeriac", "celeriac-cli", "celeriac-chatter", "celeriac-load", "celeriac-state-load"];
+    let mut build = cargo(["build", "--release", FEATURES, "--bins", "--example", "hello"]);
+    run(build.args(packages.map(|name| format!("--package={name}"))))
 }
 
 /// Builds the command as `pip install` does, and returns its path.

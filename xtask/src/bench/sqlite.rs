@@ -9,9 +9,9 @@ use celeriac_testkit::{Process, Signal, TempDir, workspace_root};
 
 use super::cpu;
 use super::options::Options;
-use super::programs::Program;
+use super::programs::build_release;
 use super::table::{median, print};
-use crate::cargo::{cargo, output, run};
+use crate::cargo::output;
 
 const WORKERS: usize = 2;
 const STOP: Duration = Duration::from_secs(30);
@@ -33,8 +33,7 @@ type Way = fn(u32) -> Result<Round>;
 /// # Errors
 /// When a program does not build, or a task has no result after three minutes.
 pub fn sqlite(options: &Options) -> Result<()> {
-    Program::Celeriac.build()?;
-    run(&mut cargo(["build", "--release", "--package", "celeriac-load"]))?;
+    build_release()?;
     let ways = [
         ("sent while two workers run", together as Way),
         ("sent before two workers start", one_after_the_other as Way),

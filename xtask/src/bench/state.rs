@@ -7,8 +7,9 @@ use anyhow::{Result, bail};
 use celeriac_testkit::{TempDir, workspace_root};
 
 use super::options::Options;
+use super::programs::build_release;
 use super::table::{median, print};
-use crate::cargo::{cargo, output, run};
+use crate::cargo::output;
 use crate::setup::setup;
 
 /// What one contender took.
@@ -26,7 +27,7 @@ struct Figures {
 /// When a program does not build or fails.
 pub fn state(options: &Options) -> Result<()> {
     let python = setup()?;
-    run(&mut cargo(["build", "--release", "--package", "celeriac-state-load"]))?;
+    build_release()?;
     let dir = TempDir::new();
     let file = dir.path().join("events.jsonl");
     output(load().arg("write").arg(&file).arg(options.count.to_string()))?;

@@ -10,8 +10,9 @@ use serde_json::Value;
 
 use crate::bench::chatter::swarm::program;
 use crate::bench::cpu;
+use crate::bench::programs::build_release;
 use crate::bench::table::{median, print};
-use crate::cargo::{cargo, output, run};
+use crate::cargo::output;
 
 const READY: Duration = Duration::from_secs(120);
 const POLL: Duration = Duration::from_millis(250);
@@ -31,7 +32,7 @@ struct Count {
 
 /// Starts so many workers at once, and counts while they have nothing to do.
 pub fn chatter(size: usize) -> Result<()> {
-    run(&mut cargo(["build", "--release", "--package", "celeriac-chatter"]))?;
+    build_release()?;
     let server = Redis::start();
     let begun = Instant::now();
     let workers: Vec<Process> =
