@@ -11,4 +11,4 @@ if __name__ == "__main__":
     try:
         os.execvp(find_program(), ["celeriac", *sys.argv[1:]])
     except OSError as error:
-        sys.exit(f"Error: cannot run the command celeriac: {error}")
+        sys.exit(f"Error: cannot run the command celeriac: {error}. Install it again, or add its folder to PATH.")

@@ -104,10 +104,51 @@ fn a_python_without_celery_is_told_by_its_path() {
     let python = Python::find().command().get_program().to_str().unwrap().to_owned();
     std::fs::write(&bare, format!("#!/bin/sh\nexec {python} -S \"$@\"\n")).unwrap();
     std::fs::set_permissions(&bare, std::os::unix::fs::PermissionsExt::from_mode(0o755)).unwrap();
-    let ended = folder.run(&["--python", bare.to_str().unwrap(), "-A", "proj", "worker"]);
-    assert_eq!(ended.code, Some(1), "{ended:?}");
-    assert!(ended.stderr.contains(" has no Celery (No module named "), "{ended:?}");
-    assert!(ended.stderr.contains("--python PATH") && !ended.stderr.contains("Traceback"), "{ended:?}");
+    for command in ["worker", "report"] {
+        let ended = folder.run(&["--python", bare.to_str().unwrap(), "-A", "proj", command]);
+        assert_eq!(ended.code, Some(1), "{ended:?}");
+        assert!(ended.stderr.contains(" has no Celery (No module named "), "{ended:?}");
+        assert!(ended.stderr.contains("--python PATH") && !ended.stderr.contains("Traceback"), "{ended:?}");
+    }
+}
+
+#[test]
+fn an_active_environment_without_celery_gives_way_to_the_path() {
+    let folder = Folder::new(APP);
+    Python::find().run(
+        "import sys, venv; venv.create(sys.argv[1], symlinks=True)",
+        &[folder.dir.path().to_str().unwrap()],
+        &[],
+    );
+    let python = std::path::PathBuf::from(Python::find().command().get_program());
+    let mut command = Command::new(env!("CARGO_BIN_EXE_celeriac"));
+    command.args(["-A", "proj", "report"]).current_dir(folder.dir.path());
+    command.env("VIRTUAL_ENV", folder.dir.path()).env("PATH", python.parent().unwrap());
+    let ended: Ended = command.output().unwrap().into();
+    assert!(ended.code == Some(0) && ended.stdout.contains("transport:memory"), "{ended:?}");
+}
+
+#[test]
+fn a_celery_that_is_too_old_is_named() {
+    let folder = Folder::new(APP);
+    let script = "import celery\ncelery.VERSION, celery.__version__ = (5, 2, 7), '5.2.7'";
+    folder.dir.write("sitecustomize.py", script);
+    for command in ["worker", "beat"] {
+        let mut command = folder.command(&["-A", "missing", command]);
+        let ended: Ended = command.env("PYTHONPATH", folder.dir.path()).output().unwrap().into();
+        assert_eq!(ended.code, Some(1), "{ended:?}");
+        assert!(ended.stderr.starts_with("Error: celeriac supports Celery 5.3.6 or newer"), "{ended:?}");
+    }
+}
+
+#[test]
+fn modules_in_the_current_folder_are_the_app_s_and_do_not_hide_celery_s() {
+    let folder = Folder::new(&format!("{APP}\nimport wave\nassert wave.IS_OWN"));
+    for name in ["celery.py", "wave.py", "email.py"] {
+        folder.dir.write(name, "IS_OWN = True");
+    }
+    let ended = folder.run(&["-A", "proj", "report"]);
+    assert!(ended.code == Some(0) && ended.stdout.contains("transport:memory"), "{ended:?}");
 }
 
 #[test]

@@ -23,6 +23,8 @@ def install() -> None:
 
 
 def change_worker(module: Any) -> None:
+    # `versions` comes first. It exits with a clear message if Celery is too old for the other modules.
+    from .. import versions  # noqa: F401
     from ..main import worker
 
     sys.modules["celery.concurrency"].ALIASES.update(POOLS)

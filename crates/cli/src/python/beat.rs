@@ -28,6 +28,7 @@ use super::{celery, system};
 const PROGRAM: &str = "import sys
 sys.path[:] = [sys.argv[1], *filter(None, sys.path)]
 try:
+    import celeriac.versions
     from celeriac.beat.command import main
 except ModuleNotFoundError as error:
     sys.exit(f'Error: {sys.executable} has no Celery ({error}). Activate the virtual environment of the app.')

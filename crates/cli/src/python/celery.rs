@@ -13,13 +13,20 @@ use super::parse;
 /// The program `celery`, with this name in its messages, wherever it is installed. The queues of remote
 /// control and events are exclusive, as they are since Celery 5.7, because RabbitMQ may refuse others that
 /// are not durable. Their commands use the broker of `celeriac_control_url`, without the other one's options.
+/// The current folder is last in the module path until Celery is imported, so that it hides none of Celery's modules.
 const PROGRAM: &str = "
 import os, sys
 sys.argv[0] = 'celery'
-sys.path[:1] = [sys.path[0] or os.getcwd()]
-from celery.__main__ import main
+others, current = [*filter(None, sys.path)], [os.getcwd()] if '' in sys.path else []
+sys.path[:] = others + current
+try:
+    from celery.__main__ import main
+except ModuleNotFoundError as error:
+    sys.exit(f'Error: {sys.executable} has no Celery ({error}).\\n'
+             'Activate the virtual environment of the app, or name its interpreter: --python PATH.')
 from celery.bin import celery
 import click
+sys.path[:] = current + [entry for entry in sys.path if entry not in current]
 COMMANDS = {'inspect', 'control', 'status', 'events', 'flower'}
 class Context(celery.CLIContext):
     def __init__(self, app, *args, **kwargs):
