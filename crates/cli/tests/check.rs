@@ -43,8 +43,13 @@ impl App {
 
     /// Returns the exit code and the standard output.
     fn run(&self, setup: &str, line: &str) -> (i32, String) {
+        self.run_unnamed(setup, &format!("-A proj {line}"))
+    }
+
+    /// The same without `-A`.
+    fn run_unnamed(&self, setup: &str, line: &str) -> (i32, String) {
         let mut command = Command::new(env!("CARGO_BIN_EXE_celeriac"));
-        command.arg("--python").arg(Python::find().command().get_program()).args(["-A", "proj"]);
+        command.arg("--python").arg(Python::find().command().get_program());
         command.args(line.split(' ')).current_dir(self.0.path()).env("SETUP", setup);
         let process = Process::start(command.env("PYTHONDONTWRITEBYTECODE", "1"));
         let code = process.wait(DEADLINE).code().unwrap();
@@ -294,6 +299,38 @@ tempfile.tempdir, tempfile._candidate_tempdir_list = None, list
         ],
     );
     assert_eq!(checked.1["fast_paths"]["all"], "off: odd has its own Request or Strategy");
+}
+
+#[test]
+fn a_file_celeryconfig_is_an_app() {
+    let app = App::new();
+    assert_eq!(app.run_unnamed("", "check"), (2, String::new()));
+    app.0.write("celeryconfig.py", "broker_url = 'memory://'\n");
+    let (code, out) = app.run_unnamed("", "check");
+    assert!(code == 0 && out.contains("Broker memory://"), "{out}");
+}
+
+#[test]
+fn django_s_table_of_results_is_read_whatever_its_fields_are() {
+    const SETUP: &str = "
+import django, django.conf
+database = {'ENGINE': 'django.db.backends.sqlite3', 'NAME': 'site.db'}
+django.conf.settings.configure(INSTALLED_APPS=['django_celery_results'], DATABASES={'default': database})
+django.setup()
+from django.db import connection, models
+from django_celery_results.backends import DatabaseBackend
+class JobResult(models.Model):
+    class Meta: app_label = 'proj'
+class Backend(DatabaseBackend):
+    TaskModel = JobResult
+";
+    const MIGRATE: &str = "with connection.schema_editor() as editor: editor.create_model(JobResult)";
+    let (app, globals) = (App::new(), "-b memory:// --result-backend proj:Backend");
+    app.check(SETUP, globals, "").expect(1, &["warning broker", "the database site.db does not exist"]);
+    app.0.write("site.db", "");
+    app.check(SETUP, globals, "").expect(1, &["warning broker", "no such table: proj_jobresult"]);
+    app.check(&format!("{SETUP}{MIGRATE}"), globals, "")
+        .expect(0, &["warning broker", "not_checked result_store results", "not_checked result_store TLS"]);
 }
 
 #[test]
