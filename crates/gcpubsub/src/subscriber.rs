@@ -24,6 +24,8 @@ use crate::stream;
 
 /// The service's limit for one response.
 const MAX_MESSAGES: usize = 1000;
+/// A pull with this many messages shows a backlog, even if it asked for more. The emulator never returns more.
+const LARGE_BATCH: usize = 100;
 /// The pause after a stream that has failed.
 const REOPEN_PAUSE: Duration = Duration::from_millis(250);
 /// How long a purge counts messages.
@@ -44,7 +46,7 @@ pub struct Subscriber {
     queue: String,
     subscription: Arc<Subscription>,
     leases: Leases,
-    /// Whether the next request is a pull, as after a full batch and after a failed stream.
+    /// Whether the next request is a pull, as after a full or large batch and after a failed stream.
     pulls_next: AtomicBool,
 }
 
@@ -187,7 +189,8 @@ impl LeasedQueue for Subscriber {
 
     async fn receive(&self, demand: &Demand) -> Result<(), Error> {
         let pulls_next = if self.pulls_next.load(Ordering::Relaxed) {
-            self.supply(demand, self.pull(demand.count()).await?).await? >= demand.count()
+            let count = self.supply(demand, self.pull(demand.count()).await?).await?;
+            count >= demand.count().min(LARGE_BATCH)
         } else {
             self.stream(demand).await?
         };

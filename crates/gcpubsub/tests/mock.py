@@ -3,6 +3,7 @@
 The arguments choose its behaviour:
 
 - `empty-pulls`: pulls find nothing, and only a stream gets the backlog
+- `partial-pulls`: a response has at most 100 messages, though more wait and were asked for
 - `expired`: a message whose deadline has passed comes first
 - `transient`: each request about a receipt fails twice before it succeeds
 - `dead-letter`: the subscription has a dead-letter topic, and sends more messages than were asked for
@@ -29,6 +30,8 @@ behaviour = sys.argv[1:]
 backlog = ["expired", "fresh"] if "expired" in behaviour else ["fresh"]
 if "dead-letter" in behaviour:
     backlog += [f"surplus-{number}" for number in range(10)]
+if "partial-pulls" in behaviour:
+    backlog += [f"more-{number}" for number in range(200)]
 attempts: Counter[str] = Counter()
 
 
@@ -37,8 +40,8 @@ def log(line: str) -> None:
 
 
 def take() -> list[dict[str, Any]]:
-    taken = []
-    while backlog:
+    taken: list[dict[str, Any]] = []
+    while backlog and len(taken) < 100:
         name = backlog.pop(0)
         properties = {"delivery_tag": name, "delivery_info": {"exchange": "", "routing_key": name}}
         data = json.dumps({"body": "", "headers": {}, "properties": properties}).encode()

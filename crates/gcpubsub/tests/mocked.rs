@@ -21,12 +21,16 @@ struct Consumer {
 
 impl Consumer {
     async fn start(behaviour: &str) -> Self {
+        Self::with_prefetch(behaviour, Prefetch::Session(10)).await
+    }
+
+    async fn with_prefetch(behaviour: &str, prefetch: Prefetch) -> Self {
         let mock = Process::start(Python::find().command().args(["-c", include_str!("mock.py"), behaviour]));
         let host = mock.wait_for_line("127.0.0.1:", DEADLINE);
         let url = format!("gcpubsub://projects/shop?emulator_host={}&grpc_proxy=", host.trim());
         let connection =
             PubsubTransport::new(BrokerUrl::parse(&url).unwrap()).unwrap().connect().await.unwrap();
-        let (session, mut inbox) = connection.open_session(Prefetch::Session(10)).await.unwrap();
+        let (session, mut inbox) = connection.open_session(prefetch).await.unwrap();
         session.subscribe(&Subscription::new("tasks")).await.unwrap();
         match timeout(DEADLINE, inbox.recv()).await {
             Ok(Some(Event::Delivery(delivery))) => {
@@ -53,6 +57,13 @@ async fn a_backlog_arrives_although_pulls_find_nothing() {
     let consumer = Consumer::start("empty-pulls").await;
     let expected = ["pull, return_immediately=False", "stream 60", "deadline 240 fresh: done"];
     assert_eq!(consumer.calls("")[1..], expected);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backlog_is_pulled_although_no_pull_is_full() {
+    let consumer = Consumer::with_prefetch("partial-pulls", Prefetch::Session(1000)).await;
+    consumer.mock.wait_for_line("stream", DEADLINE);
+    assert_eq!(consumer.calls("pull").len(), 3, "for 100, 100 and 1 messages");
 }
 
 #[tokio::test]
