@@ -12,9 +12,14 @@ PACKAGE = Path(__file__).resolve().parents[1] / "celeriac"
 
 class Program(unittest.TestCase):
     def test_it_is_found_after_an_installation_with_target(self):
-        target = Path(tempfile.mkdtemp())
-        self.addCleanup(shutil.rmtree, target)
+        folder = Path(tempfile.mkdtemp())
+        self.addCleanup(shutil.rmtree, folder)
+        target = folder / "project/packages"
         shutil.copytree(PACKAGE, target / "celeriac")
+        # pip records where the program was before it moved into the target.
+        (target / "celeriac-1.dist-info").mkdir()
+        (target / "celeriac-1.dist-info/METADATA").write_text("Name: celeriac\nVersion: 1\n")
+        (target / "celeriac-1.dist-info/RECORD").write_text("../../bin/celeriac,,\n")
         (target / "bin").mkdir()
         (target / "bin/celeriac").write_text('#!/bin/sh\necho "installed: $*"\n')
         (target / "bin/celeriac").chmod(0o755)

@@ -43,18 +43,22 @@ impl App {
 
     /// Returns the exit code and the standard output.
     fn run(&self, setup: &str, line: &str) -> (i32, String) {
-        self.run_unnamed(setup, &format!("-A proj {line}"))
+        let (code, process) = self.run_unnamed(setup, &format!("-A proj {line}"));
+        (code, process.stdout())
     }
 
-    /// The same without `-A`.
-    fn run_unnamed(&self, setup: &str, line: &str) -> (i32, String) {
+    /// Runs the command to its end, without `-A`.
+    fn run_unnamed(&self, setup: &str, line: &str) -> (i32, Process) {
         let mut command = Command::new(env!("CARGO_BIN_EXE_celeriac"));
+        for name in ["APP", "CELERY_APP", "CELERY_CONFIG_MODULE", "CELERY_BROKER_URL"] {
+            command.env_remove(name);
+        }
         command.arg("--python").arg(Python::find().command().get_program());
         command.args(line.split(' ')).current_dir(self.0.path()).env("SETUP", setup);
         let process = Process::start(command.env("PYTHONDONTWRITEBYTECODE", "1"));
         let code = process.wait(DEADLINE).code().unwrap();
         assert!(!process.log().contains("s3cret"), "{}", process.log());
-        (code, process.stdout())
+        (code, process)
     }
 
     fn check(&self, setup: &str, globals: &str, options: &str) -> Checked {
@@ -304,10 +308,11 @@ tempfile.tempdir, tempfile._candidate_tempdir_list = None, list
 #[test]
 fn a_file_celeryconfig_is_an_app() {
     let app = App::new();
-    assert_eq!(app.run_unnamed("", "check"), (2, String::new()));
+    let (code, check) = app.run_unnamed("", "check");
+    assert!(code == 2 && check.log().contains("There is no app to check"), "{}", check.log());
     app.0.write("celeryconfig.py", "broker_url = 'memory://'\n");
-    let (code, out) = app.run_unnamed("", "check");
-    assert!(code == 0 && out.contains("Broker memory://"), "{out}");
+    let (code, check) = app.run_unnamed("", "check");
+    assert!(code == 0 && check.stdout().contains("Broker memory://"), "{}", check.log());
 }
 
 #[test]
