@@ -309,7 +309,8 @@ tempfile.tempdir, tempfile._candidate_tempdir_list = None, list
 fn a_file_celeryconfig_is_an_app() {
     let app = App::new();
     let (code, check) = app.run_unnamed("", "check");
-    assert!(code == 2 && check.log().contains("There is no app to check"), "{}", check.log());
+    assert_eq!((code, check.stdout()), (2, String::new()));
+    assert!(check.log().contains("There is no app to check"), "{}", check.log());
     app.0.write("celeryconfig.py", "broker_url = 'memory://'\n");
     let (code, check) = app.run_unnamed("", "check");
     assert!(code == 0 && check.stdout().contains("Broker memory://"), "{}", check.log());
