@@ -4,7 +4,7 @@ __version__ = "0.2.0"
 
 
 def install() -> None:
-    """Makes celeriac run every Celery worker that this process creates from now on.
+    """Makes celeriac run every Celery worker and scheduler that this process creates from now on.
 
     Call it before `app.worker_main()`, `app.start()`, `app.Worker()` or Celery's click command. It imports nothing of
     Celery, so it may come before the patches of gevent or eventlet.

@@ -45,7 +45,18 @@ def detach(original: Callable[..., Any], path: str, argv: list[str], **options: 
     return original(find_program(), argv[2:], **options)
 
 
-CHANGES: dict[str, Callable[[Any], None]] = {"celery.apps.worker": change_worker, "celery.bin.worker": change_command}
+def change_beat(module: Any) -> None:
+    from .. import versions  # noqa: F401
+    from ..beat.service import Service
+
+    module.Beat.Service = Service
+
+
+CHANGES: dict[str, Callable[[Any], None]] = {
+    "celery.apps.beat": change_beat,
+    "celery.apps.worker": change_worker,
+    "celery.bin.worker": change_command,
+}
 
 
 class Finder:
