@@ -4,7 +4,7 @@
 //! one [ledger](celeriac_broker::ledger), which has the last run of every entry. A run is claimed by changing its row,
 //! together with publishing its message. `docs/internals/scheduler.md` has the design.
 //!
-//! This crate has no stable API. Programs use `celeriac::Beat`.
+//! Most programs need only `celeriac::Beat`.
 //!
 //! | file | purpose | I/O |
 //! |---|---|---|
