@@ -40,7 +40,7 @@ pub fn cargo() -> Command {
     for (name, _) in env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("CARGO_PKG_")) {
         cargo.env_remove(name);
     }
-    cargo.current_dir(workspace_root());
+    cargo.env_remove("CARGO_MANIFEST_DIR").current_dir(workspace_root());
     cargo
 }
 
