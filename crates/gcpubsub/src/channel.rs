@@ -13,6 +13,8 @@ pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// As in Google's Python client. The service closes connections that ping too often, or without an open call.
 const PING_INTERVAL: Duration = Duration::from_secs(30);
 const PING_TIMEOUT: Duration = Duration::from_secs(20);
+/// In bytes, as in Google's Python client. The trailers of a failed call may name every receipt of a batch.
+const MAX_HEADERS: u32 = 4 << 20;
 
 pub struct Dialer {
     endpoint: Endpoint,
@@ -23,6 +25,7 @@ impl Dialer {
     pub fn new(options: &Options) -> Result<Self, Error> {
         let mut endpoint = Endpoint::from(options.endpoint.clone())
             .connect_timeout(CONNECT_TIMEOUT)
+            .http2_max_header_list_size(MAX_HEADERS)
             .http2_keep_alive_interval(PING_INTERVAL)
             .keep_alive_timeout(PING_TIMEOUT);
         if !options.is_emulated() {

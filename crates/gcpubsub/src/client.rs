@@ -20,6 +20,7 @@ use crate::channel::Dialer;
 use crate::credentials::Credentials;
 use crate::failure::{causes, limited};
 use crate::options::Options;
+use crate::routing::{self, Routed};
 
 /// Creating a subscription can take many seconds.
 pub const CALL_TIMEOUT: Duration = Duration::from_secs(30);
@@ -66,7 +67,7 @@ impl Client {
     /// Calls a method, and repeats it after temporary failures until `retry_timeout_seconds` has passed.
     pub async fn call<Q, R>(&self, method: &'static str, request: Q) -> Result<R, Error>
     where
-        Q: Message + Clone + 'static,
+        Q: Routed + Clone,
         R: Message + Default + 'static,
     {
         let mut retries = self.retries(method);
@@ -81,10 +82,10 @@ impl Client {
     /// Calls a method once.
     pub async fn attempt<Q, R>(&self, method: &'static str, body: Q, limit: Duration) -> Result<R, Status>
     where
-        Q: Message + 'static,
+        Q: Routed,
         R: Message + Default + 'static,
     {
-        let request = self.request(body, limit).await?;
+        let request = self.request(routing::parameters(method, body.resource()), body, limit).await?;
         let deadline = Instant::now() + limit;
         let method = PathAndQuery::from_static(method);
         let call = async { self.grpc().await?.unary(request, method, ProstCodec::default()).await };
@@ -106,20 +107,24 @@ impl Client {
     /// Opens a streaming pull. This may only return with the first message.
     pub async fn stream(
         &self,
+        subscription: &str,
         requests: impl Stream<Item = StreamingPullRequest> + Send + 'static,
         limit: Duration,
     ) -> Result<Streaming<PullResponse>, Status> {
-        let request = self.request(requests, limit).await?;
+        let request =
+            self.request(routing::parameters(api::STREAMING_PULL, subscription), requests, limit).await?;
         let method = PathAndQuery::from_static(api::STREAMING_PULL);
         Ok(self.grpc().await?.streaming(request, method, ProstCodec::default()).await?.into_inner())
     }
 
-    async fn request<T>(&self, body: T, limit: Duration) -> Result<Request<T>, Status> {
+    async fn request<T>(&self, route: String, body: T, limit: Duration) -> Result<Request<T>, Status> {
         let mut request = Request::new(body);
         if let Some(credentials) = &self.credentials {
             let headers = credentials.headers().await.map_err(Status::unavailable)?;
             *request.metadata_mut() = MetadataMap::from_headers(headers);
         }
+        let route = route.try_into().map_err(|error| Status::invalid_argument(format!("{error}")))?;
+        request.metadata_mut().insert(routing::HEADER, route);
         // Without a deadline, the emulator keeps giving messages to a client that has died.
         request.set_timeout(limit);
         Ok(request)

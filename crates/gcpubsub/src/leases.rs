@@ -16,6 +16,7 @@ use crate::api::{
     self, AcknowledgeRequest, ErrorInfo, ModifyAckDeadlineRequest, StatusDetails, Subscription,
 };
 use crate::client::{CALL_TIMEOUT, Client};
+use crate::routing::Routed;
 
 /// The receipts that the service has refused. It delivers their messages again.
 type Refused = HashSet<String>;
@@ -51,7 +52,7 @@ impl Leases {
         self.change(api::MODIFY_ACK_DEADLINE, receipts, request).await
     }
 
-    async fn change<Q: Message + 'static>(
+    async fn change<Q: Routed>(
         &self,
         method: &'static str,
         receipts: &[String],
@@ -64,7 +65,7 @@ impl Leases {
         Ok(refused)
     }
 
-    async fn change_batch<Q: Message + 'static>(
+    async fn change_batch<Q: Routed>(
         &self,
         method: &'static str,
         mut pending: Vec<String>,

@@ -21,6 +21,7 @@ mod options;
 mod proxy;
 mod publisher;
 mod resources;
+mod routing;
 mod stream;
 mod subscriber;
 mod transport;

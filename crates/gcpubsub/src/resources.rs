@@ -7,7 +7,6 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use celeriac_broker::leased::Routes;
 use celeriac_broker::{Address, Binding, Error, ExchangeKind, Queue, QueueKind, Topology};
 use futures_util::future::join_all;
-use prost::Message;
 use uuid::Uuid;
 
 use crate::api::{
@@ -16,6 +15,7 @@ use crate::api::{
 use crate::client::Client;
 use crate::names;
 use crate::options::NAME;
+use crate::routing::Routed;
 
 /// The shortest and the longest time that the service can keep a message.
 const RETENTION: (Duration, Duration) = (Duration::from_secs(600), Duration::from_secs(31 * 86_400));
@@ -264,7 +264,7 @@ impl Resources {
         wanted: T,
     ) -> Result<T, Error>
     where
-        T: Message + Clone + Default + 'static,
+        T: Routed + Clone + Default,
     {
         let find = || self.client.call(get, Resource { path: path.clone() });
         match find().await {

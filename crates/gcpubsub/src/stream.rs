@@ -38,7 +38,8 @@ pub async fn read(
     let requests = stream::iter([first]).chain(stream::pending().take_until(closed));
     let (satisfied, lifetime) = (Notify::new(), LIFETIME.min(lease));
     let mut reading = pin!(async {
-        let (mut responses, mut count) = (client.stream(requests, lifetime + DRAIN_TIMEOUT).await?, 0);
+        let (mut responses, mut count) =
+            (client.stream(subscription, requests, lifetime + DRAIN_TIMEOUT).await?, 0);
         while let Some(PullResponse { received_messages }) = responses.message().await? {
             count += received_messages.len();
             if count >= demand.count() {

@@ -5,6 +5,7 @@ The arguments choose its behaviour:
 - `empty-pulls`: pulls find nothing, and only a stream gets the backlog
 - `partial-pulls`: a response has at most 100 messages, though more wait and were asked for
 - `expired`: a message whose deadline has passed comes first
+- `long-status`: a failure names a full batch of receipts, which makes its trailers large
 - `transient`: each request about a receipt fails twice before it succeeds
 - `dead-letter`: the subscription has a dead-letter topic, and sends more messages than were asked for
 - `stuck`: acknowledgements fail for the moment, but again and again
@@ -57,6 +58,8 @@ def change(call: str, receipts: list[str], rpc: grpc.ServicerContext) -> bytes:
         failures["fresh"] = "TRANSIENT_FAILURE_UNORDERED_ACK_ID"
     log(f"{call}: {'refused' if failures else 'done'}")
     if failures:
+        if "long-status" in behaviour:
+            failures.update((f"{number:0200}", "PERMANENT_FAILURE_INVALID_ACK_ID") for number in range(1000))
         detail = Detail()
         detail.Pack(error_details_pb2.ErrorInfo(reason="EXACTLY_ONCE_ACKID_FAILURE", metadata=failures))
         status = status_pb2.Status(code=code_pb2.INVALID_ARGUMENT, message="invalid ids", details=[detail])
@@ -95,6 +98,14 @@ def modify_ack_deadline(body: bytes, rpc: grpc.ServicerContext) -> bytes:
     return change(f"deadline {request.ack_deadline_seconds}", request.ack_ids, rpc)
 
 
+class Router(grpc.ServerInterceptor):
+    """Finds no method for a call that lacks the routing header of Google's clients."""
+
+    def intercept_service(self, find: Any, call: grpc.HandlerCallDetails) -> Any:
+        route = dict(call.invocation_metadata).get("x-goog-request-params")
+        return find(call) if route == "subscription=projects/shop/subscriptions/kombu-tasks" else None
+
+
 methods = {
     "GetSubscription": grpc.unary_unary_rpc_method_handler(get_subscription),
     "Pull": grpc.unary_unary_rpc_method_handler(pull),
@@ -103,7 +114,7 @@ methods = {
     "ModifyAckDeadline": grpc.unary_unary_rpc_method_handler(modify_ack_deadline),
 }
 server = grpc.server(
-    ThreadPoolExecutor(4), [grpc.method_handlers_generic_handler("google.pubsub.v1.Subscriber", methods)]
+    ThreadPoolExecutor(4), [grpc.method_handlers_generic_handler("google.pubsub.v1.Subscriber", methods)], [Router()]
 )
 port = server.add_insecure_port("127.0.0.1:0")
 server.start()

@@ -25,7 +25,9 @@ impl Consumer {
     }
 
     async fn with_prefetch(behaviour: &str, prefetch: Prefetch) -> Self {
-        let mock = Process::start(Python::find().command().args(["-c", include_str!("mock.py"), behaviour]));
+        let mock = Process::start(
+            Python::find().command().args(["-c", include_str!("mock.py")]).args(behaviour.split(' ')),
+        );
         let host = mock.wait_for_line("127.0.0.1:", DEADLINE);
         let url = format!("gcpubsub://projects/shop?emulator_host={}&grpc_proxy=", host.trim());
         let connection =
@@ -68,7 +70,7 @@ async fn a_backlog_is_pulled_although_no_pull_is_full() {
 
 #[tokio::test]
 async fn a_message_that_has_expired_on_its_way_is_not_delivered() {
-    let consumer = Consumer::start("expired").await;
+    let consumer = Consumer::start("expired long-status").await;
     assert_eq!(consumer.delivery.routing_key, "fresh");
     assert_eq!(consumer.calls("deadline"), ["deadline 240 expired fresh: refused"]);
     assert_eq!(consumer.finish("ack").await, ["ack fresh: done"]);
