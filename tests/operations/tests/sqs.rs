@@ -76,6 +76,19 @@ fn failure(command: &Command) -> String {
     process.log()
 }
 
+/// Starts a server that gives every request the same answer, and returns its port.
+fn serve(status: u16, body: &'static str) -> u16 {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let port = listener.local_addr().unwrap().port();
+    std::thread::spawn(move || {
+        for mut socket in listener.incoming().flatten() {
+            let _ = BufReader::new(&socket).lines().map_while(Result::ok).find(String::is_empty);
+            let _ = write!(socket, "HTTP/1.1 {status} X\r\nconnection: close\r\n\r\n{body}");
+        }
+    });
+    port
+}
+
 #[test]
 fn celery_and_celeriac_share_a_queue() {
     let site = Site::new("");
@@ -207,14 +220,8 @@ fn a_predefined_queue_of_a_role_has_its_backoff_policy() {
 
 #[test]
 fn a_refused_download_names_the_permissions_and_local_endpoints_need_no_proxy() {
-    let (site, refusing) = (Site::new(""), TcpListener::bind("127.0.0.1:0").unwrap());
-    let url = format!("http://{}", refusing.local_addr().unwrap());
-    std::thread::spawn(move || {
-        for mut socket in refusing.incoming().flatten() {
-            let _ = BufReader::new(&socket).lines().map_while(Result::ok).find(String::is_empty);
-            let _ = write!(socket, "HTTP/1.1 403 X\r\nconnection: close\r\n\r\n<Code>AccessDenied</Code>");
-        }
-    });
+    let site = Site::new("");
+    let url = format!("http://127.0.0.1:{}", serve(403, "<Code>AccessDenied</Code>"));
     site.moto.boto("s3.create_bucket(Bucket='large')");
     let mut call = site.hello("large_payload_bucket=large&large_payload_threshold=0", "call tasks.add");
     output(call.env("HTTP_PROXY", &url).env_remove("NO_PROXY").env_remove("no_proxy"));
@@ -236,6 +243,19 @@ fn temporary_credentials_are_renewed_and_missing_ones_are_reported() {
     site.project.dir.write("config", "[default]\ncredential_process = sh keys.sh\n");
     let _worker = ready(worker.env("AWS_CONFIG_FILE", "config"));
     site.runs(3);
+}
+
+#[test]
+fn the_credentials_of_a_container_are_fetched_without_the_proxy() {
+    let keys =
+        r#"{"AccessKeyId": "a", "SecretAccessKey": "s", "Token": "t", "Expiration": "2999-01-01T00:00:00Z"}"#;
+    let (mut site, proxy) = (Site::new(""), format!("http://127.0.0.1:{}", serve(403, "from the proxy")));
+    site.project.broker = format!("sqs://127.0.0.1:{}", site.moto.port());
+    let mut call = site.hello("", "call tasks.add");
+    call.env_remove("AWS_ACCESS_KEY_ID").env_remove("AWS_SECRET_ACCESS_KEY");
+    // This is 127.0.0.1, in a spelling that the exemption of loopback addresses does not cover.
+    call.env("AWS_CONTAINER_CREDENTIALS_FULL_URI", format!("http://127.1:{}/keys", serve(200, keys)));
+    output(call.env("HTTP_PROXY", &proxy).env("http_proxy", &proxy));
 }
 
 #[test]

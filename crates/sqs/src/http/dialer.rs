@@ -17,11 +17,15 @@ use tower::ServiceExt;
 use super::stream::Stream;
 use crate::options::ClientConfig;
 
+/// The host to which `AWS_CONTAINER_CREDENTIALS_RELATIVE_URI` is relative.
+const ECS_AGENT: &str = "169.254.170.2";
+
 pub(super) struct Dialer {
     tls: Tls,
     /// The proxies of `client-config`. They replace those of the environment, and `NO_PROXY` too.
     configured: Option<Matcher>,
     of_environment: Matcher,
+    container_credentials: Option<Uri>,
 }
 
 impl Dialer {
@@ -41,7 +45,9 @@ impl Dialer {
                 Some(Matcher::builder().http(http).https(https).build())
             }
         };
-        Ok(Dialer { tls, configured, of_environment: Matcher::from_env() })
+        let container_credentials =
+            std::env::var("AWS_CONTAINER_CREDENTIALS_FULL_URI").ok().and_then(|url| url.parse().ok());
+        Ok(Dialer { tls, configured, of_environment: Matcher::from_env(), container_credentials })
     }
 
     pub async fn connect(self: Arc<Self>, url: Uri) -> io::Result<Stream> {
@@ -73,8 +79,15 @@ impl Dialer {
             Some(proxies) => proxies.intercept(url),
             // A proxy on another host cannot reach it.
             None if is_loopback(host(url)) => None,
+            // As `ContainerMetadataFetcher` in `botocore/utils.py`. A proxy would read the container's token.
+            None if self.serves_container_credentials(url) => None,
             None => self.of_environment.intercept(url),
         }
+    }
+
+    fn serves_container_credentials(&self, url: &Uri) -> bool {
+        host(url) == ECS_AGENT
+            || self.container_credentials.as_ref().is_some_and(|named| named.authority() == url.authority())
     }
 
     async fn connect_directly(self: Arc<Self>, url: Uri) -> io::Result<Stream> {
@@ -109,4 +122,22 @@ fn host(url: &Uri) -> &str {
 
 fn is_loopback(host: &str) -> bool {
     host == "localhost" || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// It only compares URLs, and opens no connection.
+    #[test]
+    fn only_the_agents_of_containers_are_exempt_from_the_proxy() {
+        let dialer = Dialer {
+            of_environment: Matcher::builder().all("http://127.0.0.1:1").build(),
+            container_credentials: Some(Uri::from_static("http://agent.invalid/credentials")),
+            ..Dialer::new(&ClientConfig::default(), None).unwrap()
+        };
+        let has_proxy = |host| dialer.proxy(&format!("http://{host}/").parse().unwrap()).is_some();
+        let hosts = [ECS_AGENT, "agent.invalid", "agent.invalid:81", "sts.invalid"];
+        assert_eq!(hosts.map(has_proxy), [false, false, true, true]);
+    }
 }
