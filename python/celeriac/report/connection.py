@@ -11,7 +11,7 @@ from kombu.transport import TRANSPORT_ALIASES
 
 from .credentials import provider_name
 from .settings import HEARTBEAT
-from .tls import Parameters, amqp_parameters, redis_parameters
+from .tls import Parameters, amqp_parameters, redis_parameters, weakness
 from .transport_options import transport_options
 from .values import Notes, timeout
 
@@ -64,14 +64,18 @@ def tls_facts(conn: Connection, scheme: str, notes: Notes) -> Parameters | bool:
     if driver == "amqp":
         # kombu passes the transport options on to py-amqp, where they take precedence.
         given = conn.transport_options.get("ssl", conn.ssl)
+        if conn.ssl and not given:
+            effect = "ssl overrides broker_use_ssl, so the connection is not encrypted"
+            notes.append(weakness("broker_transport_options", effect, "only broker_use_ssl"))
         return amqp_parameters(given, conn.hostname, notes) if given else False
     if driver != "redis" or not conn.ssl:
         return False
     if isinstance(conn.ssl, Mapping):
-        return redis_parameters(conn.ssl, "broker_use_ssl", notes)
+        return redis_parameters(conn.ssl, "broker_use_ssl", conn.transport_options, notes)
     if scheme == "rediss":
-        return redis_parameters({}, "broker_use_ssl", notes)
-    notes.append("broker_use_ssl: Redis needs a dict here, so the connection is not encrypted, as in Celery")
+        return redis_parameters({}, "broker_use_ssl", conn.transport_options, notes)
+    remedy = "it to {'ssl_cert_reqs': ssl.CERT_REQUIRED}"
+    notes.append(weakness("broker_use_ssl", "Redis needs a dict here, so the connection is not encrypted", remedy))
     return False
 
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 import inspect
 import os
 import ssl
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from functools import lru_cache
 from typing import Any
@@ -29,9 +29,15 @@ REDIS_TLS = {
     "ssl_min_version", "ssl_password",
 }  # fmt: skip
 
-TLS_1_0, TLS_1_3 = 769, 772
+#: The transport option that, if false, leaves Redis only the authorities that the app names. kombu ignores it.
+TRUST_DEFAULTS = "trust_default_authorities"
+
+TLS_1_0, TLS_1_2, TLS_1_3 = 769, 771, 772
 #: The values of `ssl_version` that allow one version only: `PROTOCOL_TLSv1`, `PROTOCOL_TLSv1_1`, `PROTOCOL_TLSv1_2`.
 ONE_VERSION = {3: 769, 4: 770, 5: 771}
+
+ANY_HOST = "the certificate's host name is not checked"
+UNVERIFIED = "the certificate is not verified"
 
 
 def amqp_parameters(given: Any, host: str | None, notes: Notes) -> Parameters:
@@ -44,6 +50,10 @@ def amqp_parameters(given: Any, host: str | None, notes: Notes) -> Parameters:
     if own := options.get("context"):
         found = authorities(own.get("cafile"), own.get("capath"), own.get("cadata")) or default_authorities()
         checks = {"ssl_check_hostname": bool(own.get("check_hostname")), "ssl_server_hostname": name}
+        if not own.get("check_hostname"):
+            notes.append(weakness("broker_use_ssl", ANY_HOST, "server_hostname, and check_hostname=True in context"))
+        if options.get("ca_certs") and options["ca_certs"] != own.get("cafile"):
+            notes.append(weakness("broker_use_ssl", "ca_certs has no effect beside context", "cafile in context"))
         return parameters(default_context(), {**found, **checks})
     protocol = options.get("ssl_version")
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT if protocol is None else protocol)
@@ -51,7 +61,9 @@ def amqp_parameters(given: Any, host: str | None, notes: Notes) -> Parameters:
     if options.get("cert_reqs") is not None:
         set_verify_mode(context, options["cert_reqs"])
     elif context.verify_mode == ssl.CERT_NONE:
-        notes.append("broker_use_ssl: with ssl_version and no cert_reqs the certificate is not verified, as in Celery")
+        notes.append(weakness("broker_use_ssl", f"with ssl_version {UNVERIFIED}", "cert_reqs=ssl.CERT_REQUIRED"))
+    if context.verify_mode != ssl.CERT_NONE and not context.check_hostname:
+        notes.append(weakness("broker_use_ssl", ANY_HOST, "server_hostname, where None means the host of the URL"))
     only = ONE_VERSION.get(context.protocol)
     return parameters(context, {
         **(authorities(options.get("ca_certs")) or default_authorities()),
@@ -65,8 +77,8 @@ def amqp_parameters(given: Any, host: str | None, notes: Notes) -> Parameters:
     })  # fmt: skip
 
 
-def redis_parameters(given: Mapping[str, Any], setting: str, notes: Notes) -> Parameters:
-    """As `SSLConnection` in `redis/connection.py`. The default authorities are trusted beside those of the app."""
+def redis_parameters(given: Mapping[str, Any], setting: str, transport: Mapping[str, Any], notes: Notes) -> Parameters:
+    """As `SSLConnection` in `redis/connection.py`. `transport` has the transport options."""
     from redis import SSLConnection
 
     options = known(given, REDIS_TLS, setting, notes)
@@ -80,8 +92,13 @@ def redis_parameters(given: Mapping[str, Any], setting: str, notes: Notes) -> Pa
     for flag in options.get("ssl_exclude_verify_flags") or ():
         context.verify_flags &= ~flag
     found = authorities(options.get("ssl_ca_certs"), options.get("ssl_ca_path"), options.get("ssl_ca_data"))
-    for name, paths in default_authorities().items():
-        found[name] = [*found.get(name, []), *paths]
+    notes.extend(weakness(setting, *gap) for gap in redis_gaps(context, options))
+    if found and TRUST_DEFAULTS not in transport and context.verify_mode != ssl.CERT_NONE:
+        remedy = f"{TRUST_DEFAULTS}=False in broker_transport_options"
+        notes.append(weakness(setting, "Python's default authorities are trusted beside the named ones", remedy))
+    if not found or str(transport.get(TRUST_DEFAULTS, True)).lower() in ("true", "1", "yes"):
+        for name, paths in default_authorities().items():
+            found[name] = [*found.get(name, []), *paths]
     password = options.get("ssl_password")
     password = password() if callable(password) else password
     return parameters(context, {
@@ -90,6 +107,21 @@ def redis_parameters(given: Mapping[str, Any], setting: str, notes: Notes) -> Pa
         "ssl_check_hostname": context.check_hostname,
         "ssl_password": password.decode() if isinstance(password, (bytes, bytearray)) else password,
     })  # fmt: skip
+
+
+def redis_gaps(context: ssl.SSLContext, options: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
+    """The checks that are off, each with the option that turns it on."""
+    if options.get("ssl_cert_reqs", "required") is None:
+        yield UNVERIFIED, "ssl_cert_reqs=ssl.CERT_REQUIRED"
+    if context.verify_mode != ssl.CERT_NONE and not context.check_hostname:
+        yield ANY_HOST, "ssl_check_hostname=True"
+    if version(options.get("ssl_min_version") or context.minimum_version) in range(TLS_1_2):
+        yield "versions before TLS 1.2 are allowed", "ssl_min_version=ssl.TLSVersion.TLSv1_2"
+
+
+def weakness(setting: str, effect: str, remedy: str) -> str:
+    """The warning about a setting that protects less than it seems to."""
+    return f"{setting}: {effect}, as in Celery; set {remedy}"
 
 
 def known(options: Mapping[str, Any], names: set[str], setting: str, notes: Notes) -> dict[str, Any]:

@@ -8,7 +8,7 @@ from typing import Any
 
 from kombu import Connection
 
-from .tls import redis_parameters
+from .tls import TRUST_DEFAULTS, redis_parameters, weakness
 from .values import LIMIT, Notes, Reader, normalised, simple, timeout
 
 #: The orders in which the messenger can serve the queues of Redis (`kombu/utils/scheduling.py`).
@@ -23,20 +23,21 @@ def transport_options(conn: Connection, scheme: str, notes: Notes) -> dict[str, 
         return pubsub_options(conn)
     options = dict(conn.transport_options)
     if scheme == "sentinel" and isinstance(options.get("sentinel_kwargs"), Mapping):
-        options["sentinel_kwargs"] = sentinel_kwargs(options["sentinel_kwargs"], notes)
+        options["sentinel_kwargs"] = sentinel_kwargs(options["sentinel_kwargs"], options, notes)
+    options.pop(TRUST_DEFAULTS, None)  # the parameters of TLS have its effect
     readers = REDIS if scheme.startswith(("redis", "sentinel")) else {}
     return normalised(simple(options), readers, notes, "broker_transport_options: ")
 
 
-def sentinel_kwargs(given: Mapping[str, Any], notes: Notes) -> dict[str, Any]:
+def sentinel_kwargs(given: Mapping[str, Any], transport: Mapping[str, Any], notes: Notes) -> dict[str, Any]:
     """The arguments of `redis.Redis` for the sentinels themselves. Those of TLS count only with `ssl`."""
     tls = {name: value for name, value in given.items() if name.startswith("ssl_")}
     others = {name: value for name, value in given.items() if name not in tls and name != "ssl"}
     setting = "broker_transport_options: sentinel_kwargs"
     if given.get("ssl"):
-        return {**others, "ssl": redis_parameters(tls, setting, notes)}
+        return {**others, "ssl": redis_parameters(tls, setting, transport, notes)}
     if any(tls.values()):
-        notes.append(f"{setting}: without ssl=True the connections to the sentinels are not encrypted, as in Celery")
+        notes.append(weakness(setting, "the connections to the sentinels are not encrypted", "ssl=True"))
     return others
 
 

@@ -5,10 +5,12 @@ use celeriac_testkit::{Process, Tls, eventually};
 use crate::project::{DEADLINE, Program, Project};
 
 const APP: &str = include_str!("apps/tls.py");
+const DEFAULT_AUTHORITY: &str = "SSL_CERT_FILE counts too";
 const WORKER: [&str; 8] =
     ["-A", "proj", "worker", "-l", "info", "-Psolo", "--without-mingle", "--without-gossip"];
 
-fn compare(project: &Project) {
+/// `weak` is a setup that accepts too much, and `remedy` the setting that its warnings have to name.
+fn compare(project: &Project, weak: &str, remedy: &str) {
     let tls = Tls::generate();
     tls.add_variants();
     let front =
@@ -17,11 +19,14 @@ fn compare(project: &Project) {
     let lines = front.stdout();
     let setups: Vec<(String, String, bool, bool)> =
         lines.lines().filter_map(|line| serde_json::from_str(line).ok()).collect();
-    assert!(setups.len() > 10, "{}", front.log());
+    assert!(setups.len() > 10 && setups.iter().any(|setup| setup.0 == weak), "{}", front.log());
     for (name, url, should_work, celery) in setups {
-        let mut command = project.command(Program::Celeriac, &WORKER);
-        command.env("CERTIFICATES", tls.path("")).env("SETUP", &name).env("SETUP_URL", url);
-        let worker = Process::start(&command);
+        let start = |args: &[&str], transport_options: &str| {
+            let mut command = project.command(Program::Celeriac, args);
+            command.env("CERTIFICATES", tls.path("")).env("SETUP", &name).env("SETUP_URL", &url);
+            Process::start(command.env("TRANSPORT_OPTIONS", transport_options))
+        };
+        let worker = start(&WORKER, "{}");
         let works = eventually(DEADLINE, &name, || {
             let log = worker.log();
             let is_refused = ["certificate verify failed", "handshake"].iter().any(|text| log.contains(text));
@@ -29,15 +34,23 @@ fn compare(project: &Project) {
             (is_refused || log.contains(" ready.")).then_some(!is_refused)
         });
         assert_eq!((celery, works), (should_work, should_work), "{name}: {}", worker.log());
+        if name == weak {
+            worker.wait_for_line(remedy, DEADLINE);
+            start(&["-A", "proj", "check", "--timeout", "60"], "{}").wait_for_line(remedy, DEADLINE);
+        }
+        if name == DEFAULT_AUTHORITY {
+            start(&WORKER, r#"{"trust_default_authorities": false}"#)
+                .wait_for_line("certificate verify failed", DEADLINE);
+        }
     }
 }
 
 #[test]
 fn rabbitmq_is_trusted_as_celery_trusts_it() {
-    compare(&Project::on_rabbitmq(APP));
+    compare(&Project::on_rabbitmq(APP), "no host is named", "set server_hostname");
 }
 
 #[test]
 fn redis_is_trusted_as_celery_trusts_it() {
-    compare(&Project::on_redis(APP));
+    compare(&Project::on_redis(APP), DEFAULT_AUTHORITY, "trust_default_authorities=False");
 }

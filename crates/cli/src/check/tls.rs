@@ -51,10 +51,10 @@ impl Tls {
             }
             Tls::AnyHost => about
                 .warning("connection", "connected by TLS; the certificate is verified, but not its host name")
-                .advise("Turn the check of the host name on: see the manual's page on TLS."),
+                .advise("Set the TLS option server_hostname for RabbitMQ, or ssl_check_hostname for Redis."),
             Tls::Unverified => about
                 .warning("connection", "connected by TLS, but the certificate is not verified")
-                .advise("Require a certificate and name its authority: see the manual's page on TLS."),
+                .advise("Set the TLS option cert_reqs (ssl_cert_reqs for Redis) to ssl.CERT_REQUIRED."),
         }
     }
 }

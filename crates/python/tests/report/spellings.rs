@@ -58,7 +58,8 @@ fn numbers_and_paths_are_read_as_python_reads_them() {
          worker_concurrency='3', worker_prefetch_multiplier=100_000, worker_eta_task_limit=inf, \
          task_time_limit=Decimal('1.5'), task_default_rate_limit='1_200/m', task_acks_late=Decimal(0), \
          task_queue_max_priority='10', broker_heartbeat=inf, worker_proc_alive_timeout=0, \
-         worker_state_db=Path('/nowhere/state'), broker_use_ssl={'ca_certs': Path('/ca.pem')}, control_exchange=''",
+         worker_state_db=Path('/nowhere/state'), broker_use_ssl={'ca_certs': Path('/ca.pem'), 'server_hostname': None}, \
+         control_exchange=''",
     );
     let (settings, worker) = (report.settings(&Features::default()).unwrap(), &report.worker);
     assert_eq!((worker.max_tasks_per_child, worker.max_memory_per_child), (Some(200_000), Some(419_431)));

@@ -140,3 +140,4 @@ if __name__ == "__main__":
     main()
 else:
     app = make_app(os.environ["SETUP"], os.environ["SETUP_URL"])
+    app.conf.broker_transport_options = json.loads(os.environ.get("TRANSPORT_OPTIONS", "{}"))

@@ -1,0 +1,49 @@
+"""Each check of TLS that is off has a warning, and the setting that the warning names ends it."""
+
+import ssl
+import unittest
+from functools import partial
+
+from kombu import Connection
+
+from celeriac.report.connection import connection_facts
+
+NAMED = {"server_hostname": None}
+STRICT = {"ssl_check_hostname": True, "ssl_min_version": ssl.TLSVersion.TLSv1_2}
+OWN = {**STRICT, "ssl_ca_certs": "/ca.pem"}
+CONTEXT = {"cafile": "/ca.pem", "check_hostname": True}
+
+#: The scheme, `broker_use_ssl`, the transport options, and what the warning says to set, if there is one.
+SETUPS = [
+    ("amqps", True, {}, "server_hostname"),
+    ("amqp", {"ca_certs": "/ca.pem"}, {}, "server_hostname"),
+    ("amqp", {"ssl_version": ssl.PROTOCOL_TLSv1_2}, {}, "cert_reqs"),
+    ("amqp", {**NAMED, "context": {"cafile": "/ca.pem"}}, {}, "check_hostname"),
+    ("amqp", {**NAMED, "context": CONTEXT, "ca_certs": "/other.pem"}, {}, "cafile"),
+    ("amqp", NAMED, {"ssl": False}, "only broker_use_ssl"),
+    ("amqp", {**NAMED, "context": CONTEXT}, {}, None),
+    ("amqp", NAMED, {}, None),
+    ("amqp", {"cert_reqs": ssl.CERT_NONE}, {}, None),
+    ("redis", True, {}, "ssl_cert_reqs"),
+    ("redis", {**STRICT, "ssl_cert_reqs": None}, {}, "ssl_cert_reqs"),
+    ("redis", {**STRICT, "ssl_check_hostname": False}, {}, "ssl_check_hostname"),
+    ("redis", {**STRICT, "ssl_min_version": ssl.TLSVersion.TLSv1_1}, {}, "ssl_min_version"),
+    ("redis", OWN, {}, "trust_default_authorities"),
+    ("redis", OWN, {"trust_default_authorities": False}, None),
+    ("redis", OWN, {"trust_default_authorities": True}, None),
+    ("redis", STRICT, {}, None),
+    ("sentinel", False, {"sentinel_kwargs": OWN}, "ssl=True"),
+    ("sentinel", False, {"sentinel_kwargs": {**OWN, "ssl": True}}, "trust_default_authorities"),
+    ("sentinel", False, {"sentinel_kwargs": {**OWN, "ssl": True}, "trust_default_authorities": False}, None),
+]
+
+
+class Warnings(unittest.TestCase):
+    def test_a_warning_names_the_setting_that_restores_the_check(self):
+        for scheme, tls, options, remedy in SETUPS:
+            with self.subTest(scheme=scheme, tls=tls, options=options):
+                notes = []
+                connection_facts(partial(Connection, f"{scheme}://host", ssl=tls, transport_options=options), notes)
+                self.assertEqual(len(notes), 1 if remedy else 0, notes)
+                for note in notes:
+                    self.assertIn(remedy, note.partition("; set ")[2])
