@@ -3,6 +3,7 @@
 mod expand;
 mod function;
 mod options;
+mod own_items;
 
 use proc_macro::TokenStream;
 
@@ -60,7 +61,7 @@ use proc_macro::TokenStream;
 ///
 /// # Calls
 /// `add::new(1, 2)` creates a call. `add::s(2)` creates a step of a `celeriac::workflow`, whose first argument is the
-/// result of the previous step.
+/// result of the previous step. If your own `impl add` beside the task has an `s`, the macro generates none.
 ///
 /// # Result and errors
 /// A task returns anything that implements `Serialize`, or a `Result` of it. Any path or alias works whose name ends

@@ -32,6 +32,9 @@ use crate::acks::AckHandle;
 pub struct Request {
     /// The details, shared with remote control.
     pub info: Arc<RequestInfo>,
+    /// The old name of [`info`](Self::info).
+    #[deprecated(note = "renamed to info")]
+    pub facts: Arc<RequestInfo>,
     /// The right to settle the delivery.
     ack: AckHandle,
     /// The entry in the list of held requests.
@@ -40,7 +43,8 @@ pub struct Request {
 
 impl Request {
     pub(crate) fn new(info: Arc<RequestInfo>, ack: AckHandle, listing: Listing) -> Box<Self> {
-        Box::new(Request { info, ack, listing })
+        #[allow(deprecated)]
+        Box::new(Request { facts: info.clone(), info, ack, listing })
     }
 
     /// Drops everything but the right to settle the delivery.

@@ -15,6 +15,13 @@ pub async fn add(x: i64, y: i64) -> i64 {
     x + y
 }
 
+impl add {
+    /// A helper of the program, with a name that the macro generates since version 0.2.0.
+    pub fn s(x: i64, y: i64) -> celeriac::TaskCall<i64> {
+        Self::new(x, y)
+    }
+}
+
 /// Returns its arguments as they were bound.
 #[celeriac::task]
 pub fn collect(

@@ -23,6 +23,7 @@ pub async fn check() -> Result<()> {
     let app =
         tasks::builder("tasks").task(|| Double { blocks: false }).task(|| Double { blocks: true }).build()?;
     let worker = Running::start(&app, NODE).await?;
+    assert_eq!(app.send(add::s(1, 2)).await?.get_timeout(DEADLINE).await?, 3);
     let named = Map::from_iter([("color", Value::from("red"))]);
     let call = collect::new("a".to_owned(), None, 3, vec![4.into()], named.clone());
     let bound = app.send(call).await?.get_timeout(DEADLINE).await?;
