@@ -41,7 +41,7 @@ pub use process::{Process, Signal};
 pub use pubsub::Pubsub;
 pub use python::{PYAPP, Python};
 pub use rabbitmq::{Proxy, RABBITMQ, RabbitMq, RabbitMqCluster, rabbitmq_root};
-pub use redis::Redis;
+pub use redis::{Redis, RedisTraffic};
 pub use redis_cluster::RedisCluster;
 pub use sentinels::Sentinels;
 pub use shared::{AMQP_MANAGEMENT, AMQP_URL, rabbitmq, redis, redis_cluster};

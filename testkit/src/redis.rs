@@ -1,6 +1,7 @@
 //! A Redis server.
 
 mod strict;
+mod traffic;
 
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, TcpStream};
@@ -9,6 +10,7 @@ use std::process::Command;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+pub use self::traffic::RedisTraffic;
 use crate::{Process, Signal, TempDir, eventually, free_port};
 
 const DATABASES: u32 = 1000;

@@ -12,7 +12,7 @@ use std::time::Duration;
 use celeriac_broker::Error;
 use celeriac_redis_client::{Connection, Server};
 use redis::aio::PubSub;
-use redis::{Cmd, PushInfo, RedisError, RedisResult, Value};
+use redis::{AsyncConnectionConfig, Cmd, PushInfo, RedisError, RedisResult, Value};
 use tokio::sync::{OnceCell, mpsc};
 
 use self::connect::{Socket, connect};
@@ -78,6 +78,25 @@ impl RedisClient {
             is_tracking: OnceCell::new(),
             is_polling_logged: self.is_polling_logged.clone(),
         })
+    }
+
+    /// Another socket for blocking commands. The caller limits how long an answer may take.
+    pub async fn open_blocking(&self) -> RedisResult<Connection> {
+        let options = &self.keys.options;
+        let config = AsyncConnectionConfig::new().set_response_timeout(None);
+        let mut socket = self.server.connect_with(options.socket_connect_timeout, config).await?;
+        if let Some(name) = &options.client_name {
+            redis::cmd("CLIENT").arg("SETNAME").arg(name).exec_async(&mut *socket).await?;
+        }
+        Ok(socket)
+    }
+
+    /// How many of these keys exist; one that is named twice counts twice. `None` when Redis refuses to say.
+    pub async fn count_existing(&self, keys: &[String]) -> Result<Option<usize>, Error> {
+        match self.query(redis::cmd("EXISTS").arg(keys)).await {
+            Err(error @ Error::Lost(_)) => Err(error),
+            answer => Ok(answer.ok().and_then(|count| redis::from_redis_value(count).ok())),
+        }
     }
 
     /// Runs a command.

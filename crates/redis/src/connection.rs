@@ -37,6 +37,17 @@ impl RedisConnection {
         Ok(RedisConnection { publisher: Arc::new(Publisher::new(state.clone())), state, fanout })
     }
 
+    /// Whether a queue has consumers and no messages. Idle workers ask for its length often, so this is one command.
+    async fn is_idle(&self, queue: &str) -> Result<bool, Error> {
+        self.state.check()?;
+        let client = &self.state.client;
+        let mut keys: Vec<_> = client.keys.lists(queue).collect();
+        // The consumers count more than all lists together.
+        let weight = keys.len() + 1;
+        keys.extend(std::iter::repeat_n(client.keys.consumers(queue), weight));
+        Ok(!self.fanout.has_queue(queue) && client.count_existing(&keys).await? == Some(weight))
+    }
+
     /// Runs an action of `queue.lua`. `None` when the queue does not exist.
     async fn queue(&self, action: &str, queue: &str) -> Result<Option<u64>, Error> {
         self.state.check()?;
@@ -75,6 +86,9 @@ impl Connection for RedisConnection {
     }
 
     async fn queue_len(&self, queue: &str) -> Result<u64, Error> {
+        if self.is_idle(queue).await? {
+            return Ok(0);
+        }
         let len = self.queue("len", queue).await?;
         len.ok_or_else(|| Error::NotFound(format!("queue {queue}")))
     }

@@ -57,6 +57,16 @@ impl Keys {
         format!("{}{}{name}", self.options.global_keyprefix, self.namespace.key_prefix)
     }
 
+    /// The set of the sessions that consume a queue. It is deleted with the queue.
+    pub fn consumers(&self, queue: &str) -> String {
+        self.own(&format!("consumers.{queue}"))
+    }
+
+    /// The list through which a message passes on its way to a session that waits in line.
+    pub fn handover(&self, queue: &str) -> String {
+        self.own(&format!("handover.{queue}"))
+    }
+
     /// The hash of leased messages.
     pub fn unacked(&self) -> String {
         self.prefixed(&self.options.unacked_key)

@@ -1,15 +1,16 @@
 //! Owners: connections that hold leases.
 //!
-//! An owner sends a heartbeat every 1.5 s ([`heartbeat`]). Every other owner sees when heartbeats stop; one of them
+//! An owner sends regular heartbeats ([`heartbeat`]). Every other owner sees when heartbeats stop; one of them
 //! reaps the dead owner ([`reaper`]): its messages are requeued, and the queues that go with it are deleted. Python
-//! workers send no heartbeats; their messages are requeued after the visibility timeout. Owners of another
-//! namespace are judged by their leases ([`foreign`]).
+//! workers send no heartbeats; their messages are requeued after the visibility timeout ([`sweeper`]). Owners of
+//! another namespace are judged by their leases ([`foreign`]).
 
-mod empty_lists;
 mod foreign;
 mod heartbeat;
 pub(crate) mod reaper;
 mod redis_lock;
+mod shared_queues;
+mod sweeper;
 
 use std::sync::Arc;
 

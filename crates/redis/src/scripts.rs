@@ -21,6 +21,8 @@ pub(crate) struct Scripts {
     pub commit: Script,
     pub declare: Script,
     pub doctor: Script,
+    pub due_sweeps: Script,
+    pub empty_handover: Script,
     pub expire_bindings: Script,
     pub forget_empty_lists: Script,
     pub heartbeat: Script,
@@ -53,38 +55,45 @@ macro_rules! lua {
 impl Scripts {
     pub fn new(keys: &Keys) -> Self {
         let head = keys.lua() + lua!("common");
-        let [owners, queues, exchanges] = &["owners", "queues", "exchanges"].map(|name| keys.own(name));
+        let [owners, queues, exchanges, aired] =
+            &["owners", "queues", "exchanges", "aired"].map(|name| keys.own(name));
         let (unacked, index) = (&keys.unacked(), &keys.unacked_index());
-        // Adds messages or content, so a full Redis refuses it.
-        let adding = |code: &str, keys: &[&String]| {
+        let deadlines = keys.has_deadlines.then(|| keys.prefixed("_kombu.binding_deadlines"));
+        // A full Redis refuses it if its first write adds something.
+        let plain = |code: &str, keys: &[&String]| {
             let code = format!("{head}{code}");
             let hash = redis::Script::new(&code).get_hash().to_owned();
             Script { code, hash, keys: keys.iter().copied().cloned().collect() }
         };
         // Frees memory or moves messages between keys. It also gets the key of the owners.
         let always = |code: &str, keys: &[&String]| {
-            adding(&format!("{EVEN_WHEN_FULL}{code}"), &[&[owners], keys].concat())
+            plain(&format!("{EVEN_WHEN_FULL}{code}"), &[&[owners], keys].concat())
         };
         Scripts {
-            commit: adding(lua!("routing", "publishing", "commit"), &[queues, exchanges]),
+            commit: plain(lua!("routing", "publishing", "commit"), &[queues, exchanges]),
             declare: always(lua!("queues", "declare"), &[queues, exchanges]),
             doctor: always(lua!("queues", "doctor"), &[queues, unacked, index]),
+            due_sweeps: plain(
+                lua!("due_sweeps"),
+                &[index, aired].into_iter().chain(&deadlines).collect::<Vec<_>>(),
+            ),
+            empty_handover: always(lua!("handover", "empty_handover"), &[]),
             expire_bindings: always(lua!("queues", "expire_bindings"), &[]),
             forget_empty_lists: always(lua!("queues", "forget_empty_lists"), &[]),
-            heartbeat: always(lua!("heartbeat"), &[]),
+            heartbeat: plain(lua!("heartbeat"), &[owners]),
             leave: always(lua!("queues", "leave"), &[queues]),
             ledger: always(lua!("ledger"), &[]),
             lock: always(lua!("lock"), &[]),
             mark_dead: always(lua!("mark_dead"), &[]),
             overdue_leases: always(lua!("overdue_leases"), &[index]),
-            publish: adding(lua!("routing", "publishing", "publish"), &[queues, exchanges]),
+            publish: plain(lua!("routing", "publishing", "publish"), &[queues, exchanges]),
             queue: always(lua!("queues", "queue"), &[queues]),
             read_leases: always(lua!("read_leases"), &[unacked]),
             refresh_bindings: always(lua!("queues", "refresh_bindings"), &[queues]),
             renew_leases: always(lua!("renew_leases"), &[index]),
-            replace_lease: adding(lua!("replace_lease"), &[unacked]),
+            replace_lease: plain(lua!("replace_lease"), &[unacked]),
             requeue: always(lua!("routing", "requeue"), &[queues, unacked, index]),
-            settle_and_fetch: always(lua!("settle_and_fetch"), &[queues, unacked, index]),
+            settle_and_fetch: always(lua!("handover", "settle_and_fetch"), &[queues, unacked, index]),
             shared_queues: always(lua!("queues", "shared_queues"), &[queues]),
             unlock: always(lua!("unlock"), &[]),
         }

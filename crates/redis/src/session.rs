@@ -2,11 +2,16 @@
 //!
 //! Each session is a task of its own ([`task`]) that runs one script at a time. What callers ask for meanwhile is
 //! combined into the next script.
+//!
+//! A session learns of messages from Redis's notifications. Where these are missing, or other consumers are faster, it
+//! waits in [`line`](mod@line). [`polling`] is the last resort.
 
+mod claim;
 mod command;
 mod consumer;
 mod held;
 mod large;
+mod line;
 mod opened;
 mod polling;
 mod queues;

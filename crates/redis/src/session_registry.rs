@@ -36,6 +36,11 @@ impl SessionRegistry {
         }
     }
 
+    /// Whether a session has a lease whose task may be running.
+    pub fn is_any_busy(&self) -> bool {
+        lock(&self.sessions).values().any(|session| session.is_busy.load(Ordering::Relaxed))
+    }
+
     pub fn all(&self) -> Vec<Arc<Signals>> {
         lock(&self.sessions).values().cloned().collect()
     }

@@ -1,11 +1,12 @@
 //! What a connection tells one of its sessions, kept until the session reads it.
 //!
-//! A slow session uses bounded memory: notifications of changed lists collapse into one flag, and messages wait in a
+//! A slow session uses bounded memory: notifications of changed lists collapse into one set, and messages wait in a
 //! [`FanoutBuffer`].
 
 pub(crate) mod fanout_buffer;
 
 use std::collections::HashSet;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
@@ -19,6 +20,8 @@ use crate::lock::lock;
 /// The connection writes, the session reads.
 #[derive(Debug, Default)]
 pub(crate) struct Signals {
+    /// The exception: the session sets this while it has a lease whose task may be running.
+    pub is_busy: AtomicBool,
     notify: Notify,
     pending: Mutex<Pending>,
 }
@@ -27,7 +30,7 @@ pub(crate) struct Signals {
 struct Pending {
     /// The lists that the session consumes.
     lists: HashSet<Vec<u8>>,
-    has_changed_lists: bool,
+    changed_lists: Option<HashSet<Vec<u8>>>,
     fanout: FanoutBuffer,
     end: Option<EndReason>,
 }
@@ -55,15 +58,16 @@ impl Signals {
     /// Others have changed these keys; `None` stands for all keys.
     pub fn lists_changed(&self, keys: Option<&[Vec<u8>]>) {
         let mut pending = self.pending();
-        if keys.is_none_or(|keys| keys.iter().any(|key| pending.lists.contains(key))) {
-            pending.has_changed_lists = true;
+        let watched: Vec<_> = keys.into_iter().flatten().filter(|key| pending.lists.contains(*key)).collect();
+        if keys.is_none() || !watched.is_empty() {
+            pending.changed_lists.get_or_insert_default().extend(watched.into_iter().cloned());
             self.notify.notify_one();
         }
     }
 
-    /// Whether a list has changed since the last call.
-    pub fn take_changed_lists(&self) -> bool {
-        std::mem::take(&mut self.pending().has_changed_lists)
+    /// `None` unless a list has changed since the last call. The set has those that Redis has named.
+    pub fn take_changed_lists(&self) -> Option<HashSet<Vec<u8>>> {
+        self.pending().changed_lists.take()
     }
 
     /// Buffers a message of a fan-out exchange, for `ttl` at most.
@@ -102,14 +106,15 @@ mod tests {
         signals.watch(["q", "q3"].map(str::to_owned).into_iter());
         let keys = |name: &str| [name.as_bytes().to_vec()];
         signals.lists_changed(Some(&keys("other")));
-        assert!(!signals.take_changed_lists());
+        assert_eq!(signals.take_changed_lists(), None);
         for _ in 0..1000 {
             signals.lists_changed(Some(&keys("q3")));
         }
         signals.notified().await;
-        assert!(signals.take_changed_lists() && !signals.take_changed_lists());
+        assert_eq!(signals.take_changed_lists(), Some(keys("q3").into()));
+        assert_eq!(signals.take_changed_lists(), None);
         signals.lists_changed(None);
-        assert!(signals.take_changed_lists());
+        assert_eq!(signals.take_changed_lists(), Some(HashSet::new()));
     }
 
     #[test]

@@ -100,6 +100,8 @@ async fn closed_connections_leave_nothing() {
     let server = celeriac_testkit::redis();
     let url = server.fresh_url();
     let database = database(&url);
+    // A connection that lasts for some seconds would add this lock.
+    ask(server, database, &["SET", "celeriac.aired", "done"]);
     let mut keys = Vec::new();
     for round in 0..30 {
         let connection = connect(&url).await;
@@ -139,8 +141,8 @@ async fn bindings_outlive_their_deadline() {
     let (_session, mut inbox) = consume(&connection, Prefetch::Session(5), &["q"]).await;
     assert_eq!(ask(server, database, &["EXISTS", "_kombu.binding_permanent.q"]), "0");
     // As after a sweep past the deadline.
-    ask(server, database, &["ZADD", "_kombu.binding_deadlines", "1", "q"]);
     ask(server, database, &["DEL", "_kombu.binding.q"]);
+    ask(server, database, &["ZADD", "_kombu.binding_deadlines", "1", "q"]);
     until(server, database, &["EXISTS", "_kombu.binding.q"], "1").await;
     assert_eq!(ask(server, database, &["ZCOUNT", "_kombu.binding_deadlines", "-inf", "1000"]), "0");
     send(&connection, "q", "m").await;

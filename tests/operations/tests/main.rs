@@ -4,11 +4,13 @@
 
 mod beat;
 mod bootsteps;
+mod commands;
 mod fast_paths;
 mod gossip;
 mod green_pools;
 mod health;
 mod instrumentation;
+mod loggers;
 mod main_process;
 mod metrics;
 mod monitor;
@@ -21,6 +23,7 @@ mod rabbitmq_access;
 mod redis_access;
 mod redis_credentials;
 mod redis_list;
+mod redis_sharing;
 mod rust_traces;
 mod shutdown;
 mod signing;
@@ -29,3 +32,4 @@ mod sqs;
 mod start_commands;
 mod titles;
 mod tls;
+mod values;

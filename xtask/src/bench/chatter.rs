@@ -1,6 +1,8 @@
 //! What an idle cluster of N workers says, as real processes on one RabbitMQ, and what happens when some of them die.
+//! Also what one idle worker asks of Redis.
 
 mod faults;
+mod idle_redis;
 mod log;
 mod plan;
 mod report;
@@ -33,6 +35,9 @@ const CANDIDATES: usize = 40;
 pub fn chatter(plan: &Plan) -> Result<()> {
     build_release()?;
     setup()?;
+    if plan.redis_seconds > 0 {
+        idle_redis::measure(SETTLE, Duration::from_secs(plan.redis_seconds))?;
+    }
     let (mut rows, mut failed) = (Vec::new(), Vec::new());
     for (system, size) in plan.clusters() {
         eprintln!("{} x {size}", system.name());

@@ -45,9 +45,10 @@ cargo xtask bench cloud    [--broker pubsub|sqs] [--only PART,...] [--backlog N]
 cargo xtask bench state    [--count N] [--rounds N]
                            the events of N tasks on 5,000 workers, fed to the cluster's state: celeriac, Celery
 cargo xtask bench chatter  [--sizes N,...] [--stream N,...] [--classic N,...] [--python N,...] [--signed N,...]
-                           [--seconds S] [--minutes-loaded M] [--out FOLDER]
+                           [--seconds S] [--minutes-loaded M] [--out FOLDER] [--redis-seconds S] [--only redis]
                            what idle clusters of N workers say, and what they do when workers die: celeriac's gossips,
-                           Celery; for M minutes more the largest with all cores busy; data and plot go to docs/reference";
+                           Celery; for M minutes more the largest with all cores busy; data and plot go to docs/reference;
+                           and the requests and commands of one idle worker on Redis";
 
 /// What the command line asks for.
 #[derive(Debug)]

@@ -129,8 +129,10 @@ pub async fn auto_delete_queues_end_with_their_last_consumer(fixture: &impl Fixt
     declare_queue(&connection, Queue { auto_delete: true, ..Queue::new(&name) }).await;
     send(&connection, &name, 1).await;
     let first = Consumer::new(&connection, Prefetch::Session(1), &[&name]).await;
-    let second = Consumer::new(&connection, Prefetch::Session(1), &[&name]).await;
+    let mut second = Consumer::new(&connection, Prefetch::Session(1), &[&name]).await;
     first.session.close().await;
+    // Redis keeps a queue in which a message waits.
+    assert_eq!(second.bodies(1).await, ["1"]);
     assert!(connection.queue_len(&name).await.is_ok());
     second.session.unsubscribe(&name).await.unwrap();
     until_gone(&connection, &name).await;

@@ -77,10 +77,11 @@ def broker_rights(app: Any, role: str, url: str, host: str, port: int | None, us
     channel = connection.transport.create_channel(connection.transport)
     redis = Rehearsal(channel.pool)
     if redis.denies("EVAL", "return 0", 0):
-        return {"basics": ["+eval"], "has_tracking": True, "uses": []}
+        return {"basics": ["+eval"], "has_tracking": True, "may_block": True, "uses": []}
     return {
         "basics": list(denied_basics(redis, channel)),
         "has_tracking": not redis.denies("CLIENT", "TRACKING", "OFF"),
+        "may_block": not redis.denies("BRPOPLPUSH", *[channel.global_keyprefix + channel.unacked_key] * 2, 1),
         "uses": [list(dict.fromkeys(denied_steps(redis, channel, steps))) for steps in uses],
     }
 

@@ -15,6 +15,7 @@ struct Denied {
     /// What every worker needs.
     basics: Vec<String>,
     has_tracking: bool,
+    may_block: bool,
     uses: Vec<Vec<String>>,
 }
 
@@ -69,6 +70,10 @@ pub async fn on_redis(role: &str, url: &str, uses: &[Use], process: &AppProcess,
         about
             .warning("rights", "CLIENT TRACKING is refused, so the worker polls its queues")
             .advise("Allow +client|tracking.");
+    }
+    if !denied.may_block && denied.basics.is_empty() {
+        // No warning: the rules that earlier versions documented must still pass `--strict`.
+        about.ok("rights", "without +brpoplpush, idle workers of Celery get tasks before this one");
     }
     for (one, missing) in uses.iter().zip(&denied.uses) {
         if denied.basics.is_empty() || !missing.is_empty() {

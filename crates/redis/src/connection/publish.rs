@@ -36,8 +36,26 @@ impl Publisher {
     /// # Errors
     /// [`Error::NotFound`] without such an exchange, [`Error::NotAccepted`] also when a header cannot be written as JSON.
     pub async fn publish(&self, address: &Address, message: Message) -> Result<Published, Error> {
+        let kind = lock(&self.declarations).exchange_kind(&address.exchange);
+        // In a cluster, only a script fails on a node that has lost the keys, and so counts receivers reliably.
+        if kind == Some(ExchangeKind::Fanout) && !address.mandatory {
+            return self.broadcast(address, message).await.map(|()| Published::Accepted);
+        }
         let receivers = self.run(&self.state.client.scripts.publish, &[], &[], address, message).await?;
         Ok(if receivers == 0 && address.mandatory { Published::Returned } else { Published::Accepted })
+    }
+
+    /// Publishes to a fan-out exchange without a script, which hosted servers would bill as another command.
+    async fn broadcast(&self, address: &Address, message: Message) -> Result<(), Error> {
+        let client = &self.state.client;
+        let payload = encode(&address.exchange, &address.routing_key, message)?;
+        let channel = client.keys.channels.name(&address.exchange, &address.routing_key);
+        let old = client.keys.channels.old_name(&channel);
+        for channel in [channel].into_iter().chain(old) {
+            let answer = client.query(redis::cmd("PUBLISH").arg(&channel).arg(&payload)).await;
+            answer.map_err(|error| with_channel(error, &channel))?;
+        }
+        Ok(())
     }
 
     /// Runs a script that calls `publish` of `publishing.lua`, and has further keys and arguments. Returns its answer.
@@ -70,19 +88,16 @@ impl Publisher {
         });
         let answer = match call.await {
             Ok(answer) => number(&answer).unwrap_or(0),
-            Err(Error::AccessRefused { broker, mut reason }) => {
+            Err(error @ Error::AccessRefused { .. }) => {
                 lock(&self.routes).remove(&route);
-                if reason.contains("PUBLISH") {
-                    reason += &format!(", on the channel {channel}");
-                }
-                return Err(Error::AccessRefused { broker, reason });
+                return Err(with_channel(error, &channel));
             }
             Err(error) => return Err(error),
         };
         if keys != known {
             self.remember(route, keys);
         }
-        if answer > 0 {
+        if answer > 0 && kind != Some(ExchangeKind::Fanout) {
             // Redis does not notify a connection of its own changes.
             self.state.sessions.lists_changed(None);
         }
@@ -95,6 +110,16 @@ impl Publisher {
             routes.clear();
         }
         routes.insert(route, keys);
+    }
+}
+
+/// Redis does not name the channel that it denies.
+fn with_channel(error: Error, channel: &str) -> Error {
+    match error {
+        Error::AccessRefused { broker, reason } if reason.contains("PUBLISH") => {
+            Error::AccessRefused { broker, reason: format!("{reason}, on the channel {channel}") }
+        }
+        error => error,
     }
 }
 

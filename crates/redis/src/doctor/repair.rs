@@ -10,7 +10,7 @@ use crate::leases::{leases_of, requeue};
 use crate::owner::reaper::reap_owner;
 
 /// Every living owner sends a heartbeat within this time.
-const HEARTBEAT: Duration = Duration::from_secs(2);
+const HEARTBEAT: Duration = Duration::from_millis(3500);
 
 /// Returns one line for each repair.
 pub(super) async fn repair_all(queries: &Queries, report: &Report) -> Result<Vec<String>, Error> {

@@ -1,7 +1,8 @@
 -- Ends the leases of settled messages, and fetches messages as new leases.
 --
 -- ARGV: the prefix of tags, the number of the next lease, how many leases fit, whether queues are served evenly, how many leases
---       end, their numbers; then for each queue: its name, its name as JSON, how many messages fit, whether they are not leased.
+--       end, their numbers; how many claims follow, and for each: its tag, its list, its handover list, the suffix of its lease;
+--       then for each queue: its name, its name as JSON, how many messages fit, whether they are not leased.
 -- The last of KEYS: the lists of each queue, those of one queue together.
 --
 -- Returns how many messages were taken; whether more are waiting; groups of a queue's index, the number of its first message, and
@@ -10,8 +11,8 @@
 --
 -- A message that is too large for an answer is leased in any case, and only its size is returned. It is the last one of the call.
 --
--- Redis notifies a client once when a key that its script has read changes, so the last thing this script does is to read every
--- list again.
+-- Redis notifies a client once when a key that its script has read changes, so the last thing this script does is to read again
+-- the lists that it may have changed.
 local prefix, number, room, evenly, ended = ARGV[1], tonumber(ARGV[2]), tonumber(ARGV[3]), ARGV[4] == '1', tonumber(ARGV[5])
 -- How many messages one LRANGE reads at most.
 local SLICE = 32
@@ -26,10 +27,24 @@ for index = 1, ended do
     end
 end
 
-if ARGV[6 + ended] and not is_registered(prefix:match('^[^.]*')) then
+-- A claimed message returns to the front of its list. No other client can take it before this script ends.
+local at = 6 + ended
+for _ = 1, tonumber(ARGV[at]) do
+    local tag, to, handover, suffix = unpack(ARGV, at + 1, at + 4)
+    hand_back(handover, to)
+    local lease = redis.call('HGET', UNACKED, tag)
+    if lease then
+        redis.call('RPUSH', to, lease:sub(2, -1 - #suffix))
+        redis.call('HDEL', UNACKED, tag)
+        redis.call('ZREM', INDEX, tag)
+    end
+    at = at + 4
+end
+
+if ARGV[at + 1] and not is_registered(prefix:match('^[^.]*')) then
     return false
 end
-local queues, at = {}, 5 + ended
+local queues = {}
 while ARGV[at + 1] do
     local queue = { name = ARGV[at + 1], json = ARGV[at + 2], room = tonumber(ARGV[at + 3]), no_ack = ARGV[at + 4] == '1' }
     local row = redis.call('HGET', QUEUES, queue.name)
@@ -38,7 +53,7 @@ while ARGV[at + 1] do
     queues[#queues + 1] = queue
     at = at + 4
 end
-local first, time, bytes, groups = number, lease_time(), 0, {}
+local first, time, bytes, groups = number, nil, 0, {}
 
 local before_lists = #KEYS - #queues * #STEPS
 
@@ -46,9 +61,14 @@ local function key(index, step)
     return KEYS[before_lists + (index - 1) * #STEPS + step]
 end
 
+for index, queue in ipairs(queues) do
+    local last = before_lists + index * #STEPS
+    queue.is_empty = redis.call('EXISTS', unpack(KEYS, last - #STEPS + 1, last)) == 0
+end
+
 -- A key that is not a list counts as empty, and its queue is reported.
 local function length(index, step)
-    local found = redis.pcall('LLEN', key(index, step))
+    local found = queues[index].is_empty and 0 or redis.pcall('LLEN', key(index, step))
     if type(found) == 'number' then
         return found
     elseif not found.err:find('WRONGTYPE') then
@@ -83,6 +103,7 @@ local function take(index, step, count)
         if #found == 0 then
             return
         end
+        time = time or lease_time()
         local group, leases, scores, taken = { index, number }, {}, {}, 0
         for _, payload in ipairs(found) do
             local tag = prefix .. number

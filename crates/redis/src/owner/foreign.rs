@@ -1,7 +1,7 @@
 //! Requeues the messages of dead owners of other namespaces, whose heartbeats this user may not be able to read.
 //!
 //! An owner of any version renews some of its leases at least every 10 s. One whose newest lease is still the same
-//! three sweeps later counts as dead. Its queues stay until an owner of its own namespace reaps it.
+//! two sweeps later counts as dead. Its queues stay until an owner of its own namespace reaps it.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -16,7 +16,7 @@ use crate::leases::{leases_of, requeue, scan};
 use crate::namespace::owner_of;
 
 /// How many sweeps lie between the two scans of the leases.
-const SWEEPS_BETWEEN_SCANS: u32 = 3;
+const SWEEPS_BETWEEN_SCANS: u32 = 2;
 /// After a scan that took more calls than this, all owners together pause for a second a call.
 const MAX_CALLS_WITHOUT_PAUSE: u32 = 10;
 

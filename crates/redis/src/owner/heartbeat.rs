@@ -1,5 +1,8 @@
 //! Sends the heartbeats of an owner, and detects owners whose heartbeats have stopped. This task does nothing else,
 //! so that nothing delays a heartbeat.
+//!
+//! Hosted servers bill by command, so an idle owner skips every second heartbeat. It skips none while it is busy, because
+//! tasks would then run twice after a shorter stall, or while another owner is late, whose messages would return later.
 
 use std::collections::HashMap;
 use std::sync::Weak;
@@ -8,7 +11,7 @@ use std::time::Duration;
 use celeriac_broker::Error;
 use redis::Value;
 use tokio::sync::mpsc;
-use tokio::time::{MissedTickBehavior, interval, timeout};
+use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 
 use crate::connection_state::ConnectionState;
 use crate::error::is_temporary;
@@ -19,11 +22,14 @@ const INTERVAL: Duration = Duration::from_millis(1500);
 /// Owners whose heartbeats have stopped, each with the time of the last one, as Redis wrote it.
 pub(super) type SilentOwners = HashMap<String, String>;
 
-/// Sends a heartbeat. Returns the other owners that have sent none for 6 s.
+/// Sends a heartbeat. Returns whether any owner is late, and the others that have sent none for 6 s.
 ///
 /// # Errors
 /// [`Error::Lost`] also when others have reaped this owner; only the first heartbeat registers one.
-pub(super) async fn send(connection: &ConnectionState, is_first: bool) -> Result<SilentOwners, Error> {
+pub(super) async fn send(
+    connection: &ConnectionState,
+    is_first: bool,
+) -> Result<(bool, SilentOwners), Error> {
     let client = &connection.client;
     let call =
         client.call(&client.scripts.heartbeat, |call| call.arg(&connection.owner).arg(u8::from(is_first)));
@@ -31,12 +37,9 @@ pub(super) async fn send(connection: &ConnectionState, is_first: bool) -> Result
     if answer == Value::Nil {
         return Err(connection.reaped());
     }
-    let silent: Vec<String> = redis::from_redis_value(answer).unwrap_or_default();
-    let pairs = silent.chunks_exact(2).filter_map(|pair| match pair {
-        [owner, last_seen] => Some((owner.clone(), last_seen.clone())),
-        _ => None,
-    });
-    Ok(pairs.filter(|(owner, _)| *owner != connection.owner).collect())
+    let (is_any_late, silent): (bool, Vec<(String, String)>) =
+        redis::from_redis_value(answer).unwrap_or_default();
+    Ok((is_any_late, silent.into_iter().collect()))
 }
 
 /// Runs for as long as the connection exists. An owner that is silent at two heartbeats in a row, with the same last
@@ -45,14 +48,22 @@ pub(super) async fn run(connection: Weak<ConnectionState>, dead: mpsc::Sender<Si
     let mut ticks = interval(INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     ticks.tick().await;
-    let mut suspects = SilentOwners::new();
+    let (mut suspects, mut skips_until) = (SilentOwners::new(), Instant::now());
     loop {
         ticks.tick().await;
         let Some(connection) = connection.upgrade() else { return };
+        let now = Instant::now();
+        if now < skips_until && !connection.sessions.is_any_busy() {
+            continue;
+        }
         // Behind a large message an answer may be late. Redis gets the next heartbeat all the same.
         let Ok(answer) = timeout(INTERVAL, send(&connection, false)).await else { continue };
         match answer {
-            Ok(silent) => {
+            Ok((is_any_late, silent)) => {
+                if !is_any_late {
+                    // By the clock, so that the first heartbeat after a stall is never skipped.
+                    skips_until = now + INTERVAL * 4 / 3;
+                }
                 let still_silent: SilentOwners = silent
                     .iter()
                     .filter(|(owner, last_seen)| suspects.get(*owner) == Some(last_seen))

@@ -10,38 +10,33 @@ use std::time::Duration;
 use celeriac_broker::Error;
 use redis::{Cmd, Value};
 use tokio::sync::mpsc;
-use tokio::time::{Instant, MissedTickBehavior, interval};
+use tokio::time::{Instant, MissedTickBehavior, interval_at};
 
-use super::empty_lists;
-use super::foreign::LeaseSnapshot;
 use super::heartbeat::SilentOwners;
 use super::redis_lock::RedisLock;
+use super::shared_queues;
+use super::sweeper::{self, Sweeper};
 use crate::connection_state::ConnectionState;
 use crate::error::is_temporary;
 use crate::leases::{leases_of, requeue};
 use crate::lock::lock;
 
-/// Time between two sweeps for leases that nobody renews; of all owners, one sweeps.
-const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
 /// How long one owner may reap others alone.
 const REAP_LOCK_EXPIRES: Duration = Duration::from_secs(10);
 /// How long an owner leaves a dead one to others after Redis has denied it a key.
 const DENIED_PAUSE: Duration = Duration::from_secs(60);
-/// How many overdue messages one sweep requeues, unless `unacked_restore_limit` is set.
-const OVERDUE_LIMIT: usize = 1000;
 
 /// Runs for as long as the connection exists. First reaps lost connections of this process, then the owners that the
 /// heartbeat reports as dead.
 pub(super) async fn run(connection: Weak<ConnectionState>, mut reports: mpsc::Receiver<SilentOwners>) {
-    let mut sweeps = interval(SWEEP_INTERVAL);
+    let mut sweeps = interval_at(Instant::now() + sweeper::DELAY, sweeper::INTERVAL);
     sweeps.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    sweeps.tick().await;
     if let Some(connection) = connection.upgrade()
         && let Err(error) = reap_lost_connections(&connection).await
     {
         tracing::debug!("what a lost connection held comes back when its silence is noticed: {error}");
     }
-    let (mut foreign, mut denied) = (None, HashMap::new());
+    let (mut sweeper, mut denied) = (Sweeper::new(), HashMap::new());
     loop {
         let dead = tokio::select! {
             report = reports.recv() => match report {
@@ -52,7 +47,7 @@ pub(super) async fn run(connection: Weak<ConnectionState>, mut reports: mpsc::Re
         };
         let Some(connection) = connection.upgrade() else { return };
         let outcome = if dead.is_empty() {
-            sweep(&connection, &mut foreign).await
+            sweeper.sweep(&connection).await
         } else {
             reap_all(&connection, &dead, &mut denied).await
         };
@@ -150,6 +145,7 @@ async fn reap_without_lock(
     if is_dead != Value::Int(1) {
         return Ok(None);
     }
+    shared_queues::empty_handovers(connection, owner).await?;
     let leases = leases_of(client, owner).await?;
     let count = requeue(connection, leases, None).await?;
     client.call(&client.scripts.leave, |call| call.arg(owner)).await?;
@@ -157,52 +153,4 @@ async fn reap_without_lock(
         tracing::warn!("{owner} is gone: {count} messages that it held are back in their queues");
     }
     Ok(Some(count))
-}
-
-/// Postpones the deadlines of this owner's bindings, and requeues messages whose leases nobody has renewed for the
-/// visibility timeout, as kombu does (`Channel.maybe_refresh_binding_expiry`, `QoS.restore_visible`).
-async fn sweep(connection: &ConnectionState, foreign: &mut Option<LeaseSnapshot>) -> Result<(), Error> {
-    let client = &connection.client;
-    let (options, scripts) = (&client.keys.options, &client.scripts);
-    let snapshot = foreign.take();
-    let mut owned = vec![client.keys.own(&format!("owner.{}", connection.owner))];
-    client.call_with(&scripts.refresh_bindings, &mut owned, |call| call.arg(&connection.owner)).await?;
-    if let Some(snapshot) = snapshot {
-        *foreign = snapshot.compare(connection).await?;
-    }
-    // The owner that gets this lock sweeps for all; it is never released, so it also sets the interval.
-    if RedisLock::acquire(client, client.keys.own("swept"), SWEEP_INTERVAL).await?.is_none() {
-        return Ok(());
-    }
-    if foreign.is_none() {
-        *foreign = LeaseSnapshot::take(client).await?;
-    }
-    empty_lists::sweep(connection).await?;
-    // kombu's own lock, which keeps Python workers from doing the same.
-    let mutex = client.keys.prefixed(&options.unacked_mutex_key);
-    let Some(lock) = RedisLock::acquire(client, mutex, options.unacked_mutex_expire).await? else {
-        return Ok(());
-    };
-    let outcome = requeue_overdue(connection).await;
-    lock.release().await?;
-    client.call(&scripts.expire_bindings, |call| call).await.and(outcome)
-}
-
-async fn requeue_overdue(connection: &ConnectionState) -> Result<(), Error> {
-    let client = &connection.client;
-    let options = &client.keys.options;
-    let call = client.call(&client.scripts.overdue_leases, |call| {
-        call.arg(options.visibility_timeout.as_secs_f64())
-            .arg(options.unacked_restore_limit.unwrap_or(OVERDUE_LIMIT))
-    });
-    let mut leases: Vec<String> = redis::from_redis_value(call.await?).unwrap_or_default();
-    if leases.len() > 1 {
-        // The first entry is the time before which a lease counts as overdue.
-        let limit = leases.remove(0);
-        let count = requeue(connection, leases, Some(&limit)).await?;
-        if count > 0 {
-            tracing::warn!("{count} messages that were not acknowledged in time are back in their queues");
-        }
-    }
-    Ok(())
 }

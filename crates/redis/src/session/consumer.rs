@@ -2,6 +2,7 @@
 
 use std::collections::HashSet;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use bytes::Bytes;
@@ -12,6 +13,7 @@ use tokio::task::JoinError;
 use super::command::Reply;
 use super::held::{ConsumedQueue, Held, HeldDeliveries, HeldMessage, MAX_FETCH, PendingSettlements};
 use super::large::{Attempt, Fetched, LargeMessages};
+use super::line::Line;
 use super::opened::OpenedMessage;
 use super::polling::Polling;
 use super::queues::ConsumedQueues;
@@ -33,6 +35,7 @@ pub(super) struct Consumer {
     leases: SessionLeases,
     pub renewal: LeaseRenewal,
     pub polling: Polling,
+    pub line: Line,
     pub large: LargeMessages,
     /// What the next script settles, and who waits for it.
     pending: PendingSettlements,
@@ -61,6 +64,7 @@ impl Consumer {
             leases: SessionLeases::new(connection.clone(), id),
             renewal: LeaseRenewal::new(connection.client.keys.options.visibility_timeout),
             polling: Polling::new(),
+            line: Line::new(connection.clone(), id),
             large: LargeMessages::new(connection.clone()),
             pending: PendingSettlements::default(),
             replies: Vec::new(),
@@ -76,7 +80,7 @@ impl Consumer {
 
     /// Whether the lists may have messages, and there is room for some.
     pub fn can_fetch(&self) -> bool {
-        let has_room = |queue: &ConsumedQueue| self.has_room(queue, self.held.total_room());
+        let has_room = |queue: &ConsumedQueue| self.held.has_room(queue);
         self.polling.is_due && !self.polling.is_refused && self.queues.with_lists().any(has_room)
     }
 
@@ -95,6 +99,7 @@ impl Consumer {
     pub fn settle(&mut self, settlements: &[Settlement], reply: Reply) {
         self.held.settle(settlements, &mut self.pending);
         self.replies.push(reply);
+        self.polling.is_due |= self.polling.has_skipped;
     }
 
     pub async fn renew_leases(&mut self) -> Result<(), Error> {
@@ -102,7 +107,55 @@ impl Consumer {
     }
 
     pub async fn subscribe(&mut self, subscription: &Subscription) -> Result<(), Error> {
-        self.queues.subscribe(subscription, &mut self.polling).await
+        self.queues.subscribe(subscription, &mut self.polling).await?;
+        if let Some(queue) = self.queues.with_lists().find(|queue| *queue.name == *subscription.queue) {
+            self.line.add(queue);
+        }
+        Ok(())
+    }
+
+    pub async fn unsubscribe(&mut self, queue: &str) -> Result<(), Error> {
+        self.line.remove(|name| name == queue);
+        self.release_claims().await?;
+        self.queues.unsubscribe(queue).await
+    }
+
+    /// Returns claimed messages before an auto-delete queue is judged as empty. The claims stay, since Redis may fill
+    /// them again until the session has unsubscribed.
+    async fn release_claims(&self) -> Result<(), Error> {
+        if self.line.has_ended() {
+            self.leases.settle_and_fetch(&[], &self.line.claims(), &self.held, &[]).await?;
+        }
+        Ok(())
+    }
+
+    /// Reads which lists have changed.
+    pub fn read_notifications(&mut self) {
+        if let Some(lists) = self.signals.take_changed_lists() {
+            self.polling.is_due = true;
+            self.line.lists_changed(&lists);
+        }
+    }
+
+    pub async fn poll(&mut self) -> Result<(), Error> {
+        let queues: Vec<_> =
+            self.queues.with_lists().filter(|queue| self.held.has_room(queue)).cloned().collect();
+        self.polling.has_skipped |= queues.len() < self.queues.with_lists().count();
+        self.polling.poll(&self.connection.client, &queues).await
+    }
+
+    /// Whether the session waits in line at all its lists.
+    pub fn is_in_line(&self) -> bool {
+        let steps = self.connection.client.keys.options.priority_steps.len();
+        self.line.waits() >= steps && self.line.waits() == steps * self.queues.with_lists().count()
+    }
+
+    /// Gets in line where that is needed, unless there is something to fetch.
+    pub async fn join_line(&mut self) -> Result<(), Error> {
+        if self.polling.is_due {
+            return Ok(());
+        }
+        self.line.join(!self.polling.has_notifications, |queue| self.held.has_room(queue)).await
     }
 
     /// Applies what is to be settled, and fetches messages if the lists may have some.
@@ -110,6 +163,7 @@ impl Consumer {
         let pending = std::mem::take(&mut self.pending);
         let replies = std::mem::take(&mut self.replies);
         let outcome = self.settle_and_fetch(pending).await;
+        self.signals.is_busy.store(self.held.is_busy(), Ordering::Relaxed);
         for reply in replies {
             let _ = reply.send(outcome.clone());
         }
@@ -132,12 +186,17 @@ impl Consumer {
             true => self.queues_to_fetch(),
             false => Vec::new(),
         };
-        if finished.is_empty() && queues.is_empty() {
+        let releases = !queues.is_empty() || self.line.has_ended() && !self.polling.is_refused;
+        if finished.is_empty() && !releases {
             return Ok(());
         }
-        match self.leases.settle_and_fetch(&finished, &self.held, &queues).await {
-            Ok(_) if queues.is_empty() => Ok(()),
-            Ok(batch) => self.deliver_batch(&queues, batch).await,
+        let claims = if releases { self.line.claims() } else { Vec::new() };
+        match self.leases.settle_and_fetch(&finished, &claims, &self.held, &queues).await {
+            Ok(_) if !releases => Ok(()),
+            Ok(batch) => {
+                self.record_fetch(&queues, &batch);
+                self.deliver_batch(&queues, batch).await
+            }
             Err(error) if is_temporary(&error) => {
                 if !std::mem::replace(&mut self.polling.is_refused, true) {
                     tracing::warn!("Cannot fetch messages from Redis, trying again: {error}");
@@ -151,16 +210,15 @@ impl Consumer {
     }
 
     async fn end_leases(&self, finished: &[u64]) -> Result<(), Error> {
-        self.leases.settle_and_fetch(finished, &self.held, &[]).await.map(drop).map_err(as_loss)
+        self.leases.settle_and_fetch(finished, &[], &self.held, &[]).await.map(drop).map_err(as_loss)
     }
 
     /// The queues that have room, each with how many messages to take at most, in the order in which they are served.
     fn queues_to_fetch(&mut self) -> Vec<(ConsumedQueue, usize)> {
-        let total = self.held.total_room();
         let mut queues: Vec<_> = self
             .queues
             .with_lists()
-            .filter(|queue| self.has_room(queue, total))
+            .filter(|queue| self.held.has_room(queue))
             .map(|queue| (queue.clone(), self.held.room(queue).min(MAX_FETCH)))
             .collect();
         match self.connection.client.keys.options.queue_order_strategy {
@@ -174,9 +232,23 @@ impl Consumer {
         queues
     }
 
-    async fn deliver_batch(&mut self, queues: &[(ConsumedQueue, usize)], batch: Batch) -> Result<(), Error> {
+    /// Records what a script has found in these queues.
+    fn record_fetch(&mut self, queues: &[(ConsumedQueue, usize)], batch: &Batch) {
         self.polling.is_due = batch.has_more;
+        self.polling.has_skipped = queues.len() < self.queues.with_lists().count();
         self.polling.restart_interval();
+        self.line.released();
+        if !batch.has_more {
+            queues.iter().for_each(|(queue, _)| self.line.emptied(queue));
+        }
+        // A notification that came meanwhile may concern a message of this batch, which is no miss.
+        self.read_notifications();
+        for (queue, _) in batch.groups.iter().filter_map(|(queue, _)| queues.get(*queue)) {
+            self.line.served(queue);
+        }
+    }
+
+    async fn deliver_batch(&mut self, queues: &[(ConsumedQueue, usize)], batch: Batch) -> Result<(), Error> {
         for (queue, messages) in batch.groups {
             let Some((queue, _)) = queues.get(queue) else {
                 return Err(Error::Lost("unexpected reply from Redis".to_owned()));
@@ -194,6 +266,7 @@ impl Consumer {
         self.log_invalid_queues(queues, batch.invalid);
         for queue in batch.deleted {
             let _ = self.inbox.send(Event::Cancelled { queue: queue.clone() });
+            self.line.remove(|name| name == queue);
             self.queues.remove_deleted(&queue).await?;
         }
         Ok(())
@@ -283,8 +356,10 @@ impl Consumer {
         self.polling.is_due = false;
         self.held.requeue_all(&mut self.pending);
         let requeued = self.work().await;
+        self.line.remove(|_| true);
+        self.release_claims().await?;
         self.queues.leave_all().await?;
-        requeued
+        self.release_claims().await.and(requeued)
     }
 
     /// Ends the connection too: while its heartbeats go on, nobody requeues what this session held.
@@ -293,10 +368,6 @@ impl Consumer {
         self.connection.sessions.remove(self.id);
         self.connection.lose(error.clone());
         let _ = self.inbox.send(Event::Lost(error));
-    }
-
-    fn has_room(&self, queue: &ConsumedQueue, total: usize) -> bool {
-        queue.no_ack || total > 0 && self.held.room(queue) > 0
     }
 }
 

@@ -92,6 +92,11 @@ impl HeldDeliveries {
         self.prefetch.room(self.counted(), of_queue.saturating_sub(exempt))
     }
 
+    /// Whether a message of this queue's lists fits.
+    pub fn has_room(&self, queue: &ConsumedQueue) -> bool {
+        queue.no_ack || self.total_room() > 0 && self.room(queue) > 0
+    }
+
     /// How many more leases fit in all queues together.
     pub fn total_room(&self) -> usize {
         match self.prefetch {
@@ -153,6 +158,11 @@ impl HeldDeliveries {
 
     pub fn has_leases(&self) -> bool {
         self.queues.values().any(|held| !held.leased.is_empty())
+    }
+
+    /// Whether the task of a lease may be running. Exempt deliveries wait for their ETA.
+    pub fn is_busy(&self) -> bool {
+        self.has_leases() && self.counted() > 0
     }
 
     /// Removes settled deliveries, and adds to `pending` what is left to do for them.

@@ -1,40 +1,74 @@
+//! Decides when a session reads the lists of its queues.
+
 use std::time::Duration;
 
+use celeriac_broker::Error;
 use tokio::time::{Instant, sleep_until};
 
-/// Time between two polls of the lists when Redis notifies of changes (a safety net), and when it does not.
-const WITH_NOTIFICATIONS: Duration = Duration::from_secs(1);
-const WITHOUT_NOTIFICATIONS: Duration = Duration::from_millis(100);
+use super::held::ConsumedQueue;
+use crate::client::RedisClient;
 
-/// Decides when a session reads the lists of its queues.
+/// The time between two polls doubles from the first to the second while nothing happens.
+const MIN_INTERVAL: Duration = Duration::from_secs(1);
+const MAX_INTERVAL: Duration = Duration::from_secs(10);
+/// How many times as often the lists are polled when that is the only way to find a message.
+const UNWATCHED_FACTOR: u32 = 10;
+
 pub(super) struct Polling {
     /// The lists may have messages.
     pub is_due: bool,
+    /// The last fetch left out a queue that had no room, and that may have messages.
+    pub has_skipped: bool,
     /// Redis refuses to hand out messages. It is asked again at the next poll.
     pub is_refused: bool,
     /// Whether Redis notifies of changes of all these lists.
     pub has_notifications: bool,
-    next: Instant,
+    fetched: Instant,
+    polled: Instant,
+    /// Whether the last poll also looked for deleted queues.
+    counted_queues: bool,
 }
 
 impl Polling {
     pub fn new() -> Self {
-        Polling { is_due: false, is_refused: false, has_notifications: true, next: Instant::now() }
+        let now = Instant::now();
+        Polling {
+            is_due: false,
+            has_skipped: false,
+            is_refused: false,
+            has_notifications: true,
+            fetched: now,
+            polled: now,
+            counted_queues: false,
+        }
     }
 
-    /// Waits until the lists are to be read even though nothing is known to have changed.
-    pub async fn interval_elapsed(&self) {
-        sleep_until(self.next).await;
+    /// Waits until the next poll. `is_in_line` says whether the session waits in line at all its lists.
+    pub async fn interval_elapsed(&self, is_in_line: bool) {
+        let interval = (self.polled - self.fetched).clamp(MIN_INTERVAL, MAX_INTERVAL);
+        let factor = if self.has_notifications || is_in_line { 1 } else { UNWATCHED_FACTOR };
+        sleep_until(self.polled + interval / factor).await;
     }
 
-    /// Reads the lists with the next script, even if Redis has refused before.
-    pub fn start(&mut self) {
-        (self.is_due, self.is_refused) = (true, false);
-        self.restart_interval();
+    /// Finds out with one command whether to fetch from these queues.
+    pub async fn poll(&mut self, client: &RedisClient, queues: &[ConsumedQueue]) -> Result<(), Error> {
+        (self.polled, self.is_refused) = (Instant::now(), false);
+        if self.is_due || queues.is_empty() {
+            self.is_due = true;
+            return Ok(());
+        }
+        // A new list and a deleted queue cancel out in one count, so only every second poll counts the queues.
+        self.counted_queues = !self.counted_queues;
+        let counted = if self.counted_queues { queues } else { &[] };
+        let lists = queues.iter().flat_map(|queue| client.keys.lists(&queue.name));
+        let keys: Vec<_> =
+            lists.chain(counted.iter().map(|queue| client.keys.consumers(&queue.name))).collect();
+        self.is_due = client.count_existing(&keys).await? != Some(counted.len());
+        Ok(())
     }
 
     pub fn restart_interval(&mut self) {
-        let interval = if self.has_notifications { WITH_NOTIFICATIONS } else { WITHOUT_NOTIFICATIONS };
-        self.next = Instant::now() + interval;
+        self.fetched = Instant::now();
+        self.polled = self.fetched;
     }
 }

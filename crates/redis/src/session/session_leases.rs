@@ -7,6 +7,7 @@ use bytes::Bytes;
 use celeriac_broker::{Envelope, Error};
 use redis::Value;
 
+use super::claim::Claim;
 use super::held::{ConsumedQueue, HeldDeliveries};
 use crate::connection_state::ConnectionState;
 use crate::error::is_temporary;
@@ -55,33 +56,40 @@ impl SessionLeases {
         format!("{}{tag}", self.prefix)
     }
 
-    /// Ends leases, and takes messages of these queues, each with the most that may be taken of it.
+    /// Ends leases, releases claims, and takes messages of these queues, each with the most that may be taken of it.
     pub async fn settle_and_fetch(
         &self,
         mut finished: &[u64],
+        claims: &[&Claim],
         held: &HeldDeliveries,
         queues: &[(ConsumedQueue, usize)],
     ) -> Result<Batch, Error> {
         while let Some((first, rest @ [_, ..])) = finished.split_at_checked(MAX_ENDED) {
-            self.run_script(first, held, &[]).await?;
+            self.run_script(first, &[], held, &[]).await?;
             finished = rest;
         }
-        self.run_script(finished, held, queues).await
+        self.run_script(finished, claims, held, queues).await
     }
 
     async fn run_script(
         &self,
         finished: &[u64],
+        claims: &[&Claim],
         held: &HeldDeliveries,
         queues: &[(ConsumedQueue, usize)],
     ) -> Result<Batch, Error> {
         let client = &self.connection.client;
         let keys = &client.keys;
-        let lists: Vec<_> = queues.iter().flat_map(|(queue, _)| keys.lists(&queue.name)).collect();
+        let claimed = claims.iter().flat_map(|claim| [claim.list.clone(), claim.handover.clone()]);
+        let lists: Vec<_> =
+            claimed.chain(queues.iter().flat_map(|(queue, _)| keys.lists(&queue.name))).collect();
         let is_fair = keys.options.queue_order_strategy == Order::RoundRobin;
         let call = client.call_or_lose(&client.scripts.settle_and_fetch, &lists, |call| {
             call.arg(&self.prefix).arg(held.next_tag()).arg(held.total_room());
-            call.arg(u8::from(is_fair)).arg(finished.len()).arg(finished);
+            call.arg(u8::from(is_fair)).arg(finished.len()).arg(finished).arg(claims.len());
+            for Claim { tag, list, handover, suffix, .. } in claims {
+                call.arg(tag).arg(list).arg(handover).arg(suffix);
+            }
             for (queue, room) in queues {
                 call.arg(&*queue.name).arg(json_string(&queue.name)).arg(room).arg(u8::from(queue.no_ack));
             }

@@ -39,19 +39,22 @@ pub(super) async fn run(mut consumer: Consumer, mut commands: mpsc::UnboundedRec
 
 /// Waits for something to do, and does all that there is.
 async fn step(consumer: &mut Consumer, commands: &mut mpsc::UnboundedReceiver<Command>) -> Result<(), End> {
-    let (has_leases, has_lists, can_fetch) =
-        (consumer.has_leases(), consumer.queues.has_lists, consumer.can_fetch());
+    let (has_leases, can_fetch, is_in_line) =
+        (consumer.has_leases(), consumer.can_fetch(), consumer.is_in_line());
+    let polls = consumer.queues.has_lists || consumer.line.has_ended();
     tokio::select! {
         biased;
         // Comes first: however busy the session is, no lease may expire.
         () = consumer.renewal.due(), if has_leases => consumer.renew_leases().await.map_err(End::Lost)?,
+        // A claim keeps its message from all other workers.
+        Some(ended) = consumer.line.next() => consumer.polling.is_due |= consumer.line.finish(ended),
         () = consumer.signals.notified() => {}
         command = commands.recv() => execute(consumer, command).await?,
         Some(attempt) = consumer.large.next(), if !consumer.large.is_empty() => {
             consumer.finish_fetch(attempt).await.map_err(End::Lost)?;
         }
         () = std::future::ready(()), if can_fetch => {}
-        () = consumer.polling.interval_elapsed(), if has_lists => consumer.polling.start(),
+        () = consumer.polling.interval_elapsed(is_in_line), if polls => consumer.poll().await.map_err(End::Lost)?,
     }
     // Commands that came meanwhile go with the same script.
     for _ in 0..MAX_FETCH {
@@ -60,7 +63,7 @@ async fn step(consumer: &mut Consumer, commands: &mut mpsc::UnboundedReceiver<Co
             Err(_) => break,
         }
     }
-    consumer.polling.is_due |= consumer.signals.take_changed_lists();
+    consumer.read_notifications();
     match consumer.signals.take_end() {
         Some(EndReason::Lost(error)) => return Err(End::Lost(error)),
         Some(EndReason::Closing(closing)) => return Err(End::Closed(None, Some(closing))),
@@ -68,14 +71,14 @@ async fn step(consumer: &mut Consumer, commands: &mut mpsc::UnboundedReceiver<Co
     }
     consumer.work().await.map_err(End::Lost)?;
     consumer.deliver_buffered();
-    Ok(())
+    consumer.join_line().await.map_err(End::Lost)
 }
 
 /// Carries out a command; `None` when the handle of the session was dropped.
 async fn execute(consumer: &mut Consumer, command: Option<Command>) -> Result<(), End> {
     let (outcome, reply) = match command {
         Some(Command::Subscribe(subscription, reply)) => (consumer.subscribe(&subscription).await, reply),
-        Some(Command::Unsubscribe(queue, reply)) => (consumer.queues.unsubscribe(&queue).await, reply),
+        Some(Command::Unsubscribe(queue, reply)) => (consumer.unsubscribe(&queue).await, reply),
         Some(Command::SetPrefetch(prefetch, reply)) => {
             consumer.set_prefetch(prefetch);
             (Ok(()), reply)

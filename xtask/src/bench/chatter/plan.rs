@@ -43,6 +43,8 @@ pub struct Plan {
     sizes: [(System, Vec<usize>); 5],
     /// How long a cluster at rest is counted.
     pub seconds: u64,
+    /// How long idle workers on Redis are counted; 0 leaves them out.
+    pub redis_seconds: u64,
     /// How long the largest watch cluster runs with all cores busy.
     pub minutes_loaded: u64,
     /// Where the plot and its data go, from the workspace's root.
@@ -60,6 +62,7 @@ impl Plan {
                 (System::Signed, vec![100]),
             ],
             seconds: 30,
+            redis_seconds: 240,
             minutes_loaded: 0,
             out: "docs/reference".to_owned(),
         };
@@ -72,6 +75,8 @@ impl Plan {
                 "--python" => plan.sizes[3].1 = sizes(value)?,
                 "--signed" => plan.sizes[4].1 = sizes(value)?,
                 "--seconds" => plan.seconds = value.parse().context("--seconds")?,
+                "--redis-seconds" => plan.redis_seconds = value.parse().context("--redis-seconds")?,
+                "--only" if value == "redis" => plan.sizes.iter_mut().for_each(|(_, sizes)| sizes.clear()),
                 "--minutes-loaded" => plan.minutes_loaded = value.parse().context("--minutes-loaded")?,
                 "--out" => plan.out = value.to_owned(),
                 _ => bail!("no such option: {name}\n{USAGE}"),

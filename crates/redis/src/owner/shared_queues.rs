@@ -1,0 +1,84 @@
+//! Removes what clients that are gone have left in queues that others use too: a message in a handover list
+//! (`session/claim.rs`), and the memory in which Redis tracks them (`forget_empty_lists.lua`).
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use celeriac_broker::Error;
+use redis::Value;
+
+use super::redis_lock::RedisLock;
+use crate::client::RedisClient;
+use crate::connection_state::ConnectionState;
+use crate::scripts::Script;
+
+/// Time between two sweeps; of all owners, one sweeps.
+const INTERVAL: Duration = Duration::from_secs(3600);
+/// How many owners one script looks at.
+const BATCH: usize = 50;
+
+/// Sweeps the queues of all owners, unless an owner has done so within the interval.
+pub(super) async fn sweep(connection: &ConnectionState) -> Result<(), Error> {
+    let client = &connection.client;
+    if let Some(lock) = RedisLock::acquire(client, client.keys.own("aired"), INTERVAL).await?
+        && let Err(error) = sweep_all(connection).await
+    {
+        tracing::warn!("Cannot free the memory of empty lists in Redis until the next sweep: {error}");
+        lock.release().await?;
+    }
+    Ok(())
+}
+
+/// Returns messages to their queues that Redis was handing to an owner when it died.
+pub(super) async fn empty_handovers(connection: &ConnectionState, owner: &str) -> Result<(), Error> {
+    for queue in queues_of(&connection.client, &[owner.to_owned()]).await? {
+        empty_handover(connection, &queue).await?;
+    }
+    Ok(())
+}
+
+async fn sweep_all(connection: &ConnectionState) -> Result<(), Error> {
+    let client = &connection.client;
+    let owners = client.query(redis::cmd("ZRANGE").arg(client.keys.own("owners")).arg(0).arg(-1)).await?;
+    for queue in queues_of(client, &names(owners)).await? {
+        empty_handover(connection, &queue).await?;
+        call_if_permitted(client, &client.scripts.forget_empty_lists, client.keys.lists(&queue).collect())
+            .await?;
+    }
+    // Redis does not notify a connection of its own changes, and has stopped tracking these lists for it.
+    connection.sessions.lists_changed(None);
+    Ok(())
+}
+
+async fn empty_handover(connection: &ConnectionState, queue: &str) -> Result<(), Error> {
+    let client = &connection.client;
+    let keys = client.keys.lists(queue).take(1).chain([client.keys.handover(queue)]).collect();
+    if call_if_permitted(client, &client.scripts.empty_handover, keys).await? != Value::Int(0) {
+        connection.sessions.lists_changed(None);
+    }
+    Ok(())
+}
+
+async fn queues_of(client: &RedisClient, owners: &[String]) -> Result<BTreeSet<String>, Error> {
+    let mut queues = BTreeSet::new();
+    for owners in owners.chunks(BATCH) {
+        queues.extend(names(client.call(&client.scripts.shared_queues, |call| call.arg(owners)).await?));
+    }
+    Ok(queues)
+}
+
+async fn call_if_permitted(
+    client: &RedisClient,
+    script: &Script,
+    mut keys: Vec<String>,
+) -> Result<Value, Error> {
+    match client.call_with(script, &mut keys, |call| call).await {
+        // The queue of another user.
+        Err(Error::AccessRefused { .. }) => Ok(Value::Int(0)),
+        outcome => outcome,
+    }
+}
+
+fn names(answer: Value) -> Vec<String> {
+    redis::from_redis_value(answer).unwrap_or_default()
+}

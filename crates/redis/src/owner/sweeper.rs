@@ -1,0 +1,115 @@
+//! The periodic work of an owner: it requeues leases that nobody renews, and keeps or expires bindings, as kombu does
+//! (`QoS.restore_visible`, `Channel.maybe_refresh_binding_expiry`). One script first asks what is due, which is usually
+//! nothing.
+
+use std::time::Duration;
+
+use celeriac_broker::Error;
+use tokio::time::Instant;
+
+use super::foreign::LeaseSnapshot;
+use super::redis_lock::RedisLock;
+use super::shared_queues;
+use crate::connection_state::ConnectionState;
+use crate::leases::requeue;
+
+/// Time until the first sweep. A client that only waits for replies has left by then.
+pub(super) const DELAY: Duration = Duration::from_secs(3);
+/// Time between two sweeps.
+pub(super) const INTERVAL: Duration = Duration::from_secs(15);
+/// For how long one owner sweeps the leases for all.
+const TURN: Duration = Duration::from_secs(10);
+/// The leases of a living owner are usually younger than this.
+const RENEWED_WITHIN: Duration = Duration::from_secs(11);
+/// Time between two postponements of the bindings' deadlines, which are at least an hour away.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(600);
+/// How many overdue messages one sweep requeues, unless `unacked_restore_limit` is set.
+const OVERDUE_LIMIT: usize = 1000;
+
+pub(super) struct Sweeper {
+    foreign: Option<LeaseSnapshot>,
+    refreshed: Instant,
+}
+
+impl Sweeper {
+    pub fn new() -> Self {
+        Sweeper { foreign: None, refreshed: Instant::now() }
+    }
+
+    pub async fn sweep(&mut self, connection: &ConnectionState) -> Result<(), Error> {
+        let (client, snapshot) = (&connection.client, self.foreign.take());
+        let scripts = &client.scripts;
+        // Comes first, because a client's user may have no access to the leases.
+        if self.refreshed.elapsed() >= REFRESH_INTERVAL {
+            self.refresh_bindings(connection).await?;
+        }
+        let due = client.call(&scripts.due_sweeps, |call| call).await?;
+        let (oldest_lease, has_expired_bindings, is_hour_over): (u64, bool, bool) =
+            redis::from_redis_value(due).map_err(|error| Error::NotAccepted(error.to_string()))?;
+        if has_expired_bindings {
+            self.refresh_bindings(connection).await?;
+            client.call(&scripts.expire_bindings, |call| call).await?;
+        }
+        if is_hour_over {
+            shared_queues::sweep(connection).await?;
+        }
+        self.sweep_leases(connection, Duration::from_millis(oldest_lease), snapshot).await
+    }
+
+    async fn refresh_bindings(&mut self, connection: &ConnectionState) -> Result<(), Error> {
+        let ConnectionState { client, owner, .. } = connection;
+        let mut owned = vec![client.keys.own(&format!("owner.{owner}"))];
+        client.call_with(&client.scripts.refresh_bindings, &mut owned, |call| call.arg(owner)).await?;
+        self.refreshed = Instant::now();
+        Ok(())
+    }
+
+    async fn sweep_leases(
+        &mut self,
+        connection: &ConnectionState,
+        oldest: Duration,
+        snapshot: Option<LeaseSnapshot>,
+    ) -> Result<(), Error> {
+        let client = &connection.client;
+        let options = &client.keys.options;
+        if oldest < RENEWED_WITHIN.min(options.visibility_timeout) {
+            return Ok(());
+        }
+        // This lock is never released. As a write, it also fails while others cannot renew their leases.
+        let turn = RedisLock::acquire(client, client.keys.own("swept"), TURN).await?;
+        self.foreign = match snapshot {
+            Some(snapshot) => snapshot.compare(connection).await?,
+            None if turn.is_some() => LeaseSnapshot::take(client).await?,
+            None => None,
+        };
+        if turn.is_none() || oldest < options.visibility_timeout {
+            return Ok(());
+        }
+        // kombu's own lock, which keeps Python workers from doing the same.
+        let mutex = client.keys.prefixed(&options.unacked_mutex_key);
+        let Some(lock) = RedisLock::acquire(client, mutex, options.unacked_mutex_expire).await? else {
+            return Ok(());
+        };
+        let outcome = requeue_overdue(connection).await;
+        lock.release().await.and(outcome)
+    }
+}
+
+async fn requeue_overdue(connection: &ConnectionState) -> Result<(), Error> {
+    let client = &connection.client;
+    let options = &client.keys.options;
+    let call = client.call(&client.scripts.overdue_leases, |call| {
+        call.arg(options.visibility_timeout.as_secs_f64())
+            .arg(options.unacked_restore_limit.unwrap_or(OVERDUE_LIMIT))
+    });
+    let mut leases: Vec<String> = redis::from_redis_value(call.await?).unwrap_or_default();
+    if leases.len() > 1 {
+        // The first entry is the time before which a lease counts as overdue.
+        let limit = leases.remove(0);
+        let count = requeue(connection, leases, Some(&limit)).await?;
+        if count > 0 {
+            tracing::warn!("{count} messages that were not acknowledged in time are back in their queues");
+        }
+    }
+    Ok(())
+}

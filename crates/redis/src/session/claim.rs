@@ -1,0 +1,91 @@
+//! Blocks on a list until Redis hands over a message, in a way that a kill cannot lose it.
+//!
+//! ```text
+//! list ── BRPOPLPUSH ─▶ handover list ── claim.lua ─▶ lease ── the session's next script ─▶ front of the list, fetched
+//! ```
+//!
+//! The script is sent together with `BRPOPLPUSH`, so Redis runs it as soon as the message has moved, whatever has become
+//! of this process. The claim is then a lease like any other, which Celery's workers restore too. If the session has
+//! unsubscribed or its heartbeats have stopped, the script puts the message back instead.
+//!
+//! Redis drops the script if it finds the socket closed between the two. The message then stays in the handover list
+//! until the next claim on that queue, or until the owner is reaped (`owner/shared_queues.rs`).
+
+use std::io;
+use std::time::Duration;
+
+use celeriac_redis_client::Connection;
+use redis::{RedisResult, Value};
+
+use crate::connection_state::ConnectionState;
+use crate::leases::format::json_string;
+
+/// It is not called by its hash, since Redis may forget scripts while the socket is blocked.
+const SCRIPT: &str = include_str!("../lua/claim.lua");
+/// Claims have higher numbers than all deliveries, so they are requeued behind them.
+const FIRST_NUMBER: u64 = 1 << 62;
+
+/// The names by which one session claims messages of one list, one at a time.
+pub(super) struct Claim {
+    pub list: String,
+    pub handover: String,
+    /// The tag of the lease.
+    pub tag: String,
+    /// What follows the message in the lease.
+    pub suffix: Vec<u8>,
+    consumers: String,
+    consumer: String,
+}
+
+/// How a wait has ended.
+pub(super) struct Turn {
+    /// Free for the next wait.
+    pub socket: Connection,
+    /// False when the time ran out.
+    pub has_message: bool,
+    /// How many of celeriac's sessions consume the queue; 0 when the script did not count them.
+    pub consumers: usize,
+}
+
+impl Claim {
+    /// `number` is unique within the session.
+    pub fn new(connection: &ConnectionState, session: u64, number: u64, queue: &str, list: String) -> Self {
+        let (keys, consumer) = (&connection.client.keys, format!("{}.{session}", connection.owner));
+        Claim {
+            list,
+            handover: keys.handover(queue),
+            tag: format!("{consumer}.{}", FIRST_NUMBER + number),
+            suffix: [b", \"\", ", json_string(queue).as_slice(), b"]"].concat(),
+            consumers: keys.consumers(queue),
+            consumer,
+        }
+    }
+
+    /// Waits for a message, on this socket or a new one. After an error, a message may be claimed all the same.
+    pub async fn wait(
+        &self,
+        connection: &ConnectionState,
+        socket: Option<Connection>,
+        time: Duration,
+    ) -> RedisResult<Turn> {
+        let ConnectionState { client, owner, .. } = connection;
+        let keys = &client.keys;
+        let mut commands = redis::pipe();
+        commands.cmd("BRPOPLPUSH").arg(&self.list).arg(&self.handover).arg(time.as_secs());
+        commands.cmd("EVAL").arg(SCRIPT).arg(6).arg(&self.handover).arg(&self.list).arg(&self.consumers);
+        commands.arg(keys.own("owners")).arg(keys.unacked()).arg(keys.unacked_index());
+        commands.arg(&self.tag).arg(&self.suffix).arg(owner).arg(&self.consumer);
+        let turn = async {
+            let mut socket = match socket {
+                Some(socket) => socket,
+                None => client.open_blocking().await?,
+            };
+            let answers =
+                Value::Array(socket.send_packed_commands(&commands, 0, 2).await?).extract_error()?;
+            let (moved, (is_found, consumers)): (Value, (bool, usize)) = redis::from_redis_value(answers)?;
+            Ok(Turn { socket, has_message: is_found || moved != Value::Nil, consumers })
+        };
+        let turn = tokio::time::timeout(time.saturating_add(keys.options.socket_timeout), turn).await;
+        turn.unwrap_or_else(|_| Err(io::Error::from(io::ErrorKind::TimedOut).into()))
+    }
+}

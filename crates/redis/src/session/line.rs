@@ -1,0 +1,226 @@
+//! Decides at which lists a session waits in line.
+//!
+//! Redis gives a new message to the client that has been blocked on its list for longest, before it notifies anybody.
+//! Celery's idle workers are always blocked, so a session that relies on notifications gets nothing beside them. One that
+//! is always blocked would get too much, since Celery's workers go to the end of the line every second.
+//!
+//! So a session gets in line for one message when it has missed as many in a row as the queue has celeriac consumers.
+//! Without notifications it is always in line. Each wait takes a socket, because only one list can be popped safely.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use celeriac_broker::Error;
+use celeriac_redis_client::Connection;
+use redis::RedisResult;
+use tokio::task::{AbortHandle, Id, JoinError, JoinSet};
+use tokio::time::Instant;
+
+use super::claim::{Claim, Turn};
+use super::held::ConsumedQueue;
+use crate::connection_state::ConnectionState;
+use crate::error::is_denied;
+
+/// At how many lists a session waits at once.
+const MAX_WAITS: usize = 16;
+/// A wait lasts this long for each of them, so that more lists cause no more requests.
+const TIME_PER_WAIT: Duration = Duration::from_secs(45);
+/// Gateways of clouds forget a socket after four idle minutes.
+const MAX_TIME: Duration = Duration::from_secs(230);
+/// The pause after a wait that has failed.
+const PAUSE: Duration = Duration::from_secs(5);
+/// How long a socket is kept for the next wait.
+const SPARE_TIME: Duration = Duration::from_secs(10);
+
+/// A wait that has ended.
+pub(super) type Ended = Result<(Id, RedisResult<Turn>), JoinError>;
+
+pub(super) struct Line {
+    connection: Arc<ConnectionState>,
+    session: u64,
+    last_number: u64,
+    /// The most urgent lists of all queues come first.
+    places: Vec<Place>,
+    waits: JoinSet<RedisResult<Turn>>,
+    /// The claims of waits that have ended, until the session has released them.
+    ended: Vec<Arc<Claim>>,
+    spare_sockets: Vec<(Connection, Instant)>,
+    /// The server or its user does not allow waiting.
+    is_denied: bool,
+}
+
+/// One list of a queue.
+struct Place {
+    queue: ConsumedQueue,
+    step: usize,
+    claim: Arc<Claim>,
+    /// Redis has reported a change since the last fetch.
+    is_changed: bool,
+    /// How many messages in a row others have taken.
+    misses: usize,
+    consumers: usize,
+    wait: Option<AbortHandle>,
+    has_waited: bool,
+    not_before: Instant,
+}
+
+impl Line {
+    pub fn new(connection: Arc<ConnectionState>, session: u64) -> Self {
+        let (places, waits, ended, spare_sockets) = Default::default();
+        Line { connection, session, last_number: 0, places, waits, ended, spare_sockets, is_denied: false }
+    }
+
+    /// Adds the lists of a queue. One without acknowledgements has replies for one client, and is not worth sockets.
+    pub fn add(&mut self, queue: &ConsumedQueue) {
+        if queue.no_ack || self.places.iter().any(|place| place.queue == *queue) {
+            return;
+        }
+        for (step, list) in self.connection.client.keys.lists(&queue.name).enumerate() {
+            self.last_number += 1;
+            self.places.push(Place {
+                queue: queue.clone(),
+                step,
+                claim: Arc::new(Claim::new(
+                    &self.connection,
+                    self.session,
+                    self.last_number,
+                    &queue.name,
+                    list,
+                )),
+                is_changed: false,
+                misses: 0,
+                consumers: 1,
+                wait: None,
+                has_waited: false,
+                not_before: Instant::now(),
+            });
+        }
+        self.places.sort_by_key(|place| place.step);
+    }
+
+    /// Leaves the lists of these queues. Redis may fill their claims until the session has unsubscribed.
+    pub fn remove(&mut self, is_removed: impl Fn(&str) -> bool) {
+        for place in self.places.extract_if(.., |place| is_removed(&place.queue.name)) {
+            place.wait.inspect(AbortHandle::abort);
+            self.ended.extend(place.has_waited.then_some(place.claim));
+        }
+    }
+
+    /// Records notifications of Redis.
+    pub fn lists_changed(&mut self, lists: &HashSet<Vec<u8>>) {
+        for place in &mut self.places {
+            place.is_changed |= lists.contains(place.claim.list.as_bytes());
+        }
+    }
+
+    /// Records that a fetch has taken messages of a queue.
+    pub fn served(&mut self, queue: &ConsumedQueue) {
+        for place in self.places.iter_mut().filter(|place| place.queue == *queue) {
+            (place.is_changed, place.misses) = (false, 0);
+        }
+    }
+
+    /// Records that a fetch has left a queue empty.
+    pub fn emptied(&mut self, queue: &ConsumedQueue) {
+        let steps = self.connection.client.keys.options.priority_steps.len();
+        let changed: Vec<_> =
+            self.places.iter_mut().filter(|place| place.is_changed && place.queue == *queue).collect();
+        // The hourly sweep touches all lists at once.
+        let is_sweep = steps > 1 && changed.len() == steps;
+        for place in changed {
+            (place.is_changed, place.misses) = (false, place.misses + usize::from(!is_sweep));
+        }
+    }
+
+    /// Gets in line at the lists where it is time to, or at all of them.
+    pub async fn join(
+        &mut self,
+        everywhere: bool,
+        has_room: impl Fn(&ConsumedQueue) -> bool,
+    ) -> Result<(), Error> {
+        let now = Instant::now();
+        self.spare_sockets.retain(|(_, since)| now < *since + SPARE_TIME);
+        let free = if self.is_denied { 0 } else { MAX_WAITS.saturating_sub(self.waits.len()) };
+        let is_due = |place: &&mut Place| {
+            let is_starved = everywhere || place.misses >= place.consumers;
+            is_starved && place.wait.is_none() && place.not_before <= now && has_room(&place.queue)
+        };
+        let due: Vec<_> = self.places.iter_mut().filter(is_due).take(free).collect();
+        let time = (TIME_PER_WAIT * (self.waits.len() + due.len()) as u32).min(MAX_TIME);
+        for place in due {
+            let (connection, claim) = (self.connection.clone(), place.claim.clone());
+            let client = &connection.client;
+            // Redis would refuse each script that releases a claim with a forbidden key.
+            if !place.has_waited
+                && !client.may_use(&claim.handover).await.map_err(|failed| client.error(&failed))?
+            {
+                self.deny(&format!("the user may not use the key {:?}", claim.handover));
+                break;
+            }
+            let socket = self.spare_sockets.pop().map(|(socket, _)| socket);
+            place.wait = Some(self.waits.spawn(async move { claim.wait(&connection, socket, time).await }));
+            place.has_waited = true;
+        }
+        Ok(())
+    }
+
+    /// At how many lists the session waits.
+    pub fn waits(&self) -> usize {
+        self.waits.len()
+    }
+
+    /// The next wait that ends; `None` when there is none.
+    pub async fn next(&mut self) -> Option<Ended> {
+        self.waits.join_next_with_id().await
+    }
+
+    /// Returns whether the list may have a message for the session.
+    pub fn finish(&mut self, ended: Ended) -> bool {
+        let Ok((id, turn)) = ended else { return false };
+        let is_its = |place: &&mut Place| place.wait.as_ref().is_some_and(|wait| wait.id() == id);
+        let Some(place) = self.places.iter_mut().find(is_its) else { return false };
+        place.wait = None;
+        let may_have_message = turn.as_ref().map_or(true, |turn| turn.has_message);
+        self.ended.extend(may_have_message.then(|| place.claim.clone()));
+        match turn {
+            Ok(Turn { socket, consumers, .. }) => {
+                place.consumers = if consumers > 0 { consumers } else { place.consumers };
+                self.spare_sockets.push((socket, Instant::now()));
+            }
+            Err(error) if is_denied(&error) || error.to_string().contains("unknown command") => {
+                self.deny(&error.to_string());
+            }
+            Err(error) => {
+                tracing::debug!("cannot wait for messages of {}, trying again: {error}", place.queue.name);
+                place.not_before = Instant::now() + PAUSE;
+            }
+        }
+        may_have_message
+    }
+
+    /// Whether a claim has to be released even if there is nothing to fetch.
+    pub fn has_ended(&self) -> bool {
+        !self.ended.is_empty()
+    }
+
+    /// The claims that may have a message. Those of running waits are included, so that no later message overtakes it.
+    pub fn claims(&self) -> Vec<&Claim> {
+        let running = self.places.iter().filter(|place| place.wait.is_some()).map(|place| &place.claim);
+        self.ended.iter().chain(running).map(Arc::as_ref).collect()
+    }
+
+    /// Records that a script has released all claims.
+    pub fn released(&mut self) {
+        self.ended.clear();
+    }
+
+    fn deny(&mut self, reason: &str) {
+        if !std::mem::replace(&mut self.is_denied, true) {
+            tracing::warn!(
+                "{} refuses BRPOPLPUSH, so idle workers of Celery get tasks before this one ({reason})",
+                self.connection.client.display_url()
+            );
+        }
+    }
+}

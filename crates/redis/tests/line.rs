@@ -1,0 +1,184 @@
+//! A session that waits in line beside blocked clients, and each moment at which it may end.
+
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpStream;
+use std::sync::Arc;
+
+use celeriac_broker::{Connection, Prefetch, Settlement};
+use celeriac_testkit::{Process, Python, Redis, Signal, eventually};
+
+use crate::support::*;
+
+/// A server with the queue `q`, and a connection that only publishes.
+async fn server() -> (Redis, Arc<dyn Connection>) {
+    let server = Redis::start();
+    // No hourly sweep changes the lists during a test.
+    server.cli(&["SET", "celeriac.aired", "done"]);
+    let sender = connect(&server.url(0)).await;
+    declare(&sender, "q").await;
+    (server, sender)
+}
+
+/// The URL of a user without notifications, whose sessions are always in line at all four lists.
+fn untracked(server: &Redis, rules: &[&str]) -> String {
+    let user = ["ACL", "SETUSER", "plain", "reset", "on", ">word", "~*", "&*", "+@all", "-client|tracking"];
+    server.cli(&[&user, rules].concat());
+    server.url(0).replace("//", "//plain:word@")
+}
+
+/// The ids of the clients that are blocked in a command.
+fn blocked(server: &Redis, command: &str) -> Vec<String> {
+    let (clients, command) = (server.cli(&["CLIENT", "LIST"]), format!(" cmd={command} "));
+    let blocked = clients.lines().filter(|client| client.contains(" flags=b ") && client.contains(&command));
+    blocked.map(|client| client.split([' ', '=']).nth(1).unwrap().to_owned()).collect()
+}
+
+fn until_in_line(server: &Redis, lists: usize) {
+    eventually(DEADLINE, "the session is in line", || {
+        (blocked(server, "brpoplpush").len() == lists).then_some(())
+    });
+}
+
+/// Blocks on `q` as Celery's worker does.
+fn rival(server: &Redis) -> BufReader<TcpStream> {
+    let mut socket = TcpStream::connect(("127.0.0.1", server.port())).unwrap();
+    socket.set_read_timeout(Some(DEADLINE)).unwrap();
+    socket.write_all(b"BRPOP q 0\r\n").unwrap();
+    eventually(DEADLINE, "the rival is blocked", || blocked(server, "brpop").pop());
+    BufReader::new(socket)
+}
+
+/// Another process whose session is in line, and which is stopped there.
+fn stopped_in_line(server: &Redis) -> Process {
+    let process =
+        Process::start(&role("line::celery_restores_the_claim_of_a_killed_process", &untracked(server, &[])));
+    until_in_line(server, 4);
+    process.signal(Signal::STOP);
+    let state = || std::fs::read_to_string(format!("/proc/{}/status", process.id())).unwrap();
+    eventually(DEADLINE, "the process has stopped", || state().contains("(stopped)").then_some(()));
+    process
+}
+
+#[tokio::test]
+async fn a_session_that_has_missed_a_message_gets_one_turn() {
+    let (server, sender) = server().await;
+    let connection = connect(&server.url(0)).await;
+    let (_session, mut inbox) = consume(&connection, Prefetch::Session(9), &["q"]).await;
+    send(&sender, "q", "alone").await;
+    assert_eq!(body(&next(&mut inbox).await), "alone");
+    let _first = rival(&server);
+    send(&sender, "q", "missed").await;
+    until_in_line(&server, 1);
+    let second = rival(&server);
+    send(&sender, "q", "ours").await;
+    let delivery = next(&mut inbox).await;
+    assert_eq!((body(&delivery).as_str(), delivery.redelivered), ("ours", false));
+    assert_eq!(ask(&server, "0", &["HLEN", "unacked"]), "2");
+    server.cli(&["LPUSH", "q", "theirs"]);
+    assert_eq!(second.lines().nth(4).unwrap().unwrap(), "theirs");
+}
+
+#[tokio::test]
+async fn celery_restores_the_claim_of_a_killed_process() {
+    if let Some(url) = in_role() {
+        let connection = connect(&url).await;
+        let _consuming = consume(&connection, Prefetch::Session(9), &["q"]).await;
+        std::future::pending::<()>().await;
+    }
+    let (server, sender) = server().await;
+    let process = stopped_in_line(&server);
+    // The owner counts as alive, however slow this test is.
+    server.cli(&["ZINCRBY", "celeriac.owners", "600000", &owners(&server, "0")[0]]);
+    server.cli(&["SCRIPT", "FLUSH"]);
+    send(&sender, "q", r#""claimed""#).await;
+    until(&server, "0", &["HLEN", "unacked"], "1").await;
+    process.signal(Signal::KILL);
+    until_in_line(&server, 0);
+    let restore = "import sys, kombu
+connection = kombu.Connection(sys.argv[1], transport_options={'visibility_timeout': -10})
+connection.default_channel.qos.restore_visible(interval=1)
+print(connection.SimpleQueue('q').get(timeout=100).payload)";
+    assert_eq!(Python::find().run(restore, &[&server.url(0)], &[]).trim(), "claimed");
+}
+
+/// The socket of a host that has lost its power stays blocked.
+#[tokio::test]
+async fn a_silent_owner_claims_nothing() {
+    let (server, sender) = server().await;
+    let _process = stopped_in_line(&server);
+    age(&server, "0", &owners(&server, "0")[0]);
+    send(&sender, "q", "free").await;
+    until_in_line(&server, 3);
+    assert_eq!(sender.queue_len("q").await, Ok(1));
+    assert_eq!(ask(&server, "0", &["EXISTS", "unacked", "celeriac.handover.q"]), "0");
+}
+
+#[tokio::test]
+async fn a_message_whose_script_was_dropped_returns_when_its_owner_is_reaped() {
+    let (server, sender) = server().await;
+    let _process = stopped_in_line(&server);
+    let ids = blocked(&server, "brpoplpush");
+    let kills: String = ids.iter().map(|id| format!("CLIENT KILL ID {id}\r\n")).collect();
+    // Redis runs one packet's commands before those of the clients that they have unblocked.
+    server.answers(&format!("LPUSH q stranded\r\n{kills}"));
+    until(&server, "0", &["LLEN", "celeriac.handover.q"], "1").await;
+    age(&server, "0", &owners(&server, "0")[0]);
+    let (_session, mut inbox) = consume(&sender, Prefetch::Session(9), &["q"]).await;
+    assert_eq!(body(&next(&mut inbox).await), "stranded");
+}
+
+#[tokio::test]
+async fn a_full_session_leaves_a_claim_to_others() {
+    let (server, sender) = server().await;
+    let connection = connect(&untracked(&server, &[])).await;
+    let (session, mut inbox) = consume(&connection, Prefetch::Session(1), &["q"]).await;
+    until_in_line(&server, 4);
+    send(&sender, "q", "held").await;
+    let held = next(&mut inbox).await;
+    server.cli(&["LPUSH", "q\x06\x169", "later"]);
+    until(&server, "0", &["LRANGE", "q\x06\x169", "0", "-1"], "later").await;
+    session.settle(&[Settlement::Ack(held.tag)]).await.unwrap();
+    assert_eq!(body(&next(&mut inbox).await), "later");
+}
+
+#[tokio::test]
+async fn sessions_that_end_or_lose_their_sockets_lose_and_repeat_nothing() {
+    const ROUNDS: usize = 45;
+    let (server, sender) = server().await;
+    let connection = connect(&untracked(&server, &[])).await;
+    for round in 0..ROUNDS {
+        let (session, _inbox) = consume(&connection, Prefetch::Session(9), &["q"]).await;
+        until_in_line(&server, 4);
+        match round % 3 {
+            0 => tokio::join!(send(&sender, "q", round), session.close()).1,
+            1 => tokio::join!(send(&sender, "q", round), session.unsubscribe("q")).1.unwrap(),
+            _ => {
+                let ids = blocked(&server, "brpoplpush");
+                let kills: String = ids.iter().map(|id| format!("CLIENT KILL ID {id}\r\n")).collect();
+                server.answers(&format!("LPUSH q {round}\r\n{kills}"));
+            }
+        }
+        session.close().await;
+        until_in_line(&server, 0);
+        assert_eq!(sender.purge("q").await, Ok(1), "round {round}");
+        assert_eq!(ask(&server, "0", &["EXISTS", "unacked", "unacked_index", "celeriac.handover.q"]), "0");
+    }
+}
+
+/// Earlier versions needed neither right.
+#[tokio::test]
+async fn a_user_who_may_not_wait_in_line_polls() {
+    let (server, sender) = server().await;
+    for rules in [&["-brpoplpush"][..], &["resetkeys", "~[^c]*", "~celeriac.[^h]*"]] {
+        server.cli(&["ACL", "LOG", "RESET"]);
+        let connection = connect(&untracked(&server, rules)).await;
+        let (session, mut inbox) = consume(&connection, Prefetch::Session(9), &["q"]).await;
+        let is_denied = |log: String| log.contains("brpoplpush") || log.contains("handover");
+        eventually(DEADLINE, "the denial", || is_denied(server.cli(&["ACL", "LOG"])).then_some(()));
+        send(&sender, "q", "polled").await;
+        let delivery = next(&mut inbox).await;
+        assert_eq!(body(&delivery), "polled");
+        session.settle(&[Settlement::Ack(delivery.tag)]).await.unwrap();
+        connection.close().await;
+    }
+}
