@@ -38,8 +38,11 @@ def page_of(fd):
 
 def completed(jobs, fds):
     """`jobs`, with their requests as Celery has them and the bodies that came beside the packet."""
-    for job in jobs:
+    jobs = list(jobs)
+    for index, job in enumerate(jobs):
         complete(job[3])
+        if type(job[3].get("id", "")) is not str:  # the messenger has only its text
+            jobs[index] = (*job[:2], job[3]["id"], *job[3:])
     if not fds:
         return jobs
     fds = iter(fds)

@@ -18,6 +18,7 @@ from kombu.message import Message
 from kombu.serialization import prepare_accept_content
 
 from . import versions
+from .carried import pack_each
 from .plain import plain
 from .request import complete, headers_of
 
@@ -32,7 +33,7 @@ class Actions:
 
     def send(self, event, **fields):
         """As Celery's event dispatcher."""
-        self.wanted.append(("event", event, plain(fields)))
+        self.wanted.append(("event", event, plain(pack_each(fields))))
 
     def ack(self, *_):
         self.wanted.append(("ack",))

@@ -7,6 +7,10 @@ from datetime import timedelta
 DEPTH = 32
 
 
+class Packed(bytes):
+    """A value of the app's as JSON (`carried.py`)."""
+
+
 def plain(value, depth=DEPTH):
     """`value` in exact types that marshal knows; what has none becomes a dict of one key that tells what it was.
 
@@ -22,6 +26,8 @@ def plain(value, depth=DEPTH):
         return int(value)
     if isinstance(value, float):
         return float(value)
+    if isinstance(value, Packed):
+        return frozenset([bytes(value)])
     if isinstance(value, (bytes, bytearray)):
         return bytes(value)
     if isinstance(value, timedelta):

@@ -1,11 +1,11 @@
 """The request of a task, as Celery's tracer and Celery's own request take it."""
 
-from contextlib import suppress
+from celery import current_app
 
-from kombu.utils import json
+from . import amqp_fields, carried
 
-#: The key of the properties that marshal has no type for, as JSON (`crates/python/src/task_call/request.rs`).
-TYPED = "celeriac_properties"
+#: The key of a request that has packed values (`crates/python/src/task_call/request.rs`).
+PACKED = "celeriac_packed"
 
 #: What a request has beside the headers of its message.
 ADDED = ("properties", "reply_to", "correlation_id", "hostname", "delivery_info")
@@ -20,10 +20,10 @@ def headers_of(request):
 
 
 def complete(request):
-    """Adds what does not travel twice: py-amqp has the headers among a message's properties, too."""
+    """Unpacks it, and adds what does not travel twice: py-amqp has the headers among a message's properties, too."""
+    if request.pop(PACKED, False):
+        is_amqp = amqp_fields.is_amqp(current_app.conf, current_app.conf.broker_read_url)
+        carried.unpack(request, amqp_fields.read if is_amqp else carried.loads_leniently)
     properties = request.get("properties")
     if properties is not None:
         properties["application_headers"] = headers_of(request)
-        if TYPED in properties:
-            with suppress(Exception):  # an invalid date, for example, stays text
-                properties.update(json.loads(properties.pop(TYPED)))

@@ -15,13 +15,17 @@ from celery.utils.saferepr import saferepr
 from kombu.serialization import dumps, loads, prepare_accept_content, registry
 from kombu.utils import json
 
-from . import process, wire
+from . import carried, process, wire
 from .plain import plain
 from .pools.green import libraries
 from .pools.processes import Processes
+from .report.controls import own_commands
 
 #: How many seconds a serializer may take for one message: further ones wait.
 LIMIT = 5.0
+
+#: The argument that tells the main process that the reply to a command comes through this process, too.
+FOREIGN = "celeriac_foreign"
 
 #: Content type, content encoding, body.
 Encoded = tuple[str, str, bytes]
@@ -68,6 +72,7 @@ class Serializer:
     def __init__(self, worker: Any, fd: int, parent: int) -> None:
         self.conf = worker.app.conf
         self.pool = worker.runner.name
+        self.commands = own_commands()
         self.fd = fd
         self.parent = parent
 
@@ -91,10 +96,16 @@ class Serializer:
             stream.send(answer)
 
     def decode(self, *message: Any) -> Encoded:
-        return as_json(load(self.conf, *message))
+        body = load(self.conf, *message)
+        if isinstance(body, dict) and isinstance(arguments := body.get("arguments") or {}, dict):
+            if body.get("method") in self.commands:
+                body["arguments"] = {**{name: carried.seal(value) for name, value in arguments.items()}, FOREIGN: True}
+            elif body.get("method") == "election" and self.conf.event_serializer not in carried.NATIVE:
+                arguments["action"] = carried.seal(arguments.get("action"))
+        return as_json(body)
 
     def encode(self, body: bytes, setting: str) -> Encoded:
-        return encoded(json.loads(body), self.conf[setting])
+        return encoded(carried.loads(body), self.conf[setting])
 
     def check(self, *task: Any) -> None:
         # kombu returns an empty body without asking the serializer.

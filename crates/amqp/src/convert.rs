@@ -1,5 +1,7 @@
 //! Converts AMQP's field tables and properties, in both directions.
 
+mod typed;
+
 use std::time::{Duration, SystemTime};
 
 use amqprs::{BasicProperties, ByteArray, FieldArray, FieldName, FieldTable, FieldValue};
@@ -7,8 +9,8 @@ use bytes::Bytes;
 use celeriac_broker::{Error, Offset, Subscription};
 use celeriac_protocol::{Map, Message, Properties, Value};
 
-/// Nested tables are cut off below this depth. Celery's messages do not come near it.
-const MAX_DEPTH: usize = 64;
+/// Nested tables are cut off below this depth. py-amqp reaches Python's recursion limit before it.
+const MAX_DEPTH: usize = 500;
 
 /// The only property of AMQP that has no field in [`Properties`].
 const CLUSTER_ID: &str = "cluster_id";
@@ -22,7 +24,7 @@ pub(crate) fn check_short_string(what: &str, text: &str) -> Result<(), Error> {
 }
 
 pub(crate) fn message(properties: &BasicProperties, body: Vec<u8>) -> Message {
-    let mut headers = properties.headers().map(|table| map(table, 0)).unwrap_or_default();
+    let mut headers = properties.headers().map(map).unwrap_or_default();
     // A sender must not be able to forge properties by a header: the broker vouches for `user_id`.
     headers.remove(Properties::EXTRA_HEADER);
     if let Some(id) = properties.cluster_id() {
@@ -92,35 +94,38 @@ pub(crate) fn properties(headers: &Map, properties: &Properties) -> Result<Basic
     Ok(out)
 }
 
-fn map(table: &FieldTable, depth: usize) -> Map {
-    let table: &std::collections::HashMap<FieldName, FieldValue> = table.as_ref();
-    table.iter().map(|(name, field)| (Map::key(name.as_ref()), value(field, depth))).collect()
+fn map(table: &FieldTable) -> Map {
+    table.as_ref().iter().map(|(name, field)| (Map::key(name.as_ref()), value(field.clone(), 0))).collect()
 }
 
-fn value(field: &FieldValue, depth: usize) -> Value {
+/// The library gives the items of an array only to its owner, and a clone at each level would take quadratic memory.
+fn value(field: FieldValue, depth: usize) -> Value {
     match field {
         FieldValue::V => Value::Null,
-        FieldValue::t(flag) => Value::Bool(*flag),
-        FieldValue::b(number) => Value::Int((*number).into()),
-        FieldValue::B(number) => Value::Int((*number).into()),
-        FieldValue::s(number) => Value::Int((*number).into()),
-        FieldValue::u(number) => Value::Int((*number).into()),
-        FieldValue::I(number) => Value::Int((*number).into()),
-        FieldValue::i(number) => Value::Int((*number).into()),
-        FieldValue::l(number) => Value::Int(*number),
-        FieldValue::f(number) => Value::Float((*number).into()),
-        FieldValue::d(number) => Value::Float(*number),
-        FieldValue::S(text) => Value::String(text.as_ref().clone()),
-        // In seconds since the epoch. Celery itself never sends one.
-        FieldValue::T(seconds) => Value::from(*seconds),
-        FieldValue::D(decimal) => Value::Decimal(format!("{decimal:?}")),
-        FieldValue::x(bytes) => Value::Bytes(bytes.clone().into()),
+        FieldValue::t(flag) => Value::Bool(flag),
+        FieldValue::b(number) => Value::Int(number.into()),
+        FieldValue::B(number) => Value::Int(number.into()),
+        FieldValue::s(number) => Value::Int(number.into()),
+        FieldValue::u(number) => Value::Int(number.into()),
+        FieldValue::I(number) => Value::Int(number.into()),
+        FieldValue::i(number) => Value::Int(number.into()),
+        FieldValue::l(number) => Value::Int(number),
+        FieldValue::f(number) => Value::Float(number.into()),
+        FieldValue::d(number) => Value::Float(number),
+        FieldValue::S(text) => Value::String(text.into()),
+        FieldValue::T(seconds) => typed::read_time(seconds),
+        FieldValue::D(decimal) => typed::read_decimal(&decimal).into(),
+        FieldValue::x(bytes) => Value::Bytes(bytes.into()),
         FieldValue::A(_) | FieldValue::F(_) if depth >= MAX_DEPTH => Value::Null,
         FieldValue::A(items) => {
-            let items: Vec<FieldValue> = items.clone().into();
-            Value::List(items.iter().map(|item| value(item, depth + 1)).collect())
+            Value::List(Vec::from(items).into_iter().map(|item| value(item, depth + 1)).collect())
         }
-        FieldValue::F(table) => Value::Map(map(table, depth + 1)),
+        FieldValue::F(mut table) => {
+            let names: Vec<FieldName> = table.as_ref().keys().cloned().collect();
+            let entry =
+                |name: &FieldName| Some((Map::key(name.as_ref()), value(table.remove(name)?, depth + 1)));
+            Value::Map(names.iter().filter_map(entry).collect())
+        }
     }
 }
 
@@ -139,11 +144,17 @@ fn field(value: &Value, depth: usize) -> Result<FieldValue, Error> {
     if depth > MAX_DEPTH {
         return Err(Error::NotAccepted("headers are nested too deeply".to_owned()));
     }
+    if value.as_verbatim().is_some() {
+        return field(&value.approximate(), depth);
+    }
+    if let Some(field) = typed::write(value) {
+        return Ok(field);
+    }
     let too_long = || Error::NotAccepted("a header is too long".to_owned());
     Ok(match value {
         Value::Null => FieldValue::V,
         Value::Bool(flag) => FieldValue::t(*flag),
-        // The same types as py-amqp: `I` for numbers of 32 bits, `l` for longer ones.
+        // As in py-amqp, `I` for numbers of 32 bits, `l` for longer ones.
         Value::Int(number) => match i32::try_from(*number) {
             Ok(number) => FieldValue::I(number),
             Err(_) => FieldValue::l(*number),

@@ -4,8 +4,11 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use celeriac_protocol::codec::{self, Accept, DecodeError, EncodeError, Serializer};
-use celeriac_protocol::{EncodedBody, Map, Message, Properties, Value};
+use celeriac_protocol::codec::{self, DecodeError, EncodeError, Serializer};
+use celeriac_protocol::{Map, Message, Properties, Value};
+
+/// The most bytes of an envelope.
+const MAX_SIZE: usize = 1 << 30;
 
 /// A message with the data that a broker without headers has to store in it.
 #[derive(Debug, Clone, PartialEq, Default)]
@@ -25,7 +28,7 @@ pub struct Envelope {
 /// The reason why bytes are not an envelope.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 pub enum EnvelopeError {
-    /// They are not valid JSON, nest deeper than 128 levels, or exceed 1 GiB.
+    /// They are not valid JSON, or exceed 1 GiB.
     #[error(transparent)]
     Json(#[from] DecodeError),
     /// They are JSON of another shape.
@@ -62,28 +65,24 @@ impl Envelope {
     }
 
     /// Reads what kombu or [`encode`](Self::encode) has written. Properties that [`Properties`] cannot
-    /// hold as they are go to the header [`Properties::EXTRA_HEADER`].
+    /// hold as they are go to the header [`Properties::EXTRA_HEADER`]. Values that only Python has stay
+    /// [JSON text](Value::as_verbatim).
     ///
     /// # Errors
     /// When it is not a JSON object, or its body is neither text nor base64.
     pub fn decode(bytes: Bytes) -> Result<Self, EnvelopeError> {
-        let json = EncodedBody {
-            content_type: Serializer::Json.content_type().to_owned(),
-            content_encoding: Serializer::Json.content_encoding().to_owned(),
-            compression: None,
-            data: bytes,
-        };
-        let mut accept = Accept::default();
-        accept.max_size = 1 << 30;
-        let Value::Map(mut outer) = codec::decode(&json, &accept)? else {
+        if bytes.len() > MAX_SIZE {
+            return Err(DecodeError::TooLarge { limit: MAX_SIZE }.into());
+        }
+        let Value::Map(mut outer) = codec::carry_json(&bytes)? else {
             return Err(EnvelopeError::Shape("it is not a JSON object"));
         };
         let Some(Value::Map(mut inner)) = outer.remove("properties") else {
             return Err(EnvelopeError::Shape("it has no properties"));
         };
-        let mut headers = match outer.remove("headers") {
+        let mut headers = match outer.remove("headers").filter(Value::is_true) {
             Some(Value::Map(headers)) => headers,
-            None | Some(Value::Null) => Map::new(),
+            None => Map::new(),
             Some(_) => return Err(EnvelopeError::Shape("its headers are not a JSON object")),
         };
         let mut info = match inner.remove("delivery_info") {
@@ -115,19 +114,26 @@ impl Envelope {
 
 fn decode_body(body: Option<Value>, encoding: Option<&Value>) -> Result<Bytes, EnvelopeError> {
     let body = match body {
-        Some(Value::String(body)) => body,
+        Some(Value::String(body)) => body.into_bytes(),
+        Some(Value::Bytes(body)) => body,
         None | Some(Value::Null) => return Ok(Bytes::new()),
         Some(_) => return Err(EnvelopeError::Shape("its body is not a string")),
     };
     match encoding.and_then(Value::as_str) {
-        Some("base64") => match STANDARD.decode(body) {
+        Some("base64") => match STANDARD.decode(&body).or_else(|_| STANDARD.decode(unwrapped(body))) {
             Ok(body) => Ok(body.into()),
             Err(_) => Err(EnvelopeError::Shape("its body is not valid base64")),
         },
-        None => Ok(body.into()),
+        None | Some("") => Ok(body.into()),
         Some(encoding) if encoding.eq_ignore_ascii_case("utf-8") => Ok(body.into()),
         Some(_) => Err(EnvelopeError::Shape("its body_encoding is unknown")),
     }
+}
+
+/// Clients in other languages break base64 into lines, which Python reads.
+fn unwrapped(mut base64: Vec<u8>) -> Vec<u8> {
+    base64.retain(|byte| !byte.is_ascii_whitespace());
+    base64
 }
 
 fn properties_to_map(properties: Properties) -> Map {
@@ -176,13 +182,13 @@ fn number_property<T: TryFrom<i64>>(map: &mut Map, name: &str) -> Option<T> {
 }
 
 fn small_property(map: &mut Map, name: &str) -> Option<u8> {
-    number_property(map, name).or_else(|| map.get(name)?.as_i64()?.clamp(0, 255).try_into().ok())
+    number_property(map, name).or_else(|| Some(map.get(name)?.to_name()?.parse::<f64>().ok()? as u8))
 }
 
 fn text_property(map: &mut Map, name: &str) -> Option<String> {
     match map.get(name)? {
         Value::String(_) => text(map, name),
-        value => value.as_i64().map(|number| number.to_string()),
+        value => value.to_name(),
     }
 }
 
@@ -251,6 +257,13 @@ mod tests {
     }
 
     #[test]
+    fn the_envelopes_of_other_languages_are_read() {
+        let json = r#"{"body": "WzEs\nMl0=\n", "headers": [], "properties": {"body_encoding": "base64", "priority": "6"}}"#;
+        let message = Envelope::decode(json.into()).unwrap().message;
+        assert_eq!((&*message.body, message.properties.priority), (&b"[1,2]"[..], Some(6)));
+    }
+
+    #[test]
     fn other_data_is_refused() {
         for bytes in [
             "",
@@ -258,7 +271,7 @@ mod tests {
             "[]",
             "{}",
             r#"{"properties": 1}"#,
-            r#"{"properties": {}, "headers": []}"#,
+            r#"{"properties": {}, "headers": [1]}"#,
             r#"{"properties": {}, "body": {}}"#,
             r#"{"properties": {"body_encoding": "rot13"}, "body": "x"}"#,
             r#"{"properties": {"body_encoding": "base64"}, "body": "?"}"#,

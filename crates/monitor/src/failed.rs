@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use std::io::Write;
 use std::time::Duration;
 
-use celeriac_protocol::codec::Accept;
+use celeriac_protocol::codec::{Accept, Foreign};
 use celeriac_protocol::{Map, Value};
 use celeriac_worker::failed::{FailedTask, Reader};
 use clap::{ArgGroup, Args, Parser, Subcommand};
@@ -170,8 +170,9 @@ async fn show(reader: &mut Reader, id: &str, is_json: bool, out: &mut Vec<u8>) -
     };
     let (mut fields, message) = (summary(&task), &task.message);
     // A pickled or signed body is not decoded.
-    let body =
-        Accept::new(["json", "msgpack", "yaml"]).ok().and_then(|accept| message.body.decode(&accept).ok());
+    let body = Accept::new(["json", "msgpack", "yaml"])
+        .ok()
+        .and_then(|accept| message.body.decode(&accept.with_foreign(Foreign::Approximate)).ok());
     fields.insert("content_type", message.body.content_type.as_str());
     fields.insert("argsrepr", message.headers.argsrepr.clone());
     fields.insert("kwargsrepr", message.headers.kwargsrepr.clone());

@@ -13,14 +13,14 @@ mod accept;
 mod compression;
 mod error;
 mod integer;
-mod json;
+pub(crate) mod json;
 mod msgpack;
 mod node;
 mod serializer;
 mod text;
 mod yaml;
 
-pub use accept::Accept;
+pub use accept::{Accept, Foreign};
 pub use compression::Compression;
 pub use error::{DecodeError, EncodeError, UnknownSerializer};
 pub(crate) use node::Node;
@@ -57,7 +57,9 @@ pub fn decode(body: &EncodedBody, accept: &Accept) -> Result<Value, DecodeError>
     match body.content_type.as_str() {
         "" | "application/data" | "application/text" | "text/plain" => raw(data, &body.content_encoding),
         content_type => match Serializer::from_content_type(content_type) {
-            Some(Serializer::Json) => json::read(&to_utf8(data, &body.content_encoding), accept.max_depth),
+            Some(Serializer::Json) => {
+                json::read(&to_utf8(data, &body.content_encoding), accept.max_depth, accept.foreign)
+            }
             Some(Serializer::Msgpack) => msgpack::read(data, accept.max_depth),
             Some(Serializer::Yaml) => {
                 yaml::read(&to_utf8(data, &body.content_encoding), accept.max_size, accept.max_depth)
@@ -65,6 +67,16 @@ pub fn decode(body: &EncodedBody, accept: &Accept) -> Result<Value, DecodeError>
             None => Err(DecodeError::UnknownContentType(content_type.to_owned())),
         },
     }
+}
+
+/// Decodes JSON for passing it on: [`encode`] writes the result so that Python reads the same values.
+///
+/// The keys of the two outer levels are the names of fields, so a lone surrogate in one of them becomes U+FFFD.
+///
+/// # Errors
+/// [`DecodeError::Malformed`].
+pub fn carry_json(data: &[u8]) -> Result<Value, DecodeError> {
+    json::read(data, 128, Foreign::Keep)
 }
 
 /// Checks that `data` is JSON with at most `max_depth` levels, without decoding it. Returns the number of

@@ -7,6 +7,7 @@
 mod body;
 mod error;
 mod headers;
+mod unfit;
 
 pub use body::{Body, Embed};
 pub use error::TaskError;
@@ -15,7 +16,7 @@ pub use headers::TaskHeaders;
 use body::{signature, signatures};
 use error::invalid;
 
-use crate::codec::{self, Accept, Compression, EncodeError, Serializer};
+use crate::codec::{self, Accept, Compression, EncodeError, Foreign, Serializer};
 use crate::{EncodedBody, Map, Message, Properties, Value};
 
 /// A message that calls a task.
@@ -66,24 +67,36 @@ impl TaskMessage {
             compression,
             data,
         };
-        if headers.get("task").is_some() {
-            let headers = TaskHeaders::from_map(headers)?;
-            return Ok(TaskMessage { headers, properties, body });
+        let read_body = || codec::decode(&body, &accept.with_foreign(Foreign::Keep));
+        if headers.get("task").is_none() {
+            let Value::Map(fields) = read_body()? else {
+                return Err(TaskError::Unknown(
+                    "there is no `task` header, and the body is not a dict".to_owned(),
+                ));
+            };
+            return Self::decode_v1(fields, headers, properties, &body);
         }
-        Self::decode_v1(headers, properties, &body, accept)
+        // The headers of protocol 2 with the body of protocol 1 (`hybrid_to_proto2`).
+        if body.data.starts_with(b"{")
+            && let Ok(Value::Map(fields)) = read_body()
+            && fields.get("args").is_some()
+        {
+            return Self::decode_v1(
+                fields.into_iter().chain(headers).collect(),
+                Map::new(),
+                properties,
+                &body,
+            );
+        }
+        Ok(TaskMessage { headers: TaskHeaders::from_map(headers)?, properties, body })
     }
 
     fn decode_v1(
-        custom: Map,
+        mut fields: Map,
+        mut custom: Map,
         properties: Properties,
         body: &EncodedBody,
-        accept: &Accept,
     ) -> Result<Self, TaskError> {
-        let Value::Map(mut fields) = codec::decode(body, accept)? else {
-            return Err(TaskError::Unknown(
-                "there is no `task` header, and the body is not a dict".to_owned(),
-            ));
-        };
         if fields.get("task").is_none() || fields.get("id").is_none() {
             return Err(TaskError::Unknown("neither headers nor body name a task and its id".to_owned()));
         }
@@ -105,10 +118,11 @@ impl TaskMessage {
             other => return Err(invalid("kwargs", "dict", &other)),
         };
         take("utc");
-        if let group @ Value::String(_) = take("taskset") {
+        if let Some(group) = Some(take("taskset")).filter(|group| !group.is_null()) {
             fields.insert("group", group);
         }
         let mut headers = TaskHeaders::from_map(fields)?;
+        custom.remove(unfit::ORIGINALS);
         headers.other = headers.other.into_iter().chain(custom).collect();
         headers.argsrepr.get_or_insert_with(|| crate::repr::args(&args));
         headers.kwargsrepr.get_or_insert_with(|| crate::repr::kwargs(&kwargs));

@@ -2,21 +2,23 @@
 
 use chrono::{DateTime, Datelike, NaiveDate, NaiveDateTime, NaiveTime, Timelike, Utc};
 
+/// An offset may follow each of these.
+const FORMATS: [&str; 5] =
+    ["%Y-%m-%dT%H:%M:%S%.f", "%Y-%m-%d %H:%M:%S%.f", "%Y-%m-%dT%H:%M", "%Y-%m-%d %H:%M", "%Y%m%dT%H%M%S%.f"];
+
 /// Reads an ISO 8601 time. Without an offset it is UTC (`enable_utc`, Celery's default).
 ///
 /// `None` when it is invalid, or outside the years 1 to 9999, as in Python.
 pub fn parse(text: &str) -> Option<DateTime<Utc>> {
     let offset = || {
         DateTime::parse_from_rfc3339(text)
-            .or_else(|_| DateTime::parse_from_str(text, "%Y-%m-%dT%H:%M:%S%.f%#z"))
-            .map(|time| time.with_timezone(&Utc))
             .ok()
+            .or_else(|| {
+                FORMATS.iter().find_map(|format| DateTime::parse_from_str(text, &format!("{format}%#z")).ok())
+            })
+            .map(|time| time.with_timezone(&Utc))
     };
-    let naive = || {
-        ["%Y-%m-%dT%H:%M:%S%.f", "%Y-%m-%d %H:%M:%S%.f", "%Y-%m-%dT%H:%M"]
-            .iter()
-            .find_map(|format| NaiveDateTime::parse_from_str(text, format).ok())
-    };
+    let naive = || FORMATS.iter().find_map(|format| NaiveDateTime::parse_from_str(text, format).ok());
     let date = || Some(NaiveDate::parse_from_str(text, "%Y-%m-%d").ok()?.and_time(NaiveTime::MIN));
     let time = offset().or_else(|| naive().or_else(date).map(|time| time.and_utc()))?;
     (1..=9999).contains(&time.year()).then_some(time)

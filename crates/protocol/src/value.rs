@@ -1,4 +1,5 @@
 mod map;
+mod verbatim;
 
 use std::borrow::Cow;
 

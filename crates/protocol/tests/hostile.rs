@@ -172,16 +172,7 @@ fn headers_with_wrong_types_are_errors() {
         ("eta", Value::from("tomorrow")),
         ("eta", Value::from("+99999-01-01T00:00:00")),
         ("expires", Value::Float(1.0)),
-        ("retries", Value::Int(-1)),
-        ("retries", Value::Int(1 << 40)),
-        ("retries", Value::from("3")),
         ("timelimit", Value::List(vec![Value::Int(1)])),
-        ("timelimit", Value::List(vec![Value::from("a"), Value::Null])),
-        ("timelimit", Value::List(vec![Value::Float(f64::NAN), Value::Null])),
-        ("timelimit", Value::List(vec![Value::Int(-1), Value::Null])),
-        ("stamps", Value::List(vec![Value::Int(1)])),
-        ("stamped_headers", Value::List(vec![Value::Int(1)])),
-        ("group_index", Value::BigInt("9".repeat(30))),
         ("compression", Value::Int(1)),
     ];
     for (key, value) in wrong {
@@ -189,6 +180,42 @@ fn headers_with_wrong_types_are_errors() {
         message.headers.insert(key, value.clone());
         let error = TaskMessage::decode(message, &accept()).unwrap_err();
         assert!(matches!(error, TaskError::Invalid(_)), "{key} {value:?}: {error:?}");
+    }
+}
+
+#[test]
+fn headers_whose_type_celery_does_not_check_are_passed_on() {
+    let odd = [
+        ("id", Value::Int(7)),
+        ("retries", Value::Int(-1)),
+        ("retries", Value::Int(1 << 40)),
+        ("retries", Value::from("3")),
+        ("timelimit", Value::List(vec![Value::from("a"), Value::Null])),
+        ("timelimit", Value::List(vec![Value::Float(f64::NAN), Value::Null])),
+        ("timelimit", Value::List(vec![Value::Int(-1), Value::Null])),
+        ("stamps", Value::List(vec![Value::Int(1)])),
+        ("stamped_headers", Value::List(vec![Value::Int(1)])),
+        ("group_index", Value::BigInt("9".repeat(30))),
+    ];
+    for (key, value) in odd {
+        let mut sent = TaskHeaders::new("a", "b").into_map();
+        sent.insert(key, value);
+        let read = TaskHeaders::from_map(sent.clone()).unwrap();
+        assert_eq!(format!("{:?}", read.clone().into_map()), format!("{sent:?}"));
+        let changed = TaskHeaders { id: "new".into(), retries: 9, ..read }.into_map();
+        assert_eq!((changed.get("id"), changed.get("retries")), (Some(&"new".into()), Some(&9.into())));
+    }
+}
+
+#[test]
+fn json_that_only_python_reads_is_written_back_as_it_came() {
+    let (deep, long) = ("[".repeat(100_000) + &"]".repeat(100_000), "9".repeat(5000));
+    let odd =
+        [r#"{"__type__":null,"__value__":NaN}"#, r#"{"\ud800":"\udc00"}"#, r#"{"__celeriac_json__":"]"}"#];
+    for json in odd.into_iter().chain([&*deep, &*long]).map(|json| format!("[[{json}]]")) {
+        let value = codec::carry_json(json.as_bytes()).unwrap();
+        assert_eq!(codec::encode(&value, Serializer::Json, None).unwrap().data, json);
+        assert!(codec::carry_json(&json.as_bytes()[..json.len() - 3]).is_err());
     }
 }
 

@@ -70,7 +70,7 @@ impl AppCodec {
 impl Codec for AppCodec {
     async fn decode(&self, body: EncodedBody) -> Result<Value, String> {
         let json = self.main.decode(&self.decompress(body)?).await.map_err(reason)?;
-        codec::decode(&json, &Accept::default()).map_err(|error| error.to_string())
+        codec::carry_json(&json.data).map_err(|error| error.to_string())
     }
 
     async fn encode(&self, json: EncodedBody) -> Result<EncodedBody, String> {
@@ -109,7 +109,7 @@ impl Codec for AppCodec {
             // A task is not discarded for a failure of the serializer's process. The pool decodes it again.
             Ok(None) | Err(_) => return Ok(()),
         };
-        let headers = codec::decode(&headers, &Accept::default()).map_err(|error| error.to_string())?;
+        let headers = codec::carry_json(&headers.data).map_err(|error| error.to_string())?;
         message.headers.remove("compression");
         for (name, value) in headers.as_map().cloned().unwrap_or_default() {
             message.headers.insert(name, value);

@@ -23,6 +23,8 @@ mod tasks;
 pub use self::arguments::Arguments;
 pub(crate) use self::commands::Commands;
 pub use self::commands::{Handler, call_builtin};
+#[doc(hidden)]
+pub use self::conf::shown as without_secrets;
 pub use self::error::CommandError;
 pub use self::signal::signal_name;
 pub(crate) use self::step::Control;

@@ -38,14 +38,14 @@ async fn invalid_messages_are_dead_lettered_and_the_worker_goes_on() {
         // Headers with wrong types.
         message(&with("h1", "eta", "tomorrow".into()), json, "[[], {}, {}]"),
         message(&with("h2", "expires", "9999999-99-99".into()), json, "[[], {}, {}]"),
-        message(&with("h3", "retries", (-1i64).into()), json, "[[], {}, {}]"),
+        message(&with("h3", "eta", (-1i64).into()), json, "[[], {}, {}]"),
         message(&with("h4", "timelimit", "long".into()), json, "[[], {}, {}]"),
         message(&with("h5", "compression", "application/x-nothing".into()), json, "[[], {}, {}]"),
         message(&with("h6", "compression", "application/x-gzip".into()), json, "[[], {}, {}]"),
         // Invalid bodies.
         message(&named("b1"), json, "[[], {}"),
         message(&named("b2"), json, "[1, 2]"),
-        message(&named("b3"), json, "{\"args\": []}"),
+        message(&named("b3"), json, "{\"kwargs\": {}}"),
         message(&named("b4"), json, "[3, {}, {}]"),
         message(&named("b5"), json, vec![0xff, 0xfe, 0x00]),
         message(&named("b6"), json, deep),

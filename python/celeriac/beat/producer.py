@@ -12,6 +12,7 @@ from typing import Any
 from kombu import Queue
 from kombu.utils import json
 
+from .. import amqp_fields
 from ..plain import plain
 from ..report.queues import described
 from ..report.values import simple
@@ -24,7 +25,9 @@ KNOWN_EXCHANGES = ("direct", "topic", "fanout")
 
 def capturing(scheduler: Any, take: Callable[[Message], None]) -> Any:
     """A producer of the scheduler's class. Its connection opens only for what the messenger cannot declare."""
-    cls = type("CapturingProducer", (Capturing, scheduler.Producer), {"take": staticmethod(take), "facts": {}})
+    conf = scheduler.app.conf
+    attributes = {"take": staticmethod(take), "facts": {}, "is_amqp": amqp_fields.is_amqp(conf, conf.broker_write_url)}
+    cls = type("CapturingProducer", (Capturing, scheduler.Producer), attributes)
     return cls(scheduler.connection, auto_declare=False)
 
 
@@ -32,6 +35,7 @@ class Capturing:
     take: Callable[[Message], None]
     #: The description of each queue and exchange; `None` if kombu has to declare it.
     facts: dict[Any, Any]
+    is_amqp: bool
     maybe_declare: Callable[..., Any]
 
     def _publish(
@@ -52,7 +56,9 @@ class Capturing:
     ) -> None:
         if isinstance(properties.get("reply_to"), Queue):
             properties["reply_to"] = properties["reply_to"].name
-        properties = plain({**properties, "priority": int(priority or 0)})
+        properties = {**{name: encodable(value) for name, value in properties.items()}, "priority": int(priority or 0)}
+        if self.is_amqp:
+            headers = amqp_fields.written(headers)
         envelope = {"content-type": content_type, "content-encoding": content_encoding, "properties": properties}
         self.take({
             "envelope": json.dumps({**envelope, "headers": headers}),
@@ -69,6 +75,15 @@ class Capturing:
         if self.facts[entity] is None:
             self.maybe_declare(entity, retry=True, max_retries=1)
         return self.facts[entity]
+
+
+def encodable(option: Any) -> Any:
+    """py-amqp leaves out the options that it does not know, so one that JSON lacks must not stop the run."""
+    try:
+        json.dumps(option)
+    except (TypeError, ValueError):
+        return plain(option)
+    return option
 
 
 def describe(entity: Any) -> Any:

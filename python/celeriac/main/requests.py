@@ -11,10 +11,10 @@ from celery import signals
 from celery.utils.collections import AttributeDict
 from celery.utils.log import worker_logger
 from celery.worker.control import Panel
-from kombu.utils import json
 
 from .. import logs, lost, messenger, serializer, statedb
 from ..beat.embedded import Beat
+from ..carried import pack, unpack
 from ..messenger import calls
 from ..messenger.link import Link
 from ..plain import plain
@@ -141,7 +141,7 @@ class Requests:
         self.worker.runner.receive(*task)
 
     def on_pool(self, method: str, arguments: dict[str, Any]) -> None:
-        getattr(self.worker.runner, "on_" + method)(**arguments)
+        getattr(self.worker.runner, "on_" + method)(**unpack(arguments))
 
     def on_lost(self, *arguments: Any) -> Any:
         try:
@@ -155,8 +155,9 @@ class Requests:
         panel = AttributeDict(app=worker.app, hostname=worker.hostname, consumer=worker.consumer, tset=set)
         try:
             self.is_running_builtin = Panel.data[name].__module__.startswith("celery.")
-            # As it would be on the wire, where JSON has more types than the link.
-            return plain(json.json.loads(json.dumps(Panel.data[name](panel, **arguments))))
+            is_foreign = arguments.pop(serializer.FOREIGN, False)
+            reply = Panel.data[name](panel, **unpack(arguments))
+            return plain(pack(reply, worker.app.conf.task_serializer if is_foreign else None))
         except Exception as error:
             worker_logger.error("Control command error: %r", error, exc_info=True)
             raise

@@ -21,6 +21,7 @@ from celery.worker.request import Request
 from kombu.clocks import LamportClock
 from kombu.message import Message
 
+from ..carried import pack_each
 from ..messenger import call, is_connected
 
 #: Celery's own table. It has the requests that run in one of Celery's pools.
@@ -195,4 +196,4 @@ def send_stamps() -> None:
     if state.revoked_stamps != _sent_stamps and is_connected():
         _sent_stamps.clear()
         _sent_stamps.update(deepcopy(state.revoked_stamps))
-        call("revoke_by_stamped_headers", headers=_sent_stamps)
+        call("revoke_by_stamped_headers", headers=pack_each(_sent_stamps))

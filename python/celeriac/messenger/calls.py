@@ -8,6 +8,7 @@ from collections.abc import Callable
 from typing import Any
 
 from .. import wire
+from ..carried import loads_leniently, unpack
 from ..plain import plain
 
 #: Calls take turns. A call never yields to another greenlet, and this lock is not patched.
@@ -81,7 +82,7 @@ def call(method: str, /, **arguments: Any) -> Any:
         run_deferred()
     if not is_ok:
         raise CallError(f"{method}: {value}")
-    return value
+    return unpack(value, loads_leniently)
 
 
 def outside_of_calls(handler: Callable[[], None]) -> None:

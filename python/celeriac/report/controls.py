@@ -10,9 +10,13 @@ from celery.worker.control import Panel
 DESCRIPTION = ("type", "alias", "visible", "help", "signature", "variadic", "default_timeout")
 
 
-def control_facts() -> dict[str, Any]:
+def own_commands() -> list[str]:
     """The remote control commands that are not Celery's. A worker answers all in `Panel.data`, described or not."""
-    own = [name for name, run in Panel.data.items() if not str(getattr(run, "__module__", "")).startswith("celery.")]
+    return [name for name, run in Panel.data.items() if not str(getattr(run, "__module__", "")).startswith("celery.")]
+
+
+def control_facts() -> dict[str, Any]:
+    own = own_commands()
     aliases = [getattr(Panel.meta.get(name), "alias", None) for name in own]
     return {name: described(Panel.meta.get(name)) for name in own if name in Panel.meta or name not in aliases}
 

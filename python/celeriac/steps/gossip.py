@@ -11,9 +11,9 @@ from celery.worker.consumer import gossip
 from kombu import Consumer
 from kombu.exceptions import ContentDisallowed, DecodeError
 from kombu.serialization import prepare_accept_content
-from kombu.utils import json
 
 from .. import messenger
+from ..carried import pack, unpack
 from ..own_settings import own_setting
 from .blueprint import Unsupported
 from .members import Members
@@ -130,7 +130,7 @@ class Gossip(gossip.Gossip):
         return {conf.event_serializer or "json", *(["json"] if accepts_json else [])}
 
     def election(self, id: str, topic: str, action: Any = None) -> None:
-        messenger.call("election", id=str(id), topic=topic, action=json.dumps(action))
+        messenger.call("election", id=str(id), topic=topic, action=pack(action, self.app.conf.event_serializer))
 
     def act(self, topic: str, action: Any) -> None:
         """This worker has won an election."""
@@ -138,7 +138,7 @@ class Gossip(gossip.Gossip):
             gossip.logger.error("Unknown election topic %r", topic)
             return
         try:
-            self.election_handlers[topic](action)
+            self.election_handlers[topic](unpack(action))
         except Exception as error:
             gossip.logger.exception("Ignored error from the handler of the election topic %r: %r", topic, error)
 

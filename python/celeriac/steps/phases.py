@@ -13,7 +13,6 @@ from celery import bootsteps
 from celery.exceptions import WorkerTerminate
 from celery.utils.log import worker_logger
 from celery.worker import state
-from kombu.utils import json
 
 from .. import messenger
 from .blueprint import overrides, steps_info
@@ -98,8 +97,8 @@ class Phases:
     def on_gossip(self, change: str, member: dict[str, Any]) -> None:
         self.worker.consumer.gossip.notify(change, member)
 
-    def on_elected(self, topic: str, action: bytes) -> None:
-        self.worker.consumer.gossip.act(topic, json.loads(action))
+    def on_elected(self, topic: str, action: Any) -> None:
+        self.worker.consumer.gossip.act(topic, action)
 
     @contextmanager
     def guarded(self) -> Iterator[None]:

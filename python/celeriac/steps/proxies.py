@@ -4,7 +4,10 @@ from __future__ import annotations
 
 from typing import Any
 
+from celery import current_app
+
 from .. import messenger
+from ..carried import pack_each
 from .blueprint import Missing
 
 
@@ -82,7 +85,7 @@ class EventDispatcher:
     def send(self, type: str, **fields: Any) -> None:
         for option in ("blind", "utcoffset", "retry", "retry_policy", "Event"):
             fields.pop(option, None)
-        messenger.call("event", type=type, fields=fields)
+        messenger.call("event", type=type, fields=pack_each(fields, current_app.conf.event_serializer))
 
     def flush(self, errors: bool = True, groups: bool = True) -> None:
         """The messenger sends events without being asked."""

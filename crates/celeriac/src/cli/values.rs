@@ -1,6 +1,6 @@
 //! The values of options (`celery/bin/base.py`, the parameter types).
 
-use celeriac_protocol::codec::{self, Accept, Serializer};
+use celeriac_protocol::codec::{self, Accept, Foreign, Serializer};
 use celeriac_protocol::{EncodedBody, Map, Value};
 use celeriac_worker::settings::host;
 use celeriac_worker::settings::text;
@@ -66,7 +66,7 @@ fn json(text: &str) -> Result<Value, String> {
         compression: None,
         data: text.to_owned().into(),
     };
-    codec::decode(&body, &Accept::default()).map_err(|error| error.to_string())
+    codec::decode(&body, &Accept::default().with_foreign(Foreign::Keep)).map_err(|error| error.to_string())
 }
 
 pub(super) fn autoscale(text: &str) -> Result<Autoscale, String> {

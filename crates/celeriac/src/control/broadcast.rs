@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use celeriac_broker::{Address, Error, Published};
+use celeriac_protocol::codec::Foreign;
 use celeriac_protocol::control::{self, ReplyTo, Request};
 use celeriac_protocol::{Map, Message, Value};
 use celeriac_worker::control as by_codec;
@@ -124,7 +125,8 @@ async fn read(app: &dyn ClientContext, ticket: &str, message: Message) -> Option
     if is_late || !is_ours {
         return None;
     }
-    match by_codec::decode(app.codec(), &message, &app.settings().control.accept).await {
+    let accept = app.settings().control.accept.with_foreign(Foreign::Approximate);
+    match by_codec::decode(app.codec(), &message, &accept).await {
         Ok((Value::Map(reply), _)) => {
             let (node, value) = reply.into_iter().next()?;
             Some(Reply { node: node.into_owned(), value })

@@ -5,6 +5,7 @@ use celeriac_broker::{
     Connection, Error, Event as Arrival, Inbox, Prefetch, Session, Settlement, Subscription, Topology,
 };
 use celeriac_protocol::Message;
+use celeriac_protocol::codec::Foreign;
 use celeriac_protocol::event::Event;
 use celeriac_worker::Reconnect;
 use celeriac_worker::wall::{exact_utcoffset, now, utcoffset};
@@ -199,7 +200,8 @@ impl Listener {
     }
 
     async fn receive(&self, message: Message) {
-        let body = match message.decode(&self.app.settings().events.accept) {
+        let body = match message.decode(&self.app.settings().events.accept.with_foreign(Foreign::Approximate))
+        {
             Ok(body) => body,
             Err(error) => return self.skip(&error),
         };

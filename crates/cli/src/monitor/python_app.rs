@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use celeriac_monitor::{Resend, StoredResult, TaskApp};
-use celeriac_protocol::codec::{self, Accept, Serializer};
+use celeriac_protocol::codec::{self, Accept, Foreign, Serializer};
 use celeriac_protocol::{EncodedBody, Map, Value, from_value};
 use celeriac_python::client::AppLink;
 use celeriac_worker::control::Codec;
@@ -34,7 +34,8 @@ impl PythonApp {
     }
 
     async fn ask_for_value(&self, question: &str, argument: Value) -> Result<Value, String> {
-        codec::decode(&self.ask_for_body(question, argument).await?, &Accept::default())
+        let accept = Accept::default().with_foreign(Foreign::Approximate);
+        codec::decode(&self.ask_for_body(question, argument).await?, &accept)
             .map_err(|error| error.to_string())
     }
 }

@@ -9,6 +9,20 @@ pub struct Accept {
     /// The maximum depth of nested lists and dicts. The default is 128; decoding is recursive, so thousands
     /// of levels need a large stack.
     pub max_depth: usize,
+    pub(super) foreign: Foreign,
+}
+
+/// What becomes of JSON that Python reads and [`Value`](crate::Value) cannot hold: a type that the app has registered
+/// with kombu, text with a lone surrogate, an integer of more than 4300 digits, or nesting beyond the limit.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Foreign {
+    /// It is an error, except that a lone surrogate becomes U+FFFD. This is the default, for values that Rust uses.
+    Refuse,
+    /// It stays [JSON text](crate::Value::as_verbatim), for values that Rust passes on.
+    Keep,
+    /// A registered type becomes its dict, a lone surrogate U+FFFD, and the rest text, for values that Rust shows.
+    Approximate,
 }
 
 impl Accept {
@@ -31,7 +45,13 @@ impl Accept {
                 .ok_or_else(|| UnknownSerializer(name.to_owned())),
         };
         let content_types = names.into_iter().map(content_type).collect::<Result<_, _>>()?;
-        Ok(Accept { content_types, max_size: 64 << 20, max_depth: 128 })
+        Ok(Accept { content_types, max_size: 64 << 20, max_depth: 128, foreign: Foreign::Refuse })
+    }
+
+    /// The same types and limits, with this treatment of values that only Python has.
+    #[must_use]
+    pub fn with_foreign(&self, foreign: Foreign) -> Self {
+        Accept { foreign, ..self.clone() }
     }
 
     /// Whether content of this type is accepted.
@@ -66,6 +86,6 @@ impl Accept {
 impl Default for Accept {
     fn default() -> Self {
         let content_types = vec![Serializer::Json.content_type().to_owned()];
-        Accept { content_types, max_size: 64 << 20, max_depth: 128 }
+        Accept { content_types, max_size: 64 << 20, max_depth: 128, foreign: Foreign::Refuse }
     }
 }

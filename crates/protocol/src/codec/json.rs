@@ -4,7 +4,7 @@ mod envelope;
 mod read;
 mod write;
 
-pub(super) use read::{check, read};
+pub(crate) use read::{check, read};
 pub(super) use write::write;
 
 const NAME: &str = "json";

@@ -1,6 +1,7 @@
 use chrono::{DateTime, Utc};
 
 use super::error::{TaskError, invalid};
+use super::unfit;
 use crate::{Map, Value, time};
 
 /// The headers of a task message: everything about a call except its arguments.
@@ -51,7 +52,7 @@ pub struct TaskHeaders {
     pub stamped_headers: Option<Vec<String>>,
     /// The stamps.
     pub stamps: Map,
-    /// All other headers, unchanged: those that the caller has added.
+    /// All other headers, unchanged: those that the caller has added. The name `celeriac_originals` is reserved.
     pub other: Map,
 }
 
@@ -73,14 +74,19 @@ impl TaskHeaders {
         self.shadow.as_deref().unwrap_or(&self.task)
     }
 
-    /// Reads the headers of protocol 2.
+    /// Reads the headers of protocol 2. Where Celery accepts a value that does not fit its field, the field gets the
+    /// nearest value, and [`into_map`](Self::into_map) returns the original unless the field has changed.
     ///
     /// # Errors
-    /// When a required field is absent, or a field has the wrong type.
+    /// When a required field is absent, or the name, the id or a time is unusable.
     pub fn from_map(map: Map) -> Result<Self, TaskError> {
         let mut headers = TaskHeaders { ignore_result_unsaid: true, ..TaskHeaders::default() };
         let mut other = Vec::new();
-        for (key, value) in map {
+        let mut originals = Map::new();
+        for (key, mut value) in map {
+            if let Some(nearest) = unfit::nearest(&key, &value) {
+                originals.insert(key.clone(), std::mem::replace(&mut value, nearest));
+            }
             match key.as_ref() {
                 "lang" => headers.lang = text("lang", value)?.unwrap_or_default(),
                 "task" => headers.task = text("task", value)?.unwrap_or_default(),
@@ -117,6 +123,7 @@ impl TaskHeaders {
                         value => return Err(invalid("stamps", "dict", &value)),
                     }
                 }
+                unfit::ORIGINALS => {}
                 _ => other.push((key, value)),
             }
         }
@@ -127,11 +134,16 @@ impl TaskHeaders {
         if headers.id.is_empty() {
             return Err(TaskError::Invalid(format!("task {} has no id", headers.task)));
         }
+        if !originals.is_empty() {
+            let kept = unfit::keep(originals, headers.clone().into_map());
+            headers.other.insert(unfit::ORIGINALS, kept);
+        }
         Ok(headers)
     }
 
     /// The headers of protocol 2, in Celery's order.
-    pub fn into_map(self) -> Map {
+    pub fn into_map(mut self) -> Map {
+        let kept = self.other.remove(unfit::ORIGINALS);
         let iso = |time: Option<DateTime<Utc>>| Value::from(time.map(time::iso));
         let names = |names: Vec<String>| Value::List(names.into_iter().map(Value::from).collect());
         let [hard, soft] = self.float_limits;
@@ -156,7 +168,11 @@ impl TaskHeaders {
             ("stamped_headers", self.stamped_headers.map(names).into()),
             ("stamps", self.stamps.into()),
         ];
-        entries.into_iter().map(|(key, value)| (key.into(), value)).chain(self.other).collect()
+        let mut map = entries.into_iter().map(|(key, value)| (key.into(), value)).chain(self.other).collect();
+        if let Some(Value::Map(kept)) = kept {
+            unfit::restore(kept, &mut map);
+        }
+        map
     }
 }
 
@@ -165,7 +181,7 @@ impl TaskHeaders {
 
 fn text(field: &str, value: Value) -> Result<Option<String>, TaskError> {
     match value {
-        Value::String(text) | Value::Uuid(text) => Ok(Some(text)),
+        Value::String(text) => Ok(Some(text)),
         value if !value.is_true() => Ok(None),
         value => Err(invalid(field, "str", &value)),
     }

@@ -81,7 +81,10 @@ impl CallHandler for Calls {
             "discard_revoked" => consumer()?.revokes().forget(&ids(argument("ids"))),
             "is_revoked" => {
                 let consumer = consumer()?;
-                return Ok(argument("id").as_str().is_some_and(|id| consumer.revokes().contains(id)).into());
+                return Ok(argument("id")
+                    .to_name()
+                    .is_some_and(|id| consumer.revokes().contains(&id))
+                    .into());
             }
             command => {
                 let answer = call_builtin(&consumer()?, command, arguments.clone()).await;
@@ -94,9 +97,9 @@ impl CallHandler for Calls {
     }
 }
 
-/// Values that are not text match no task.
+/// Lists and dicts match no task.
 fn ids(list: &Value) -> Vec<String> {
-    list.as_list().unwrap_or_default().iter().filter_map(Value::as_str).map(str::to_owned).collect()
+    list.as_list().unwrap_or_default().iter().filter_map(Value::to_name).collect()
 }
 
 /// The exit code for the argument of `SystemExit`, as the interpreter chooses it.

@@ -4,8 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use celeriac_cluster::state::Worker as Member;
-use celeriac_protocol::codec::{self, Accept, Serializer};
-use celeriac_protocol::{EncodedBody, Map, Value};
+use celeriac_protocol::{Map, Value};
 use celeriac_worker::{Consumer, Worker};
 use tokio::sync::mpsc;
 
@@ -40,28 +39,16 @@ pub fn relay(worker: Worker, main: &Arc<MainProcess>) -> Worker {
     });
     let main = main.clone();
     worker.on_node_join(join).on_node_leave(leave).on_node_lost(lost).on_any_elected(move |topic, action| {
-        // As JSON, which has the dates and other types of a signature.
-        match codec::encode(&action, Serializer::Json, None) {
-            Ok(json) => {
-                let arguments = [("topic", topic.into()), ("action", Value::Bytes(json.data.into()))];
-                // The request is queued at once, so that it comes before the end of the main process.
-                drop(main.steps("elected", &Map::from_iter(arguments)));
-            }
-            Err(error) => tracing::error!("The action of an election cannot be passed to the app: {error}"),
-        }
+        // The request is queued at once, so that it comes before the end of the main process.
+        drop(main.steps("elected", &Map::from_iter([("topic", topic.into()), ("action", action)])));
     })
 }
 
-/// Has this worker stand in an election. The action is JSON.
+/// Has this worker stand in an election.
 pub fn stand(consumer: &Consumer, arguments: &Map) -> Result<(), String> {
     let text =
         |name| arguments.get(name).and_then(Value::as_str).ok_or(format!("the {name} is not a string"));
-    let action = EncodedBody {
-        content_type: Serializer::Json.content_type().to_owned(),
-        data: text("action")?.to_owned().into(),
-        ..EncodedBody::default()
-    };
-    let action = codec::decode(&action, &Accept::default()).map_err(|error| error.to_string())?;
+    let action = arguments.get("action").cloned().unwrap_or_default();
     if !consumer.settings().gossip {
         return Err("gossip is disabled on this worker".to_owned());
     }

@@ -21,7 +21,7 @@ macro_rules! files {
 }
 
 const FILES: &[(&str, &[u8])] = files! {
-    "__init__.py" "__main__.py" "answers.py" "application.py" "bootstrap.py" "child.py" "limits.py"
+    "__init__.py" "__main__.py" "amqp_fields.py" "answers.py" "application.py" "bootstrap.py" "carried.py" "child.py" "limits.py"
     "logs.py" "lost.py" "notes.py" "options.py" "plain.py" "process.py" "request.py" "serializer.py" "spawn.py" "statedb.py"
     "own_settings.py" "stacks.py" "versions.py" "wire.py"
     "beat/__init__.py" "beat/command.py" "beat/embedded.py" "beat/entries.py" "beat/leased.py"

@@ -15,8 +15,8 @@ const MAX_DECODED: usize = 4 << 10;
 const MAX_CHECKED: usize = 1 << 20;
 /// A body has arguments, keyword arguments, and options such as callbacks.
 const PARTS: usize = 3;
-/// How deep lists and dicts may be nested: Python's own limit (`sys.getrecursionlimit()`).
-const MAX_DEPTH: usize = 1000;
+/// How deep lists and dicts may be nested: more than Python reads, whose limit depends on its version and the app.
+const MAX_DEPTH: usize = 50_000;
 
 /// The marshalled body, or `None` if Python has to decode it, because it is long or has values that only Python can
 /// represent.

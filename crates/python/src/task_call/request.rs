@@ -1,11 +1,13 @@
 //! The request of a task as Celery's tracer and Celery's own request class take it (`celery/worker/request.py`,
 //! `_request_dict`).
 
-use celeriac_protocol::codec::{self, Serializer};
 use celeriac_protocol::{EncodedBody, Map, Properties, Value};
 use celeriac_worker::Origin;
 
 use crate::host::marshal::{MarshalError, Writer};
+
+/// The key that spares Python the search for packed values in all other requests (`python/celeriac/request.py`).
+const PACKED: &str = "celeriac_packed";
 
 /// The marshalled request of a message.
 ///
@@ -25,21 +27,31 @@ pub fn marshal(
         if key == Properties::EXTRA_HEADER {
             extra = value.as_map();
         } else {
-            writer.str(key).value(value);
+            writer.str(key).carried(value);
         }
     }
     write_properties(writer.str("properties").dict(), properties, body);
-    if let Some(extra) = extra {
-        write_extra_properties(&mut writer, extra);
+    // These include the exact values of properties that did not fit their fields. The later value of a key holds.
+    for (name, value) in extra.into_iter().flat_map(Map::iter) {
+        writer.str(name).carried(value);
     }
     writer.end();
-    text(writer.str("reply_to"), properties.reply_to.as_deref());
-    text(writer.str("correlation_id"), properties.correlation_id.as_deref());
+    let exact = |name| extra.and_then(|extra| extra.get(name));
+    for (name, text) in [("reply_to", &properties.reply_to), ("correlation_id", &properties.correlation_id)] {
+        match (exact(name), text) {
+            (None, Some(text)) => writer.str(name).str(text),
+            (value, _) => writer.str(name).carried(value.unwrap_or(&Value::Null)),
+        };
+    }
     writer.str("hostname").str(hostname);
     writer.str("delivery_info").dict();
     writer.str("exchange").str(&origin.exchange).str("routing_key").str(&origin.routing_key);
-    priority(writer.str("priority"), properties);
-    writer.str("redelivered").bool(origin.redelivered).end().end();
+    writer.str("priority").carried(exact("priority").unwrap_or(&properties.priority.map(i32::from).into()));
+    writer.str("redelivered").bool(origin.redelivered).end();
+    if writer.has_json() {
+        writer.str(PACKED).bool(true);
+    }
+    writer.end();
     writer.finish()
 }
 
@@ -50,8 +62,8 @@ fn write_properties(writer: &mut Writer, properties: &Properties, body: &Encoded
     if let Some(mode) = properties.delivery_mode {
         writer.str("delivery_mode").int(mode.into());
     }
-    if properties.priority.is_some() {
-        priority(writer.str("priority"), properties);
+    if let Some(priority) = properties.priority {
+        writer.str("priority").int(priority.into());
     }
     let texts = [
         ("correlation_id", &properties.correlation_id),
@@ -70,43 +82,4 @@ fn write_properties(writer: &mut Writer, properties: &Properties, body: &Encoded
     if let Some(timestamp) = properties.timestamp {
         writer.str("timestamp").uint(timestamp);
     }
-}
-
-/// The properties without a field, and the exact values of those that did not fit theirs: in a dict, the later
-/// value of a key holds. marshal writes a UUID, a time or a decimal as text, so these also go as kombu's JSON, which
-/// Python decodes (`python/celeriac/request.py`).
-fn write_extra_properties(writer: &mut Writer, extra: &Map) {
-    for (name, value) in extra.iter() {
-        writer.str(name).value(value);
-    }
-    let typed = extra.iter().filter(|(_, value)| needs_json(value));
-    let typed: Map = typed.map(|(name, value)| (name.to_owned(), value.clone())).collect();
-    if !typed.is_empty()
-        && let Ok(json) = codec::encode(&typed.into(), Serializer::Json, None)
-    {
-        writer.str(Properties::EXTRA_HEADER).bytes(&json.data);
-    }
-}
-
-fn needs_json(value: &Value) -> bool {
-    match value {
-        Value::DateTime(_) | Value::Date(_) | Value::Time(_) | Value::Decimal(_) | Value::Uuid(_) => true,
-        Value::List(items) => items.iter().any(needs_json),
-        Value::Map(map) => map.iter().any(|(_, value)| needs_json(value)),
-        _ => false,
-    }
-}
-
-fn text(writer: &mut Writer, text: Option<&str>) {
-    match text {
-        Some(text) => writer.str(text),
-        None => writer.none(),
-    };
-}
-
-fn priority(writer: &mut Writer, properties: &Properties) {
-    match properties.priority {
-        Some(priority) => writer.int(priority.into()),
-        None => writer.none(),
-    };
 }

@@ -3,8 +3,8 @@
 
 use bytes::Bytes;
 use celeriac_broker::Envelope;
-use celeriac_protocol::codec::{self, Accept, Serializer};
-use celeriac_protocol::{EncodedBody, Value};
+use celeriac_protocol::Value;
+use celeriac_protocol::codec::{self, Serializer};
 
 use crate::keys::Keys;
 use crate::namespace::owner_of;
@@ -29,13 +29,13 @@ pub(crate) fn read(tag: &str, lease: &[u8], keys: &Keys) -> Option<RequeuedMessa
     };
     let (payload, rest) = inner.split_at_checked(end)?;
     let rest = rest.trim_ascii_start().strip_prefix(b",")?;
-    let Value::List(address) = json([b"[", rest].concat())? else { return None };
+    let Value::List(address) = codec::carry_json(&[b"[", rest].concat()).ok()? else { return None };
     let [exchange, routing_key] = address.as_slice() else { return None };
     let priority = Envelope::decode(Bytes::copy_from_slice(payload)).ok();
     let priority = priority.and_then(|envelope| envelope.message.properties.priority);
     Some(RequeuedMessage {
-        exchange: exchange.as_str()?.to_owned(),
-        routing_key: routing_key.as_str()?.to_owned(),
+        exchange: name(exchange)?,
+        routing_key: name(routing_key)?,
         step: keys.step(priority),
         payload: mark_redelivered(payload),
     })
@@ -48,14 +48,9 @@ pub(crate) fn json_string(name: &str) -> Vec<u8> {
     codec::encode(&name, Serializer::Json, None).map(|body| body.data.to_vec()).unwrap_or_default()
 }
 
-fn json(data: Vec<u8>) -> Option<Value> {
-    let body = EncodedBody {
-        content_type: Serializer::Json.content_type().to_owned(),
-        content_encoding: Serializer::Json.content_encoding().to_owned(),
-        compression: None,
-        data: data.into(),
-    };
-    codec::decode(&body, &Accept::default()).ok()
+/// kombu takes `None` for an empty name.
+fn name(value: &Value) -> Option<String> {
+    if value.is_null() { Some(String::new()) } else { value.as_str().map(str::to_owned) }
 }
 
 /// Sets `headers.redelivered` and `properties.delivery_info.redelivered`.
@@ -157,7 +152,7 @@ mod tests {
     use super::*;
     use crate::Options;
 
-    const PAYLOAD: &str = r#"{"body": "W10=", "content-encoding": "utf-8", "content-type": "application/json", "headers": {"n": 12345678901234567890, "e": [], "delivery_info": {"x": "}\"{"}}, "properties": {"priority": 4, "odd": 1e400, "delivery_info": {"exchange": "x", "routing_key": "k"}, "body_encoding": "base64", "delivery_tag": "t"}}"#;
+    const PAYLOAD: &str = r#"{"body": "W10=", "content-encoding": "utf-8", "content-type": "application/json", "headers": {"n": 12345678901234567890, "e": [{"__type__": "own", "__value__": 1}], "delivery_info": {"x": "}\"{"}}, "properties": {"priority": 4, "odd": 1e400, "delivery_info": {"exchange": "x", "routing_key": "k"}, "body_encoding": "base64", "delivery_tag": "t"}}"#;
 
     fn read(tag: &str, lease: &str) -> Option<RequeuedMessage> {
         super::read(tag, lease.as_bytes(), &Keys::new(Options::default(), 0, false))
@@ -175,7 +170,7 @@ mod tests {
             (returned.exchange.as_str(), returned.routing_key.as_str(), returned.step),
             ("x", "küü", 3)
         );
-        let again = format!(r#"[{marked}, "x", "k"]"#);
+        let again = format!(r#"[{marked}, null, "k"]"#);
         assert_eq!(read("t", &again).unwrap().payload, returned.payload, "it is marked once");
     }
 

@@ -49,7 +49,8 @@ pub(super) fn report(consumer: &Arc<Consumer>, _: Arguments) -> Result<Value, Co
     ))
 }
 
-fn shown(settings: &Map) -> Map {
+/// The settings as `inspect conf` shows them.
+pub fn shown(settings: &Map) -> Map {
     let settings = settings.iter().filter(|(name, _)| !name.starts_with('_'));
     settings.map(|(name, value)| (name.to_owned(), censored(name, value))).collect()
 }
@@ -63,7 +64,8 @@ fn censored(name: &str, value: &Value) -> Value {
         _ if is_hidden(&lower) => MASK.into(),
         Value::List(items) => Value::List(items.iter().map(|item| censored(name, item)).collect()),
         Value::String(text)
-            if ["broker", "backend", "control_url"].iter().any(|part| lower.contains(part)) =>
+            if text.contains("://")
+                || ["broker", "backend", "control_url"].iter().any(|part| lower.contains(part)) =>
         {
             url::sanitize(text, MASK).into()
         }

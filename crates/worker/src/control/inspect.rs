@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use celeriac_cluster::mingle;
+use celeriac_protocol::codec::{Foreign, Serializer};
 use celeriac_protocol::{Map, Value, time};
 
 use super::arguments::{Arguments, cut, maybe_list};
@@ -87,7 +88,7 @@ pub(super) fn query_task(consumer: &Arc<Consumer>, mut arguments: Arguments) -> 
     }
     let mut bodies = DECODED;
     let ids = maybe_list(ids);
-    let found = ids.iter().filter_map(Value::as_str).filter_map(|id| consumer.requests.find(id));
+    let found = ids.iter().filter_map(|id| consumer.requests.find(&id.to_name()?));
     let described = found.map(|info| {
         // Celery has the last one since 5.7.
         let state = match info.progress.stage() {
@@ -108,7 +109,9 @@ fn describe(consumer: &Consumer, info: &RequestInfo, bodies: &mut usize) -> Valu
     let headers = &info.headers;
     let decoded = bodies.checked_sub(info.body.data.len().max(1)).and_then(|left| {
         *bodies = left;
-        info.body.decode(&consumer.settings.accept).ok()
+        let is_json = consumer.settings.control.serializer == Serializer::Json;
+        let foreign = if is_json { Foreign::Keep } else { Foreign::Refuse };
+        info.body.decode(&consumer.settings.accept.with_foreign(foreign)).ok()
     });
     let (args, kwargs) = match decoded {
         Some(body) => (Value::List(body.args), Value::Map(body.kwargs)),

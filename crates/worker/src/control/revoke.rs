@@ -143,7 +143,7 @@ fn ids(value: Value) -> Result<Vec<String>, CommandError> {
     let mut seen = HashSet::new();
     let mut ids = Vec::new();
     for id in maybe_list(value) {
-        let Value::String(id) = id else {
+        let Some(id) = id.to_name() else {
             let text = format!("a task id must be str, not {}", type_name(&id));
             return Err(CommandError::Argument(text));
         };

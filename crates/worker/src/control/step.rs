@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use celeriac_broker::{Address, Delivery, Error};
+use celeriac_protocol::codec::Foreign;
 use celeriac_protocol::control::{ReplyTo, Request};
 use celeriac_protocol::{Map, Message, Value};
 use tokio::task::{JoinHandle, JoinSet};
@@ -210,7 +211,8 @@ fn answers_hello(consumer: &Consumer, arguments: &Map) -> bool {
 
 /// Decodes a request. Also returns whether the program's codec was needed.
 async fn read(consumer: &Consumer, message: &Message) -> Result<(Request, bool), String> {
-    let (body, foreign) = decode(consumer.codec.as_deref(), message, &consumer.settings.accept).await?;
+    let accept = consumer.settings.accept.with_foreign(Foreign::Keep);
+    let (body, foreign) = decode(consumer.codec.as_deref(), message, &accept).await?;
     let request = Request::read(body).map_err(|error| error.to_string())?;
     Ok((request, foreign))
 }

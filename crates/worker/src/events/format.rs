@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use celeriac_protocol::codec::{Accept, Serializer};
+use celeriac_protocol::codec::{Accept, Foreign, Serializer};
 use celeriac_protocol::{Message, Value};
 
 use crate::settings::Settings;
@@ -30,7 +30,7 @@ impl EventFormat {
         EventFormat {
             decoder: event_codec.clone().or(control_codec.filter(|codec| !codec.replaces_json())),
             encoder: event_codec,
-            accept: settings.events.accept.clone(),
+            accept: settings.events.accept.with_foreign(Foreign::Approximate),
             refuses_json: !sends_json && !accepts_json(&settings.accept),
         }
     }

@@ -1,5 +1,5 @@
 use celeriac_protocol::codec::Accept;
-use celeriac_protocol::{Map, Message, TaskMessage, Value};
+use celeriac_protocol::{Map, Message, Properties, TaskMessage, Value};
 
 /// The header that says where and why a task has failed. The rest of the message is the original.
 const HEADER: &str = "celeriac_failure";
@@ -53,6 +53,11 @@ impl FailedTask {
             .filter(|(name, _)| !is_count(name) && name != "timestamp_in_ms")
             .collect();
         headers.other.insert(RETRY_OF, headers.parent_id.clone());
+        if let Some(Value::Map(mut extra)) = headers.other.remove(Properties::EXTRA_HEADER) {
+            // An old id that is not text would be written over the new one.
+            extra.remove("correlation_id");
+            headers.other.insert(Properties::EXTRA_HEADER, extra);
+        }
         message.properties.correlation_id = Some(id.to_owned());
         message.properties.timestamp = None;
         message

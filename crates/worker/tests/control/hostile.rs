@@ -111,8 +111,8 @@ async fn arguments_of_wrong_types_are_errors() {
         ("time_limit", vec![("task_name", "echo".into()), ("hard", "long".into())], "TypeError"),
         ("time_limit", vec![("task_name", "echo".into()), ("soft", (-1.0).into())], "ValueError"),
         ("time_limit", vec![("task_name", "echo".into()), ("hard", 1e300.into())], "ValueError"),
-        ("revoke", vec![("task_id", int(7))], "TypeError"),
-        ("revoke", vec![("task_id", Value::List(vec!["a".into(), int(7)]))], "TypeError"),
+        ("revoke", vec![("task_id", vec![Value::List(Vec::new())].into())], "TypeError"),
+        ("revoke", vec![("task_id", Value::List(vec!["a".into(), Map::new().into()]))], "TypeError"),
         (
             "revoke",
             vec![("task_id", "a".into()), ("terminate", true.into()), ("signal", int(9999))],

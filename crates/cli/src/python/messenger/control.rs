@@ -1,11 +1,12 @@
 //! Remote control commands that the main process answers.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use celeriac_protocol::{Map, Value};
 use celeriac_python::host::{HostError, MainProcess};
 use celeriac_python::report::Report;
-use celeriac_worker::control::{Arguments, CommandError, call_builtin};
+use celeriac_worker::control::{Arguments, CommandError, call_builtin, without_secrets};
 use celeriac_worker::{Consumer, Worker};
 
 /// Adds the commands that the app itself has registered, and those of Celery that need its Python objects.
@@ -16,6 +17,9 @@ pub fn add_commands(mut worker: Worker, report: &Report, main: &Arc<MainProcess>
             let reporter = reporter.clone();
             async move { reporter.control("report", &Map::new()).await.map(with_version).map_err(failed) }
         });
+    // A task of the pool `solo` blocks the main process, and clients wait for a second.
+    let patience = Duration::from_millis(if report.worker.pool == "solo" { 500 } else { 5000 });
+    worker = with_app_settings(worker, main, patience);
     if report.uses_celery_pool() {
         worker = in_both(worker, "time_limit", main);
     }
@@ -40,6 +44,28 @@ fn in_both(worker: Worker, name: &'static str, main: &Arc<MainProcess>) -> Worke
         async move {
             let answer = call_builtin(&consumer, name, arguments.clone()).await?;
             main.control(name, &arguments).await.map(|_| answer).map_err(failed)
+        }
+    })
+}
+
+/// Adds the app's own keys to the settings that `conf` shows, unless the main process is blocked.
+fn with_app_settings(worker: Worker, main: &Arc<MainProcess>, patience: Duration) -> Worker {
+    let main = main.clone();
+    worker.control_command("conf", move |consumer: Arc<Consumer>, arguments: Arguments| {
+        let (main, arguments) = (main.clone(), arguments.rest());
+        async move {
+            let in_use = call_builtin(&consumer, "conf", arguments.clone()).await?;
+            match (tokio::time::timeout(patience, main.control("conf", &arguments)).await, in_use) {
+                (Ok(Ok(Value::Map(all))), Value::Map(in_use)) => {
+                    Ok(Value::Map(without_secrets(&all).into_iter().chain(in_use).collect()))
+                }
+                (_, in_use) => {
+                    tracing::warn!(
+                        "inspect conf lacks the app's own keys: the main process has not listed them"
+                    );
+                    Ok(in_use)
+                }
+            }
         }
     })
 }

@@ -8,12 +8,14 @@ use crate::{Map, Value};
 const TYPE: &str = "__type__";
 const CONTENT: &str = "__value__";
 
-/// Reads the value in an envelope. Any other dict is returned unchanged.
+/// Whether kombu takes this dict for an envelope.
+pub(super) fn is_envelope(map: &Map) -> bool {
+    map.len() == 2 && map.get(TYPE).is_some() && map.get(CONTENT).is_some()
+}
+
+/// Reads the value in an envelope of one of kombu's own types.
 pub(super) fn open(mut map: Map) -> Result<Value, String> {
-    if map.len() != 2 || map.get(TYPE).is_none() {
-        return Ok(Value::Map(map));
-    }
-    let Some(content) = map.remove(CONTENT) else { return Ok(Value::Map(map)) };
+    let content = map.remove(CONTENT).unwrap_or_default();
     let Some(Value::String(kind)) = map.remove(TYPE) else { return Err(format!("{TYPE} must be str")) };
     match (kind.as_str(), content) {
         ("datetime", Value::String(text)) => Ok(Value::DateTime(text)),

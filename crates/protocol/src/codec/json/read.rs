@@ -5,65 +5,25 @@
 use std::borrow::Cow;
 
 use super::{NAME, envelope};
-use crate::codec::{DecodeError, integer};
+use crate::codec::{DecodeError, Foreign, integer};
 use crate::{Map, Value};
 
+/// Rust looks up fields in the dicts of so many outer levels, so an odd key must not turn them into text.
+const FIELD_LEVELS: usize = 2;
+
 /// Reads one value with at most `max_depth` levels.
-pub(in crate::codec) fn read(data: &[u8], max_depth: usize) -> Result<Value, DecodeError> {
-    let text = std::str::from_utf8(data).map_err(|error| DecodeError::malformed(NAME, error))?;
-    let mut reader = Reader { text, bytes: data, at: 0, max_depth };
+pub(crate) fn read(data: &[u8], max_depth: usize, foreign: Foreign) -> Result<Value, DecodeError> {
+    let mut reader = Reader::new(data, max_depth, foreign)?;
     let value = reader.value(0)?;
-    match reader.peek() {
-        None => Ok(value),
-        Some(_) => Err(reader.expected("the end")),
-    }
+    reader.end().map(|()| value)
 }
 
 /// Checks that this is one value with at most `max_depth` levels. Returns the number of items of a list, and
 /// 0 for everything else. `__type__` is not checked, because only the receiver may know the type.
-pub(in crate::codec) fn check(data: &[u8], max_depth: usize) -> Result<usize, DecodeError> {
-    let text = std::str::from_utf8(data).map_err(|error| DecodeError::malformed(NAME, error))?;
-    let mut reader = Reader { text, bytes: data, at: 0, max_depth };
-    // The closing bracket of each open list and dict. There is no recursion, since the stack may be small.
-    let mut open = Vec::new();
-    let mut items = 0;
-    loop {
-        let close = match reader.peek() {
-            Some(b'[') => b']',
-            Some(b'{') => b'}',
-            _ => {
-                reader.value(0)?;
-                0
-            }
-        };
-        if close != 0 {
-            reader.deeper(open.len())?;
-            reader.at += 1;
-            if !reader.take(close) {
-                open.push(close);
-                if close == b'}' {
-                    reader.key()?;
-                }
-                items += usize::from(open == [b']']);
-                continue;
-            }
-        }
-        loop {
-            match open.last().copied() {
-                None if reader.peek().is_none() => return Ok(items),
-                None => return Err(reader.expected("the end")),
-                Some(close) if reader.take(close) => drop(open.pop()),
-                Some(_) if !reader.take(b',') => return Err(reader.expected("',' or an end")),
-                Some(close) => {
-                    if close == b'}' {
-                        reader.key()?;
-                    }
-                    items += usize::from(open == [b']']);
-                    break;
-                }
-            }
-        }
-    }
+pub(crate) fn check(data: &[u8], max_depth: usize) -> Result<usize, DecodeError> {
+    let mut reader = Reader::new(data, max_depth, Foreign::Approximate)?;
+    let items = reader.skip(max_depth)?;
+    reader.end().map(|()| items)
 }
 
 /// The number of bytes before the closing quote, an escape or a control character.
@@ -90,14 +50,34 @@ struct Reader<'a> {
     bytes: &'a [u8],
     at: usize,
     max_depth: usize,
+    foreign: Foreign,
+    /// Whether the last string has lost a lone surrogate that has to be kept.
+    has_lost_surrogate: bool,
 }
 
 impl<'a> Reader<'a> {
+    fn new(bytes: &'a [u8], max_depth: usize, foreign: Foreign) -> Result<Self, DecodeError> {
+        let text = std::str::from_utf8(bytes).map_err(|error| DecodeError::malformed(NAME, error))?;
+        Ok(Reader { text, bytes, at: 0, max_depth, foreign, has_lost_surrogate: false })
+    }
+
+    fn end(&mut self) -> Result<(), DecodeError> {
+        self.peek().map_or(Ok(()), |_| Err(self.expected("the end")))
+    }
+
     fn value(&mut self, depth: usize) -> Result<Value, DecodeError> {
-        match self.peek() {
-            Some(b'"') => Ok(Value::String(self.string()?.into_owned())),
-            Some(b'[') => self.list(self.deeper(depth)?),
-            Some(b'{') => self.map(self.deeper(depth)?),
+        let (next, start) = (self.peek(), self.at);
+        match next {
+            Some(b'"') => {
+                let text = self.string()?;
+                Ok(if self.has_lost_surrogate { self.unread(start) } else { text.into_owned().into() })
+            }
+            Some(b'[' | b'{') if depth == self.max_depth => match self.foreign {
+                Foreign::Refuse => Err(DecodeError::TooDeep { limit: depth }),
+                _ => self.skip(usize::MAX).map(|_| self.unread(start)),
+            },
+            Some(b'[') => self.list(depth + 1),
+            Some(b'{') => self.map(depth + 1),
             Some(b'-') if self.rest().starts_with(b"-I") => {
                 self.constant("-Infinity", Value::Float(f64::NEG_INFINITY))
             }
@@ -111,8 +91,43 @@ impl<'a> Reader<'a> {
         }
     }
 
-    fn deeper(&self, depth: usize) -> Result<usize, DecodeError> {
-        if depth == self.max_depth { Err(DecodeError::TooDeep { limit: depth }) } else { Ok(depth + 1) }
+    /// The JSON from `start` up to here, in place of its value.
+    fn unread(&self, start: usize) -> Value {
+        let json = &self.text[start..self.at];
+        if self.foreign == Foreign::Keep { Value::verbatim(json) } else { json.into() }
+    }
+
+    /// Checks and skips one value. Returns the number of items of a list, and 0 for everything else.
+    fn skip(&mut self, max_depth: usize) -> Result<usize, DecodeError> {
+        // The closing bracket of each open list and dict. There is no recursion, since the stack may be small.
+        let mut open = Vec::new();
+        let mut items = 0;
+        loop {
+            let mut has_item = false;
+            if let Some(bracket @ (b'[' | b'{')) = self.peek() {
+                if open.len() == max_depth {
+                    return Err(DecodeError::TooDeep { limit: max_depth });
+                }
+                let close = if bracket == b'[' { b']' } else { b'}' };
+                self.at += 1;
+                open.push(close);
+                has_item = self.peek() != Some(close);
+            } else {
+                self.value(0)?;
+            }
+            while !has_item {
+                match open.last().copied() {
+                    None => return Ok(items),
+                    Some(close) if self.take(close) => drop(open.pop()),
+                    Some(_) if self.take(b',') => has_item = true,
+                    Some(_) => return Err(self.expected("',' or an end")),
+                }
+            }
+            if open.last() == Some(&b'}') {
+                self.key()?;
+            }
+            items += usize::from(open == [b']']);
+        }
     }
 
     fn list(&mut self, depth: usize) -> Result<Value, DecodeError> {
@@ -133,7 +148,7 @@ impl<'a> Reader<'a> {
     }
 
     fn map(&mut self, depth: usize) -> Result<Value, DecodeError> {
-        let mut entries = Vec::new();
+        let (start, mut entries, mut has_odd_key) = (self.at, Vec::new(), false);
         self.at += 1;
         if self.take(b'}') {
             return Ok(Value::Map(Map::new()));
@@ -143,14 +158,28 @@ impl<'a> Reader<'a> {
                 Cow::Borrowed(key) => Map::key(key),
                 Cow::Owned(key) => Cow::Owned(key),
             };
+            has_odd_key |= self.has_lost_surrogate && depth > FIELD_LEVELS;
             entries.push((key, self.value(depth)?));
             if self.take(b'}') {
-                let map = entries.into_iter().collect();
-                return envelope::open(map).map_err(|reason| self.malformed(reason));
+                return if has_odd_key {
+                    Ok(self.unread(start))
+                } else {
+                    self.open(entries.into_iter().collect(), start)
+                };
             }
             if !self.take(b',') {
                 return Err(self.expected("',' or '}'"));
             }
+        }
+    }
+
+    /// The value that a dict stands for. It began at `start`.
+    fn open(&self, map: Map, start: usize) -> Result<Value, DecodeError> {
+        match self.foreign {
+            _ if !envelope::is_envelope(&map) => Ok(map.into()),
+            Foreign::Refuse => envelope::open(map).map_err(|reason| self.malformed(reason)),
+            Foreign::Keep => Ok(envelope::open(map).unwrap_or_else(|_| self.unread(start))),
+            Foreign::Approximate => Ok(envelope::open(map.clone()).unwrap_or(map.into())),
         }
     }
 
@@ -195,17 +224,21 @@ impl<'a> Reader<'a> {
         }
         let number = &self.text[start..end];
         let value = if end == whole {
-            integer::parse(number).map_err(|reason| self.malformed(reason))?
+            integer::parse(number)
         } else {
-            Value::Float(number.parse().map_err(|error| self.malformed(error))?)
+            number.parse().map(Value::Float).or(Err("invalid float"))
         };
+        if let (Err(reason), Foreign::Refuse) = (&value, self.foreign) {
+            return Err(self.malformed(reason));
+        }
         self.at = end;
-        Ok(value)
+        Ok(value.unwrap_or_else(|_| self.unread(start)))
     }
 
     /// Reads a string; the next byte is its opening quote. The text is borrowed if it has no escapes.
     fn string(&mut self) -> Result<Cow<'a, str>, DecodeError> {
         self.at += 1;
+        self.has_lost_surrogate = false;
         let mut owned = String::new();
         loop {
             let Some(plain) = plain(self.rest()) else {
@@ -256,7 +289,9 @@ impl<'a> Reader<'a> {
                     None => unit,
                 };
                 // Python allows lone surrogates in text, Rust does not.
-                char::from_u32(code).unwrap_or(char::REPLACEMENT_CHARACTER)
+                let character = char::from_u32(code);
+                self.has_lost_surrogate |= character.is_none() && self.foreign == Foreign::Keep;
+                character.unwrap_or(char::REPLACEMENT_CHARACTER)
             }
             _ => return Err(self.malformed("invalid escape")),
         })

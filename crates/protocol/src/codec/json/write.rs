@@ -77,6 +77,10 @@ fn write_list(out: &mut Vec<u8>, items: &[Value]) -> Result<(), EncodeError> {
 }
 
 fn write_map(out: &mut Vec<u8>, map: &Map) -> Result<(), EncodeError> {
+    if let Some(json) = map.as_verbatim() {
+        out.extend_from_slice(json.as_bytes());
+        return Ok(());
+    }
     out.push(b'{');
     for (index, (key, value)) in map.iter().enumerate() {
         if index > 0 {

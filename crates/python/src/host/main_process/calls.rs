@@ -71,6 +71,6 @@ pub async fn serve(stream: UnixStream, handlers: Arc<Handlers>) {
 
 fn encode(number: &Value, answer: Result<Value, String>) -> Result<Vec<u8>, HostError> {
     let mut writer = Writer::new();
-    writer.tuple(3).value(number).bool(answer.is_ok()).value(&answer.unwrap_or_else(Value::from));
+    writer.tuple(3).value(number).bool(answer.is_ok()).carried(&answer.unwrap_or_else(Value::from));
     Ok(writer.finish()?)
 }

@@ -105,7 +105,7 @@ pub fn log(level: u8, logger: &str, text: &str, data: &Map, created: f64) -> Wri
 /// A request with a name and arguments: `control`, `steps` or `pool`.
 pub fn named(kind: &str, seq: u64, name: &str, arguments: &Map) -> Writer {
     let mut writer = Writer::new();
-    writer.tuple(4).str(kind).uint(seq).str(name).map(arguments);
+    writer.tuple(4).str(kind).uint(seq).str(name).carried_map(arguments);
     writer
 }
 

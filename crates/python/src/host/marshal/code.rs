@@ -11,5 +11,6 @@ pub const BYTES: u8 = b's';
 pub const TUPLE: u8 = b'(';
 pub const LIST: u8 = b'[';
 pub const DICT: u8 = b'{';
+pub const FROZENSET: u8 = b'>';
 /// Ends a dict.
 pub const END: u8 = b'0';

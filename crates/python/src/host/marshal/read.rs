@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use celeriac_protocol::{Map, Value};
+use celeriac_protocol::{Map, Value, codec};
 
 use super::error::MarshalError;
 use super::{code, integer};
@@ -42,6 +42,7 @@ impl<'a> Reader<'a> {
             code::BYTES => Value::Bytes(self.counted()?.to_vec()),
             code::TUPLE | code::LIST => self.items(depth)?,
             code::DICT => self.dict(depth)?,
+            code::FROZENSET => self.json().ok_or(MarshalError::Type(kind))?,
             other => return Err(MarshalError::Type(other)),
         })
     }
@@ -67,6 +68,15 @@ impl<'a> Reader<'a> {
             let key = key(self.value_of(kind, depth)?)?;
             entries.push((key, self.value(depth)?));
         }
+    }
+
+    fn json(&mut self) -> Option<Value> {
+        if (self.count().ok()?, self.byte().ok()?) != (1, code::BYTES) {
+            return None;
+        }
+        // The value is the app's from its first level on, so it is read below the two levels of fields.
+        let nested = codec::carry_json(&[b"[[", self.counted().ok()?, b"]]"].concat()).ok()?;
+        nested.as_list()?.first()?.as_list()?.first().cloned()
     }
 
     /// Text. A lone surrogate, which Python allows, becomes a replacement character.

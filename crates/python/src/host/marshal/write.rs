@@ -1,5 +1,6 @@
 //! Writes values.
 
+use celeriac_protocol::codec::{self, Serializer};
 use celeriac_protocol::{Map, Value};
 
 use super::error::MarshalError;
@@ -23,6 +24,7 @@ pub fn dumps(value: &Value) -> Result<Vec<u8>, MarshalError> {
 pub struct Writer {
     buffer: Vec<u8>,
     large: bool,
+    has_json: bool,
 }
 
 impl Writer {
@@ -129,6 +131,36 @@ impl Writer {
     /// [`MarshalError::Large`].
     pub fn finish(self) -> Result<Vec<u8>, MarshalError> {
         if self.large { Err(MarshalError::Large) } else { Ok(self.buffer) }
+    }
+
+    /// A value of the app's. Its parts that are not plain data are written as JSON, which Python has to unpack.
+    pub(crate) fn carried(&mut self, value: &Value) -> &mut Self {
+        match value {
+            Value::Null
+            | Value::Bool(_)
+            | Value::Int(_)
+            | Value::BigInt(_)
+            | Value::Float(_)
+            | Value::String(_) => self.value(value),
+            Value::List(items) => items.iter().fold(self.list(items.len()), Writer::carried),
+            Value::Map(map) if value.as_verbatim().is_none() => self.carried_map(map),
+            _ => {
+                let json = codec::encode(value, Serializer::Json, None);
+                self.has_json = true;
+                self.large |= json.is_err();
+                self.code(code::FROZENSET).count(1).bytes(&json.unwrap_or_default().data)
+            }
+        }
+    }
+
+    /// A dict of the app's values.
+    pub(crate) fn carried_map(&mut self, map: &Map) -> &mut Self {
+        map.iter().fold(self.dict(), |writer, (key, value)| writer.str(key).carried(value)).end()
+    }
+
+    /// Whether Python has anything to unpack.
+    pub(crate) fn has_json(&self) -> bool {
+        self.has_json
     }
 
     fn big(&mut self, text: &str) -> &mut Self {

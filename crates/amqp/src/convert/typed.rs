@@ -1,0 +1,45 @@
+//! Times and decimals in field tables, as py-amqp reads and writes them (`amqp/serialization.py`).
+
+use std::time::{Duration, SystemTime};
+
+use amqprs::{DecimalValue, FieldValue};
+use celeriac_protocol::{Value, time};
+
+/// The last second of Python's `datetime`.
+const LAST_SECOND: u64 = 253_402_300_799;
+
+/// A time in UTC without an offset, or the number if Python has no such time.
+pub(super) fn read_time(seconds: u64) -> Value {
+    if seconds > LAST_SECOND {
+        return seconds.into();
+    }
+    let text = time::iso((SystemTime::UNIX_EPOCH + Duration::from_secs(seconds)).into());
+    Value::DateTime(text.trim_end_matches("+00:00").to_owned())
+}
+
+/// py-amqp divides by a power of ten, which drops the zeros at the end of the fraction.
+pub(super) fn read_decimal(decimal: &DecimalValue) -> Option<Value> {
+    // The library shows the parts only to serde.
+    let (scale, number): (usize, i32) =
+        serde_json::to_value(decimal).and_then(serde_json::from_value).ok()?;
+    let digits = format!("{:01$}", number.unsigned_abs(), scale + 1);
+    let (whole, fraction) = digits.split_at(digits.len() - scale);
+    let text = format!("{}{whole}.{fraction}", if number < 0 { "-" } else { "" });
+    Some(Value::Decimal(text.trim_end_matches('0').trim_end_matches('.').to_owned()))
+}
+
+/// The field for a time or a decimal, if AMQP's type holds it exactly.
+pub(super) fn write(value: &Value) -> Option<FieldValue> {
+    match value {
+        Value::DateTime(text) => {
+            let seconds = time::parse(text)?.timestamp().try_into().ok()?;
+            (read_time(seconds) == *value).then_some(FieldValue::T(seconds))
+        }
+        Value::Decimal(text) => {
+            let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
+            let number = format!("{whole}{fraction}").parse().ok()?;
+            Some(FieldValue::D(DecimalValue::new(fraction.len().try_into().ok()?, number)))
+        }
+        _ => None,
+    }
+}

@@ -1,0 +1,69 @@
+//! JSON that Rust passes on without understanding it.
+
+use std::borrow::Cow;
+
+use super::{Map, Value};
+use crate::codec::{Foreign, json};
+
+/// The only key of the dict that holds the JSON. Decoders allocate such a key, and only a borrowed one counts, so no
+/// sender can make a dict pass for JSON text.
+const KEY: &str = "__celeriac_json__";
+/// How many further levels an approximation reads.
+const MAX_DEPTH: usize = 384;
+
+impl Value {
+    /// The JSON text of a value that only Python has ([`Foreign::Keep`]). Such a value is a dict of one key, in whose
+    /// place the JSON serializer writes the text.
+    pub fn as_verbatim(&self) -> Option<&str> {
+        self.as_map()?.as_verbatim()
+    }
+
+    /// A copy in which [JSON text](Self::as_verbatim) is read as by [`Foreign::Approximate`].
+    #[must_use]
+    pub fn approximate(&self) -> Value {
+        match (self, self.as_verbatim()) {
+            (_, Some(text)) => {
+                json::read(text.as_bytes(), MAX_DEPTH, Foreign::Approximate).unwrap_or_default()
+            }
+            (Value::List(items), _) => Value::List(items.iter().map(Value::approximate).collect()),
+            (Value::Map(map), _) => {
+                Value::Map(map.0.iter().map(|(key, value)| (key.clone(), value.approximate())).collect())
+            }
+            _ => self.clone(),
+        }
+    }
+
+    /// The text by which Rust knows an id or a name of any type. Lists and dicts have none.
+    #[doc(hidden)]
+    pub fn to_name(&self) -> Option<String> {
+        match self {
+            Value::String(text)
+            | Value::Uuid(text)
+            | Value::BigInt(text)
+            | Value::Decimal(text)
+            | Value::DateTime(text)
+            | Value::Date(text)
+            | Value::Time(text) => Some(text.clone()),
+            Value::Bytes(bytes) => Some(String::from_utf8_lossy(bytes).into_owned()),
+            Value::Int(_) | Value::Float(_) => Some(crate::repr::value(self)),
+            _ => {
+                let (json, value) = (self.as_verbatim()?, self.approximate());
+                let content = value.as_map().and_then(|envelope| envelope.get("__value__"));
+                content.unwrap_or(&value).to_name().or_else(|| Some(json.to_owned()))
+            }
+        }
+    }
+
+    pub(crate) fn verbatim(json: &str) -> Value {
+        Value::Map(Map(vec![(Cow::Borrowed(KEY), json.into())]))
+    }
+}
+
+impl Map {
+    pub(crate) fn as_verbatim(&self) -> Option<&str> {
+        match self.0.as_slice() {
+            [(Cow::Borrowed(KEY), Value::String(json))] => Some(json),
+            _ => None,
+        }
+    }
+}
