@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use celeriac_protocol::{EncodedBody, Map, Properties, TaskHeaders, TaskMessage, Value};
+use celeriac_protocol::{EncodedBody, Map, Properties, TaskHeaders, TaskMessage, Value, time};
 use chrono::{DateTime, Utc};
 use uuid::{Uuid, Version};
 use xxhash_rust::xxh3::xxh3_128;
@@ -20,17 +20,17 @@ pub(crate) struct MessageKey([u8; 16]);
 impl MessageKey {
     /// The key of a message with its exchange, routing key and queue. `None` for an id that is not random: such a
     /// call is often sent again as it is.
-    pub(crate) fn of(message: &TaskMessage, route: [&str; 3]) -> Option<Self> {
+    pub(crate) fn of(message: &TaskMessage, route: [&str; 3], is_amqp: bool) -> Option<Self> {
         let id = Uuid::try_parse(&message.headers.id).ok()?;
         if id.get_version() != Some(Version::Random) {
             return None;
         }
-        let mut content = Content(Vec::with_capacity(1024));
+        let mut content = Content { hashed: Vec::with_capacity(1024), is_amqp };
         route.iter().for_each(|name| content.bytes(name));
         content.headers(&message.headers);
         content.properties(&message.properties);
         content.body(&message.body);
-        Some(MessageKey(xxh3_128(&content.0).to_be_bytes()))
+        Some(MessageKey(xxh3_128(&content.hashed).to_be_bytes()))
     }
 
     /// Reads what [`Display`](fmt::Display) writes: 32 hexadecimal digits.
@@ -52,7 +52,10 @@ impl fmt::Display for MessageKey {
 }
 
 /// The bytes that are hashed. Each part has its length or a tag, so that different messages give different bytes.
-struct Content(Vec<u8>);
+struct Content {
+    hashed: Vec<u8>,
+    is_amqp: bool,
+}
 
 impl Content {
     fn headers(&mut self, headers: &TaskHeaders) {
@@ -90,9 +93,9 @@ impl Content {
             self.optional(limit.map(f64::to_le_bytes));
         }
         self.optional(group_index.map(i64::to_le_bytes));
-        self.0.extend(retries.to_le_bytes());
-        self.0.extend(replaced_task_nesting.to_le_bytes());
-        self.0.extend([u8::from(*ignore_result), u8::from(*ignore_result_unsaid)]);
+        self.hashed.extend(retries.to_le_bytes());
+        self.hashed.extend(replaced_task_nesting.to_le_bytes());
+        self.hashed.extend([u8::from(*ignore_result), u8::from(*ignore_result_unsaid)]);
         self.length(stamped_headers.as_ref().map_or(0, Vec::len));
         stamped_headers.iter().flatten().for_each(|name| self.bytes(name));
         self.map(stamps, &[]);
@@ -125,7 +128,7 @@ impl Content {
         self.bytes(&body.content_type);
         self.bytes(&body.content_encoding);
         self.optional(body.compression.as_ref());
-        self.0.extend(xxh3_128(&body.data).to_le_bytes());
+        self.hashed.extend(xxh3_128(&body.data).to_le_bytes());
     }
 
     /// Adds entries in the order of their names: RabbitMQ sorts headers when it adds one.
@@ -142,25 +145,31 @@ impl Content {
     /// The decoders limit the depth of a value.
     fn value(&mut self, value: &Value) {
         match value {
-            Value::Null => self.0.push(0),
+            Value::Null => self.hashed.push(0),
             Value::Bool(flag) => self.tagged(1, [u8::from(*flag)]),
             Value::Int(number) => self.tagged(2, number.to_le_bytes()),
             Value::BigInt(text) => self.tagged(3, text),
             Value::Float(number) => self.tagged(4, number.to_le_bytes()),
             Value::String(text) => self.tagged(5, text),
             Value::Bytes(bytes) => self.tagged(6, bytes),
-            Value::DateTime(text) => self.tagged(7, text),
+            // Stored keys have AMQP's timestamps, such as that in `x-death`, as numbers.
+            Value::DateTime(text) => match time::parse(text) {
+                Some(time) if self.is_amqp && time.timestamp_subsec_nanos() == 0 => {
+                    self.value(&time.timestamp().into())
+                }
+                _ => self.tagged(7, text),
+            },
             Value::Date(text) => self.tagged(8, text),
             Value::Time(text) => self.tagged(9, text),
             Value::Decimal(text) => self.tagged(10, text),
             Value::Uuid(text) => self.tagged(11, text),
             Value::List(items) => {
-                self.0.push(12);
+                self.hashed.push(12);
                 self.length(items.len());
                 items.iter().for_each(|item| self.value(item));
             }
             Value::Map(map) => {
-                self.0.push(13);
+                self.hashed.push(13);
                 self.map(map, &[]);
             }
         }
@@ -173,22 +182,22 @@ impl Content {
     fn optional(&mut self, bytes: Option<impl AsRef<[u8]>>) {
         match bytes {
             Some(bytes) => self.tagged(1, bytes),
-            None => self.0.push(0),
+            None => self.hashed.push(0),
         }
     }
 
     fn tagged(&mut self, tag: u8, bytes: impl AsRef<[u8]>) {
-        self.0.push(tag);
+        self.hashed.push(tag);
         self.bytes(bytes);
     }
 
     fn bytes(&mut self, bytes: impl AsRef<[u8]>) {
         self.length(bytes.as_ref().len());
-        self.0.extend_from_slice(bytes.as_ref());
+        self.hashed.extend_from_slice(bytes.as_ref());
     }
 
     fn length(&mut self, length: usize) {
-        self.0.extend((length as u64).to_le_bytes());
+        self.hashed.extend((length as u64).to_le_bytes());
     }
 }
 
@@ -207,7 +216,7 @@ mod tests {
         let headers = TaskHeaders::new("book", "f81d4fae-7dec-41d0-a765-00a0c91e6bf6");
         let mut message = TaskMessage::new(headers, &Body::default(), Serializer::Json, None).unwrap();
         change(&mut message);
-        MessageKey::of(&message, ROUTE)
+        MessageKey::of(&message, ROUTE, false)
     }
 
     #[test]

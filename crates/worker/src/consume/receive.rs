@@ -41,6 +41,7 @@ pub(super) struct Receiver {
     codec: Option<Arc<dyn Codec>>,
     backend: Arc<dyn Backend>,
     producer: Arc<Producer>,
+    is_amqp: bool,
     /// Discards revoked and unregistered tasks, which need no runner.
     discarding: JoinSet<()>,
 }
@@ -73,6 +74,7 @@ impl Receiver {
             codec: consumer.codec.clone(),
             backend: consumer.pool.backend.clone(),
             producer: consumer.producer.clone(),
+            is_amqp: consumer.broker.transport.name() == "amqp",
             discarding: JoinSet::new(),
         }
     }
@@ -106,7 +108,8 @@ impl Receiver {
             ack.refuse(false);
             return Received::Ignored;
         }
-        let key = MessageKey::of(&message, [&origin.exchange, &origin.routing_key, &origin.queue]);
+        let key =
+            MessageKey::of(&message, [&origin.exchange, &origin.routing_key, &origin.queue], self.is_amqp);
         let mut ack = match self.settle_repeated(&message.headers, key, origin.redelivered, ack) {
             Ok(ack) => ack,
             Err(received) => return received,
