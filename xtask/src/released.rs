@@ -6,16 +6,19 @@ mod api;
 mod build;
 mod cluster;
 mod command_line;
+mod deployment;
 mod files;
+mod schedulers;
+mod stored;
 
 use std::env;
 use std::path::PathBuf;
 use std::process::{Command, ExitCode};
 
 use anyhow::{Context, Result, bail};
-use celeriac_testkit::workspace_root;
+use celeriac_testkit::{BUILT, workspace_root};
 
-use self::build::COMMITS;
+use self::build::{COMMITS, HELLO, has_ledgers};
 use crate::cargo::run;
 use crate::setup::setup;
 use crate::test;
@@ -23,52 +26,62 @@ use crate::test;
 const USAGE: &str = "\
 usage: cargo xtask released                               the program and the files of the released versions
        cargo xtask released --api                         every library crate, by cargo-semver-checks
-       cargo xtask released --cluster [COMMIT [FOLDER]]   workers of two versions in one cluster, on RabbitMQ and on Redis
+       cargo xtask released --cluster [COMMIT [FOLDER]]   workers and schedulers of two versions on one broker
        cargo xtask released --files COMMIT [FOLDER]       writes the files of a version again
-FOLDER has the example `hello` of that commit; without it, it is built into target/released.";
+FOLDER is the target/debug of that commit, with its examples; without it, they are built once, into target/released.";
 
 /// Runs one of the checks.
 ///
 /// # Errors
 /// At the first thing that no longer works.
 pub fn released(args: &[&str]) -> Result<ExitCode> {
-    let hello = |commit: &str, folder: &[&str]| match folder {
+    let programs = |commit: &str, folder: &[&str]| match folder {
         _ if !COMMITS.contains(&commit) => bail!("{USAGE}\nCOMMIT is one of {}.", COMMITS.join(", ")),
-        [] => build::hello(commit),
-        [folder] => Ok(PathBuf::from(folder).join("hello").canonicalize()?),
+        [] => build::programs(commit),
+        [folder] => Ok(PathBuf::from(folder).canonicalize()?),
         _ => bail!("{USAGE}"),
     };
     let cluster = |commit: &str, folder: &[&str]| {
-        let (released, python) = (hello(commit, folder)?, setup()?);
-        test::build()?;
+        let (released, python, current) = (programs(commit, folder)?, setup()?, current()?);
         println!("with {commit}:");
-        cluster::check(&released, &built("examples/hello")?, &python)
+        if has_ledgers(commit) {
+            schedulers::check(&released, &current, &python)?;
+        }
+        cluster::check(&released.join(HELLO), &current.join(HELLO), &python)
     };
     match args {
-        [] => program()?,
+        [] => short_form()?,
         ["--api"] => api::check()?,
         ["--cluster"] => COMMITS.iter().try_for_each(|commit| cluster(commit, &[]))?,
         ["--cluster", commit, folder @ ..] => cluster(commit, folder)?,
-        ["--files", commit, folder @ ..] => files::write(
-            &hello(commit, folder)?,
-            &workspace_root().join("tests/released/files").join(commit),
-        )?,
+        ["--files", commit, folder @ ..] => {
+            let programs = programs(commit, folder)?;
+            files::write(&programs.join(HELLO), &workspace_root().join("tests/released/files").join(commit))?;
+            if has_ledgers(commit) {
+                stored::write(commit, &programs, &setup()?)?;
+            }
+        }
         ["--help"] => println!("{USAGE}"),
         _ => bail!("{USAGE}"),
     }
     Ok(ExitCode::SUCCESS)
 }
 
-/// Runs the program, which opens the files too, and then its command line.
-fn program() -> Result<()> {
-    test::build()?;
-    let program = built("celeriac-released")?;
+/// Runs the program, which opens the files too, and its command line. Then it continues from the stored data.
+fn short_form() -> Result<()> {
+    let (python, current) = (setup()?, current()?);
+    let program = current.join("celeriac-released");
     run(&mut Command::new(&program))?;
-    command_line::check(&program)
+    command_line::check(&program)?;
+    let mut commits = COMMITS.into_iter().filter(|commit| has_ledgers(commit));
+    commits.try_for_each(|commit| stored::check(commit, &current, &python))
 }
 
-/// A program of this version, which lies beside xtask.
-fn built(name: &str) -> Result<PathBuf> {
+/// Builds the programs of this version, and returns their folder, which is that of xtask.
+fn current() -> Result<PathBuf> {
+    if env::var_os(BUILT).is_none() {
+        test::build()?;
+    }
     let xtask = env::current_exe().context("the path of xtask")?;
-    Ok(xtask.parent().context("the folder of xtask")?.join(name))
+    Ok(xtask.parent().context("the folder of xtask")?.to_owned())
 }

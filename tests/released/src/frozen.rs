@@ -1,4 +1,4 @@
-//! Every exhaustive public type of the libraries as of commit e0cd147, with all its fields or variants.
+//! Every exhaustive public type of the libraries as of commit 961b953, with all its fields or variants.
 //!
 //! Programs may write a full literal of such a struct, and match such an enum without a wildcard. These files do both, so
 //! they stop compiling when a type gains, loses or changes a member, or becomes `#[non_exhaustive]`. Undo that change
@@ -36,6 +36,7 @@ mod cluster;
 mod library;
 mod old_names;
 mod protocol;
+mod python;
 mod redis;
 mod redis_client;
 mod reexports;

@@ -84,6 +84,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "celeriac-broker",
             "celeriac-cluster",
             "celeriac-protocol",
+            "celeriac-python",
             "celeriac-redis",
             "celeriac-redis-client",
             "celeriac-results",

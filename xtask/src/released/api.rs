@@ -3,14 +3,15 @@
 //! By itself that program compiles all dependencies anew for each crate and version. So it is given rustdoc's JSON,
 //! which one build for each version makes.
 
+use std::fs;
 use std::path::{Path, PathBuf};
-use std::{env, fs};
+use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use celeriac_testkit::workspace_root;
 
 use super::build::{LATEST, checkout};
-use crate::cargo::{cargo, run, succeeds};
+use crate::cargo::{cargo, output, run, succeeds};
 
 /// Checks each crate.
 ///
@@ -21,8 +22,14 @@ pub fn check() -> Result<()> {
     ensure!(is_installed, "this needs cargo-semver-checks: cargo install cargo-semver-checks --locked");
     let source = checkout(LATEST)?;
     let libraries = libraries(&source)?;
-    let released = describe(&source, &libraries, "released")?;
-    let current = describe(workspace_root(), &libraries, "current")?;
+    // The JSON of a commit changes only with the toolchain.
+    let rustdoc = output(Command::new("rustdoc").arg("--version"))?;
+    let released = folder(&format!("{LATEST}-{}", rustdoc.split(' ').nth(1).unwrap_or_default()));
+    if !libraries.iter().all(|library| released.join(json_name(library)).exists()) {
+        describe(&source, &libraries, &released)?;
+    }
+    let current = folder("current");
+    describe(workspace_root(), &libraries, &current)?;
     let mut broken = Vec::new();
     for library in &libraries {
         // With a new version number, the program would allow what the project does not.
@@ -53,11 +60,10 @@ fn libraries(workspace: &Path) -> Result<Vec<String>> {
     Ok(names)
 }
 
-/// Writes rustdoc's JSON of the libraries, with all their features, into `target/released/api/NAME`.
-fn describe(workspace: &Path, libraries: &[String], name: &str) -> Result<PathBuf> {
-    let root = workspace_root();
-    let target =
-        env::var_os("CARGO_TARGET_DIR").map_or_else(|| root.join("target"), |target| root.join(target));
+/// Writes rustdoc's JSON of the libraries, with all their features, into a folder.
+fn describe(workspace: &Path, libraries: &[String], to: &Path) -> Result<()> {
+    // A target folder of its own keeps cargo's lock free for other builds.
+    let (root, target) = (workspace_root(), folder("build"));
     // Cargo does not run rustdoc for a crate whose pages are up to date.
     for library in libraries {
         let pages = target.join("doc").join(library.replace('-', "_"));
@@ -68,13 +74,16 @@ fn describe(workspace: &Path, libraries: &[String], name: &str) -> Result<PathBu
     let mut doc = cargo(["doc", "--lib", "--no-deps", "--all-features", "--quiet", "--target-dir"]);
     doc.arg(&target).args(libraries.iter().flat_map(|library| ["--package", library]));
     run(doc.env("RUSTDOC", root.join("xtask/rustdoc-json")).current_dir(workspace))?;
-    let folder = target.join("released/api").join(name);
-    fs::create_dir_all(&folder)?;
+    fs::create_dir_all(to)?;
     for library in libraries {
         let file = json_name(library);
-        fs::rename(target.join("doc").join(&file), folder.join(&file)).context(file)?;
+        fs::rename(target.join("doc").join(&file), to.join(&file)).context(file)?;
     }
-    Ok(folder)
+    Ok(())
+}
+
+fn folder(name: &str) -> PathBuf {
+    workspace_root().join("target/released/api").join(name)
 }
 
 fn json_name(library: &str) -> String {

@@ -10,9 +10,21 @@ use celeriac_testkit::workspace_root;
 use crate::cargo::{cargo, run};
 
 /// The last commit that counts as released.
-pub const LATEST: &str = "e0cd147";
+pub const LATEST: &str = "961b953";
 /// All commits that count as released, oldest first.
-pub const COMMITS: [&str; 2] = ["65e53c0", LATEST];
+pub const COMMITS: [&str; 3] = ["65e53c0", "e0cd147", LATEST];
+
+/// A worker and a client, by its path in a folder of programs.
+pub const HELLO: &str = "examples/hello";
+/// A scheduler in Rust.
+pub const PERIODIC: &str = "examples/periodic";
+/// The command.
+pub const CELERIAC: &str = "celeriac";
+
+/// Whether a commit has what came with version 0.2.0: ledgers, kept failures, the monitor and chords in SQLite.
+pub fn has_ledgers(commit: &str) -> bool {
+    !COMMITS[..2].contains(&commit)
+}
 
 /// Unpacks a released version into `target/released/COMMIT`, anew.
 ///
@@ -44,16 +56,28 @@ pub fn checkout(commit: &str) -> Result<PathBuf> {
     Ok(folder)
 }
 
-/// Builds the example `hello` of a released version: a worker and a client.
+/// The folder with the programs of a released version. They are built once, since a commit does not change.
 ///
 /// # Errors
-/// When it does not compile.
-pub fn hello(commit: &str) -> Result<PathBuf> {
-    let source = checkout(commit)?;
-    let target = workspace_root().join("target/released/build");
-    let mut build = cargo(["build", "--package", "celeriac", "--example", "hello", "--target-dir"]);
-    run(build.arg(&target).current_dir(&source))?;
-    let program = source.join("hello");
-    fs::copy(target.join("debug/examples/hello"), &program)?;
-    Ok(program)
+/// When they do not compile.
+pub fn programs(commit: &str) -> Result<PathBuf> {
+    let folder = workspace_root().join("target/released/programs").join(commit);
+    if folder.exists() {
+        return Ok(folder);
+    }
+    let (source, target) = (checkout(commit)?, workspace_root().join("target/released/build"));
+    let mut build = cargo(["build", "--package", "celeriac", "--example", "hello"]);
+    let mut names = vec![HELLO];
+    if has_ledgers(commit) {
+        build.args(["--example", "periodic", "--package", "celeriac-cli", "--bin", "celeriac"]);
+        names.extend([PERIODIC, CELERIAC]);
+    }
+    run(build.arg("--target-dir").arg(&target).current_dir(&source))?;
+    let incomplete = folder.with_extension("new");
+    fs::create_dir_all(incomplete.join("examples"))?;
+    for name in names {
+        fs::copy(target.join("debug").join(name), incomplete.join(name))?;
+    }
+    fs::rename(incomplete, &folder)?;
+    Ok(folder)
 }

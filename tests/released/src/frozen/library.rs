@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use celeriac::{ControlError, ResultError, cluster, control, events};
+use celeriac::{ControlError, ResultError, cluster, control, events, extract};
 
 structs! {
     cluster::Roster {
@@ -18,6 +18,8 @@ structs! {
         limit: Option<usize>,
     }
     control::Reply { node: String, value: celeriac_protocol::Value }
+    extract::Extension { 0: u8 }
+    extract::State { 0: u8 }
 }
 
 enums! {

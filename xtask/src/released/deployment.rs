@@ -1,0 +1,122 @@
+//! An empty broker and a working folder, and the programs of one version on them.
+
+use std::path::Path;
+use std::process::Command;
+use std::rc::Rc;
+use std::thread;
+use std::time::Duration;
+
+use anyhow::{Context, Result, anyhow, ensure};
+use celeriac_testkit::{Process, Redis, Signal, TempDir, Vhost, rabbitmq, workspace_root};
+use serde_json::Value;
+
+use super::build::{CELERIAC, HELLO, PERIODIC};
+
+pub const DEADLINE: Duration = Duration::from_secs(120);
+/// The brokers that have ledgers.
+pub const BROKERS: [&str; 3] = ["rabbitmq", "redis", "sqlite"];
+/// The program and the command line of a scheduler in Rust, and of one for a Python app.
+pub const SCHEDULERS: [(&str, &str); 2] = [(PERIODIC, "beat -l info"), (CELERIAC, "-A shop beat -l info")];
+
+pub enum Server {
+    RabbitMq(Vhost),
+    Redis(Redis),
+    Sqlite,
+}
+
+#[derive(Clone)]
+pub struct Deployment<'a> {
+    pub server: Rc<Server>,
+    pub folder: Rc<TempDir>,
+    pub programs: &'a Path,
+    pub python: &'a Path,
+}
+
+impl<'a> Deployment<'a> {
+    /// Starts one of [`BROKERS`].
+    pub fn new(broker: &str, programs: &'a Path, python: &'a Path) -> Self {
+        let server = match broker {
+            "rabbitmq" => Server::RabbitMq(rabbitmq().vhost()),
+            "redis" => Server::Redis(Redis::start()),
+            _ => Server::Sqlite,
+        };
+        Deployment { server: Rc::new(server), folder: Rc::new(TempDir::new()), programs, python }
+    }
+
+    /// Starts a program. Spaces separate the arguments.
+    pub fn start(&self, program: &str, line: &str) -> Process {
+        Process::start(self.command(&self.programs.join(program)).args(line.split_whitespace()))
+    }
+
+    /// What a program prints.
+    pub fn run(&self, program: &str, line: &str) -> Result<String> {
+        output(&self.start(program, line)).with_context(|| format!("{program} {line}"))
+    }
+
+    /// The rows that a command of `celeriac` prints as JSON.
+    pub fn list(&self, command: &str) -> Result<Vec<Value>> {
+        Ok(serde_json::from_str(&self.run(CELERIAC, &format!("{command} list --json"))?)?)
+    }
+
+    /// Runs a module of `tests/released/python`, and returns what it prints.
+    pub fn script(&self, args: &[&str]) -> Result<String> {
+        output(&Process::start(self.command(self.python).arg("-m").args(args)))
+    }
+
+    /// A worker that is ready.
+    pub fn worker(&self, options: &str) -> Process {
+        let worker = self.start(
+            HELLO,
+            &format!("worker -l info -n w@released --without-mingle --without-gossip {options}"),
+        );
+        worker.wait_for_line(" ready.", DEADLINE);
+        worker
+    }
+
+    fn command(&self, program: &Path) -> Command {
+        let url = match &*self.server {
+            Server::RabbitMq(vhost) => vhost.url(),
+            Server::Redis(server) => server.url(0),
+            Server::Sqlite => "sqla+sqlite:///broker.sqlite".to_owned(),
+        };
+        let mut command = Command::new(program);
+        command.current_dir(self.folder.path()).env("CELERY_BROKER_URL", url);
+        command.env("CELERY_WORKER_EXECUTABLE", self.python).env("PYTHONDONTWRITEBYTECODE", "1");
+        command.env("PYTHONPATH", workspace_root().join("tests/released/python"));
+        command
+    }
+}
+
+/// Does something for all [`BROKERS`] at once.
+pub fn on_each_broker(work: impl Fn(&str) -> Result<()> + Sync) -> Result<()> {
+    let work = &work;
+    let outcomes = thread::scope(|scope| {
+        let threads = BROKERS.map(|broker| (broker, scope.spawn(move || work(broker))));
+        threads.map(|(broker, thread)| {
+            thread.join().unwrap_or_else(|_| Err(anyhow!("see above"))).context(broker)
+        })
+    });
+    let errors: Vec<_> =
+        outcomes.into_iter().filter_map(Result::err).map(|error| format!("{error:#}")).collect();
+    ensure!(errors.is_empty(), "{}", errors.join("\n"));
+    Ok(())
+}
+
+/// Ends a process in order.
+pub fn stop(process: &Process) -> Result<()> {
+    process.signal(Signal::TERM);
+    output(process).map(drop)
+}
+
+/// Checks that an object has all fields of an earlier one. It may have more.
+pub fn keeps_fields(earlier: &Value, later: &Value) -> Result<()> {
+    for (name, value) in earlier.as_object().context("an object")? {
+        ensure!(later[name] == *value, "{name} has changed: {earlier} is now {later}");
+    }
+    Ok(())
+}
+
+fn output(process: &Process) -> Result<String> {
+    ensure!(process.wait(DEADLINE).success(), "{}", process.log());
+    Ok(process.stdout().trim().to_owned())
+}
