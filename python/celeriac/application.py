@@ -20,7 +20,10 @@ class Unusable(Exception):
 
 def of(given):
     """The app that a command line names, with the settings that it makes."""
-    app = find(options.prepare(given))
+    return configured(find(options.prepare(given)), given)
+
+
+def configured(app, given):
     for name in ("disable_prefetch", "pool_start_method"):
         if given.get(name) is not None:
             app.conf[f"worker_{name}"] = given[name]

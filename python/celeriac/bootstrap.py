@@ -1,9 +1,14 @@
 import sys
-package, *descriptors = sys.argv[1:]
+package, *arguments = sys.argv[1:]
 sys.path[:] = [package] + [entry for entry in sys.path if entry]
+import importlib, os, zipimport
+if not os.path.isdir(package):
+    importer = {}
+    exec(zipimport.zipimporter(package).get_data("celeriac/start/importer.py"), importer)
+    importer["install"](package)
+module = "start.launch" if arguments[0].isdigit() else arguments.pop(0)
 try:
-    import celeriac.start.launch
-    main = celeriac.start.launch.prepare(*map(int, descriptors))
+    main = importlib.import_module(f"celeriac.{module}").prepare(*arguments)
 except ModuleNotFoundError as error:
     if error.name not in ("billiard", "celery", "click", "kombu"):
         raise

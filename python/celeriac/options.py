@@ -16,6 +16,8 @@ worker             the other options of Celery's command `worker`, as text or as
 import os
 import sys
 
+from . import module_path
+
 #: Global options: their environment variables, and the one by which Celery hands them to the app.
 GLOBAL = {
     "app": (("APP", "CELERY_APP"), None),
@@ -32,8 +34,7 @@ def prepare(options):
     if options.get("workdir"):
         os.chdir(options["workdir"])
     sys.argv[:] = options["argv"]
-    # As `python -m celery` has it; `''` would follow a later change of directory.
-    sys.path[:] = [os.getcwd()] + [entry for entry in sys.path if entry]
+    module_path.add_current_folder()
     given = {name: options.get(name) or first_of(variables) for name, (variables, _) in GLOBAL.items()}
     for name, (_, variable) in GLOBAL.items():
         if variable and given[name]:

@@ -5,6 +5,27 @@ from __future__ import annotations
 import os
 from typing import Any
 
+#: Those that the worker's messenger acts on.
+OWN = (
+    "celeriac_gossip",
+    "celeriac_gossip_watchers",
+    "celeriac_gossip_beat",
+    "celeriac_max_deliveries",
+    "celeriac_control_url",
+    "celeriac_keep_failed",
+    "celeriac_failed_max_count",
+    "celeriac_failed_max_size",
+    "celeriac_failed_max_age",
+)
+ALL = (*OWN, "celeriac_beat_catch_up", "celeriac_beat_name", "celeriac_beat_standalone", "celeriac_fast_paths")
+
+
+def with_type(argument: str) -> str:
+    """Celery refuses `name=value` for a setting that it does not know, unless the value names its type."""
+    name, equals, value = argument.partition("=")
+    is_own = name.lower().replace(".", "_") in ALL
+    return f"{name}=(string){value}" if is_own and equals and not value.startswith("(") else argument
+
 
 def own_setting(app: Any, name: str) -> Any:
     """The value, or `None`. The environment takes precedence; Django and old configurations have upper-case names."""

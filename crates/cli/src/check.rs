@@ -2,7 +2,7 @@
 //!
 //! | file | purpose |
 //! |---|---|
-//! | `options`, `plugin` | read the command line; find an app's own command of this name |
+//! | `options` | reads the command line |
 //! | `process`, `*.py` | the process that has loaded the app, and what only it can examine |
 //! | `app` | what the worker's start says about the app |
 //! | `uses` | what the worker would do on a broker |
@@ -15,7 +15,6 @@ mod broker;
 mod findings;
 pub mod options;
 mod output;
-mod plugin;
 mod process;
 mod rabbitmq;
 mod rights;
@@ -25,12 +24,14 @@ mod uses;
 
 use std::process::ExitCode;
 
+use anyhow::Context;
 use celeriac::cli::parts;
+use rustix::process::Pid;
 
 use self::findings::{Area, Findings};
 use self::options::Options;
-use self::process::{AppProcess, NotLoaded};
-use crate::python::{self, Stop};
+use self::process::{AppProcess, NotLoaded, Source};
+use crate::python::{self, Stop, inherited, plugin};
 
 /// The name that an app's own command `check` does not hide.
 pub const OTHER_NAME: &str = "check-worker";
@@ -38,16 +39,31 @@ pub const OTHER_NAME: &str = "check-worker";
 /// Runs a command line, whose command is at this position.
 pub fn run(words: &[String], at: usize) -> Result<ExitCode, Stop> {
     let may_be_hidden = words[at] != OTHER_NAME;
-    if may_be_hidden && plugin::is_installed(&words[..at]) {
+    if may_be_hidden && plugin::is_installed(words, at) {
         return python::celery::run(words, at);
     }
-    let options = match Options::parse(words, at) {
+    check(words, at, Source::CommandLine { may_be_hidden })
+}
+
+/// `check-loaded FD PID check ...`, which a program runs after it has forked (`python/celeriac/start/check.py`).
+pub fn run_loaded(words: &[String], at: usize) -> Result<ExitCode, Stop> {
+    let source = || {
+        let [fd, pid, _, ..] = &words[at + 1..] else { return None };
+        let pid = Pid::from_raw(pid.parse().ok().filter(|pid| *pid > 0)?)?;
+        Some(Source::Loaded(pid, inherited::socket(fd)?))
+    };
+    let source = source().context("this command is internal; use `celeriac check`")?;
+    check(&words[at + 3..], 0, source)
+}
+
+fn check(words: &[String], at: usize, source: Source) -> Result<ExitCode, Stop> {
+    let options = match Options::parse(words, at, matches!(source, Source::Loaded(..))) {
         Ok(Some(options)) => options,
         Ok(None) => return Ok(ExitCode::SUCCESS),
         Err(error) => return Ok(options::refuse(&error)),
     };
     let mut findings = Findings::default();
-    match parts::on_one_thread(|| examine(&options, may_be_hidden, &mut findings))? {
+    match parts::on_one_thread(|| examine(&options, source, &mut findings))? {
         Ok(()) => {}
         Err(NotLoaded::Usage(error)) => return Ok(options::refuse(&error)),
         Err(NotLoaded::OwnCommand) => return python::celery::run(words, at),
@@ -59,9 +75,9 @@ pub fn run(words: &[String], at: usize) -> Result<ExitCode, Stop> {
     Ok(ExitCode::from(findings.exit_code(options.strict)))
 }
 
-async fn examine(options: &Options, may_be_hidden: bool, findings: &mut Findings) -> Result<(), NotLoaded> {
+async fn examine(options: &Options, source: Source, findings: &mut Findings) -> Result<(), NotLoaded> {
     let warnings = app::collect_warnings();
-    let process = AppProcess::start(options, may_be_hidden).await?;
+    let process = AppProcess::start(options, source).await?;
     if let Some(worker) = app::examine(&process, &options.given, findings) {
         broker::examine(&worker, &process, findings).await;
     }

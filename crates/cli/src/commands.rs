@@ -6,8 +6,8 @@ use std::process::ExitCode;
 use celeriac::App;
 use celeriac_broker::StandardFeature;
 
-use self::Runner::{AppOrBroker, BrokerOrCelery, CeleryOrBroker, Local, Own, Python};
-use crate::python::{self, Stop};
+use self::Runner::{AppOrBroker, Client, Local, Own, Python};
+use crate::python::{self, Globals, Stop};
 use crate::{check, monitor};
 
 /// Runs a command line, whose command is at this position.
@@ -18,11 +18,8 @@ type Run = fn(&[String], usize) -> Result<ExitCode, Stop>;
 enum Runner {
     /// This function, which may load a Python app.
     Python(Run),
-    /// `celeriac::cli` if the command line names a broker or no app, else the app's own Celery.
-    BrokerOrCelery,
-    /// The app's own Celery, which knows its routes, queues and serializers. `celeriac::cli` if the command line names no
-    /// app, or an SQLite broker, which Celery does not have.
-    CeleryOrBroker,
+    /// The app's own Celery or `celeriac::cli`, as [`client`] chooses.
+    Client,
     /// This function if the command line names an app, else `celeriac::cli`.
     AppOrBroker(Run),
     /// `celeriac::cli`, without an app and without a broker.
@@ -44,19 +41,22 @@ const COMMANDS: &[(&str, Runner, &str)] = &[
     ("schedule", AppOrBroker(python::beat::schedule), "List, pause, resume or run periodic tasks"),
     ("monitor", Python(monitor::run), "Show the cluster in a browser, and retry failed tasks"),
     ("failed", Python(monitor::run), "List, show, retry or delete the failed tasks that workers keep"),
-    ("status", BrokerOrCelery, "Show the workers that are online"),
-    ("inspect", BrokerOrCelery, "Ask workers for information"),
-    ("control", BrokerOrCelery, "Control workers"),
-    ("events", BrokerOrCelery, "Show events as they happen"),
-    ("list", BrokerOrCelery, "Get information from the broker"),
-    ("call", CeleryOrBroker, "Call a task by name and print its id"),
-    ("result", BrokerOrCelery, "Wait for a task and print its result"),
-    ("purge", CeleryOrBroker, "Erase all messages from task queues"),
+    ("status", Client, "Show the workers that are online"),
+    ("inspect", Client, "Ask workers for information"),
+    ("control", Client, "Control workers"),
+    ("events", Client, "Show events as they happen"),
+    ("list", Client, "Get information from the broker"),
+    ("call", Client, "Call a task by name and print its id"),
+    ("result", Client, "Wait for a task and print its result"),
+    ("purge", Client, "Erase all messages from task queues"),
     ("probe", Local, "Check the health of a worker or a scheduler; needs no app and no broker"),
     ("graph", Local, "Print a graph of a worker's steps, for dot; needs no broker"),
     ("run", Own, ""), ("demo", Own, ""), ("redis", Own, ""), ("help", Own, ""),
     ("demo-worker", Own, ""), ("demo-python", Own, ""),
     (check::OTHER_NAME, Python(check::run), ""),
+    ("check-loaded", Python(check::run_loaded), ""),
+    (python::run::watcher::COMMAND, Python(python::run::watcher::run), ""),
+    ("without-app", Python(|words, at| Ok(fall_back(&words[at + 1..]))), ""),
     ("messenger", Python(python::messenger::run), ""),
     ("beat-messenger", Python(python::beat::run_messenger), ""),
     ("monitor-messenger", Python(monitor::messenger::run), ""),
@@ -72,7 +72,7 @@ pub fn described() -> impl Iterator<Item = (&'static str, &'static str)> {
 /// Runs a command line, unless it is clap's. `words` are its arguments as text.
 pub fn run(args: &[OsString], words: &[String]) -> Option<ExitCode> {
     let (at, name) = python::command(words)?;
-    let globals = python::Globals::read(&words[..at]);
+    let globals = Globals::read(&words[..at]);
     let runner = match COMMANDS.iter().find(|(known, ..)| *known == name) {
         // Celery itself prints the graph of the running workers.
         Some(("graph", ..)) if words.get(at + 1).is_some_and(|graph| graph == "workers") => CELERY,
@@ -84,22 +84,54 @@ pub fn run(args: &[OsString], words: &[String]) -> Option<ExitCode> {
         Own => return None,
         Python(run) => run,
         AppOrBroker(run) if globals.has_app => run,
-        BrokerOrCelery if globals.has_app && !globals.broker.as_deref().is_some_and(needs_no_app) => {
-            python::celery::run
-        }
-        CeleryOrBroker
-            if globals.has_app && !globals.broker.is_some_and(|url| url.starts_with("sqlite:")) =>
-        {
-            python::celery::run
-        }
-        AppOrBroker(_) | BrokerOrCelery | CeleryOrBroker | Local => return Some(without_app(args)),
+        Client => match client(&globals, name, &words[at + 1..]) {
+            Some(run) => run,
+            None => return Some(without_app(args)),
+        },
+        AppOrBroker(_) | Local => return Some(without_app(args)),
     };
     Some(run(words, at).unwrap_or_else(Stop::report))
 }
 
-/// Without broadcasts, remote control needs the app's second broker. The names of the queues depend on its options too.
-fn needs_no_app(url: &str) -> bool {
-    celeriac::connect::transport(url).is_ok_and(|broker| broker.supports(StandardFeature::Broadcast))
+/// Only the app's own Celery knows its signing, key prefix, routes and serializers. `None` if there is no app, or if
+/// Celery cannot run the command on SQLite.
+fn client(globals: &Globals, name: &str, arguments: &[String]) -> Option<Run> {
+    let is_own_url = |url: &Option<String>| url.as_ref().is_some_and(|url| url.starts_with("sqlite:"));
+    if !(globals.has_app || globals.has_config)
+        || is_own_url(&globals.broker)
+        || (name == "result" && is_own_url(&globals.result_backend))
+    {
+        return None;
+    }
+    let broker = globals.broker.as_deref().and_then(|url| celeriac::connect::transport(url).ok());
+    let url_may_suffice = match broker {
+        None => false,
+        // A guessed queue would lose the task, or erase those of another app.
+        Some(_) if matches!(name, "call" | "purge") => {
+            arguments.iter().any(|word| word.starts_with("--queue") || word.starts_with("-Q"))
+        }
+        Some(broker) if broker.name() == "sqlite" => return None,
+        // Without broadcasts, remote control needs the app's second broker.
+        Some(broker) => broker.supports(StandardFeature::Broadcast),
+    };
+    Some(if url_may_suffice || !globals.has_app { with_app_if_possible } else { python::celery::run })
+}
+
+/// An operator's machine may have the broker's URL, but neither Python nor the app.
+fn with_app_if_possible(words: &[String], at: usize) -> Result<ExitCode, Stop> {
+    match python::celery::try_run(words, at) {
+        Err(Stop::Other(error)) => {
+            eprintln!("celeriac: continuing without the app's settings: {error}");
+            Ok(fall_back(words))
+        }
+        outcome => outcome,
+    }
+}
+
+fn fall_back(words: &[String]) -> ExitCode {
+    without_app(
+        &std::iter::once("celeriac".into()).chain(words.iter().map(OsString::from)).collect::<Vec<_>>(),
+    )
 }
 
 fn without_app(args: &[OsString]) -> ExitCode {

@@ -18,9 +18,14 @@ use crate::python::{self, Stop};
 
 /// Runs a command line, whose command is at this position.
 pub fn run(words: &[String], at: usize) -> Result<ExitCode, Stop> {
+    let globals = python::Globals::read(&words[..at]);
     // Help and mistakes need no app.
-    let command = Command::parse(&words[at..]).unwrap_or_else(|error| error.exit());
-    if python::Globals::read(&words[..at]).has_app {
+    let command = match Command::parse(&words[at..]) {
+        Ok(command) => command,
+        Err(error) if globals.may_have_app() => return python::plugin::run_or_exit(words, at, &error),
+        Err(error) => error.exit(),
+    };
+    if globals.has_app {
         return python::beat::run(words, at);
     }
     let app = parts::configured(App::builder("celeriac").build().map_err(parts::Error::from)?, &words[..at])?;

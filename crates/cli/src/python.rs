@@ -11,7 +11,7 @@
 //! | `system` | checks what the operating system must provide |
 //! | `detach`, `init` | background, process 1 of a container |
 //! | `multi` | starts and stops several workers |
-//! | `celery`, `broker` | every other command |
+//! | `celery`, `plugin`, `broker` | every other command |
 
 pub mod beat;
 mod broker;
@@ -27,6 +27,7 @@ pub mod messenger;
 pub mod multi;
 mod options;
 pub mod parse;
+pub mod plugin;
 pub mod run;
 pub mod start_message;
 pub mod system;
@@ -42,16 +43,28 @@ pub use parse::command;
 /// What the options before the command and the environment name.
 pub struct Globals {
     pub has_app: bool,
+    /// Whether Celery's default app gets settings from a module or a loader.
+    pub has_config: bool,
     pub broker: Option<String>,
+    pub result_backend: Option<String>,
 }
 
 impl Globals {
     pub fn read(globals: &[String]) -> Self {
         let given = parse::parse(globals).unwrap_or_default();
-        let broker = given.app.get("broker").and_then(|url| url.as_str()).map(str::to_owned);
+        let text = |option, name| {
+            given
+                .app
+                .get(option)
+                .and_then(|value| value.as_str())
+                .map(str::to_owned)
+                .or_else(|| variable(name))
+        };
         Globals {
-            has_app: given.app.get("app").is_some() || variable("CELERY_APP").is_some(),
-            broker: broker.or_else(|| variable("CELERY_BROKER_URL")),
+            has_app: text("app", "CELERY_APP").is_some(),
+            has_config: text("config", "CELERY_CONFIG_MODULE").or(text("loader", "CELERY_LOADER")).is_some(),
+            broker: text("broker", "CELERY_BROKER_URL"),
+            result_backend: text("result_backend", "CELERY_RESULT_BACKEND"),
         }
     }
 

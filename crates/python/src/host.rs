@@ -30,7 +30,7 @@ pub use find::find_python;
 pub use main_process::{About, Action, Lost, MainProcess};
 pub(crate) use main_process::{CallHandler, PoolView};
 pub use message::{Answer, AnswerState, Bye, Message};
-pub use package::package_file;
+pub use package::{BOOTSTRAP, package_file};
 pub use page::Running;
 pub use rustix::process::Signal;
 pub use start::{Started, python_command, python_with_package};

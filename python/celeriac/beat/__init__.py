@@ -12,4 +12,6 @@
 
 from celery.utils.log import get_logger
 
+from .. import versions  # noqa: F401, since it exits with a clear message if Celery is too old
+
 logger = get_logger("celery.beat")

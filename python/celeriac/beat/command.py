@@ -8,18 +8,21 @@ from __future__ import annotations
 import json
 import os
 import sys
+from collections.abc import Callable
+from functools import partial
 from typing import Any
 
+import celery.apps.beat
+import celery.loaders.base
 import click
-from celery.apps.beat import Beat
 from celery.bin.base import CeleryOption, CLIContext
 from celery.bin.beat import beat
+from celery.utils.imports import load_extension_class_names
 
 from .. import application
 from ..own_settings import own_setting
-from ..start import titles
+from ..start import hook, titles
 from . import start
-from .service import Service
 
 #: The options of health checks, with their values and descriptions.
 HEALTH = {
@@ -27,6 +30,13 @@ HEALTH = {
     "--liveness-file": ("FILE", "Rewrite this file every second while the scheduler is live."),
     "--liveness-timeout": ("SECONDS", "Fail the liveness check when this process does not respond for this long."),
 }
+
+
+def prepare(*arguments: str) -> Callable[[], None]:
+    # The whole hook would import modules later, after `--detach` has closed the package's descriptor.
+    hook.change_beat(celery.apps.beat)
+    hook.change_loader(celery.loaders.base)
+    return partial(main, *arguments)
 
 
 def main(options: str, command: str, *words: str) -> None:
@@ -37,19 +47,30 @@ def main(options: str, command: str, *words: str) -> None:
     except application.Unusable as error:
         error.show()
         sys.exit(2)
-    if command == "schedule":
+    if command == "beat":
+        run_beat(app, given, words)
+    else:
+        warn_of_plugin(command)
+        run_client(app, [command, *words])
+
+
+def warn_of_plugin(command: str) -> None:
+    if command in dict(load_extension_class_names("celery.commands")):
+        print(f"celeriac: this is celeriac's `{command}`. Run the plugin's with `celery`.", file=sys.stderr)
+
+
+def run_client(app: Any, words: list[str]) -> None:
+    """Runs `schedule`, `monitor` or `failed`."""
+    if words[0] == "schedule":
         run_schedule(app, words)
-    elif command in ("monitor", "failed"):
+    else:
         from ..client import monitor
 
-        monitor.run(app, [command, *words], own_setting(app, "celeriac_beat_name"))
-    else:
-        run_beat(app, given, words)
+        monitor.run(app, words, own_setting(app, "celeriac_beat_name"))
 
 
 def run_beat(app: Any, given: dict[str, Any], words: tuple[str, ...]) -> None:
     titles.install()
-    Beat.Service = Service
     for name, (value, text) in HEALTH.items():
         shown = {"metavar": value, "help": text, "help_group": "Options of celeriac only"}
         beat.params.append(CeleryOption([name], expose_value=False, callback=to_environment, **shown))
@@ -66,9 +87,9 @@ def to_environment(_: Any, option: Any, value: str | None) -> None:
         os.environ[f"CELERIAC_{option.name.upper()}"] = value
 
 
-def run_schedule(app: Any, words: tuple[str, ...]) -> None:
+def run_schedule(app: Any, words: list[str]) -> None:
     """The messenger prints the answer, and says with which code to exit."""
-    link = start.messenger({**start.facts(app, "command"), "words": ["schedule", *words]})
+    link = start.messenger({**start.facts(app, "command"), "words": words})
     while link.is_open:
         link.serve(1)
     sys.exit(f"Error: {link.heard.get('standalone', 'the messenger has ended')}")

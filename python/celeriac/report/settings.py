@@ -8,7 +8,7 @@ from celery.app.defaults import NAMESPACES, SETTING_KEYS, flatten
 from celery.app.utils import HIDDEN_SETTINGS
 from celery.utils.serialization import strtobool
 
-from ..own_settings import own_setting
+from ..own_settings import OWN, own_setting
 from .values import (
     LARGEST,
     LIMIT,
@@ -20,21 +20,10 @@ from .values import (
     Reader,
     flag,
     normalised,
+    number,
     rate,
     text,
     timeout,
-)
-
-#: The settings that only celeriac has.
-OWN = (
-    "celeriac_gossip_watchers",
-    "celeriac_gossip_beat",
-    "celeriac_max_deliveries",
-    "celeriac_control_url",
-    "celeriac_keep_failed",
-    "celeriac_failed_max_count",
-    "celeriac_failed_max_size",
-    "celeriac_failed_max_age",
 )
 
 #: AMQP has 16 bits for it, and the broker may choose a shorter one.
@@ -51,6 +40,14 @@ def in_name(name: str, value: Any, notes: Notes) -> str:
 def spelled_flag(name: str, value: Any, notes: Notes) -> bool | None:
     """A variable holds text, and `false` would be true for Python."""
     return flag(name, strtobool(value or "false") if isinstance(value, str) else value, notes)
+
+
+def spelled_number(name: str, value: Any, notes: Notes) -> Any:
+    """The messenger checks the range, and names the setting if the value is no number."""
+    try:
+        return number(value)
+    except (TypeError, ValueError):
+        return value
 
 
 def retry_policy(name: str, value: Any, notes: Notes) -> Any:
@@ -80,6 +77,9 @@ READERS: dict[str, Reader] = {
     "worker_proc_alive_timeout": timeout,
     "worker_soft_shutdown_timeout": Quantity(LONGEST, is_whole=False, above=LONGEST, negative="no soft shutdown"),
     "celeriac_control_url": text,
+    "celeriac_gossip": text,
+    "celeriac_gossip_beat": spelled_number,
+    "celeriac_gossip_watchers": spelled_number,
     "celeriac_max_deliveries": LIMIT,
     "celeriac_keep_failed": spelled_flag,
     "celeriac_failed_max_count": KEPT,

@@ -1,12 +1,12 @@
-"""The three ways to start a worker. Each ends in Celery's `Worker.start`, which `main/worker.py` replaces.
+"""How commands start. A worker ends up in Celery's `Worker.start`, which `main/worker.py` replaces.
 
 | way | modules |
 |---|---|
 | `celeriac -A proj worker` | `launch`, then `command` |
+| `celeriac -A proj check` | `check`, then the same |
+| `celeriac -A proj inspect`, and Celery's other commands | `celerys` |
 | `celeriac run COMMAND` | `sitecustomize`, then `hook` |
-| `celeriac.install()` | `hook` |
+| `celeriac.install()` | `hook`, which also adds `subcommands` to Celery's command |
+
+`bootstrap.py` calls `prepare` of the first module, removes the package from the module path, and calls the result.
 """
-
-from . import importer
-
-importer.install()

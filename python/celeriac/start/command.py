@@ -42,7 +42,8 @@ def parse(app: Any, given: dict[str, Any]) -> Any:
     """The context of the command, with the options that the app adds."""
     words = [word for option in command.params for word in words_of(option, given)]
     for kind in ("worker", "preload"):
-        command.params.extend(app.user_options.get(kind, ()))
+        # Celery's group has added them if a program runs `check` through it.
+        command.params.extend(option for option in app.user_options.get(kind, ()) if option not in command.params)
     state = CLIContext(app, bool(given.get("no_color")), given.get("workdir"), bool(given.get("quiet")))
     group = click.Context(click.Group(), info_name="celery", obj=state, auto_envvar_prefix="CELERY")
     context = command.make_context("worker", [*words, *given.get("user", ())], parent=group)

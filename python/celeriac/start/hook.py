@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import sys
 from collections.abc import Callable
-from functools import partial
+from functools import partial, wraps
 from types import ModuleType
 from typing import Any
 
@@ -46,16 +46,51 @@ def detach(original: Callable[..., Any], path: str, argv: list[str], **options: 
 
 
 def change_beat(module: Any) -> None:
-    from .. import versions  # noqa: F401
     from ..beat.service import Service
 
     module.Beat.Service = Service
 
 
+def change_service(module: Any) -> None:
+    start = module.Service.start
+
+    @wraps(start)
+    def warn_and_start(service: Any, *args: Any, **kwargs: Any) -> Any:
+        from ..beat.service import Service
+
+        if not isinstance(service, Service):
+            print("celeriac: cannot take over the program's own beat service. Start only one.", file=sys.stderr)
+        return start(service, *args, **kwargs)
+
+    module.Service.start = warn_and_start
+
+
+def change_group(module: Any) -> None:
+    from . import subcommands
+
+    if hasattr(module, "celery"):  # not yet, if the import of a plugin calls `install`
+        subcommands.add_to(module.celery)
+
+
+def change_loader(module: Any) -> None:
+    from ..own_settings import with_type
+
+    parse = module.BaseLoader.cmdline_config_parser
+
+    @wraps(parse)
+    def parse_own_settings(loader: Any, args: Any, *others: Any, **options: Any) -> Any:
+        return parse(loader, list(map(with_type, args)), *others, **options)
+
+    module.BaseLoader.cmdline_config_parser = parse_own_settings
+
+
 CHANGES: dict[str, Callable[[Any], None]] = {
     "celery.apps.beat": change_beat,
     "celery.apps.worker": change_worker,
+    "celery.beat": change_service,
+    "celery.bin.celery": change_group,
     "celery.bin.worker": change_command,
+    "celery.loaders.base": change_loader,
 }
 
 

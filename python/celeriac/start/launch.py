@@ -14,8 +14,9 @@ from ..pools.green.libraries import LIBRARIES
 from . import hook, titles
 
 
-def prepare(fd: int, *known: int) -> Callable[[], None]:
+def prepare(*descriptors: str) -> Callable[[], None]:
     """Imports Celery and the package. Returns the main function of the main process, or of a spawned child."""
+    fd, *known = map(int, descriptors)
     titles.setproctitle("[celeryd]")
     if (package := link.package_descriptor()) is not None:
         os.set_inheritable(package, False)

@@ -6,7 +6,7 @@ use crate::project::{DEADLINE, Program, Project};
 
 const APP: &str = include_str!("apps/signing.py");
 
-fn with_keys(project: Project) -> Project {
+pub fn with_keys(project: Project) -> Project {
     for name in ["app", "other"] {
         let mut openssl = project.any_command("openssl");
         openssl.args(["req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", &format!("/CN={name}")]);

@@ -91,7 +91,7 @@ fn a_helm_chart_whose_health_checks_write_nothing_to_stderr() {
     let nodes = installed();
     let _worker = shell(&nodes, "celeriac -A proj worker -c 2 -l INFO");
     assert_eq!(nodes.consumers(&["celery"]), "celery");
-    // Without the variable only the app knows the broker, and its own Celery runs the check.
+    // Without the variable only the app knows the broker.
     let app = format!("import celery\napp = celery.Celery(broker={:?})", nodes.0.broker);
     nodes.0.dir.write("configured.py", app);
     for check in [

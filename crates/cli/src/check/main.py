@@ -21,6 +21,7 @@ from celeriac.pools.runner import needs_celery_pool
 from celeriac.report import report
 from celeriac.report.credentials import ask_provider
 from celeriac.start import command
+from celeriac.start.subcommands import Check
 from celeriac_check_prerequisites import problems
 from celeriac_check_redis import broker_rights
 from celeriac_check_store import examine_store
@@ -63,7 +64,7 @@ def load(find_app: Callable[[Any], Any], given: dict[str, Any]) -> Any:
     # Celery's command finds what an import adds only if it loads the app while it reads its options.
     group = getattr(sys.modules.get("celery.bin.celery"), "celery", None)
     loads_early = group is not None and any(option.type.name == "application" for option in group.params)
-    if group and loads_early and "check" in group.commands and given["check_may_be_hidden"]:
+    if group and loads_early and not isinstance(group.commands["check"], Check) and given["check_may_be_hidden"]:
         fail(OWN_COMMAND, "the app has a command of this name")
     return app
 
@@ -139,7 +140,7 @@ def describe(error: BaseException) -> str:
     """An exception in one line, with the app's last line that led to it. The source may have passwords."""
     if isinstance(error, SystemExit) and isinstance(error.code, str):
         return error.code.removeprefix("Error: ")
-    libraries = ("<", "/dev/fd", "/proc/", *(sysconfig.get_path(name) for name in ("stdlib", "purelib", "platlib")))
+    libraries = ("<", *(sysconfig.get_path(name) for name in ("stdlib", "purelib", "platlib")))
     own = [frame for frame in traceback.extract_tb(error.__traceback__) if not frame.filename.startswith(libraries)]
     place = f" ({own[-1].filename}:{own[-1].lineno})" if own else ""
     return f"{type(error).__name__}: {' '.join(str(error).split())}{place}"

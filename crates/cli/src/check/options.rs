@@ -46,7 +46,7 @@ pub struct Options {
 
 impl Options {
     /// `None` after the help or the version was printed.
-    pub fn parse(words: &[String], at: usize) -> Result<Option<Self>, String> {
+    pub fn parse(words: &[String], at: usize, is_loaded: bool) -> Result<Option<Self>, String> {
         let (mut own, mut worker) = (vec!["check"], words[..at].to_vec());
         worker.push("worker".to_owned());
         let mut rest = words[at + 1..].iter().map(String::as_str);
@@ -68,7 +68,7 @@ impl Options {
             ["app", "config", "loader", "broker"].iter().any(|key| given.app.get(key).is_some())
                 || std::env::var_os("CELERY_CONFIG_MODULE").is_some()
                 || Path::new(given.text("workdir").unwrap_or(".")).join("celeryconfig.py").exists();
-        if !is_configured && !Globals::read(&words[..at]).may_have_app() {
+        if !is_loaded && !is_configured && !Globals::read(&words[..at]).may_have_app() {
             return Err("There is no app to check. Name it with -A.".to_owned());
         }
         Ok(Some(Options { json, strict, timeout, words: worker, given }))

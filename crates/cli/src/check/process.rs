@@ -4,19 +4,22 @@ use std::cell::Cell;
 use std::env;
 use std::os::fd::AsRawFd;
 use std::os::unix::net::UnixStream;
+use std::os::unix::process::ExitStatusExt;
 use std::path::Path;
-use std::process::Stdio;
+use std::process::{ExitStatus, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
 use celeriac_protocol::{Map, Value, from_value};
-use celeriac_python::host::{HostError, MainProcess, StartError, Started, find_python, python_with_package};
+use celeriac_python::host::{
+    BOOTSTRAP, HostError, MainProcess, StartError, Started, find_python, python_with_package,
+};
 use futures_util::FutureExt;
 use rustix::io::{FdFlags, fcntl_setfd};
+use rustix::process::{Pid, Signal, WaitOptions, kill_process, waitpid};
 use serde::de::DeserializeOwned;
-use tokio::process::{Child, Command};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::options::Options;
 use crate::python::failover::AskApp;
@@ -28,7 +31,7 @@ const IMPORT_TIMEOUT: Duration = Duration::from_secs(300);
 /// The time for a question besides that for its servers: it may import libraries.
 const ALLOWANCE: Duration = Duration::from_secs(10);
 
-/// The modules that `bootstrap.py` loads, in this order.
+/// The modules that `python/celeriac/start/check.py` loads, in this order.
 const MODULES: [(&str, &str); 4] = [
     ("celeriac_check_prerequisites", include_str!("prerequisites.py")),
     ("celeriac_check_redis", include_str!("redis_rights.py")),
@@ -38,6 +41,14 @@ const MODULES: [(&str, &str); 4] = [
 /// The exit codes of `main.py`.
 const USAGE: i32 = 2;
 const OWN_COMMAND: i32 = 42;
+
+/// Where the app comes from.
+pub enum Source {
+    /// A new interpreter imports it. With `may_be_hidden`, an own command `check` of the app comes first.
+    CommandLine { may_be_hidden: bool },
+    /// This child has it, and the other end of this link.
+    Loaded(Pid, UnixStream),
+}
 
 /// Why there is no report.
 pub enum NotLoaded {
@@ -62,16 +73,23 @@ pub struct AppProcess {
 }
 
 impl AppProcess {
-    /// Loads the app. With `may_be_hidden`, an own command of the app comes first.
-    pub async fn start(options: &Options, may_be_hidden: bool) -> Result<Self, NotLoaded> {
+    /// Waits for the app's report.
+    pub async fn start(options: &Options, source: Source) -> Result<Self, NotLoaded> {
         let failed = |reason: String, advice| NotLoaded::Failed { reason, advice };
-        let (mut child, link) = spawn(options).map_err(|error| failed(format!("{error:#}"), ""))?;
+        let may_be_hidden = matches!(source, Source::CommandLine { may_be_hidden: true });
+        let (pid, link) = match source {
+            Source::CommandLine { .. } => spawn(options).map_err(|error| failed(format!("{error:#}"), ""))?,
+            Source::Loaded(pid, link) => (pid, link),
+        };
+        let child = Child(pid);
         let mut message = start_message(&options.given, &options.words);
         message
             .insert("check_modules", Map::from_iter(MODULES.map(|(name, text)| (name, Value::from(text)))));
         message.insert("check_may_be_hidden", may_be_hidden);
-        let attached =
-            timeout(IMPORT_TIMEOUT, MainProcess::attach(link, child.id().unwrap_or_default(), message));
+        let attached = timeout(
+            IMPORT_TIMEOUT,
+            MainProcess::attach(link, pid.as_raw_nonzero().get().unsigned_abs(), message),
+        );
         let text = match attached.await {
             Ok(Ok(Started { zygote, report, .. })) => {
                 let (main, is_stuck) = (Arc::new(zygote), Cell::new(false));
@@ -84,7 +102,7 @@ impl AppProcess {
                 return Err(failed(reason, "Find out what its import waits for."));
             }
         };
-        let status = timeout(ALLOWANCE, child.wait()).await.ok().and_then(Result::ok);
+        let status = timeout(ALLOWANCE, child.wait()).await.ok().flatten();
         let advice = "`celeriac -A APP report` imports the app too, and shows its output and the traceback.";
         Err(match status.and_then(|status| status.code()) {
             _ if text.is_empty() => {
@@ -127,8 +145,30 @@ impl AppProcess {
     }
 }
 
+/// A child that is killed when this is dropped. It may be older than this program, so tokio cannot own it.
+struct Child(Pid);
+
+impl Child {
+    async fn wait(&self) -> Option<ExitStatus> {
+        loop {
+            if let Some((_, status)) = waitpid(Some(self.0), WaitOptions::NOHANG).ok()? {
+                return Some(ExitStatus::from_raw(status.as_raw()));
+            }
+            sleep(Duration::from_millis(10)).await;
+        }
+    }
+}
+
+impl Drop for Child {
+    fn drop(&mut self) {
+        if matches!(waitpid(Some(self.0), WaitOptions::NOHANG), Ok(None)) {
+            let _ = kill_process(self.0, Signal::KILL);
+        }
+    }
+}
+
 /// The app's output is dropped: it may contain passwords, and must not mix with JSON.
-fn spawn(options: &Options) -> anyhow::Result<(Child, UnixStream)> {
+fn spawn(options: &Options) -> anyhow::Result<(Pid, UnixStream)> {
     system::check()?;
     let python = find_python(options.given.text("executable").map(Path::new))?;
     let python = env::current_dir().context("the current folder")?.join(python);
@@ -138,10 +178,10 @@ fn spawn(options: &Options) -> anyhow::Result<(Child, UnixStream)> {
     let spawn = || {
         let (ours, theirs) = UnixStream::pair()?;
         fcntl_setfd(&theirs, FdFlags::empty())?;
-        let mut command = Command::from(python_with_package(&python, include_str!("bootstrap.py"))?);
-        command.arg(theirs.as_raw_fd().to_string()).kill_on_drop(true);
+        let mut command = python_with_package(&python, BOOTSTRAP)?;
+        command.arg("start.check").arg(theirs.as_raw_fd().to_string());
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-        std::io::Result::Ok((command.spawn()?, ours))
+        std::io::Result::Ok((Pid::from_child(&command.spawn()?), ours))
     };
     spawn().with_context(|| format!("cannot run {}", python.display()))
 }

@@ -14,26 +14,14 @@ use std::process::ExitCode;
 use anyhow::{Context, anyhow};
 use celeriac::cli::parts::ScheduleOptions;
 use celeriac_protocol::codec::{self, Serializer};
-use celeriac_python::host::{find_python, python_with_package};
+use celeriac_python::host::{BOOTSTRAP, find_python, python_with_package};
 use clap::Parser;
 
 pub use self::messenger::run as run_messenger;
 use super::error::Stop;
 use super::parse::parse;
 use super::start_message::start_message;
-use super::{celery, system};
-
-/// Its arguments are the package, the global options, and the words from the command on. The current folder leaves the module
-/// path first, because an app's `celery.py` would hide Celery.
-const PROGRAM: &str = "import sys
-sys.path[:] = [sys.argv[1], *filter(None, sys.path)]
-try:
-    import celeriac.versions
-    from celeriac.beat.command import main
-except ModuleNotFoundError as error:
-    sys.exit(f'Error: {sys.executable} has no Celery ({error}). Activate the virtual environment of the app.')
-sys.path_importer_cache.pop(sys.path.pop(0), None)
-main(*sys.argv[2:])";
+use super::{celery, plugin, system};
 
 /// Replaces this process by one that loads the app, for `beat`, `schedule`, `monitor` or `failed`. `at` is the position of the command.
 pub fn run(words: &[String], at: usize) -> Result<ExitCode, Stop> {
@@ -49,9 +37,10 @@ pub fn run(words: &[String], at: usize) -> Result<ExitCode, Stop> {
     let mut options = start_message(&given, words);
     options.insert("workdir", given.text("workdir"));
     let options = codec::encode(&options.into(), Serializer::Json, None).context("the options")?;
-    let mut command = python_with_package(&python, PROGRAM).context("cannot prepare the interpreter")?;
+    let mut command = python_with_package(&python, BOOTSTRAP).context("cannot prepare the interpreter")?;
     command.env("CELERIAC_PROGRAM", env::current_exe().context("cannot find this program")?);
-    let error = command.arg(&*String::from_utf8_lossy(&options.data)).args(&words[at..]).exec();
+    let error =
+        command.arg("beat.command").arg(&*String::from_utf8_lossy(&options.data)).args(&words[at..]).exec();
     Err(anyhow!("cannot run {}: {error}", python.display()).into())
 }
 
@@ -59,6 +48,8 @@ pub fn run(words: &[String], at: usize) -> Result<ExitCode, Stop> {
 pub fn schedule(words: &[String], at: usize) -> Result<ExitCode, Stop> {
     // Help and mistakes need no app.
     let line = ["celeriac schedule"].into_iter().chain(words[at + 1..].iter().map(String::as_str));
-    ScheduleOptions::try_parse_from(line).unwrap_or_else(|error| error.exit());
-    run(words, at)
+    match ScheduleOptions::try_parse_from(line) {
+        Ok(_) => run(words, at),
+        Err(error) => plugin::run_or_exit(words, at, &error),
+    }
 }

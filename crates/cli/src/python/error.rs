@@ -75,6 +75,9 @@ impl From<StartError> for Stop {
 
 impl From<anyhow::Error> for Stop {
     fn from(error: anyhow::Error) -> Self {
-        Stop::Other(error)
+        // clap prints its errors itself, and `--help` is one of them.
+        let Some(usage) = error.downcast_ref::<clap::Error>() else { return Stop::Other(error) };
+        let _ = usage.print();
+        Stop::Reported(if usage.use_stderr() { 2 } else { 0 })
     }
 }

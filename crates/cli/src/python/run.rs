@@ -1,4 +1,6 @@
-//! `run COMMAND`: runs any command so that celeriac takes the place of the Celery workers that it starts.
+//! `run COMMAND`: runs any command so that celeriac takes the place of the Celery workers and schedulers that it starts.
+
+pub mod watcher;
 
 use std::env;
 use std::ffi::OsString;
@@ -19,13 +21,15 @@ pub fn run(words: &[OsString]) -> Result<ExitCode> {
     if let Some(code) = init::run()? {
         return Ok(code);
     }
-    let mut path = package_file()
-        .context("cannot write the Python package; set TMPDIR to a writable folder")?
-        .into_os_string();
+    let package =
+        package_file().context("cannot write the Python package; set TMPDIR to a writable folder")?;
+    let mut path = env::join_paths([&package, &package.join("fallback")])
+        .context("PYTHONPATH cannot name the Python package; set TMPDIR to another folder")?;
     if let Some(others) = env::var_os("PYTHONPATH").filter(|others| !others.is_empty()) {
         path.extend([OsString::from(":"), others]);
     }
     let own = env::current_exe().context("cannot find this program")?;
+    watcher::start(&own, &package);
     let error =
         Command::new(program).args(arguments).env("PYTHONPATH", path).env("CELERIAC_PROGRAM", own).exec();
     eprintln!("celeriac: cannot run {}: {error}", program.display());

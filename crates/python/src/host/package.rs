@@ -9,10 +9,12 @@ use std::path::PathBuf;
 
 use rustix::fs::{MemfdFlags, SealFlags, fcntl_add_seals, memfd_create};
 
-/// The script for `python -c`. Its arguments are the path of the package and the descriptor of the socket.
+/// The script for `python -c`. Its arguments are the path of the package, and either the descriptor of a worker's
+/// socket, or a module of the package and its arguments.
+#[doc(hidden)]
 pub const BOOTSTRAP: &str = include_str!("../../package/bootstrap.py");
 /// What installs the hook in every interpreter that has the package in its path.
-const SITE: (&str, &[u8]) = ("sitecustomize.py", include_bytes!("../../package/start/sitecustomize.py"));
+const SITE: &[u8] = include_bytes!("../../package/start/sitecustomize.py");
 
 macro_rules! files {
     ($($name:literal)*) => {
@@ -23,7 +25,7 @@ macro_rules! files {
 const FILES: &[(&str, &[u8])] = files! {
     "__init__.py" "__main__.py" "amqp_fields.py" "answers.py" "application.py" "bootstrap.py" "carried.py" "child.py" "limits.py"
     "logs.py" "lost.py" "notes.py" "options.py" "plain.py" "process.py" "request.py" "serializer.py" "spawn.py" "statedb.py"
-    "own_settings.py" "stacks.py" "versions.py" "wire.py"
+    "module_path.py" "own_settings.py" "stacks.py" "versions.py" "wire.py"
     "beat/__init__.py" "beat/command.py" "beat/embedded.py" "beat/entries.py" "beat/leased.py"
     "beat/producer.py" "beat/schedule_file.py" "beat/service.py" "beat/shared.py" "beat/start.py"
     "client/__init__.py" "client/answers.py" "client/link.py" "client/monitor.py" "client/shield.py"
@@ -40,7 +42,7 @@ const FILES: &[(&str, &[u8])] = files! {
     "report/queues.py" "report/tls.py"
     "report/settings.py" "report/tasks.py" "report/transport_options.py" "report/values.py" "report/worker.py"
     "start/__init__.py" "start/command.py" "start/hook.py" "start/launch.py" "start/sitecustomize.py"
-    "start/importer.py" "start/titles.py"
+    "start/celerys.py" "start/check.py" "start/importer.py" "start/subcommands.py" "start/titles.py"
     "steps/__init__.py" "steps/blueprint.py" "steps/connection.py" "steps/consumer.py"
     "steps/consumer_steps.py" "steps/gossip.py" "steps/members.py" "steps/mingle.py"
     "steps/phases.py" "steps/proxies.py"
@@ -69,7 +71,8 @@ pub fn package_file() -> io::Result<PathBuf> {
             folder.display()
         )));
     }
-    let content = zip(&[FILES, &[SITE]].concat());
+    let content =
+        zip(&[FILES, &[("sitecustomize.py", SITE), ("fallback/celery/__init__.py", SITE)]].concat());
     let path = folder.join(format!("{}-{:08x}.zip", env!("CARGO_PKG_VERSION"), crc32fast::hash(&content)));
     // Running workers read the same file, so it is replaced in one step.
     let draft = path.with_extension(std::process::id().to_string());

@@ -160,7 +160,7 @@ settings! {
         // Celery does not have these.
         /// How workers learn about each other: a few listen for all (`watch`), each listens to all as in Celery
         /// (`classic`), or as `watch` through a stream queue of RabbitMQ (`stream`).
-        celeriac_gossip: GossipMode = GossipMode::Watch => gossip_mode, Nobody "use `--gossip`";
+        celeriac_gossip: GossipMode = GossipMode::Watch => gossip_mode, Celeriac;
         /// How many workers listen to the heartbeats of all, 1 to 16.
         celeriac_gossip_watchers: usize = 2, Celeriac;
         /// Interval between the messages of the cluster's leader, in seconds: 0.5 to 60.

@@ -46,7 +46,8 @@ impl Setup {
                 )));
             }
         }
-        let gossip_mode = given.text("gossip").and_then(GossipMode::from_name).unwrap_or_default();
+        let gossip_mode = given.text("gossip").or(report.text("celeriac_gossip"));
+        let gossip_mode = gossip_mode.and_then(GossipMode::from_name).unwrap_or_default();
         let mut settings = report.settings(&report.features(gossip_mode)).map_err(anyhow::Error::from)?;
         parts::revokes(&mut settings)?;
         parts::heartbeat(&settings)?;
@@ -106,6 +107,9 @@ pub fn notes(report: &Report) -> Vec<String> {
             "Time limits have no effect in the threads pool, as in Celery: a thread cannot be terminated"
                 .to_owned(),
         );
+    }
+    if let Some(mode) = report.text("celeriac_gossip").filter(|mode| GossipMode::from_name(mode).is_none()) {
+        notes.push(format!("celeriac_gossip: {mode:?} is ignored; expected watch, classic or stream"));
     }
     if report.uses_celery_pool() && report.has("celeriac_max_deliveries") {
         notes.push(

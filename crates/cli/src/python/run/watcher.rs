@@ -1,0 +1,148 @@
+//! Warns if the command of `run` starts an interpreter that cannot find the package.
+//!
+//! No code of celeriac runs in such an interpreter, so a separate process looks at the command's processes in `/proc`.
+//! It ends with the first messenger, with the first warning, or with the command.
+
+use std::io::Write;
+use std::path::Path;
+use std::process::{Command, ExitCode, Stdio};
+use std::time::{Duration, Instant};
+use std::{env, fs, io, thread};
+
+use anyhow::{Context, anyhow};
+
+use crate::python::error::Stop;
+
+/// The internal command. Its arguments are the id of the watched process and the path of the package.
+pub const COMMAND: &str = "run-watcher";
+
+/// Short enough to see an interpreter twice before Celery writes a title over its command line.
+const INTERVAL: Duration = Duration::from_millis(50);
+/// An entry point may wait for a database and migrate it before it starts the worker.
+const LONGEST: Duration = Duration::from_secs(900);
+const MAX_PROCESSES: usize = 256;
+
+/// Starts the watcher of this process. The command runs without one if that fails.
+pub fn start(program: &Path, package: &Path) {
+    let mut command = Command::new(program);
+    command.args([COMMAND, &std::process::id().to_string()]).arg(package).arg("--detach");
+    let _ = command.env_clear().stdin(Stdio::null()).stdout(Stdio::null()).status();
+}
+
+pub fn run(words: &[String], at: usize) -> Result<ExitCode, Stop> {
+    match &words[at + 1..] {
+        // The command would never reap a child that it does not know, or would wait for it.
+        [pid, package, _detach] => {
+            let spawn = |program| Command::new(program).args([COMMAND, pid, package]).spawn();
+            env::current_exe().and_then(spawn).context("cannot watch the command")?;
+        }
+        [pid, package] => watch(pid, package),
+        _ => return Err(anyhow!("this command is internal; use `celeriac run`").into()),
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+fn watch(root: &str, package: &str) {
+    let (started, mut suspect) = (Instant::now(), None);
+    while started.elapsed() < LONGEST && is_running(root) {
+        let mut found = None;
+        for pid in descendants(root) {
+            let words = strings(&pid, "cmdline").unwrap_or_default();
+            if is_messenger(&words) {
+                return;
+            }
+            found = found.or_else(|| Some((obstacle(&pid, &words, package)?, pid)));
+        }
+        // A process that is just replacing its program may show a mixture of both.
+        if let Some((obstacle, pid)) = found.as_ref().filter(|_| found == suspect) {
+            let line = format!(
+                "celeriac: cannot take over in Python process {pid}, so a worker or scheduler in it is Celery's own. \
+                 {obstacle}\n"
+            );
+            let _ = io::stderr().write_all(line.as_bytes());
+            return;
+        }
+        suspect = found;
+        thread::sleep(INTERVAL);
+    }
+}
+
+fn is_messenger(words: &[String]) -> bool {
+    matches!(words, [_, command, fd, ..] if command.ends_with("messenger") && fd.parse::<u32>().is_ok())
+}
+
+/// Why an interpreter does not import the package, and what to do. `None` for other programs.
+fn obstacle(pid: &str, words: &[String], package: &str) -> Option<&'static str> {
+    let (program, arguments) = words.split_first()?;
+    let name = program.rsplit('/').next()?.trim_end_matches(|letter: char| "0123456789.t".contains(letter));
+    if !["python", "pypy"].contains(&name) {
+        return None;
+    }
+    if ignores_environment(arguments) {
+        return Some("It ignores PYTHONPATH: remove -I or -E, or call celeriac.install().");
+    }
+    let variables = strings(pid, "environ")?;
+    let has_package = variables.iter().any(|text| text.starts_with("PYTHONPATH=") && text.contains(package));
+    // setproctitle blanks the variables.
+    let is_intact = variables.iter().all(|text| text.contains('='));
+    (is_intact && !has_package)
+        .then_some("PYTHONPATH was reset: keep its entries, or put `celeriac run` after the reset.")
+}
+
+/// Whether the interpreter's own options have `-I` or `-E`.
+fn ignores_environment(arguments: &[String]) -> bool {
+    let mut arguments = arguments.iter();
+    while let Some(letters) = arguments.next().and_then(|word| word.strip_prefix('-')) {
+        match letters.trim_start_matches(|letter| !"IEcmWX".contains(letter)).as_bytes() {
+            [b'I' | b'E', ..] => return true,
+            [b'c' | b'm', ..] => break,
+            [b'W' | b'X'] => drop(arguments.next()),
+            _ => {}
+        }
+    }
+    false
+}
+
+fn is_running(pid: &str) -> bool {
+    let state = read(format!("/proc/{pid}/stat")).unwrap_or_default();
+    state.rsplit_once(") ").is_some_and(|(_, state)| !state.starts_with('Z'))
+}
+
+/// The process and those below it.
+fn descendants(root: &str) -> Vec<String> {
+    let mut found = vec![root.to_owned()];
+    for index in 0..MAX_PROCESSES {
+        let Some(pid) = found.get(index) else { break };
+        for thread in fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten() {
+            let children = read(thread.path().join("children")).unwrap_or_default();
+            found.extend(children.split_whitespace().map(str::to_owned));
+        }
+    }
+    found
+}
+
+/// `None` if the process has ended, or the file is private to another user.
+fn strings(pid: &str, file: &str) -> Option<Vec<String>> {
+    Some(read(format!("/proc/{pid}/{file}"))?.split_terminator('\0').map(str::to_owned).collect())
+}
+
+fn read(path: impl AsRef<Path>) -> Option<String> {
+    fs::read(path).ok().map(|bytes| String::from_utf8_lossy(&bytes).into_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_options_of_the_interpreter_count() {
+        let ignores =
+            |line: &str| ignores_environment(&line.split(' ').map(str::to_owned).collect::<Vec<_>>());
+        for line in ["-I app.py", "-sE app.py", "-X dev -u -Im celery"] {
+            assert!(ignores(line), "{line}");
+        }
+        for line in ["app.py -E", "-mcelery -E", "-um celery worker -E", "-Wignore::ImportWarning app.py"] {
+            assert!(!ignores(line), "{line}");
+        }
+    }
+}

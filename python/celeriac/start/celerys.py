@@ -1,0 +1,97 @@
+"""Runs Celery's own command, such as `inspect` or `shell` (`crates/cli/src/python/celery.rs`)."""
+
+from __future__ import annotations
+
+import os
+import sys
+from collections.abc import Callable
+from functools import partial
+from typing import Any
+
+from .. import module_path
+from ..own_settings import own_setting
+
+#: The commands that use remote control or events.
+BROADCASTING = {"inspect", "control", "status", "events", "flower"}
+
+
+class Fallback:
+    """Hands the command line back to celeriac, which runs it with the broker's URL alone."""
+
+    def __init__(self, program: str, words: tuple[str, ...]) -> None:
+        self.program, self.words = program, words
+        self.folder, self.environment = os.getcwd(), dict(os.environ)
+
+    def run(self, reason: str) -> None:
+        """Returns if the command line does not allow it."""
+        if self.program:
+            last_line = reason.strip().rpartition("\n")[2]
+            print(f"celeriac: continuing without the app's settings: {last_line}", file=sys.stderr, flush=True)
+            os.chdir(self.folder)
+            os.execve(self.program, [self.program, "without-app", *self.words], self.environment)
+
+
+def prepare(program: str, *words: str) -> Callable[[], None]:
+    """`program` is celeriac's, or empty if the command needs the app."""
+    fallback = Fallback(program, words)
+    sys.argv[:] = ["celery", *words]
+    # Last for now: it may have plugins, and must hide none of Celery's modules.
+    current = [] if getattr(sys.flags, "safe_path", False) else [os.getcwd()]
+    sys.path.extend(current)
+    try:
+        from celery.__main__ import main
+        from celery.worker.control import inspect_command
+    except ImportError as error:
+        fallback.run(f"{sys.executable} has no Celery ({error}).")
+        raise
+    # Celery 5.3 lists the known commands during the next import.
+    inspect_command(name="cluster", help="Show the leader, the watchers and the members.")(lambda _: None)
+    from celery.bin import celery
+
+    celery.CLIContext = partial(create_context, celery.CLIContext, fallback)
+    celery.celery.make_context = partial(or_fall_back, celery.celery.make_context, fallback)
+    celery.celery.invoke = partial(or_fall_back, celery.celery.invoke, fallback)
+    for folder in current:
+        del sys.path[-1 - sys.path[::-1].index(folder)]
+        module_path.add_current_folder()
+    return partial(main)
+
+
+def or_fall_back(step: Callable[..., Any], fallback: Fallback, /, *args: Any, **kwargs: Any) -> Any:
+    """Celery reports an app that it cannot load as a usage error. Nothing has been sent by then."""
+    import click
+
+    try:
+        return step(*args, **kwargs)
+    except click.UsageError as error:
+        fallback.run(click.unstyle(error.format_message()))
+        raise
+
+
+def create_context(create: Callable[..., Any], fallback: Fallback, /, *args: Any, **kwargs: Any) -> Any:
+    import click
+
+    context = create(*args, **kwargs)
+    try:
+        if click.get_current_context().invoked_subcommand in BROADCASTING:
+            configure_broadcasts(context.app)
+        if fallback.program:
+            context.app.connection_for_write()  # fails for the parameters that only celeriac's URLs have
+    except Exception as error:
+        fallback.run(repr(error))
+        raise
+    return context
+
+
+def configure_broadcasts(app: Any) -> None:
+    # RabbitMQ may refuse queues that are neither durable nor exclusive. Celery 5.7 does the same.
+    for kind in ("control_queue", "event_queue"):
+        app.conf[f"{kind}_exclusive"] = not app.conf.get(f"{kind}_durable")
+    if url := own_setting(app, "celeriac_control_url"):
+        os.environ.update(CELERY_BROKER_URL=url, CELERY_BROKER_READ_URL=url, CELERY_BROKER_WRITE_URL=url)
+
+        def connect(*_: Any, **options: Any) -> Any:
+            """The options of the tasks' broker do not apply."""
+            return app.amqp.Connection(url, **options)
+
+        app.connection_for_read = app.connection_for_write = app.connection = connect

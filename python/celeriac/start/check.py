@@ -1,0 +1,59 @@
+"""Starts the app's process of `check`. Its modules come with the start message (`crates/cli/src/check`)."""
+
+from __future__ import annotations
+
+import os
+import sys
+from _socket import socketpair
+from collections.abc import Callable
+from functools import partial
+from types import ModuleType
+from typing import Any, NoReturn
+
+from ..messenger import link
+from ..messenger.program import find_program
+from . import launch
+
+
+def prepare(descriptor: str) -> Callable[[], None]:
+    """Starts as a worker does, but reports a failure to the command."""
+    try:
+        return partial(main, launch.prepare(descriptor))
+    except ModuleNotFoundError as error:
+        advice = "Activate the app's virtual environment, or name its interpreter: --python PATH."
+        link.report_failure(1, f"{sys.executable} has no Celery ({error}). {advice}")
+        sys.exit(1)
+    except SystemExit as end:
+        link.report_failure(1, " ".join(str(end).removeprefix("Error: ").splitlines()))
+        raise
+
+
+def main(run_command: Callable[[], None]) -> None:
+    for name, source in link.current().options["check_modules"].items():
+        sys.modules[name] = ModuleType(name)
+        exec(compile(source, f"<{name}>", "exec"), vars(sys.modules[name]))
+    sys.modules["celeriac_check"].main(run_command)
+
+
+def run_with(app: Any, words: list[str]) -> NoReturn:
+    """Checks an app that is loaded. A child keeps the app, and this process becomes the command."""
+    from .. import application
+
+    program, (ours, theirs) = find_program(), socketpair()
+    sys.stdout.flush()
+    if pid := os.fork():
+        os.set_inheritable(theirs.fileno(), True)
+        try:
+            os.execvp(program, [program, "check-loaded", str(theirs.fileno()), str(pid), "check", *words])
+        except OSError as error:
+            sys.exit(f"Error: cannot run the command celeriac: {error}")
+    try:
+        theirs.close()
+        # The app's output may contain passwords, and must not mix with JSON.
+        nowhere = os.open(os.devnull, os.O_RDWR)
+        for fd in range(3):
+            os.dup2(nowhere, fd)
+        application.of = partial(application.configured, app)
+        prepare(str(ours.detach()))()
+    finally:
+        os._exit(1)

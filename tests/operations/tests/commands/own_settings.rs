@@ -1,0 +1,98 @@
+//! Every `celeriac_*` setting of the manual reaches the worker of a Python app, in every spelling.
+
+use std::collections::BTreeSet;
+
+use celeriac_testkit::{eventually, redis};
+use serde_json::{Map, Value, json};
+
+use super::{celeriac, expect, start};
+use crate::project::{DEADLINE, Project};
+
+const MANUAL: &str = include_str!("../../../../docs/reference/settings.md");
+
+#[derive(Clone, Copy, Debug)]
+enum Spelling {
+    Lower,
+    Upper,
+    Django,
+    DjangoWithoutPrefix,
+    Variable,
+    Argument,
+    TypedArgument,
+}
+
+/// No value is the default.
+fn settings(control_url: &str) -> Map<String, Value> {
+    let settings = json!({
+        "celeriac_beat_catch_up": false,
+        "celeriac_beat_name": "shop",
+        "celeriac_beat_standalone": true,
+        "celeriac_control_url": control_url,
+        "celeriac_failed_max_age": 60.5,
+        "celeriac_failed_max_count": 11,
+        "celeriac_failed_max_size": 1200,
+        "celeriac_fast_paths": false,
+        "celeriac_gossip": "classic",
+        "celeriac_gossip_beat": 1.5,
+        "celeriac_gossip_watchers": 3,
+        "celeriac_keep_failed": true,
+        "celeriac_max_deliveries": 4,
+    });
+    serde_json::from_value(settings).unwrap()
+}
+
+#[test]
+fn every_setting_has_a_value_here() {
+    let names = MANUAL
+        .lines()
+        .filter(|line| line.starts_with("| `celeriac_"))
+        .filter_map(|line| line.split('`').nth(1));
+    assert_eq!(names.collect::<BTreeSet<_>>(), settings("").keys().map(String::as_str).collect());
+}
+
+#[test]
+fn every_spelling_applies() {
+    use Spelling::*;
+    for spelling in [Lower, Upper, Django, DjangoWithoutPrefix, Variable, Argument, TypedArgument] {
+        let (project, url) =
+            (Project::on_redis(include_str!("../apps/own_settings.py")), redis().fresh_url());
+        let mut command =
+            celeriac(&project, r#"-q -A proj worker -l info -P solo -n w@h --without-mingle "$@""#);
+        let mut conf = Map::new();
+        for (name, value) in settings(&url) {
+            let (upper, text) =
+                (name.to_uppercase(), value.as_str().map_or(value.to_string(), str::to_owned));
+            match spelling {
+                Lower => _ = conf.insert(name, value),
+                Upper | DjangoWithoutPrefix => _ = conf.insert(upper, value),
+                Django => _ = conf.insert(format!("CELERY_{upper}"), value),
+                Variable => _ = command.env(upper, text),
+                Argument => _ = command.arg(format!("{name}={text}")),
+                TypedArgument => _ = command.arg(format!("{name}=(json){value}")),
+            }
+        }
+        command
+            .env("NAMESPACE", if matches!(spelling, Django | DjangoWithoutPrefix) { "CELERY" } else { "" });
+        let worker = start(command.env("SETTINGS", Value::from(conf).to_string()), " ready.");
+        let inspect = |what: &str| {
+            let asked =
+                expect(&celeriac(&project, &format!("-b {url} inspect {what} -j -t 100 -d w@h")), 0, "");
+            serde_json::from_str::<Value>(&asked.stdout()).unwrap()["w@h"].take()
+        };
+        let scheduler: Value =
+            serde_json::from_str(&worker.wait_for_line("celeriac_beat_name", DEADLINE)).unwrap();
+        let conf = inspect("conf");
+        for (name, value) in settings(&url) {
+            let seen = match name.as_str() {
+                "celeriac_gossip" => inspect("cluster")["gossip"].take(),
+                "celeriac_fast_paths" => eventually(DEADLINE, "the fast paths", || {
+                    let stats = inspect("stats");
+                    Some((!stats["celeriac"]["fast_paths"]["repr"].as_str()?.contains(&name)).into())
+                }),
+                name if name.starts_with("celeriac_beat_") => scheduler[name].clone(),
+                name => conf[name].clone(),
+            };
+            assert_eq!(seen, value, "{name}, {spelling:?}");
+        }
+    }
+}
