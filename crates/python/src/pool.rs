@@ -200,6 +200,10 @@ impl Executor for Pool {
         let _ = self.load.clone().wait_for(|load| *load == 0).await; // the state holds a sender
     }
 
+    fn poll_started(&self) {
+        self.state.lock().poll_started();
+    }
+
     fn terminate(&self, info: &RequestInfo, signal: i32) {
         self.interrupts.revoke(&mut self.state.lock(), info, signal);
         self.driver.turn();

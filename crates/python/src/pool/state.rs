@@ -76,6 +76,15 @@ impl State {
         }
     }
 
+    /// Notes which jobs run now. A child sends no message when it starts one, and the scheduler's checks lag behind.
+    pub fn poll_started(&mut self) {
+        for id in self.processes.ids() {
+            for running in self.processes.running(id) {
+                self.started(id, running.token, true);
+            }
+        }
+    }
+
     /// Takes back the jobs that are still in a child's socket, for other children.
     pub fn take_back(&mut self, id: ChildId) {
         let Some(child) = self.processes.get(id) else { return };

@@ -3,16 +3,22 @@
 use std::time::Duration;
 
 use celeriac_broker::{Address, Event as Arrived, Prefetch, Subscription};
-use celeriac_protocol::Value;
+use celeriac_protocol::{Map, Value};
+use celeriac_testkit::eventually;
 use celeriac_worker::{Call, Shutdown};
+use rustix::process::{Pid, Signal, kill_process};
 
-use super::{Rig, gone};
+use super::{PATIENCE, Rig, gone};
 
 fn limited(task: &str, args: Vec<Value>, soft: Option<u64>, hard: Option<u64>) -> Call {
     let mut call = Call::new(format!("app.{task}"), args);
     call.options.soft_time_limit = soft.map(Duration::from_secs);
     call.options.time_limit = hard.map(Duration::from_secs);
     call
+}
+
+fn signal(pid: i32, signal: Signal) {
+    kill_process(Pid::from_raw(pid).unwrap(), signal).unwrap();
 }
 
 #[tokio::test]
@@ -42,11 +48,7 @@ async fn only_the_running_task_of_a_killed_child_fails() {
     rig.send("busy", "busy", vec![60.into()]).await;
     let pid = rig.busy().await;
     rig.send("waits", "add", vec![1.into(), 1.into()]).await;
-    rustix::process::kill_process(
-        rustix::process::Pid::from_raw(pid).unwrap(),
-        rustix::process::Signal::KILL,
-    )
-    .unwrap();
+    signal(pid, Signal::KILL);
     let stored = rig.stored("busy", "FAILURE").await;
     assert!(stored.contains("WorkerLostError"), "{stored}");
     assert!(stored.contains("Worker exited prematurely: signal 9 (SIGKILL) Job: 1."), "{stored}");
@@ -126,6 +128,41 @@ async fn a_task_terminated_by_usr1_reports_its_own_result() {
         assert_eq!((told.get("terminated"), told.get("signum")), (Some(&true.into()), Some(&10.into())));
         rig.stored(task, state).await;
         rig.wait("it to be settled", || (rig.executor.load() == 0).then_some(())).await;
+    }
+    rig.end(Shutdown::Warm).await;
+}
+
+#[tokio::test]
+async fn a_revoke_finds_a_task_whose_start_the_pool_has_not_noticed() {
+    let rig = Rig::start(1).await;
+    rig.send("first", "busy", vec![0.into()]).await;
+    let (child, main) = (rig.busy().await, i32::try_from(rig.main.pid()).unwrap());
+    let (note, stamps) = (rig.dir.path().join("busy"), Map::from_iter([("batch", Value::from("b"))]));
+    let by_stamp = ("revoke_by_stamped_headers", ("headers", Value::Map(stamps.clone())));
+    for (id, (command, target)) in [("a", ("revoke", ("task_id", "a".into()))), ("b", by_stamp)] {
+        rig.executor.idle().await;
+        std::fs::remove_file(&note).unwrap();
+        signal(child, Signal::STOP);
+        let mut call = Call::new("app.busy", vec![60.into()]);
+        call.options.headers = Map::from_iter([
+            ("stamped_headers", Value::List(vec!["batch".into()])),
+            ("stamps", stamps.clone().into()),
+        ]);
+        rig.call(id, call).await;
+        rig.wait("the job to be sent", || (rig.executor.load() == 1).then_some(())).await;
+        tokio::task::yield_now().await;
+        // The worker shares this thread, so it gets the command before it checks the child again.
+        signal(child, Signal::CONT);
+        eventually(PATIENCE, "the task to start", || note.exists().then_some(()));
+        // Whatever the main process is asked to store comes after the task's own result.
+        signal(main, Signal::STOP);
+        rig.control(command, &[target, ("terminate", true.into()), ("signal", "USR1".into())]).await;
+        rig.executor.idle().await;
+        signal(main, Signal::CONT);
+        rig.main.control("ping", &Map::default()).await.unwrap();
+        let stored =
+            std::fs::read_to_string(rig.dir.path().join(format!("results/celery-task-meta-{id}"))).unwrap();
+        assert!(stored.contains("SoftTimeLimitExceeded"), "{command}: {stored}");
     }
     rig.end(Shutdown::Warm).await;
 }

@@ -102,6 +102,7 @@ impl Commands {
         name: &str,
         arguments: Map,
     ) -> Result<Value, CommandError> {
+        consumer.pool.executor.poll_started();
         if let Some(handler) = self.own.get(name) {
             return handler.call(consumer.clone(), Arguments::new(arguments)).await;
         }

@@ -136,6 +136,10 @@ impl Executor for Autoscaler {
         self.scaled.executor.idle().await;
     }
 
+    fn poll_started(&self) {
+        self.scaled.executor.poll_started();
+    }
+
     fn terminate(&self, info: &RequestInfo, signal: i32) {
         self.scaled.executor.terminate(info, signal);
     }

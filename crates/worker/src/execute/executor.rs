@@ -58,6 +58,10 @@ pub trait Executor: Send + Sync {
     /// Waits until no request waits or runs.
     async fn idle(&self);
 
+    /// Marks every request that has started as active. Only an executor that notices starts with a delay needs
+    /// this. Remote control calls it before each command, because it treats running and waiting tasks differently.
+    fn poll_started(&self) {}
+
     /// Terminates a running request as by this signal. One that waits is revoked before it starts.
     fn terminate(&self, info: &RequestInfo, signal: i32);
 
