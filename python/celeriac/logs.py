@@ -1,4 +1,8 @@
-"""The messenger's lines in the app's own logging: whether they go there, and as which records."""
+"""The messenger's lines in the app's own logging: whether they go there, and as which records.
+
+`disable_existing_loggers` silences the loggers that exist when the app configures its logging. So this package creates
+each of Celery's loggers, or imports its module, at the same stage of the start as Celery does.
+"""
 
 import logging
 from datetime import datetime
@@ -16,6 +20,13 @@ LOGGERS = (
 )  # fmt: skip
 #: Those that hand their records on.
 PARENTS = ("celery", "celery.apps", "celery.concurrency", "celery.worker.consumer")
+
+
+def create_consumer_loggers() -> None:
+    """Celery imports the modules of its consumer when it creates the worker's steps."""
+    for name in LOGGERS:
+        if name.startswith("celery.worker.consumer."):
+            logging.getLogger(name)
 
 
 def level(worker):

@@ -9,9 +9,3 @@
 | `start` | starts the messenger (`client/link.py`) |
 | `entries`, `producer`, `schedule_file` | describe entries, capture messages, read and write Celery's file |
 """
-
-from celery.utils.log import get_logger
-
-from .. import versions  # noqa: F401, since it exits with a clear message if Celery is too old
-
-logger = get_logger("celery.beat")

@@ -12,7 +12,6 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any
 
-import celery.apps.beat
 import celery.loaders.base
 import click
 from celery.bin.base import CeleryOption, CLIContext
@@ -22,7 +21,6 @@ from celery.utils.imports import load_extension_class_names
 from .. import application
 from ..own_settings import own_setting
 from ..start import hook, titles
-from . import start
 
 #: The options of health checks, with their values and descriptions.
 HEALTH = {
@@ -33,8 +31,6 @@ HEALTH = {
 
 
 def prepare(*arguments: str) -> Callable[[], None]:
-    # The whole hook would import modules later, after `--detach` has closed the package's descriptor.
-    hook.change_beat(celery.apps.beat)
     hook.change_loader(celery.loaders.base)
     return partial(main, *arguments)
 
@@ -70,6 +66,10 @@ def run_client(app: Any, words: list[str]) -> None:
 
 
 def run_beat(app: Any, given: dict[str, Any], words: tuple[str, ...]) -> None:
+    import celery.apps.beat  # creates the logger `celery.beat`, which comes after the app (`logs.py`)
+
+    # The whole hook would import modules later, after `--detach` has closed the package's descriptor.
+    hook.change_beat(celery.apps.beat)
     titles.install()
     for name, (value, text) in HEALTH.items():
         shown = {"metavar": value, "help": text, "help_group": "Options of celeriac only"}
@@ -89,6 +89,8 @@ def to_environment(_: Any, option: Any, value: str | None) -> None:
 
 def run_schedule(app: Any, words: list[str]) -> None:
     """The messenger prints the answer, and says with which code to exit."""
+    from . import start
+
     link = start.messenger({**start.facts(app, "command"), "words": words})
     while link.is_open:
         link.serve(1)

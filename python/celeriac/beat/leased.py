@@ -12,10 +12,11 @@ from functools import partial, wraps
 from typing import Any
 
 from celery import beat, signals
+from celery.beat import logger
 from celery.utils.imports import qualname
 
 from ..client.link import Link
-from . import entries, logger
+from . import entries
 from .producer import Message, capturing, without_waiting_for_results
 
 #: Seconds after which a scheduler that has stood by may have missed a run of which the broker has no record.

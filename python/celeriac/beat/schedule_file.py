@@ -12,9 +12,8 @@ from contextlib import suppress
 from typing import Any
 
 import celery
-from celery.beat import PersistentScheduler
+from celery.beat import PersistentScheduler, logger
 
-from . import logger
 from .entries import micros
 
 

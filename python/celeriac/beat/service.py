@@ -5,12 +5,13 @@ from __future__ import annotations
 from typing import Any
 
 from celery import beat
+from celery.beat import logger
 from celery.utils.imports import load_extension_class_names, symbol_by_name
 from kombu.utils.objects import cached_property
 
 from ..client.link import Link
 from ..client.shield import shield
-from . import logger, start
+from . import start
 from .leased import Lease
 from .shared import SharedScheduler
 

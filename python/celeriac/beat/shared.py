@@ -8,10 +8,11 @@ from contextlib import suppress
 from typing import Any
 
 from celery import beat
+from celery.beat import logger
 from kombu.exceptions import OperationalError
 
 from ..client.link import Link
-from . import entries, logger, schedule_file
+from . import entries, schedule_file
 from .producer import Message, capturing, without_waiting_for_results
 
 #: Seconds between two checks whether the app has added or removed entries.

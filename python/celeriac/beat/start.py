@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
+from celery.beat import logger
 from celery.utils.serialization import strtobool
 
 import celeriac
@@ -12,7 +13,6 @@ from ..client.link import Link
 from ..own_settings import own_setting
 from ..plain import plain
 from ..report.connection import connection_facts
-from . import logger
 
 
 def messenger(first_message: dict[str, Any]) -> Link:

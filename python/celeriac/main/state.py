@@ -10,6 +10,7 @@ import time
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from copy import deepcopy
+from functools import cache
 from typing import Any
 from weakref import WeakSet
 
@@ -165,6 +166,7 @@ def totals() -> Any:
     return call("stats")["total"]
 
 
+@cache
 def install() -> None:
     """A `dict` and a `list` cannot change their class, so they are replaced, if possible before the app loads."""
     for name, fetch in (("active", active), ("reserved", reserved), ("scheduled", scheduled)):

@@ -10,13 +10,15 @@ from celery._state import _set_task_join_will_block
 from celery.app import trace
 from celery.app.task import Task
 from celery.utils.imports import symbol_by_name
-from celery.worker import strategy
 from celery.worker.request import Request
 
 from .. import fast, versions, wire
 from ..notes import Notes
 from ..steps import proxies
 from .processes import Processes
+
+#: Only a name, because importing the module creates its logger (`logs.py`).
+DEFAULT_STRATEGY = "celery.worker.strategy:default"
 
 
 class Runner:
@@ -86,7 +88,8 @@ class InMainProcess(Runner):
 
 
 def has_own_strategy(task: Any) -> bool:
-    return symbol_by_name(task.Strategy) is not strategy.default or type(task).start_strategy is not Task.start_strategy
+    is_default = task.Strategy == DEFAULT_STRATEGY or symbol_by_name(task.Strategy) is symbol_by_name(DEFAULT_STRATEGY)
+    return not is_default or type(task).start_strategy is not Task.start_strategy
 
 
 def needs_celery_pool(task: Any) -> bool:

@@ -29,8 +29,11 @@ def prepare(*descriptors: str) -> Callable[[], None]:
     patch(given.get("pool"))
     hook.install()
     # Before the current folder is in the module path, where an app's `celery.py` would hide Celery.
-    import celery.apps.worker  # noqa: F401
+    # `celery.apps.worker` follows after the app, because of its logger (`logs.py`).
+    from .. import versions  # noqa: F401
+    from ..main import state, worker  # noqa: F401
 
+    state.install()
     with hidden("pygments"):  # Celery's command would load it, for colours that a worker does not show
         from . import command
 

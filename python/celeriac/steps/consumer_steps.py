@@ -15,8 +15,6 @@ from .. import messenger
 from . import proxies
 from .connection import StepConnection
 
-logger = get_logger("celery.worker.consumer.consumer")
-
 #: Seconds between two attempts to connect.
 RETRY_INTERVAL = 2.0
 BROKER_MODULES = ("amqp.", "redis.", "kombu.transport.")
@@ -66,6 +64,7 @@ class ConsumerSteps:
             return
         text = "consumer: The bootsteps have no connection to the broker: %r. Trying again in %.2f seconds..."
         # With a connection, the error may be that of a step.
+        logger = get_logger("celery.worker.consumer.consumer")
         logger.warning(text, error, RETRY_INTERVAL, exc_info=error if self.connection else None)
         self.disconnect(should_run=True)
         self.retry = self.consumer.hub.call_later(RETRY_INTERVAL, self.start_soon)
