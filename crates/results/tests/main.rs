@@ -5,6 +5,7 @@
 mod concurrent_reads;
 mod failover;
 mod faults;
+mod large;
 mod lost_answers;
 mod proxy;
 mod python;

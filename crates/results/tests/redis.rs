@@ -117,8 +117,8 @@ async fn storing_a_result_takes_one_command() {
     // Redis also counts the commands that the script calls. Only `evalsha` is a round trip.
     assert_eq!((calls("evalsha"), calls("eval"), calls("multi")), (Some(100), None, None), "{stats}");
     assert_eq!(
-        (calls("get"), calls("setex"), calls("publish")),
-        (Some(100), Some(100), Some(100)),
+        (calls("get"), calls("strlen"), calls("setex"), calls("publish")),
+        (None, Some(100), Some(100), Some(100)),
         "{stats}"
     );
     store.close().await;

@@ -20,11 +20,18 @@ from .. import versions
 from .path import FastPath, Unavailable, replace, require_stock
 from .redis_script import Script, Unanswered
 
+#: A value of more bytes stays out of Lua. Redis would copy it beyond `maxmemory`, and serve nobody else meanwhile.
+LARGE = 1 << 20
+
 #: The first key has the result. The arguments are its value, its lifetime, and whether it replaces an older value.
 #: A part of a chord adds the keys of the parts, of their added number and of the size, and the part with its index.
 #: The last part is not counted here: Celery does that, and sends the chord's body.
-STORE = Script("""
-    local old = ARGV[3] == '0' and redis.call('GET', KEYS[1])
+#: The right to `STRLEN` is optional. Asking first keeps a denial out of the server's log.
+STORE = Script(f"""
+    local may = ARGV[3] == '0' and (not redis.acl_check_cmd or redis.acl_check_cmd('STRLEN', KEYS[1]))
+    local length = may and tonumber(redis.pcall('STRLEN', KEYS[1]))
+    if length and length > {LARGE} then return KEYS[1] .. 'l' end
+    local old = ARGV[3] == '0' and length ~= 0 and redis.call('GET', KEYS[1])
     if old and old ~= '' then return KEYS[1] .. 'o' .. old end
     if ARGV[2] == '0' then redis.call('SET', KEYS[1], ARGV[1]) else redis.call('SETEX', KEYS[1], ARGV[2], ARGV[1]) end
     redis.call('PUBLISH', KEYS[1], ARGV[1])
@@ -36,7 +43,7 @@ STORE = Script("""
     return KEYS[1] .. 'c'
 """)
 #: The first byte of its reply.
-OLDER, COUNTED = b"o", b"c"
+OLDER, OLDER_IS_LARGE, COUNTED = b"o", b"l", b"c"
 
 #: What Redis says when it cannot write at the moment. Any other error means that it does not run the script.
 TRANSIENT = re.compile("maxmemory|read.?only|busy|misconf|noreplicas|masterdown|wrongtype", re.IGNORECASE)
@@ -57,7 +64,9 @@ class Outcome(Enum):
 def install(backend: Any, path: FastPath) -> None:
     if type(backend) is not RedisBackend:
         raise Unavailable(f"the result backend is {type(backend).__name__}")
-    for owner in (backend, *RedisBackend.__mro__[:-1]):
+    # Only an attribute that hides one of the class is a patch. Others are data, such as the serializer's `encoder`.
+    require_stock(backend, *(name for name in vars(backend) if hasattr(RedisBackend, name)))
+    for owner in RedisBackend.__mro__[:-1]:
         require_stock(owner)
     path.bypasses(redis.Redis, *CLIENT)
     path.bypasses(redis.client.Pipeline, "execute", "execute_command", "expire", "publish", "set", "setex", "zadd")
@@ -124,6 +133,8 @@ def finish_part(backend: Any, path: FastPath, task_id: Any, result: Any, request
         part = str_to_bytes(backend.encode([1, request.id, states.SUCCESS, value]))
     except EncodeError:
         return False
+    if len(part) > LARGE:
+        return False
     keys = tuple(backend.get_key_for_group(request.group, suffix) for suffix in (".j", ".t", ".s"))
     index = b"%d" % request.group_index
     outcome = store(backend, path, task_id, (value, states.SUCCESS, None, request), keys, (part, index))
@@ -154,6 +165,9 @@ def store(
         return Outcome.NOT_STORED
     if len(value) > backend._MAX_STR_VALUE_SIZE:
         return Outcome.NOT_STORED
+    if len(value) > LARGE:
+        # A part has not passed `store_result`, which retries.
+        return Outcome.NOT_STORED if part else store_large(backend, task_id, value, meta["status"])
     pool, keys = backend.client.connection_pool, [backend.get_key_for_task(task_id), *chord_keys]
     lifetime = b"%d" % (backend.expires or 0)
     try:
@@ -166,6 +180,13 @@ def store(
         if not TRANSIENT.search(f"{type(error).__name__} {error}"):
             path.switch_off(f"Redis refuses the script: {error}")
         return Outcome.NOT_STORED
-    if reply is None:
+    if reply in (None, OLDER_IS_LARGE):
         return Outcome.NOT_STORED
     return Outcome.STORED_AND_COUNTED if reply == COUNTED else Outcome.STORED
+
+
+def store_large(backend: Any, task_id: Any, value: bytes, state: str) -> Outcome:
+    """The last steps of Celery's `_store_result`, which would encode the value again."""
+    if backend._get_task_meta_for(task_id)["status"] != states.SUCCESS:
+        backend._set_with_state(backend.get_key_for_task(task_id), value, state)
+    return Outcome.STORED

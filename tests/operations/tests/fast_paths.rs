@@ -96,6 +96,24 @@ fn an_app_with_code_of_its_own_gets_celerys_path() {
 }
 
 #[test]
+fn an_own_serializer_is_no_patch_and_large_results_stay_out_of_lua() {
+    let (project, store) = project();
+    let settings = r#"{"result_serializer": "own", "accept_content": ["json", "own"]}"#;
+    let _worker = worker(&project, Program::Celeriac, "prefork", &[("SETTINGS", settings)]);
+    store.cli(&["EVAL", "collectgarbage('stop')", "0"]);
+    let script = format!(
+        "app.conf.update({settings})
+large = 'x' * 2**21
+run(echo, 0)
+for value in large, 'small', large.upper():
+    started.apply_async([value], task_id='same')
+print(chord([echo.s(large), echo.s(1)], echo.s()).delay().get(PATIENCE) == [large, 1])
+print(app.AsyncResult('same').result == large, app.backend.client.info()['used_memory_lua'] // 2**20, paths())"
+    );
+    assert_eq!(run(&project, &script), format!("True\nTrue 0 {ALL_ON}"));
+}
+
+#[test]
 fn a_later_patch_is_called() {
     let (project, _store) = project();
     let _worker = worker(&project, Program::Celeriac, "prefork", &[]);

@@ -15,6 +15,7 @@
 //! | `fetcher` | combines concurrent reads into one command |
 //! | `subscriber` | receives notifications for the callers that wait |
 //! | `chords`, `chord_part`, the other files in `lua` | count the parts of chords, and say who calls the body |
+//! | `transaction` | writes large values, which would be slow in a script |
 //! | `denial` | names the key or command that the user may not use |
 //! | `groups` | the results that belong to a saved group |
 //! | `keys`, `script` | the names of keys; Lua scripts by their hash |
@@ -32,6 +33,7 @@ mod groups;
 mod keys;
 mod script;
 mod subscriber;
+mod transaction;
 mod write_queue;
 mod writer;
 

@@ -9,7 +9,7 @@ import time
 import redis
 from celery import Celery, Task, chord, signals
 from celery.backends.redis import RedisBackend
-from kombu import Producer
+from kombu import Producer, serialization
 
 PATIENCE = 100
 #: Times without their zone, tracebacks, and the ids of groups.
@@ -21,6 +21,7 @@ class OwnBackend(RedisBackend):
     pass
 
 
+serialization.register("own", lambda value: json.dumps(value), json.loads, "application/x-own")
 app = Celery("proj")
 app.conf.update(json.loads(os.environ.get("SETTINGS", "{}")))
 

@@ -1,6 +1,8 @@
 //! Counts the parts of chords with Celery's keys (`celery/backends/redis.py`, `on_chord_part_return`).
 
+use std::collections::HashSet;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use celeriac_protocol::TaskMeta;
 use redis::{Cmd, Value};
@@ -9,6 +11,7 @@ use uuid::Uuid;
 use super::connection::Connection;
 use super::keys::Keys;
 use super::script::Script;
+use super::transaction::{self, LARGE};
 use super::{chord_part, denial, groups};
 use crate::chord::{CHORD_CLAIM, Claim};
 use crate::{ChordHeader, ChordPart, Error, Settings};
@@ -60,33 +63,59 @@ impl Chords {
     }
 
     async fn count(&self, part: ChordPart<'_>, claimant: &str) -> Result<Claim<ChordHeader>, Error> {
-        let data = chord_part::encode(&self.settings, &part)?;
-        let beginnings = chord_part::beginnings(&self.settings, part.id)?;
-        let index = part.index.map_or_else(|| "+inf".to_owned(), |index| index.to_string());
-        let member = format!("{}:{index}", part.id);
-        let add_arguments = |call: &mut Cmd, may_have_run| {
-            call.arg(6);
-            for suffix in [".j", ".t", ".s", "", ".d", ".c"] {
-                call.arg(self.keys.group(part.group, suffix));
-            }
-            call.arg(data.as_ref()).arg(&index).arg(u8::from(self.settings.chord_ordered));
-            call.arg(self.settings.seconds().unwrap_or_default()).arg(&member);
-            call.arg(claimant).arg(CHORD_CLAIM.as_secs()).arg(u8::from(part.again));
-            if part.again || may_have_run {
-                call.arg(&beginnings);
-            }
-        };
-        match self.count_part.run(&self.connection, add_arguments).await? {
+        match self.add(part, claimant).await? {
             Value::Nil => Ok(Claim::Needless),
             Value::Int(_) => Ok(Claim::Taken),
             Value::Array(answer) => match <[Value; 2]>::try_from(answer) {
-                Ok([Value::BulkString(saved), Value::Array(parts)]) => {
-                    self.header(part.group, saved, parts).map(Claim::Granted)
+                Ok([Value::BulkString(saved), Value::Int(count)]) => {
+                    self.header(part.group, saved, count.try_into().unwrap_or_default()).await
                 }
                 other => Err(invalid(part.group, &Value::Array(other.map_or_else(|all| all, Vec::from)))),
             },
             other => Err(invalid(part.group, &other)),
         }
+    }
+
+    /// Returns the answer of `count_part.lua`, which also explains the transaction.
+    async fn add(&self, part: ChordPart<'_>, claimant: &str) -> Result<Value, Error> {
+        let data = chord_part::encode(&self.settings, &part)?;
+        let beginnings = chord_part::beginnings(&self.settings, part.id)?;
+        let index = part.index.map_or_else(|| "+inf".to_owned(), |index| index.to_string());
+        let member = format!("{}:{index}", part.id);
+        let keys = [".j", ".t", ".s", "", ".d", ".c", ".b"].map(|suffix| self.keys.group(part.group, suffix));
+        let (ordered, may_be_counted) = (self.settings.chord_ordered, AtomicBool::new(part.again));
+        let add_arguments = |call: &mut Cmd, step: &str, data: &[u8], may_have_run: bool| {
+            call.arg(keys.len()).arg(&keys[..]).arg(step).arg(data).arg(&index).arg(u8::from(ordered));
+            call.arg(self.settings.seconds().unwrap_or_default()).arg(&member);
+            call.arg(claimant).arg(CHORD_CLAIM.as_secs()).arg(u8::from(part.again));
+            if may_be_counted.fetch_or(may_have_run, Relaxed) || may_have_run {
+                call.arg(&beginnings);
+            }
+        };
+        let attempt = |mut socket, may_have_run| {
+            let [before, after] = ["before", "after"].map(|step| {
+                let mut call = redis::cmd("EVAL");
+                add_arguments(call.arg(COUNT_PART), step, &[], may_have_run);
+                call
+            });
+            let ([parts, .., backup], data) = (&keys, data.as_ref());
+            let add = if ordered { Cmd::zadd(parts, data, &index) } else { Cmd::rpush(parts, data) };
+            let commands = [before, add, Cmd::rename(backup, parts), after];
+            async move {
+                let answers = transaction::commit(&mut socket, commands).await?.unwrap_or_default();
+                // `RENAME` fails if there is no backup.
+                let Ok([before, added, _, after]) = <[Value; 4]>::try_from(answers) else { return Ok(None) };
+                before.extract_error().and(added.extract_error()).and(after.extract_error()).map(Some)
+            }
+        };
+        if data.len() > LARGE
+            && let Some(answer) = transaction::run(&self.connection, attempt).await?.flatten()
+        {
+            return Ok(answer);
+        }
+        self.count_part
+            .run(&self.connection, |call, may_have_run| add_arguments(call, "all", &data, may_have_run))
+            .await
     }
 
     pub(super) async fn renew(&self, group: &str, claimant: &str) -> Result<bool, Error> {
@@ -103,14 +132,28 @@ impl Chords {
         Ok(Claim::wait(ask).await?.is_some())
     }
 
-    fn header(&self, group: &str, saved: Vec<u8>, parts: Vec<Value>) -> Result<ChordHeader, Error> {
+    /// Reads the parts after `count` of them have granted the claim. Together they may be too large for a script.
+    async fn header(&self, group: &str, saved: Vec<u8>, count: usize) -> Result<Claim<ChordHeader>, Error> {
+        let mut read = redis::cmd(if self.settings.chord_ordered { "ZRANGE" } else { "LRANGE" });
+        read.arg(self.keys.group(group, ".j")).arg(0).arg(-1);
+        let parts = denial::run(&self.connection, &read).await?;
+        let parts = parts.into_sequence().map_err(|other| invalid(group, &other))?;
         let decode = |part| match part {
             Value::BulkString(data) => chord_part::decode(&self.settings, group, data),
             other => Err(invalid(group, &other)),
         };
-        let parts = parts.into_iter().map(decode).collect::<Result<Vec<TaskMeta>, _>>()?;
+        let mut parts = parts.into_iter().map(decode).collect::<Result<Vec<TaskMeta>, _>>()?;
+        if parts.len() > count {
+            // Meanwhile, a Celery before 5.7 has counted a part for the second time.
+            let mut ids = HashSet::new();
+            parts.retain(|part| ids.insert(part.id.clone()));
+        }
+        if parts.len() < count {
+            // The claim has expired, and another worker has called the body.
+            return Ok(Claim::Taken);
+        }
         let saved = if saved.is_empty() { None } else { Some(groups::decode(&self.settings, group, saved)?) };
-        Ok(ChordHeader { parts, saved })
+        Ok(Claim::Granted(ChordHeader { parts, saved }))
     }
 
     pub(super) async fn set_size(&self, group: &str, size: usize) -> Result<(), Error> {

@@ -24,6 +24,8 @@ const FAILURE_VALIDITY: Duration = Duration::from_millis(200);
 pub(super) struct Connection {
     target: Target,
     state: Mutex<State>,
+    /// Held during a transaction: any `EXEC` on the connection ends its `WATCH`.
+    pub(super) transaction: Mutex<()>,
 }
 
 enum State {
@@ -44,7 +46,7 @@ enum Failure {
 
 impl Connection {
     pub(super) fn new(target: Target) -> Self {
-        Connection { target, state: Mutex::new(State::Disconnected) }
+        Connection { target, state: Mutex::new(State::Disconnected), transaction: Mutex::new(()) }
     }
 
     pub(super) fn display_url(&self) -> &str {
@@ -69,13 +71,25 @@ impl Connection {
         &self,
         command: impl Fn(bool) -> C,
     ) -> Result<RedisResult<redis::Value>, Error> {
+        self.exchange(|mut socket, was_sent| {
+            let command = command(was_sent);
+            async move { socket.send_packed_command(command.borrow()).await?.extract_error() }
+        })
+        .await
+    }
+
+    /// Like [`query_with`](Self::query_with), for several commands that must use the same socket.
+    pub(super) async fn exchange<T, F: Future<Output = RedisResult<T>>>(
+        &self,
+        attempt: impl Fn(Socket, bool) -> F,
+    ) -> Result<RedisResult<T>, Error> {
         let (mut retry, mut was_sent) = (0, false);
         loop {
             let error = match self.connect().await {
-                Ok((mut connection, number)) => {
-                    let answer = connection.send_packed_command(command(was_sent).borrow()).await;
+                Ok((socket, number)) => {
+                    let answer = attempt(socket, was_sent).await;
                     was_sent = true;
-                    match answer.and_then(redis::Value::extract_error) {
+                    match answer {
                         Err(error) if is_lost(&error) || is_on_another_server(&error) => {
                             self.discard(number).await;
                             error

@@ -2,14 +2,18 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use celeriac_protocol::{State, TaskMeta};
-use redis::{Cmd, Value};
+use celeriac_redis_client::Connection as Socket;
+use redis::{Cmd, RedisResult, Value};
 
 use super::connection::Connection;
 use super::keys::Keys;
 use super::script::Script;
+use super::transaction::{self, LARGE};
 use crate::{Error, Settings, compression};
 
 const STORE_RESULT: &str = include_str!("lua/store_result.lua");
+/// The script's answer if the current state is too large for it.
+const TOO_LARGE: Value = Value::Int(-1);
 
 /// A state of a task that is ready to be written.
 pub(super) struct EncodedState {
@@ -34,7 +38,7 @@ impl EncodedState {
     }
 }
 
-/// Writes states to Redis, each with one script and usually one round trip.
+/// Writes states to Redis, usually with one script in one round trip.
 pub(super) struct Writer {
     pub(super) connection: Arc<Connection>,
     keys: Arc<Keys>,
@@ -49,29 +53,59 @@ impl Writer {
 
     /// Writes a state, unless it must not replace the current one.
     pub(super) async fn write(&self, state: &EncodedState) -> Result<(), Error> {
+        if state.data.len() <= LARGE && self.write_by_script(state, Some(LARGE)).await? {
+            return Ok(());
+        }
+        let attempt = |socket, _| self.write_by_transaction(socket, state);
+        if transaction::run(&self.connection, attempt).await?.is_none() {
+            self.write_by_script(state, None).await?;
+        }
+        Ok(())
+    }
+
+    async fn write_by_transaction(&self, mut socket: Socket, state: &EncodedState) -> RedisResult<()> {
+        let (key, data) = (self.keys.result(&state.id), state.data.as_ref());
+        loop {
+            redis::cmd("WATCH").arg(&key).exec_async(&mut *socket).await?;
+            let current: Option<Vec<u8>> = Cmd::get(&key).query_async(&mut *socket).await?;
+            if current.is_some_and(|current| !self.can_replace(state, current)) {
+                return Ok(());
+            }
+            let mut set = Cmd::set(&key, data);
+            if let Some(seconds) = self.settings.seconds() {
+                set.arg("EX").arg(seconds);
+            }
+            if let Some(answers) = transaction::commit(&mut socket, [set, Cmd::publish(&key, data)]).await? {
+                return Value::Array(answers).extract_error().map(drop);
+            }
+        }
+    }
+
+    /// Returns false, and does nothing, if the current state has more bytes than `limit`.
+    async fn write_by_script(&self, state: &EncodedState, limit: Option<usize>) -> Result<bool, Error> {
         let seconds = self.settings.seconds().unwrap_or_default();
         let mut replaceable = Vec::new();
         loop {
             let add_arguments = |call: &mut Cmd, _| {
                 call.arg(1).arg(self.keys.result(&state.id));
                 call.arg(state.data.as_ref()).arg(&seconds).arg(self.settings.serializer.name());
-                call.arg(u8::from(state.may_be_outdated)).arg(&replaceable);
+                call.arg(u8::from(state.may_be_outdated)).arg(&replaceable).arg(limit);
             };
             // The script returns an array only if the current state is compressed.
             let answer = self.store_result.run(&self.connection, add_arguments).await?;
-            let Value::Array(answer) = answer else { return Ok(()) };
+            let Value::Array(answer) = answer else { return Ok(answer != TOO_LARGE) };
             let Ok([Value::BulkString(current), Value::BulkString(hash)]) = <[Value; 2]>::try_from(answer)
             else {
-                return Ok(());
+                return Ok(true);
             };
             if !self.can_replace(state, current) {
-                return Ok(());
+                return Ok(true);
             }
             replaceable = hash;
         }
     }
 
-    /// Decides as the script does, for a compressed state.
+    /// Decides as the script does, for a compressed or large state.
     fn can_replace(&self, state: &EncodedState, current: Vec<u8>) -> bool {
         let current = self.settings.decode(&state.id, current).map(|meta| meta.state);
         !current.is_ok_and(|current| current == State::Success || state.may_be_outdated && current.is_ready())

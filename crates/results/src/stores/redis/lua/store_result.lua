@@ -2,10 +2,10 @@
 -- this does the same in one round trip, and as a single step.
 --
 -- KEYS: the result. ARGV: the data, the expiry in seconds (or ''), the serializer, whether the state may be outdated,
--- and the hash of a compressed state that the caller has examined and allows to replace.
+-- the hash of a compressed state that the caller has examined and allows to replace, and optionally the most bytes to read.
 --
 -- Returns 1 if the state was stored, 0 if not. If the current state is compressed, returns it with its hash: the caller
--- decompresses it, decides, and calls again with the hash.
+-- decompresses it, decides, and calls again with the hash. Returns -1 if the current state is too large to read.
 local key, data, seconds, serializer, may_be_outdated = KEYS[1], ARGV[1], ARGV[2], ARGV[3], ARGV[4] == '1'
 -- The status is the first field in JSON and msgpack, in our own and in Celery's, and has its own line in Celery's YAML.
 -- Only data in other formats is decoded.
@@ -22,7 +22,13 @@ local function status(stored)
     local ok, meta = pcall(serializer == 'msgpack' and cmsgpack.unpack or cjson.decode, stored)
     return ok and type(meta) == 'table' and meta.status
 end
-local stored, current = redis.call('GET', key), false
+-- The right to `STRLEN` is optional. Asking first keeps a denial out of the server's log.
+local may_measure = ARGV[6] and (not redis.acl_check_cmd or redis.acl_check_cmd('STRLEN', key))
+local length = may_measure and tonumber(redis.pcall('STRLEN', key))
+if length and length > tonumber(ARGV[6]) then
+    return -1
+end
+local stored, current = length ~= 0 and redis.call('GET', key), false
 if stored and stored:sub(1, 1) == '\0' then
     local hash = redis.sha1hex(stored)
     if hash ~= ARGV[5] then
