@@ -4,9 +4,8 @@ import ssl
 import unittest
 from functools import partial
 
-from kombu import Connection
-
 from celeriac.report.connection import connection_facts
+from kombu import Connection
 
 NAMED = {"server_hostname": None}
 STRICT = {"ssl_check_hostname": True, "ssl_min_version": ssl.TLSVersion.TLSv1_2}

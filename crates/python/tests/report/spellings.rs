@@ -102,7 +102,9 @@ fn kombu_reads_every_url_of_a_list() {
     let without_defaults = report.read.urls().map(|url| url.split('&').next().unwrap());
     assert_eq!(without_defaults.collect::<Vec<_>>(), expected);
     let left_out = "broker_url: URL 5 of the list is invalid and is ignored (ValueError)";
-    assert_eq!(report.read.unsupported, [left_out]);
+    let weak = "broker_use_ssl: Python's default authorities are trusted beside the named ones, as in Celery; \
+                set trust_default_authorities=False in broker_transport_options";
+    assert_eq!(report.read.unsupported, [weak, left_out]);
     let by_class = with("broker_url='one', broker_transport='kombu.transport.redis:Transport'");
     assert_eq!(by_class.read.url, "redis://one:6379//");
 }
