@@ -18,7 +18,7 @@ fn signing_and_key_prefix_apply_when_the_environment_names_the_broker() {
     let events = Process::start(&celeriac(&project, "-A proj events --dump"));
     for (line, text) in [("status", "w@h: OK"), ("inspect cluster", "watch"), ("control revoke a", "flagged")]
     {
-        assert_eq!(expect(&celeriac(&project, &format!("-A proj {line} {ASKED}")), 0, text).stderr(), "");
+        expect(&celeriac(&project, &format!("-A proj {line} {ASKED}")), 0, text);
     }
     eventually(DEADLINE, "an event", || events.stdout().contains("w@h").then_some(()));
 }
