@@ -230,7 +230,7 @@ pub(super) struct Events {
     pub camera: Option<String>,
     #[arg(long, hide = true)]
     detach: bool,
-    #[arg(short = 'F', long, visible_alias = "freq", hide = true)]
+    #[arg(short = 'F', long, visible_alias = "freq", hide = true, value_parser = values::number::<f64>)]
     frequency: Option<f64>,
     #[arg(short = 'r', long, hide = true)]
     maxrate: Option<String>,

@@ -185,7 +185,7 @@ fn seconds(name: &str) -> Result<Option<Duration>, Error> {
 fn number<T: FromStr>(name: &str) -> Result<Option<T>, Error> {
     let text = env::var(name).ok().filter(|text| !text.is_empty());
     let read = |text: String| {
-        text.parse().map_err(|_| Error::Usage(format!("{name}: {text:?} is not a valid number")))
+        values::number(&text).map_err(|_| Error::Usage(format!("{name}: {text:?} is not a valid number")))
     };
     text.map(read).transpose()
 }

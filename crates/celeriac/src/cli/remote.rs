@@ -129,8 +129,8 @@ fn value(kind: Type, text: String) -> Result<Value, String> {
     let bad = |what| format!("{text:?} is not {what}");
     match kind {
         Type::Str => Ok(Value::String(text)),
-        Type::Int => text.trim().parse().map(Value::Int).map_err(|_| bad("a whole number")),
-        Type::Float => text.trim().parse().map(Value::Float).map_err(|_| bad("a number")),
+        Type::Int => text::number(&text).map(Value::Int).map_err(|_| bad("a whole number")),
+        Type::Float => text::number(&text).map(Value::Float).map_err(|_| bad("a number")),
         Type::Bool => text::flag(&text).map(Value::Bool),
     }
 }

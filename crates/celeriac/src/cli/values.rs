@@ -4,7 +4,7 @@ use celeriac_protocol::codec::{self, Accept, Foreign, Serializer};
 use celeriac_protocol::{EncodedBody, Map, Value};
 use celeriac_worker::settings::host;
 use celeriac_worker::settings::text;
-pub(super) use celeriac_worker::settings::text::seconds;
+pub(super) use celeriac_worker::settings::text::{number, seconds};
 use chrono::{DateTime, Utc};
 
 use super::node;
@@ -38,7 +38,7 @@ pub(super) fn time(text: &str) -> Result<DateTime<Utc>, String> {
 }
 
 pub(super) fn expires(text: &str) -> Result<Expires, String> {
-    match text.parse::<f64>() {
+    match number::<f64>(text) {
         Ok(_) => seconds(text).map(Expires::After),
         Err(_) => time(text).map(Expires::At),
     }
@@ -70,7 +70,7 @@ fn json(text: &str) -> Result<Value, String> {
 }
 
 pub(super) fn autoscale(text: &str) -> Result<Autoscale, String> {
-    let bounds: Result<Vec<usize>, _> = text.split(',').map(|bound| bound.trim().parse()).collect();
+    let bounds: Result<Vec<usize>, _> = text.split(',').map(number).collect();
     match bounds.as_deref() {
         Ok([one]) => Ok(Autoscale { max: *one, min: 0 }),
         Ok([one, other]) => Ok(Autoscale { max: *one.max(other), min: *one.min(other) }),
@@ -84,8 +84,14 @@ pub(super) fn autoscale(text: &str) -> Result<Autoscale, String> {
 /// When the text is no file mode.
 pub fn umask(text: &str) -> Result<u32, String> {
     let base = if text.starts_with('0') { 8 } else { 10 };
-    u32::from_str_radix(text, base)
+    let digits = text
+        .strip_prefix("0o")
+        .or(text.strip_prefix("0O"))
+        .filter(|rest| !rest.is_empty())
+        .map_or(text.to_owned(), |rest| format!("0{rest}"));
+    number::<String>(&digits)
         .ok()
+        .and_then(|digits| u32::from_str_radix(&digits, base).ok())
         .filter(|mask| *mask <= 0o777)
         .ok_or_else(|| "expected a file mode, such as 022".into())
 }
@@ -122,6 +128,7 @@ mod tests {
     #[test]
     fn a_umask_is_octal_when_it_starts_with_zero() {
         assert_eq!((umask("022"), umask("18")), (Ok(0o22), Ok(18)));
+        assert_eq!((umask("0o22"), umask("0_22")), (Ok(0o22), Ok(0o22)));
         assert!(umask("09").is_err() && umask("99999").is_err());
     }
 }

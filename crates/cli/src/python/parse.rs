@@ -1,9 +1,11 @@
 //! Reads the command line of a Python app's worker as click does.
 
 use std::env;
+use std::str::FromStr;
 
 use celeriac::cli::options::{self, GROUPS, Opt, ReadBy, Takes};
 use celeriac_protocol::{Map, Value};
+use celeriac_worker::settings::text::number;
 
 /// The options and arguments that a command line gives.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -159,12 +161,9 @@ fn read(option: &Opt, text: &str) -> Result<Value, String> {
         Takes::Text | Takes::Pool | Takes::Folder | Takes::NodeName | Takes::Umask => text.into(),
         Takes::Concurrency if text.trim().eq_ignore_ascii_case("auto") => "auto".into(),
         Takes::Whole | Takes::Small | Takes::WholeSeconds | Takes::Concurrency => {
-            whole(text).ok_or_else(|| wrong(format!("'{text}' is not a valid integer.")))?.into()
+            whole(text).ok_or_else(|| wrong(format!("'{text}' is not a valid integer.")))?
         }
-        Takes::Seconds => {
-            let number = text.trim().parse::<f64>().ok().filter(|number| number.is_finite());
-            number.ok_or_else(|| wrong(format!("'{text}' is not a valid float.")))?.into()
-        }
+        Takes::Seconds => float(text).ok_or_else(|| wrong(format!("'{text}' is not a valid float.")))?,
         Takes::List => Value::List(
             text.split(',').map(str::trim).filter(|word| !word.is_empty()).map(Value::from).collect(),
         ),
@@ -175,19 +174,29 @@ fn read(option: &Opt, text: &str) -> Result<Value, String> {
         }
         Takes::OneOf(known) => one_of(known, text).map_err(wrong)?.into(),
         Takes::Autoscale => {
-            let bounds: Option<Vec<i64>> = text.split(',').map(whole).collect();
+            let bounds: Option<Vec<Value>> = text.split(',').map(whole).collect();
             let mut bounds = bounds.filter(|bounds| bounds.len() <= 2).ok_or_else(|| {
                 wrong(format!("Expected two comma separated integers or one integer. Got '{text}' instead."))
             })?;
-            bounds.resize(2, 0);
-            bounds.sort_unstable_by(|a, b| b.cmp(a));
-            Value::List(bounds.into_iter().map(Value::Int).collect())
+            bounds.resize(2, Value::Int(0));
+            bounds.sort_by_key(|bound| std::cmp::Reverse(bound.as_i64()));
+            Value::List(bounds)
         }
     })
 }
 
-fn whole(text: &str) -> Option<i64> {
-    text.trim().parse().ok()
+fn whole(text: &str) -> Option<Value> {
+    number(text).ok().map(Value::Int).or_else(|| left_to_python::<i64>(text))
+}
+
+fn float(text: &str) -> Option<Value> {
+    let finite = number(text).ok().filter(|number: &f64| number.is_finite());
+    finite.map(Value::Float).or_else(|| left_to_python::<f64>(text))
+}
+
+/// Text in the shape of a number. Python reads integers of any size, infinity, and the digits of all scripts.
+fn left_to_python<T: FromStr>(text: &str) -> Option<Value> {
+    number::<T>(&text.replace(char::is_numeric, "0")).ok().map(|_| text.into())
 }
 
 fn one_of<'a>(known: &[&str], text: &'a str) -> Result<&'a str, String> {
@@ -248,6 +257,29 @@ mod tests {
             assert_eq!(parsed(&format!("-c {text}")).app.get("concurrency"), Some(&value));
         }
         assert!(parse(&words("-c many")).is_err());
+    }
+
+    #[test]
+    fn numbers_are_python_s() {
+        let texts = "1_800| 7 |+7|-1|007|1_0.2_5|1e1_0|.5|5.|inf|-Infinity|nan|1e999|٣|１２|99999999999999999999|_1|1_|1__0|1_.5|0x10|1 0|";
+        let script = "import sys
+for text in sys.argv[1].split('|'):
+    for kind in int, float:
+        try: print(kind(text))
+        except ValueError: print()";
+        let pythons = celeriac_testkit::Python::find().run(script, &[texts], &[]);
+        let mut pythons = pythons.lines();
+        for text in texts.split('|') {
+            for option in ["max-tasks-per-child", "time-limit"] {
+                let expected = pythons.next().and_then(|line| line.parse::<f64>().ok());
+                match read(options::long(option).unwrap(), text).ok() {
+                    Some(Value::String(kept)) => {
+                        assert!(kept == text && expected.is_some(), "{option} {text}")
+                    }
+                    read => assert_eq!(read.and_then(|value| value.as_f64()), expected, "{option} {text}"),
+                }
+            }
+        }
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! Values as text: on the command line and in the environment.
 
+use std::str::FromStr;
 use std::time::Duration;
 
 /// Reads Celery's words for true and false (`celery/utils/serialization.py`, `strtobool`).
@@ -14,12 +15,24 @@ pub fn flag(text: &str) -> Result<bool, String> {
     }
 }
 
+/// Reads a number as Python does: blanks may surround it, and an underscore may stand between two digits.
+///
+/// # Errors
+/// When it is no such number.
+#[doc(hidden)]
+pub fn number<T: FromStr>(text: &str) -> Result<T, T::Err> {
+    let is_digit = |letter: char| letter.is_ascii_digit();
+    let mut neighbours = text.split('_').zip(text.split('_').skip(1));
+    let is_grouped = neighbours.all(|(left, right)| left.ends_with(is_digit) && right.starts_with(is_digit));
+    if is_grouped { text.trim().replace('_', "").parse() } else { text.parse() }
+}
+
 /// Reads a number of seconds, which may be a fraction.
 ///
 /// # Errors
 /// When it is no number, negative or infinite.
 pub fn seconds(text: &str) -> Result<Duration, String> {
-    let seconds = text.parse().ok().and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
+    let seconds = number(text).ok().and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
     seconds.ok_or_else(|| "expected a number of seconds, 0 or more".to_owned())
 }
 

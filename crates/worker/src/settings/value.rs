@@ -82,7 +82,7 @@ macro_rules! whole_numbers {
             const VALUES: &'static str = "number";
 
             fn from_text(text: &str) -> Option<Result<Self, String>> {
-                Some(text.parse().map_err(|error: std::num::ParseIntError| error.to_string()))
+                Some(text::number(text).map_err(|error: std::num::ParseIntError| error.to_string()))
             }
 
             fn from_app<A: AppConf>(conf: &A, name: &str) -> Result<Option<Self>, A::Error> {

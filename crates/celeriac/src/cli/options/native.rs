@@ -53,9 +53,9 @@ fn parser(takes: Takes) -> ValueParser {
         Takes::List => ValueParser::new(values::list),
         Takes::OneOf(words) => PossibleValuesParser::new(words.iter().copied()).into(),
         Takes::Pool => PossibleValuesParser::new(POOLS).into(),
-        Takes::Whole => value_parser!(u64).into(),
-        Takes::Small => value_parser!(u16).into(),
-        Takes::Concurrency => value_parser!(usize).into(),
+        Takes::Whole => ValueParser::new(values::number::<u64>),
+        Takes::Small => ValueParser::new(values::number::<u16>),
+        Takes::Concurrency => ValueParser::new(values::number::<usize>),
         Takes::Autoscale => ValueParser::new(values::autoscale),
         Takes::Seconds | Takes::WholeSeconds => ValueParser::new(values::seconds),
     }
