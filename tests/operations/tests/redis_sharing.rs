@@ -56,6 +56,10 @@ fn an_idle_worker_sends_no_more_requests_than_celery_s_and_at_most_twice_its_com
         project.broker = url;
         project.worker(program, &["-c", "1"])
     });
+    // Celery's worker opens more connections after its line `ready`, which would raise the limit.
+    eventually(DEADLINE, "Celery's worker is idle", || {
+        (server.record(|| thread::sleep(Duration::from_secs(4))).commands(0) <= 7).then_some(())
+    });
     eventually(DEADLINE, "the traffic of the start is over", || {
         let traffic = server.record(|| thread::sleep(Duration::from_secs(15)));
         let [celery, ours @ ..] =

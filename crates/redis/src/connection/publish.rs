@@ -37,25 +37,29 @@ impl Publisher {
     /// [`Error::NotFound`] without such an exchange, [`Error::NotAccepted`] also when a header cannot be written as JSON.
     pub async fn publish(&self, address: &Address, message: Message) -> Result<Published, Error> {
         let kind = lock(&self.declarations).exchange_kind(&address.exchange);
-        // In a cluster, only a script fails on a node that has lost the keys, and so counts receivers reliably.
-        if kind == Some(ExchangeKind::Fanout) && !address.mandatory {
-            return self.broadcast(address, message).await.map(|()| Published::Accepted);
-        }
-        let receivers = self.run(&self.state.client.scripts.publish, &[], &[], address, message).await?;
+        let client = &self.state.client;
+        // A node of a cluster counts only its own receivers. A script fails there when the keys have moved.
+        let needs_keys = address.mandatory && client.keys.options.global_keyprefix.contains('{');
+        let receivers = match kind == Some(ExchangeKind::Fanout) && !needs_keys {
+            true => self.broadcast(address, message).await?,
+            false => self.run(&client.scripts.publish, &[], &[], address, message).await?,
+        };
         Ok(if receivers == 0 && address.mandatory { Published::Returned } else { Published::Accepted })
     }
 
     /// Publishes to a fan-out exchange without a script, which hosted servers would bill as another command.
-    async fn broadcast(&self, address: &Address, message: Message) -> Result<(), Error> {
+    /// Returns the number of receivers.
+    async fn broadcast(&self, address: &Address, message: Message) -> Result<i64, Error> {
         let client = &self.state.client;
         let payload = encode(&address.exchange, &address.routing_key, message)?;
         let channel = client.keys.channels.name(&address.exchange, &address.routing_key);
         let old = client.keys.channels.old_name(&channel);
+        let mut receivers = 0;
         for channel in [channel].into_iter().chain(old) {
             let answer = client.query(redis::cmd("PUBLISH").arg(&channel).arg(&payload)).await;
-            answer.map_err(|error| with_channel(error, &channel))?;
+            receivers += number(&answer.map_err(|error| with_channel(error, &channel))?).unwrap_or(0);
         }
-        Ok(())
+        Ok(receivers)
     }
 
     /// Runs a script that calls `publish` of `publishing.lua`, and has further keys and arguments. Returns its answer.
