@@ -12,6 +12,7 @@ import os
 import pickle
 from collections.abc import Callable
 from contextlib import suppress
+from enum import IntEnum
 from functools import partial
 from typing import Any
 
@@ -41,13 +42,13 @@ def is_plain(value: Any, depth: int = 16) -> bool:
 
 def pack(value: Any, serializer: str | None = None) -> Any:
     """A value that the messenger sends with this serializer. It raises what kombu's JSON raises."""
-    if is_plain(value):
+    if is_plain(value) or (isinstance(value, IntEnum) and serializer in NATIVE):
         return value
     return Packed(json.dumps(value if serializer in NATIVE else seal(value)).encode())
 
 
 def pack_each(values: dict[str, Any], serializer: str | None = None) -> dict[str, Any]:
-    """Packs the fields of an event, for example. One that cannot be encoded is described, and does not lose the rest."""
+    """Packs the fields of an event, for example. One that cannot be encoded is described, to save the rest."""
     packed = {}
     for name, value in values.items():
         try:

@@ -12,6 +12,7 @@ from typing import Any, NoReturn
 
 from billiard.context import ForkProcess
 from celery.utils.saferepr import saferepr
+from kombu import compression
 from kombu.serialization import dumps, loads, prepare_accept_content, registry
 from kombu.utils import json
 
@@ -106,6 +107,9 @@ class Serializer:
 
     def encode(self, body: bytes, setting: str) -> Encoded:
         return encoded(carried.loads(body), self.conf[setting])
+
+    def decompress(self, body: bytes, content_type: str, content_encoding: str, method: str) -> Encoded:
+        return content_type, content_encoding, bytes(compression.decompress(body, method))
 
     def check(self, *task: Any) -> None:
         # kombu returns an empty body without asking the serializer.

@@ -85,6 +85,15 @@ impl Codec for AppCodec {
         self.replaces_json
     }
 
+    async fn decompress_task(&self, message: &mut Message) -> Result<(), String> {
+        let body = message.encoded_body();
+        self.accept.check(&body.content_type).map_err(|error| error.to_string())?;
+        let refused = |error| format!("cannot decompress the body: {}", reason(error));
+        message.body = self.decompress(self.main.decompress(&body).await.map_err(refused)?)?.data;
+        message.headers.remove("compression");
+        Ok(())
+    }
+
     async fn check_task(&self, message: &mut Message) -> Result<(), String> {
         let (body, is_protocol_1) = (message.encoded_body(), message.headers.get("task").is_none());
         let content_type = body.content_type.as_str();

@@ -10,7 +10,7 @@ use crate::project::{DEADLINE, Program, Project};
 
 const APP: &str = include_str!("apps/values.py");
 /// The ways on every broker, and those that Celery has only on a broker with broadcasts.
-const TASKS: &str = "task delayed retried protocol_1 hybrid odd_headers scheduled";
+const TASKS: &str = "task compressed delayed retried protocol_1 hybrid odd_headers scheduled";
 const CLUSTER: &str = "command event election inspected revoked conf";
 /// On these ways, Celery is slow or has no such feature. The task must get what it gets from Celery at first.
 const COPIES: &str = "requeued crashed kept";

@@ -38,7 +38,7 @@ with app.connection_for_write() as connection:
     producer = connection.Producer()
     producer.publish({"no": "task"}, routing_key="celery", headers={"mine": "own"}, serializer="json")
     producer.publish([[], {}, {}], routing_key="celery", serializer="json",
-                     headers={"mine": "bad", "task": "proj.add", "id": "bad", "eta": "soon"})
+                     headers={"mine": "bad", "task": "proj.add", "id": "bad", "eta": 5})
 "#;
 
 fn start(folder: &Folder, broker: &str) -> Process {

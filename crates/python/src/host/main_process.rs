@@ -249,6 +249,11 @@ impl MainProcess {
         Ok(messages::encoded(headers).zip(messages::encoded(body)).map(Into::into))
     }
 
+    /// Decompresses a body by a method that the app has registered with kombu.
+    pub(crate) async fn decompress(&self, body: &EncodedBody) -> Result<EncodedBody, HostError> {
+        self.0.serializer.recode(messages::decompress(body)).await
+    }
+
     /// Encodes a JSON body with the serializer that a setting names.
     pub(crate) async fn encode_by(
         &self,

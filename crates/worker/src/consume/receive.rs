@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use celeriac_broker::Delivery;
 use celeriac_cluster::heart::IDENT;
+use celeriac_protocol::codec::Compression;
 use celeriac_protocol::{Map, Message, TaskError, TaskHeaders, Value, repr, time};
 use chrono::{DateTime, Utc};
 use tokio::task::JoinSet;
@@ -159,12 +160,15 @@ impl Receiver {
 
     /// Lets the program's serializers check a signature before the message has any effect.
     async fn check(&self, message: &mut Message) -> Result<(), TaskError> {
-        match &self.codec {
-            Some(codec) if !accepts_json(&self.settings.accept) || message.headers.get("task").is_none() => {
-                codec.check_task(message).await.map_err(TaskError::Invalid)
-            }
-            _ => Ok(()),
+        let Some(codec) = &self.codec else { return Ok(()) };
+        let compression = message.headers.get("compression").and_then(Value::as_str);
+        if compression.is_some_and(|name| !name.is_empty() && Compression::from_name(name).is_none()) {
+            codec.decompress_task(message).await.map_err(TaskError::Invalid)?;
         }
+        if !accepts_json(&self.settings.accept) || message.headers.get("task").is_none() {
+            codec.check_task(message).await.map_err(TaskError::Invalid)?;
+        }
+        Ok(())
     }
 
     /// Handles a message that was delivered again although its task has run or still runs. Returns the handle

@@ -26,6 +26,12 @@ pub trait Codec: Send + Sync {
         false
     }
 
+    /// Decompresses a task whose compression only the program may have. An error discards the message.
+    #[doc(hidden)]
+    async fn decompress_task(&self, _message: &mut Message) -> Result<(), String> {
+        Ok(())
+    }
+
     /// Checks a task message on receipt, and converts one of protocol 1 to protocol 2. An error discards the
     /// message. This is not called for protocol 2 if the worker accepts JSON.
     #[doc(hidden)]

@@ -32,7 +32,7 @@ TYPED = [
 ]
 AMQP = [*COMMON, *TYPED, {"__type__": "box", "__value__": 1}]
 #: kombu's transport for SQL writes its envelopes without kombu's types.
-STANDARD_JSON = [*COMMON, float("nan"), float("-inf"), 2**64, -(10**400), {"\ud800": 1, "\ud801": 2}, {1: 2}]
+STANDARD_JSON = [*COMMON, float("nan"), float("-inf"), 2**64, -(10**400), dict.fromkeys("\ud800\ud801"), {1: 2}]
 JSON = [*STANDARD_JSON, *TYPED, date(2026, 1, 2), time(1, 2, 3), UUID(int=7), Fraction(1, 3), Box(Box(b"\xfe"))]
 PICKLE = [*JSON, {3}, 1j, timedelta(days=1), {(1, 2): range(3)}, {"__type__": "unknown", "__value__": 1}]
 

@@ -11,6 +11,7 @@ from celery import Celery, beat, bootsteps, signals
 from celery.exceptions import Reject
 from celery.worker.control import control_command
 from generated import AMQP, JSON, PICKLE, STANDARD_JSON, Box, generate, shown
+from kombu import compression
 
 WAYS = os.environ["WAYS"].split()
 SERIALIZER = os.environ.get("SERIALIZER", "json")
@@ -24,6 +25,8 @@ STAMP = {"amqp": datetime(2026, 1, 2), "sqla": 2**64}.get(BROKER, Box(UUID(int=1
 #: Celery's own headers and properties, with types that it does not check.
 ODD = {"id": 7, "root_id": STAMP, "parent_id": [1], "retries": "3", "group_index": 0.5, "argsrepr": "('\udc80',)"}
 ODD_PROPERTIES = {} if IS_AMQP else {"correlation_id": STAMP, "reply_to": 5, "priority": "3"}
+
+compression.register(lambda data: data[::-1], lambda data: data[::-1], "application/x-reversed")
 
 app = Celery("proj")
 app.conf.update(task_serializer=SERIALIZER, event_serializer=SERIALIZER, accept_content=[SERIALIZER])
@@ -161,6 +164,8 @@ def send(way):
         publish({"args": [way], "kwargs": BODY}, headers={**call, **HEADERS})
     elif way == "odd_headers":
         publish([[way], {}, {}], headers={**call, **ODD}, **ODD_PROPERTIES)
+    elif way == "compressed":
+        look.apply_async([way], BODY, compression="application/x-reversed")
     elif way == "command":
         record(way, **ask("echo", **BODY))
     elif way == "event":

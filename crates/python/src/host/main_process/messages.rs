@@ -159,6 +159,14 @@ pub fn decode(body: &EncodedBody) -> Writer {
 }
 
 /// A request to the serializer's process.
+pub fn decompress(body: &EncodedBody) -> Writer {
+    let mut writer = Writer::new();
+    writer.tuple(5).str("decompress").bytes(&body.data).str(&body.content_type).str(&body.content_encoding);
+    writer.str(body.compression.as_deref().unwrap_or_default());
+    writer
+}
+
+/// A request to the serializer's process.
 pub fn check_task(body: &EncodedBody, is_protocol_1: bool) -> Writer {
     let mut writer = Writer::new();
     let kind = if is_protocol_1 { "convert" } else { "check" };
