@@ -9,15 +9,17 @@ use crate::support::*;
 
 /// How often the database threads of this process have gone to sleep.
 fn sleeps() -> u64 {
-    let mut total = 0;
+    let (mut total, mut threads) = (0, 0);
     for task in std::fs::read_dir("/proc/self/task").unwrap().flatten() {
         let read = |name: &str| std::fs::read_to_string(task.path().join(name)).unwrap_or_default();
         if read("comm").starts_with("celeriac-sqlite") {
             let status = read("status");
             let count = status.lines().find_map(|line| line.strip_prefix("voluntary_ctxt_switches:"));
-            total += count.and_then(|count| count.trim().parse::<u64>().ok()).unwrap_or(0);
+            total += count.unwrap().trim().parse::<u64>().unwrap();
+            threads += 1;
         }
     }
+    assert_eq!(threads, 4, "each connection has a thread of this name");
     total
 }
 
@@ -46,7 +48,7 @@ async fn idle_consumers_sleep() {
         panic!("wake-ups and seconds: {periods:?}");
     }
     let folder = TempDir::new();
-    let status =
-        role("idle::idle_consumers_sleep", "idler", &folder.path().join("jobs.db")).status().unwrap();
-    assert!(status.success());
+    let file = folder.path().join("jobs.db");
+    assert!(role("idle::idle_consumers_sleep", "idler", &file).status().unwrap().success());
+    assert!(file.exists(), "the other process has run no test");
 }

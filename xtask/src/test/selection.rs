@@ -12,12 +12,19 @@ usage: cargo xtask test                      the quick suites
                                              the Rust tests whose names contain a filter; OPTIONS go to the harness";
 
 /// Suites that only `--all` runs.
-const SLOW_SUITES: [&str; 5] = ["operations", "macros", "python-package", "doc", "testkit"];
+const SLOW_SUITES: [&str; 4] = ["operations", "macros", "doc", "testkit"];
 /// Modules that only `--all` runs, by suite.
 const SLOW_MODULES: [(&str, &[&str]); 6] = [
     (
         "celeriac",
-        &["cluster::", "hosted::", "servers::", "redis::canvas", "workflows::kills", "workflows::outages"],
+        &[
+            "cluster::",
+            "hosted::kills",
+            "servers::",
+            "redis::canvas",
+            "workflows::kills",
+            "workflows::outages",
+        ],
     ),
     ("redis", &["load::", "crashes::", "large::"]),
     ("amqp", &["load::"]),

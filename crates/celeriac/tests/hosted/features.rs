@@ -12,7 +12,9 @@ fn run(kind: Kind) -> Value {
     let words = ["-E", "-c", "4", "--prefetch-multiplier", "100", "-n", "w1@test", "-Q", "celery,ranked"];
     let first = site.worker(kind, &words);
     let limits = ["--max-tasks-per-child", "2", "--soft-time-limit", "1", "--time-limit", "2.5"];
-    let words = [&["-E", "-c", "1", "-n", "w2@test", "-Q", "limited"][..], &limits].concat();
+    // No heartbeat can be late, however busy the machine is: only the first worker watches, and the second has an hour.
+    let gossip = ["--without-gossip", "--heartbeat-interval", "3600"];
+    let words = [&["-E", "-c", "1", "-n", "w2@test", "-Q", "limited"][..], &limits, &gossip].concat();
     let second = site.worker(kind, &words);
     let mut told = site.python(&["-m", "features.client"]);
     end(&first);
@@ -22,10 +24,7 @@ fn run(kind: Kind) -> Value {
 }
 
 fn log(site: &Site, worker: &Process) -> Value {
-    // On a busy machine, heartbeats come late.
-    let is_compared = |line: &&str| !line.contains("missed heartbeat") && !line.contains("Substantial drift");
-    let lines: String = worker.stderr().split_inclusive('\n').filter(is_compared).collect();
-    let file = site.files.write(&format!("{}.log", worker.id()), lines);
+    let file = site.files.write(&format!("{}.log", worker.id()), worker.stderr());
     site.python(&["-m", "features.normal", &file.to_string_lossy()])
 }
 

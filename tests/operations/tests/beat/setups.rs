@@ -123,6 +123,7 @@ fn a_run_that_is_due_at_the_exit_goes_to_the_broker_of_the_tasks() {
     // The first task stops its own process, while the second becomes due.
     let schedule = "
 import signal
+from datetime import timedelta
 from celery.beat import BeatLazyFunc
 app.conf.broker_transport_options = {'data_folder_in': 'tasks', 'data_folder_out': 'tasks'}
 os.makedirs('tasks', exist_ok=True)
@@ -130,7 +131,7 @@ def leave():
     os.kill(os.getpid(), signal.SIGTERM)
     time.sleep(0.2)
 add('often', 0.05)
-add('leaves', 0.5, args=[BeatLazyFunc(leave)])";
+add('leaves', 3600, last_run_at=app.now() - timedelta(seconds=3599.5), args=[BeatLazyFunc(leave)])";
     let mut site = Site::on_redis(schedule);
     let second = std::mem::replace(&mut site.project.broker, "filesystem://".to_owned());
     let beat =
@@ -139,10 +140,8 @@ add('leaves', 0.5, args=[BeatLazyFunc(leave)])";
     let tasks = std::fs::read_dir(site.project.dir.path().join("tasks")).unwrap().count() as u64;
     site.project.broker = second;
     assert_eq!(site.list().iter().filter_map(|entry| entry["runs"].as_u64()).sum::<u64>(), tasks);
-    // On a busy machine, this one may be due again too.
-    let sent = beat.log().matches("Sending due task leaves").count();
-    assert!(sent > 0, "{}", beat.log());
-    assert_eq!(site.entry("leaves")["runs"], sent);
+    assert_eq!(beat.log().matches("Sending due task leaves").count(), 1, "{}", beat.log());
+    assert_eq!(site.entry("leaves")["runs"], 1);
 }
 
 #[test]

@@ -47,7 +47,8 @@ class Heard:
     def listen(self, connection, ready):
         receiver = app.events.Receiver(connection, handlers={"*": self.events.append})
         receiver.on_consume_ready = lambda *_, **__: ready.set()
-        receiver.capture(limit=None, timeout=None)
+        # The heartbeat that answers a wake-up promises the next one in five seconds.
+        receiver.capture(limit=None, timeout=None, wakeup=False)
 
     def wait(self, task_id, kind):
         """Returns once there was such an event of the task."""
