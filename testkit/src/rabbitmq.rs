@@ -20,7 +20,8 @@ pub use self::proxy::Proxy;
 use crate::management::{http, request};
 use crate::{Process, Signal, TempDir, Tls, Totals, Vhost, eventually, free_port};
 
-const START_DEADLINE: Duration = Duration::from_secs(180);
+/// A start takes minutes beside several compilers. A server that ends is noticed at once.
+const START_DEADLINE: Duration = Duration::from_secs(600);
 
 /// A server of our own, or the address of one that `cargo xtask test` started.
 #[derive(Debug)]

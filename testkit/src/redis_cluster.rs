@@ -23,7 +23,9 @@ impl RedisCluster {
         let node = |_| {
             let bus = free_port().to_string();
             // One database is all that a cluster has.
-            let options = ["--cluster-enabled", "yes", "--cluster-node-timeout", "1000", "--databases", "1"];
+            // Failovers are manual. With a short timeout, a node that waits for a processor takes the cluster down.
+            let options =
+                ["--cluster-enabled", "yes", "--cluster-node-timeout", "600000", "--databases", "1"];
             let node = Redis::start_with(&[&options[..], &["--cluster-port", &bus]].concat());
             (node, bus)
         };
@@ -35,14 +37,19 @@ impl RedisCluster {
             node.cli(&["CLUSTER", "ADDSLOTSRANGE", &first.to_string(), &last.to_string()]);
             node.cli(&["CLUSTER", "SET-CONFIG-EPOCH", &(number + 1).to_string()]);
         }
-        for (node, bus) in nodes.iter().zip(&buses).skip(1) {
-            nodes[0].cli(&["CLUSTER", "MEET", "127.0.0.1", &node.port().to_string(), bus]);
+        for (number, (node, bus)) in nodes.iter().zip(&buses).enumerate() {
+            for earlier in &nodes[..number] {
+                earlier.cli(&["CLUSTER", "MEET", "127.0.0.1", &node.port().to_string(), bus]);
+            }
         }
         let cluster = Self { nodes, owner: usize::try_from(slot / third).expect("0 to 2") };
         let all_know = |what: &str, count: usize| {
             eventually(DEADLINE, what, || {
                 let lines = |node: &Redis| {
-                    node.cli(&["CLUSTER", "NODES"]).lines().filter(|line| line.contains(" connected")).count()
+                    node.cli(&["CLUSTER", "NODES"])
+                        .lines()
+                        .filter(|line| line.contains(" connected") && !line.contains("handshake"))
+                        .count()
                 };
                 cluster.nodes.iter().all(|node| lines(node) == count).then_some(())
             });

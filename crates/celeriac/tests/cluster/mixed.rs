@@ -68,8 +68,11 @@ fn ours_comes_second() {
 
 #[test]
 fn ours_comes_first() {
-    let vhost = rabbitmq().vhost();
-    let rs = ours(&vhost, "rs", &[]);
+    let (vhost, rs) = eventually(DEADLINE, "a start while the broker is not busy", || {
+        let vhost = rabbitmq().vhost();
+        let rs = ours(&vhost, "rs", &[]);
+        (!rs.log().contains("mingle: the broker is busy")).then_some((vhost, rs))
+    });
     assert!(rs.log().contains("mingle: all alone"), "{}", rs.log());
     python(&vhost, REVOKE);
     set_clock(&vhost, "rs");
