@@ -222,6 +222,7 @@ fn certificates_and_silent_servers_are_reported() {
     checked.expect(
         1,
         &[
+            "warning app settings: broker_use_ssl: Python's default authorities are trusted",
             "warning write_broker connection: connected by TLS, but the certificate is not verified",
             "error control_broker connection: certificate verify failed",
             "certificate verify failed",
