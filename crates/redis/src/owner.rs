@@ -9,7 +9,7 @@ mod foreign;
 mod heartbeat;
 pub(crate) mod reaper;
 mod redis_lock;
-mod shared_queues;
+pub(crate) mod shared_queues;
 mod sweeper;
 
 use std::sync::Arc;

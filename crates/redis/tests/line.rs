@@ -5,6 +5,7 @@ use std::net::TcpStream;
 use std::sync::Arc;
 
 use celeriac_broker::{Connection, Prefetch, Settlement};
+use celeriac_redis::doctor::Doctor;
 use celeriac_testkit::{Process, Python, Redis, Signal, eventually};
 
 use crate::support::*;
@@ -46,6 +47,13 @@ fn rival(server: &Redis) -> BufReader<TcpStream> {
     socket.write_all(b"BRPOP q 0\r\n").unwrap();
     eventually(DEADLINE, "the rival is blocked", || blocked(server, "brpop").pop());
     BufReader::new(socket)
+}
+
+/// Redis runs the commands of one packet before those of the clients that they unblock, so it drops the claim's script.
+fn push_and_cut_off(server: &Redis) {
+    let kills: Vec<_> =
+        blocked(server, "brpoplpush").iter().map(|id| format!("CLIENT KILL ID {id}")).collect();
+    server.answers(&format!("LPUSH q stranded\r\n{}", kills.join("\r\n")));
 }
 
 /// Another process whose session is in line, and which is stopped there.
@@ -114,17 +122,26 @@ async fn a_silent_owner_claims_nothing() {
 }
 
 #[tokio::test]
-async fn a_message_whose_script_was_dropped_returns_when_its_owner_is_reaped() {
-    let (server, sender) = server().await;
-    let _process = stopped_in_line(&server);
-    let ids = blocked(&server, "brpoplpush");
-    let kills: String = ids.iter().map(|id| format!("CLIENT KILL ID {id}\r\n")).collect();
-    // Redis runs one packet's commands before those of the clients that they have unblocked.
-    server.answers(&format!("LPUSH q stranded\r\n{kills}"));
-    until(&server, "0", &["LLEN", "celeriac.handover.q"], "1").await;
-    age(&server, "0", &owners(&server, "0")[0]);
-    let (_session, mut inbox) = consume(&sender, Prefetch::Session(9), &["q"]).await;
-    assert_eq!(body(&next(&mut inbox).await), "stranded");
+async fn a_message_whose_script_was_dropped_is_returned() {
+    for returned_by in ["a new consumer", "the doctor", "the reaper"] {
+        let (server, sender) = server().await;
+        let _process = stopped_in_line(&server);
+        push_and_cut_off(&server);
+        until(&server, "0", &["LLEN", "celeriac.handover.q"], "1").await;
+        if returned_by == "the reaper" {
+            age(&server, "0", &owners(&server, "0")[0]);
+        } else {
+            // As after an earlier version has reaped the owner.
+            server.cli(&["DEL", "celeriac.owners"]);
+        }
+        if returned_by == "the doctor" {
+            let doctor = Doctor::open(&transport(&server.url(0))).await.unwrap();
+            doctor.mend(&doctor.examine().await.unwrap()).await.unwrap();
+        }
+        let queues: &[&str] = if returned_by == "a new consumer" { &["q"] } else { &[] };
+        let _session = consume(&sender, Prefetch::Nothing, queues).await;
+        until(&server, "0", &["LRANGE", "q", "0", "-1"], "stranded").await;
+    }
 }
 
 #[tokio::test]
@@ -152,11 +169,7 @@ async fn sessions_that_end_or_lose_their_sockets_lose_and_repeat_nothing() {
         match round % 3 {
             0 => tokio::join!(send(&sender, "q", round), session.close()).1,
             1 => tokio::join!(send(&sender, "q", round), session.unsubscribe("q")).1.unwrap(),
-            _ => {
-                let ids = blocked(&server, "brpoplpush");
-                let kills: String = ids.iter().map(|id| format!("CLIENT KILL ID {id}\r\n")).collect();
-                server.answers(&format!("LPUSH q {round}\r\n{kills}"));
-            }
+            _ => push_and_cut_off(&server),
         }
         session.close().await;
         until_in_line(&server, 0);

@@ -10,7 +10,7 @@ use super::report::{MAX_ENTRIES, QueueState, Repair, Report};
 pub(super) async fn examine(queries: &Queries, report: &mut Report) -> Result<(), Error> {
     let mut names = QueueNames { found: BTreeSet::new(), is_full: false };
     let declared = add_declared(queries, &mut names).await?;
-    add_with_messages(queries, &mut names).await?;
+    add_with_messages(queries, report, &mut names).await?;
     examine_own_keys(queries, report, &mut names).await?;
     report.is_partial |= names.is_full;
     for name in names.found {
@@ -51,12 +51,21 @@ async fn add_declared(queries: &Queries, names: &mut QueueNames) -> Result<BTree
     }
 }
 
-/// Adds the queues that have messages.
-async fn add_with_messages(queries: &Queries, names: &mut QueueNames) -> Result<(), Error> {
+/// Adds the queues that have messages, and reports handover lists.
+async fn add_with_messages(
+    queries: &Queries,
+    report: &mut Report,
+    names: &mut QueueNames,
+) -> Result<(), Error> {
     let (keys, mut cursor) = (queries.keys(), "0".to_owned());
     let of_prefix = format!("{}*", keys.glob(""));
     loop {
         for key in queries.page_of_type("list", &of_prefix, &mut cursor).await? {
+            if let Some(queue) = key.strip_prefix(&keys.handover("")) {
+                let text = format!("{queue} has messages that were on their way to a worker when it died");
+                report.add(text, Some(Repair::EmptyHandover(queue.to_owned())));
+                continue;
+            }
             let name = key.strip_prefix(&keys.options.global_keyprefix).unwrap_or(&key);
             let queue = name.rsplit_once(&keys.options.sep).map_or(name, |(queue, _)| queue);
             names.add(queue);

@@ -8,6 +8,7 @@ use super::queries::{PAGE, Queries, number, numbers, texts};
 use super::report::{Remedy, Repair, Report};
 use crate::leases::{leases_of, requeue};
 use crate::owner::reaper::reap_owner;
+use crate::owner::shared_queues::empty_handover;
 
 /// Every living owner sends a heartbeat within this time.
 const HEARTBEAT: Duration = Duration::from_millis(3500);
@@ -62,6 +63,9 @@ async fn carry_out(queries: &Queries, repair: &Repair) -> Result<Option<String>,
         Repair::DeleteBindingsOfQueue(queue) => {
             let is_deleted = number(&queries.ask("bound", true, &[queue.as_str()]).await?) > 0;
             is_deleted.then(|| format!("{queue}: removed its bindings"))
+        }
+        Repair::EmptyHandover(queue) => {
+            empty_handover(connection, queue).await?.then(|| format!("{queue}: its messages are back"))
         }
         Repair::IndexLeases(tags) => {
             let mut count = 0;

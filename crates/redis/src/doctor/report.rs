@@ -96,6 +96,8 @@ pub(super) enum Repair {
     CleanQueue(String),
     /// Delete the bindings of a queue that does not exist.
     DeleteBindingsOfQueue(String),
+    /// Return the messages of a handover list to this queue.
+    EmptyHandover(String),
     /// Add leases to the index, so that they are requeued.
     IndexLeases(Vec<String>),
     /// Delete members of an exchange's binding table.

@@ -1,6 +1,6 @@
 -- Actions on one queue. ARGV: the action, the queue; to subscribe and unsubscribe also the owner, the consumer
--- ('owner.session') and whether it is exclusive. Returns 0 or a number of messages; -1 when the queue does not exist, -2 when
--- another consumer or owner excludes this one, -3 when this owner was reaped.
+-- ('owner.session') and whether it is exclusive. Returns 0, or a number of messages or of consumers; -1 when the queue does not
+-- exist, -2 when another consumer or owner excludes this one, -3 when this owner was reaped.
 local action, queue, me, consumer, exclusive = unpack(ARGV)
 
 local function delete()
@@ -72,7 +72,7 @@ local function subscribe()
     end
     redis.call('SADD', CONSUMERS .. queue, exclusive == '1' and consumer .. '!' or consumer)
     redis.call('SADD', OWNED .. me, queue)
-    return 0
+    return #others + 1
 end
 
 local function count_or_purge()

@@ -50,13 +50,15 @@ async fn sweep_all(connection: &ConnectionState) -> Result<(), Error> {
     Ok(())
 }
 
-async fn empty_handover(connection: &ConnectionState, queue: &str) -> Result<(), Error> {
+/// Moves the messages of a queue's handover list to its front. Returns whether there were any.
+pub(crate) async fn empty_handover(connection: &ConnectionState, queue: &str) -> Result<bool, Error> {
     let client = &connection.client;
     let keys = client.keys.lists(queue).take(1).chain([client.keys.handover(queue)]).collect();
-    if call_if_permitted(client, &client.scripts.empty_handover, keys).await? != Value::Int(0) {
+    let has_moved = call_if_permitted(client, &client.scripts.empty_handover, keys).await? != Value::Int(0);
+    if has_moved {
         connection.sessions.lists_changed(None);
     }
-    Ok(())
+    Ok(has_moved)
 }
 
 async fn queues_of(client: &RedisClient, owners: &[String]) -> Result<BTreeSet<String>, Error> {

@@ -9,7 +9,7 @@
 //! unsubscribed or its heartbeats have stopped, the script puts the message back instead.
 //!
 //! Redis drops the script if it finds the socket closed between the two. The message then stays in the handover list
-//! until the next claim on that queue, or until the owner is reaped (`owner/shared_queues.rs`).
+//! until the next claim or subscription, or until the owner is reaped (`owner/shared_queues.rs`).
 
 use std::io;
 use std::time::Duration;

@@ -107,11 +107,7 @@ impl Consumer {
     }
 
     pub async fn subscribe(&mut self, subscription: &Subscription) -> Result<(), Error> {
-        self.queues.subscribe(subscription, &mut self.polling).await?;
-        if let Some(queue) = self.queues.with_lists().find(|queue| *queue.name == *subscription.queue) {
-            self.line.add(queue);
-        }
-        Ok(())
+        self.queues.subscribe(subscription, &mut self.polling, &mut self.line).await
     }
 
     pub async fn unsubscribe(&mut self, queue: &str) -> Result<(), Error> {

@@ -71,11 +71,8 @@ impl Line {
         Line { connection, session, last_number: 0, places, waits, ended, spare_sockets, is_denied: false }
     }
 
-    /// Adds the lists of a queue. One without acknowledgements has replies for one client, and is not worth sockets.
-    pub fn add(&mut self, queue: &ConsumedQueue) {
-        if queue.no_ack || self.places.iter().any(|place| place.queue == *queue) {
-            return;
-        }
+    /// Adds the lists of a queue that has so many consumers.
+    pub fn add(&mut self, queue: &ConsumedQueue, consumers: usize) {
         for (step, list) in self.connection.client.keys.lists(&queue.name).enumerate() {
             self.last_number += 1;
             self.places.push(Place {
@@ -90,7 +87,7 @@ impl Line {
                 )),
                 is_changed: false,
                 misses: 0,
-                consumers: 1,
+                consumers,
                 wait: None,
                 has_waited: false,
                 not_before: Instant::now(),

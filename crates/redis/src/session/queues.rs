@@ -5,9 +5,11 @@ use std::sync::Arc;
 use celeriac_broker::{Error, Subscription};
 
 use super::held::ConsumedQueue;
+use super::line::Line;
 use super::polling::Polling;
 use crate::connection_state::ConnectionState;
 use crate::fanout::FanoutSubscriptions;
+use crate::owner::shared_queues::empty_handover;
 use crate::reply::number;
 use crate::signals::Signals;
 
@@ -46,14 +48,21 @@ impl ConsumedQueues {
         &mut self,
         subscription: &Subscription,
         polling: &mut Polling,
+        line: &mut Line,
     ) -> Result<(), Error> {
         let name = subscription.queue.as_str();
         if self.get(name).is_some() {
             return Ok(());
         }
         let client = &self.connection.client;
-        match self.call("subscribe", name, subscription.exclusive).await? {
-            0 => {}
+        let queue = ConsumedQueue { name: name.into(), no_ack: subscription.no_ack };
+        // A queue without acknowledgements has replies for one client, and is not worth more sockets.
+        let has_line = !queue.no_ack && !self.fanout.has_queue(name);
+        if has_line {
+            empty_handover(&self.connection, name).await?;
+        }
+        let consumers = match self.call("subscribe", name, subscription.exclusive).await? {
+            count @ 0.. => usize::try_from(count).unwrap_or(1),
             -1 => return Err(Error::NotFound(format!("queue {name}"))),
             -3 => return Err(self.connection.reaped()),
             _ => {
@@ -61,14 +70,17 @@ impl ConsumedQueues {
                 let reason = format!("exclusive use of the queue {name} conflicts with another consumer");
                 return Err(Error::AccessRefused { broker, reason });
             }
-        }
+        };
         if let Err(error) = self.fanout.add_consumer(name, self.session).await {
             self.leave(name).await?;
             return Err(error);
         }
         polling.has_notifications &= self.fanout.has_queue(name) || client.is_tracking().await;
         polling.is_due = true;
-        self.queues.push(ConsumedQueue { name: name.into(), no_ack: subscription.no_ack });
+        if has_line {
+            line.add(&queue, consumers);
+        }
+        self.queues.push(queue);
         self.watch_lists();
         Ok(())
     }
