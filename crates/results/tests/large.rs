@@ -49,6 +49,16 @@ async fn only_the_first_success_is_stored_and_published() {
 }
 
 #[tokio::test]
+async fn a_large_success_stays_even_if_only_python_can_decode_it() {
+    let server = Redis::start();
+    let start = r#"{"status": "SUCCESS", "result": {"__type__": "own", "__value__": ""#;
+    let set = format!(r#"redis.call('SET', KEYS[1], ARGV[1] .. ('a'):rep({SIZE}) .. '"}}}}')"#);
+    server.cli(&["EVAL", &set, "1", "celery-task-meta-a", start]);
+    open(&server.url(0), Settings::default()).store(&TaskMeta::revoked("a", "late"), None).await.unwrap();
+    assert!(server.cli(&["GETRANGE", "celery-task-meta-a", "0", "99"]).starts_with(start));
+}
+
+#[tokio::test]
 async fn each_part_of_a_chord_counts_once() {
     for (chord_ordered, denied) in
         [(true, None), (false, None), (true, Some("-rename")), (false, Some("-multi"))]

@@ -57,26 +57,28 @@ impl Writer {
             return Ok(());
         }
         let attempt = |socket, _| self.write_by_transaction(socket, state);
-        if transaction::run(&self.connection, attempt).await?.is_none() {
+        if transaction::run(&self.connection, attempt).await? != Some(true) {
             self.write_by_script(state, None).await?;
         }
         Ok(())
     }
 
-    async fn write_by_transaction(&self, mut socket: Socket, state: &EncodedState) -> RedisResult<()> {
+    /// Returns false, and does nothing, if the current state cannot be decoded. The script needs only its start.
+    async fn write_by_transaction(&self, mut socket: Socket, state: &EncodedState) -> RedisResult<bool> {
         let (key, data) = (self.keys.result(&state.id), state.data.as_ref());
         loop {
             redis::cmd("WATCH").arg(&key).exec_async(&mut *socket).await?;
             let current: Option<Vec<u8>> = Cmd::get(&key).query_async(&mut *socket).await?;
-            if current.is_some_and(|current| !self.can_replace(state, current)) {
-                return Ok(());
+            let can_replace = current.map_or(Some(true), |current| self.can_replace(state, current));
+            if can_replace != Some(true) {
+                return Ok(can_replace.is_some());
             }
             let mut set = Cmd::set(&key, data);
             if let Some(seconds) = self.settings.seconds() {
                 set.arg("EX").arg(seconds);
             }
             if let Some(answers) = transaction::commit(&mut socket, [set, Cmd::publish(&key, data)]).await? {
-                return Value::Array(answers).extract_error().map(drop);
+                return Value::Array(answers).extract_error().map(|_| true);
             }
         }
     }
@@ -98,16 +100,16 @@ impl Writer {
             else {
                 return Ok(true);
             };
-            if !self.can_replace(state, current) {
+            if self.can_replace(state, current) == Some(false) {
                 return Ok(true);
             }
             replaceable = hash;
         }
     }
 
-    /// Decides as the script does, for a compressed or large state.
-    fn can_replace(&self, state: &EncodedState, current: Vec<u8>) -> bool {
-        let current = self.settings.decode(&state.id, current).map(|meta| meta.state);
-        !current.is_ok_and(|current| current == State::Success || state.may_be_outdated && current.is_ready())
+    /// Decides as the script does, for a compressed or large state. `None` if that cannot be decoded.
+    fn can_replace(&self, state: &EncodedState, current: Vec<u8>) -> Option<bool> {
+        let current = self.settings.decode(&state.id, current).ok()?.state;
+        Some(!(current == State::Success || state.may_be_outdated && current.is_ready()))
     }
 }
