@@ -1,6 +1,6 @@
 //! Converts AMQP's field tables and properties, in both directions.
 
-mod typed;
+pub(crate) mod typed;
 
 use std::time::{Duration, SystemTime};
 

@@ -36,5 +36,7 @@ mod single_active_queues;
 mod tls;
 mod transport;
 
+#[doc(hidden)]
+pub use convert::typed::use_python_types;
 pub use io::{STACK, serve_here};
 pub use transport::AmqpTransport;

@@ -7,8 +7,9 @@ use chrono::{DateTime, Utc};
 use uuid::{Uuid, Version};
 use xxhash_rust::xxh3::xxh3_128;
 
-/// The headers that brokers add or change when they deliver a message again.
-const REDELIVERY_HEADERS: [&str; 3] = ["redelivered", "x-delivery-count", "x-acquired-count"];
+/// The headers that brokers add or change when they deliver a message again, and one that repeats hashed fields.
+const UNHASHED_HEADERS: [&str; 4] =
+    ["redelivered", "x-delivery-count", "x-acquired-count", "celeriac_originals"];
 
 /// A 128-bit hash of all that a task message says, and of the way that it came. The task's id is not enough:
 /// callers choose ids, and use one for several calls.
@@ -99,7 +100,7 @@ impl Content {
         self.length(stamped_headers.as_ref().map_or(0, Vec::len));
         stamped_headers.iter().flatten().for_each(|name| self.bytes(name));
         self.map(stamps, &[]);
-        self.map(other, &REDELIVERY_HEADERS);
+        self.map(other, &UNHASHED_HEADERS);
     }
 
     fn properties(&mut self, properties: &Properties) {
