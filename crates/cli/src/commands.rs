@@ -84,7 +84,7 @@ pub fn run(args: &[OsString], words: &[String]) -> Option<ExitCode> {
         Own => return None,
         Python(run) => run,
         AppOrBroker(run) if globals.has_app => run,
-        Client => match client(&globals, name, &words[at + 1..]) {
+        Client => match client(&globals, name) {
             Some(run) => run,
             None => return Some(without_app(args)),
         },
@@ -95,7 +95,7 @@ pub fn run(args: &[OsString], words: &[String]) -> Option<ExitCode> {
 
 /// Only the app's own Celery knows its signing, key prefix, routes and serializers. `None` if there is no app, or if
 /// Celery cannot run the command on SQLite.
-fn client(globals: &Globals, name: &str, arguments: &[String]) -> Option<Run> {
+fn client(globals: &Globals, name: &str) -> Option<Run> {
     let is_own_url = |url: &Option<String>| url.as_ref().is_some_and(|url| url.starts_with("sqlite:"));
     if !(globals.has_app || globals.has_config)
         || is_own_url(&globals.broker)
@@ -106,10 +106,8 @@ fn client(globals: &Globals, name: &str, arguments: &[String]) -> Option<Run> {
     let broker = globals.broker.as_deref().and_then(|url| celeriac::connect::transport(url).ok());
     let url_may_suffice = match broker {
         None => false,
-        // A guessed queue would lose the task, or erase those of another app.
-        Some(_) if matches!(name, "call" | "purge") => {
-            arguments.iter().any(|word| word.starts_with("--queue") || word.starts_with("-Q"))
-        }
+        // A guessed queue or key prefix would lose the task, or erase those of another app.
+        Some(_) if matches!(name, "call" | "purge") => false,
         Some(broker) if broker.name() == "sqlite" => return None,
         // Without broadcasts, remote control needs the app's second broker.
         Some(broker) => broker.supports(StandardFeature::Broadcast),

@@ -70,6 +70,7 @@ def run_beat(app: Any, given: dict[str, Any], words: tuple[str, ...]) -> None:
 
     # The whole hook would import modules later, after `--detach` has closed the package's descriptor.
     hook.change_beat(celery.apps.beat)
+    celery.apps.beat.Beat.Service.workers_variables = ()
     titles.install()
     for name, (value, text) in HEALTH.items():
         shown = {"metavar": value, "help": text, "help_group": "Options of celeriac only"}

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from typing import Any
 
 from celery import beat
@@ -21,6 +22,8 @@ class Service(beat.Service):
     lease: Lease | None = None
     #: What the messenger of `worker -B` has to know besides.
     embedding: dict[str, Any] = {}
+    #: A program's scheduler often has the environment of its worker, whose port and file it must not take.
+    workers_variables: tuple[str, ...] = ("CELERIAC_HTTP", "CELERIAC_LIVENESS_FILE")
 
     @cached_property
     def scheduler(self) -> Any:
@@ -36,6 +39,8 @@ class Service(beat.Service):
         return self.lease.new_scheduler()
 
     def start(self, embedded_process: bool = False) -> None:
+        for name in () if embedded_process else filter(os.environ.get, self.workers_variables):
+            logger.warning("beat: Leaving %s to the worker. Only `celeriac beat` has health checks.", name)
         super().start(embedded_process)
         # Celery's loop takes any `SystemExit` for a regular end.
         if self.link is not None and "exit" in self.link.heard:
@@ -46,7 +51,7 @@ class Service(beat.Service):
         if self.link is not None:
             self.link.close()
         shield.install()
-        self.link = start.messenger({**start.facts(self.app, mode), **self.embedding, **facts})
+        self.link = start.messenger({**start.facts(self.app, mode), **self.embedding, **facts}, self.workers_variables)
         self.link.wait_until_started()
         return self.link
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Any
 
 from celery.beat import logger
@@ -15,8 +16,8 @@ from ..plain import plain
 from ..report.connection import connection_facts
 
 
-def messenger(first_message: dict[str, Any]) -> Link:
-    return Link("beat-messenger", first_message, logger)
+def messenger(first_message: dict[str, Any], hidden: Sequence[str] = ()) -> Link:
+    return Link("beat-messenger", first_message, logger, hidden)
 
 
 def facts(app: Any, mode: str) -> dict[str, Any]:

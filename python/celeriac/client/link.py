@@ -7,7 +7,7 @@ import os
 import signal
 import time
 from _socket import socketpair
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from queue import SimpleQueue
 from typing import Any
@@ -29,7 +29,8 @@ MAX_WAITING = 256
 class Link:
     """Starts the messenger. What it says is in the attributes, after `serve` has read it."""
 
-    def __init__(self, command: str, start: dict[str, Any], logger: logging.Logger) -> None:
+    def __init__(self, command: str, start: dict[str, Any], logger: logging.Logger, hidden: Sequence[str] = ()) -> None:
+        """`hidden` names the environment variables that the messenger does not get."""
         self.logger = logger
         #: What answers the messenger's questions, by their names. Text stands for an exception.
         self.answers: dict[str, Callable[[Any], Any]] = {"credentials": ask_provider}
@@ -41,10 +42,11 @@ class Link:
         self.is_open = False
         self.busy_since: float | None = None
         self.lock = wire.allocate_lock()
+        variables = {name: value for name, value in os.environ.items() if name not in hidden}
         program, (ours, theirs) = find_program(), socketpair()
         try:
             os.set_inheritable(theirs.fileno(), True)
-            self.pid = os.posix_spawnp(program, [program, command, str(theirs.fileno())], os.environ)
+            self.pid = os.posix_spawnp(program, [program, command, str(theirs.fileno())], variables)
         except OSError as error:
             self.heard["standalone"] = f"cannot run the command celeriac: {error}"
             return

@@ -24,22 +24,21 @@ fn signing_and_key_prefix_apply_when_the_environment_names_the_broker() {
 }
 
 #[test]
-fn the_url_suffices_where_the_app_is_missing_unless_a_queue_would_be_guessed() {
+fn the_url_suffices_where_the_app_is_missing_unless_tasks_are_sent_or_erased() {
     let project = Project::on_redis(&format!("import celery\napp = celery.Celery()\napp.conf.{PREFIX}"));
     project.dir.write("settings.py", PREFIX);
     let _worker = project.worker(Program::Celeriac, &WORKER);
     expect(&celeriac(&project, &format!("--config settings status {ASKED}")), 0, "w@h: OK");
     let with_url =
         |line: &str| celeriac(&project, &format!("-b '{}?global_keyprefix=own:' {line}", project.broker));
-    for (line, text) in [
-        (&*format!("-A missing status {ASKED}"), "w@h: OK"),
-        (&format!("-A proj status {ASKED}"), "w@h: OK"),
-        ("-A missing call add --queue other", "-"),
-        ("-A missing purge -f -Q other", "Purged 1 message"),
-    ] {
+    for (line, text) in
+        [(&*format!("-A missing status {ASKED}"), "w@h: OK"), (&format!("-A proj status {ASKED}"), "w@h: OK")]
+    {
         assert!(expect(&with_url(line), 0, text).stderr().contains("without the app's settings"), "{line}");
     }
-    expect(&with_url("-A missing purge -f"), 2, "The module missing was not found");
+    for line in ["-A missing call add --queue other", "-A missing purge -f -Q other"] {
+        expect(&with_url(line), 2, "The module missing was not found");
+    }
     expect(with_url(&format!("-A proj status {ASKED}")).env("VIRTUAL_ENV", "missing"), 0, "w@h: OK");
 }
 

@@ -16,7 +16,10 @@ const OPENTELEMETRY: &str =
 fn all_commands_get_the_app_as_its_program_configures_it() {
     let project = Project::on_redis(APP);
     let program = |line: &str| celeriac(&project, &format!("run python proj.py {line}"));
-    let beat = start(&program("beat -l info"), "beat: Leading");
+    let workers_port = TcpListener::bind("127.0.0.1:0").unwrap();
+    let taken = workers_port.local_addr().unwrap().to_string();
+    let beat = start(program("beat -l info").env("CELERIAC_HTTP", taken), "beat: Leading");
+    assert!(beat.log().contains("Leaving CELERIAC_HTTP to the worker"), "{}", beat.log());
     let line = format!("run {OPENTELEMETRY} python proj.py worker -P solo --without-mingle");
     let worker = start(celeriac(&project, &line).env("OTEL_BSP_SCHEDULE_DELAY", "50"), "run/divide");
     // Only celeriac's worker keeps it.

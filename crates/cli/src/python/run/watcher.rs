@@ -3,6 +3,7 @@
 //! No code of celeriac runs in such an interpreter, so a separate process looks at the command's processes in `/proc`.
 //! It ends with the first messenger, with the first warning, or with the command.
 
+use std::collections::HashMap;
 use std::io::Write;
 use std::path::Path;
 use std::process::{Command, ExitCode, Stdio};
@@ -16,8 +17,10 @@ use crate::python::error::Stop;
 /// The internal command. Its arguments are the id of the watched process and the path of the package.
 pub const COMMAND: &str = "run-watcher";
 
-/// Short enough to see an interpreter twice before Celery writes a title over its command line.
+/// Short enough to see an interpreter before Celery writes a title over its command line.
 const INTERVAL: Duration = Duration::from_millis(50);
+/// A launcher or a helper script has ended by then, or has replaced itself with another interpreter.
+const GRACE: Duration = Duration::from_secs(3);
 /// An entry point may wait for a database and migrate it before it starts the worker.
 const LONGEST: Duration = Duration::from_secs(900);
 const MAX_PROCESSES: usize = 256;
@@ -43,18 +46,21 @@ pub fn run(words: &[String], at: usize) -> Result<ExitCode, Stop> {
 }
 
 fn watch(root: &str, package: &str) {
-    let (started, mut suspect) = (Instant::now(), None);
+    let (started, mut suspects) = (Instant::now(), HashMap::new());
     while started.elapsed() < LONGEST && is_running(root) {
-        let mut found = None;
+        suspects.retain(|pid: &String, _| is_running(pid));
         for pid in descendants(root) {
             let words = strings(&pid, "cmdline").unwrap_or_default();
             if is_messenger(&words) {
                 return;
             }
-            found = found.or_else(|| Some((obstacle(&pid, &words, package)?, pid)));
+            match diagnose(&pid, &words, package) {
+                Some(Ok(())) => drop(suspects.remove(&pid)),
+                Some(Err(obstacle)) => drop(suspects.entry(pid).or_insert((obstacle, Instant::now()))),
+                None => {}
+            }
         }
-        // A process that is just replacing its program may show a mixture of both.
-        if let Some((obstacle, pid)) = found.as_ref().filter(|_| found == suspect) {
+        if let Some((pid, (obstacle, _))) = suspects.iter().find(|(_, (_, since))| since.elapsed() > GRACE) {
             let line = format!(
                 "celeriac: cannot take over in Python process {pid}, so a worker or scheduler in it is Celery's own. \
                  {obstacle}\n"
@@ -62,7 +68,6 @@ fn watch(root: &str, package: &str) {
             let _ = io::stderr().write_all(line.as_bytes());
             return;
         }
-        suspect = found;
         thread::sleep(INTERVAL);
     }
 }
@@ -71,22 +76,22 @@ fn is_messenger(words: &[String]) -> bool {
     matches!(words, [_, command, fd, ..] if command.ends_with("messenger") && fd.parse::<u32>().is_ok())
 }
 
-/// Why an interpreter does not import the package, and what to do. `None` for other programs.
-fn obstacle(pid: &str, words: &[String], package: &str) -> Option<&'static str> {
+/// Whether an interpreter imports the package; the error says what to do. `None` if that cannot be seen.
+fn diagnose(pid: &str, words: &[String], package: &str) -> Option<Result<(), &'static str>> {
     let (program, arguments) = words.split_first()?;
     let name = program.rsplit('/').next()?.trim_end_matches(|letter: char| "0123456789.t".contains(letter));
     if !["python", "pypy"].contains(&name) {
         return None;
     }
     if ignores_environment(arguments) {
-        return Some("It ignores PYTHONPATH: remove -I or -E, or call celeriac.install().");
+        return Some(Err("It ignores PYTHONPATH: remove -I or -E, or call celeriac.install()."));
     }
     let variables = strings(pid, "environ")?;
     let has_package = variables.iter().any(|text| text.starts_with("PYTHONPATH=") && text.contains(package));
     // setproctitle blanks the variables.
     let is_intact = variables.iter().all(|text| text.contains('='));
-    (is_intact && !has_package)
-        .then_some("PYTHONPATH was reset: keep its entries, or put `celeriac run` after the reset.")
+    let reset = "PYTHONPATH was reset: keep its entries, or put `celeriac run` after the reset.";
+    if has_package { Some(Ok(())) } else { is_intact.then_some(Err(reset)) }
 }
 
 /// Whether the interpreter's own options have `-I` or `-E`.
