@@ -1,5 +1,6 @@
 """A child of the pool: billiard's own loop, over a socket of its own."""
 
+import marshal
 import mmap
 import os
 import signal
@@ -37,16 +38,21 @@ def page_of(fd):
 
 
 def completed(jobs, fds):
-    """`jobs`, with their requests as Celery has them and the bodies that came beside the packet."""
-    jobs = list(jobs)
+    """`jobs`, with their requests as Celery has them and the parts that came beside the packet."""
+    fds = iter(fds) if fds else None
+    jobs = [joined(job, fds) for job in jobs] if fds else list(jobs)
     for index, job in enumerate(jobs):
         complete(job[3])
         if type(job[3].get("id", "")) is not str:  # the messenger has only its text
             jobs[index] = (*job[:2], job[3]["id"], *job[3:])
-    if not fds:
-        return jobs
-    fds = iter(fds)
-    return [(*job[:4], wire.body_of(next(fds), job[4]), *job[5:]) if type(job[4]) is int else job for job in jobs]
+    return jobs
+
+
+def joined(job, fds):
+    """A length stands for the next memfd, which has the whole job or its body."""
+    if type(job[1]) is int:
+        job = marshal.loads(wire.body_of(next(fds), job[1]))
+    return (*job[:4], wire.body_of(next(fds), job[4]), *job[5:]) if type(job[4]) is int else job
 
 
 class Jobs:

@@ -1,5 +1,7 @@
 //! Task calls as they are sent to a child or the main process.
 
+use std::borrow::Cow;
+
 use super::error::HostError;
 use super::marshal::{MarshalError, Writer};
 
@@ -43,10 +45,18 @@ pub struct Job<'a> {
 
 /// Larger bodies are sent as a memfd beside the packet.
 const MAX_INLINE: usize = 32 << 10;
+/// A job that is still larger, by its headers or decoded arguments, is sent as a memfd as a whole.
+const MAX_FRAME: usize = 48 << 10;
+
+/// A job as it is sent.
+pub(super) struct Frame<'a> {
+    pub in_packet: Vec<u8>,
+    /// The contents of its memfds.
+    pub beside: Vec<Cow<'a, [u8]>>,
+}
 
 impl<'a> Job<'a> {
-    /// The marshalled job, and its body if that is sent beside the packet.
-    pub(super) fn frame(&self, note: Option<&str>) -> Result<(Vec<u8>, Option<&'a [u8]>), HostError> {
+    pub(super) fn frame(&self, note: Option<&str>) -> Result<Frame<'a>, HostError> {
         let mut writer = Writer::new();
         let call = &self.call;
         writer.tuple(7 + usize::from(note.is_some()));
@@ -66,7 +76,14 @@ impl<'a> Job<'a> {
             writer.bytes(note.as_bytes());
         }
         let frame = writer.finish().map_err(|_: MarshalError| HostError::TooLarge(self.token))?;
-        Ok((frame, beside))
+        let mut beside: Vec<_> = beside.into_iter().map(Cow::Borrowed).collect();
+        if frame.len() <= MAX_FRAME {
+            return Ok(Frame { in_packet: frame, beside });
+        }
+        let mut stub = Writer::new();
+        stub.tuple(2).uint(self.token).uint(frame.len() as u64);
+        beside.insert(0, frame.into());
+        Ok(Frame { in_packet: stub.finish()?, beside })
     }
 }
 

@@ -317,23 +317,23 @@ impl Child {
     fn send_packet(&self, jobs: &[Job<'_>], notes: &[Option<&str>]) -> Result<usize, HostError> {
         let (mut count, mut frames, mut beside) = (0, Vec::new(), Vec::new());
         for job in jobs {
-            let fits = job.frame(notes.get(count).copied().flatten()).and_then(|(frame, body)| {
-                let fits = OVERHEAD + frames.len() + frame.len() <= PACKET && beside.len() < MAX_FDS;
-                if fits { Ok((frame, body)) } else { Err(HostError::TooLarge(job.token)) }
-            });
-            match fits {
-                Ok((frame, body)) => {
-                    count += 1;
-                    frames.extend(frame);
-                    beside.extend(body);
-                }
+            let frame = match job.frame(notes.get(count).copied().flatten()) {
+                Ok(frame) => frame,
                 Err(error) if count == 0 => return Err(error),
                 Err(_) => break,
+            };
+            if OVERHEAD + frames.len() + frame.in_packet.len() > PACKET
+                || beside.len() + frame.beside.len() > MAX_FDS
+            {
+                break;
             }
+            count += 1;
+            frames.extend(frame.in_packet);
+            beside.extend(frame.beside);
         }
         let mut writer = Writer::new();
         writer.tuple(2).str("run").tuple(count).raw(&frames);
-        let memory = beside.into_iter().map(memory).collect::<io::Result<Vec<_>>>()?;
+        let memory = beside.iter().map(|bytes| memory(bytes)).collect::<io::Result<Vec<_>>>()?;
         let fds: Vec<_> = memory.iter().map(AsFd::as_fd).collect();
         Ok(if self.packets.send(&writer.finish()?, &fds)? { count } else { 0 })
     }

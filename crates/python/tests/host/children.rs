@@ -71,16 +71,20 @@ async fn a_full_socket_takes_as_many_jobs_as_fit() {
 }
 
 #[tokio::test]
-async fn only_the_job_with_too_large_headers_is_refused() {
+async fn jobs_with_headers_larger_than_a_packet_run() {
     let host = Host::start("basic", &[]).await;
     let child = host.child().await;
-    let small = Task::new("id", "basic.noop", "[]");
-    let mut large = Task::new("id", "basic.noop", "[]");
-    large.request = request("id", "basic.noop", &"x".repeat(65_536));
-    assert_eq!(child.send(&[small.job(1), large.job(2), small.job(3)]).unwrap(), 1);
-    assert!(matches!(child.send(&[large.job(2), small.job(3)]), Err(HostError::TooLarge(2))));
-    assert_eq!(child.send(&[small.job(3)]).unwrap(), 1);
-    assert_eq!(answers(&child, 2).await.iter().map(|answer| answer.token).collect::<Vec<_>>(), [1, 3]);
+    let tasks =
+        [(0, 1), (65_536, 2), (40_000, 30_000), (1_000_000, 50_000), (0, 60_000)].map(|(header, body)| {
+            let mut task = Task::new("id", "basic.length", &format!("[\"{}\"]", "x".repeat(body)));
+            task.request = request("id", "basic.length", &"x".repeat(header));
+            task
+        });
+    let jobs: Vec<_> = tasks.iter().zip(1..).map(|(task, token)| task.job(token)).collect();
+    assert_eq!(child.send(&jobs).unwrap(), jobs.len());
+    for (answer, length) in answers(&child, jobs.len()).await.iter().zip([1, 2, 30_000, 50_000, 60_000]) {
+        assert_eq!(answer.text, length.to_string());
+    }
 }
 
 #[tokio::test]
