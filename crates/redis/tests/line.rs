@@ -40,11 +40,11 @@ fn until_in_line(server: &Redis, lists: usize) {
     });
 }
 
-/// Blocks on `q` as Celery's worker does.
-fn rival(server: &Redis) -> BufReader<TcpStream> {
+/// Blocks on a list as Celery's worker does.
+fn rival(server: &Redis, list: &str) -> BufReader<TcpStream> {
     let mut socket = TcpStream::connect(("127.0.0.1", server.port())).unwrap();
     socket.set_read_timeout(Some(DEADLINE)).unwrap();
-    socket.write_all(b"BRPOP q 0\r\n").unwrap();
+    socket.write_all(format!("BRPOP {list} 0\r\n").as_bytes()).unwrap();
     eventually(DEADLINE, "the rival is blocked", || blocked(server, "brpop").pop());
     BufReader::new(socket)
 }
@@ -74,16 +74,40 @@ async fn a_session_that_has_missed_a_message_gets_one_turn() {
     let (_session, mut inbox) = consume(&connection, Prefetch::Session(9), &["q"]).await;
     send(&sender, "q", "alone").await;
     assert_eq!(body(&next(&mut inbox).await), "alone");
-    let _first = rival(&server);
+    let _first = rival(&server, "q");
     send(&sender, "q", "missed").await;
     until_in_line(&server, 1);
-    let second = rival(&server);
+    let second = rival(&server, "q");
     send(&sender, "q", "ours").await;
     let delivery = next(&mut inbox).await;
     assert_eq!((body(&delivery).as_str(), delivery.redelivered), ("ours", false));
     assert_eq!(ask(&server, "0", &["HLEN", "unacked"]), "2");
     server.cli(&["LPUSH", "q", "theirs"]);
     assert_eq!(second.lines().nth(4).unwrap().unwrap(), "theirs");
+}
+
+#[tokio::test]
+async fn quiet_lists_give_their_few_sockets_to_a_busy_one() {
+    let (server, sender) = server().await;
+    let (connection, queues) = (connect(&server.url(0)).await, ["a", "b", "c", "d", "e", "q"]);
+    for queue in queues {
+        declare(&sender, queue).await;
+    }
+    let (_session, mut inbox) = consume(&connection, Prefetch::Session(9), &queues).await;
+    send(&sender, "q", "alone").await;
+    next(&mut inbox).await;
+    let offer = |list: &str| {
+        let rival = rival(&server, list);
+        server.cli(&["LPUSH", list, "offered"]);
+        drop(rival);
+    };
+    queues[..5].iter().for_each(|queue| offer(queue));
+    until_in_line(&server, 3);
+    eventually(DEADLINE, "a message of the busy list", || {
+        offer("q");
+        inbox.try_recv().ok()
+    });
+    eventually(DEADLINE, "few sockets", || (blocked(&server, "brpoplpush").len() <= 3).then_some(()));
 }
 
 #[tokio::test]

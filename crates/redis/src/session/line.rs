@@ -22,8 +22,13 @@ use super::held::ConsumedQueue;
 use crate::connection_state::ConnectionState;
 use crate::error::is_denied;
 
-/// At how many lists a session waits at once.
-const MAX_WAITS: usize = 16;
+/// At how many lists a session waits at once, with notifications and without. Hosted servers limit the connections.
+const MAX_WAITS: usize = 3;
+const MAX_WAITS_EVERYWHERE: usize = 8;
+/// A wait for a list that has been quiet for this long gives way to another.
+const QUIET: Duration = Duration::from_secs(2);
+/// How long Redis may take to notice that a socket is closed.
+const CLOSING_TIME: Duration = Duration::from_secs(30);
 /// A wait lasts this long for each of them, so that more lists cause no more requests.
 const TIME_PER_WAIT: Duration = Duration::from_secs(45);
 /// Gateways of clouds forget a socket after four idle minutes.
@@ -60,7 +65,11 @@ struct Place {
     /// How many messages in a row others have taken.
     misses: usize,
     consumers: usize,
+    /// Since when it is this session's turn.
+    turn: Option<Instant>,
     wait: Option<AbortHandle>,
+    /// When a wait has ended without an answer. Redis may still fill its claim.
+    cut_off: Option<Instant>,
     has_waited: bool,
     not_before: Instant,
 }
@@ -88,7 +97,9 @@ impl Line {
                 is_changed: false,
                 misses: 0,
                 consumers,
+                turn: None,
                 wait: None,
+                cut_off: None,
                 has_waited: false,
                 not_before: Instant::now(),
             });
@@ -115,6 +126,7 @@ impl Line {
     pub fn served(&mut self, queue: &ConsumedQueue) {
         for place in self.places.iter_mut().filter(|place| place.queue == *queue) {
             (place.is_changed, place.misses) = (false, 0);
+            place.turn = place.turn.filter(|_| place.wait.is_some());
         }
     }
 
@@ -127,6 +139,9 @@ impl Line {
         let is_sweep = steps > 1 && changed.len() == steps;
         for place in changed {
             (place.is_changed, place.misses) = (false, place.misses + usize::from(!is_sweep));
+            if !is_sweep && place.misses >= place.consumers {
+                place.turn = Some(Instant::now());
+            }
         }
     }
 
@@ -138,13 +153,15 @@ impl Line {
     ) -> Result<(), Error> {
         let now = Instant::now();
         self.spare_sockets.retain(|(_, since)| now < *since + SPARE_TIME);
-        let free = if self.is_denied { 0 } else { MAX_WAITS.saturating_sub(self.waits.len()) };
+        self.limit_turns(now);
+        let (waits, limit) = (self.waits(), if everywhere { MAX_WAITS_EVERYWHERE } else { MAX_WAITS });
+        let free = if self.is_denied { 0 } else { limit.saturating_sub(waits) };
         let is_due = |place: &&mut Place| {
-            let is_starved = everywhere || place.misses >= place.consumers;
+            let is_starved = everywhere || place.turn.is_some();
             is_starved && place.wait.is_none() && place.not_before <= now && has_room(&place.queue)
         };
         let due: Vec<_> = self.places.iter_mut().filter(is_due).take(free).collect();
-        let time = (TIME_PER_WAIT * (self.waits.len() + due.len()) as u32).min(MAX_TIME);
+        let time = (TIME_PER_WAIT * (waits + due.len()) as u32).min(MAX_TIME);
         for place in due {
             let (connection, claim) = (self.connection.clone(), place.claim.clone());
             let client = &connection.client;
@@ -162,9 +179,25 @@ impl Line {
         Ok(())
     }
 
+    /// Gives up the turns for which there is no socket: those of quiet lists, else the newest.
+    fn limit_turns(&mut self, now: Instant) {
+        let mut turns: Vec<_> = self.places.iter_mut().filter(|place| place.turn.is_some()).collect();
+        turns.sort_by_key(|place| place.turn);
+        while turns.len() > MAX_WAITS {
+            let is_quiet = turns[0].turn.is_some_and(|since| since + QUIET <= now);
+            let place = turns.remove(if is_quiet { 0 } else { turns.len() - 1 });
+            place.turn = None;
+            if let Some(wait) = place.wait.take() {
+                wait.abort();
+                place.cut_off = Some(now);
+                self.ended.push(place.claim.clone());
+            }
+        }
+    }
+
     /// At how many lists the session waits.
     pub fn waits(&self) -> usize {
-        self.waits.len()
+        self.places.iter().filter(|place| place.wait.is_some()).count()
     }
 
     /// The next wait that ends; `None` when there is none.
@@ -181,7 +214,8 @@ impl Line {
         let may_have_message = turn.as_ref().map_or(true, |turn| turn.has_message);
         self.ended.extend(may_have_message.then(|| place.claim.clone()));
         match turn {
-            Ok(Turn { socket, consumers, .. }) => {
+            Ok(Turn { socket, has_message, consumers }) => {
+                place.turn = place.turn.filter(|_| !has_message || place.misses >= place.consumers);
                 place.consumers = if consumers > 0 { consumers } else { place.consumers };
                 self.spare_sockets.push((socket, Instant::now()));
             }
@@ -190,6 +224,7 @@ impl Line {
             }
             Err(error) => {
                 tracing::debug!("cannot wait for messages of {}, trying again: {error}", place.queue.name);
+                place.cut_off = Some(Instant::now());
                 place.not_before = Instant::now() + PAUSE;
             }
         }
@@ -203,13 +238,16 @@ impl Line {
 
     /// The claims that may have a message. Those of running waits are included, so that no later message overtakes it.
     pub fn claims(&self) -> Vec<&Claim> {
-        let running = self.places.iter().filter(|place| place.wait.is_some()).map(|place| &place.claim);
-        self.ended.iter().chain(running).map(Arc::as_ref).collect()
+        let open = self.places.iter().filter(|place| place.wait.is_some() || place.cut_off.is_some());
+        self.ended.iter().chain(open.map(|place| &place.claim)).map(Arc::as_ref).collect()
     }
 
     /// Records that a script has released all claims.
     pub fn released(&mut self) {
         self.ended.clear();
+        for place in &mut self.places {
+            place.cut_off.take_if(|since| since.elapsed() > CLOSING_TIME);
+        }
     }
 
     fn deny(&mut self, reason: &str) {
