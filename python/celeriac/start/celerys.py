@@ -13,6 +13,13 @@ from ..own_settings import own_setting
 
 #: The commands that use remote control or events.
 BROADCASTING = {"inspect", "control", "status", "events", "flower"}
+#: The settings that celeriac's own client assumes.
+OWN_CLIENT = {
+    "task_serializer": "json",
+    "event_serializer": "json",
+    "control_exchange": "celery",
+    "event_exchange": "celeryev",
+}
 
 
 class Fallback:
@@ -22,11 +29,11 @@ class Fallback:
         self.program, self.words = program, words
         self.folder, self.environment = os.getcwd(), dict(os.environ)
 
-    def run(self, reason: str) -> None:
-        """Returns if the command line does not allow it."""
+    def run(self, reason: str = "") -> None:
+        """Warns with the reason, if there is one. Returns if the command line does not allow it."""
         if self.program:
-            last_line = reason.strip().rpartition("\n")[2]
-            print(f"celeriac: continuing without the app's settings: {last_line}", file=sys.stderr, flush=True)
+            if last_line := reason.strip().rpartition("\n")[2]:
+                print(f"celeriac: continuing without the app's settings: {last_line}", file=sys.stderr, flush=True)
             os.chdir(self.folder)
             os.execve(self.program, [self.program, "without-app", *self.words], self.environment)
 
@@ -74,6 +81,8 @@ def create_context(create: Callable[..., Any], fallback: Fallback, /, *args: Any
     context = create(*args, **kwargs)
     try:
         if click.get_current_context().invoked_subcommand in BROADCASTING:
+            if prefers_own_client(context.app):
+                fallback.run()
             configure_broadcasts(context.app)
         if fallback.program:
             context.app.connection_for_write()  # fails for the parameters that only celeriac's URLs have
@@ -81,6 +90,15 @@ def create_context(create: Callable[..., Any], fallback: Fallback, /, *args: Any
         fallback.run(repr(error))
         raise
     return context
+
+
+def prefers_own_client(app: Any) -> bool:
+    """On Pub/Sub, kombu's client leaves subscriptions behind, and its topics have no prefix."""
+    return (
+        str(app.conf.broker_url).startswith("gcpubsub:")
+        and not own_setting(app, "celeriac_control_url")
+        and all(app.conf[name] == value for name, value in OWN_CLIENT.items())
+    )
 
 
 def configure_broadcasts(app: Any) -> None:
