@@ -18,7 +18,7 @@ from celery.bin.base import CeleryOption, CLIContext
 from celery.bin.beat import beat
 from celery.utils.imports import load_extension_class_names
 
-from .. import application
+from .. import application, versions  # noqa: F401  `versions` exits if Celery is too old
 from ..own_settings import own_setting
 from ..start import hook, titles
 
