@@ -95,7 +95,7 @@ async fn values_that_amqp_cannot_represent_are_refused_before_they_are_sent() {
     let refused = connection.publish(&Address::queue("q"), message).await;
     assert!(matches!(refused, Err(Error::NotAccepted(_))), "{refused:?}");
     let mut headers = Map::new();
-    headers.insert("deep", (0..100).fold(Value::Null, |inner, _| Value::List(vec![inner])));
+    headers.insert("deep", (0..600).fold(Value::Null, |inner, _| Value::List(vec![inner])));
     let refused = connection.publish(&Address::queue("q"), Message { headers, ..Message::default() }).await;
     assert!(matches!(refused, Err(Error::NotAccepted(_))), "{refused:?}");
     blocking(move || drop(vhost)).await;

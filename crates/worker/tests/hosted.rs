@@ -193,9 +193,9 @@ async fn an_observer_is_notified() {
         Properties { content_type: Some("application/json".to_owned()), ..Properties::default() };
     rig.publish(Message { properties: properties.clone(), body: "{}".into(), ..Message::default() }).await;
     assert_eq!(notes.noted(5).await[4], "rejected {} celery ");
-    let headers = Map::from_iter([("task", "elsewhere".into()), ("id", Value::Int(3))]);
+    let headers = Map::from_iter([("task", Value::Int(3)), ("id", "odd".into())]);
     rig.publish(Message { headers, properties, body: "[]".into() }).await;
-    assert_eq!(notes.noted(6).await[5], "rejected [] celery id must be str, not int");
+    assert_eq!(notes.noted(6).await[5], "rejected [] celery task must be str, not int");
     handle.request(Shutdown::Warm);
     worker.await.unwrap().unwrap();
 }
