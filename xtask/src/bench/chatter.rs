@@ -48,7 +48,9 @@ pub fn chatter(plan: &Plan) -> Result<()> {
         }
         rows.push(row);
     }
-    report::print_all(&rows);
+    if !rows.is_empty() {
+        report::print_all(&rows);
+    }
     // There is nothing to draw when none came to rest.
     if rows.iter().any(Row::is_measured) {
         let saved = report::save(&rows, &workspace_root().join(&plan.out));
