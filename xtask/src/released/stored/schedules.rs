@@ -49,7 +49,9 @@ fn run_paused(site: &Deployment<'_>, total: u64) -> Result<()> {
     for name in PAUSED {
         // It is refused until the new leader has announced itself.
         eventually(DEADLINE, name, || site.run(CELERIAC, &format!("schedule run {name}")).ok());
-        let entry = site.list("schedule")?.into_iter().find(|entry| entry["name"] == name).context(name)?;
+        // The command only leaves a request, which the leader removes as it sends the run.
+        let is_sent = |entry: &Value| entry["name"] == name && entry["requested_task_id"].is_null();
+        let entry = eventually(DEADLINE, name, || site.list("schedule").ok()?.into_iter().find(is_sent));
         ensure!(entry["runs"] == total, "not {total} runs: {entry}");
     }
     Ok(())
