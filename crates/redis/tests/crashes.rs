@@ -8,7 +8,7 @@ use celeriac_broker::{
     Address, Binding, Connection, Exchange, ExchangeKind, Inbox, Prefetch, Queue, Session, Settlement,
     Topology,
 };
-use celeriac_testkit::{Process, Redis, Signal, eventually};
+use celeriac_testkit::{Process, Redis, eventually};
 
 use crate::support::*;
 
@@ -103,13 +103,13 @@ async fn a_day_of_crashes_leaves_nothing() {
     crash(36).await;
 }
 
-/// Crashes 41 connections in each round, one of them by SIGKILL. One connection stays and reaps them.
+/// Crashes 41 connections in each round, one of them with its process. One connection stays and reaps them.
 async fn crash(rounds: usize) {
     const EACH: usize = 40;
     if let Some(url) = in_role() {
         let _resident = start_resident(&url, std::process::id(), true).await;
-        println!("\nready");
-        std::future::pending::<()>().await;
+        // At once: while it lives, this process rightly reaps the owners of a test process that stalls.
+        std::process::exit(0);
     }
     let server = Redis::start();
     let url = server.url(0);
@@ -130,15 +130,12 @@ async fn crash(rounds: usize) {
     for round in 0..rounds {
         // As if an hour had passed since the last sweep for empty lists.
         ask(&server, "0", &["DEL", "celeriac.aired"]);
-        let command = role("crashes::crashes_leave_nothing", &url);
-        let process = Process::start(&command);
+        let process = Process::start(&role("crashes::crashes_leave_nothing", &url));
+        assert!(process.wait(DEADLINE).success(), "{}", process.log());
         let mut residents = Vec::new();
         for number in 0..EACH {
             residents.push(start_resident(&url, format!("{round}.{number}"), number % 5 != 0).await);
         }
-        process.wait_for_line("ready", DEADLINE);
-        process.signal(Signal::KILL);
-        process.wait(DEADLINE);
         cut_off(&server, NAME);
         for resident in &residents {
             resident.connection.closed().await;
