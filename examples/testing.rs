@@ -1,4 +1,4 @@
-//! `TestApp` records what is sent, and runs a month of countdowns and retries in no time.
+//! `TestApp` records what is sent, and runs days of countdowns and retries in no time.
 //!
 //! `cargo run --example testing`
 
@@ -17,7 +17,7 @@ async fn remind(task: Task, name: String) -> Result<String, TaskError> {
 
 /// The code under test.
 async fn sign_up(app: &App, name: &str) -> Result<(), SendError> {
-    app.send(remind::new(name.to_owned()).countdown(30 * DAY)).await?;
+    app.send(remind::new(name.to_owned()).countdown(3 * DAY)).await?;
     Ok(())
 }
 
@@ -29,7 +29,7 @@ async fn main() -> anyhow::Result<()> {
 
     sign_up(&app, "Ada").await?;
     let sent = app.assert_sent(remind::new("Ada".to_owned()));
-    assert_eq!(sent.countdown, Some(30 * DAY));
+    assert_eq!(sent.countdown, Some(3 * DAY));
 
     app.run_until_idle().await;
     let name = app.result::<String>(sent.id).get().await?;

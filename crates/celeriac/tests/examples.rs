@@ -76,7 +76,7 @@ fn chords() {
 
 #[test]
 fn testing() {
-    assert_eq!(output("testing"), "reminded Ada after 31 days and 2 attempts\n");
+    assert_eq!(output("testing"), "reminded Ada after 4 days and 2 attempts\n");
 }
 
 #[test]

@@ -20,6 +20,7 @@ app.conf.update(
     task_queues=[Queue("celery"), Queue("limited"), Queue("ranked", queue_arguments={"x-max-priority": 9})],
     task_send_sent_event=True,
     task_track_started=True,
+    worker_proc_alive_timeout=120,  # on a busy machine, a child may need more than the default of 4 s
 )
 
 
