@@ -37,6 +37,14 @@ use crate::{EncodedBody, Value};
 /// # Errors
 /// When the content type is not accepted, or the content does not match it.
 pub fn decode(body: &EncodedBody, accept: &Accept) -> Result<Value, DecodeError> {
+    decode_with(body, accept, accept.foreign)
+}
+
+pub(crate) fn decode_with(
+    body: &EncodedBody,
+    accept: &Accept,
+    foreign: Foreign,
+) -> Result<Value, DecodeError> {
     if body.content_type == PICKLE {
         return Err(DecodeError::Pickle);
     }
@@ -58,7 +66,7 @@ pub fn decode(body: &EncodedBody, accept: &Accept) -> Result<Value, DecodeError>
         "" | "application/data" | "application/text" | "text/plain" => raw(data, &body.content_encoding),
         content_type => match Serializer::from_content_type(content_type) {
             Some(Serializer::Json) => {
-                json::read(&to_utf8(data, &body.content_encoding), accept.max_depth, accept.foreign)
+                json::read(&to_utf8(data, &body.content_encoding), accept.max_depth, foreign)
             }
             Some(Serializer::Msgpack) => msgpack::read(data, accept.max_depth),
             Some(Serializer::Yaml) => {

@@ -51,6 +51,7 @@ fn write(out: &mut String, value: &Value, level: usize) {
         Value::Bytes(bytes) => quote_bytes(out, bytes),
         Value::List(_) if level >= MAX_LEVELS => out.push_str("[...]"),
         Value::List(items) => sequence(out, "[", "]", items, |out, item| write(out, item, level + 1)),
+        Value::Map(_) if value.as_verbatim().is_some() => write(out, &value.approximate(), level),
         Value::Map(_) if level >= MAX_LEVELS => out.push_str("{...}"),
         Value::Map(map) => dict(out, map, level),
         Value::DateTime(text) => called(out, "datetime.datetime", datetime(text), text),

@@ -67,7 +67,7 @@ impl TaskMessage {
             compression,
             data,
         };
-        let read_body = || codec::decode(&body, &accept.with_foreign(Foreign::Keep));
+        let read_body = || codec::decode_with(&body, accept, Foreign::Keep);
         if headers.get("task").is_none() {
             let Value::Map(fields) = read_body()? else {
                 return Err(TaskError::Unknown(

@@ -9,7 +9,7 @@ pub struct Accept {
     /// The maximum depth of nested lists and dicts. The default is 128; decoding is recursive, so thousands
     /// of levels need a large stack.
     pub max_depth: usize,
-    pub(super) foreign: Foreign,
+    pub(crate) foreign: Foreign,
 }
 
 /// What becomes of JSON that Python reads and [`Value`](crate::Value) cannot hold: a type that the app has registered

@@ -163,6 +163,7 @@ fn write_value(out: &mut Vec<u8>, value: &Value) -> Result<(), EncodeError> {
             Ok(())
         }
         Value::List(items) => write_node(out, Node::List(items)),
+        Value::Map(_) if value.as_verbatim().is_some() => write_value(out, &value.approximate()),
         Value::Map(map) => write_map(out, map),
         Value::DateTime(_) | Value::Date(_) | Value::Time(_) | Value::Decimal(_) | Value::Uuid(_) => {
             Err(EncodeError::unsupported(NAME, value))

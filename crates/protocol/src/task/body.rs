@@ -1,5 +1,5 @@
 use super::error::{TaskError, invalid};
-use crate::codec::{self, Accept, Compression, EncodeError, Node, Serializer};
+use crate::codec::{self, Accept, Compression, DecodeError, EncodeError, Foreign, Node, Serializer};
 use crate::{EncodedBody, Map, Signature, Value};
 
 /// The arguments of a task, and the calls that follow it.
@@ -54,15 +54,26 @@ impl Body {
 }
 
 impl EncodedBody {
-    /// Decodes the body of a task of protocol 2.
+    /// Decodes the body of a task of protocol 2. [`Accept::with_foreign`] applies to its arguments. The calls that follow
+    /// are only passed on, so they [keep](Foreign::Keep) the values that only Python has.
     ///
     /// # Errors
     /// When its content type is not accepted, it cannot be decoded, or it is not `[args, kwargs, embed]`.
     pub fn decode(&self, accept: &Accept) -> Result<Body, TaskError> {
-        let value = codec::decode(self, accept)?;
+        let value = codec::decode_with(self, accept, Foreign::Keep)?;
         let shape = || TaskError::Invalid("the body must be [args, kwargs, embed]".to_owned());
         let Value::List(items) = value else { return Err(shape()) };
-        let Ok([args, kwargs, embed]) = <[Value; 3]>::try_from(items) else { return Err(shape()) };
+        let Ok([mut args, mut kwargs, embed]) = <[Value; 3]>::try_from(items) else { return Err(shape()) };
+        if accept.foreign != Foreign::Keep {
+            for arguments in [&mut args, &mut kwargs] {
+                arguments.read_verbatim(accept.max_depth.saturating_sub(1), accept.foreign).map_err(
+                    |error| match error {
+                        DecodeError::TooDeep { .. } => DecodeError::TooDeep { limit: accept.max_depth },
+                        other => other,
+                    },
+                )?;
+            }
+        }
         let args = match args {
             Value::Null => Vec::new(),
             Value::List(args) => args,

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use super::{Map, Value};
-use crate::codec::{Foreign, json};
+use crate::codec::{DecodeError, Foreign, json};
 
 /// The only key of the dict that holds the JSON. Decoders allocate such a key, and only a borrowed one counts, so no
 /// sender can make a dict pass for JSON text.
@@ -31,6 +31,19 @@ impl Value {
             }
             _ => self.clone(),
         }
+    }
+
+    /// Replaces all JSON text by what a reader with these limits makes of it.
+    pub(crate) fn read_verbatim(&mut self, max_depth: usize, foreign: Foreign) -> Result<(), DecodeError> {
+        let read = |item: &mut Value| item.read_verbatim(max_depth.saturating_sub(1), foreign);
+        if let Some(text) = self.as_verbatim() {
+            *self = json::read(text.as_bytes(), max_depth, foreign)?;
+        } else if let Value::List(items) = self {
+            items.iter_mut().try_for_each(read)?;
+        } else if let Value::Map(map) = self {
+            map.0.iter_mut().map(|(_, value)| value).try_for_each(read)?;
+        }
+        Ok(())
     }
 
     /// The text by which Rust knows an id or a name of any type. Lists and dicts have none.

@@ -7,6 +7,8 @@ use chrono::{DateTime, Utc};
 
 /// The option and header that counts replacements. [`CallOptions`] carries it among the further headers.
 const NESTING: &str = "replaced_task_nesting";
+/// The option and header that names the stamps. In a signature, each stamp is an option of its own.
+const STAMPED: &str = "stamped_headers";
 
 /// A call of a task by name. The options are Celery's `apply_async` ones.
 #[derive(Debug, Clone, PartialEq, Default)]
@@ -106,6 +108,11 @@ impl Call {
         };
         let text = |value: &Value| value.as_str().map(str::to_owned);
         let to = &mut self.options;
+        if let Some(Value::List(names)) = options.get(STAMPED) {
+            let stamp = |name: &str| Some((name.to_owned(), options.get(name)?.clone()));
+            let stamps: Map = names.iter().filter_map(Value::as_str).filter_map(stamp).collect();
+            to.headers.insert("stamps", stamps);
+        }
         for (key, value) in options {
             match key.as_ref() {
                 "task_id" => to.task_id = text(&value),
@@ -135,7 +142,7 @@ impl Call {
                         to.headers = std::mem::take(&mut to.headers).into_iter().chain(headers).collect();
                     }
                 }
-                NESTING => drop(to.headers.insert(NESTING, value)),
+                NESTING | STAMPED => drop(to.headers.insert(key, value)),
                 "link" => self.embed.callbacks.extend(signatures(value)),
                 "link_error" => self.embed.errbacks.extend(signatures(value)),
                 "chain" => self.embed.chain = signatures(value),

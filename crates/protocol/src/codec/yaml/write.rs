@@ -37,6 +37,7 @@ fn write_value(out: &mut String, value: &Value) -> Result<(), EncodeError> {
             out.push('"');
         }
         Value::List(items) => return write_list(out, items, write_value),
+        Value::Map(_) if value.as_verbatim().is_some() => return write_value(out, &value.approximate()),
         Value::Map(map) => return write_map(out, map),
         Value::DateTime(text) | Value::Date(text) => {
             // PyYAML would read any other format as text, or fail.
