@@ -24,6 +24,8 @@ from .report.controls import own_commands
 
 #: How many seconds a serializer may take for one message: further ones wait.
 LIMIT = 5.0
+#: A task that takes longer to decompress is discarded, so a busy machine must not reach this.
+DECOMPRESSION_LIMIT = 120.0
 
 #: The argument that tells the main process that the reply to a command comes through this process, too.
 FOREIGN = "celeriac_foreign"
@@ -84,12 +86,13 @@ class Serializer:
         stream = wire.Stream(self.fd)
         while message := stream.receive():
             (kind, *arguments), _ = message
+            limit = DECOMPRESSION_LIMIT if kind == "decompress" else LIMIT
             try:
-                signal.setitimer(signal.ITIMER_REAL, LIMIT)
+                signal.setitimer(signal.ITIMER_REAL, limit)
                 answer = getattr(self, kind)(*arguments)
             except TooSlow:
                 # The pool decides about a task that is only slow to check.
-                answer = None if kind == "check" else f"the serializer takes longer than {LIMIT:g} s"
+                answer = None if kind == "check" else f"the serializer takes longer than {limit:g} s"
             except Exception as error:
                 answer = repr(error)
             finally:

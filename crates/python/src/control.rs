@@ -85,13 +85,18 @@ impl Codec for AppCodec {
         self.replaces_json
     }
 
-    async fn decompress_task(&self, message: &mut Message) -> Result<(), String> {
+    async fn decompress_task(&self, message: &mut Message) -> Result<bool, String> {
         let body = message.encoded_body();
         self.accept.check(&body.content_type).map_err(|error| error.to_string())?;
-        let refused = |error| format!("cannot decompress the body: {}", reason(error));
-        message.body = self.decompress(self.main.decompress(&body).await.map_err(refused)?)?.data;
+        message.body = match self.main.decompress(&body).await {
+            Ok(body) => self.decompress(body)?.data,
+            Err(HostError::Refused(exception)) => {
+                return Err(format!("cannot decompress the body: {exception}"));
+            }
+            Err(_) => return Ok(false),
+        };
         message.headers.remove("compression");
-        Ok(())
+        Ok(true)
     }
 
     async fn check_task(&self, message: &mut Message) -> Result<(), String> {

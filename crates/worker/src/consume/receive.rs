@@ -28,6 +28,8 @@ use crate::topology::{Codec, accepts_json};
 
 /// How long the result store may take at the end.
 const PATIENCE: Duration = Duration::from_secs(5);
+/// Keeps a worker that cannot start a process from spinning on one message.
+const REQUEUE_DELAY: Duration = Duration::from_millis(200);
 
 /// Turns deliveries into requests, and handles those that do not run.
 pub(super) struct Receiver {
@@ -57,7 +59,7 @@ pub(super) enum Received {
     Discarded,
     /// A task that has run: its message was acknowledged again.
     Repeated,
-    /// An invalid message, or a second delivery of a running task.
+    /// An invalid or requeued message, or a second delivery of a running task.
     Ignored,
 }
 
@@ -91,6 +93,12 @@ impl Receiver {
         let observer = self.observer.as_ref().filter(|observer| observer.minds_rejected()).cloned();
         let kept = observer.map(|observer| (observer, delivery.message.clone()));
         let checked = self.check(&mut delivery.message).await;
+        if matches!(checked, Ok(false)) {
+            tracing::warn!("The process that decompresses tasks has failed: the message is requeued");
+            tokio::time::sleep(REQUEUE_DELAY).await;
+            ack.refuse(true);
+            return Received::Ignored;
+        }
         let (origin, read) = request::read(delivery, &self.settings.accept);
         let message = match checked.and(read) {
             Ok(message) => message,
@@ -158,17 +166,20 @@ impl Receiver {
         }
     }
 
-    /// Lets the program's serializers check a signature before the message has any effect.
-    async fn check(&self, message: &mut Message) -> Result<(), TaskError> {
-        let Some(codec) = &self.codec else { return Ok(()) };
+    /// Lets the program's serializers check a signature before the message has any effect. Returns whether the message can
+    /// be read now.
+    async fn check(&self, message: &mut Message) -> Result<bool, TaskError> {
+        let Some(codec) = &self.codec else { return Ok(true) };
         let compression = message.headers.get("compression").and_then(Value::as_str);
-        if compression.is_some_and(|name| !name.is_empty() && Compression::from_name(name).is_none()) {
-            codec.decompress_task(message).await.map_err(TaskError::Invalid)?;
+        if compression.is_some_and(|name| !name.is_empty() && Compression::from_name(name).is_none())
+            && !codec.decompress_task(message).await.map_err(TaskError::Invalid)?
+        {
+            return Ok(false);
         }
         if !accepts_json(&self.settings.accept) || message.headers.get("task").is_none() {
             codec.check_task(message).await.map_err(TaskError::Invalid)?;
         }
-        Ok(())
+        Ok(true)
     }
 
     /// Handles a message that was delivered again although its task has run or still runs. Returns the handle

@@ -26,10 +26,11 @@ pub trait Codec: Send + Sync {
         false
     }
 
-    /// Decompresses a task whose compression only the program may have. An error discards the message.
+    /// Decompresses a task whose compression only the program may have. An error discards the message. `false` requeues
+    /// it: the program could not be asked.
     #[doc(hidden)]
-    async fn decompress_task(&self, _message: &mut Message) -> Result<(), String> {
-        Ok(())
+    async fn decompress_task(&self, _message: &mut Message) -> Result<bool, String> {
+        Ok(true)
     }
 
     /// Checks a task message on receipt, and converts one of protocol 1 to protocol 2. An error discards the
