@@ -7,6 +7,7 @@ import signal
 import sys
 from collections import deque
 from time import monotonic_ns
+from uuid import UUID
 
 from billiard import pool as billiard_pool
 from billiard.compat import mem_rss
@@ -43,7 +44,8 @@ def completed(jobs, fds):
     jobs = [joined(job, fds) for job in jobs] if fds else list(jobs)
     for index, job in enumerate(jobs):
         complete(job[3])
-        if type(job[3].get("id", "")) is not str:  # the messenger has only its text
+        # The messenger has only the text of an id. A UUID stays text, since result stores make no key of it.
+        if not isinstance(job[3].get("id", ""), (str, UUID)):
             jobs[index] = (*job[:2], job[3]["id"], *job[3:])
     return jobs
 

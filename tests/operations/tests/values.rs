@@ -6,6 +6,7 @@ use std::process::Command;
 
 use celeriac_testkit::{Moto, Process, Pubsub, cargo_bin, redis};
 
+use crate::health::monitored::{Language, worker_command};
 use crate::project::{DEADLINE, Program, Project};
 
 const APP: &str = include_str!("apps/values.py");
@@ -101,4 +102,73 @@ fn on_pubsub() {
             command.envs(Pubsub::env(emulator.port())).env("CELERIAC_CONTROL_URL", &control);
         },
     );
+}
+
+#[test]
+fn a_rust_task_passes_the_values_of_later_steps_on() {
+    let project = Project::on_redis("import celery\napp = celery.Celery()");
+    project.dir.write("generated.py", include_str!("apps/generated.py"));
+    let _worker = Process::start(&worker_command(&project, Language::Rust, &[]));
+    project.python(
+        r#"
+from generated import JSON, Box, generate, shown
+from kombu.utils.json import dumps, loads
+from proj import app
+
+values = generate(JSON)
+chain = app.signature("tasks.add", (1, 2)) | app.signature("later", kwargs=values, queue="later")
+chain.stamp(tenant=Box(5))
+chain.delay()
+message = app.connection().SimpleQueue("later").get(timeout=100)
+args, kwargs, _ = message.payload
+assert args == [3], args
+for name, value in loads(dumps(values)).items():
+    assert shown(kwargs[name]) == shown(value), (kwargs[name], value)
+assert message.headers["stamped_headers"] == ["tenant"], message.headers
+assert message.headers["stamps"] == {"tenant": Box(5)}, message.headers
+"#,
+    );
+}
+
+#[test]
+fn a_task_survives_the_process_that_decompresses_it() {
+    let project = Project::on_redis(
+        r#"
+import os, celery, kombu.compression
+
+def decompress(data):
+    if not os.path.exists("died"):
+        os.mkdir("died")
+        os._exit(1)
+    return data[::-1]
+
+kombu.compression.register(lambda data: data[::-1], decompress, "application/x-reversed")
+app = celery.Celery()
+
+@app.task(compression="application/x-reversed")
+def double(x):
+    return 2 * x
+"#,
+    );
+    let worker = project.worker(Program::Celeriac, &["-c", "1", "--without-mingle"]);
+    assert_eq!(project.python("import proj; print(proj.double.delay(4).get(100))"), "8");
+    worker.wait_for_line("the message is requeued", DEADLINE);
+}
+
+#[test]
+fn the_result_of_a_task_whose_id_is_a_uuid_is_stored_under_its_text() {
+    let project = Project::on_redis(
+        "import celery\napp = celery.Celery()\n@app.task(name='abs')\ndef task(x): return abs(x)",
+    );
+    let _worker = project.worker(Program::Celeriac, &["-c", "1", "--without-mingle"]);
+    let script = r#"
+import uuid
+from proj import app
+
+task_id = uuid.UUID(int=7)
+with app.producer_or_acquire() as producer:
+    app.amqp.send_task_message(producer, "abs", app.amqp.as_task_v2(task_id, "abs", [-3]))
+print(app.AsyncResult(task_id.hex).get(100))
+"#;
+    assert_eq!(project.python(script), "3");
 }
