@@ -34,6 +34,7 @@ pub mod system;
 pub mod worker;
 
 use std::env;
+use std::path::Path;
 
 pub use error::Stop;
 #[cfg(test)]
@@ -62,7 +63,8 @@ impl Globals {
         };
         Globals {
             has_app: text("app", "CELERY_APP").is_some(),
-            has_config: text("config", "CELERY_CONFIG_MODULE").or(text("loader", "CELERY_LOADER")).is_some(),
+            has_config: text("config", "CELERY_CONFIG_MODULE").or(text("loader", "CELERY_LOADER")).is_some()
+                || Path::new(given.text("workdir").unwrap_or(".")).join("celeryconfig.py").exists(),
             broker: text("broker", "CELERY_BROKER_URL"),
             result_backend: text("result_backend", "CELERY_RESULT_BACKEND"),
         }

@@ -56,6 +56,7 @@ def prepare(program: str, *words: str) -> Callable[[], None]:
     from celery.bin import celery
 
     celery.CLIContext = partial(create_context, celery.CLIContext, fallback)
+    celery.find_app = partial(find_or_fall_back, celery.find_app, fallback)
     celery.celery.make_context = partial(or_fall_back, celery.celery.make_context, fallback)
     celery.celery.invoke = partial(or_fall_back, celery.celery.invoke, fallback)
     for folder in current:
@@ -75,6 +76,15 @@ def or_fall_back(step: Callable[..., Any], fallback: Fallback, /, *args: Any, **
         raise
 
 
+def find_or_fall_back(find: Callable[[str], Any], fallback: Fallback, name: str) -> Any:
+    """Settings often call `sys.exit` for a missing variable."""
+    try:
+        return find(name)
+    except SystemExit as error:
+        fallback.run(repr(error))
+        raise
+
+
 def create_context(create: Callable[..., Any], fallback: Fallback, /, *args: Any, **kwargs: Any) -> Any:
     import click
 
@@ -84,18 +94,38 @@ def create_context(create: Callable[..., Any], fallback: Fallback, /, *args: Any
             if prefers_own_client(context.app):
                 fallback.run()
             configure_broadcasts(context.app)
+            if fallback.program:
+                try_redis_rights(context.app)
         if fallback.program:
             context.app.connection_for_write()  # fails for the parameters that only celeriac's URLs have
-    except Exception as error:
+    except (Exception, SystemExit) as error:
         fallback.run(repr(error))
         raise
     return context
 
 
+def try_redis_rights(app: Any) -> None:
+    """Raises if the user lacks a right that only kombu's client needs. After a command is sent, it is too late."""
+    with app.connection_for_write() as connection:
+        if not connection.userid or connection.transport.driver_type != "redis":
+            return
+        from redis.exceptions import NoPermissionError, RedisError
+
+        replies = f"{app.control.mailbox.oid}.reply.{app.conf.control_exchange}.pidbox"
+        try:
+            # `connection.channel()` would try again and again. In a transaction, BRPOP does not block.
+            client = connection.transport.create_channel(connection.transport).client
+            client.pipeline().brpop(replies, 1).rpop(replies).script_exists("0" * 40).execute()
+        except NoPermissionError:
+            raise
+        except RedisError:
+            return  # Celery's command reports it
+
+
 def prefers_own_client(app: Any) -> bool:
-    """On Pub/Sub, kombu's client leaves subscriptions behind, and its topics have no prefix."""
+    """On Pub/Sub, kombu's client leaves subscriptions behind, and its topics have no prefix. `-b` sets the variable."""
     return (
-        str(app.conf.broker_url).startswith("gcpubsub:")
+        os.environ.get("CELERY_BROKER_URL", "").startswith("gcpubsub:")
         and not own_setting(app, "celeriac_control_url")
         and all(app.conf[name] == value for name, value in OWN_CLIENT.items())
     )

@@ -55,6 +55,22 @@ fn ping(project: &Project) {
 }
 
 #[test]
+fn remote_control_with_an_app_needs_no_rights_of_kombu_s_client() {
+    let (server, mut project) = (Redis::start(), Project::on_redis(APP));
+    log_in(&mut project, &server, "worker", &documented("worker"));
+    let _worker = Monitored::start(&project, Language::Python, &[]);
+    for (rules, is_by_celery) in
+        [("+@all -multi -exec", false), ("+@all -brpop", false), ("+@all -script", false), ("+@all", true)]
+    {
+        log_in(&mut project, &server, "operator", &format!("~* &* {rules}"));
+        let (code, output) =
+            celeriac(&project, &["-A", "proj", "inspect", "ping", "-d", "w1@box", "-t", "100"]);
+        assert!(code == 0 && output.contains("pong"), "{rules}: {output}");
+        assert_eq!(!output.contains("without the app's settings"), is_by_celery, "{rules}: {output}");
+    }
+}
+
+#[test]
 fn the_documented_users_suffice() {
     for language in LANGUAGES {
         let (server, mut project) = (Redis::start(), Project::on_redis(APP));

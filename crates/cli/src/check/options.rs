@@ -1,6 +1,5 @@
 //! The command line: that of `worker`, and three options of its own.
 
-use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -64,11 +63,10 @@ impl Options {
         }
         own.extend(given.flag("help").then_some("--help"));
         let Own { json, strict, timeout } = Own::try_parse_from(own).unwrap_or_else(|error| error.exit());
+        let globals = Globals::read(&words[..at]);
         let is_configured =
-            ["app", "config", "loader", "broker"].iter().any(|key| given.app.get(key).is_some())
-                || std::env::var_os("CELERY_CONFIG_MODULE").is_some()
-                || Path::new(given.text("workdir").unwrap_or(".")).join("celeryconfig.py").exists();
-        if !is_loaded && !is_configured && !Globals::read(&words[..at]).may_have_app() {
+            ["app", "config", "loader", "broker"].iter().any(|key| given.app.get(key).is_some());
+        if !(is_loaded || is_configured || globals.has_config || globals.may_have_app()) {
             return Err("There is no app to check. Name it with -A.".to_owned());
         }
         Ok(Some(Options { json, strict, timeout, words: worker, given }))

@@ -31,15 +31,26 @@ fn the_url_suffices_where_the_app_is_missing_unless_tasks_are_sent_or_erased() {
     expect(&celeriac(&project, &format!("--config settings status {ASKED}")), 0, "w@h: OK");
     let with_url =
         |line: &str| celeriac(&project, &format!("-b '{}?global_keyprefix=own:' {line}", project.broker));
-    for (line, text) in
-        [(&*format!("-A missing status {ASKED}"), "w@h: OK"), (&format!("-A proj status {ASKED}"), "w@h: OK")]
-    {
-        assert!(expect(&with_url(line), 0, text).stderr().contains("without the app's settings"), "{line}");
+    project.dir.write("exits.py", "raise SystemExit('SECRET_KEY is not set')");
+    for app in ["missing", "exits", "proj"] {
+        let status = expect(&with_url(&format!("-A {app} status {ASKED}")), 0, "w@h: OK");
+        assert!(status.stderr().contains("without the app's settings"), "{app}");
     }
     for line in ["-A missing call add --queue other", "-A missing purge -f -Q other"] {
         expect(&with_url(line), 2, "The module missing was not found");
     }
     expect(with_url(&format!("-A proj status {ASKED}")).env("VIRTUAL_ENV", "missing"), 0, "w@h: OK");
+}
+
+#[test]
+fn a_file_celeryconfig_decides_where_tasks_are_sent_and_erased() {
+    let project = Project::on_redis("import celery\napp = celery.Celery()");
+    expect(&celeriac(&project, "call of_another_app"), 0, "-");
+    project.dir.write("celeryconfig.py", PREFIX);
+    for _ in 0..2 {
+        expect(&celeriac(&project, "call add"), 0, "-");
+    }
+    expect(&celeriac(&project, "purge -f"), 0, "Purged 2 messages");
 }
 
 #[test]
