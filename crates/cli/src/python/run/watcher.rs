@@ -5,7 +5,7 @@
 
 use std::collections::HashMap;
 use std::io::Write;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode, Stdio};
 use std::time::{Duration, Instant};
 use std::{env, fs, io, thread};
@@ -48,19 +48,24 @@ pub fn run(words: &[String], at: usize) -> Result<ExitCode, Stop> {
 fn watch(root: &str, package: &str) {
     let (started, mut suspects) = (Instant::now(), HashMap::new());
     while started.elapsed() < LONGEST && is_running(root) {
-        suspects.retain(|pid: &String, _| is_running(pid));
+        suspects.retain(|pid: &String, (_, _, program)| is_running(pid) && executable(pid) == *program);
         for pid in descendants(root) {
+            let program = executable(&pid);
             let words = strings(&pid, "cmdline").unwrap_or_default();
             if is_messenger(&words) {
                 return;
             }
             match diagnose(&pid, &words, package) {
                 Some(Ok(())) => drop(suspects.remove(&pid)),
-                Some(Err(obstacle)) => drop(suspects.entry(pid).or_insert((obstacle, Instant::now()))),
+                Some(Err(obstacle)) => {
+                    suspects.entry(pid).or_insert((obstacle, Instant::now(), program));
+                }
                 None => {}
             }
         }
-        if let Some((pid, (obstacle, _))) = suspects.iter().find(|(_, (_, since))| since.elapsed() > GRACE) {
+        if let Some((pid, (obstacle, ..))) =
+            suspects.iter().find(|(_, (_, since, _))| since.elapsed() > GRACE)
+        {
             let line = format!(
                 "celeriac: cannot take over in Python process {pid}, so a worker or scheduler in it is Celery's own. \
                  {obstacle}\n"
@@ -111,6 +116,11 @@ fn ignores_environment(arguments: &[String]) -> bool {
 fn is_running(pid: &str) -> bool {
     let state = read(format!("/proc/{pid}/stat")).unwrap_or_default();
     state.rsplit_once(") ").is_some_and(|(_, state)| !state.starts_with('Z'))
+}
+
+/// It changes when a launcher replaces itself. The command line also changes with a title.
+fn executable(pid: &str) -> Option<PathBuf> {
+    fs::read_link(format!("/proc/{pid}/exe")).ok()
 }
 
 /// The process and those below it.
