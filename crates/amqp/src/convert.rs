@@ -154,7 +154,7 @@ fn field(value: &Value, depth: usize) -> Result<FieldValue, Error> {
     Ok(match value {
         Value::Null => FieldValue::V,
         Value::Bool(flag) => FieldValue::t(*flag),
-        // As in py-amqp, `I` for numbers of 32 bits, `l` for longer ones.
+        // py-amqp writes `L` for longer numbers, which workers of version 0.2.0 cannot read.
         Value::Int(number) => match i32::try_from(*number) {
             Ok(number) => FieldValue::I(number),
             Err(_) => FieldValue::l(*number),

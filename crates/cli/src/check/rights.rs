@@ -68,7 +68,7 @@ pub async fn on_redis(role: &str, url: &str, uses: &[Use], process: &AppProcess,
     }
     if !denied.has_tracking {
         about
-            .warning("rights", "CLIENT TRACKING is refused, so the worker polls its queues")
+            .warning("rights", "CLIENT TRACKING is refused, so the worker needs more connections, or polls")
             .advise("Allow +client|tracking.");
     }
     if !denied.may_block && denied.basics.is_empty() {
