@@ -44,8 +44,9 @@ def completed(jobs, fds):
     jobs = [joined(job, fds) for job in jobs] if fds else list(jobs)
     for index, job in enumerate(jobs):
         complete(job[3])
-        # The messenger has only the text of an id. A UUID stays text, since result stores make no key of it.
-        if not isinstance(job[3].get("id", ""), (str, UUID)):
+        if isinstance(job[3].get("id"), UUID):  # result stores make no key of it
+            job[3]["id"] = job[2]
+        elif type(job[3].get("id", "")) is not str:  # the messenger has only its text
             jobs[index] = (*job[:2], job[3]["id"], *job[3:])
     return jobs
 

@@ -158,17 +158,26 @@ def double(x):
 #[test]
 fn the_result_of_a_task_whose_id_is_a_uuid_is_stored_under_its_text() {
     let project = Project::on_redis(
-        "import celery\napp = celery.Celery()\n@app.task(name='abs')\ndef task(x): return abs(x)",
+        r#"
+import celery
+app = celery.Celery()
+
+@app.task(name="abs", bind=True)
+def task(self, x):
+    self.update_state(state="PROGRESS")
+    return abs(x)
+"#,
     );
     let _worker = project.worker(Program::Celeriac, &["-c", "1", "--without-mingle"]);
     let script = r#"
 import uuid
 from proj import app
 
-task_id = uuid.UUID(int=7)
-with app.producer_or_acquire() as producer:
-    app.amqp.send_task_message(producer, "abs", app.amqp.as_task_v2(task_id, "abs", [-3]))
-print(app.AsyncResult(task_id.hex).get(100))
+for argument in (-3, "text"):
+    task_id = uuid.uuid4()
+    with app.producer_or_acquire() as producer:
+        app.amqp.send_task_message(producer, "abs", app.amqp.as_task_v2(task_id, "abs", [argument]))
+    print(app.AsyncResult(task_id.hex).get(100, propagate=False))
 "#;
-    assert_eq!(project.python(script), "3");
+    assert_eq!(project.python(script), "3\nbad operand type for abs(): 'str'");
 }
