@@ -94,7 +94,8 @@ impl Receiver {
         let kept = observer.map(|observer| (observer, delivery.message.clone()));
         let checked = self.check(&mut delivery.message).await;
         if matches!(checked, Ok(false)) {
-            tracing::warn!("The process that decompresses tasks has failed: the message is requeued");
+            let id = delivery.message.headers.get("id").map_or_else(|| "?".to_owned(), repr::value);
+            tracing::warn!("The process that decompresses task {id} has failed: the message is requeued");
             tokio::time::sleep(REQUEUE_DELAY).await;
             ack.refuse(true);
             return Received::Ignored;
