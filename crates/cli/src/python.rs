@@ -61,10 +61,13 @@ impl Globals {
                 .map(str::to_owned)
                 .or_else(|| variable(name))
         };
+        // A file that happens to be here must not overrule `-b`, as its `broker_write_url` would.
+        let has_file = given.app.get("broker").is_none()
+            && Path::new(given.text("workdir").unwrap_or(".")).join("celeryconfig.py").exists();
         Globals {
             has_app: text("app", "CELERY_APP").is_some(),
             has_config: text("config", "CELERY_CONFIG_MODULE").or(text("loader", "CELERY_LOADER")).is_some()
-                || Path::new(given.text("workdir").unwrap_or(".")).join("celeryconfig.py").exists(),
+                || has_file,
             broker: text("broker", "CELERY_BROKER_URL"),
             result_backend: text("result_backend", "CELERY_RESULT_BACKEND"),
         }

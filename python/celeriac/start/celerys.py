@@ -88,9 +88,11 @@ def find_or_fall_back(find: Callable[[str], Any], fallback: Fallback, name: str)
 def create_context(create: Callable[..., Any], fallback: Fallback, /, *args: Any, **kwargs: Any) -> Any:
     import click
 
-    context = create(*args, **kwargs)
+    context, command = create(*args, **kwargs), click.get_current_context().invoked_subcommand
+    if command in {"call", "purge"}:  # a guessed queue or key prefix would lose tasks
+        fallback.program = ""
     try:
-        if click.get_current_context().invoked_subcommand in BROADCASTING:
+        if command in BROADCASTING:
             if prefers_own_client(context.app):
                 fallback.run()
             configure_broadcasts(context.app)
@@ -107,7 +109,7 @@ def create_context(create: Callable[..., Any], fallback: Fallback, /, *args: Any
 def try_redis_rights(app: Any) -> None:
     """Raises if the user lacks a right that only kombu's client needs. After a command is sent, it is too late."""
     with app.connection_for_write() as connection:
-        if not connection.userid or connection.transport.driver_type != "redis":
+        if not (connection.userid or connection.password) or connection.transport.driver_type != "redis":
             return
         from redis.exceptions import NoPermissionError, RedisError
 
