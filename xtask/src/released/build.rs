@@ -1,7 +1,7 @@
 //! The source and the programs of the released versions, from git.
 
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Result, ensure};
@@ -46,14 +46,19 @@ pub fn checkout(commit: &str) -> Result<PathBuf> {
     fs::remove_file(archive)?;
 
     // Cargo tells the builds of two workspaces apart only by the versions of their packages.
-    let manifest = folder.join("Cargo.toml");
-    let text = fs::read_to_string(&manifest)?;
-    let mark = |line: &str| match line.strip_prefix("version = ") {
-        Some(version) => format!("version = \"{}+{commit}\"\n", version.trim_matches('"')),
+    mark_version(&folder.join("Cargo.toml"), "version = ", commit)?;
+    // The command refuses a Python package of another version.
+    mark_version(&folder.join("python/celeriac/__init__.py"), "__version__ = ", commit)?;
+    Ok(folder)
+}
+
+/// Appends the commit to the version in each line of a file that starts with `assignment`.
+fn mark_version(file: &Path, assignment: &str, commit: &str) -> Result<()> {
+    let mark = |line: &str| match line.strip_prefix(assignment) {
+        Some(version) => format!("{assignment}\"{}+{commit}\"\n", version.trim_matches('"')),
         None => format!("{line}\n"),
     };
-    fs::write(manifest, text.lines().map(mark).collect::<String>())?;
-    Ok(folder)
+    Ok(fs::write(file, fs::read_to_string(file)?.lines().map(mark).collect::<String>())?)
 }
 
 /// The folder with the programs of a released version. They are built once, since a commit does not change.
