@@ -103,11 +103,13 @@ fn client(globals: &Globals, name: &str) -> Option<Run> {
     {
         return None;
     }
+    // A guessed queue or key prefix would lose the task, or erase those of another app.
+    if matches!(name, "call" | "purge") {
+        return Some(python::celery::run);
+    }
     let broker = globals.broker.as_deref().and_then(|url| celeriac::connect::transport(url).ok());
     let url_may_suffice = match broker {
         None => false,
-        // A guessed queue or key prefix would lose the task, or erase those of another app.
-        Some(_) if matches!(name, "call" | "purge") => false,
         Some(broker) if broker.name() == "sqlite" => return None,
         // Without broadcasts, remote control needs the app's second broker.
         Some(broker) => broker.supports(StandardFeature::Broadcast),

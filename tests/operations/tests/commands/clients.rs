@@ -51,6 +51,7 @@ fn a_file_celeryconfig_decides_where_tasks_are_sent_and_erased() {
         expect(&celeriac(&project, "call add"), 0, "-");
     }
     expect(&celeriac(&project, "purge -f"), 0, "Purged 2 messages");
+    expect(celeriac(&project, "purge -f").env("VIRTUAL_ENV", "missing"), 1, "missing");
     project.dir.write("celeryconfig.py", "raise RuntimeError('SECRET')");
     expect(&celeriac(&project, "purge -f"), 1, "SECRET");
     expect(&celeriac(&project, &format!("-b {} purge -f", project.broker)), 0, "Purged 1 message");
