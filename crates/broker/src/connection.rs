@@ -104,6 +104,28 @@ pub trait Connection: Send + Sync {
         Err(Error::Unsupported { transport: "broker's", what: "keep a schedule" })
     }
 
+    /// Like [`hold`](Self::hold). It calls `waiting`, once or more, if the broker shows that another process comes first.
+    ///
+    /// # Errors
+    /// Those of [`hold`](Self::hold).
+    async fn hold_or_wait(
+        &self,
+        name: &str,
+        purpose: Purpose,
+        _waiting: &(dyn Fn() + Send + Sync),
+    ) -> Result<(Box<dyn Ledger>, Rows), Error> {
+        self.hold(name, purpose).await
+    }
+
+    /// The rows of a ledger, without disturbing its holder. `None` if the broker shows them only to the holder, which is
+    /// the default.
+    ///
+    /// # Errors
+    /// [`Error::AccessRefused`], [`Error::Lost`].
+    async fn peek(&self, _name: &str) -> Result<Option<Rows>, Error> {
+        Ok(None)
+    }
+
     /// Waits until the connection is lost or closed, and returns the reason.
     async fn closed(&self) -> Error;
 

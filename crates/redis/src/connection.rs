@@ -112,7 +112,21 @@ impl Connection for RedisConnection {
     }
 
     async fn hold(&self, name: &str, purpose: Purpose) -> Result<(Box<dyn Ledger>, Rows), Error> {
-        polled::hold(RedisCandidate::new(self.publisher.clone(), name, purpose), purpose).await
+        self.hold_or_wait(name, purpose, &|| {}).await
+    }
+
+    async fn hold_or_wait(
+        &self,
+        name: &str,
+        purpose: Purpose,
+        waiting: &(dyn Fn() + Send + Sync),
+    ) -> Result<(Box<dyn Ledger>, Rows), Error> {
+        polled::hold_or_wait(RedisCandidate::new(self.publisher.clone(), name, purpose), purpose, waiting)
+            .await
+    }
+
+    async fn peek(&self, name: &str) -> Result<Option<Rows>, Error> {
+        RedisCandidate::new(self.publisher.clone(), name, Purpose::Storage).peek().await.map(Some)
     }
 
     async fn closed(&self) -> Error {

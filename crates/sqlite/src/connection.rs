@@ -72,7 +72,21 @@ impl Connection for SqliteConnection {
     }
 
     async fn hold(&self, name: &str, purpose: Purpose) -> Result<(Box<dyn Ledger>, Rows), Error> {
-        polled::hold(SqliteCandidate::new(self.engine.clone(), name, purpose), purpose).await
+        self.hold_or_wait(name, purpose, &|| {}).await
+    }
+
+    async fn hold_or_wait(
+        &self,
+        name: &str,
+        purpose: Purpose,
+        waiting: &(dyn Fn() + Send + Sync),
+    ) -> Result<(Box<dyn Ledger>, Rows), Error> {
+        polled::hold_or_wait(SqliteCandidate::new(self.engine.clone(), name, purpose), purpose, waiting).await
+    }
+
+    async fn peek(&self, name: &str) -> Result<Option<Rows>, Error> {
+        let name = name.to_owned();
+        self.engine.run(move |tx| Ok(Some(tx.ledger_rows(&name)?))).await
     }
 
     async fn closed(&self) -> Error {

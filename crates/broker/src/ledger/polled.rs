@@ -15,6 +15,8 @@ use crate::Error;
 
 /// How long a lease lasts after its last renewal.
 pub const LEASE: Duration = Duration::from_secs(5);
+/// The longest pause between two renewals. Hosted Redis bills each command.
+const RENEWAL: Duration = Duration::from_secs(2);
 /// How long the process that is next in line stays so after its last attempt.
 pub const PLACE: Duration = Duration::from_millis(600);
 
@@ -110,11 +112,11 @@ fn millis(time: Duration) -> i64 {
     i64::try_from(time.as_millis()).unwrap_or(i64::MAX)
 }
 
-/// The pauses of a candidate that is next, of one that is not, and of the holder.
+/// The pauses of a candidate that is next, and of one that is not; and the holder's first, which doubles up to [`RENEWAL`].
 fn pauses(purpose: Purpose) -> [Duration; 3] {
     match purpose {
         Purpose::Storage => [10, 25, 200],
-        Purpose::Election => [200, 500, 1000],
+        Purpose::Election => [1000, 1000, 2000],
     }
     .map(Duration::from_millis)
 }
@@ -124,20 +126,35 @@ fn pauses(purpose: Purpose) -> [Duration; 3] {
 /// # Errors
 /// Those of the broker.
 pub async fn hold(candidate: impl Candidate, purpose: Purpose) -> Result<(Box<dyn Ledger>, Rows), Error> {
-    let [when_next, when_queued, renewal] = pauses(purpose);
+    hold_or_wait(candidate, purpose, &|| {}).await
+}
+
+/// Like [`hold`], and calls `waiting` after each attempt that another candidate has won.
+///
+/// # Errors
+/// Those of the broker.
+pub async fn hold_or_wait(
+    candidate: impl Candidate,
+    purpose: Purpose,
+    waiting: &(dyn Fn() + Send + Sync),
+) -> Result<(Box<dyn Ledger>, Rows), Error> {
+    let [when_next, when_queued, mut renewal] = pauses(purpose);
     let mut ledger =
         Polled { candidate: Arc::new(candidate), state: watch::Sender::new(Ok(false)), renewing: None };
     let rows = loop {
-        match in_time(ledger.candidate.take()).await? {
+        let pause = match in_time(ledger.candidate.take()).await? {
             Attempt::Taken(rows) => break rows,
-            Attempt::Next => sleep(when_next).await,
-            Attempt::Queued => sleep(when_queued).await,
-        }
+            Attempt::Next => when_next,
+            Attempt::Queued => when_queued,
+        };
+        waiting();
+        sleep(pause).await;
     };
     let (candidate, state) = (ledger.candidate.clone(), ledger.state.clone());
     let renewing = tokio::spawn(async move {
         while state.borrow().is_ok() {
             sleep(renewal).await;
+            renewal = RENEWAL.min(2 * renewal);
             let _ = renew(&*candidate, &state).await;
         }
     });

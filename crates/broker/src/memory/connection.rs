@@ -99,9 +99,19 @@ impl Connection for MemoryConnection {
     }
 
     async fn hold(&self, name: &str, purpose: Purpose) -> Result<(Box<dyn Ledger>, Rows), Error> {
+        self.hold_or_wait(name, purpose, &|| {}).await
+    }
+
+    async fn hold_or_wait(
+        &self,
+        name: &str,
+        purpose: Purpose,
+        waiting: &(dyn Fn() + Send + Sync),
+    ) -> Result<(Box<dyn Ledger>, Rows), Error> {
         let token = self.broker.lock().next_id().to_string();
         let (broker, name) = (self.broker.clone(), name.to_owned());
-        polled::hold(MemoryCandidate { broker, connection: self.id, name, token }, purpose).await
+        polled::hold_or_wait(MemoryCandidate { broker, connection: self.id, name, token }, purpose, waiting)
+            .await
     }
 
     async fn closed(&self) -> Error {

@@ -3,7 +3,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use celeriac_broker::Error;
 use celeriac_broker::ledger::polled::{Attempt, Candidate, LEASE, PLACE, taken_over};
-use celeriac_broker::ledger::{Change, Purpose, UNUSED};
+use celeriac_broker::ledger::{Change, Purpose, Rows, UNUSED};
 use redis::Value;
 use uuid::Uuid;
 
@@ -29,6 +29,14 @@ impl RedisCandidate {
         RedisCandidate { publisher, keys, purpose, token: Uuid::new_v4().to_string() }
     }
 
+    /// The rows, whoever holds them.
+    pub async fn peek(&self) -> Result<Rows, Error> {
+        Ok(match self.call("peek").await? {
+            Value::Array(content) => rows(content),
+            _ => Rows::new(),
+        })
+    }
+
     /// Runs an action of `ledger.lua`.
     async fn call(&self, action: &str) -> Result<Value, Error> {
         self.publisher.state.check()?;
@@ -44,14 +52,16 @@ impl RedisCandidate {
     }
 }
 
+fn rows(keys_and_values: Vec<Value>) -> Rows {
+    let mut texts = keys_and_values.into_iter().map(|part| text(part).unwrap_or_default());
+    std::iter::from_fn(|| texts.next().zip(texts.next())).collect()
+}
+
 #[async_trait]
 impl Candidate for RedisCandidate {
     async fn take(&self) -> Result<Attempt, Error> {
         Ok(match self.call("take").await? {
-            Value::Array(content) => {
-                let mut texts = content.into_iter().map(|part| text(part).unwrap_or_default());
-                Attempt::Taken(std::iter::from_fn(|| texts.next().zip(texts.next())).collect())
-            }
+            Value::Array(content) => Attempt::Taken(rows(content)),
             Value::Int(1) => Attempt::Next,
             _ => Attempt::Queued,
         })

@@ -3,7 +3,15 @@
 -- line, how long unused rows stay (0: for good).
 local holder, next_one, rows, row_keys = unpack(KEYS, #KEYS - 3)
 local action, token, lease, place, unused = unpack(ARGV)
-local held_by, waiting = redis.call('GET', holder), redis.call('GET', next_one)
+
+-- Workers need no HGETALL, so restricted users may lack it.
+local function read()
+    local content = {}
+    for index, key in ipairs(redis.call('SMEMBERS', row_keys)) do
+        content[2 * index - 1], content[2 * index] = key, redis.call('HGET', rows, key) or ''
+    end
+    return content
+end
 
 local function extend()
     redis.call('SET', holder, token, 'PX', lease)
@@ -13,6 +21,10 @@ local function extend()
     end
 end
 
+if action == 'peek' then
+    return read()
+end
+local held_by, waiting = redis.call('GET', holder), redis.call('GET', next_one)
 if action == 'take' then
     if waiting and waiting ~= token then
         return 0
@@ -20,14 +32,9 @@ if action == 'take' then
         redis.call('SET', next_one, token, 'PX', place)
         return 1
     end
-    -- Workers need no HGETALL, so restricted users may lack it.
-    local content = {}
-    for index, key in ipairs(redis.call('SMEMBERS', row_keys)) do
-        content[2 * index - 1], content[2 * index] = key, redis.call('HGET', rows, key) or ''
-    end
     redis.call('DEL', next_one)
     extend()
-    return content
+    return read()
 elseif action == 'renew' then
     if held_by ~= token then
         return -1
