@@ -24,6 +24,7 @@ use tokio::sync::watch;
 use self::callbacks::Callbacks;
 use self::channel_pool::ChannelPool;
 use crate::close_reason::{CloseReason, lost};
+use crate::ledger::{Alarm, Declared};
 use crate::link::Link;
 use crate::publish::{MaxMessageSize, Publishers};
 use crate::session::AmqpSession;
@@ -36,6 +37,9 @@ const DENIES_TRANSIENT: (u32, u32) = (3, 13);
 /// The first version of RabbitMQ with quorum queues and single active consumers.
 const HAS_LEDGERS: (u32, u32) = (3, 8);
 
+/// The first version of RabbitMQ with the policy `delayed-retry-type`.
+const DELAYS_RETURNS: (u32, u32) = (4, 3);
+
 /// A handle to a connection, which closes when the handle is dropped.
 pub(crate) struct AmqpConnection(Arc<Inner>);
 
@@ -45,6 +49,7 @@ struct Inner {
     channels: ChannelPool,
     publishers: Arc<Publishers>,
     single_active: SingleActiveQueues,
+    alarm: Alarm,
     /// Why the connection has ended; `None` while it is open.
     end: watch::Sender<Option<Error>>,
 }
@@ -54,6 +59,7 @@ impl AmqpConnection {
     pub async fn open(
         arguments: OpenConnectionArguments,
         max_message_size: MaxMessageSize,
+        alarm: Alarm,
     ) -> Result<Self, amqprs::error::Error> {
         let client = Client::open(&arguments).await?;
         let close_reason = CloseReason::default();
@@ -64,7 +70,7 @@ impl AmqpConnection {
         let channels = ChannelPool::new(link.clone());
         let publishers = Arc::new(Publishers::new(link.clone(), max_message_size));
         let single_active = SingleActiveQueues::default();
-        let inner = Inner { client, link, channels, publishers, single_active, end };
+        let inner = Inner { client, link, channels, publishers, single_active, alarm, end };
         Ok(AmqpConnection(Arc::new(inner)))
     }
 }
@@ -160,6 +166,15 @@ impl Connection for AmqpConnection {
     }
 
     async fn hold(&self, name: &str, purpose: Purpose) -> Result<(Box<dyn Ledger>, Rows), Error> {
+        self.hold_or_wait(name, purpose, &|| {}).await
+    }
+
+    async fn hold_or_wait(
+        &self,
+        name: &str,
+        purpose: Purpose,
+        waiting: &(dyn Fn() + Send + Sync),
+    ) -> Result<(Box<dyn Ledger>, Rows), Error> {
         let server = self.0.client.server_properties();
         if server.product() != "RabbitMQ" || version(server.version()) < HAS_LEDGERS {
             return Err(Error::Unsupported {
@@ -167,10 +182,25 @@ impl Connection for AmqpConnection {
                 what: "keep a schedule without RabbitMQ 3.8",
             });
         }
+        let Inner { link, publishers, alarm, .. } = &*self.0;
+        alarm.until_over().await?;
         let queue = ledger::declaration(name, purpose);
-        let name = queue.name.clone();
-        self.declare(&Topology { queues: vec![queue], ..Topology::default() }).await?;
-        ledger::hold(self.0.link.clone(), self.0.publishers.clone(), name, purpose).await
+        let (name, may_delay) = (queue.name.clone(), version(server.version()) >= DELAYS_RETURNS);
+        let declaring = async {
+            let is_new = matches!(self.queue_len(&name).await, Err(Error::NotFound(_)));
+            self.declare(&Topology { queues: vec![queue], ..Topology::default() }).await.map(|()| is_new)
+        };
+        let is_new = tokio::select! {
+            is_new = declaring => is_new?,
+            error = alarm.blocks(link) => return Err(error),
+        };
+        if is_new && purpose == Purpose::Storage {
+            tracing::info!(
+                "Created {name}: this is its first use, or RabbitMQ's policy `expires` has deleted it"
+            );
+        }
+        let declared = Declared { name, purpose, is_new, may_delay };
+        ledger::hold(link, publishers.clone(), alarm, declared, waiting).await
     }
 
     async fn closed(&self) -> Error {

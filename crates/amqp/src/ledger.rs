@@ -3,48 +3,29 @@
 //! The rows are a log in that queue (`log`): a snapshot and the changes after it. The holder acknowledges none of it, so
 //! the broker gives all of it to the next consumer when the holder's channel ends. A holder that has lost its connection
 //! can publish nothing, since its messages use the same one.
-//!
-//! RabbitMQ does not tell a consumer that it is active. So each one publishes a knock, which goes to the holder. Whoever
-//! receives anything is the holder, and has read the whole log when its own marker comes back.
 
+mod alarm;
+mod candidate;
+mod holder;
 mod log;
 mod queue;
 
-use std::collections::HashSet;
 use std::sync::Arc;
-use std::time::Duration;
 
 use async_trait::async_trait;
-use celeriac_broker::ledger::{Change, Ledger, Purpose, Rows};
-use celeriac_broker::{Address, Error};
-use celeriac_protocol::Message;
-use futures_util::future::join_all;
+use celeriac_broker::Error;
+use celeriac_broker::ledger::{Change, Ledger, Rows};
 use tokio::sync::{mpsc, oneshot, watch};
-use tokio::time::{Instant, sleep, sleep_until};
 use uuid::Uuid;
 
-use self::log::{Entry, Log};
+pub(crate) use self::alarm::Alarm;
+use self::candidate::Progress;
+use self::holder::{Holder, Request, State};
 use self::queue::LedgerQueue;
-pub(crate) use self::queue::declaration;
+pub(crate) use self::queue::{Declared, declaration};
 use crate::io;
 use crate::link::Link;
 use crate::publish::Publishers;
-
-/// How often a process that waits for its turn knocks. The holder may change meanwhile.
-const KNOCK: Duration = Duration::from_millis(200);
-/// How long entries stay unacknowledged. RabbitMQ's `consumer_timeout` may be as short as a minute.
-const MAX_AGE: Duration = Duration::from_secs(45);
-/// How many entries stay unacknowledged, well below the prefetch limit.
-const MAX_ENTRIES: usize = 250;
-
-enum Request {
-    Commit(Vec<Change>, oneshot::Sender<Vec<Result<(), Error>>>),
-    Confirm(oneshot::Sender<()>),
-    Release,
-}
-
-/// Whether another process waits, or why the ledger is lost.
-type State = Result<bool, Error>;
 
 /// A handle to the task that holds the ledger.
 struct AmqpLedger {
@@ -52,195 +33,57 @@ struct AmqpLedger {
     state: watch::Receiver<State>,
 }
 
-/// Waits until this connection holds the ledger of a declared queue.
+/// Waits until this connection holds the ledger of a declared queue. Calls `waiting` while another one does.
 pub(crate) async fn hold(
-    link: Link,
+    link: &Link,
     publishers: Arc<Publishers>,
-    queue: String,
-    purpose: Purpose,
+    alarm: &Alarm,
+    declared: Declared,
+    waiting: &(dyn Fn() + Send + Sync),
 ) -> Result<(Box<dyn Ledger>, Rows), Error> {
     let ((requests, requested), (state, watched)) = (mpsc::channel(1), watch::channel(Ok(false)));
-    let (taken, rows) = oneshot::channel();
-    let ledger = AmqpLedger { requests, state: watched };
+    let ((taken, mut rows), (progress, mut progressed)) =
+        (oneshot::channel(), watch::channel(Progress::Asking));
+    let (ledger, own_link) = (AmqpLedger { requests, state: watched }, link.clone());
     io::spawn(async move {
-        let ended = match LedgerQueue::consume(link, publishers, queue).await {
-            Ok(queue) => {
-                let (log, id) = (Log::default(), Uuid::new_v4().to_string());
-                let mut holder = Holder {
-                    queue,
-                    log,
-                    id,
-                    tags: Vec::new(),
-                    exchanges: HashSet::new(),
-                    state: state.clone(),
+        let ended = async {
+            let (id, purpose) = (Uuid::new_v4().to_string(), declared.purpose);
+            let mut queue = LedgerQueue::consume(own_link, publishers, declared).await?;
+            let holding = async {
+                let Some(first) = candidate::wait(&mut queue, &id, purpose, &progress).await? else {
+                    return Ok(());
                 };
-                let ended = holder.run(purpose, taken, requested).await;
-                holder.queue.close().await;
-                ended.err()
-            }
-            Err(error) => Some(error),
+                let log = candidate::read(&mut queue, &id, first).await?;
+                let holder = Holder::start(&mut queue, id, log, &state).await?;
+                let _ = taken.send(holder.rows().clone());
+                holder.run(requested).await
+            };
+            let ended = holding.await;
+            queue.close().await;
+            ended
         };
-        let _ = state.send_replace(Err(ended.unwrap_or_else(released)));
+        let error = ended.await.err().unwrap_or_else(released);
+        let _ = state.send_replace(Err(error));
     });
-    match rows.await {
-        Ok(rows) => Ok((Box::new(ledger), rows)),
-        Err(_) => Err(ledger.lost().await),
+    loop {
+        let current = *progressed.borrow_and_update();
+        if current == (Progress::Pausing { is_behind: true }) {
+            waiting();
+        }
+        tokio::select! {
+            biased;
+            rows = &mut rows => return match rows {
+                Ok(rows) => Ok((Box::new(ledger), rows)),
+                Err(_) => Err(ledger.lost().await),
+            },
+            Ok(()) = progressed.changed() => {}
+            error = alarm.blocks(link), if current == Progress::Asking => return Err(error),
+        }
     }
 }
 
 fn released() -> Error {
     Error::Lost("the ledger was released".to_owned())
-}
-
-struct Holder {
-    queue: LedgerQueue,
-    log: Log,
-    id: String,
-    /// Of the deliveries that make up the log.
-    tags: Vec<u64>,
-    /// Those that have accepted their last message.
-    exchanges: HashSet<String>,
-    state: watch::Sender<State>,
-}
-
-impl Holder {
-    async fn run(
-        &mut self,
-        purpose: Purpose,
-        mut taken: oneshot::Sender<Rows>,
-        mut requests: mpsc::Receiver<Request>,
-    ) -> Result<(), Error> {
-        self.queue.publish(&Entry::Knock(self.id.clone())).await?;
-        let first = loop {
-            tokio::select! {
-                first = self.queue.next() => break first?,
-                () = taken.closed() => return Ok(()),
-                () = sleep(KNOCK), if purpose == Purpose::Storage => {
-                    self.queue.publish(&Entry::Knock(self.id.clone())).await?;
-                }
-            }
-        };
-        self.read(first).await?;
-        if taken.send(self.log.rows().clone()).is_err() {
-            return Ok(());
-        }
-        let mut compaction = Instant::now() + MAX_AGE;
-        loop {
-            if self.tags.len() > MAX_ENTRIES || compaction <= Instant::now() {
-                self.compact().await?;
-                compaction = Instant::now() + MAX_AGE;
-            }
-            tokio::select! {
-                biased;
-                delivery = self.queue.next() => drop(self.receive(delivery?).await?),
-                () = sleep_until(compaction) => {}
-                request = requests.recv() => match request {
-                    Some(Request::Commit(changes, outcomes)) => drop(outcomes.send(self.commit(changes).await?)),
-                    Some(Request::Confirm(confirmed)) => {
-                        self.catch_up().await?;
-                        let _ = confirmed.send(());
-                    }
-                    Some(Request::Release) | None => return Ok(()),
-                },
-            }
-        }
-    }
-
-    /// Reads the log, from its first delivery on.
-    async fn read(&mut self, mut delivery: (u64, Option<Entry>)) -> Result<(), Error> {
-        let marker = Entry::Marker(self.id.clone());
-        self.queue.publish(&marker).await?;
-        let (mut parts, mut others) = (Vec::new(), Vec::new());
-        loop {
-            match delivery {
-                (tag, Some(Entry::Part(part))) => {
-                    self.tags.push(tag);
-                    parts.push(part);
-                }
-                (tag, entry) => {
-                    others.push(tag);
-                    if entry.as_ref() == Some(&marker) {
-                        break;
-                    }
-                }
-            }
-            if others.len() > MAX_ENTRIES {
-                // One stays, in case the queue has nothing else.
-                self.queue.acknowledge(&others.split_off(1)).await?;
-            }
-            delivery = self.queue.next_soon().await?;
-        }
-        self.log = Log::replay(parts);
-        if self.tags.is_empty() {
-            // Without the knocks, only this tells the next holder that it is one.
-            self.queue.publish(&self.log.snapshot()).await?;
-        }
-        self.queue.acknowledge(&others).await
-    }
-
-    /// Handles a delivery after the log was read. Returns whether it is this holder's marker.
-    async fn receive(&mut self, (tag, entry): (u64, Option<Entry>)) -> Result<bool, Error> {
-        match &entry {
-            Some(Entry::Part(_)) => {
-                self.tags.push(tag);
-                return Ok(false);
-            }
-            Some(Entry::Knock(id)) if *id != self.id => drop(self.state.send_replace(Ok(true))),
-            _ => {}
-        }
-        self.queue.acknowledge(&[tag]).await?;
-        Ok(matches!(entry, Some(Entry::Marker(id)) if id == self.id))
-    }
-
-    /// Receives all that was published so far, which proves that this consumer is still the active one.
-    async fn catch_up(&mut self) -> Result<(), Error> {
-        self.queue.publish(&Entry::Marker(self.id.clone())).await?;
-        loop {
-            let delivery = self.queue.next_soon().await?;
-            if self.receive(delivery).await? {
-                return Ok(());
-            }
-        }
-    }
-
-    /// Replaces the log by a snapshot.
-    async fn compact(&mut self) -> Result<(), Error> {
-        let old = std::mem::take(&mut self.tags);
-        self.queue.publish(&self.log.snapshot()).await?;
-        self.queue.acknowledge(&old).await
-    }
-
-    async fn commit(&mut self, mut changes: Vec<Change>) -> Result<Vec<Result<(), Error>>, Error> {
-        let messages = changes
-            .iter_mut()
-            .enumerate()
-            .filter_map(|(index, change)| Some((index, change.message.take()?)));
-        let (known, unknown): (Vec<_>, Vec<_>) = messages.partition(|(_, (address, _))| {
-            address.exchange.is_empty() || self.exchanges.contains(&address.exchange)
-        });
-        let publishers = &self.queue.publishers;
-        let publish = async |(index, (address, message)): (usize, (Address, Message))| {
-            (index, publishers.publish(&address, message).await.map(drop), address.exchange)
-        };
-        let mut published = join_all(known.into_iter().map(publish)).await;
-        // A missing exchange closes the channel. Messages that were on their way then would be sent twice.
-        for message in unknown {
-            published.push(publish(message).await);
-        }
-        let mut outcomes = vec![Ok(()); changes.len()];
-        for (index, outcome, exchange) in published {
-            if outcome.is_ok() {
-                self.exchanges.insert(exchange)
-            } else {
-                self.exchanges.remove(&exchange)
-            };
-            outcomes[index] = outcome;
-        }
-        let accepted = changes.into_iter().zip(&outcomes).filter(|(_, outcome)| outcome.is_ok());
-        let entry = self.log.append(accepted.map(|(change, _)| change).collect());
-        self.queue.publish(&entry).await?;
-        Ok(outcomes)
-    }
 }
 
 #[async_trait]

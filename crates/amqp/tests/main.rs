@@ -5,6 +5,7 @@
 mod access;
 mod deadlines;
 mod delayed;
+mod ledgers;
 mod log;
 mod losses;
 mod prefetch;

@@ -26,6 +26,12 @@ pub(super) struct Part {
     rows: Vec<(String, Option<String>)>,
 }
 
+impl Part {
+    pub fn is_snapshot(&self) -> bool {
+        self.is_snapshot
+    }
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Log {
     rows: Rows,

@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use amqprs::callbacks::ChannelCallback;
 use amqprs::channel::{
-    BasicAckArguments, BasicConsumeArguments, BasicQosArguments, Channel, ConsumerMessage,
+    BasicAckArguments, BasicConsumeArguments, BasicQosArguments, BasicRejectArguments, Channel,
+    ConsumerMessage, QueueDeclareArguments,
 };
 use amqprs::{Ack, BasicProperties, Cancel, CloseChannel, Nack, Return};
 use async_trait::async_trait;
@@ -22,7 +23,13 @@ use crate::publish::Publishers;
 /// The most that a quorum queue allows. The broker's default may be lower than the length of the log.
 const PREFETCH: u16 = 2000;
 
-/// The queue of the ledger with this name.
+/// The id in the marker of a process that has created the queue.
+pub(super) const CREATED: &str = "created";
+
+/// The tag of a delivery, and its content if that is an entry.
+pub(super) type Delivery = (u64, Option<Entry>);
+
+/// The queue of the ledger with this name. RabbitMQ would refuse released versions if the arguments changed.
 pub(crate) fn declaration(name: &str, purpose: Purpose) -> Queue {
     let mut queue = Queue::new(format!("celeriac.ledger.{name}"));
     queue.kind = QueueKind::Quorum;
@@ -33,8 +40,20 @@ pub(crate) fn declaration(name: &str, purpose: Purpose) -> Queue {
     queue
 }
 
+/// The queue of a ledger, after its declaration.
+pub(crate) struct Declared {
+    pub name: String,
+    pub purpose: Purpose,
+    /// Whether it was missing before.
+    pub is_new: bool,
+    /// Whether the broker has policies that delay returned messages.
+    pub may_delay: bool,
+}
+
 pub(super) struct LedgerQueue {
-    name: String,
+    pub name: String,
+    pub is_new: bool,
+    pub may_delay: bool,
     link: Link,
     channel: Channel,
     pub publishers: Arc<Publishers>,
@@ -45,18 +64,29 @@ pub(super) struct LedgerQueue {
 
 impl LedgerQueue {
     /// This has to run on the I/O thread.
-    pub async fn consume(link: Link, publishers: Arc<Publishers>, name: String) -> Result<Self, Error> {
-        until_started(&publishers, &name).await?;
+    pub async fn consume(link: Link, publishers: Arc<Publishers>, declared: Declared) -> Result<Self, Error> {
+        let Declared { name, is_new, may_delay, .. } = declared;
         let (link, (end, ends)) = (link.of_channel(), mpsc::unbounded_channel());
         let channel = link.open_channel(Callbacks(link.clone(), end)).await?;
+        // A consumer of a queue that is still being created would end this connection; a confirm shows that it runs. One
+        // with messages runs too, and at its length limit it would refuse the marker, or drop the log for it.
+        if is_new || counts(&link, &channel, &name).await? == (0, 0) {
+            let id = if is_new { CREATED } else { "" };
+            publish(&publishers, &name, &Entry::Marker(id.to_owned())).await?;
+        }
         link.ask("basic.qos", channel.basic_qos(BasicQosArguments::new(0, PREFETCH, false))).await?;
         let consuming = channel.basic_consume_rx(BasicConsumeArguments::new(&name, ""));
         let (_, deliveries) = link.ask("basic.consume", consuming).await?;
-        Ok(LedgerQueue { name, link, channel, publishers, deliveries, ends })
+        Ok(LedgerQueue { name, is_new, may_delay, link, channel, publishers, deliveries, ends })
     }
 
-    /// The tag and the content of the next delivery; no content if it is not an entry.
-    pub async fn next(&mut self) -> Result<(u64, Option<Entry>), Error> {
+    /// Whether the queue has an active consumer, while nothing has arrived here.
+    pub async fn delivers_elsewhere(&self) -> Result<bool, Error> {
+        let (_, consumers) = counts(&self.link, &self.channel, &self.name).await?;
+        Ok(consumers > 0 && self.deliveries.is_empty())
+    }
+
+    pub async fn next(&mut self) -> Result<Delivery, Error> {
         tokio::select! {
             biased;
             error = self.link.ended() => Err(error),
@@ -68,7 +98,7 @@ impl LedgerQueue {
     }
 
     /// Like [`next`](Self::next), for a message that the broker has confirmed.
-    pub async fn next_soon(&mut self) -> Result<(u64, Option<Entry>), Error> {
+    pub async fn next_soon(&mut self) -> Result<Delivery, Error> {
         let missing = Error::Lost(format!("{} does not deliver", self.name));
         timeout(GRACE + PATIENCE, self.next()).await.unwrap_or(Err(missing))
     }
@@ -84,6 +114,10 @@ impl LedgerQueue {
         Ok(())
     }
 
+    pub async fn requeue(&self, tag: u64) -> Result<(), Error> {
+        self.channel.basic_reject(BasicRejectArguments::new(tag, true)).await.map_err(lost)
+    }
+
     /// Ends the consumer and returns the log in one step. A cancelled consumer would have a successor before that.
     pub async fn close(self) {
         if self.channel.is_open() && self.link.ensure_open().is_ok() {
@@ -92,14 +126,14 @@ impl LedgerQueue {
     }
 }
 
-/// A queue that another connection is creating refuses messages, and a consumer would end this connection.
-async fn until_started(publishers: &Publishers, queue: &str) -> Result<(), Error> {
-    let deadline = Instant::now() + GRACE;
-    loop {
-        match publish(publishers, queue, &Entry::Marker(String::new())).await {
-            Err(Error::NotAccepted(_)) if Instant::now() < deadline => sleep(GRACE / 100).await,
-            published => return published,
-        }
+/// The messages that wait in a queue, and its active consumers.
+async fn counts(link: &Link, channel: &Channel, queue: &str) -> Result<(u32, u32), Error> {
+    let mut arguments = QueueDeclareArguments::new(queue);
+    arguments.passive(true);
+    match link.ask("queue.declare", channel.queue_declare(arguments)).await {
+        Ok(found) => Ok(found.map_or((0, 0), |(_, messages, consumers)| (messages, consumers))),
+        Err(Error::NotFound(reason)) => Err(Error::Lost(reason)),
+        Err(error) => Err(error),
     }
 }
 
@@ -108,7 +142,18 @@ async fn publish(publishers: &Publishers, queue: &str, entry: &Entry) -> Result<
     let content_type = Some("application/json".to_owned());
     let properties = Properties { content_type, delivery_mode: Some(2), ..Properties::default() };
     let message = Message { properties, body: body.into(), ..Message::default() };
-    publishers.publish(&Address::queue(queue), message).await.map(drop)
+    let (address, deadline) = (Address::queue(queue), Instant::now() + GRACE);
+    // A queue refuses messages while it is being created, and while it is full until its new holder has received the log.
+    loop {
+        match publishers.publish(&address, message.clone()).await {
+            Err(Error::NotAccepted(_)) if Instant::now() < deadline => sleep(GRACE / 100).await,
+            Err(Error::NotAccepted(reason)) => {
+                let causes = "Check its policy for max-length and max-length-bytes, and that its nodes run";
+                return Err(Error::NotAccepted(format!("{reason} ({queue}). {causes}")));
+            }
+            published => return published.map(drop),
+        }
+    }
 }
 
 struct Callbacks(Link, mpsc::UnboundedSender<Error>);

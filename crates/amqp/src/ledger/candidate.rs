@@ -1,0 +1,159 @@
+//! Waits for a ledger, and reads its log.
+//!
+//! RabbitMQ does not tell a consumer that it is active. So each one publishes knocks, which go to the holder. Whoever
+//! receives anything is the holder, and has read the whole log when its own marker comes back.
+
+use std::time::Duration;
+
+use celeriac_broker::Error;
+use celeriac_broker::ledger::Purpose;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, timeout_at};
+
+use super::log::{Entry, Log, Part};
+use super::queue::{CREATED, Delivery, LedgerQueue};
+use crate::link::{GRACE, PATIENCE};
+
+/// How often a process that waits for its turn knocks. The holder may change meanwhile.
+const KNOCK: Duration = Duration::from_millis(200);
+/// The longest pause between the knocks in an election. They matter only if a policy drops the log of the last holder.
+const RARE_KNOCK: Duration = Duration::from_secs(10);
+/// How long another process that has just created the queue may take to say so.
+const CREATION: Duration = Duration::from_secs(1);
+/// How many knocks and markers stay unacknowledged, well below the prefetch limit.
+const MAX_OTHERS: usize = 250;
+
+/// What a candidate does.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Progress {
+    /// It expects an answer of the broker.
+    Asking,
+    /// It pauses between two knocks.
+    Pausing { is_behind: bool },
+}
+
+/// Knocks until something is delivered. Returns nothing once nobody watches the progress.
+pub(super) async fn wait(
+    queue: &mut LedgerQueue,
+    id: &str,
+    purpose: Purpose,
+    progress: &watch::Sender<Progress>,
+) -> Result<Option<Delivery>, Error> {
+    let (mut pause, mut is_behind) = (KNOCK, false);
+    loop {
+        queue.publish(&Entry::Knock(id.to_owned())).await?;
+        // The last knock had a pause and this round trip to arrive here.
+        is_behind = is_behind && queue.delivers_elsewhere().await?;
+        progress.send_replace(Progress::Pausing { is_behind });
+        let first = tokio::select! {
+            biased;
+            first = queue.next() => Some(first?),
+            () = progress.closed() => return Ok(None),
+            () = sleep(pause) => None,
+        };
+        progress.send_replace(Progress::Asking);
+        if first.is_some() {
+            return Ok(first);
+        }
+        is_behind = true;
+        if purpose == Purpose::Election {
+            pause = RARE_KNOCK.min(pause * 4);
+        }
+    }
+}
+
+/// Reads the log, from its first delivery on. Returns it with the tags of all deliveries that are not acknowledged.
+pub(super) async fn read(
+    queue: &mut LedgerQueue,
+    id: &str,
+    first: Delivery,
+) -> Result<(Log, Vec<u64>), Error> {
+    let marker = Entry::Marker(id.to_owned());
+    queue.publish(&marker).await?;
+    let (mut found, mut delivery) = (Found { is_new: queue.is_new, ..Found::default() }, first);
+    while delivery.1.as_ref() != Some(&marker) {
+        found.add(delivery);
+        if found.others.len() > MAX_OTHERS {
+            // One stays, in case the queue has nothing else.
+            queue.acknowledge(&found.others.split_off(1)).await?;
+        }
+        delivery = queue.next_soon().await?;
+    }
+    if !found.is_complete() && queue.may_delay {
+        // The marker is delayed as long as the log was, so it comes back after it.
+        queue.requeue(delivery.0).await?;
+        found.read_on(queue, GRACE + PATIENCE, |_, entry| entry == Some(&marker)).await?;
+        if found.has_snapshot() {
+            tracing::warn!("Each handover of {} waits for RabbitMQ's policy delayed-retry-min", queue.name);
+        }
+    } else {
+        found.add(delivery);
+    }
+    if !found.is_complete() {
+        let is_last = |found: &Found, _: Option<&Entry>| found.is_complete();
+        found.read_on(queue, CREATION, is_last).await?;
+    }
+    if !found.is_complete() {
+        tracing::warn!(
+            "RabbitMQ has dropped what {} held, such as last runs and pauses of periodic tasks. The cause is a purge, or \
+             a policy with message-ttl, max-length, max-length-bytes, delivery-limit or delayed-retry-min",
+            queue.name
+        );
+    }
+    Ok((Log::replay(found.parts), [found.tags, found.others].concat()))
+}
+
+/// The deliveries so far.
+#[derive(Default)]
+struct Found {
+    parts: Vec<Part>,
+    /// Of the parts.
+    tags: Vec<u64>,
+    /// The tags of all else.
+    others: Vec<u64>,
+    is_new: bool,
+}
+
+impl Found {
+    fn add(&mut self, (tag, entry): Delivery) {
+        self.is_new |= matches!(&entry, Some(Entry::Marker(id)) if id == CREATED);
+        match entry {
+            Some(Entry::Part(part)) => {
+                self.tags.push(tag);
+                self.parts.push(part);
+            }
+            _ => self.others.push(tag),
+        }
+    }
+
+    fn has_snapshot(&self) -> bool {
+        self.parts.iter().any(Part::is_snapshot)
+    }
+
+    /// Every policy drops the oldest message first, which is the snapshot.
+    fn is_complete(&self) -> bool {
+        self.is_new || self.has_snapshot()
+    }
+
+    /// Adds deliveries until the last one, for a limited time.
+    async fn read_on(
+        &mut self,
+        queue: &mut LedgerQueue,
+        time: Duration,
+        is_last: impl Fn(&Found, Option<&Entry>) -> bool,
+    ) -> Result<(), Error> {
+        let deadline = Instant::now() + time;
+        while let Ok(delivery) = timeout_at(deadline, queue.next()).await {
+            let (tag, entry) = delivery?;
+            if matches!(entry, Some(Entry::Knock(_))) {
+                queue.acknowledge(&[tag]).await?;
+                continue;
+            }
+            self.add((tag, entry.clone()));
+            if is_last(self, entry.as_ref()) {
+                break;
+            }
+        }
+        Ok(())
+    }
+}
