@@ -9,7 +9,7 @@ use celeriac_cluster::membership::message::{Message as ClusterMessage, Snapshot}
 use celeriac_protocol::codec::{self, Compression, Serializer};
 use celeriac_protocol::{Map, Message, Value};
 
-use super::declare::{exchange, transient};
+use super::declare::{exchange, harmless, transient};
 use super::events::EventSettings;
 
 /// The time to live of messages between workers: longer than any worker waits for one. A worker that misses
@@ -102,7 +102,7 @@ pub(crate) fn roster_of(headers: &Map) -> Option<(NodeId, u64, u64)> {
 
 /// A queue that its worker alone reads, and that is deleted with the worker's connection.
 fn own(name: &str) -> Queue {
-    Queue { exclusive: true, message_ttl: Some(CLUSTER_TTL), ..transient(name) }
+    harmless(Queue { exclusive: true, message_ttl: Some(CLUSTER_TTL), ..transient(name) })
 }
 
 #[cfg(test)]

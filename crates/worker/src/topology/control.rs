@@ -8,7 +8,7 @@ use celeriac_protocol::codec::{self, Accept, Serializer};
 use celeriac_protocol::control::{self, Request};
 use celeriac_protocol::{LamportClock, Map, Message, Value};
 
-use super::declare::{exchange, transient};
+use super::declare::{exchange, of_listener, transient};
 use crate::wall::now;
 
 /// The configuration of remote control.
@@ -69,9 +69,9 @@ impl ControlSettings {
         self.bound(self.replies(), control::reply_queue(oid, &self.namespace), oid)
     }
 
-    fn bound(&self, exchange: Topology, name: String, routing_key: &str) -> Topology {
-        let binding = Binding::new(&name, &exchange.exchanges[0].name, routing_key);
-        Topology { bindings: vec![binding], queues: vec![Queue { name, ..self.queue.clone() }], ..exchange }
+    fn bound(&self, exchange: Topology, name: String, oid: &str) -> Topology {
+        let binding = Binding::new(&name, &exchange.exchanges[0].name, oid);
+        Topology { bindings: vec![binding], queues: vec![of_listener(oid, name, &self.queue)], ..exchange }
     }
 
     /// Advances the clock to the one of a received message.

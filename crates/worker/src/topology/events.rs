@@ -6,7 +6,7 @@ use celeriac_broker::{Binding, Capabilities, Exchange, ExchangeKind, Queue, Topo
 use celeriac_protocol::codec::{self, Accept, Serializer};
 use celeriac_protocol::{Map, Message, Value, event};
 
-use super::declare::{exchange, transient};
+use super::declare::{exchange, of_listener, transient};
 use crate::wall::{exact_utcoffset, utcoffset};
 
 /// The configuration of events. `topology/cluster.rs` has the methods for celeriac's own cluster exchange.
@@ -77,7 +77,7 @@ impl EventSettings {
         let name = format!("{}.{id}", self.queue.name);
         Topology {
             bindings: vec![Binding::new(&name, &self.exchange, routing_key)],
-            queues: vec![Queue { name, ..self.queue.clone() }],
+            queues: vec![of_listener(id, name, &self.queue)],
             ..self.topology()
         }
     }
