@@ -6,13 +6,14 @@
 //! | `process`, `*.py` | the process that has loaded the app, and what only it can examine |
 //! | `app` | what the worker's start says about the app |
 //! | `uses` | what the worker would do on a broker |
-//! | `broker`, `tls`, `rights`, `rabbitmq` | whether the brokers allow that |
+//! | `broker`, `tls`, `rights`, `rabbitmq`, `limits` | whether the brokers allow that |
 //! | `store` | the result store and the fast paths |
 //! | `findings`, `output` | the result, as text or as JSON |
 
 mod app;
 mod broker;
 mod findings;
+mod limits;
 pub mod options;
 mod output;
 mod process;

@@ -5,6 +5,7 @@ use celeriac_protocol::{Map, Value};
 use serde::Deserialize;
 
 use super::findings::About;
+use super::limits;
 use super::process::AppProcess;
 use super::rabbitmq::Probe;
 use super::uses::{GRANT, RANDOM, Use};
@@ -43,7 +44,9 @@ pub async fn on_rabbitmq(
     };
     if let Err(error) = probed.await {
         about.error("rights", error);
+        return;
     }
+    limits::on_rabbitmq(connection, process.timeout, about).await;
 }
 
 /// Python asks, since it has kombu's names of keys and channels, and needs the same means for the result store.
