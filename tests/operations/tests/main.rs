@@ -20,6 +20,7 @@ mod project;
 mod properties;
 mod pubsub;
 mod rabbitmq_access;
+mod rabbitmq_policies;
 mod redis_access;
 mod redis_credentials;
 mod redis_list;
