@@ -17,7 +17,8 @@ OWN = (
     "celeriac_failed_max_size",
     "celeriac_failed_max_age",
 )
-ALL = (*OWN, "celeriac_beat_catch_up", "celeriac_beat_name", "celeriac_beat_standalone", "celeriac_fast_paths")
+BEAT = ("celeriac_beat_catch_up", "celeriac_beat_name", "celeriac_beat_separate", "celeriac_beat_standalone")
+ALL = (*OWN, *BEAT, "celeriac_fast_paths")
 
 
 def with_type(argument: str) -> str:

@@ -59,6 +59,14 @@ impl Vhost {
         url
     }
 
+    /// Limits all rights of the users from [`user`](Self::user) to the names that match a pattern.
+    pub fn restrict_users(&self, pattern: &str) {
+        let may = json!({"configure": pattern, "write": pattern, "read": pattern});
+        for user in self.users.lock().unwrap_or_else(PoisonError::into_inner).iter() {
+            request(self.management, "PUT", &format!("permissions/{}/{user}", self.name), Some(&may));
+        }
+    }
+
     /// A queue's exact depth, or `None` when there is no such queue.
     pub fn queue(&self, queue: &str) -> Option<Queue> {
         AmqpProbe::open(self.amqp, &self.name).queue(queue)

@@ -17,6 +17,9 @@ pub struct Entry {
     pub schedule: Schedule,
     /// Tells it from an entry of the same name, task and schedule with other arguments or another queue.
     pub details: String,
+    /// Where its tasks go. Entries with the same name and destination are forms of one entry, of which one runs. With
+    /// `None`, it runs beside all others.
+    pub destination: Option<String>,
     /// The time that counts as its last run if the broker has none. By default, that is the start of the instance.
     pub start: Option<Time>,
     /// A last run from elsewhere, and the number of runs until then. It counts if the broker has no later one.
@@ -26,10 +29,15 @@ pub struct Entry {
 impl Entry {
     /// An entry that has never run.
     pub fn new(name: String, task: String, schedule: Schedule, details: String) -> Self {
-        Entry { name, task, schedule, details, start: None, imported: None }
+        Entry { name, task, schedule, details, destination: None, start: None, imported: None }
     }
 
-    /// The same in all instances of an app that have this entry.
+    /// The same in all forms of this entry; empty if it runs beside them.
+    pub(crate) fn identity(&self) -> String {
+        self.destination.as_ref().map(|destination| digest([&*self.name, destination])).unwrap_or_default()
+    }
+
+    /// The same in all instances of an app that have this form of the entry.
     pub(crate) fn id(&self, app: &str) -> String {
         digest([app, &self.name, &self.task, &self.schedule.to_string(), &self.details])
     }

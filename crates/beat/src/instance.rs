@@ -7,7 +7,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use celeriac_broker::ledger::Purpose;
 use celeriac_broker::{Connection, Error, Transport};
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep};
 
 use crate::entry::ledger_name;
@@ -21,8 +21,9 @@ const RECONNECT: Duration = Duration::from_millis(500);
 const REPEAT: Duration = Duration::from_secs(30);
 /// How long a leader may take to end its term.
 const HANDOVER: Duration = Duration::from_secs(2);
-/// How long an instance waits for its election before it says that it stands by.
-const ELECTION: Duration = Duration::from_secs(1);
+/// How long the broker must refuse an instance that it had admitted before that sends alone, and how long it then does.
+const REFUSED: Duration = Duration::from_secs(5);
+const ALONE: Duration = Duration::from_secs(60);
 
 /// Whether the instance should stop.
 #[derive(Clone)]
@@ -43,6 +44,9 @@ impl Stop {
 pub(crate) trait Duty: Send {
     /// Returns when it has stopped as requested, or has failed.
     async fn perform(&mut self, term: &Arc<Term>, stop: &Stop) -> Result<(), Error>;
+
+    /// Runs while another instance leads.
+    async fn stand_by(&mut self, _connection: &dyn Connection) {}
 }
 
 /// An instance of an app's scheduler, on a broker with [ledgers](Transport::has_ledgers).
@@ -50,7 +54,7 @@ pub struct Instance {
     transport: Arc<dyn Transport>,
     pub(crate) app: String,
     pub(crate) status: Arc<Status>,
-    /// Whether it has led or stood by. A refusal after that is an outage: running alone would repeat every task.
+    /// Whether it has led or stood by. A refusal after that may pass, so it returns to the election.
     was_admitted: AtomicBool,
 }
 
@@ -101,7 +105,9 @@ impl Instance {
 
     async fn reconnect(&self, seat: &str, class: &str, duty: &mut dyn Duty, stop: Stop) -> Result<(), Error> {
         let mut logged: Option<(Error, Instant)> = None;
+        let mut refused: Option<Instant> = None;
         while !stop.is_requested() {
+            let began = Instant::now();
             let connected = tokio::select! {
                 connected = self.transport.connect_for_ledgers() => connected,
                 () = stop.requested() => break,
@@ -113,10 +119,23 @@ impl Instance {
                     connection.close().await;
                     match ended {
                         Ok(()) => break,
-                        Err(error) if is_refusal(&error) && !self.was_admitted.load(Ordering::Relaxed) => {
-                            return Err(error);
+                        Err(error) if !is_refusal(&error) => {
+                            refused = None;
+                            error
                         }
-                        Err(error) => error,
+                        Err(error) if !self.was_admitted.load(Ordering::Relaxed) => return Err(error),
+                        Err(error) => {
+                            let since =
+                                refused.filter(|_| began.elapsed() < ALONE).unwrap_or_else(Instant::now);
+                            refused = Some(since);
+                            if since.elapsed() > REFUSED {
+                                tracing::warn!(
+                                    "beat: Running standalone for now, so other instances may send the same tasks: {error}"
+                                );
+                                self.send_alone(duty, &stop).await?;
+                            }
+                            error
+                        }
                     }
                 }
                 Err(error) => error,
@@ -133,6 +152,27 @@ impl Instance {
         Ok(())
     }
 
+    /// Performs the duty without an election, until it is time to try that again.
+    async fn send_alone(&self, duty: &mut dyn Duty, stop: &Stop) -> Result<(), Error> {
+        let Ok(connection) = self.transport.connect_for_ledgers().await else { return Ok(()) };
+        // Only there does celeriac need more rights to publish than Celery, whose scheduler may still succeed.
+        let term = Arc::new(Term::alone(connection.clone(), self.transport.name() == "redis"));
+        self.status.set_role(Role::Standalone);
+        let expiring = async {
+            sleep(ALONE).await;
+            term.end(&Error::Lost("the instance returns to the election".to_owned()));
+            std::future::pending().await
+        };
+        let ended = tokio::select! {
+            ended = duty.perform(&term, stop) => ended,
+            never = expiring => never,
+        };
+        tracing::debug!("beat: No longer standalone: {ended:?}");
+        self.status.set_role(Role::Connecting);
+        connection.close().await;
+        term.refusal().map_or(Ok(()), Err)
+    }
+
     fn admit(&self, role: Role) {
         self.was_admitted.store(true, Ordering::Relaxed);
         self.status.set_role(role);
@@ -146,14 +186,17 @@ impl Instance {
         duty: &mut dyn Duty,
         stop: &Stop,
     ) -> Result<(), Error> {
+        let is_held = Notify::new();
+        let waiting = || is_held.notify_one();
         let standing_by = async {
-            sleep(ELECTION).await;
+            is_held.notified().await;
             self.admit(Role::Standby);
             tracing::info!("beat: Standing by: another instance sends the tasks of {}.", self.app);
+            duty.stand_by(&**connection).await;
             std::future::pending().await
         };
         let (seat, rows) = tokio::select! {
-            held = connection.hold(seat, Purpose::Election) => held?,
+            held = connection.hold_or_wait(seat, Purpose::Election, &waiting) => held?,
             never = standing_by => never,
             () = stop.requested() => return Ok(()),
         };

@@ -12,10 +12,13 @@
 //! | `rows` | the content of the ledger | no |
 //! | `timetable` | the state machine: what is sent, skipped or stored, and when | no |
 //! | `instance`, `term` | connects, and waits to become the leader | yes |
+//! | `standby` | follows the ledger, and restores what the broker loses | yes |
+//! | `alone` | sends without a ledger while the broker refuses that | yes |
 //! | `scheduler` | the leader: carries out the timetable | yes |
 //! | `operations` | `celeriac schedule` | yes |
 //! | `status` | what health checks and metrics show | no |
 
+mod alone;
 mod cron;
 mod entry;
 mod error;
@@ -24,6 +27,7 @@ pub mod operations;
 mod rows;
 mod schedule;
 mod scheduler;
+mod standby;
 mod status;
 mod term;
 pub mod time;

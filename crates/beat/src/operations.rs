@@ -15,6 +15,8 @@ const APPS: &str = "beat.apps";
 
 /// A run that is later than this has no working scheduler.
 const OVERDUE: i64 = 15 * SECOND;
+/// Forms of an entry that run for longer than this are not part of a deploy.
+const DISAGREEMENT: i64 = 600 * SECOND;
 
 /// An entry of a schedule.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -36,21 +38,52 @@ impl Listed {
         self.record.next.filter(|_| !self.record.paused)
     }
 
-    /// `paused`, `stopped`, `failing`, `overdue` or `active`.
+    /// `paused`, `stopped`, `superseded`, `failing`, `overdue` or `active`.
     pub fn state(&self) -> &'static str {
         match self.record.next {
             _ if self.record.paused => "paused",
             _ if !self.is_served => "stopped",
+            _ if self.is_superseded() => "superseded",
             _ if self.record.error.is_some() => "failing",
             Some(next) if now().saturating_sub(next) > OVERDUE => "overdue",
             _ => "active",
         }
     }
 
+    /// Whether a newer form of the entry runs in its place.
+    pub fn is_superseded(&self) -> bool {
+        self.record.superseded.is_some()
+    }
+
+    /// Whether both send their tasks to different queues, as the stages of an app do.
+    pub fn has_other_destination(&self, other: &Listed) -> bool {
+        has_other_destination(&self.record, &other.record)
+    }
+
     /// The id of the task for the run that was requested.
     pub fn requested_task_id(&self) -> Option<String> {
         self.record.requested.map(|time| task_id(&self.id, "requested", time))
     }
+}
+
+/// Names the entries about which instances have disagreed for longer than a deploy takes.
+pub fn disagreement<'a>(records: impl IntoIterator<Item = &'a Record>) -> Option<String> {
+    let lasts =
+        |record: &&Record| record.superseded.is_some_and(|since| now().saturating_sub(since) > DISAGREEMENT);
+    let names: BTreeSet<_> =
+        records.into_iter().filter(lasts).map(|record| format!("{:?}", record.name)).collect();
+    let more = if names.len() > 5 { " and more" } else { "" };
+    let names = names.into_iter().take(5).collect::<Vec<_>>().join(", ");
+    (!names.is_empty()).then(|| {
+        format!(
+            "Instances have differed in {names}{more} for over 10 minutes, and only the newest one sends. \
+             If each should send its own, add the name to celeriac_beat_separate."
+        )
+    })
+}
+
+fn has_other_destination(one: &Record, other: &Record) -> bool {
+    !one.identity.is_empty() && !other.identity.is_empty() && one.identity != other.identity
 }
 
 /// A change of an entry.
@@ -91,7 +124,7 @@ pub async fn list(connection: &dyn Connection, app: &str) -> Result<Vec<Listed>,
     Ok(listed(app, &read(connection, &ledger_name(app, "")).await?, now()))
 }
 
-/// Changes the entries of an app that have these ids, and returns them.
+/// Changes the entries of an app that have these ids, and returns them. A pause applies to all forms of an entry.
 ///
 /// # Errors
 /// Those of the broker.
@@ -103,7 +136,11 @@ pub async fn apply(
 ) -> Result<Vec<Listed>, Error> {
     let (ledger, rows) = connection.hold(&ledger_name(app, ""), Purpose::Storage).await?;
     let mut entries = listed(app, &rows, now());
-    entries.retain(|entry| ids.contains(&entry.id.as_str()));
+    let named: Vec<_> = entries.iter().filter(|entry| ids.contains(&entry.id.as_str())).cloned().collect();
+    entries.retain(|entry| {
+        let is_form = |named: &Listed| operation != Operation::Run && named.record.is_form_of(&entry.record);
+        named.iter().any(|named| named.id == entry.id || is_form(named))
+    });
     for Listed { record, .. } in &mut entries {
         match operation {
             Operation::Pause => record.paused = true,
@@ -123,28 +160,33 @@ pub async fn apply(
 /// Carries a pause over to the versions that do not run, so that a rollback does not undo it.
 fn pause_stopped_namesakes(rows: &Rows, changed: &[Listed]) -> Vec<Change> {
     let (running, stopped): (Vec<_>, Vec<_>) =
-        Version::all(rows).into_iter().partition(|version| version.alive_until > now());
+        Version::all(rows, now()).into_iter().partition(|version| version.alive_until > now());
     let running =
         running.into_iter().flat_map(Version::entries).chain(changed.iter().map(|entry| entry.id.as_str()));
     let stopped: BTreeSet<_> = stopped.into_iter().flat_map(Version::entries).collect();
     let namesake = |id: &&str| {
         let record = Record::read(rows, id)?;
-        let entry = changed
-            .iter()
-            .find(|entry| (&entry.record.name, &entry.record.task) == (&record.name, &record.task))?;
+        let entry = changed.iter().find(|Listed { record: own, .. }| {
+            own.is_form_of(&record)
+                || (&own.name, &own.task) == (&record.name, &record.task)
+                    && !has_other_destination(own, &record)
+        })?;
         Some(Record { paused: entry.record.paused, ..record }.change(id))
     };
     stopped.difference(&running.collect()).filter_map(namesake).collect()
 }
 
 async fn read(connection: &dyn Connection, name: &str) -> Result<Rows, Error> {
+    if let Some(rows) = connection.peek(name).await? {
+        return Ok(rows);
+    }
     let (ledger, rows) = connection.hold(name, Purpose::Storage).await?;
     ledger.release().await;
     Ok(rows)
 }
 
 fn listed(app: &str, rows: &Rows, now: Time) -> Vec<Listed> {
-    let mut versions = Version::all(rows);
+    let mut versions = Version::all(rows, now);
     let running = versions.iter().filter(|version| version.alive_until > now).count();
     versions.truncate(running.max(1));
     let ids: BTreeSet<_> = versions.into_iter().flat_map(Version::entries).collect();

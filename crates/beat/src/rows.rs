@@ -5,6 +5,8 @@
 //! | `entry.ID` | a [`Record`], as JSON |
 //! | `version.ID` | the ids of the entries in one version of the schedule, with spaces between them |
 //! | `alive.ID` | the time until which that version counts as running |
+//! | `started.ID` | when the process of its last leader has started |
+//! | `epoch` | a text that changes only if the broker loses the ledger |
 
 use std::collections::HashSet;
 
@@ -13,6 +15,12 @@ use serde::{Deserialize, Serialize};
 
 use crate::time::{SECOND, Time};
 
+/// The key of the row that reveals a loss.
+pub(crate) const EPOCH: &str = "epoch";
+/// How far the clocks of two instances may differ. A time that is further ahead comes from a wrong clock.
+pub(crate) const SKEW: i64 = 60 * SECOND;
+/// How often a leader says that its version runs. That holds for three times as long.
+pub(crate) const ALIVE: i64 = 30 * SECOND;
 /// How long the last runs of a version stay after it has stopped, if another version runs.
 const RETENTION: i64 = 35 * 86_400 * SECOND;
 /// The most versions that stay after they have stopped.
@@ -58,6 +66,12 @@ pub struct Record {
     /// Whether another entry with its name and task ran at the time of its last run.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) has_rival: bool,
+    /// What all forms of the entry share. Version 0.2.0 drops it, and does not give way to other forms.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) identity: String,
+    /// Since when a newer form of the entry runs in its place.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) superseded: Option<Time>,
 }
 
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
@@ -70,8 +84,15 @@ impl Record {
         serde_json::from_str(rows.get(&format!("entry.{id}"))?).ok()
     }
 
-    pub(crate) fn all(rows: &Rows) -> impl Iterator<Item = Record> {
-        with_prefix(rows, "entry.").filter_map(|(_, value)| serde_json::from_str(value).ok())
+    /// The records whose ids pass a test.
+    pub(crate) fn all(rows: &Rows, test: impl Fn(&str) -> bool) -> impl Iterator<Item = (&str, Record)> {
+        let wanted = with_prefix(rows, "entry.").filter(move |(id, _)| test(id));
+        wanted.filter_map(|(id, value)| Some((id, serde_json::from_str(value).ok()?)))
+    }
+
+    /// Whether both are forms of one entry, of which only one runs.
+    pub(crate) fn is_form_of(&self, other: &Record) -> bool {
+        !self.identity.is_empty() && self.identity == other.identity
     }
 
     pub(crate) fn change(&self, id: &str) -> Change {
@@ -84,15 +105,18 @@ impl Record {
 pub(crate) struct Version<'a> {
     pub id: &'a str,
     pub alive_until: Time,
+    pub started: Time,
     entries: &'a str,
 }
 
 impl<'a> Version<'a> {
     /// All versions, the one that has run last first.
-    pub fn all(rows: &'a Rows) -> Vec<Self> {
+    pub fn all(rows: &'a Rows, now: Time) -> Vec<Self> {
         let version = |(id, entries)| {
-            let alive_until = rows.get(&format!("alive.{id}")).and_then(|time| time.parse().ok());
-            Version { id, alive_until: alive_until.unwrap_or(0), entries }
+            let time =
+                |kind| rows.get(&format!("{kind}.{id}")).and_then(|time| time.parse().ok()).unwrap_or(0);
+            let alive_until = if time("alive") > now + 3 * ALIVE + SKEW { now } else { time("alive") };
+            Version { id, alive_until, started: time("started"), entries }
         };
         let mut all: Vec<_> = with_prefix(rows, "version.").map(version).collect();
         all.sort_by_key(|version| std::cmp::Reverse(version.alive_until));
@@ -107,6 +131,10 @@ impl<'a> Version<'a> {
         Change::new(format!("version.{id}"), Some(entries.join(" ")))
     }
 
+    pub fn start(id: &str, at: Time) -> Change {
+        Change::new(format!("started.{id}"), Some(at.to_string()))
+    }
+
     pub fn keep_alive(id: &str, until: Time) -> Change {
         Change::new(format!("alive.{id}"), Some(until.to_string()))
     }
@@ -115,13 +143,14 @@ impl<'a> Version<'a> {
     pub fn prune(rows: &'a Rows, own: &str, own_entries: &[&'a str], now: Time) -> Vec<Change> {
         let (mut kept, mut changes) = (Vec::new(), Vec::new());
         let mut stopped = 0;
-        for version in Version::all(rows).into_iter().filter(|version| version.id != own) {
+        for version in Version::all(rows, now).into_iter().filter(|version| version.id != own) {
             stopped += usize::from(version.alive_until <= now);
             if stopped <= MAX_STOPPED && now.saturating_sub(version.alive_until) < RETENTION {
                 kept.push(version);
             } else {
                 changes.extend(
-                    ["version", "alive"].map(|kind| Change::new(format!("{kind}.{}", version.id), None)),
+                    ["version", "alive", "started"]
+                        .map(|kind| Change::new(format!("{kind}.{}", version.id), None)),
                 );
             }
         }

@@ -5,15 +5,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use celeriac_broker::Error;
 use celeriac_broker::ledger::{Ledger, Purpose, Rows};
+use celeriac_broker::{Connection, Error};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::alone::Unshared;
 use crate::entry::{Entry, ledger_name};
 use crate::instance::{Duty, Instance, Stop};
+use crate::operations::disagreement;
 use crate::rows::Record;
+use crate::standby;
 use crate::status::Status;
 use crate::term::{Outgoing, Term, store};
 use crate::time::{Time, now, until};
@@ -74,6 +77,8 @@ pub struct Scheduler {
     /// The runs that are prepared and not committed, by their entries. Another attempt uses the same message: preparing it
     /// may have taken a lock of the app, or reported a start.
     ready: HashMap<usize, Ready>,
+    /// What the log has last said of superseded entries.
+    disagreement: Option<String>,
 }
 
 struct Ready {
@@ -94,13 +99,14 @@ impl Scheduler {
     pub fn new(instance: &Instance, entries: Vec<Entry>, policy: Policy, sender: Arc<dyn Sender>) -> Self {
         let timetable = Timetable::new(&instance.app, entries, policy, now());
         let (ledger, status) = (ledger_name(&instance.app, ""), instance.status.clone());
-        Scheduler { timetable, sender, ledger, status, postponed: HashMap::new(), ready: HashMap::new() }
+        let (postponed, ready) = (HashMap::new(), HashMap::new());
+        Scheduler { timetable, sender, ledger, status, postponed, ready, disagreement: None }
     }
 
     /// Runs until `stop`, through any outage of the broker. It may be called again.
     ///
     /// # Errors
-    /// When the broker cannot keep a schedule, or does not let this user do so. Nothing was sent.
+    /// When the broker cannot keep a schedule, or does not let this user do so.
     pub async fn run(&mut self, instance: &Instance, stop: impl Future<Output = ()>) -> Result<(), Error> {
         let version = self.timetable.version().to_owned();
         instance.run(&version, "", self, stop).await
@@ -111,18 +117,30 @@ impl Scheduler {
         self.timetable.records()
     }
 
-    /// Holds the ledger until others need it.
+    fn hold<'a>(&self, term: &'a Term) -> BoxFuture<'a, Result<(Box<dyn Ledger>, Rows), Error>> {
+        let (name, backup) = (self.ledger.clone(), term.is_alone.then(|| self.timetable.backup.rows.clone()));
+        Box::pin(async move {
+            match backup {
+                Some(rows) => Ok((Unshared::open(term.connection.clone()), rows)),
+                None => term.connection.hold(&name, Purpose::Storage).await,
+            }
+        })
+    }
+
+    /// Holds the ledger until others need it. Returns the shortest pause before the next turn.
     async fn take_turn(
         &mut self,
         term: &Term,
         ledger: &dyn Ledger,
         rows: Rows,
         stop: &Stop,
-    ) -> Result<(), Error> {
-        let changes = self.timetable.load(&rows, now());
-        drop(rows);
-        store(ledger, changes).await?;
-        self.timetable.records().for_each(|record| self.status.show(record));
+    ) -> Result<Duration, Error> {
+        standby::restore(&mut self.timetable, ledger, rows).await?;
+        store(ledger, self.timetable.load(now())).await?;
+        self.show();
+        if let Some(end) = self.timetable.backup.recovers_until(now()) {
+            return Ok(until(end, now()));
+        }
         let since = Instant::now();
         let mut confirmed = since;
         while !stop.is_requested() {
@@ -131,7 +149,7 @@ impl Scheduler {
             if pause > LINGER && (is_wanted || self.timetable.versions() > 1)
                 || is_wanted && since.elapsed() > TURN
             {
-                return Ok(());
+                break;
             }
             tokio::select! {
                 biased;
@@ -141,6 +159,9 @@ impl Scheduler {
                 () = ledger.wanted(), if !is_wanted => continue,
                 () = sleep(pause.min(TICK)), if !pause.is_zero() => {}
                 () = std::future::ready(()), if pause.is_zero() => {}
+            }
+            if self.timetable.is_outdated(now()) {
+                break;
             }
             store(ledger, self.timetable.keep_alive(now()).into_iter().collect()).await?;
             let steps = self.timetable.take_due(now(), BATCH);
@@ -154,7 +175,20 @@ impl Scheduler {
             confirmed = Instant::now();
             self.carry_out(term, ledger, steps).await?;
         }
-        Ok(())
+        Ok(Duration::ZERO)
+    }
+
+    fn show(&mut self) {
+        for record in self.timetable.records() {
+            if self.status.show(record) {
+                tracing::info!("beat: Leaving {:?} to an instance that has a newer form of it.", record.name);
+            }
+        }
+        let lasting = disagreement(self.timetable.records());
+        if let Some(text) = lasting.as_ref().filter(|_| lasting != self.disagreement) {
+            tracing::warn!("beat: {text}");
+        }
+        self.disagreement = lasting;
     }
 
     async fn carry_out(
@@ -287,7 +321,7 @@ impl Duty for Scheduler {
                 sleep(SIGN_OFF).await;
             };
             let (ledger, rows) = tokio::select! {
-                held = term.connection.hold(&self.ledger, Purpose::Storage) => held?,
+                held = self.hold(term) => held?,
                 error = term.ended() => return Err(error),
                 () = too_late => return Ok(()),
             };
@@ -297,12 +331,18 @@ impl Duty for Scheduler {
                 let _ = store(&*ledger, vec![self.timetable.sign_off(now())]).await; // otherwise it times out
             }
             ledger.release().await;
-            if has_stopped || ended.is_err() {
-                return ended;
+            let least = ended?;
+            if has_stopped {
+                return Ok(());
             }
             // Only the ledger tells of a run that an operator has requested.
             let look = TICK * u32::try_from(self.timetable.versions() - 1).unwrap_or(u32::MAX);
-            let _ = timeout(until(self.timetable.next_wake(), now()).min(look), stop.requested()).await;
+            let next = self.timetable.next_wake().min(self.timetable.next_look());
+            let _ = timeout(until(next, now()).min(look).max(least), stop.requested()).await;
         }
+    }
+
+    async fn stand_by(&mut self, connection: &dyn Connection) {
+        standby::follow(&mut self.timetable, connection, &self.ledger).await;
     }
 }

@@ -44,6 +44,8 @@ pub struct EntryStatus {
     pub is_paused: bool,
     /// Whether its last attempt has failed.
     pub is_failing: bool,
+    /// Whether a newer form of it runs in its place.
+    pub is_superseded: bool,
 }
 
 impl EntryStatus {
@@ -81,12 +83,17 @@ impl Status {
         }
     }
 
-    pub(crate) fn show(&self, record: &Record) {
+    /// Returns whether the entry has just been superseded.
+    pub(crate) fn show(&self, record: &Record) -> bool {
         let Record { after, next, last, late, runs, missed, paused: is_paused, .. } = *record;
-        let is_failing = record.error.is_some();
+        let (is_failing, is_superseded, mut is_news) =
+            (record.error.is_some(), record.superseded.is_some(), false);
         self.update(&record.name, |entry| {
-            *entry = EntryStatus { after, next, last, late, runs, missed, is_paused, is_failing }
+            is_news = is_superseded && !entry.is_superseded;
+            *entry =
+                EntryStatus { after, next, last, late, runs, missed, is_paused, is_failing, is_superseded }
         });
+        is_news
     }
 
     fn lock(&self) -> MutexGuard<'_, (Role, BTreeMap<String, EntryStatus>)> {

@@ -8,6 +8,8 @@ use celeriac_broker::{Address, Connection, Error, Topology};
 use celeriac_protocol::Message;
 use tokio::sync::{Mutex, watch};
 
+use crate::alone::Unshared;
+
 /// The most rows in a commit without runs.
 const ROWS: usize = 500;
 
@@ -34,6 +36,10 @@ impl Outgoing {
 pub struct Term {
     pub(crate) connection: Arc<dyn Connection>,
     pub(crate) seat: Box<dyn Ledger>,
+    /// Whether the instance leads without an election.
+    pub(crate) is_alone: bool,
+    /// Whether the term ends if the broker refuses a message. The run stays due.
+    ends_on_refusal: bool,
     rows: Rows,
     /// The names in each topology that the connection has declared.
     declared: Mutex<HashSet<Vec<String>>>,
@@ -42,7 +48,16 @@ pub struct Term {
 
 impl Term {
     pub(crate) fn new(connection: Arc<dyn Connection>, seat: Box<dyn Ledger>, rows: Rows) -> Self {
-        Term { connection, seat, rows, declared: Mutex::default(), failure: watch::Sender::new(None) }
+        let (declared, failure) = (Mutex::default(), watch::Sender::new(None));
+        Term { connection, seat, is_alone: false, ends_on_refusal: false, rows, declared, failure }
+    }
+
+    pub(crate) fn alone(connection: Arc<dyn Connection>, ends_on_refusal: bool) -> Self {
+        Term {
+            is_alone: true,
+            ends_on_refusal,
+            ..Term::new(connection.clone(), Unshared::open(connection), Rows::new())
+        }
     }
 
     /// What earlier leaders have left by [`send`](Self::send).
@@ -71,8 +86,14 @@ impl Term {
         })
     }
 
-    fn end(&self, error: &Error) {
-        self.failure.send_replace(Some(error.clone()));
+    /// Only the first reason counts.
+    pub(crate) fn end(&self, error: &Error) {
+        self.failure.send_modify(|failure| _ = failure.get_or_insert_with(|| error.clone()));
+    }
+
+    /// The refusal that has ended the term.
+    pub(crate) fn refusal(&self) -> Option<Error> {
+        self.failure.borrow().clone().filter(|error| matches!(error, Error::AccessRefused { .. }))
     }
 
     /// Waits until the term has ended, and returns why.
@@ -105,6 +126,12 @@ impl Term {
         let committed = ledger.commit(ready).await;
         for (outcome, committed) in outcomes.iter_mut().filter(|outcome| outcome.is_ok()).zip(committed) {
             *outcome = committed;
+        }
+        for outcome in outcomes.iter_mut().filter(|_| self.ends_on_refusal) {
+            if let Err(error @ Error::AccessRefused { .. }) = outcome {
+                self.end(error);
+                *error = Error::Lost(error.to_string());
+            }
         }
         if outcomes.iter().any(Result::is_err) {
             // Something may have been deleted.

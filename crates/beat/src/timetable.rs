@@ -8,37 +8,34 @@
 //!
 //! A record changes only by `finish`. So a step may be dropped at any time, and the next `load` starts over.
 
+mod backup;
 mod decide;
+mod load;
 mod namesakes;
 #[cfg(test)]
 mod tests;
 
 use std::collections::BTreeSet;
 
-use celeriac_broker::ledger::{Change, Rows};
+use celeriac_broker::ledger::Change;
 
+use self::backup::Backup;
 use self::decide::Decision;
 pub(crate) use self::decide::{Action, Step};
 pub use self::decide::{Answer, Policy};
-use self::namesakes::Namesakes;
 use crate::entry::{Entry, digest};
-use crate::rows::{Record, Version};
+use crate::rows::{ALIVE, Record, Version};
 use crate::schedule::Schedule;
 use crate::time::{SECOND, Time};
 
-/// How often a leader says that its version runs. That holds for three times as long.
-const ALIVE: i64 = 30 * SECOND;
 /// The first and the longest pause before a run that could not be sent is tried again.
 const RETRY: (i64, i64) = (SECOND / 2, 16 * SECOND);
-/// An instance that takes longer to become the leader cannot assume that nobody has sent its new entries meanwhile.
-const STARTUP: i64 = 15 * SECOND;
-/// A record that is further in the future comes from a wrong clock, and would silence its entry.
-const MAX_SKEW: i64 = 3600 * SECOND;
 /// The longest error that is stored, in characters.
 const MAX_ERROR: usize = 500;
 
 /// The entries of one version of a schedule, and what the broker knows of them.
 pub(crate) struct Timetable {
+    pub backup: Backup,
     slots: Vec<Slot>,
     policy: Policy,
     started: Time,
@@ -48,11 +45,15 @@ pub(crate) struct Timetable {
     /// The number of versions that run, with this one.
     versions: usize,
     next_alive: Time,
+    next_look: Time,
+    /// The latest time since the last `load`.
+    clock: Time,
 }
 
 struct Slot {
     entry: Entry,
     id: String,
+    identity: String,
     /// `None` before the first `load`.
     record: Option<Record>,
     /// When an external schedule is asked next.
@@ -67,6 +68,7 @@ impl Timetable {
     pub fn new(app: &str, entries: Vec<Entry>, policy: Policy, started: Time) -> Self {
         let slot = |entry: Entry| Slot {
             id: entry.id(app),
+            identity: entry.identity(),
             entry,
             record: None,
             ask_at: started,
@@ -76,6 +78,7 @@ impl Timetable {
         let slots: Vec<_> = entries.into_iter().map(slot).collect();
         let version = digest(slots.iter().map(|slot| slot.id.as_str()).collect::<BTreeSet<_>>());
         Timetable {
+            backup: Backup::default(),
             slots,
             policy,
             started,
@@ -83,6 +86,8 @@ impl Timetable {
             waiting: BTreeSet::new(),
             versions: 1,
             next_alive: started,
+            next_look: Time::MAX,
+            clock: started,
         }
     }
 
@@ -101,46 +106,25 @@ impl Timetable {
         self.slots.iter().filter_map(|slot| slot.record.as_ref())
     }
 
-    /// Takes over the rows of the ledger. Returns the changes that add this version to it.
-    pub fn load(&mut self, rows: &Rows, now: Time) -> Vec<Change> {
-        let (own, others): (Vec<_>, Vec<_>) =
-            Version::all(rows).into_iter().partition(|version| version.id == self.version);
-        let running = others.iter().copied().filter(|version| version.alive_until > now);
-        let has_stopped = !own.iter().any(|own| own.alive_until > now);
-        let mut namesakes = Namesakes::new(rows, running.clone(), self.slots.iter().map(|slot| &*slot.id));
-        let first_after = if now - self.started < STARTUP { self.started } else { now };
-        let mut changes = Vec::new();
-        self.waiting.clear();
-        for index in 0..self.slots.len() {
-            let slot = &mut self.slots[index];
-            let stored = Record::read(rows, &slot.id);
-            let known = match (stored.clone(), slot.record.take()) {
-                // The broker has lost its latest data.
-                (Some(stored), Some(own)) if own.after > stored.after => Some(own),
-                (None, None) => namesakes.latest(&slot.entry),
-                (Some(stored), None) if has_stopped && !others.is_empty() => {
-                    Some(namesakes.after_rollback(&slot.entry, stored))
-                }
-                (stored, own) => stored.or(own),
-            };
-            slot.has_rival = namesakes.runs(&slot.entry);
-            let record = slot.complete(known, first_after, now);
-            if stored.as_ref() != Some(&record) {
-                changes.push(record.change(&slot.id));
-            }
-            slot.record = Some(record);
-            self.enqueue(index);
-        }
-        let ids: Vec<_> = self.slots.iter().map(|slot| slot.id.as_str()).collect();
-        if own.is_empty() {
-            changes.push(Version::announce(&self.version, &ids));
-        }
-        changes.extend(Version::prune(rows, &self.version, &ids, now));
-        self.versions = 1 + running.count();
-        self.next_alive =
-            own.first().map_or(now, |own| own.alive_until.saturating_sub(2 * ALIVE).min(now + ALIVE));
-        changes.extend(self.keep_alive(now));
-        changes
+    /// When the backup has the next run of this version; `None` if it lacks an entry.
+    pub fn next_in_backup(&self) -> Option<Time> {
+        let next = |slot: &Slot| Some(Record::read(&self.backup.rows, &slot.id)?.next.unwrap_or(Time::MAX));
+        self.slots.iter().map(next).min().unwrap_or(Some(Time::MAX))
+    }
+
+    /// When a superseded entry may have to run, which only the next `load` decides.
+    pub fn next_look(&self) -> Time {
+        self.next_look
+    }
+
+    /// Whether the steps must wait for the next `load`.
+    pub fn is_outdated(&mut self, now: Time) -> bool {
+        self.clock = self.clock.max(now);
+        now >= self.next_look || self.is_set_back(now)
+    }
+
+    fn is_set_back(&self, now: Time) -> bool {
+        now < self.clock - SECOND
     }
 
     /// When [`take_due`](Self::take_due) or [`keep_alive`](Self::keep_alive) has something to do.
@@ -152,7 +136,9 @@ impl Timetable {
     pub fn keep_alive(&mut self, now: Time) -> Option<Change> {
         (now >= self.next_alive).then(|| {
             self.next_alive = now + ALIVE;
-            Version::keep_alive(&self.version, now + 3 * ALIVE)
+            let change = Version::keep_alive(&self.version, now + 3 * ALIVE);
+            change.clone().apply(&mut self.backup.rows);
+            change
         })
     }
 
@@ -199,6 +185,7 @@ impl Timetable {
 
     /// Ends a step whose change the broker has made.
     pub fn finish(&mut self, step: Step) {
+        self.change(&step).apply(&mut self.backup.rows);
         let slot = &mut self.slots[step.entry];
         (slot.record, slot.retry, slot.ask_at) =
             (Some(step.record), None, step.ask_at.unwrap_or(slot.ask_at));
@@ -233,33 +220,11 @@ impl Timetable {
         let time = match entry.schedule {
             Schedule::Broken(_) => None,
             _ if record.requested.is_some() => Some(Time::MIN),
+            _ if record.superseded.is_some() => None,
             Schedule::External(_) => Some(*ask_at),
             _ => record.next,
         };
         self.waiting.extend(time.map(|time| (retry.map_or(time, |(retry, _)| retry.max(time)), index)));
-    }
-}
-
-impl Slot {
-    /// The record of this entry, from what is known of it.
-    fn complete(&mut self, known: Option<Record>, first_after: Time, now: Time) -> Record {
-        let Entry { name, task, schedule, start, imported, .. } = &mut self.entry;
-        let after = if imported.is_some() { Time::MIN } else { start.unwrap_or(first_after) };
-        let mut record = known.unwrap_or(Record { after, ..Record::default() });
-        if let Some((time, runs)) = imported.take().filter(|(time, _)| *time > record.after) {
-            (record.after, record.runs) = (time, runs.max(record.runs));
-            record.last = record.last.max((runs > 0).then_some(time));
-        }
-        if record.after > now + MAX_SKEW && Some(record.after) != *start {
-            record.after = now;
-        }
-        (record.name, record.task, record.schedule) = (name.clone(), task.clone(), schedule.to_string());
-        match schedule {
-            Schedule::External(_) => {}
-            Schedule::Broken(reason) => (record.next, record.error) = (None, Some(shortened(reason))),
-            _ => record.next = schedule.next_after(record.after),
-        }
-        record
     }
 }
 

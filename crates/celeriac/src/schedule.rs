@@ -67,7 +67,12 @@ pub(crate) struct Periodic {
 }
 
 /// The entries of the builder, and those of the tasks' attributes unless it has one of the same name.
-pub(crate) fn resolve(declared: &Declared, registry: &Registry) -> Result<Vec<Periodic>, ConfigError> {
+pub(crate) fn resolve(
+    declared: &Declared,
+    registry: &Registry,
+    default_queue: &str,
+    separate: &[String],
+) -> Result<Vec<Periodic>, ConfigError> {
     let of_task = |name: &str| {
         let task = &*registry.task(name)?.task;
         let schedule = match task.period()? {
@@ -84,9 +89,20 @@ pub(crate) fn resolve(declared: &Declared, registry: &Registry) -> Result<Vec<Pe
             |reason| ConfigError::Setting { setting: "schedule", reason: format!("{name}: {reason}") };
         let (schedule, call) =
             (schedule.check().map_err(wrong)?, call.map_err(|error| wrong(error.to_string()))?);
-        Ok(Periodic { entry: Entry::new(name, call.task.clone(), schedule, details(&call)), call })
+        let mut entry = Entry::new(name, call.task.clone(), schedule, details(&call));
+        entry.destination = (!separate.contains(&entry.name)).then(|| destination(&call, default_queue));
+        Ok(Periodic { entry, call })
     };
     all.into_iter().map(periodic).collect()
+}
+
+fn destination(call: &Call, default_queue: &str) -> String {
+    let options = &call.options;
+    let key = options.routing_key.as_deref().unwrap_or(default_queue);
+    match options.exchange.as_deref().filter(|exchange| !exchange.is_empty()) {
+        Some(exchange) => format!("{exchange} {key}"),
+        None => options.queue.as_deref().unwrap_or(key).to_owned(),
+    }
 }
 
 /// The arguments and the destination of a call, as the same text in every process.

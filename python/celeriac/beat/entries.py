@@ -65,6 +65,20 @@ def details(entry: Any) -> str:
     return digest([entry.args or (), entry.kwargs, destination])
 
 
+def destination(entry: Any) -> str:
+    """Where its tasks go. Stages of an app may differ in nothing else, so its routers are asked."""
+    app, route = entry.app, None
+    task = app.tasks.get(entry.task)
+    with suppress(Exception):  # the run reports it
+        route = app.amqp.router.lookup_route(entry.task, entry.args or (), entry.kwargs, dict(entry.options), task)
+    route = route if isinstance(route, Mapping) else {"queue": route}
+    queue, exchange, key = (
+        entry.options.get(name) or getattr(task, name, None) or route.get(name)
+        for name in ("queue", "exchange", "routing_key")
+    )
+    return digest([queue or app.conf.task_default_queue, exchange, key])
+
+
 def digest(value: Any) -> str:
     return hashlib.sha256(ascii(stable(value)).encode()).hexdigest()[:16]
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 import time
 from collections.abc import Callable
 from contextlib import suppress
+from copy import copy
 from functools import partial, wraps
 from typing import Any
 
@@ -40,6 +41,8 @@ class Lease:
         #: The name and the lateness of the run that is being sent, and whether the messenger has its time.
         self.run = ("", 0)
         self.is_recorded = False
+        #: `beat_schedule` before any scheduler has changed it.
+        self.configured = {name: copy(fields) for name, fields in service.app.conf.beat_schedule.items()}
 
     def new_scheduler(self) -> Any:
         self.current_at = now()
@@ -75,8 +78,7 @@ class Lease:
 
     def connect(self, scheduler: Any) -> Link:
         # The entries of a class with a file are the app's, and another version must not wait for this one.
-        has_file = isinstance(scheduler, beat.PersistentScheduler) or type(scheduler).sync is beat.Scheduler.sync
-        version = version_of(self.service.app) if has_file else database_of(scheduler)
+        version = version_of(self.service.app) if has_own_store(scheduler) else database_of(scheduler)
         link: Link = self.service.connect("leased", **{"class": qualname(scheduler), "version": version})
         self.link = link
         return link
@@ -87,7 +89,8 @@ class Lease:
         if term is None or self.link is None:
             return
         self.term, last_runs = term[0], dict(term[1])
-        if max(last_runs.values(), default=now() - STALE * entries.SECOND) > self.current_at or not self.current_at:
+        is_behind = max(last_runs.values(), default=now() - STALE * entries.SECOND) > self.current_at
+        if not self.current_at or (is_behind and not has_own_store(scheduler)):
             scheduler = self.replace(scheduler)
         for name, entry in scheduler.schedule.items():
             if (last_run := last_runs.get(entries.text(name))) is not None:
@@ -104,6 +107,7 @@ class Lease:
         discard(scheduler)
         with suppress(Exception):
             scheduler.close()
+        self.service.app.conf.beat_schedule.update({name: copy(fields) for name, fields in self.configured.items()})
         self.service.scheduler = self.new_scheduler()
         signals.beat_init.send(sender=self.service)
         if self.service.embedding:
@@ -134,7 +138,10 @@ class Lease:
     def send(self, *messages: Message) -> None:
         self.is_recorded = True
         try:
+            start = time.monotonic()
             self.request("send", *self.run, list(messages))
+            if time.monotonic() - start > 1:  # another instance may lead by now, and have stored later runs
+                self.request("confirm")
         except LeaseLost:
             # The scheduler counts this run already, and must not store that.
             discard(self.service.scheduler)
@@ -162,6 +169,11 @@ class Lease:
 
 def now() -> int:
     return time.time_ns() // 1000
+
+
+def has_own_store(scheduler: Any) -> bool:
+    """Whether it keeps its entries in a file or in memory, where no other instance changes them."""
+    return isinstance(scheduler, beat.PersistentScheduler) or type(scheduler).sync is beat.Scheduler.sync
 
 
 def version_of(app: Any) -> str:

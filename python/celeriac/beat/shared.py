@@ -49,13 +49,13 @@ class SharedScheduler(beat.Scheduler):
         """Answers the messenger for at most a second. It starts here, after the receivers of `beat_init` have run."""
         if self.link is None or self.has_changed():
             self.link = self.connect()
+        if "last_runs" in self.link.heard:
+            with self.link.busy():
+                self.save(self.link.heard.pop("last_runs"))
         if "standalone" in self.link.heard:
             self.run_standalone(self.link.heard["standalone"])
         elif self.link.is_open:
             self.link.serve(1)
-            if "last_runs" in self.link.heard:
-                with self.link.busy():
-                    self.save(self.link.heard.pop("last_runs"))
         else:
             logger.error("beat: The messenger has ended. Starting another...")
             time.sleep(1)
@@ -86,7 +86,7 @@ class SharedScheduler(beat.Scheduler):
             start = given and entries.micros(given)
             if last_run and last_run[1] == 0:  # that is only when the file was made
                 start, last_run = last_run[0], ()
-            return (entries.text(name), *entries.describe(entry), start, *last_run)
+            return (entries.text(name), *entries.describe(entry), entries.destination(entry), start, *last_run)
         except Exception as error:
             return invalid(name, repr(error))
 

@@ -35,9 +35,15 @@ def facts(app: Any, mode: str) -> dict[str, Any]:
         "beat_cron_starting_deadline": app.conf.beat_cron_starting_deadline,
         "celeriac_beat_catch_up": flag(app, "celeriac_beat_catch_up", True),
         "celeriac_beat_name": own_setting(app, "celeriac_beat_name"),
+        "celeriac_beat_separate": names(own_setting(app, "celeriac_beat_separate") or ()),
         "celeriac_control_url": own_setting(app, "celeriac_control_url"),
     })  # fmt: skip
     return described
+
+
+def names(value: Any) -> list[str]:
+    """A variable has commas between them."""
+    return [name.strip() for name in value.split(",")] if isinstance(value, str) else list(map(str, value))
 
 
 def flag(app: Any, name: str, default: bool) -> bool:

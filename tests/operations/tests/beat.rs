@@ -1,7 +1,9 @@
 //! Periodic tasks: `beat`, `worker -B` and `schedule`. `cargo xtask chaos --beat` adds freezes and outages.
 
 mod classes;
+mod deploys;
 mod entries;
+mod hosted;
 mod instances;
 mod operation;
 mod rust;

@@ -1,64 +1,123 @@
-//! Other forms of an entry: the same name and task, with another schedule or other arguments. A deploy replaces one form
-//! by another. Different schedules of one app may also have several for good.
+//! The forms of an entry in other versions: the same name, with other arguments or another schedule.
+//!
+//! Of the forms with one destination, only that of the newest version runs, and all of them share their progress. The
+//! others run side by side, but a new one goes on from the form that it replaces.
 
+use std::cell::OnceCell;
 use std::collections::{HashMap, HashSet};
 
 use celeriac_broker::ledger::Rows;
 
-use crate::entry::Entry;
-use crate::rows::{Record, Version};
+use crate::rows::{Record, SKEW, Version};
+use crate::time::{SECOND, Time};
 
-/// The name of an entry and of its task.
-type Key = (String, String);
+/// How late the newest form may be before an older one runs in its place.
+const STEP_IN: i64 = 5 * SECOND;
+/// Two versions that run together for longer than this are two schedules, not two releases.
+const DEPLOY: i64 = 3600 * SECOND;
+
+/// Orders versions: the one whose leader has started last is the newest.
+type Rank<'a> = (Time, &'a str);
 
 pub(super) struct Namesakes<'a> {
-    rows: &'a Rows,
-    /// Those of the other versions that run.
-    running: HashSet<Key>,
-    /// The form that has got furthest. It is read when it is first needed.
-    latest: Option<HashMap<Key, Record>>,
+    now: Time,
+    versions: &'a [Version<'a>],
+    /// The forms that this version does not have, with their ids, by their names.
+    forms: HashMap<String, Vec<(&'a str, Record)>>,
+    /// The newest of the other versions that run, for each id that they have.
+    running: HashMap<&'a str, Version<'a>>,
+    /// The version that ran last, for each id. It is only needed at the start.
+    last: OnceCell<HashMap<&'a str, Version<'a>>>,
 }
 
 impl<'a> Namesakes<'a> {
-    pub fn new<'b>(
+    /// `versions` has the one that ran last first.
+    pub fn new(
         rows: &'a Rows,
-        running: impl Iterator<Item = Version<'a>>,
-        own_ids: impl Iterator<Item = &'b str>,
+        versions: &'a [Version<'a>],
+        own: &str,
+        ids: &HashSet<&str>,
+        now: Time,
     ) -> Self {
-        let mut ids: HashSet<_> = running.flat_map(Version::entries).collect();
-        for id in own_ids {
-            ids.remove(id);
+        let mut forms = HashMap::<_, Vec<_>>::new();
+        for (id, record) in Record::all(rows, |id| !ids.contains(id)) {
+            // Otherwise a clock that was ahead would hold the entry back.
+            if record.after <= now + SKEW {
+                forms.entry(record.name.clone()).or_default().push((id, record));
+            }
         }
-        let records = ids.into_iter().filter_map(|id| Record::read(rows, id));
-        Namesakes { rows, running: records.map(|record| (record.name, record.task)).collect(), latest: None }
+        let mut others: Vec<_> = versions
+            .iter()
+            .copied()
+            .filter(|version| version.id != own && version.alive_until > now)
+            .collect();
+        others.sort_by_key(|version| rank(*version));
+        Namesakes { now, versions, forms, running: by_entry(others), last: OnceCell::new() }
     }
 
     /// Whether another form of an entry runs.
-    pub fn runs(&self, entry: &Entry) -> bool {
-        !self.running.is_empty() && self.running.contains(&key(entry))
+    pub fn runs(&self, own: &Record) -> bool {
+        self.of(own).any(|(id, form)| form.task == own.task && self.running.contains_key(id))
     }
 
-    /// The record that a new form goes on from.
-    pub fn latest(&mut self, entry: &Entry) -> Option<Record> {
-        let latest = self.latest.get_or_insert_with(|| {
-            let mut records: Vec<_> = Record::all(self.rows).collect();
-            records.sort_by_key(|record| record.after);
-            records.into_iter().map(|record| ((record.name.clone(), record.task.clone()), record)).collect()
-        });
-        latest.remove(&key(entry)).map(|record| Record {
-            requested: None,
-            error: None,
-            has_rival: false,
-            ..record
+    /// The form that has got furthest. One that `may_inherit` also goes on from those that would run beside it.
+    pub fn furthest(&self, own: &Record, may_inherit: bool) -> Option<&Record> {
+        let forms = || self.of(own).map(|(_, form)| form);
+        let has_own_forms = forms().any(|form| form.is_form_of(own));
+        let counts = |form: &&Record| {
+            form.is_form_of(own)
+                || may_inherit && form.task == own.task && (form.identity.is_empty() || !has_own_forms)
+        };
+        forms().filter(counts).max_by_key(|form| (form.after, form.last, form.superseded.is_none()))
+    }
+
+    /// Until when a newer form runs in the place of this one, unless that reports again.
+    pub fn superseded_until(&self, id: &str, own: &Record, own_rank: Rank<'_>) -> Option<Time> {
+        let own_rank = self.running.get(id).map_or(own_rank, |version| rank(*version).max(own_rank));
+        let until = |(id, form): &(&str, Record)| {
+            let version = self.running.get(id).filter(|version| rank(**version) > own_rank)?;
+            let is_invalid = form.next.is_none() && form.error.is_some();
+            let overdue = form.next.map_or(Time::MAX, |next| next.saturating_add(STEP_IN));
+            (form.is_form_of(own) && form.superseded.is_none() && !is_invalid)
+                .then_some(overdue.min(version.alive_until))
+        };
+        self.of(own).filter_map(until).filter(|until| *until > self.now).max()
+    }
+
+    /// The versions that have one of these entries in any form. Celery's own entries are in every schedule.
+    pub fn releases<'b>(&self, entries: impl Iterator<Item = (&'b str, &'b Record)>) -> Vec<Version<'a>> {
+        let mut ids = HashSet::new();
+        for (id, own) in entries.filter(|(_, own)| !own.name.starts_with("celery.")) {
+            ids.insert(id);
+            ids.extend(self.of(own).filter(|(_, form)| form.is_form_of(own)).map(|(id, _)| *id));
+        }
+        self.versions.iter().copied().filter(|version| version.entries().any(|id| ids.contains(id))).collect()
+    }
+
+    /// Whether one of the `releases` had removed an entry before this process has `started`.
+    pub fn was_removed(&self, id: &str, own: &Record, releases: &[Version<'_>], started: Time) -> bool {
+        let last = self.last.get_or_init(|| by_entry(self.versions.iter().rev().copied()));
+        let ids = self.of(own).filter(|(_, form)| form.task == own.task || form.is_form_of(own));
+        let had_it = ids.map(|(id, _)| *id).chain([id]).filter_map(|id| last.get(id));
+        had_it.max_by_key(|version| version.alive_until).is_some_and(|old| {
+            let replaces = |new: &Version<'_>| {
+                new.alive_until > old.alive_until
+                    && new.started > old.started.max(old.alive_until.saturating_sub(DEPLOY))
+            };
+            old.alive_until < started && releases.iter().any(replaces)
         })
     }
 
-    /// A form that comes back goes on from the one that had replaced it. One that ran beside others has only been down.
-    pub fn after_rollback(&mut self, entry: &Entry, own: Record) -> Record {
-        self.latest(entry).filter(|latest| latest.after > own.after && !own.has_rival).unwrap_or(own)
+    fn of(&self, own: &Record) -> impl Iterator<Item = &(&'a str, Record)> + use<'_, 'a> {
+        self.forms.get(&own.name).into_iter().flatten()
     }
 }
 
-fn key(entry: &Entry) -> Key {
-    (entry.name.clone(), entry.task.clone())
+fn rank(version: Version<'_>) -> Rank<'_> {
+    (version.started, version.id)
+}
+
+/// The last of these versions that has it, for each id of an entry.
+fn by_entry<'a>(versions: impl IntoIterator<Item = Version<'a>>) -> HashMap<&'a str, Version<'a>> {
+    versions.into_iter().flat_map(|version| version.entries().map(move |id| (id, version))).collect()
 }

@@ -1,3 +1,8 @@
+mod forms;
+mod losses;
+
+use celeriac_broker::ledger::Rows;
+
 use super::*;
 use crate::cron::{Cron, Zone};
 
@@ -34,10 +39,26 @@ impl Broker {
 
     /// Loads the ledger and carries out all that is due.
     fn turn(&mut self, timetable: &mut Timetable, at: i64) {
-        timetable.load(&self.rows, T0 + at).into_iter().for_each(|change| change.apply(&mut self.rows));
+        self.follow(timetable, at);
+        self.apply(timetable.load(T0 + at));
         while let Some(step) = timetable.take_due(T0 + at, 1).pop() {
             self.commit(timetable, step);
         }
+    }
+
+    /// What a standby does.
+    fn follow(&mut self, timetable: &mut Timetable, at: i64) {
+        let restored = timetable.backup.restore(&self.rows, T0 + at);
+        timetable.backup.replace(self.rows.clone(), &restored, T0 + at);
+        self.apply(restored);
+    }
+
+    fn stop(&mut self, timetable: Timetable, at: i64) {
+        timetable.sign_off(T0 + at).apply(&mut self.rows);
+    }
+
+    fn apply(&mut self, changes: Vec<Change>) {
+        changes.into_iter().for_each(|change| change.apply(&mut self.rows));
     }
 
     fn commit(&mut self, timetable: &mut Timetable, step: Step) {
@@ -227,7 +248,7 @@ fn an_external_schedule_is_asked_with_its_last_run() {
     let entry = Entry { schedule: Schedule::External("solar".to_owned()), ..every("a", 1) };
     let (mut broker, mut leader) =
         (Broker::default(), Timetable::new("app", vec![entry], Policy::default(), T0));
-    leader.load(&broker.rows, T0);
+    leader.load(T0);
     let not_due = Ok(Answer { overdue: None, next_in: HOUR });
     let due = Ok(Answer { overdue: Some(SECOND), next_in: MINUTE });
     for (at, last, answer) in
@@ -238,7 +259,7 @@ fn an_external_schedule_is_asked_with_its_last_run() {
         assert_eq!(leader.take_due(now, 9).remove(0).action, Action::Ask(T0 + last * MINUTE));
         // A step that is dropped comes again at once.
         leader.answer(0, answer.clone(), now);
-        leader.load(&broker.rows, now);
+        leader.load(now);
         assert_eq!(leader.take_due(now, 9).len(), 1);
         let step = leader.answer(0, answer, now);
         broker.commit(&mut leader, step);
@@ -253,13 +274,13 @@ fn the_records_of_old_versions_go_after_five_weeks() {
     for (days, names) in [(34, &["kept", "old"][..]), (36, &["kept"])] {
         broker.start(&[every("kept", HOUR)], Policy::default(), days * 24 * HOUR);
         assert_eq!(
-            Record::all(&broker.rows)
-                .map(|record| record.name)
+            Record::all(&broker.rows, |_| true)
+                .map(|(_, record)| record.name)
                 .collect::<BTreeSet<_>>()
                 .into_iter()
                 .collect::<Vec<_>>(),
             names
         );
     }
-    assert_eq!(broker.rows.len(), 3);
+    assert_eq!(broker.rows.len(), 5);
 }

@@ -17,8 +17,8 @@ use crate::Error;
 pub const LEASE: Duration = Duration::from_secs(5);
 /// The longest pause between two renewals. Hosted Redis bills each command.
 const RENEWAL: Duration = Duration::from_secs(2);
-/// How long the process that is next in line stays so after its last attempt.
-pub const PLACE: Duration = Duration::from_millis(600);
+/// How long the process that is next in line stays so after its last attempt. It must outlast the pause between two.
+pub const PLACE: Duration = Duration::from_millis(1500);
 
 /// The answer to an attempt to take a lease.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -240,7 +240,7 @@ mod tests {
         assert_eq!([lease.take("a", 0), lease.take("b", 1)], [taken(), Attempt::Next]);
         assert_eq!(lease.renew("a", 2), Ok(true));
         lease.leave("a");
-        assert_eq!([lease.take("c", 600), lease.take("c", 601)], [Attempt::Queued, taken()]);
+        assert_eq!([lease.take("c", 1500), lease.take("c", 1501)], [Attempt::Queued, taken()]);
     }
 
     #[test]

@@ -217,7 +217,8 @@ impl AppBuilder {
     ) -> Result<App, ConfigError> {
         let AppBuilder { name, config, extra, registry, schedule, fitting } = self;
         check_state(&registry)?;
-        let periodic = resolve(&schedule, &registry)?;
+        let periodic =
+            resolve(&schedule, &registry, &config.task_default_queue, &extra.celeriac_beat_separate)?;
         let mut settings = config.worker_settings()?;
         // Everything is published by this one connection.
         let publisher = Arc::new(PublisherConnection::new(transport.clone()));

@@ -70,13 +70,16 @@ impl Options {
         let (operation, Chosen { name, format }) = match &self.command {
             Command::List(format) => {
                 console.say(&if format.json { output::json(&entries) } else { output::table(&entries) });
+                if let Some(note) = operations::disagreement(entries.iter().map(|entry| &entry.record)) {
+                    eprintln!("{}", clean(&note));
+                }
                 return Ok(());
             }
             Command::Pause(chosen) => (Operation::Pause, chosen),
             Command::Resume(chosen) => (Operation::Resume, chosen),
             Command::Run(chosen) => (Operation::Run, chosen),
         };
-        let (app, ids) = choose(&entries, name, operation).map_err(failed)?;
+        let (app, ids) = choose(&entries, name, operation, app.is_some()).map_err(failed)?;
         let changed = operations::apply(connection, app, &ids, operation).await?;
         let first = changed.first().ok_or_else(|| failed(format!("{name:?} has just been removed")))?;
         console.say(&match operation {
@@ -111,16 +114,22 @@ async fn entries(connection: &dyn Connection, app: Option<&str>) -> Result<Vec<L
 }
 
 /// The app and the ids of the entries that a name means. During a deploy, several versions of an entry have one name.
+/// The command of one app (`is_own`) must not change another stage of it.
 fn choose<'a>(
     entries: &'a [Listed],
     name: &str,
     operation: Operation,
+    is_own: bool,
 ) -> Result<(&'a str, Vec<&'a str>), String> {
-    let found: Vec<_> =
+    let mut found: Vec<_> =
         entries.iter().filter(|entry| entry.record.name == name || entry.id == name).collect();
+    if found.iter().any(|entry| !entry.is_superseded()) {
+        found.retain(|entry| !entry.is_superseded());
+    }
     let first = found.first().ok_or_else(|| format!("there is no entry {name:?}; see `schedule list`"))?;
     let apps: BTreeSet<_> = found.iter().map(|entry| &entry.app).collect();
-    if apps.len() > 1 || operation == Operation::Run && found.len() > 1 {
+    let has_stages = is_own && found.iter().any(|entry| entry.has_other_destination(first));
+    if apps.len() > 1 || has_stages || operation == Operation::Run && found.len() > 1 {
         let ids: Vec<_> = found.iter().map(|entry| format!("{} ({})", entry.id, entry.app)).collect();
         return Err(format!("several entries are named {name:?}; give one of their ids: {}", ids.join(", ")));
     }

@@ -37,6 +37,7 @@ pub async fn refresh(monitor: &Monitor) {
                 None => schedule.entries.extend(operations::list(&*connection, &app).await?),
             }
         }
+        schedule.notes.extend(operations::disagreement(schedule.entries.iter().map(|entry| &entry.record)));
         Ok(schedule)
     });
     let failed =

@@ -60,7 +60,11 @@ impl Start {
             return Err(start.wrong("celeriac", reason));
         }
         let mode = match &*text("mode") {
-            "shared" => Mode::Shared(start.list("entries").iter().map(entry).collect(), policy(&start)?),
+            "shared" => {
+                let separate = start.texts("celeriac_beat_separate");
+                let entries = start.list("entries").iter().map(|one| entry(one, &separate));
+                Mode::Shared(entries.collect(), policy(&start)?)
+            }
             "leased" => Mode::Leased(text("class"), text("version")),
             "command" => Mode::Command(start.texts("words")),
             _ => Mode::Standalone,
@@ -91,8 +95,8 @@ fn policy(start: &Fields<'_>) -> Result<Policy, ReportError> {
     Ok(policy)
 }
 
-/// Reads `(name, task, details, kind, schedule, zone, start, last run, runs)`.
-fn entry(entry: &Value) -> Entry {
+/// Reads `(name, task, details, kind, schedule, zone, destination, start, last run, runs)`.
+fn entry(entry: &Value, separate: &[String]) -> Entry {
     let part = |index: usize| entry.as_list().and_then(|parts| parts.get(index)).unwrap_or(&Value::Null);
     let text = |index| part(index).as_str().unwrap_or_default().to_owned();
     let schedule = match &*text(3) {
@@ -108,7 +112,8 @@ fn entry(entry: &Value) -> Entry {
     };
     let schedule = schedule.unwrap_or_else(|error| Schedule::Broken(error.to_string()));
     let mut entry = Entry::new(text(0), text(1), schedule, text(2));
-    entry.start = part(6).as_i64();
-    entry.imported = part(7).as_i64().map(|time| (time, part(8).as_i64().unwrap_or(0).unsigned_abs()));
+    entry.destination = part(6).as_str().filter(|_| !separate.contains(&entry.name)).map(str::to_owned);
+    entry.start = part(7).as_i64();
+    entry.imported = part(8).as_i64().map(|time| (time, part(9).as_i64().unwrap_or(0).unsigned_abs()));
     entry
 }

@@ -15,8 +15,7 @@ end
 
 local function extend()
     redis.call('SET', holder, token, 'PX', lease)
-    if unused ~= '0' then
-        redis.call('PEXPIRE', rows, unused)
+    if unused ~= '0' and redis.call('PEXPIRE', rows, unused) == 1 then
         redis.call('PEXPIRE', row_keys, unused)
     end
 end
@@ -24,7 +23,9 @@ end
 if action == 'peek' then
     return read()
 end
-local held_by, waiting = redis.call('GET', holder), redis.call('GET', next_one)
+-- The winner of an election keeps its ledger, whoever waits.
+local is_indifferent = action == 'renew' and unused ~= '0'
+local held_by, waiting = redis.call('GET', holder), not is_indifferent and redis.call('GET', next_one)
 if action == 'take' then
     if waiting and waiting ~= token then
         return 0

@@ -20,6 +20,8 @@ settings! {
         celeriac_beat_catch_up: bool = true, Clients "see [periodic tasks](../guides/periodic-tasks.md#missed-runs)";
         /// The name under which schedulers share the last runs; none means the name of the app and its default queue.
         celeriac_beat_name: Option<String> = None, Clients "see [periodic tasks](../guides/periodic-tasks.md#several-apps-and-versions)";
+        /// The periodic tasks that differ between schedulers on purpose, so that each form is sent.
+        celeriac_beat_separate: Vec<String> = Vec::new(), Clients "see [periodic tasks](../guides/periodic-tasks.md#several-apps-and-versions)";
         /// Whether each scheduler sends all periodic tasks by itself, as Celery's does.
         celeriac_beat_standalone: bool = false, Clients "see [periodic tasks](../guides/periodic-tasks.md#standalone)";
         /// Whether workers keep the message of a task that has failed permanently, so that it can be sent again.

@@ -87,7 +87,10 @@ from datetime import timedelta
 from celery.beat import PersistentScheduler
 from celery.schedules import BaseSchedule
 class Mine(PersistentScheduler):
-    pass
+    def setup_schedule(self):
+        print('set up', self.app.conf.beat_schedule.pop('unwanted')['task'], file=sys.__stdout__, flush=True)
+        super().setup_schedule()
+add('unwanted', 1)
 class Raises(BaseSchedule):
     def is_due(self, last_run_at):
         raise ValueError('no calendar')
@@ -106,6 +109,7 @@ add('hourly', 3600, last_run_at=app.now() - timedelta(hours=2))";
     wait_for_sends(&second, 2);
     stop(&second);
     assert_eq!(count(&site.drain(), "hourly"), 1);
+    assert_eq!(second.stdout().matches("set up tick").count(), 1, "{}", second.log());
     assert!(first.log().contains("Cannot calculate the next run of 'raises'"), "{}", first.log());
 }
 

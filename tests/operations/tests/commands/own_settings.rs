@@ -26,6 +26,7 @@ fn settings(control_url: &str) -> Map<String, Value> {
     let settings = json!({
         "celeriac_beat_catch_up": false,
         "celeriac_beat_name": "shop",
+        "celeriac_beat_separate": ["disk", "load"],
         "celeriac_beat_standalone": true,
         "celeriac_control_url": control_url,
         "celeriac_failed_max_age": 60.5,
@@ -60,8 +61,7 @@ fn every_spelling_applies() {
             celeriac(&project, r#"-q -A proj worker -l info -P solo -n w@h --without-mingle "$@""#);
         let mut conf = Map::new();
         for (name, value) in settings(&url) {
-            let (upper, text) =
-                (name.to_uppercase(), value.as_str().map_or(value.to_string(), str::to_owned));
+            let (upper, text) = (name.to_uppercase(), value.to_string().replace(['"', '[', ']'], ""));
             match spelling {
                 Lower => _ = conf.insert(name, value),
                 Upper | DjangoWithoutPrefix => _ = conf.insert(upper, value),

@@ -144,12 +144,17 @@ impl App<'_> {
             }
             Ok(())
         };
-        tokio::select! {
-            ended = scheduling => ended?,
+        let ended: Result<(), Error> = tokio::select! {
+            ended = scheduling => ended,
             never = self.report_last_runs() => match never {},
-        }
+        };
         let last_run = |record: &Record| last_run(&record.name, record.after, record.runs);
-        Ok(Value::List(scheduler.records().map(last_run).collect()))
+        let last_runs: Vec<_> = scheduler.records().map(last_run).collect();
+        if ended.is_err() && !last_runs.is_empty() {
+            // Celery's scheduler goes on from them.
+            self.link.tell("last_runs", Value::List(last_runs.clone())).await;
+        }
+        ended.map(|()| Value::List(last_runs))
     }
 
     /// Python writes them to Celery's schedule file, whose age and content health checks read.

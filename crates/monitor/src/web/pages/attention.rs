@@ -56,6 +56,10 @@ pub fn findings(live: &Live, recent: &Recent) -> Vec<Finding> {
             "/schedule",
         ));
     }
+    let records = live.schedule.entries.iter().map(|entry| &entry.record);
+    if let Some(note) = celeriac_beat::operations::disagreement(records) {
+        all.push(finding("warning", [&note, "", ""], "/schedule"));
+    }
     if live.schedule.entries.iter().any(|entry| entry.state() == "stopped") {
         all.push(finding("warning", ["No scheduler is sending the periodic tasks.", "", ""], "/schedule"));
     }

@@ -1,0 +1,54 @@
+//! Keeps the backup of an instance current, and restores the app's ledger from it.
+
+use std::time::Duration;
+
+use celeriac_broker::ledger::{Ledger, Purpose, Rows};
+use celeriac_broker::{Connection, Error};
+use tokio::time::sleep;
+
+use crate::term::store;
+use crate::time::{SECOND, now, until};
+use crate::timetable::Timetable;
+
+/// The shortest and the longest pause between two reads, and what each row adds to it.
+const PAUSE: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(20));
+const PER_ROW: Duration = Duration::from_millis(10);
+
+/// Reads the ledger soon after each run. Returns if the broker shows it only to its holder.
+pub(crate) async fn follow(timetable: &mut Timetable, connection: &dyn Connection, name: &str) {
+    loop {
+        match read(timetable, connection, name).await {
+            Ok(true) => {}
+            Ok(false) => return,
+            Err(error) => tracing::debug!("beat: Cannot read the last runs: {error}"),
+        }
+        let next = timetable
+            .next_in_backup()
+            .map_or(Duration::ZERO, |next| until(next.saturating_add(SECOND), now()));
+        let rows = u32::try_from(timetable.backup.rows.len()).unwrap_or(u32::MAX);
+        sleep(next.clamp(PAUSE.0, PAUSE.1) + PER_ROW * rows).await;
+    }
+}
+
+async fn read(timetable: &mut Timetable, connection: &dyn Connection, name: &str) -> Result<bool, Error> {
+    let Some(rows) = connection.peek(name).await? else { return Ok(false) };
+    if timetable.backup.restore(&rows, now()).is_empty() {
+        timetable.backup.replace(rows, &[], now());
+        return Ok(true);
+    }
+    let (ledger, rows) = connection.hold(name, Purpose::Storage).await?;
+    let restored = restore(timetable, &*ledger, rows).await;
+    ledger.release().await;
+    restored.map(|()| true)
+}
+
+/// Makes the ledger and the backup equal.
+pub(crate) async fn restore(timetable: &mut Timetable, ledger: &dyn Ledger, rows: Rows) -> Result<(), Error> {
+    let changes = timetable.backup.restore(&rows, now());
+    if !changes.is_empty() {
+        tracing::warn!("beat: The broker lacks last runs that this instance knows. Restoring them.");
+    }
+    store(ledger, changes.clone()).await?;
+    timetable.backup.replace(rows, &changes, now());
+    Ok(())
+}

@@ -1,0 +1,74 @@
+//! An instance's copy of the app's ledger, from which it restores what the broker loses.
+
+use celeriac_broker::ledger::{Change, Rows};
+
+use crate::rows::{EPOCH, Record, SKEW};
+use crate::time::{SECOND, Time};
+
+/// How long nothing is sent after the broker has lost the ledger. The last leader may know of later runs.
+const RECOVERY: i64 = 3 * SECOND;
+
+#[derive(Debug, Default)]
+pub(crate) struct Backup {
+    pub rows: Rows,
+    /// When this instance has last noticed a loss.
+    lost_at: Option<Time>,
+}
+
+impl Backup {
+    /// Whether the broker has lost the whole ledger. Other instances may have filled it since.
+    fn is_lost(&self, stored: &Rows) -> bool {
+        stored.is_empty() && !self.rows.is_empty()
+            || self.rows.get(EPOCH).is_some_and(|epoch| Some(epoch) != stored.get(EPOCH))
+    }
+
+    /// The changes that bring back what the broker has lost: all of the ledger, or its latest runs.
+    pub fn restore(&self, stored: &Rows, now: Time) -> Vec<Change> {
+        let is_lost = self.is_lost(stored);
+        let restore = |(key, own): (&String, &String)| {
+            let other = stored.get(key);
+            // A row that is missing without a loss was pruned.
+            if key == EPOCH || other == Some(own) || other.is_none() && !is_lost {
+                return None;
+            }
+            let Some(id) = key.strip_prefix("entry.") else {
+                return other.is_none().then(|| Change::new(key, Some(own.clone())));
+            };
+            let other = Record::read(stored, id);
+            let merged = merge(Record::read(&self.rows, id)?, other.clone(), is_lost, now);
+            (Some(&merged) != other.as_ref()).then(|| merged.change(id))
+        };
+        self.rows.iter().filter_map(restore).collect()
+    }
+
+    /// Adopts the rows of the broker, which has made the changes of [`restore`](Self::restore) since.
+    pub fn replace(&mut self, stored: Rows, restored: &[Change], now: Time) {
+        self.lost_at = self.is_lost(&stored).then_some(now).or(self.lost_at);
+        self.rows = stored;
+        self.apply(restored);
+    }
+
+    /// Until when other instances may still restore later runs.
+    pub fn recovers_until(&self, now: Time) -> Option<Time> {
+        self.lost_at.filter(|at| (0..RECOVERY).contains(&(now - at))).map(|at| at + RECOVERY)
+    }
+
+    pub fn apply(&mut self, changes: &[Change]) {
+        changes.iter().for_each(|change| change.clone().apply(&mut self.rows));
+    }
+}
+
+fn merge(own: Record, stored: Option<Record>, is_lost: bool, now: Time) -> Record {
+    // Another instance may have sent the requested run.
+    let Some(stored) = stored else { return Record { requested: None, ..own } };
+    let is_ahead = match (own.last, stored.last) {
+        (None, None) => is_lost && own.after < stored.after,
+        (own, stored) => own > stored && own <= Some(now + SKEW),
+    };
+    if !is_lost && !is_ahead {
+        return stored;
+    }
+    let (runs, missed) = (own.runs.max(stored.runs), own.missed.max(stored.missed));
+    let (paused, requested) = (stored.paused || is_lost && own.paused, stored.requested);
+    Record { runs, missed, paused, requested, ..if is_ahead { own } else { stored } }
+}

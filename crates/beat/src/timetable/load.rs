@@ -1,0 +1,133 @@
+//! How a leader takes over the rows of the ledger: where each entry goes on from, and whether it runs.
+
+use celeriac_broker::ledger::Change;
+
+use super::namesakes::Namesakes;
+use super::{Slot, Timetable, shortened};
+use crate::entry::{Entry, digest};
+use crate::rows::{ALIVE, EPOCH, Record, SKEW, Version};
+use crate::schedule::Schedule;
+use crate::time::{SECOND, Time};
+
+/// An instance that takes longer to become the leader cannot assume that nobody has sent its new entries meanwhile.
+const STARTUP: i64 = 15 * SECOND;
+/// A clock that is set back by less than this does not repeat a single run of a crontab.
+const CORRECTION: i64 = 3600 * SECOND;
+
+impl Timetable {
+    /// Goes on from the rows of the backup. Returns the changes that add this version to the ledger.
+    pub fn load(&mut self, now: Time) -> Vec<Change> {
+        let is_set_back = self.is_set_back(now);
+        (self.started, self.clock, self.next_look) = (self.started.min(now), now, Time::MAX);
+        let (rows, started) = (&self.backup.rows, self.started);
+        let versions = Version::all(rows, now);
+        let own = versions.iter().find(|version| version.id == self.version);
+        let has_stopped = own.is_none_or(|own| own.alive_until <= now);
+        let ids: Vec<_> = self.slots.iter().map(|slot| slot.id.clone()).collect();
+        let ids: Vec<_> = ids.iter().map(String::as_str).collect();
+        let namesakes = Namesakes::new(rows, &versions, &self.version, &ids.iter().copied().collect(), now);
+        let first_after = if now - started < STARTUP { started } else { now };
+        let blanks: Vec<_> = self.slots.iter().map(|slot| slot.describe(Record::default())).collect();
+        let is_first = self.slots.iter().any(|slot| slot.record.is_none());
+        let releases =
+            if is_first { namesakes.releases(ids.iter().copied().zip(&blanks)) } else { Vec::new() };
+        let mut changes = Vec::new();
+        for (slot, blank) in self.slots.iter_mut().zip(&blanks) {
+            let stored = Record::read(rows, &slot.id);
+            let known = stored.clone().or(slot.record.take());
+            // One that ran beside its namesakes has only been down. Otherwise this is a deploy or a rollback.
+            let may_inherit = known.as_ref().is_none_or(|own| is_first && has_stopped && !own.has_rival);
+            let furthest = namesakes.furthest(blank, may_inherit);
+            let is_inherited = known.is_some() || furthest.is_some();
+            let mut record = slot.describe(known.unwrap_or_else(|| slot.first_record(furthest, first_after)));
+            let until = namesakes.superseded_until(&slot.id, blank, (started, &self.version));
+            let takes_over = until.is_none() && (is_first || record.superseded.is_some());
+            if let Some(furthest) = furthest {
+                slot.go_on_from(&mut record, furthest, takes_over.then_some(now));
+            }
+            if is_first && is_inherited && namesakes.was_removed(&slot.id, blank, &releases, started) {
+                record.after = record.after.max(first_after);
+            }
+            record.superseded = until.map(|_| record.superseded.unwrap_or(now));
+            slot.complete(&mut record, now);
+            slot.has_rival = namesakes.runs(blank);
+            if is_set_back {
+                (slot.ask_at, slot.retry) = (now, None);
+            }
+            changes.extend((stored.as_ref() != Some(&record)).then(|| record.change(&slot.id)));
+            slot.record = Some(record);
+            self.next_look = self.next_look.min(until.unwrap_or(Time::MAX));
+        }
+        changes.extend(own.is_none().then(|| Version::announce(&self.version, &ids)));
+        changes.extend(
+            own.is_none_or(|own| own.started != started).then(|| Version::start(&self.version, started)),
+        );
+        if !rows.contains_key(EPOCH) {
+            changes.push(Change::new(EPOCH, Some(digest([&*self.version, &now.to_string()]))));
+        }
+        changes.extend(Version::prune(rows, &self.version, &ids, now));
+        let is_other = |version: &&Version<'_>| version.id != self.version && version.alive_until > now;
+        self.versions = 1 + versions.iter().filter(is_other).count();
+        self.next_alive = own.map_or(now, |own| own.alive_until.saturating_sub(2 * ALIVE).min(now + ALIVE));
+        self.waiting.clear();
+        (0..self.slots.len()).for_each(|index| self.enqueue(index));
+        self.backup.apply(&changes);
+        changes.extend(self.keep_alive(now));
+        changes
+    }
+}
+
+impl Slot {
+    fn describe(&self, record: Record) -> Record {
+        let Entry { name, task, schedule, .. } = &self.entry;
+        let (name, task, schedule) = (name.clone(), task.clone(), schedule.to_string());
+        Record { name, task, schedule, identity: self.identity.clone(), ..record }
+    }
+
+    /// The record of a form that the broker does not know.
+    fn first_record(&self, furthest: Option<&Record>, first_after: Time) -> Record {
+        let Entry { start, imported, .. } = self.entry;
+        let is_new = imported.is_none() && furthest.is_none();
+        let after = if is_new { start.unwrap_or(first_after) } else { Time::MIN };
+        Record { after, paused: furthest.is_some_and(|form| form.paused), ..Record::default() }
+    }
+
+    /// Adopts the runs of another form. `takeover` is the time, if this form begins to run.
+    fn go_on_from(&self, record: &mut Record, other: &Record, takeover: Option<Time>) {
+        if other.after < record.after {
+            return;
+        }
+        if other.after > record.after || other.last > record.last {
+            (record.after, record.last, record.late) = (other.after, other.last, other.late);
+            (record.runs, record.missed) = (record.runs.max(other.runs), record.missed.max(other.missed));
+        }
+        // A moved crontab has missed nothing while the other form owed no run.
+        if let (Schedule::Cron(_), Some(now), Some(next)) = (&self.entry.schedule, takeover, other.next)
+            && other.schedule != record.schedule
+        {
+            record.after = record.after.max(now.min(next.saturating_sub(1)));
+        }
+    }
+
+    /// Adds the imported run, corrects the time of a wrong clock, and calculates the next run.
+    fn complete(&mut self, record: &mut Record, now: Time) {
+        let Entry { schedule, start, imported, .. } = &mut self.entry;
+        if let Some((time, runs)) = imported.take().filter(|(time, _)| *time > record.after) {
+            (record.after, record.runs) = (time, runs.max(record.runs));
+            record.last = record.last.max((runs > 0).then_some(time));
+        }
+        let is_silenced = record.after > now + SKEW
+            && (record.after > now + CORRECTION
+                || !matches!(schedule, Schedule::Cron(_))
+                || schedule.pass(now, record.after).0 > 1);
+        if is_silenced && Some(record.after) != *start {
+            (record.after, record.last) = (now, record.last.map(|last| last.min(now)));
+        }
+        match schedule {
+            Schedule::Broken(reason) => (record.next, record.error) = (None, Some(shortened(reason))),
+            _ if record.superseded.is_some() => record.next = None,
+            Schedule::External(_) => {}
+            _ => record.next = schedule.next_after(record.after),
+        }
+    }
+}
