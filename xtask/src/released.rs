@@ -18,6 +18,7 @@ use std::process::{Command, ExitCode};
 use anyhow::{Context, Result, bail};
 use celeriac_testkit::{BUILT, workspace_root};
 
+pub use self::build::latest_command;
 use self::build::{COMMITS, HELLO, has_ledgers};
 use crate::cargo::run;
 use crate::setup::setup;

@@ -86,3 +86,11 @@ pub fn programs(commit: &str) -> Result<PathBuf> {
     fs::rename(incomplete, &folder)?;
     Ok(folder)
 }
+
+/// The command of the last released version.
+///
+/// # Errors
+/// When it does not compile.
+pub fn latest_command() -> Result<PathBuf> {
+    Ok(programs(LATEST)?.join(CELERIAC))
+}

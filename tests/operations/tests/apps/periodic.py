@@ -55,13 +55,19 @@ def task_id(entry, due):
 
 
 def tally(before, until):
-    """Compares the queue with the runs that were due from a `schedule list` up to a time."""
-    sent = [(message.headers["id"], message.headers["sent_at"]) for message in drain()]
-    first_sent, due = dict(reversed(sent)), {}
+    """Compares the queue with the runs that were due from a `schedule list` up to a time.
+
+    `forms` of an entry has the ids of its later forms. Their runs count as its own.
+    """
+    due, same = {}, {}
     for entry in before:
         interval = round(app.conf.beat_schedule[entry["name"]]["schedule"] * 10**6)
         times = range(micros(entry["next_run"]), int(until * 10**6), interval)
         due.update((task_id(entry["id"], time), time / 10**6) for time in times)
+        for form in entry.get("forms", ()):
+            same.update((task_id(form, time), task_id(entry["id"], time)) for time in times)
+    sent = [(same.get(message.headers["id"], message.headers["id"]), message.headers["sent_at"]) for message in drain()]
+    first_sent = dict(reversed(sent))
     late = ((first_sent[id], first_sent[id] - time) for id, time in due.items() if id in first_sent)
     return {
         "due": len(due),

@@ -1,0 +1,182 @@
+//! The schedulers and the broker of a round, and how each fault is injected.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::thread;
+use std::time::Duration;
+
+use anyhow::Result;
+use celeriac_testkit::{Process, Proxy, Signal, TempDir, eventually};
+use serde_json::Value;
+
+use super::{ENTRIES, Fault, now};
+use crate::broker::Broker;
+use crate::cargo::output;
+use crate::files::workspace_file;
+
+pub const FROZEN: Duration = Duration::from_secs(30);
+const CUT_OFF: Duration = Duration::from_secs(12);
+const DEADLINE: Duration = Duration::from_secs(120);
+/// The tasks stay, since they are counted.
+const LOSE_LEDGERS: &str =
+    "for _, key in ipairs(redis.call('KEYS', '*ledger.beat.*')) do redis.call('DEL', key) end";
+
+/// Three schedulers, each behind a proxy of its own unless the broker is a file.
+pub struct Site<'a> {
+    instances: Vec<Process>,
+    proxies: Vec<Proxy>,
+    broker: Option<Broker>,
+    files: TempDir,
+    python: &'a Path,
+    /// What new instances run, and the argument of their entries.
+    program: PathBuf,
+    release: u32,
+    /// The entries at the start, each with the ids of its later forms.
+    entries: Vec<Value>,
+}
+
+impl<'a> Site<'a> {
+    pub fn start(broker: Option<Broker>, python: &'a Path, program: &Path) -> Result<Self> {
+        let proxies = broker.iter().flat_map(|broker| [broker.port(); 3]).map(Proxy::start).collect();
+        let (instances, files, program, entries) =
+            (Vec::new(), TempDir::new(), program.to_owned(), Vec::new());
+        let mut site = Site { instances, proxies, broker, files, python, program, release: 0, entries };
+        site.files.write("proj.py", workspace_file("tests/operations/tests/apps/periodic.py"));
+        site.instances = (0..3).map(|index| site.start_instance(index)).collect();
+        site.leader();
+        site.entries = site.list()?;
+        Ok(site)
+    }
+
+    /// Stops the schedulers, and compares the queue with the runs that were due.
+    pub fn finish(self) -> Result<Value> {
+        let end = now();
+        self.wait_until_current()?;
+        self.instances.iter().for_each(stop);
+        let arguments = ["proj.py".to_owned(), serde_json::to_string(&self.entries)?, end.to_string()];
+        Ok(serde_json::from_str(&output(self.command(self.python, self.url(None)).args(arguments))?)?)
+    }
+
+    /// The broker, through the proxy of an instance or directly.
+    fn url(&self, instance: Option<usize>) -> String {
+        match &self.broker {
+            Some(broker) => broker.url(instance.map_or(broker.port(), |index| self.proxies[index].port())),
+            None => format!("sqla+sqlite:///{}", self.files.path().join("broker.db").display()),
+        }
+    }
+
+    fn command(&self, program: &Path, url: String) -> Command {
+        let mut command = Command::new(program);
+        command.current_dir(self.files.path()).env("CELERY_BROKER_URL", url);
+        command.env(
+            "SCHEDULE",
+            format!(
+                "for number in range({ENTRIES}): add(str(number), 0.95 + number / 100, args=[{}])",
+                self.release
+            ),
+        );
+        command
+    }
+
+    fn celeriac(&self, instance: Option<usize>) -> Command {
+        let mut command = self.command(&self.program, self.url(instance));
+        command.env("CELERY_WORKER_EXECUTABLE", self.python);
+        command
+    }
+
+    fn start_instance(&self, index: usize) -> Process {
+        let instance = Process::start(self.celeriac(Some(index)).args(["-A", "proj", "beat", "-l", "info"]));
+        instance.wait_for_line("sends the tasks of", DEADLINE);
+        instance
+    }
+
+    /// The instance whose log says that it sends.
+    fn leader(&self) -> usize {
+        let sends = |instance: &Process| instance.stderr().matches("Sending due task").count();
+        let before: Vec<_> = self.instances.iter().map(sends).collect();
+        eventually(DEADLINE, "a leader", || {
+            self.instances.iter().zip(&before).position(|(one, before)| sends(one) > before + 3)
+        })
+    }
+
+    fn list(&self) -> Result<Vec<Value>> {
+        Ok(serde_json::from_str(&output(self.celeriac(None).args(["schedule", "list", "--json"]))?)?)
+    }
+
+    /// Waits until all runs that are due by now are sent.
+    pub fn wait_until_current(&self) -> Result<()> {
+        let (start, deadline) = (now(), now() + DEADLINE.as_secs_f64());
+        let next = |entry: &Value| chrono::DateTime::parse_from_rfc3339(entry["next_run"].as_str()?).ok();
+        let is_current = |entry: &Value| next(entry).is_some_and(|next| next.timestamp() as f64 > start);
+        // An earlier question would wait for the schedule too, and could take the turn of the next leader.
+        self.leader();
+        while !self.list()?.iter().all(is_current) {
+            anyhow::ensure!(now() < deadline, "the schedulers have not caught up");
+            thread::sleep(Duration::from_millis(500));
+        }
+        Ok(())
+    }
+
+    /// Starts each new instance before it stops an old one.
+    fn replace_all(&mut self) -> Result<()> {
+        for index in 0..self.instances.len() {
+            let new = self.start_instance(index);
+            // The first one has to take part before an old one ends, like a pod that must be ready.
+            let is_listed = |entries: &Vec<Value>| self.release == 0 || index > 0 || entries.len() > ENTRIES;
+            eventually(DEADLINE, "the new version", || self.list().ok().filter(is_listed));
+            stop(&std::mem::replace(&mut self.instances[index], new));
+        }
+        for form in self.list()? {
+            for entry in self.entries.iter_mut().filter(|entry| entry["name"] == form["name"]) {
+                let mut forms = entry["forms"].as_array().cloned().unwrap_or_default();
+                forms.push(form["id"].clone());
+                entry["forms"] = forms.into();
+            }
+        }
+        Ok(())
+    }
+
+    pub fn inject(&mut self, fault: Fault) -> Result<()> {
+        let index = self.leader();
+        // Not right after a run.
+        thread::sleep(Duration::from_secs_f64(now().fract() * 1000.0 % 0.3));
+        let leader = &self.instances[index];
+        match fault {
+            Fault::Killed => leader.kill(),
+            Fault::Stopped => stop(leader),
+            Fault::Frozen => {
+                leader.signal_group(Signal::STOP);
+                thread::sleep(FROZEN);
+                leader.signal_group(Signal::CONT);
+            }
+            Fault::CutOff => {
+                self.proxies[index].stall(true);
+                thread::sleep(CUT_OFF);
+                self.proxies[index].stall(false);
+            }
+            Fault::BrokerRestarted => self.broker.iter().for_each(Broker::restart),
+            Fault::Upgraded => {
+                self.program = std::env::current_exe()?.with_file_name("celeriac");
+                self.replace_all()?;
+            }
+            Fault::Deployed => {
+                self.release += 1;
+                self.replace_all()?;
+            }
+            Fault::DataLost => {
+                if let Some(Broker::Redis(server)) = &self.broker {
+                    server.cli(&["EVAL", LOSE_LEDGERS, "0"]);
+                }
+            }
+        }
+        if matches!(fault, Fault::Killed | Fault::Stopped) {
+            self.instances[index] = self.start_instance(index);
+        }
+        Ok(())
+    }
+}
+
+fn stop(instance: &Process) {
+    instance.signal(Signal::TERM);
+    instance.wait(DEADLINE);
+}
