@@ -41,8 +41,9 @@ pub(super) struct ConsumingChannel {
 struct Limits {
     /// The limit that each queue should have.
     wanted: u16,
-    /// The limit that the next consumer gets, as it is set on the channel.
-    next: u16,
+    /// The limit that the next consumer gets, once it is set on the channel. Until then, the server's
+    /// `default_consumer_prefetch` applies.
+    next: Option<u16>,
 }
 
 impl ConsumingChannel {
@@ -61,8 +62,7 @@ impl ConsumingChannel {
             events: std::sync::Mutex::new(Some(events)),
             queues,
             single_active,
-            // A new channel has no limit.
-            limits: Mutex::new(Limits { wanted: limit, next: 0 }),
+            limits: Mutex::new(Limits { wanted: limit, next: None }),
             next_consumer: AtomicU64::new(1),
             last_tag,
         }
@@ -108,10 +108,11 @@ impl ConsumingChannel {
         let mut arguments = BasicConsumeArguments::new(queue, &tag);
         arguments.exclusive(subscription.exclusive).auto_ack(subscription.no_ack);
         arguments.arguments(convert::consumer_arguments(&subscription)?);
-        if limits.next != limit {
+        // No limit applies to a consumer without acknowledgements.
+        if limits.next != Some(limit) && !subscription.no_ack {
             let arguments = BasicQosArguments::new(0, limit, false);
             self.ask("basic.qos", async |channel| channel.basic_qos(arguments).await).await?;
-            limits.next = limit;
+            limits.next = Some(limit);
         }
         let events = lock(&self.events).clone().ok_or_else(closed)?;
         let (tag, deliveries) =
