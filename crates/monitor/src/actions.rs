@@ -2,6 +2,7 @@
 
 pub mod queues;
 pub mod retry;
+pub mod scope;
 
 use celeriac_beat::operations::{self, Operation};
 use celeriac_protocol::{Map, Value};
@@ -70,12 +71,17 @@ impl Action {
             Action::Grow(worker) => resize(monitor, worker, "pool_grow", "grows").await,
             Action::Shrink(worker) => resize(monitor, worker, "pool_shrink", "shrinks").await,
             Action::Shutdown(worker) => {
-                monitor.client.control().destination([&worker]).broadcast("shutdown", Map::new()).await?;
+                shut_down(monitor, &worker).await?;
                 Ok(format!("{worker} will shut down when its tasks have finished."))
             }
             Action::EnableEvents => {
                 let online: Vec<_> = monitor.live().cluster.online().map(|(name, _)| name.clone()).collect();
-                let replies = monitor.ask(&online, "enable_events", Map::new()).await?;
+                let own = scope::own_workers(monitor, online).await?;
+                // A command without destinations would go to all.
+                if own.is_empty() && monitor.client.deployment.is_some() {
+                    return Err(Error::Refused("no worker of this app is online".to_owned()));
+                }
+                let replies = monitor.ask(&own, "enable_events", Map::new()).await?;
                 let mut live = monitor.live();
                 for reply in &replies {
                     live.cluster
@@ -101,11 +107,18 @@ pub async fn command(
     command: &str,
     arguments: Map,
 ) -> Result<String, Error> {
+    scope::check_worker(monitor, worker).await?;
     let replies = monitor.ask(&[worker.to_owned()], command, arguments).await?;
     let text = |name| replies.first()?.value.as_map()?.get(name)?.as_str().map(str::to_owned);
     text("ok").ok_or_else(|| {
         Error::Refused(text("error").unwrap_or_else(|| "the worker did not answer".to_owned()))
     })
+}
+
+pub async fn shut_down(monitor: &Monitor, worker: &str) -> Result<(), Error> {
+    scope::check_worker(monitor, worker).await?;
+    monitor.client.control().destination([worker]).broadcast("shutdown", Map::new()).await?;
+    Ok(())
 }
 
 async fn resize(monitor: &Monitor, worker: String, method: &str, verb: &str) -> Result<String, Error> {

@@ -52,6 +52,10 @@ pub struct Worker {
     pub shown: f64,
     pub opened: f64,
     pub queues: Option<Vec<String>>,
+    /// The app that it has stated.
+    pub app: Option<String>,
+    /// Whether an action has found it in the monitor's deployment. It stays there when the action takes its queues away.
+    pub is_own: bool,
     pub concurrency: Option<i64>,
     pub peak_memory: Option<u64>,
     /// Its answers by command, as JSON without secrets, and when the last one came.
@@ -205,6 +209,9 @@ impl Cluster {
                     .filter(|_| !worker.is_celeriac)
                     .map(|pids| pids.len() as i64)
                     .filter(|count| *count > 1);
+                let app =
+                    answer.as_map().and_then(|stats| stats.get("celeriac")?.as_map()?.get("app")?.as_str());
+                worker.app = app.map(|app| cut(app, 1024));
                 worker.concurrency = processes.or(number("pool", "max-concurrency"));
                 worker.peak_memory =
                     number("rusage", "maxrss").and_then(|kib| u64::try_from(kib).ok()?.checked_mul(1024));

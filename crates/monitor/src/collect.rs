@@ -2,7 +2,7 @@
 //!
 //! | file | learns |
 //! |---|---|
-//! | `events` | tasks and workers, from their events |
+//! | `events`, `event_queue` | tasks and workers, from their events |
 //! | `workers` | the queues and statistics of workers, and who leads |
 //! | `depths` | how many messages wait |
 //! | `kept` | which failed tasks the broker keeps |
@@ -10,6 +10,7 @@
 //! | `schedule` | the periodic tasks |
 
 pub mod depths;
+mod event_queue;
 mod events;
 mod kept;
 pub mod schedule;

@@ -1,19 +1,27 @@
 //! The command `failed`.
 
+mod output;
+mod selection;
+
 use std::cell::Cell;
 use std::collections::HashSet;
 use std::io::Write;
+use std::pin::pin;
 use std::time::Duration;
 
-use celeriac_protocol::codec::{Accept, Foreign};
-use celeriac_protocol::{Map, Value};
-use celeriac_worker::failed::{FailedTask, Reader};
+use celeriac_protocol::Map;
+use celeriac_worker::failed::Reader;
 use clap::{ArgGroup, Args, Parser, Subcommand};
 use uuid::Uuid;
 
+use self::output::{printable, summary};
+use self::selection::{Filter, Selection};
 use crate::app::Client;
 use crate::error::Error;
-use crate::text::{counted, cut, iso};
+use crate::text::counted;
+
+/// After this long, the command says what it waits for.
+const PATIENCE: Duration = Duration::from_secs(5);
 
 /// List, show, retry or delete the failed tasks that workers keep.
 #[derive(Debug, Parser)]
@@ -27,9 +35,8 @@ pub struct FailedCommand {
 enum Command {
     /// List the kept tasks, the oldest first.
     List {
-        /// Only tasks with this name.
-        #[arg(long)]
-        name: Option<String>,
+        #[command(flatten)]
+        filter: Filter,
         /// Print JSON.
         #[arg(short, long)]
         json: bool,
@@ -49,17 +56,19 @@ enum Command {
 }
 
 #[derive(Debug, Args)]
-#[command(group(ArgGroup::new("which").required(true)))]
+#[command(group(ArgGroup::new("which").required(true).multiple(true).args(["ids", "name", "queue", "since", "all"])))]
 struct Chosen {
     /// The ids of the tasks.
-    #[arg(value_name = "ID", group = "which")]
+    #[arg(value_name = "ID", conflicts_with_all = ["name", "all"])]
     ids: Vec<String>,
-    /// All tasks with this name.
-    #[arg(long, group = "which")]
-    name: Option<String>,
-    /// All tasks.
-    #[arg(long, group = "which")]
+    #[command(flatten)]
+    filter: Filter,
+    /// All tasks of the app; without an app, all on the broker.
+    #[arg(long, conflicts_with = "name")]
     all: bool,
+    /// List the tasks, and change nothing.
+    #[arg(long)]
+    dry_run: bool,
 }
 
 impl FailedCommand {
@@ -92,20 +101,41 @@ impl FailedCommand {
         out: &mut dyn Write,
         is_stopping: &Cell<bool>,
     ) -> Result<(), Error> {
-        let mut reader = client.producer().failed_store()?.read().await?;
+        let any = Filter::default();
+        let (filter, ids) = match &self.command {
+            Command::List { filter, .. } => (filter, &[][..]),
+            Command::Show { id, .. } => (&any, std::slice::from_ref(id)),
+            Command::Retry(chosen) | Command::Delete(chosen) => (&chosen.filter, &chosen.ids[..]),
+        };
+        // An id is unambiguous, and showing changes nothing.
+        let deployment = client.deployment.as_ref().filter(|_| !matches!(self.command, Command::Show { .. }));
+        let selection = &mut Selection::new(filter, ids, deployment);
+        let mut reader = open(client).await?;
         // A pager that stops reading a list must not keep others from the store.
         let mut text = Vec::new();
         let done = match &self.command {
-            Command::List { name, json } => list(&mut reader, name.as_deref(), *json, &mut text).await,
-            Command::Show { id, json } => show(&mut reader, id, *json, &mut text).await,
-            Command::Retry(chosen) => {
-                retry_or_delete(&mut reader, chosen, Some(client), out, is_stopping).await
+            Command::List { json, .. } => list(&mut reader, selection, *json, &mut text).await,
+            Command::Show { json, .. } => show(&mut reader, selection, *json, &mut text).await,
+            Command::Retry(Chosen { dry_run: true, .. }) => {
+                rehearse(&mut reader, selection, "retry", &mut text).await
             }
-            Command::Delete(chosen) => retry_or_delete(&mut reader, chosen, None, out, is_stopping).await,
+            Command::Delete(Chosen { dry_run: true, .. }) => {
+                rehearse(&mut reader, selection, "delete", &mut text).await
+            }
+            Command::Retry(_) => {
+                retry_or_delete(&mut reader, selection, Some(client), out, is_stopping).await
+            }
+            Command::Delete(_) => retry_or_delete(&mut reader, selection, None, out, is_stopping).await,
         };
         reader.close().await;
         client.producer().close().await;
-        match out.write_all(&text) {
+        let written = out.write_all(&text);
+        // Scripts read the output, so these go to the log. A table has said the first itself.
+        let is_table = matches!(self.command, Command::List { json: false, .. });
+        let why_empty = selection.why_empty().filter(|_| done.is_ok() && !is_table);
+        why_empty.into_iter().chain(selection.left_out()).for_each(|note| tracing::warn!("{note}"));
+        let done = done.and_then(|()| selection.check_ids());
+        match written {
             Err(error) if error.kind() != std::io::ErrorKind::BrokenPipe => done.and(Err(error.into())),
             _ => done,
         }
@@ -116,104 +146,82 @@ fn interruption() -> Error {
     Error::Refused("interrupted; see `failed list` for what is left".to_owned())
 }
 
-/// The monitor shows a task under its shadow name.
-fn has_name(task: &FailedTask, name: &str) -> bool {
-    name == task.message.headers.task || name == task.message.headers.name()
+async fn open(client: &Client) -> Result<Reader, Error> {
+    let store = client.producer().failed_store()?;
+    let mut opening = pin!(store.read());
+    if let Ok(reader) = tokio::time::timeout(PATIENCE, &mut opening).await {
+        return Ok(reader?);
+    }
+    tracing::warn!("Waiting for the broker, or for another command or monitor that reads the failed tasks.");
+    Ok(opening.await?)
+}
+
+async fn summaries(reader: &mut Reader, selection: &mut Selection<'_>) -> Result<Vec<Map>, Error> {
+    let mut tasks = Vec::new();
+    while let Some(task) = reader.next().await? {
+        if selection.takes(&task) {
+            tasks.push(summary(&task));
+        }
+    }
+    Ok(tasks)
 }
 
 async fn list(
     reader: &mut Reader,
-    name: Option<&str>,
+    selection: &mut Selection<'_>,
     is_json: bool,
     out: &mut Vec<u8>,
 ) -> Result<(), Error> {
-    let mut tasks = Vec::new();
+    let tasks = summaries(reader, selection).await?;
+    match selection.why_empty() {
+        _ if is_json => output::json(&tasks, out),
+        Some(reason) => Ok(writeln!(out, "{reason}")?),
+        None => output::table(&tasks, out),
+    }
+}
+
+async fn show(
+    reader: &mut Reader,
+    selection: &mut Selection<'_>,
+    is_json: bool,
+    out: &mut Vec<u8>,
+) -> Result<(), Error> {
     while let Some(task) = reader.next().await? {
-        if name.is_none_or(|name| has_name(&task, name)) {
-            tasks.push(summary(&task));
+        if selection.takes(&task) {
+            return output::details(task, is_json, out);
         }
-    }
-    if is_json {
-        return json(&tasks, out);
-    }
-    if let (Some(name), []) = (name, &tasks[..]) {
-        return Ok(writeln!(out, "No kept task has the name {name:?}.")?);
-    }
-    if tasks.is_empty() {
-        return Ok(writeln!(
-            out,
-            "No failed tasks are kept. Workers keep them with the setting celeriac_keep_failed."
-        )?);
-    }
-    let head = ["failed", "id", "name", "queue", "exception"];
-    let cell = |task: &Map, column| {
-        printable(&cut(task.get(column).and_then(Value::as_str).unwrap_or_default(), 100), false)
-    };
-    let rows = tasks.iter().map(|task| head.map(|column| cell(task, column)));
-    let rows: Vec<_> = [head.map(str::to_owned)].into_iter().chain(rows).collect();
-    let widths =
-        [0, 1, 2, 3, 4].map(|column| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0));
-    for row in rows {
-        let cells: Vec<_> = row.iter().zip(widths).map(|(cell, width)| format!("{cell:width$}")).collect();
-        writeln!(out, "{}", cells.join("  ").trim_end())?;
     }
     Ok(())
 }
 
-async fn show(reader: &mut Reader, id: &str, is_json: bool, out: &mut Vec<u8>) -> Result<(), Error> {
-    let task = loop {
-        match reader.next().await? {
-            Some(task) if task.message.headers.id == id => break task,
-            Some(_) => {}
-            None => return Err(not_kept(&[id])),
-        }
-    };
-    let (mut fields, message) = (summary(&task), &task.message);
-    // A pickled or signed body is not decoded.
-    let body = Accept::new(["json", "msgpack", "yaml"])
-        .ok()
-        .and_then(|accept| message.body.decode(&accept.with_foreign(Foreign::Approximate)).ok());
-    fields.insert("content_type", message.body.content_type.as_str());
-    fields.insert("argsrepr", message.headers.argsrepr.clone());
-    fields.insert("kwargsrepr", message.headers.kwargsrepr.clone());
-    fields.insert("args", body.as_ref().map(|body| body.args.clone()));
-    fields.insert("kwargs", body.map(|body| body.kwargs));
-    fields.insert("traceback", task.traceback);
-    if is_json {
-        return json(&fields, out);
+async fn rehearse(
+    reader: &mut Reader,
+    selection: &mut Selection<'_>,
+    verb: &str,
+    out: &mut Vec<u8>,
+) -> Result<(), Error> {
+    let tasks = summaries(reader, selection).await?;
+    if !tasks.is_empty() {
+        output::table(&tasks, out)?;
     }
-    let is_decoded = fields.get("args").is_some_and(|args| !args.is_null());
-    for (name, value) in
-        fields.iter().filter(|(name, value)| !(value.is_null() || is_decoded && name.ends_with("repr")))
-    {
-        let text =
-            value.as_str().map_or_else(|| serde_json::to_string(value).unwrap_or_default(), str::to_owned);
-        match name {
-            "traceback" => writeln!(out, "\n{}", printable(text.trim_end(), true))?,
-            _ => writeln!(out, "{name:13}{}", printable(&text, false))?,
-        }
-    }
-    Ok(())
+    Ok(writeln!(out, "Would {verb} {}.", counted(selection.count(), "task"))?)
 }
 
 /// Deletes tasks. With a client, it first sends each again.
 async fn retry_or_delete(
     reader: &mut Reader,
-    chosen: &Chosen,
+    selection: &mut Selection<'_>,
     client: Option<&Client>,
     out: &mut dyn Write,
     is_stopping: &Cell<bool>,
 ) -> Result<(), Error> {
-    let (ids, mut done, mut refused) = (HashSet::<_>::from_iter(&chosen.ids), HashSet::new(), None);
+    let (mut done, mut refused) = (HashSet::new(), None);
     while let Some(task) = reader.next().await? {
         let (headers, mut sent_as) = (&task.message.headers, None);
         if is_stopping.get() {
             return Err(interruption());
         }
-        if !(chosen.all
-            || chosen.name.as_ref().is_some_and(|name| has_name(&task, name))
-            || ids.contains(&headers.id))
-        {
+        if !selection.takes(&task) {
             continue;
         }
         // A task that was delivered twice is kept twice.
@@ -240,39 +248,5 @@ async fn retry_or_delete(
     if client.is_none() {
         writeln!(out, "Deleted {}.", counted(done.len() as u64, "task"))?;
     }
-    let missing: Vec<_> = chosen.ids.iter().filter(|id| !done.contains(*id)).map(String::as_str).collect();
-    refused.or_else(|| (!missing.is_empty()).then(|| not_kept(&missing))).map_or(Ok(()), Err)
-}
-
-fn summary(task: &FailedTask) -> Map {
-    Map::from_iter([
-        ("id", Value::from(task.message.headers.id.as_str())),
-        ("name", task.message.headers.task.as_str().into()),
-        ("queue", task.queue.as_str().into()),
-        ("worker", task.worker.as_str().into()),
-        ("failed", iso(task.failed).into()),
-        ("expires", iso(task.expires).into()),
-        ("retries", task.message.headers.retries.into()),
-        ("exception", task.exception.as_str().into()),
-    ])
-}
-
-fn json(value: &impl serde::Serialize, out: &mut Vec<u8>) -> Result<(), Error> {
-    serde_json::to_writer(&mut *out, value).map_err(std::io::Error::from)?;
-    Ok(writeln!(out)?)
-}
-
-/// Keeps text from tasks from controlling the terminal.
-fn printable(text: &str, has_lines: bool) -> String {
-    let is_plain = |character: char| !character.is_control() || has_lines && character == '\n';
-    text.chars()
-        .map(|one| if is_plain(one) { one.to_string() } else { one.escape_default().to_string() })
-        .collect()
-}
-
-fn not_kept(ids: &[&str]) -> Error {
-    Error::Refused(format!(
-        "no task is kept with the id {}; see `failed list`",
-        printable(&ids.join(", "), false)
-    ))
+    refused.map_or(Ok(()), Err)
 }

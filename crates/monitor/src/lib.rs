@@ -10,18 +10,21 @@
 //! |---|---|
 //! | `server`, `options` | [`Server`], which starts all parts, and its command line |
 //! | `app` | the [`Client`]: what the monitor needs of an app in Python or Rust |
+//! | `deployment` | what belongs to that app on a shared broker |
 //! | `collect` | loops that follow events and ask workers and the broker |
 //! | `history` | tasks, totals and changes of the cluster, in SQLite |
-//! | `cluster`, `queues`, `metrics` | what is only true now, in memory |
+//! | `cluster`, `queues`, `absence`, `metrics` | what is only true now, in memory |
 //! | `monitor` | the state that all parts share |
 //! | `actions` | what an operator can do |
 //! | `web` | access rules, pages and Flower's API |
 //! | `failed` | the command `failed` |
 
+mod absence;
 mod actions;
 mod app;
 mod cluster;
 mod collect;
+mod deployment;
 mod error;
 mod failed;
 mod history;

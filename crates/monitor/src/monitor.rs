@@ -52,7 +52,7 @@ pub struct Live {
     pub events: u64,
     /// Events that were invalid or not accepted, and the reason for the last one.
     pub skipped: (u64, String),
-    /// The number of failures so far, by which the list of kept tasks is known to be old.
+    /// The number of failures so far, by which the kept tasks are read again.
     pub failures: u64,
     last_request: f64,
 }

@@ -58,6 +58,9 @@ pub struct Options {
     #[arg(long, env = "FLOWER_READ_ONLY", value_name = "BOOL", action = ArgAction::Set)]
     #[arg(num_args = 0..=1, default_missing_value = "true", default_value = "false", value_parser = BoolishValueParser::new())]
     pub(crate) read_only: bool,
+    /// Further queues of the app, whose tasks and workers the actions may change.
+    #[arg(long, env = "FLOWER_OWN_QUEUES", value_name = "NAMES", action = ArgAction::Set, value_delimiter = ',')]
+    pub(crate) own_queues: Vec<String>,
     /// Serve /metrics without a login, as Flower does.
     #[arg(long, env = "FLOWER_PUBLIC_METRICS", value_name = "BOOL", action = ArgAction::Set)]
     #[arg(num_args = 0..=1, default_missing_value = "true", default_value = "false", value_parser = BoolishValueParser::new())]

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use crate::absence::Absence;
 use crate::history::{State, Step};
 
 /// The most queues. The broker is asked about each.
@@ -23,6 +24,7 @@ struct Sample {
 
 #[derive(Debug, Default)]
 pub struct Queue {
+    pub absence: Absence,
     named: f64,
     current: Sample,
     samples: VecDeque<Sample>,
@@ -85,7 +87,8 @@ impl Queues {
     }
 
     pub fn count(&mut self, name: &str, step: Step, now: f64) {
-        let Some(Queue { current, .. }) = self.name(name, now) else { return };
+        let Some(Queue { current, absence, .. }) = self.name(name, now) else { return };
+        absence.note(false, now);
         match step {
             Step::Received => current.received += 1,
             Step::Ended { state: State::Succeeded, .. } => current.succeeded += 1,

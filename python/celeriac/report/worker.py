@@ -57,6 +57,7 @@ def main_facts(worker: Any) -> dict[str, Any]:
     names = ("without_gossip", "without_mingle", "without_heartbeat", "heartbeat_interval")
     return {
         **{name: worker.options.get(name) for name in names},
+        "app_name": str(worker.app.main or "celery"),
         "purge": worker.purge,
         "no_color": worker.no_color,
         "uses_celery_pool": worker.runner.uses_celery_pool,

@@ -1,15 +1,17 @@
-//! `monitor` and `failed`. `apps/monitor/checks.py` has the scenarios.
+//! `monitor` and `failed`. `checks.py` and `shared.py` in `apps/monitor` have the scenarios.
 
 use std::time::Duration;
 
-use celeriac_testkit::{Moto, Process, cargo_bin, example_bin};
+use celeriac_testkit::{Moto, Process, RabbitMq, Redis, cargo_bin, example_bin, rabbitmq};
+use serde_json::json;
 
 use crate::project::Project;
 
 const APP: &str = include_str!("apps/monitor/proj.py");
-const SCRIPTS: [(&str, &str); 3] = [
+const SCRIPTS: [(&str, &str); 4] = [
     ("rig.py", include_str!("apps/monitor/rig.py")),
     ("checks.py", include_str!("apps/monitor/checks.py")),
+    ("shared.py", include_str!("apps/monitor/shared.py")),
     ("browser.py", include_str!("apps/monitor/browser.py")),
 ];
 const KEEP: &str = r#""celeriac_keep_failed": true"#;
@@ -42,6 +44,71 @@ fn run(project: &Project, script: &[&str], settings: &str, variables: &[(&str, S
 
 fn check(project: Project, scenario: &str, settings: &str) {
     run(&project, &["checks.py", scenario], settings, &[]);
+}
+
+fn check_shared(project: &Project, scenario: &str, settings: &str) {
+    run(project, &["shared.py", scenario], settings, &[]);
+}
+
+#[test]
+fn a_command_leaves_the_failed_tasks_of_another_deployment_alone() {
+    check_shared(&on_redis(), "commands_of_two_stages", KEEP);
+}
+
+#[test]
+fn a_button_leaves_the_tasks_queues_and_workers_of_another_deployment_alone() {
+    check_shared(&on_rabbitmq(), "buttons_of_two_stages", KEEP);
+}
+
+#[test]
+fn a_large_store_is_read_in_pages_and_not_for_each_failure() {
+    for project in [on_rabbitmq(), on_redis()] {
+        check_shared(&project, "pages", KEEP);
+    }
+    let sqlite = on_sqlite();
+    check_shared(&sqlite, "fill_store", "");
+    check_shared(&sqlite, "empty_store", "");
+}
+
+#[test]
+fn kept_tasks_are_limited_and_listed_on_another_amqp_server() {
+    check_shared(
+        &on_rabbitmq(),
+        "another_amqp_server",
+        &format!(r#"{KEEP}, "celeriac_failed_max_count": 5"#),
+    );
+}
+
+#[test]
+fn a_command_waits_for_a_reader_of_the_last_release() {
+    check_shared(&on_rabbitmq(), "reader_of_the_last_release", "");
+}
+
+#[test]
+fn kept_tasks_are_deleted_on_a_full_redis() {
+    let (server, mut project) = (Redis::start(), on_redis());
+    project.broker = server.url(0);
+    check_shared(&project, "full_redis", "");
+}
+
+#[test]
+fn kept_tasks_are_deleted_during_an_alarm_and_under_a_default_prefetch_count() {
+    let (server, mut project) = (RabbitMq::start_plain(), on_redis());
+    project.broker = server.url();
+    check_shared(&project, "fill_store", "");
+    let restrict = "application:set_env(rabbit, default_consumer_prefetch, {false, 50}), \
+                    rabbit_alarm:set_alarm({{resource_limit, memory, node()}, []}).";
+    server.ctl(&["eval", restrict]);
+    check_shared(&project, "empty_store", "");
+}
+
+#[test]
+fn a_stopped_monitor_neither_refuses_events_nor_makes_dead_letters() {
+    let project = on_rabbitmq();
+    let vhost = project.broker.rsplit('/').next().unwrap();
+    let definition = json!({ "max-length": 5, "overflow": "reject-publish", "dead-letter-exchange": "dead" });
+    rabbitmq().put(&format!("policies/{vhost}/all"), &json!({ "pattern": ".*", "definition": definition }));
+    check_shared(&project, "stopped_monitor", "");
 }
 
 #[test]

@@ -33,8 +33,11 @@ impl Command {
 
     /// Runs it until `stop` at the latest, prints its error, and returns the exit code.
     pub async fn run(self, client: Client, stop: impl Future<Output = ()>) -> u8 {
-        let level = Level::from_number(if matches!(self, Command::Monitor(_)) { INFO } else { WARNING });
-        if let Ok(log) = parts::open_log(level, Format::default(), None, None) {
+        let (level, format) = match self {
+            Command::Monitor(_) => (INFO, Format::default()),
+            Command::Failed(_) => (WARNING, Format::parse("%(message)s")),
+        };
+        if let Ok(log) = parts::open_log(Level::from_number(level), format, None, None) {
             let _ = tracing::subscriber::set_global_default(log.lines());
         }
         let outcome = match self {

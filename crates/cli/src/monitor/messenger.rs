@@ -47,6 +47,9 @@ fn prepare(link: &Arc<AppLink>, start: Value) -> Result<(Command, Client)> {
         settings,
         producer,
         schedule_id,
+        app_id,
+        own_queues,
+        uses_default_queue,
         tasks,
         has_results,
         replaces_json,
@@ -58,5 +61,6 @@ fn prepare(link: &Arc<AppLink>, start: Value) -> Result<(Command, Client)> {
         producer = producer.control_broker(celeriac::connect::control_transport(&url)?);
     }
     let app = Arc::new(PythonApp { link: link.clone(), tasks, has_results, replaces_json });
-    Ok((Command::parse(&words)?, Client::new(settings, producer, app.clone(), app, schedule_id)))
+    let client = Client::new(settings, producer, app.clone(), app, schedule_id);
+    Ok((Command::parse(&words)?, client.confined(app_id, own_queues, uses_default_queue)))
 }

@@ -6,6 +6,7 @@ use celeriac::control::Reply;
 use celeriac_protocol::{Map, Value};
 use celeriac_worker::wall::now;
 
+use super::scope::{check_queue, own_workers};
 use crate::error::Error;
 use crate::history::timeline;
 use crate::monitor::Monitor;
@@ -13,9 +14,10 @@ use crate::text::counted;
 
 pub(super) async fn pause(monitor: &Monitor, queue: &str) -> Result<String, Error> {
     let _alone = monitor.pausing.lock().await;
-    remember(monitor, queue, Vec::new()).await?;
     // What the monitor knows of a worker's queues may be old.
     monitor.inspect(&[], "active_queues").await?;
+    check_queue(monitor, queue)?;
+    remember(monitor, queue, Vec::new()).await?;
     let (stopped, asked) = stop_consuming(monitor, queue).await?;
     if stopped < asked {
         let silent = counted(asked - stopped, "worker");
@@ -44,6 +46,7 @@ async fn stop_consuming(monitor: &Monitor, queue: &str) -> Result<(u64, u64), Er
         let consumers = live.cluster.online().filter(|(_, worker)| worker.consumes(queue));
         consumers.map(|(name, _)| name.clone()).collect()
     };
+    let consumers = own_workers(monitor, consumers).await?;
     if consumers.is_empty() {
         return Ok((0, 0));
     }
@@ -83,6 +86,7 @@ pub(super) async fn resume(monitor: &Monitor, queue: &str) -> Result<String, Err
 }
 
 pub(super) async fn purge(monitor: &Monitor, queue: &str) -> Result<String, Error> {
+    check_queue(monitor, queue)?;
     let publisher = monitor.client.producer().publisher();
     let connection = publisher.connection().await?;
     let purged = celeriac::cli::parts::purge(&*connection, [queue]).await;

@@ -6,6 +6,7 @@ use std::time::Duration;
 use celeriac_worker::failed::Reader;
 use uuid::Uuid;
 
+use super::scope::{FOREIGN, Scope};
 use crate::app::Resend;
 use crate::error::Error;
 use crate::history::{State, Task, tasks};
@@ -80,10 +81,11 @@ pub(super) async fn retry(monitor: &Monitor, seqs: Vec<i64>) -> Result<String, E
 }
 
 async fn send_all(monitor: &Monitor, outcomes: &mut Outcomes) -> Result<(), Error> {
+    let scope = Scope::of(monitor);
     if let Ok(store) = monitor.client.producer().failed_store() {
         match store.read().await {
             Ok(mut reader) => {
-                let sent = send_kept(monitor, &mut reader, outcomes).await;
+                let sent = send_kept(monitor, &scope, &mut reader, outcomes).await;
                 reader.close().await;
                 sent?;
             }
@@ -99,6 +101,9 @@ async fn send_all(monitor: &Monitor, outcomes: &mut Outcomes) -> Result<(), Erro
         let Some(task) = monitor.history.read(move |db| tasks::by_id(db, &key)).await? else { continue };
         let sent = async {
             let queue = &queue_by_result(monitor, &task, Duration::from_secs(10)).await?;
+            if !scope.owns(task.app.as_deref(), queue) {
+                return Err(format!("it {FOREIGN}"));
+            }
             let root_id = task.root_id.as_deref().unwrap_or(id);
             monitor.client.app.resend(Resend { id, new_id: &new_id, root_id, queue }).await
         };
@@ -110,10 +115,17 @@ async fn send_all(monitor: &Monitor, outcomes: &mut Outcomes) -> Result<(), Erro
 }
 
 /// A message is deleted after the broker has confirmed its copy. A kill in between leaves both.
-async fn send_kept(monitor: &Monitor, reader: &mut Reader, outcomes: &mut Outcomes) -> Result<(), Error> {
+async fn send_kept(
+    monitor: &Monitor,
+    scope: &Scope,
+    reader: &mut Reader,
+    outcomes: &mut Outcomes,
+) -> Result<(), Error> {
     while let Some(failed) = reader.next().await? {
         let id = &failed.message.headers.id;
         match outcomes.get_mut(id) {
+            // Another deployment may use the same id.
+            _ if !scope.owns(failed.app.as_deref(), &failed.queue) => {}
             // A task that was delivered twice is kept twice.
             Some(Some(Ok(()))) => reader.delete().await?,
             Some(outcome @ None) => {

@@ -7,6 +7,7 @@ use celeriac_worker::{Producer, Settings};
 
 use super::rust::RustApp;
 use super::tasks::TaskApp;
+use crate::deployment::Deployment;
 
 /// The connections and settings of an app.
 #[derive(Clone)]
@@ -15,6 +16,8 @@ pub struct Client {
     pub(crate) app: Arc<dyn TaskApp>,
     /// Identifies the app's schedule. Without it, the monitor shows all on the broker.
     pub(crate) schedule_id: Option<String>,
+    /// What may be changed. Without it, that is everything on the broker.
+    pub(crate) deployment: Option<Deployment>,
 }
 
 impl Client {
@@ -27,7 +30,15 @@ impl Client {
         schedule_id: String,
     ) -> Self {
         let parts = ClientParts { settings, producer: Arc::new(producer), codec: Some(codec) };
-        Client { parts: Arc::new(parts), app, schedule_id: Some(schedule_id) }
+        Client { parts: Arc::new(parts), app, schedule_id: Some(schedule_id), deployment: None }
+    }
+
+    /// Leaves the tasks, queues and workers of other apps alone.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn confined(self, id: String, queues: Vec<String>, uses_default_queue: bool) -> Self {
+        let deployment = Deployment { id, queues: queues.into_iter().collect(), uses_default_queue };
+        Client { deployment: Some(deployment), ..self }
     }
 
     pub(crate) fn producer(&self) -> &Producer {
@@ -43,6 +54,6 @@ impl From<celeriac::App> for Client {
     fn from(app: celeriac::App) -> Self {
         let parts =
             ClientParts { settings: app.settings().clone(), producer: app.producer().clone(), codec: None };
-        Client { parts: Arc::new(parts), app: Arc::new(RustApp(app)), schedule_id: None }
+        Client { parts: Arc::new(parts), app: Arc::new(RustApp(app)), schedule_id: None, deployment: None }
     }
 }

@@ -20,7 +20,7 @@ pub(super) async fn follow(monitor: Arc<Monitor>) {
         }
         let start = Instant::now();
         for name in names(&monitor) {
-            let depth = tokio::time::timeout(Duration::from_secs(10), depth(&monitor, &name)).await;
+            let depth = tokio::time::timeout(Duration::from_secs(10), sample(&monitor, &name)).await;
             let depth = depth
                 .ok()
                 .and_then(|depth| depth.inspect_err(|error| tracing::debug!("{name}: {error}")).ok());
@@ -64,15 +64,37 @@ fn names(monitor: &Monitor) -> Vec<String> {
     live.queues.0.keys().cloned().collect()
 }
 
+/// Like [`depth`], but it seldom asks RabbitMQ for a queue that has long been missing.
+async fn sample(monitor: &Monitor, name: &str) -> Result<u64, Error> {
+    let is_missing = {
+        let live = monitor.live();
+        live.queues.0.get(name).is_some_and(|queue| queue.absence.lasts(now()))
+            && !live.cluster.online().any(|(_, worker)| worker.consumes(name))
+    };
+    if is_missing {
+        return Ok(0);
+    }
+    let length = length(monitor, name).await?;
+    let is_amqp = monitor.client.producer().publisher().transport().name() == "amqp";
+    if let Some(queue) = monitor.live().queues.0.get_mut(name) {
+        queue.absence.note(is_amqp && length.is_none(), now());
+    }
+    Ok(length.unwrap_or(0))
+}
+
 /// A queue that does not exist is empty.
 pub async fn depth(monitor: &Monitor, queue: &str) -> Result<u64, Error> {
+    Ok(length(monitor, queue).await?.unwrap_or(0))
+}
+
+async fn length(monitor: &Monitor, queue: &str) -> Result<Option<u64>, Error> {
     let publisher = monitor.client.producer().publisher();
     let connection = publisher.connection().await?;
     match connection.queue_len(queue).await {
-        Err(Error::NotFound(_)) => Ok(0),
-        depth => {
-            publisher.notice(&connection, &depth).await;
-            depth
+        Err(Error::NotFound(_)) => Ok(None),
+        length => {
+            publisher.notice(&connection, &length).await;
+            length.map(Some)
         }
     }
 }

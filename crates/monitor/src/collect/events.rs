@@ -6,8 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use celeriac_broker::{
-    Connection, Error, Event as Arrival, Inbox, Prefetch, Session, Settlement, Subscription, Topology,
-    Transport,
+    Connection, Error, Event as Arrival, Inbox, Prefetch, Session, Settlement, Subscription, Transport,
 };
 use celeriac_protocol::{Event, Message};
 use celeriac_worker::Reconnect;
@@ -16,6 +15,7 @@ use celeriac_worker::wall::now;
 use futures_util::{StreamExt, stream};
 use tokio::time::{Instant, timeout_at};
 
+use super::event_queue;
 use crate::history::{State, Step, Task, timeline};
 use crate::monitor::Monitor;
 
@@ -28,9 +28,6 @@ const BATCH_TIME: Duration = Duration::from_millis(200);
 const TICK: Duration = Duration::from_secs(1);
 /// Seconds without catching up after which events may have been dropped: the default of `event_queue_ttl`.
 const TOLERANCE: f64 = 5.0;
-/// How much of its events the broker keeps for a monitor that is slow or dead, and for how long.
-const QUEUE_BYTES: i64 = 32 << 20;
-const QUEUE_TIME: Duration = Duration::from_secs(900);
 
 pub(super) async fn follow(monitor: Arc<Monitor>) {
     let transport = monitor.client.producer().control_publisher().transport().clone();
@@ -53,31 +50,17 @@ pub(super) async fn follow(monitor: Arc<Monitor>) {
     }
 }
 
-/// A queue that waits for the monitor's restart where the broker can bound it, else Celery's temporary one.
-fn topology(monitor: &Monitor, transport: &dyn Transport) -> Topology {
-    let settings = monitor.client.parts.settings.events.clone().suited(transport.capabilities());
-    if !transport.limits_queues() {
-        return settings.listener(&uuid::Uuid::new_v4().to_string(), "#");
-    }
-    let mut topology = settings.listener(&format!("monitor.{}", monitor.history.id), "#");
-    for queue in &mut topology.queues {
-        (queue.durable, queue.exclusive, queue.auto_delete) = (true, false, false);
-        (queue.expires, queue.message_ttl) = (Some(QUEUE_TIME), Some(QUEUE_TIME));
-        queue.arguments.insert("x-max-length-bytes", QUEUE_BYTES);
-        // A quorum queue would make the workers wait for the disk.
-        queue.arguments.insert("x-queue-type", "classic");
-    }
-    topology
-}
-
 async fn listen(
     monitor: &Arc<Monitor>,
     transport: &dyn Transport,
     connection: &dyn Connection,
     reconnect: &mut Reconnect,
 ) -> Result<std::convert::Infallible, Error> {
-    let topology = topology(monitor, transport).exclusive_where_needed(connection);
+    let topology = event_queue::topology(monitor, transport).exclusive_where_needed(connection);
     connection.declare(&topology).await?;
+    if transport.limits_queues() {
+        drain(monitor, connection, &event_queue::former_name(monitor)).await?;
+    }
     let (session, mut inbox) = connection.open_session(Prefetch::Session(PREFETCH)).await?;
     for queue in &topology.queues {
         session.subscribe(&Subscription::new(&queue.name)).await?;
@@ -96,6 +79,27 @@ async fn listen(
             catch_up(monitor, std::mem::replace(&mut tolerance, TOLERANCE)).await;
         }
     }
+}
+
+/// Stores the events that wait in a queue, and deletes it. Later ones are in the monitor's current queue as well.
+async fn drain(monitor: &Arc<Monitor>, connection: &dyn Connection, queue: &str) -> Result<(), Error> {
+    let mut left = match connection.queue_len(queue).await {
+        Err(Error::NotFound(_)) => return Ok(()),
+        left => left?,
+    };
+    let (session, mut inbox) = connection.open_session(Prefetch::Session(PREFETCH)).await?;
+    session.subscribe(&Subscription::new(queue)).await?;
+    while left > 0 {
+        let batch = Batch::gather(&mut inbox).await?;
+        left = match batch.messages.len() as u64 {
+            // Some may have expired.
+            0 => left.min(connection.queue_len(queue).await?),
+            count => left.saturating_sub(count),
+        };
+        batch.store(monitor, &*session).await?;
+    }
+    session.close().await;
+    connection.delete_queue(queue).await
 }
 
 /// The messages of one transaction.

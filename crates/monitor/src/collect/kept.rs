@@ -1,4 +1,6 @@
-//! Marks the tasks whose messages the broker keeps, and adds those that have failed while no monitor ran.
+//! Corrects which tasks the history marks as kept, and adds those of which no event has arrived.
+//!
+//! Events mark most tasks. A queue can only be read from its start, so the larger the store is, the less often it is read.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -6,32 +8,30 @@ use std::time::{Duration, Instant};
 
 use celeriac_protocol::{Map, Value};
 use celeriac_worker::failed::{FailedStore, FailedTask, Reader};
+use celeriac_worker::wall::now;
 
+use crate::absence::Absence;
 use crate::error::Error;
 use crate::history::{Attempt, State, Task, Writer, tasks};
 use crate::monitor::Monitor;
 
-/// The store is read again after this long, even if nothing seems to have changed.
+/// After this long, the marks may be wrong although their number is right.
 const MAX_AGE: Duration = Duration::from_secs(600);
-/// The most new tasks that one reading adds.
-const AT_ONCE: usize = 2500;
+/// How many messages may be read for each failure. This also bounds the marks of tasks that workers have deleted.
+const PER_FAILURE: f64 = 10.0;
+/// How many may be read a second on average: while the number of marks is right, while it is wrong, and while somebody
+/// watches as well.
+const RATES: [f64; 3] = [0.1, 1.0, 20.0];
+/// The most new tasks in one transaction.
+const AT_ONCE: usize = 500;
 
 pub(super) async fn follow(monitor: Arc<Monitor>) {
     let Ok(store) = monitor.client.producer().failed_store() else { return };
-    let (mut known, mut last_read, mut has_failed) = (None, Instant::now(), false);
+    let mut follower = Follower { store, absence: Absence::default(), last: None, has_differed: false };
+    let mut has_failed = false;
     loop {
-        let (start, failures) = (Instant::now(), monitor.live().failures);
-        let round = async {
-            let count = store.count().await?;
-            // A full store has the same count after a failure.
-            let current = Some((count, if count > 0 { failures } else { 0 }));
-            if current != known || last_read.elapsed() > MAX_AGE {
-                read(&monitor, &store, count).await?;
-                (known, last_read) = (current, Instant::now());
-            }
-            Ok::<_, Error>(())
-        };
-        let error = round.await.err().filter(|_| monitor.live().disconnected.is_none());
+        let start = Instant::now();
+        let error = follower.round(&monitor).await.err().filter(|_| monitor.live().disconnected.is_none());
         if let Some(error) = error.as_ref().filter(|_| !has_failed) {
             tracing::warn!("Cannot read the kept failed tasks: {error}");
         }
@@ -42,45 +42,85 @@ pub(super) async fn follow(monitor: Arc<Monitor>) {
     }
 }
 
-async fn read(monitor: &Monitor, store: &FailedStore, count: u64) -> Result<(), Error> {
-    loop {
-        let (mut gone, mut new) = (HashSet::from_iter(monitor.history.read(tasks::kept).await?), Vec::new());
-        // The count is also 0 while somebody else reads.
-        if count > 0 || !gone.is_empty() {
-            let mut reader = store.read().await?;
-            let compared = compare(&mut reader, &mut gone, &mut new).await;
-            reader.close().await;
-            compared?;
-        }
-        let is_complete = new.len() < AT_ONCE;
-        let update = move |writer: &mut Writer| {
-            gone.iter().try_for_each(|id| writer.update(id, |task| task.is_kept = false))?;
-            new.iter()
-                .try_for_each(|failed| writer.upsert(&failed.message.headers.id, |task| add(task, failed)))
-        };
-        monitor.history.write(update).await?;
-        if is_complete {
+struct Follower {
+    store: FailedStore,
+    absence: Absence,
+    last: Option<Reading>,
+    /// Whether the number of marks was wrong in the last round too. Once means only that an event is on its way.
+    has_differed: bool,
+}
+
+struct Reading {
+    at: Instant,
+    /// The monitor's number of failures at that time.
+    failures: u64,
+    /// Messages of tasks that are kept twice.
+    duplicates: u64,
+}
+
+impl Follower {
+    async fn round(&mut self, monitor: &Monitor) -> Result<(), Error> {
+        let marked = monitor.history.read(tasks::all_kept).await?;
+        if marked == 0 && self.absence.lasts(now()) {
             return Ok(());
         }
+        let failures = monitor.live().failures;
+        let count = self.store.count().await?;
+        self.absence.note(count.is_none() && self.store.is_amqp(), now());
+        let count = count.unwrap_or(0);
+        let allowed = match &self.last {
+            _ if count == 0 && marked == 0 => return Ok(()),
+            None => u64::MAX,
+            Some(last) => {
+                let (differs, age) = (count != marked + last.duplicates, last.at.elapsed());
+                let is_wrong = std::mem::replace(&mut self.has_differed, differs) && differs;
+                if !differs && failures == last.failures && age < MAX_AGE {
+                    return Ok(());
+                }
+                let rate = RATES[usize::from(is_wrong) + usize::from(is_wrong && monitor.is_watched())];
+                ((failures - last.failures) as f64 * PER_FAILURE + age.as_secs_f64() * rate) as u64
+            }
+        };
+        if count > allowed {
+            return Ok(());
+        }
+        let marked = HashSet::from_iter(monitor.history.read(tasks::kept).await?);
+        let mut reader = self.store.read().await?;
+        // The count has lacked the tasks that another reader held.
+        let compared =
+            if reader.left() > allowed { None } else { Some(compare(monitor, &mut reader, marked).await) };
+        reader.close().await;
+        if let Some(duplicates) = compared.transpose()? {
+            self.last = Some(Reading { at: Instant::now(), failures, duplicates });
+        }
+        Ok(())
     }
 }
 
-/// Takes the tasks that are still kept out of `gone`, and collects new ones. It waits for nothing but the broker, whose
-/// messages would pile up in memory meanwhile.
-async fn compare(
-    reader: &mut Reader,
-    gone: &mut HashSet<String>,
-    new: &mut Vec<FailedTask>,
-) -> Result<(), Error> {
-    let mut seen = HashSet::new();
+/// Makes the marks agree with the store. Returns the number of duplicates.
+async fn compare(monitor: &Monitor, reader: &mut Reader, mut gone: HashSet<String>) -> Result<u64, Error> {
+    let (mut seen, mut new, mut duplicates) = (HashSet::new(), Vec::new(), 0);
     while let Some(mut failed) = reader.next().await? {
         let id = &failed.message.headers.id;
-        if seen.insert(id.clone()) && !gone.remove(id) && new.len() < AT_ONCE {
+        if !seen.insert(id.clone()) {
+            duplicates += 1;
+        } else if !gone.remove(id) {
             failed.message.body.data = Default::default();
             new.push(failed);
         }
+        if new.len() == AT_ONCE {
+            update(monitor, std::mem::take(&mut new), HashSet::new()).await?;
+        }
     }
-    Ok(())
+    update(monitor, new, gone).await.map(|()| duplicates)
+}
+
+async fn update(monitor: &Monitor, new: Vec<FailedTask>, gone: HashSet<String>) -> Result<(), Error> {
+    let update = move |writer: &mut Writer| {
+        gone.iter().try_for_each(|id| writer.update(id, |task| task.is_kept = false))?;
+        new.iter().try_for_each(|failed| writer.upsert(&failed.message.headers.id, |task| add(task, failed)))
+    };
+    Ok(monitor.history.write(update).await?)
 }
 
 fn add(task: &mut Task, failed: &FailedTask) {
@@ -89,6 +129,7 @@ fn add(task: &mut Task, failed: &FailedTask) {
     task.describe(&Map::from_iter([
         ("name", Value::from(headers.name())),
         ("queue", failed.queue.as_str().into()),
+        ("app", failed.app.as_deref().into()),
         ("args", headers.argsrepr.as_deref().into()),
         ("kwargs", headers.kwargsrepr.as_deref().into()),
         ("root_id", headers.root_id.as_deref().into()),

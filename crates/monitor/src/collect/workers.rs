@@ -7,6 +7,7 @@ use celeriac_protocol::{Map, Value};
 use celeriac_worker::wall::now;
 
 use crate::actions::queues::enforce_pauses;
+use crate::actions::scope::Scope;
 use crate::cluster::Worker;
 use crate::error::Error;
 use crate::monitor::Monitor;
@@ -58,7 +59,7 @@ async fn refresh(monitor: &Monitor, asks_all: bool) -> Result<(), Error> {
             || age > SHOWN_AGE && now - worker.shown < SHOWN_AGE
             || age > AGE && asks_all
     };
-    let (mut names, mut has_new) = (Vec::new(), false);
+    let (mut names, mut new) = (Vec::new(), Vec::new());
     {
         let mut live = monitor.live();
         let mut due: Vec<_> = live
@@ -69,18 +70,27 @@ async fn refresh(monitor: &Monitor, asks_all: bool) -> Result<(), Error> {
             .collect();
         due.sort_by_key(|(_, worker)| worker.asked.map(|asked| asked as i64));
         for (name, worker) in due.into_iter().take(AT_ONCE) {
-            has_new |= worker.asked.replace(now).is_none();
+            if worker.asked.replace(now).is_none() || worker.queues.is_none() {
+                new.push(name.clone());
+            }
             names.push(name.clone());
         }
     }
     if names.is_empty() {
         return Ok(());
     }
-    if has_new && monitor.options.enable_events && !monitor.options.read_only {
-        monitor.client.control().destination(&names).broadcast("enable_events", Map::new()).await?;
-    }
     tokio::try_join!(monitor.inspect(&names, "active_queues"), monitor.inspect(&names, "stats"))?;
-    if monitor.options.read_only { Ok(()) } else { enforce_pauses(monitor).await }
+    if monitor.options.read_only {
+        return Ok(());
+    }
+    if monitor.options.enable_events {
+        let scope = Scope::of(monitor);
+        new.retain(|name| scope.owns_worker(name));
+        if !new.is_empty() {
+            monitor.client.control().destination(&new).broadcast("enable_events", Map::new()).await?;
+        }
+    }
+    enforce_pauses(monitor).await
 }
 
 /// Asks for the tasks and settings of workers whose own pages are open.

@@ -119,6 +119,12 @@ pub struct Task {
     /// Whether the broker has ever kept its message.
     #[serde(skip_serializing_if = "is_default")]
     pub was_kept: bool,
+    /// Whether its worker has said that it keeps the message if the task fails.
+    #[serde(skip_serializing_if = "is_default")]
+    pub is_kept_on_failure: bool,
+    /// The app that its worker has stated.
+    #[serde(skip_serializing_if = "is_default")]
+    pub app: Option<String>,
     /// Whether its queue is only known as the single one of its worker.
     #[serde(skip_serializing_if = "is_default")]
     pub is_queue_inferred: bool,
@@ -229,6 +235,7 @@ impl Task {
         for (name, field, limit) in [
             ("name", &mut self.name, MAX_NAME),
             ("queue", &mut self.queue, MAX_NAME),
+            ("app", &mut self.app, MAX_TEXT),
             ("root_id", &mut self.root_id, MAX_NAME),
             ("parent_id", &mut self.parent_id, MAX_NAME),
             ("group", &mut self.group_id, MAX_NAME),
@@ -270,6 +277,8 @@ impl Task {
             return Step::Repeated;
         }
         self.describe(&event.fields);
+        let keeps = event.fields.get("celeriac").and_then(|own| own.as_map()?.get("keeps"));
+        self.is_kept_on_failure = keeps == Some(&Value::Bool(true));
         let retries =
             event.fields.get("retries").and_then(Value::as_i64).and_then(|count| count.try_into().ok());
         // A worker whose pool has threads may send this event after the next one.
@@ -337,6 +346,10 @@ impl Task {
         }
         if state == State::Succeeded {
             (self.result, self.runtime) = (text(event.fields.get("result"), MAX_TEXT), runtime);
+        }
+        // If the store was read before this event, it knows better.
+        if state == State::Failed && self.is_kept_on_failure && !self.was_kept {
+            (self.is_kept, self.was_kept) = (true, true);
         }
         self.is_from_store &= !state.is_final();
         Step::Ended { state, ran }

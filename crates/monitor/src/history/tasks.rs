@@ -69,6 +69,11 @@ pub fn kept(db: &Connection) -> Result<Vec<String>> {
     db.prepare(sql)?.query_map([], |row| row.get(0))?.collect()
 }
 
+/// Their number.
+pub fn all_kept(db: &Connection) -> Result<u64> {
+    db.query_row("SELECT count(*) FROM task WHERE kept = 1", [], |row| row.get(0)).map(i64::unsigned_abs)
+}
+
 /// The names of the tasks, sorted.
 pub fn names(db: &Connection) -> Result<Vec<String>> {
     let sql = "SELECT text FROM label WHERE text != '' AND id IN (SELECT name FROM task) ORDER BY text";

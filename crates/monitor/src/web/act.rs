@@ -15,6 +15,7 @@ use super::pages::frame::{Frame, Page, message, render};
 use super::request::{Caller, Parameters, Refusal};
 use super::site::{Notice, Question, Site};
 use crate::actions::Action;
+use crate::actions::scope::{FOREIGN, Scope, check_queue, check_worker};
 use crate::collect::depths::depth;
 use crate::history::{Filter, State as TaskState, Term, tasks};
 use crate::monitor::Monitor;
@@ -32,15 +33,19 @@ pub async fn start(
 ) -> Page {
     let back = form.get("back").filter(|path| is_own_path(path)).unwrap_or("/").to_owned();
     let target = || form.required("target").map(str::to_owned);
+    let refuse = |text| Ok(go_back(&site, &back, &site.notices.add(Notice { text, is_error: true })));
     let action = match form.required("do")? {
         verb @ ("retry" | "retry-all" | "revoke" | "revoke-all") => {
-            return Ok(match about_tasks(&site.monitor, verb, &form, back.clone()).await? {
-                Ok(question) => pose(&site, question),
-                Err(text) => go_back(&site, &back, &site.notices.add(Notice { text, is_error: true })),
-            });
+            return match about_tasks(&site.monitor, verb, &form, back.clone()).await? {
+                Ok(question) => Ok(pose(&site, question)),
+                Err(text) => refuse(text),
+            };
         }
         "purge" => {
             let queue = target()?;
+            if let Err(error) = check_queue(&site.monitor, &queue) {
+                return refuse(format!("Cannot purge {queue}: {error}."));
+            }
             let messages = depth(&site.monitor, &queue)
                 .await
                 .map_or("all messages".to_owned(), |depth| counted(depth, "message"));
@@ -52,6 +57,9 @@ pub async fn start(
         }
         "shutdown" => {
             let worker = target()?;
+            if let Err(error) = check_worker(&site.monitor, &worker).await {
+                return refuse(format!("Cannot shut down {worker}: {error}."));
+            }
             let details =
                 vec!["It finishes its running tasks first. The monitor cannot start it again.".to_owned()];
             let (title, button) = (format!("Shut down {worker}?"), "Shut down".to_owned());
@@ -128,6 +136,7 @@ async fn about_tasks(
     let states =
         states.filter(|state| if is_retry { *state == TaskState::Failed } else { !state.is_final() });
     let fitting = [Term::State(states.collect()), Term::Retried(false)];
+    let scope = monitor.client.deployment.as_ref().map(|_| Scope::of(monitor));
     let find = move |db: &rusqlite::Connection| {
         let (mut seqs, mut is_partial) = (Vec::new(), false);
         for mut filter in filters {
@@ -138,13 +147,28 @@ async fn about_tasks(
         }
         seqs.sort_unstable();
         seqs.dedup();
-        Ok((tasks::count_kept(db, &seqs)?, seqs, is_partial))
+        let found = seqs.len();
+        if let Some(scope) = scope {
+            let mut own = Vec::new();
+            for some in seqs.chunks(500) {
+                // A retry learns the queue later, and checks it then.
+                let tasks = tasks::by_seq(db, some)?.into_iter();
+                own.extend(
+                    tasks.filter(|task| scope.owns_task(task).unwrap_or(is_retry)).map(|task| task.seq),
+                );
+            }
+            seqs = own;
+        }
+        Ok((tasks::count_kept(db, &seqs)?, (found - seqs.len()) as u64, seqs, is_partial))
     };
-    let (kept, seqs, is_partial) = monitor.history.read(find).await?;
+    let (kept, foreign, seqs, is_partial) = monitor.history.read(find).await?;
     let (total, tasks) = (seqs.len() as u64, counted(seqs.len() as u64, "task"));
     let mut details =
         Vec::from_iter(is_partial.then(|| "More tasks may match. These are the newest.".to_owned()));
+    let left_out = format!("Left out {} whose queue {FOREIGN}.", counted(foreign, "task"));
+    details.extend((foreign > 0).then(|| left_out.clone()));
     let (action, verb) = match (is_retry, total) {
+        (_, 0) if foreign > 0 => return Ok(Err(left_out)),
         (true, 0) => {
             return Ok(Err(
                 "Nothing to retry: choose tasks that have failed and were not retried yet.".to_owned()

@@ -26,6 +26,12 @@ pub struct MonitorStart {
     pub producer: ProducerSettings,
     /// Identifies the app's schedule.
     pub schedule_id: String,
+    /// Identifies the app, as its workers do.
+    pub app_id: String,
+    /// The queues that it defines, or routes its tasks to.
+    pub own_queues: Vec<String>,
+    /// Whether any of its tasks goes to its default queue.
+    pub uses_default_queue: bool,
     /// The names of its tasks.
     pub tasks: HashSet<String>,
     /// Whether any client can read its results.
@@ -58,7 +64,8 @@ impl MonitorStart {
             events.accept = Accept::new([own]).map_err(|error| conf.wrong("event_serializer", error))?;
         }
         let default = conf.text("task_default_queue").unwrap_or_default();
-        let schedule_id = start.text("celeriac_beat_name").unwrap_or_else(|| app_id(&text("main"), &default));
+        let app_id = app_id(&text("main"), &default);
+        let schedule_id = start.text("celeriac_beat_name").unwrap_or_else(|| app_id.clone());
         let (_, known) = queues::read(&start.part("queues")?, broker.has_queue_types())?;
         let producer = ProducerSettings {
             queues: Queues { default, known, ..Queues::default() },
@@ -77,6 +84,9 @@ impl MonitorStart {
             broker,
             producer,
             schedule_id,
+            app_id,
+            own_queues: start.texts("own_queues"),
+            uses_default_queue: start.truth("uses_default_queue"),
             tasks: start.texts("tasks").into_iter().collect(),
             has_results: start.truth("has_results"),
             replaces_json: start.truth("replaces_json"),

@@ -112,6 +112,12 @@ impl Report {
         self.main.uses_celery_pool
     }
 
+    /// Identifies the app on its broker.
+    #[doc(hidden)]
+    pub fn app_id(&self) -> String {
+        celeriac_beat::app_id(&self.main.app_name, self.text("task_default_queue").unwrap_or_default())
+    }
+
     /// `--purge`.
     pub fn purges(&self) -> bool {
         self.main.purge

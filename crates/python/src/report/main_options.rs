@@ -11,6 +11,7 @@ use super::fields::Fields;
 /// The part `main` of the report.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct MainOptions {
+    pub app_name: String,
     pub without_gossip: bool,
     pub without_mingle: bool,
     pub without_heartbeat: bool,
@@ -33,6 +34,7 @@ impl MainOptions {
         let options = Fields::new("conf", map);
         let interval = options.value("heartbeat_interval").as_f64().filter(|seconds| *seconds > 0.0);
         Ok(MainOptions {
+            app_name: options.text("app_name").unwrap_or_default(),
             without_gossip: options.truth("without_gossip"),
             without_mingle: options.truth("without_mingle"),
             without_heartbeat: options.truth("without_heartbeat"),

@@ -144,6 +144,8 @@ impl Receiver {
             return Received::Discarded;
         };
         let (connection, metrics) = (self.requests.acknowledged.connection(), self.metrics.as_deref());
+        let keeps =
+            self.producer.keeper.as_ref().is_some_and(|keeper| keeper.accepts(message.body.data.len()));
         let info = RequestInfo::new(message, origin, key, connection, task, &self.settings, metrics);
         info.count(TaskState::Received, &self.counters);
         let listing = self.requests.list(&info);
@@ -157,7 +159,9 @@ impl Receiver {
         if let Some(observer) = &self.observer {
             observer.received(&info).await;
         }
-        self.events.task("task-received", &info, |fields| add_received_fields(&info, fields));
+        self.events.task("task-received", &info, |fields| {
+            add_received_fields(&info, self.producer.app.as_deref(), keeps, fields);
+        });
         match info.headers.eta {
             Some(eta) if eta > self.now() => {
                 info.progress.set_stage(Stage::Scheduled);
@@ -249,8 +253,9 @@ fn log_received(info: &RequestInfo) {
     );
 }
 
-/// Adds the fields of `task-received` (`celery/worker/strategy.py`).
-fn add_received_fields(info: &RequestInfo, fields: &mut Map) {
+/// Adds the fields of `task-received` (`celery/worker/strategy.py`). `keeps` says whether the message is kept if the task
+/// fails, which spares a monitor from reading the store.
+fn add_received_fields(info: &RequestInfo, app: Option<&str>, keeps: bool, fields: &mut Map) {
     let headers = &*info.headers;
     let time = |time: Option<DateTime<Utc>>| time.map(time::iso);
     fields.insert("name", headers.name());
@@ -264,6 +269,8 @@ fn add_received_fields(info: &RequestInfo, fields: &mut Map) {
     // Python sets each field as an attribute of its task object, so those of celeriac are in one dict.
     let own = [
         ("queue", Some(Value::from(&*info.origin.queue))),
+        ("app", app.map(Value::from)),
+        ("keeps", keeps.then(|| true.into())),
         ("group", headers.group.as_deref().map(Value::from)),
         ("retry_of", headers.other.get(RETRY_OF).cloned()),
         ("sent", send_time(headers, &info.properties, crate::wall::now()).map(Value::from)),

@@ -55,11 +55,15 @@ pub(super) fn stats(consumer: &Arc<Consumer>, _: Arguments) -> Result<Value, Com
 
 /// The statistics that only celeriac has.
 fn own(consumer: &Consumer) -> Map {
-    Map::from_iter([
+    let mut own = Map::from_iter([
         ("chatter", consumer.traffic.to_value()),
         ("lifecycle", consumer.lifecycle.to_value()),
         ("prefetch", prefetching(consumer).into()),
-    ])
+    ]);
+    if let Some(app) = &consumer.producer.app {
+        own.insert("app", app.as_str());
+    }
+    own
 }
 
 /// Why a worker may get no more messages.

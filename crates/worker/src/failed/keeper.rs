@@ -1,12 +1,13 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use celeriac_broker::{Error, Prefetch};
+use celeriac_broker::Error;
 use celeriac_protocol::TaskMessage;
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
-use super::store::{FailedStore, Reader};
+use super::reader::Reader;
+use super::store::FailedStore;
 use super::task::{FailedTask, true_exception};
 use crate::settings::ExtraConfig;
 use crate::wall::now;
@@ -22,6 +23,8 @@ const AGE_CHECK: Duration = Duration::from_secs(3600);
 
 /// Further below the limit, a worker does not wait for its turn to count.
 const MARGIN: u64 = 1000;
+/// How many messages a worker fetches at a time. It usually deletes only one or two.
+const PAGE: u16 = 10;
 
 /// Where and why a task has failed.
 pub(crate) struct Failed<'a> {
@@ -34,6 +37,7 @@ pub(crate) struct Failed<'a> {
 /// Keeps the failed tasks of a worker.
 pub(crate) struct Keeper {
     store: FailedStore,
+    app: Option<String>,
     max_count: u64,
     max_size: usize,
     max_age: Duration,
@@ -41,9 +45,10 @@ pub(crate) struct Keeper {
 }
 
 impl Keeper {
-    pub(crate) fn new(store: FailedStore, config: &ExtraConfig) -> Self {
+    pub(crate) fn new(store: FailedStore, app: Option<String>, config: &ExtraConfig) -> Self {
         Keeper {
             store,
+            app,
             max_count: config.celeriac_failed_max_count.into(),
             max_size: config.celeriac_failed_max_size,
             max_age: config.celeriac_failed_max_age,
@@ -51,12 +56,17 @@ impl Keeper {
         }
     }
 
+    /// Whether a task with a body of this size is kept if it fails.
+    pub(crate) fn accepts(&self, size: usize) -> bool {
+        size <= self.max_size
+    }
+
     /// Returns when the broker has the copy, or it is logged why not.
     pub(crate) async fn keep(&self, message: TaskMessage, failed: Failed<'_>) {
         let Failed { queue, worker, exception, traceback } = failed;
         let label = format!("{}[{}]", message.headers.name(), message.headers.id);
         let size = message.body.data.len();
-        if size > self.max_size {
+        if !self.accepts(size) {
             let limit = self.max_size;
             return tracing::warn!(
                 "Task {label} is not kept: it has {size} bytes, and celeriac_failed_max_size is {limit}"
@@ -65,7 +75,16 @@ impl Keeper {
         let exception = true_exception(exception, traceback);
         let [queue, worker, exception, traceback] = [queue, worker, exception, traceback].map(str::to_owned);
         let (failed, expires) = (now(), now() + self.max_age.as_secs_f64());
-        let task = FailedTask { message, queue, worker, exception, traceback, failed, expires };
+        let task = FailedTask {
+            message,
+            queue,
+            app: self.app.clone(),
+            worker,
+            exception,
+            traceback,
+            failed,
+            expires,
+        };
         match timeout(KEEP_TIMEOUT, self.store.add(task)).await {
             Ok(Ok(())) => self.added.notify_one(),
             Ok(Err(error)) => tracing::error!("Task {label} is not kept: {error}"),
@@ -96,20 +115,20 @@ impl Keeper {
 
     async fn trim(&self, is_age_check: bool) -> Result<(), Error> {
         // The count lacks the tasks that a reader holds, so it is trusted only far below the limit.
-        let count = self.store.count().await?;
+        let Some(count) = self.store.count().await? else { return Ok(()) };
         let is_needless =
             if is_age_check { count == 0 } else { count > 0 && count + MARGIN < self.max_count };
         if is_needless {
             return Ok(());
         }
-        let mut reader = self.store.open(Prefetch::Session(100)).await?;
+        let mut reader = self.store.open(PAGE).await?;
         let trimmed = self.delete_oldest(&mut reader).await;
         reader.close().await;
         trimmed
     }
 
     async fn delete_oldest(&self, reader: &mut Reader) -> Result<(), Error> {
-        while reader.next().await?.is_some() && reader.left >= self.max_count {
+        while reader.next().await?.is_some() && reader.left() >= self.max_count {
             reader.delete().await?;
         }
         Ok(())

@@ -1,25 +1,14 @@
 use std::sync::Arc;
-use std::time::Duration;
 
-use celeriac_broker::ledger::{Change, Ledger, Purpose};
-use celeriac_broker::{
-    Address, Connection, Error, Event, Inbox, Prefetch, Published, PublisherConnection, Queue, Session,
-    Settlement, Subscription, Topology,
-};
-use tokio::time::{Instant, sleep, timeout};
+use celeriac_broker::{Address, Error, Published, PublisherConnection, Queue, Topology};
 
-use super::task::FailedTask;
+use super::reader::Reader;
+use super::task::{FailedTask, QUEUE};
+use super::turn::count;
 use crate::wall::now;
 
-/// The name of the queue.
-pub const QUEUE: &str = "celeriac.failed";
-/// The ledger that a reader holds, and its row with the number of tasks at the start of a reader that has not ended.
-const LOCK: &str = "failed";
-const READING: &str = "reading";
-/// How long the tasks of a dead reader may take to return. On Redis, that is longer than for its ledger.
-const RETURN: Duration = Duration::from_secs(15);
-/// After this long without a message, a reader asks whether the rest has expired.
-const SILENCE: Duration = Duration::from_secs(2);
+/// How many messages a reader fetches at a time.
+const PAGE: u16 = 100;
 
 /// The kept tasks of one broker.
 #[derive(Clone)]
@@ -37,15 +26,21 @@ impl FailedStore {
         broker.cloned().map(FailedStore).ok_or(unsupported)
     }
 
-    /// The number of tasks, without those that a reader holds.
+    /// The number of tasks, without those that a reader holds; `None` if none was ever kept. RabbitMQ logs an error
+    /// for each such answer.
     ///
     /// # Errors
     /// Those of the broker, as in all methods here.
-    pub async fn count(&self) -> Result<u64, Error> {
+    pub async fn count(&self) -> Result<Option<u64>, Error> {
         let connection = self.0.connection().await?;
         let count = count(&*connection).await;
         self.0.notice(&connection, &count).await;
         count
+    }
+
+    /// Whether the broker is RabbitMQ, or another server of its protocol.
+    pub fn is_amqp(&self) -> bool {
+        self.0.transport().name() == "amqp"
     }
 
     /// Waits until nobody else reads, and starts at the oldest task. It ends at the newest one of that moment.
@@ -53,31 +48,11 @@ impl FailedStore {
     /// # Errors
     /// Those of the broker.
     pub async fn read(&self) -> Result<Reader, Error> {
-        self.open(Prefetch::Unlimited).await
+        self.open(PAGE).await
     }
 
-    pub(super) async fn open(&self, prefetch: Prefetch) -> Result<Reader, Error> {
-        let connection = self.0.transport().connect_for_ledgers().await?;
-        let (lock, rows) = connection.hold(LOCK, Purpose::Storage).await?;
-        let (session, inbox) = connection.open_session(prefetch).await?;
-        let (expected, deadline) =
-            (rows.get(READING).and_then(|count| count.parse().ok()), Instant::now() + RETURN);
-        let mut left = count(&*connection).await?;
-        while expected.is_some_and(|expected| left < expected) && Instant::now() < deadline {
-            sleep(Duration::from_millis(200)).await;
-            left = count(&*connection).await?;
-        }
-        if left > 0 || expected.is_some() {
-            lock.commit(vec![Change::new(READING, Some(left.to_string()))])
-                .await
-                .into_iter()
-                .try_for_each(|done| done)?;
-        }
-        if left > 0 {
-            connection.declare(&self.topology()).await?;
-            session.subscribe(&Subscription::new(QUEUE)).await?;
-        }
-        Ok(Reader { connection, lock, session, inbox, left, last: None })
+    pub(super) async fn open(&self, page: u16) -> Result<Reader, Error> {
+        Reader::open(self.0.transport().connect_for_ledgers().await?, self.is_amqp(), page).await
     }
 
     pub(super) async fn add(&self, task: FailedTask) -> Result<(), Error> {
@@ -109,76 +84,5 @@ impl FailedStore {
             queue.arguments.insert("x-queue-type", "classic");
         }
         Topology { queues: vec![queue], ..Topology::default() }
-    }
-}
-
-async fn count(connection: &dyn Connection) -> Result<u64, Error> {
-    match connection.queue_len(QUEUE).await {
-        Err(Error::NotFound(_)) => Ok(0),
-        count => count,
-    }
-}
-
-/// Goes through the kept tasks. Those that it does not delete stay, however it ends.
-pub struct Reader {
-    connection: Arc<dyn Connection>,
-    lock: Box<dyn Ledger>,
-    session: Arc<dyn Session>,
-    inbox: Inbox,
-    /// The number of messages that are not read yet.
-    pub(super) left: u64,
-    /// The tag of the task that was returned last.
-    last: Option<u64>,
-}
-
-impl Reader {
-    /// The next task. Expired ones are deleted on the way.
-    ///
-    /// # Errors
-    /// Those of the broker.
-    pub async fn next(&mut self) -> Result<Option<FailedTask>, Error> {
-        while self.left > 0 {
-            let delivery = match timeout(SILENCE, self.inbox.recv()).await {
-                Ok(Some(Event::Delivery(delivery))) => delivery,
-                Ok(Some(Event::Lost(error))) => return Err(error),
-                Ok(_) => return Err(Error::Lost(format!("the queue {QUEUE} is gone"))),
-                Err(_) => {
-                    if count(&*self.connection).await? == 0 && self.inbox.is_empty() {
-                        break;
-                    }
-                    continue;
-                }
-            };
-            (self.left, self.last) = (self.left - 1, Some(delivery.tag));
-            match FailedTask::read(delivery.message) {
-                Some(task) if task.expires > now() => return Ok(Some(task)),
-                Some(_) => {}
-                None => {
-                    tracing::warn!("Deleted a message from the queue {QUEUE} that was not a failed task.")
-                }
-            }
-            self.delete().await?;
-        }
-        Ok(None)
-    }
-
-    /// Deletes the task that [`next`](Self::next) has returned last.
-    ///
-    /// # Errors
-    /// Those of the broker.
-    pub async fn delete(&mut self) -> Result<(), Error> {
-        match self.last.take() {
-            Some(tag) => self.session.settle(&[Settlement::Ack(tag)]).await,
-            None => Ok(()),
-        }
-    }
-
-    /// Gives the other tasks back, and then lets the next reader in.
-    pub async fn close(self) {
-        self.session.close().await;
-        // If this fails, the next reader only waits longer.
-        self.lock.commit(vec![Change::new(READING, None)]).await;
-        self.lock.release().await;
-        self.connection.close().await;
     }
 }

@@ -1,6 +1,8 @@
 use celeriac_protocol::codec::Accept;
 use celeriac_protocol::{Map, Message, Properties, TaskMessage, Value};
 
+/// The queue of the kept tasks.
+pub const QUEUE: &str = "celeriac.failed";
 /// The header that says where and why a task has failed. The rest of the message is the original.
 const HEADER: &str = "celeriac_failure";
 /// The header of a retry with the id of the task that has failed.
@@ -25,6 +27,8 @@ pub struct FailedTask {
     pub message: TaskMessage,
     /// The queue that it came from.
     pub queue: String,
+    /// The name and the default queue of its worker's Python app. Rust programs and 0.2.0 do not state them.
+    pub app: Option<String>,
     /// The worker on which it has failed.
     pub worker: String,
     /// The repr of its exception.
@@ -72,6 +76,7 @@ impl FailedTask {
         // Whole milliseconds, since AMQP's tables may keep a float in single precision.
         let failure = Map::from_iter([
             ("queue", Value::from(self.queue)),
+            ("app", self.app.into()),
             ("worker", self.worker.into()),
             ("exception", self.exception[..end.unwrap_or(0)].into()),
             ("traceback", self.traceback[start.unwrap_or(0)..].into()),
@@ -97,6 +102,7 @@ impl FailedTask {
         Some(FailedTask {
             message: TaskMessage::decode(message, &Accept::default()).ok()?,
             queue: text("queue")?,
+            app: text("app"),
             worker: text("worker").unwrap_or_default(),
             exception: text("exception").unwrap_or_default(),
             traceback: text("traceback").unwrap_or_default(),
@@ -129,7 +135,8 @@ mod tests {
         message.properties.priority = Some(7);
         let [queue, worker, exception, traceback] =
             ["mail", "w@h", "KeyError('a')", "line"].map(String::from);
-        FailedTask { message, queue, worker, exception, traceback, failed: 1.5, expires: 9.25 }
+        let app = Some("shop".to_owned());
+        FailedTask { message, queue, app, worker, exception, traceback, failed: 1.5, expires: 9.25 }
     }
 
     #[test]

@@ -32,6 +32,8 @@ pub struct Producer {
     settings: ProducerSettings,
     clock: Arc<LamportClock>,
     delays: Delays,
+    /// Tells `failed` and the monitor to which deployment a worker and its tasks belong.
+    pub(crate) app: Option<String>,
     /// Set by `celeriac_keep_failed`.
     pub(crate) keeper: Option<Keeper>,
     testing: Option<Testing>,
@@ -58,6 +60,7 @@ impl Producer {
             delays: Delays::new(capabilities),
             publisher,
             control: None,
+            app: None,
             keeper: None,
             testing: None,
             settings,
@@ -84,6 +87,14 @@ impl Producer {
         self
     }
 
+    /// Has workers with this producer state their app. Call it before [`keep_failed`](Self::keep_failed).
+    #[doc(hidden)]
+    #[must_use]
+    pub fn of_app(mut self, id: String) -> Self {
+        self.app = Some(id);
+        self
+    }
+
     /// Has workers with this producer keep their failed tasks, if the settings ask for that. Call it after
     /// [`control_broker`](Self::control_broker).
     ///
@@ -92,7 +103,7 @@ impl Producer {
     #[doc(hidden)]
     pub fn keep_failed(mut self, config: &ExtraConfig) -> Result<Self, Error> {
         if config.celeriac_keep_failed {
-            self.keeper = Some(Keeper::new(self.failed_store()?, config));
+            self.keeper = Some(Keeper::new(self.failed_store()?, self.app.clone(), config));
         }
         Ok(self)
     }

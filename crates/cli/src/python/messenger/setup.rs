@@ -128,7 +128,7 @@ pub fn control_url(report: &Report) -> Option<String> {
 /// What sends the worker's own messages. It connects when it first sends.
 pub fn producer(report: &Report, credentials: &failover::AskApp) -> anyhow::Result<Producer> {
     let publisher = Arc::new(PublisherConnection::new(failover::transport(&report.write, credentials)?));
-    let mut producer = Producer::new(publisher, report.producer_settings()?);
+    let mut producer = Producer::new(publisher, report.producer_settings()?).of_app(report.app_id());
     if let Some(url) = control_url(report) {
         producer = producer.control_broker(celeriac::connect::control_transport(&url)?);
     }

@@ -8,10 +8,12 @@ use serde_json::json;
 use serde_json::value::{RawValue, to_raw_value};
 
 use super::answer::{Answer, Shared, json, known_task, message};
-use crate::actions::command;
+use crate::actions::scope::{FOREIGN, Scope};
+use crate::actions::{command, shut_down};
 use crate::cluster::Worker;
 use crate::collect::depths::depth;
 use crate::error::Error;
+use crate::history::tasks;
 use crate::monitor::Monitor;
 use crate::web::request::{Parameters, Refusal};
 
@@ -105,15 +107,20 @@ async fn control<const N: usize>(
     let outcome = command(monitor, worker, method, Map::from_iter(arguments)).await;
     // Its pool or its queues may have changed.
     monitor.live().cluster.workers.get_mut(worker).into_iter().for_each(|worker| worker.asked = None);
-    outcome.map_err(|error| match error {
+    outcome.map_err(|error| refusal(failure, error))
+}
+
+fn refusal(failure: &str, error: Error) -> Refusal {
+    match error {
         Error::Refused(reason) => Refusal(StatusCode::FORBIDDEN, format!("{failure}: {reason}")),
         error => error.into(),
-    })
+    }
 }
 
 pub async fn shutdown(State(site): Shared, Path(worker): Path<String>) -> Answer {
     known(&site.monitor, &worker)?;
-    site.monitor.client.control().destination([&worker]).broadcast("shutdown", Map::new()).await?;
+    let failure = format!("Failed to shut down '{worker}' worker");
+    shut_down(&site.monitor, &worker).await.map_err(|error| refusal(&failure, error))?;
     message("Shutting down!")
 }
 
@@ -184,6 +191,12 @@ pub async fn rate_limit(State(site): Shared, Path(name): Path<String>, request: 
 
 pub async fn revoke(State(site): Shared, Path(id): Path<String>, request: Parameters) -> Answer {
     let (terminate, signal) = (request.flag("terminate")?, request.get("signal").unwrap_or("SIGTERM"));
+    let key = id.clone();
+    let task = site.monitor.history.read(move |db| tasks::by_id(db, &key)).await?;
+    // The history lacks tasks that still wait in their queue.
+    if task.is_some_and(|task| Scope::of(&site.monitor).owns_task(&task) == Some(false)) {
+        return Err(Refusal(StatusCode::FORBIDDEN, format!("Failed to revoke '{id}': the task {FOREIGN}")));
+    }
     let arguments =
         [("task_id", id.as_str().into()), ("terminate", terminate.into()), ("signal", signal.into())];
     site.monitor.client.control().broadcast("revoke", Map::from_iter(arguments)).await?;

@@ -329,7 +329,7 @@ def frame():
 
 
 with sync_playwright() as playwright:
-    monitor, problems = Monitor("--url-prefix=jobs"), []
+    monitor, problems = Monitor("--url-prefix=jobs", "--own-queues=emails"), []
     chromium = playwright.chromium.launch(executable_path=shutil.which("chromium"), args=QUIET)
     page = chromium.new_page(viewport=DESKTOP)
     page.set_default_timeout(DEADLINE * 1000)

@@ -14,7 +14,7 @@ from celery.worker.request import Request
 
 # The screenshots show the name of the sender.
 nodenames.gethostname = lambda: "web-1"
-app = Celery("proj")
+app = Celery(os.environ.get("APP_NAME", "proj"))
 app.conf.update(event_queue_exclusive=True, control_queue_exclusive=True, mail_password={"eu": "s3cret"})
 app.conf.update(json.loads(os.environ.get("SETTINGS", "{}")))
 app.conf.beat_schedule = {

@@ -74,10 +74,17 @@ def worker(name, *options, program=CELERIAC, events=True, **variables):
     return process
 
 
+def run(*words, code=0, **variables):
+    """Runs a command that ends with this code."""
+    options = {"capture_output": True, "text": True, "timeout": DEADLINE, "env": {**os.environ, **variables}}
+    ended = subprocess.run([*CELERIAC, *words], **options)
+    assert ended.returncode == code, ended
+    return ended
+
+
 def celeriac(*words, code=0):
     """The output of a command that ends with this code."""
-    ended = subprocess.run([*CELERIAC, *words], capture_output=True, text=True, timeout=DEADLINE)
-    assert ended.returncode == code, ended
+    ended = run(*words, code=code)
     return ended.stderr if code else ended.stdout
 
 

@@ -1,0 +1,95 @@
+//! Keeps actions within the app's deployment. Events and remote control reach all apps on a broker.
+
+use std::collections::HashMap;
+
+use crate::cluster::Worker;
+use crate::deployment::Deployment;
+use crate::error::Error;
+use crate::history::Task;
+use crate::history::timeline::Paused;
+use crate::monitor::Monitor;
+
+/// Why an action is refused.
+pub const FOREIGN: &str = "is not known to belong to this monitor's app (see --own-queues)";
+
+/// What belongs to the deployment at one moment. Without an app, everything does.
+pub struct Scope {
+    /// With the queues of its workers.
+    deployment: Option<Deployment>,
+    /// Whether it has each worker that has named its queues.
+    workers: HashMap<String, bool>,
+}
+
+impl Scope {
+    pub fn of(monitor: &Monitor) -> Self {
+        let mut scope = Scope { deployment: None, workers: HashMap::new() };
+        let Some(deployment) = &monitor.client.deployment else { return scope };
+        let (deployment, live) = (deployment.with(&monitor.options.own_queues), monitor.live());
+        let mut consumed = Vec::new();
+        for (name, worker) in live.cluster.workers.iter().filter(|(_, worker)| worker.queues.is_some()) {
+            let (app, queues) = (worker.app.as_deref(), queues(name, worker, &live.paused));
+            let is_own = worker.is_own
+                || deployment.owns(app, None)
+                || queues.iter().any(|queue| deployment.owns(app, Some(queue)));
+            scope.workers.insert(name.clone(), is_own);
+            consumed.extend(queues.into_iter().filter(|_| is_own));
+        }
+        Scope { deployment: Some(deployment.with(consumed)), ..scope }
+    }
+
+    /// See [`Deployment::owns`].
+    pub fn owns(&self, app: Option<&str>, queue: &str) -> bool {
+        self.deployment.as_ref().is_none_or(|deployment| deployment.owns(app, Some(queue)))
+    }
+
+    pub fn owns_worker(&self, name: &str) -> bool {
+        self.deployment.is_none() || self.workers.get(name) == Some(&true)
+    }
+
+    /// `None` if neither its queue nor its worker is known.
+    pub fn owns_task(&self, task: &Task) -> Option<bool> {
+        let Some(deployment) = &self.deployment else { return Some(true) };
+        match (task.app.as_deref(), task.queue.as_deref()) {
+            (None, None) => self.workers.get(task.worker()?).copied(),
+            (app, queue) => Some(deployment.owns(app, queue)),
+        }
+    }
+}
+
+/// Those that a worker consumes, or will after a pause.
+fn queues<'a>(name: &str, worker: &'a Worker, paused: &'a Paused) -> Vec<&'a String> {
+    let paused = paused.iter().filter(|(_, workers)| workers.contains(name)).map(|(queue, _)| queue);
+    worker.queues.iter().flatten().chain(paused).collect()
+}
+
+/// Those of these workers that an action may change. It asks the ones that have not described themselves yet.
+pub async fn own_workers(monitor: &Monitor, mut names: Vec<String>) -> Result<Vec<String>, Error> {
+    if monitor.client.deployment.is_none() {
+        return Ok(names);
+    }
+    let is_described = |worker: &Worker| worker.queues.is_some() && worker.answers.contains_key("stats");
+    let is_unknown = |name: &&String| !monitor.live().cluster.workers.get(*name).is_some_and(is_described);
+    let unknown: Vec<_> = names.iter().filter(is_unknown).cloned().collect();
+    if !unknown.is_empty() {
+        tokio::try_join!(monitor.inspect(&unknown, "active_queues"), monitor.inspect(&unknown, "stats"))?;
+    }
+    let scope = Scope::of(monitor);
+    names.retain(|name| scope.owns_worker(name));
+    let workers = &mut monitor.live().cluster.workers;
+    for name in &names {
+        workers.get_mut(name).into_iter().for_each(|worker| worker.is_own = true);
+    }
+    Ok(names)
+}
+
+/// Refuses a worker of another deployment.
+pub async fn check_worker(monitor: &Monitor, name: &str) -> Result<(), Error> {
+    let is_own = !own_workers(monitor, vec![name.to_owned()]).await?.is_empty();
+    is_own.then_some(()).ok_or_else(|| Error::Refused(format!("the worker {FOREIGN}")))
+}
+
+/// Refuses a queue of another deployment.
+pub fn check_queue(monitor: &Monitor, name: &str) -> Result<(), Error> {
+    let is_own = Scope::of(monitor).owns(None, name);
+    is_own.then_some(()).ok_or_else(|| Error::Refused(format!("the queue {FOREIGN}")))
+}

@@ -1,0 +1,53 @@
+//! Which tasks, queues and workers on a shared broker belong to the app. No I/O.
+
+use std::collections::BTreeSet;
+
+/// One app with its queues, such as the staging of a project.
+#[derive(Debug, Clone)]
+pub struct Deployment {
+    /// The name of the app with its default queue, as its workers state them.
+    pub id: String,
+    pub queues: BTreeSet<String>,
+    /// If not, stages that differ only in their routes have the same id.
+    pub uses_default_queue: bool,
+}
+
+impl Deployment {
+    /// The same with further queues.
+    pub fn with<'a>(&self, queues: impl IntoIterator<Item = &'a String>) -> Self {
+        let mut wider = self.clone();
+        wider.queues.extend(queues.into_iter().cloned());
+        wider
+    }
+
+    /// Whether it has a task or a worker of this app and this queue. Celery's workers, Rust programs and 0.2.0 state no app.
+    pub fn owns(&self, app: Option<&str>, queue: Option<&str>) -> bool {
+        let has_queue = queue.is_some_and(|queue| self.queues.contains(queue));
+        app.map_or(has_queue, |app| app == self.id && (has_queue || self.uses_default_queue))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_app_decides_where_it_tells_stages_apart_and_else_the_queue() {
+        let queues = BTreeSet::from(["own".to_owned()]);
+        let by_default = Deployment { id: "shop".into(), queues, uses_default_queue: true };
+        let by_routes = Deployment { uses_default_queue: false, ..by_default.clone() };
+        for (app, queue, expected) in [
+            (Some("shop"), "own", [true, true]),
+            (Some("shop"), "other", [true, false]),
+            (Some("blog"), "own", [false, false]),
+            (None, "own", [true, true]),
+            (None, "other", [false, false]),
+        ] {
+            assert_eq!(
+                [&by_default, &by_routes].map(|one| one.owns(app, Some(queue))),
+                expected,
+                "{app:?} {queue}"
+            );
+        }
+    }
+}

@@ -1,0 +1,121 @@
+use std::sync::Arc;
+use std::time::Duration;
+
+use celeriac_broker::{Connection, Delivery, Error, Event, Prefetch, Settlement};
+use tokio::time::timeout;
+
+use super::task::{FailedTask, QUEUE};
+use super::turn::{Turn, count};
+use crate::wall::now;
+
+/// After this long without a message, a reader asks whether the rest has expired.
+const SILENCE: Duration = Duration::from_secs(2);
+/// After this many of those in a row, it gives up.
+const MAX_SILENCES: usize = 15;
+
+/// Goes through the kept tasks. Those that it does not delete stay, however it ends.
+pub struct Reader {
+    connection: Arc<dyn Connection>,
+    turn: Turn,
+    /// The most messages that the broker sends ahead.
+    page: u16,
+    left: u64,
+    /// The number of tasks that were read and not deleted.
+    passed: u64,
+    /// The tag and the queue of the task that was returned last, until it is deleted or passed.
+    last: Option<(u64, Arc<str>)>,
+}
+
+impl Reader {
+    /// Waits for its turn. It creates no queue where no task was ever kept.
+    pub(super) async fn open(
+        connection: Arc<dyn Connection>,
+        is_amqp: bool,
+        page: u16,
+    ) -> Result<Self, Error> {
+        let (turn, left) = match is_amqp {
+            true => Turn::by_queue(&*connection, Prefetch::Session(page)).await?,
+            false => Turn::by_ledger(&*connection, Prefetch::Session(page)).await?,
+        };
+        Ok(Reader { connection, turn, page, left, passed: 0, last: None })
+    }
+
+    /// The number of messages that are not read yet.
+    pub fn left(&self) -> u64 {
+        self.left
+    }
+
+    /// The next task. Expired ones are deleted on the way.
+    ///
+    /// # Errors
+    /// Those of the broker.
+    pub async fn next(&mut self) -> Result<Option<FailedTask>, Error> {
+        self.pass().await?;
+        while self.left > 0 {
+            let Some(delivery) = self.receive().await? else { break };
+            (self.left, self.last) = (self.left - 1, Some((delivery.tag, delivery.queue)));
+            match FailedTask::read(delivery.message) {
+                Some(task) if task.expires > now() => return Ok(Some(task)),
+                Some(_) => {}
+                None => {
+                    tracing::warn!("Deleted a message from the queue {QUEUE} that was not a failed task.")
+                }
+            }
+            self.delete().await?;
+        }
+        Ok(None)
+    }
+
+    /// Deletes the task that [`next`](Self::next) has returned last.
+    ///
+    /// # Errors
+    /// Those of the broker.
+    pub async fn delete(&mut self) -> Result<(), Error> {
+        match self.last.take() {
+            Some((tag, _)) => self.turn.session.settle(&[Settlement::Ack(tag)]).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Gives the other tasks back, and then lets the next reader in.
+    pub async fn close(self) {
+        let left = self.passed + u64::from(self.last.is_some()) + self.left;
+        self.turn.end(&*self.connection, left).await;
+        self.connection.close().await;
+    }
+
+    /// Leaves the last task unsettled, and asks for another page when such tasks fill the current one.
+    async fn pass(&mut self) -> Result<(), Error> {
+        let Some((_, queue)) = self.last.take() else { return Ok(()) };
+        self.passed += 1;
+        let page = u64::from(self.page);
+        if self.left == 0
+            || !self.passed.is_multiple_of(page)
+            || self.turn.session.exempt_from_prefetch(&[(queue, page as isize)]).await?
+        {
+            return Ok(());
+        }
+        let limit = u16::try_from(self.passed + page).map_or(Prefetch::Unlimited, Prefetch::Session);
+        self.turn.session.set_prefetch(limit).await
+    }
+
+    /// `None` if the rest has expired.
+    async fn receive(&mut self) -> Result<Option<Delivery>, Error> {
+        for _ in 0..MAX_SILENCES {
+            match timeout(SILENCE, self.turn.inbox.recv()).await {
+                Ok(Some(Event::Delivery(delivery))) => return Ok(Some(delivery)),
+                Ok(Some(Event::Lost(error))) => return Err(error),
+                Ok(_) => return Err(Error::Lost(format!("the queue {QUEUE} is gone"))),
+                Err(_) if count(&*self.connection).await?.unwrap_or(0) == 0 && self.turn.inbox.is_empty() => {
+                    return Ok(None);
+                }
+                Err(_) => {}
+            }
+        }
+        Err(Error::Lost(format!(
+            "{QUEUE} delivers nothing after {} unacknowledged messages; if the broker limits these, set \
+             celeriac_failed_max_count below that limit",
+            self.passed
+        )))
+    }
+}

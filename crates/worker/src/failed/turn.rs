@@ -1,0 +1,132 @@
+//! Admits one reader at a time, also when the broker accepts no new data: deleting tasks is a way out of that.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use celeriac_broker::ledger::{Change, Ledger, Purpose};
+use celeriac_broker::{Connection, Error, Inbox, Prefetch, Queue, Session, Subscription, Topology};
+use tokio::time::{Instant, sleep};
+
+use super::task::QUEUE;
+use crate::backoff::Backoff;
+
+/// The queue that a reader has exclusively.
+const LOCK_QUEUE: &str = "celeriac.failed.reader";
+/// The ledger that a reader holds, and its row with the number of tasks at the start of a reader that has not ended.
+const LEDGER: &str = "failed";
+const READING: &str = "reading";
+/// How long the tasks of a dead reader may take to return. On Redis, that is longer than for its ledger.
+const RETURN: Duration = Duration::from_secs(15);
+
+/// The right to read, with the session that does. It ends with its connection at the latest.
+pub(super) struct Turn {
+    ledger: Option<Box<dyn Ledger>>,
+    pub session: Arc<dyn Session>,
+    pub inbox: Inbox,
+}
+
+impl Turn {
+    /// Waits for the turn on an AMQP server, and subscribes. Returns it with the number of tasks.
+    ///
+    /// A ledger would need RabbitMQ, and would publish, which an alarm blocks.
+    pub(super) async fn by_queue(
+        connection: &dyn Connection,
+        prefetch: Prefetch,
+    ) -> Result<(Self, u64), Error> {
+        if count(connection).await?.is_none() {
+            return Ok((Turn::new(connection, None, prefetch).await?, 0));
+        }
+        let mut lock = Queue::new(LOCK_QUEUE);
+        (lock.durable, lock.exclusive) = (false, true);
+        let lock = Topology { queues: vec![lock], ..Topology::default() };
+        when_free(|| connection.declare(&lock)).await?;
+        when_free(|| async move {
+            let (turn, count) =
+                (Turn::new(connection, None, prefetch).await?, connection.queue_len(QUEUE).await?);
+            // Readers of 0.2.0 do not know the lock.
+            turn.session.subscribe(&Subscription { exclusive: true, ..Subscription::new(QUEUE) }).await?;
+            Ok((turn, count))
+        })
+        .await
+    }
+
+    /// The same on other brokers.
+    pub(super) async fn by_ledger(
+        connection: &dyn Connection,
+        prefetch: Prefetch,
+    ) -> Result<(Self, u64), Error> {
+        let (ledger, rows) = connection.hold(LEDGER, Purpose::Storage).await?;
+        let (expected, deadline) =
+            (rows.get(READING).and_then(|count| count.parse().ok()), Instant::now() + RETURN);
+        let mut left = count(connection).await?.unwrap_or(0);
+        while expected.is_some_and(|expected| left < expected) && Instant::now() < deadline {
+            sleep(Duration::from_millis(200)).await;
+            left = count(connection).await?.unwrap_or(0);
+        }
+        if left > 0 {
+            match ledger.commit(vec![Change::new(READING, Some(left.to_string()))]).await.pop() {
+                // Redis is full. If this reader dies, the next one may miss tasks for some seconds.
+                None | Some(Ok(()) | Err(Error::NotAccepted(_))) => {}
+                Some(Err(error)) => return Err(error),
+            }
+        }
+        let turn = Turn::new(connection, Some(ledger), prefetch).await?;
+        if left > 0 {
+            turn.session.subscribe(&Subscription::new(QUEUE)).await?;
+        }
+        Ok((turn, left))
+    }
+
+    async fn new(
+        connection: &dyn Connection,
+        ledger: Option<Box<dyn Ledger>>,
+        prefetch: Prefetch,
+    ) -> Result<Self, Error> {
+        let (session, inbox) = connection.open_session(prefetch).await?;
+        Ok(Turn { ledger, session, inbox })
+    }
+
+    /// Gives the tasks back, of which `left` should remain. Close the connection afterwards.
+    pub(super) async fn end(self, connection: &dyn Connection, left: u64) {
+        self.session.close().await;
+        if let Some(ledger) = self.ledger {
+            // If this fails, the next reader only waits longer.
+            ledger.commit(vec![Change::new(READING, None)]).await;
+            ledger.release().await;
+        } else if left > 0 {
+            // A busy queue of RabbitMQ answers the next reader's count before it takes messages back. Some may expire.
+            for _ in 0..50 {
+                match count(connection).await {
+                    Ok(Some(count)) if count < left => sleep(Duration::from_millis(20)).await,
+                    _ => break,
+                }
+            }
+        }
+    }
+}
+
+/// The number of tasks that no reader holds; `None` if there is no queue.
+pub(super) async fn count(connection: &dyn Connection) -> Result<Option<u64>, Error> {
+    match connection.queue_len(QUEUE).await {
+        Err(Error::NotFound(_)) => Ok(None),
+        count => count.map(Some),
+    }
+}
+
+/// Repeats an attempt while it is refused because of another reader. The server logs each refusal, so the pauses grow.
+async fn when_free<T, Attempt>(attempt: impl Fn() -> Attempt) -> Result<T, Error>
+where
+    Attempt: Future<Output = Result<T, Error>>,
+{
+    let mut backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(2));
+    loop {
+        match attempt().await {
+            Err(Error::AccessRefused { reason, .. })
+                if reason.starts_with("RESOURCE_LOCKED") || reason.contains("in exclusive use") =>
+            {
+                sleep(backoff.next()).await;
+            }
+            outcome => return outcome,
+        }
+    }
+}
