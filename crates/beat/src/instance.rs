@@ -5,15 +5,16 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use celeriac_broker::ledger::Purpose;
+use celeriac_broker::ledger::{Change, Purpose, Rows};
 use celeriac_broker::{Connection, Error, Transport};
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep};
 
 use crate::entry::ledger_name;
 use crate::operations::register;
+use crate::standby;
 use crate::status::{Role, Status};
-use crate::term::Term;
+use crate::term::{Term, store};
 
 /// The pause between two attempts to connect.
 const RECONNECT: Duration = Duration::from_millis(500);
@@ -46,7 +47,12 @@ pub(crate) trait Duty: Send {
     async fn perform(&mut self, term: &Arc<Term>, stop: &Stop) -> Result<(), Error>;
 
     /// Runs while another instance leads.
-    async fn stand_by(&mut self, _connection: &dyn Connection) {}
+    async fn stand_by(&mut self, connection: &dyn Connection, seat: &str);
+
+    /// The rows of the election's ledger, for the case that the broker has lost them.
+    fn backup(&self) -> Rows {
+        Rows::new()
+    }
 }
 
 /// An instance of an app's scheduler, on a broker with [ledgers](Transport::has_ledgers).
@@ -75,7 +81,8 @@ impl Instance {
         current: &watch::Sender<Option<Arc<Term>>>,
         stop: impl Future<Output = ()>,
     ) -> Result<(), Error> {
-        let ended = self.run(&format!("{class} {version}"), class, &mut Lease(current), stop).await;
+        let ended =
+            self.run(&format!("{class} {version}"), class, &mut Lease(current, Rows::new()), stop).await;
         current.send_replace(None);
         ended
     }
@@ -192,14 +199,19 @@ impl Instance {
             is_held.notified().await;
             self.admit(Role::Standby);
             tracing::info!("beat: Standing by: another instance sends the tasks of {}.", self.app);
-            duty.stand_by(&**connection).await;
+            duty.stand_by(&**connection, seat).await;
             std::future::pending().await
         };
-        let (seat, rows) = tokio::select! {
+        let (seat, mut rows) = tokio::select! {
             held = connection.hold_or_wait(seat, Purpose::Election, &waiting) => held?,
             never = standing_by => never,
             () = stop.requested() => return Ok(()),
         };
+        if rows.is_empty() {
+            rows = duty.backup();
+            store(&*seat, rows.iter().map(|(key, value)| Change::new(key, Some(value.clone()))).collect())
+                .await?;
+        }
         self.admit(Role::Leader);
         tracing::info!("beat: Leading: this instance sends the tasks of {}.", self.app);
         let term = Arc::new(Term::new(connection.clone(), seat, rows));
@@ -223,8 +235,8 @@ fn is_refusal(error: &Error) -> bool {
     matches!(error, Error::AccessRefused { .. } | Error::Unsupported { .. } | Error::Precondition(_))
 }
 
-/// Leaves the work to whoever watches the term.
-struct Lease<'a>(&'a watch::Sender<Option<Arc<Term>>>);
+/// Leaves the work to whoever watches the term, and has a backup of its rows.
+struct Lease<'a>(&'a watch::Sender<Option<Arc<Term>>>, Rows);
 
 #[async_trait]
 impl Duty for Lease<'_> {
@@ -236,5 +248,13 @@ impl Duty for Lease<'_> {
         };
         self.0.send_replace(None);
         ended
+    }
+
+    async fn stand_by(&mut self, connection: &dyn Connection, seat: &str) {
+        standby::copy(&mut self.1, connection, seat).await;
+    }
+
+    fn backup(&self) -> Rows {
+        self.1.clone()
     }
 }

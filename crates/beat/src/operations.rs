@@ -143,8 +143,8 @@ pub async fn apply(
     });
     for Listed { record, .. } in &mut entries {
         match operation {
-            Operation::Pause => record.paused = true,
-            Operation::Resume => record.paused = false,
+            Operation::Pause => (record.paused, record.switched) = (true, Some(now())),
+            Operation::Resume => (record.paused, record.switched) = (false, Some(now())),
             Operation::Run => record.requested = record.requested.or(Some(now())),
         }
     }
@@ -171,7 +171,7 @@ fn pause_stopped_namesakes(rows: &Rows, changed: &[Listed]) -> Vec<Change> {
                 || (&own.name, &own.task) == (&record.name, &record.task)
                     && !has_other_destination(own, &record)
         })?;
-        Some(Record { paused: entry.record.paused, ..record }.change(id))
+        Some(Record { paused: entry.record.paused, switched: entry.record.switched, ..record }.change(id))
     };
     stopped.difference(&running.collect()).filter_map(namesake).collect()
 }

@@ -57,6 +57,9 @@ pub struct Record {
     /// Whether its runs are skipped.
     #[serde(skip_serializing_if = "is_default")]
     pub paused: bool,
+    /// When an operator has last paused or resumed it.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) switched: Option<Time>,
     /// When an operator has asked for a run that is not sent yet.
     #[serde(skip_serializing_if = "is_default")]
     pub requested: Option<Time>,

@@ -342,7 +342,7 @@ impl Duty for Scheduler {
         }
     }
 
-    async fn stand_by(&mut self, connection: &dyn Connection) {
+    async fn stand_by(&mut self, connection: &dyn Connection, _seat: &str) {
         standby::follow(&mut self.timetable, connection, &self.ledger).await;
     }
 }

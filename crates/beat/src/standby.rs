@@ -25,9 +25,22 @@ pub(crate) async fn follow(timetable: &mut Timetable, connection: &dyn Connectio
         let next = timetable
             .next_in_backup()
             .map_or(Duration::ZERO, |next| until(next.saturating_add(SECOND), now()));
-        let rows = u32::try_from(timetable.backup.rows.len()).unwrap_or(u32::MAX);
-        sleep(next.clamp(PAUSE.0, PAUSE.1) + PER_ROW * rows).await;
+        sleep(next.clamp(PAUSE.0, PAUSE.1) + pause_for(&timetable.backup.rows)).await;
     }
+}
+
+/// Keeps the last rows that a ledger had. Nothing tells when a scheduler class runs next.
+pub(crate) async fn copy(backup: &mut Rows, connection: &dyn Connection, name: &str) {
+    while let Some(rows) = connection.peek(name).await.transpose() {
+        if let Some(rows) = rows.ok().filter(|rows| !rows.is_empty()) {
+            *backup = rows;
+        }
+        sleep(PAUSE.1 / 2 + pause_for(backup)).await;
+    }
+}
+
+fn pause_for(rows: &Rows) -> Duration {
+    PER_ROW * u32::try_from(rows.len()).unwrap_or(u32::MAX)
 }
 
 async fn read(timetable: &mut Timetable, connection: &dyn Connection, name: &str) -> Result<bool, Error> {

@@ -6,12 +6,11 @@ mod site;
 
 use std::path::Path;
 use std::thread;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result, anyhow, bail};
 use serde_json::Value;
 
-use self::site::Site;
+use self::site::{ENTRIES, FROZEN, Fault, Site, now};
 use crate::bench::table::print;
 use crate::broker::Broker;
 use crate::released::latest_command;
@@ -28,23 +27,6 @@ const HEAD: [&str; 8] = [
     "stop, deploy",
     "restart, loss",
 ];
-/// Ten runs a second, so that some faults come within a publish.
-const ENTRIES: usize = 10;
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Fault {
-    Killed,
-    Frozen,
-    CutOff,
-    Stopped,
-    BrokerRestarted,
-    /// One instance at a time is replaced by this version.
-    Upgraded,
-    /// The same, and the arguments of all entries change.
-    Deployed,
-    /// Redis loses all keys of the schedulers.
-    DataLost,
-}
 
 /// Plays `--times` faults on each broker, all brokers at once. Returns whether all outcomes are as documented.
 ///
@@ -118,7 +100,7 @@ fn round(
             && repeats.iter().filter(|other| *other == repeat).count() <= ENTRIES
     };
     // A process that is frozen within a transaction blocks the whole file.
-    let most_late = if name == "sqlite" { limit + site::FROZEN.as_secs_f64() } else { limit };
+    let most_late = if name == "sqlite" { limit + FROZEN.as_secs_f64() } else { limit };
     let is_good = due > 0
         && missing == 0
         && repeats.iter().all(is_documented)
@@ -129,8 +111,4 @@ fn round(
         [name.to_owned()].into_iter().chain(counts).chain(late.map(|late| format!("{late:.2} s"))).collect(),
         is_good,
     ))
-}
-
-fn now() -> f64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64()
 }

@@ -69,6 +69,17 @@ fn merge(own: Record, stored: Option<Record>, is_lost: bool, now: Time) -> Recor
         return stored;
     }
     let (runs, missed) = (own.runs.max(stored.runs), own.missed.max(stored.missed));
-    let (paused, requested) = (stored.paused || is_lost && own.paused, stored.requested);
-    Record { runs, missed, paused, requested, ..if is_ahead { own } else { stored } }
+    let (paused, switched) = if is_lost && (own.switched, own.paused) > (stored.switched, stored.paused) {
+        (own.paused, own.switched)
+    } else {
+        (stored.paused, stored.switched)
+    };
+    Record {
+        runs,
+        missed,
+        paused,
+        switched,
+        requested: stored.requested,
+        ..if is_ahead { own } else { stored }
+    }
 }

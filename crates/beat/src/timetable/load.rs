@@ -36,14 +36,17 @@ impl Timetable {
             let stored = Record::read(rows, &slot.id);
             let known = stored.clone().or(slot.record.take());
             // One that ran beside its namesakes has only been down. Otherwise this is a deploy or a rollback.
-            let may_inherit = known.as_ref().is_none_or(|own| is_first && has_stopped && !own.has_rival);
-            let furthest = namesakes.furthest(blank, may_inherit);
+            let has_returned = known.as_ref().is_some_and(|own| is_first && has_stopped && !own.has_rival);
+            let furthest = namesakes.furthest(blank, known.is_none(), has_returned);
+            // A standby of a form that runs owes the runs that came due while it waited.
+            let begins =
+                if known.as_ref().is_some_and(|own| own.superseded.is_none()) { started } else { now };
             let is_inherited = known.is_some() || furthest.is_some();
             let mut record = slot.describe(known.unwrap_or_else(|| slot.first_record(furthest, first_after)));
             let until = namesakes.superseded_until(&slot.id, blank, (started, &self.version));
             let takes_over = until.is_none() && (is_first || record.superseded.is_some());
             if let Some(furthest) = furthest {
-                slot.go_on_from(&mut record, furthest, takes_over.then_some(now));
+                slot.go_on_from(&mut record, furthest, takes_over.then_some(begins));
             }
             if is_first && is_inherited && namesakes.was_removed(&slot.id, blank, &releases, started) {
                 record.after = record.after.max(first_after);
@@ -102,10 +105,10 @@ impl Slot {
             (record.runs, record.missed) = (record.runs.max(other.runs), record.missed.max(other.missed));
         }
         // A moved crontab has missed nothing while the other form owed no run.
-        if let (Schedule::Cron(_), Some(now), Some(next)) = (&self.entry.schedule, takeover, other.next)
+        if let (Schedule::Cron(_), Some(begins), Some(next)) = (&self.entry.schedule, takeover, other.next)
             && other.schedule != record.schedule
         {
-            record.after = record.after.max(now.min(next.saturating_sub(1)));
+            record.after = record.after.max(begins.min(next.saturating_sub(1)));
         }
     }
 

@@ -15,6 +15,8 @@ use crate::time::{SECOND, Time};
 const STEP_IN: i64 = 5 * SECOND;
 /// Two versions that run together for longer than this are two schedules, not two releases.
 const DEPLOY: i64 = 3600 * SECOND;
+/// An entry that is gone for less than this has only been restarted.
+const RESTART: i64 = 60 * SECOND;
 
 /// Orders versions: the one whose leader has started last is the newest.
 type Rank<'a> = (Time, &'a str);
@@ -60,15 +62,17 @@ impl<'a> Namesakes<'a> {
         self.of(own).any(|(id, form)| form.task == own.task && self.running.contains_key(id))
     }
 
-    /// The form that has got furthest. One that `may_inherit` also goes on from those that would run beside it.
-    pub fn furthest(&self, own: &Record, may_inherit: bool) -> Option<&Record> {
-        let forms = || self.of(own).map(|(_, form)| form);
-        let has_own_forms = forms().any(|form| form.is_form_of(own));
-        let counts = |form: &&Record| {
-            form.is_form_of(own)
-                || may_inherit && form.task == own.task && (form.identity.is_empty() || !has_own_forms)
+    /// The form that has got furthest. One that `is_new` or `has_returned` also goes on from a form that it replaces,
+    /// although both would run side by side.
+    pub fn furthest(&self, own: &Record, is_new: bool, has_returned: bool) -> Option<&Record> {
+        let has_own_forms = self.of(own).any(|(_, form)| form.is_form_of(own));
+        let counts = |(id, form): &&(&str, Record)| {
+            let is_other_stage =
+                !form.identity.is_empty() && (has_own_forms || !is_new && self.running.contains_key(id));
+            form.is_form_of(own) || (is_new || has_returned) && form.task == own.task && !is_other_stage
         };
-        forms().filter(counts).max_by_key(|form| (form.after, form.last, form.superseded.is_none()))
+        let forms = self.of(own).filter(counts).map(|(_, form)| form);
+        forms.max_by_key(|form| (form.after, form.last, form.superseded.is_none()))
     }
 
     /// Until when a newer form runs in the place of this one, unless that reports again.
@@ -104,7 +108,7 @@ impl<'a> Namesakes<'a> {
                 new.alive_until > old.alive_until
                     && new.started > old.started.max(old.alive_until.saturating_sub(DEPLOY))
             };
-            old.alive_until < started && releases.iter().any(replaces)
+            old.alive_until < started - RESTART && releases.iter().any(replaces)
         })
     }
 

@@ -1,6 +1,6 @@
 //! Scheduler classes of other packages.
 
-use celeriac_testkit::{Process, Signal, eventually};
+use celeriac_testkit::{Process, Signal, eventually, redis};
 
 use super::{LEADING, STANDING_BY, Site, count, start, stop};
 use crate::project::{DEADLINE, Program};
@@ -103,9 +103,14 @@ add('hourly', 3600, last_run_at=app.now() - timedelta(hours=2))";
     let beat = |file, line| {
         start(&site.command(Program::Celeriac, &format!("beat -l info -S proj:Mine -s {file}")), line)
     };
-    let (first, second) = (beat("one", "Sending due task hourly"), beat("two", STANDING_BY));
+    let first = beat("one", "Sending due task hourly");
     wait_for_sends(&first, 2);
+    let second = beat("two", STANDING_BY);
+    wait_for_sends(&first, 4);
     first.kill();
+    // The standby has read the last runs.
+    let lose = "return redis.call('DEL', unpack(redis.call('KEYS', '*ledger.beat.*')))";
+    redis().cli(&["-n", site.project.broker.rsplit('/').next().unwrap(), "EVAL", lose, "0"]);
     wait_for_sends(&second, 2);
     stop(&second);
     assert_eq!(count(&site.drain(), "hourly"), 1);

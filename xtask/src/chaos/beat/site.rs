@@ -3,13 +3,12 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::Result;
 use celeriac_testkit::{Process, Proxy, Signal, TempDir, eventually};
 use serde_json::Value;
 
-use super::{ENTRIES, Fault, now};
 use crate::broker::Broker;
 use crate::cargo::output;
 use crate::files::workspace_file;
@@ -20,6 +19,23 @@ const DEADLINE: Duration = Duration::from_secs(120);
 /// The tasks stay, since they are counted.
 const LOSE_LEDGERS: &str =
     "for _, key in ipairs(redis.call('KEYS', '*ledger.beat.*')) do redis.call('DEL', key) end";
+/// Ten runs a second, so that some faults come within a publish.
+pub const ENTRIES: usize = 10;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Fault {
+    Killed,
+    Frozen,
+    CutOff,
+    Stopped,
+    BrokerRestarted,
+    /// One instance at a time is replaced by this version.
+    Upgraded,
+    /// The same, and the arguments of all entries change.
+    Deployed,
+    /// Redis loses all keys of the schedulers.
+    DataLost,
+}
 
 /// Three schedulers, each behind a proxy of its own unless the broker is a file.
 pub struct Site<'a> {
@@ -179,4 +195,8 @@ impl<'a> Site<'a> {
 fn stop(instance: &Process) {
     instance.signal(Signal::TERM);
     instance.wait(DEADLINE);
+}
+
+pub fn now() -> f64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64()
 }

@@ -127,3 +127,29 @@ fn instances_that_differ_for_long_are_named() {
         crate::operations::disagreement([&since(11 * MINUTE)]).unwrap().contains("differed in \"a\" for")
     );
 }
+
+#[test]
+fn a_restart_beside_another_host_or_stage_skips_no_run() {
+    let own = [daily("shared", "4", ""), daily("own", "3", "")];
+    let staging = Entry { destination: Some("staging".to_owned()), ..daily("own", "3", "staging") };
+    for (other, runs) in [(own[0].clone(), 1), (staging, 2)] {
+        let mut broker = Broker::default();
+        let (first, mut other) = (broker.deploy(&own, 0), broker.deploy(&[other], 3 * HOUR - MINUTE));
+        broker.stop(first, 3 * HOUR - 10 * SECOND);
+        broker.turn(&mut other, 3 * HOUR);
+        broker.deploy(&own, 3 * HOUR + 10 * SECOND);
+        assert_eq!(broker.dues("own").len(), runs);
+    }
+}
+
+#[test]
+fn the_standby_of_a_moved_crontab_sends_the_run_of_its_takeover() {
+    let (mut broker, new) = (Broker::default(), daily("a", "2", ""));
+    let mut old = broker.deploy(&[daily("a", "1", "")], 90 * MINUTE);
+    let mut killed = broker.deploy(std::slice::from_ref(&new), 91 * MINUTE);
+    let mut standby = Timetable::new("app", vec![new], Policy::default(), T0 + 92 * MINUTE);
+    broker.run(&mut [&mut old, &mut killed], 91 * MINUTE, 2 * HOUR - 1);
+    broker.turn(&mut old, 2 * HOUR + 5 * SECOND);
+    broker.turn(&mut standby, 2 * HOUR + 6 * SECOND);
+    assert_eq!(broker.dues("a"), [2 * HOUR]);
+}

@@ -36,6 +36,10 @@ fn an_old_copy_undoes_nothing() {
     broker.edit(&entries[0], |record| record.paused = false);
     broker.start(&entries, Policy::default(), HOUR);
     assert_eq!(former.backup.restore(&broker.rows, T0 + HOUR), []);
+    // Not after a loss either, from which another instance has restored the ledger.
+    broker.edit(&entries[0], |record| record.switched = Some(T0 + 2 * MINUTE));
+    broker.rows.remove(crate::rows::EPOCH);
+    assert_eq!(former.backup.restore(&broker.rows, T0 + HOUR), []);
 }
 
 #[test]
