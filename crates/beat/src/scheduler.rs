@@ -117,14 +117,11 @@ impl Scheduler {
         self.timetable.records()
     }
 
-    fn hold<'a>(&self, term: &'a Term) -> BoxFuture<'a, Result<(Box<dyn Ledger>, Rows), Error>> {
-        let (name, backup) = (self.ledger.clone(), term.is_alone.then(|| self.timetable.backup.rows.clone()));
-        Box::pin(async move {
-            match backup {
-                Some(rows) => Ok((Unshared::open(term.connection.clone()), rows)),
-                None => term.connection.hold(&name, Purpose::Storage).await,
-            }
-        })
+    async fn hold(&mut self, term: &Term) -> Result<(Box<dyn Ledger>, Rows), Error> {
+        match term.is_alone {
+            true => Ok((Unshared::open(term.connection.clone()), self.timetable.backup.rows.clone())),
+            false => term.connection.hold(&self.ledger, Purpose::Storage).await,
+        }
     }
 
     /// Holds the ledger until others need it. Returns the shortest pause before the next turn.
