@@ -34,15 +34,14 @@ impl Turn {
         prefetch: Prefetch,
     ) -> Result<(Self, u64), Error> {
         if count(connection).await?.is_none() {
-            return Ok((Turn::new(connection, None, prefetch).await?, 0));
+            return Ok((Turn::new(connection, prefetch).await?, 0));
         }
         let mut lock = Queue::new(LOCK_QUEUE);
         (lock.durable, lock.exclusive) = (false, true);
         let lock = Topology { queues: vec![lock], ..Topology::default() };
         when_free(|| connection.declare(&lock)).await?;
         when_free(|| async move {
-            let (turn, count) =
-                (Turn::new(connection, None, prefetch).await?, connection.queue_len(QUEUE).await?);
+            let (turn, count) = (Turn::new(connection, prefetch).await?, connection.queue_len(QUEUE).await?);
             // Readers of 0.2.0 do not know the lock.
             turn.session.subscribe(&Subscription { exclusive: true, ..Subscription::new(QUEUE) }).await?;
             Ok((turn, count))
@@ -56,6 +55,8 @@ impl Turn {
         prefetch: Prefetch,
     ) -> Result<(Self, u64), Error> {
         let (ledger, rows) = connection.hold(LEDGER, Purpose::Storage).await?;
+        // On Redis, only a connection with a session returns the messages of a dead one.
+        let turn = Turn::new(connection, prefetch).await?;
         let (expected, deadline) =
             (rows.get(READING).and_then(|count| count.parse().ok()), Instant::now() + RETURN);
         let mut left = count(connection).await?.unwrap_or(0);
@@ -69,21 +70,14 @@ impl Turn {
                 None | Some(Ok(()) | Err(Error::NotAccepted(_))) => {}
                 Some(Err(error)) => return Err(error),
             }
-        }
-        let turn = Turn::new(connection, Some(ledger), prefetch).await?;
-        if left > 0 {
             turn.session.subscribe(&Subscription::new(QUEUE)).await?;
         }
-        Ok((turn, left))
+        Ok((Turn { ledger: Some(ledger), ..turn }, left))
     }
 
-    async fn new(
-        connection: &dyn Connection,
-        ledger: Option<Box<dyn Ledger>>,
-        prefetch: Prefetch,
-    ) -> Result<Self, Error> {
+    async fn new(connection: &dyn Connection, prefetch: Prefetch) -> Result<Self, Error> {
         let (session, inbox) = connection.open_session(prefetch).await?;
-        Ok(Turn { ledger, session, inbox })
+        Ok(Turn { ledger: None, session, inbox })
     }
 
     /// Gives the tasks back, of which `left` should remain. Close the connection afterwards.
