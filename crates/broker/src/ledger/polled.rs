@@ -121,15 +121,7 @@ fn pauses(purpose: Purpose) -> [Duration; 3] {
     .map(Duration::from_millis)
 }
 
-/// Waits until the candidate holds its ledger.
-///
-/// # Errors
-/// Those of the broker.
-pub async fn hold(candidate: impl Candidate, purpose: Purpose) -> Result<(Box<dyn Ledger>, Rows), Error> {
-    hold_or_wait(candidate, purpose, &|| {}).await
-}
-
-/// Like [`hold`], and calls `waiting` after each attempt that another candidate has won.
+/// Waits until the candidate holds its ledger. Calls `waiting` after each attempt that another candidate has won.
 ///
 /// # Errors
 /// Those of the broker.
