@@ -5,9 +5,10 @@ use celeriac_testkit::{Process, Signal, eventually, rabbitmq};
 use super::watch::{agree, three, told_once, watched_by};
 use super::{DEADLINE, ours, python};
 
-/// Receives a beat of the leader, and publishes forged messages.
+/// Asks the leader for a beat, and publishes forged messages.
 const LIES: &str = r#"
-import os, socket
+import socket
+from contextlib import suppress
 from kombu import Connection, Exchange, Queue, Consumer, Producer
 
 cluster = Exchange('celeriac.cluster.celeryev', 'topic', durable=True)
@@ -19,10 +20,19 @@ def on_beat(body, message):
 
 with app.connection_for_write() as connection:
     channel = connection.default_channel
-    queue = Queue('spy', cluster, routing_key='all.beat', exclusive=True, auto_delete=True)
-    with Consumer(channel, [queue(channel)], callbacks=[on_beat]):
+    producer, spy = Producer(channel, cluster, serializer='json'), 'e' * 16
+    queue = Queue('spy', cluster, routing_key='node.' + spy, exclusive=True, auto_delete=True)
+    Consumer(channel, [queue(channel)], callbacks=[on_beat]).consume()
+
+    def wait_for_lead(key):
+        """The leader answers once it has read its queue for this key, and hears its own heartbeats in time."""
+        beats.clear()
         while not beats:
-            connection.drain_events(timeout=60)
+            producer.publish({'type': 'probe', 'node': spy}, routing_key=key)
+            with suppress(socket.timeout):
+                connection.drain_events(timeout=2)
+
+    wait_for_lead('lead')
     beat = beats[-1]
     term, version, lead, mine = beat['term'], beat['version'], beat['node'], 'f' * 16
     member = lambda number, name: [number, name, 1, None, 1, 2.0, None, None, None]
@@ -63,20 +73,24 @@ with app.connection_for_write() as connection:
         {'type': 'snapshot', 'node': lead, 'term': term, 'version': version + 5, 'departures': [],
          'members': [member(i, f'm{i}@test') for i in range(30000)]},
     ]
-    producer = Producer(channel)
     sent = 0
+
+    def send(body, key, **options):
+        """A leader that falls seconds behind is rightly replaced, so large messages must not pile up."""
+        global sent
+        producer.publish(body, routing_key=key, **options)
+        sent += 1
+        if len(str(body)) > 50000 and key not in ['node.' + mine, 'nonsense']:
+            wait_for_lead(key)
+
     for key in ['all.beat', 'all.change', 'lead', 'watchers', f'node.{lead}', 'node.' + mine, 'nonsense']:
         for body in lies:
-            producer.publish(body, exchange='celeriac.cluster.celeryev', routing_key=key, serializer='json')
-            sent += 1
+            send(body, key)
         for body in [b'', b'\xff\xfe', b'not json', b'[' * 100000, b'x' * 1000000]:
             for kind in ['application/json', 'application/x-python-serialize', 'text/plain']:
-                producer.publish(body, exchange='celeriac.cluster.celeryev', routing_key=key, content_type=kind,
-                                 content_encoding='utf-8')
-                sent += 1
+                send(body, key, content_type=kind, content_encoding='utf-8')
     for body in large:
-        producer.publish(body, exchange='celeriac.cluster.celeryev', routing_key='all.change', serializer='json')
-        sent += 1
+        send(body, 'all.change')
 print(sent)
 "#;
 
