@@ -57,6 +57,16 @@ async fn a_large_message_is_delivered_once() {
     assert_eq!(ask(server, database(&url), &["EXISTS", "unacked", "unacked_index", "q"]), "0");
 }
 
+#[tokio::test]
+async fn a_large_message_may_take_longer_than_the_socket_timeout() {
+    let server = Redis::start();
+    let connection = connect(&format!("{}?socket_timeout=10", server.url(0))).await;
+    declare(&connection, "q").await;
+    server.cli(&["CLIENT", "PAUSE", "15000", "WRITE"]);
+    send_large(&connection).await;
+    assert_eq!(ask(&server, "0", &["LLEN", "q"]), "1");
+}
+
 /// By its receiver, by the reaper of a lost connection, and by a connection that closes.
 #[tokio::test]
 async fn a_large_message_is_requeued() {

@@ -7,12 +7,16 @@ use uuid::Uuid;
 
 use super::declare::Declarations;
 use crate::connection_state::ConnectionState;
+use crate::leases::large;
 use crate::lock::lock;
 use crate::reply::number;
 use crate::scripts::Script;
 
 /// How many routes a connection remembers. Each reply to a client has a route of its own.
 const MAX_ROUTES: usize = 1024;
+
+/// A message of more bytes gets a socket of its own, whose timeout allows for the transfer.
+const LARGE: usize = 4 << 20;
 
 /// The answer of a script when there is no such exchange.
 const NO_EXCHANGE: i64 = -1;
@@ -85,6 +89,11 @@ impl Publisher {
             more_keys.iter().cloned().chain(list).collect()
         });
         let mut keys = known.clone();
+        let own_socket = match payload.len() > LARGE {
+            true => Some(Box::pin(large::open_socket(client, payload.len() as i64, 0)).await?),
+            false => None,
+        };
+        let client = own_socket.as_ref().unwrap_or(client);
         let call = client.call_with(script, &mut keys, |call| {
             call.arg(exchange).arg(routing_key).arg(&payload).arg(step);
             call.arg(kind.map_or("", ExchangeKind::as_str)).arg(&channel).arg(u8::from(*mandatory));
