@@ -24,7 +24,7 @@ use tokio::sync::watch;
 use self::callbacks::Callbacks;
 use self::channel_pool::ChannelPool;
 use crate::close_reason::{CloseReason, lost};
-use crate::ledger::{Alarm, Declared};
+use crate::ledger::{Declared, alarm};
 use crate::link::Link;
 use crate::publish::{MaxMessageSize, Publishers};
 use crate::session::AmqpSession;
@@ -49,7 +49,6 @@ struct Inner {
     channels: ChannelPool,
     publishers: Arc<Publishers>,
     single_active: SingleActiveQueues,
-    alarm: Alarm,
     /// Why the connection has ended; `None` while it is open.
     end: watch::Sender<Option<Error>>,
 }
@@ -59,7 +58,6 @@ impl AmqpConnection {
     pub async fn open(
         arguments: OpenConnectionArguments,
         max_message_size: MaxMessageSize,
-        alarm: Alarm,
     ) -> Result<Self, amqprs::error::Error> {
         let client = Client::open(&arguments).await?;
         let close_reason = CloseReason::default();
@@ -70,7 +68,7 @@ impl AmqpConnection {
         let channels = ChannelPool::new(link.clone());
         let publishers = Arc::new(Publishers::new(link.clone(), max_message_size));
         let single_active = SingleActiveQueues::default();
-        let inner = Inner { client, link, channels, publishers, single_active, alarm, end };
+        let inner = Inner { client, link, channels, publishers, single_active, end };
         Ok(AmqpConnection(Arc::new(inner)))
     }
 }
@@ -182,8 +180,7 @@ impl Connection for AmqpConnection {
                 what: "keep a schedule without RabbitMQ 3.8",
             });
         }
-        let Inner { link, publishers, alarm, .. } = &*self.0;
-        alarm.until_over().await?;
+        let Inner { link, publishers, .. } = &*self.0;
         let queue = ledger::declaration(name, purpose);
         let (name, may_delay) = (queue.name.clone(), version(server.version()) >= DELAYS_RETURNS);
         let declaring = async {
@@ -192,7 +189,7 @@ impl Connection for AmqpConnection {
         };
         let is_new = tokio::select! {
             is_new = declaring => is_new?,
-            error = alarm.blocks(link) => return Err(error),
+            error = alarm::blocks(link) => return Err(error),
         };
         if is_new && purpose == Purpose::Storage {
             tracing::info!(
@@ -200,7 +197,7 @@ impl Connection for AmqpConnection {
             );
         }
         let declared = Declared { name, purpose, is_new, may_delay };
-        ledger::hold(link, publishers.clone(), alarm, declared, waiting).await
+        ledger::hold(link, publishers.clone(), declared, waiting).await
     }
 
     async fn closed(&self) -> Error {

@@ -4,7 +4,7 @@
 //! the broker gives all of it to the next consumer when the holder's channel ends. A holder that has lost its connection
 //! can publish nothing, since its messages use the same one.
 
-mod alarm;
+pub(crate) mod alarm;
 mod candidate;
 mod holder;
 mod log;
@@ -18,7 +18,6 @@ use celeriac_broker::ledger::{Change, Ledger, Rows};
 use tokio::sync::{mpsc, oneshot, watch};
 use uuid::Uuid;
 
-pub(crate) use self::alarm::Alarm;
 use self::candidate::Progress;
 use self::holder::{Holder, Request, State};
 use self::queue::LedgerQueue;
@@ -37,7 +36,6 @@ struct AmqpLedger {
 pub(crate) async fn hold(
     link: &Link,
     publishers: Arc<Publishers>,
-    alarm: &Alarm,
     declared: Declared,
     waiting: &(dyn Fn() + Send + Sync),
 ) -> Result<(Box<dyn Ledger>, Rows), Error> {
@@ -77,7 +75,7 @@ pub(crate) async fn hold(
                 Err(_) => Err(ledger.lost().await),
             },
             Ok(()) = progressed.changed() => {}
-            error = alarm.blocks(link), if current == Progress::Asking => return Err(error),
+            error = alarm::blocks(link), if current == Progress::Asking => return Err(error),
         }
     }
 }

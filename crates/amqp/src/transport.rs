@@ -8,7 +8,6 @@ use celeriac_broker::url::UrlError;
 use celeriac_broker::{BrokerUrl, Capabilities, Connection, Error, Transport};
 
 use crate::connection::AmqpConnection;
-use crate::ledger::Alarm;
 use crate::publish::MaxMessageSize;
 use crate::{io, probe};
 
@@ -30,7 +29,6 @@ pub struct AmqpTransport {
     timeout: Duration,
     heartbeat: u16,
     pub(crate) max_message_size: MaxMessageSize,
-    alarm: Alarm,
     #[cfg(feature = "tls")]
     tls: Option<celeriac_tls::Tls>,
 }
@@ -74,7 +72,6 @@ impl AmqpTransport {
             timeout,
             heartbeat,
             max_message_size: MaxMessageSize::default(),
-            alarm: Alarm::default(),
             #[cfg(feature = "tls")]
             tls: tls.transpose()?,
             url,
@@ -113,8 +110,7 @@ impl AmqpTransport {
 
     /// This has to run on the I/O thread.
     async fn open(&self) -> Result<AmqpConnection, String> {
-        let opening =
-            AmqpConnection::open(self.arguments().await?, self.max_message_size.clone(), self.alarm.clone());
+        let opening = AmqpConnection::open(self.arguments().await?, self.max_message_size.clone());
         match tokio::time::timeout(self.timeout, opening).await {
             Ok(opened) => opened.map_err(|error| explain(&error)),
             Err(_) => Err(format!("no answer within {} s", self.timeout.as_secs_f64())),

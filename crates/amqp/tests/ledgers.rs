@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use celeriac_broker::ledger::{Change, Purpose, Rows};
 use celeriac_broker::{Connection, Error};
-use celeriac_testkit::{RabbitMq, Vhost, rabbitmq};
+use celeriac_testkit::{RabbitMq, Vhost, eventually, rabbitmq};
 use futures_util::future::join_all;
 use serde_json::{Value, json};
 use tokio::sync::Notify;
@@ -93,7 +93,7 @@ async fn reading_changes_nothing_under_limits() {
 }
 
 #[tokio::test]
-async fn an_alarm_is_named_and_blocks_at_most_one_connection() {
+async fn an_alarm_is_named_and_leaves_no_blocked_connection() {
     let server = blocking(|| RabbitMq::start_configured("vm_memory_high_watermark.absolute = 1MB\n")).await;
     let transport = transport(&server.url());
     for _ in 0..2 {
@@ -104,9 +104,9 @@ async fn an_alarm_is_named_and_blocks_at_most_one_connection() {
         connection.close().await;
     }
     let server = blocking(move || {
-        let states = server.ctl(&["list_connections", "state"]);
-        // The blocked connection may have ended before a slow `rabbitmqctl` lists it.
-        assert!(states.matches("blocked").count() <= 1, "{states}");
+        // The server notices that a blocked connection is closed when it sends a heartbeat.
+        let has_none = || !server.ctl(&["list_connections", "state"]).contains("blocked");
+        eventually(DEADLINE, "no attempt leaves a connection", || has_none().then_some(()));
         server.ctl(&["set_vm_memory_high_watermark", "0.6"]);
         server
     })
