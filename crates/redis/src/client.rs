@@ -31,7 +31,7 @@ pub(crate) struct RedisClient {
     display_url: String,
     /// Whether Redis may send over this socket what was not asked for (RESP3).
     pub has_pushes: bool,
-    is_tracking: OnceCell<bool>,
+    tracking_refusal: OnceCell<Option<String>>,
     is_polling_logged: Arc<AtomicBool>,
 }
 
@@ -50,7 +50,7 @@ impl RedisClient {
             scripts: Arc::new(Scripts::new(&endpoint.keys)),
             display_url: display_url.to_owned(),
             has_pushes,
-            is_tracking: OnceCell::new(),
+            tracking_refusal: OnceCell::new(),
             is_polling_logged: endpoint.is_polling_logged.clone(),
         };
         // A server that still loads its data refuses this.
@@ -75,7 +75,7 @@ impl RedisClient {
             scripts: self.scripts.clone(),
             display_url: self.display_url.clone(),
             has_pushes: false,
-            is_tracking: OnceCell::new(),
+            tracking_refusal: OnceCell::new(),
             is_polling_logged: self.is_polling_logged.clone(),
         })
     }
@@ -121,20 +121,10 @@ impl RedisClient {
         })
     }
 
-    /// Whether Redis notifies this client when others change a key that its scripts have read (`CLIENT TRACKING`).
-    /// The first call asks for it.
+    /// Whether Redis notifies this client when others change a key that its scripts have read. It warns once if not.
     pub async fn is_tracking(&self) -> bool {
-        *self.is_tracking.get_or_init(|| self.track()).await
-    }
-
-    async fn track(&self) -> bool {
-        let mut command = Cmd::new();
-        command.arg("CLIENT").arg("TRACKING").arg("ON").arg("NOLOOP");
-        let refusal = match self.has_pushes {
-            true => self.send(&command).await.err().map(|error| error.to_string()),
-            false => Some("it does not support RESP3".to_owned()),
-        };
-        if let Some(reason) = &refusal
+        let refusal = self.request_tracking().await;
+        if let Some(reason) = refusal
             && !self.is_polling_logged.swap(true, Ordering::Relaxed)
         {
             tracing::warn!(
@@ -143,6 +133,19 @@ impl RedisClient {
             );
         }
         refusal.is_none()
+    }
+
+    /// Asks for these notifications once (`CLIENT TRACKING`). Returns why Redis sends none.
+    pub async fn request_tracking(&self) -> Option<&str> {
+        let request = async || {
+            let mut command = Cmd::new();
+            command.arg("CLIENT").arg("TRACKING").arg("ON").arg("NOLOOP");
+            match self.has_pushes {
+                true => self.send(&command).await.err().map(|error| error.to_string()),
+                false => Some("it does not support RESP3".to_owned()),
+            }
+        };
+        self.tracking_refusal.get_or_init(request).await.as_deref()
     }
 
     /// Another socket that only receives messages of channels, for a server without RESP3.

@@ -35,7 +35,7 @@ use std::sync::{Arc, Mutex};
 
 use celeriac_broker::Error;
 use tokio::runtime::Handle;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{Notify, mpsc, watch};
 use tokio::task::JoinHandle;
 use uuid::Uuid;
 
@@ -51,6 +51,8 @@ pub(crate) struct ConnectionState {
     /// The name under which this connection holds leases.
     pub owner: String,
     pub sessions: SessionRegistry,
+    /// Wakes a standby when the holder of a ledger has changed.
+    pub holder_changed: Notify,
     /// What the tasks of this connection run on.
     pub runtime: &'static Handle,
     /// Shared by all connections of the transport.
@@ -91,6 +93,7 @@ impl ConnectionState {
             owner: format!("{}{}", client.keys.namespace.owner_prefix, Uuid::new_v4().simple()),
             client,
             sessions: SessionRegistry::default(),
+            holder_changed: Notify::new(),
             runtime,
             lost_owners: endpoint.lost_owners.clone(),
             phase: watch::Sender::new(Phase::Open),

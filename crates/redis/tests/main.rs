@@ -8,6 +8,7 @@ mod crashes;
 mod faults;
 mod large;
 mod leases;
+mod ledgers;
 mod line;
 mod login;
 mod python;

@@ -105,7 +105,7 @@ fn round(
         && missing == 0
         && repeats.iter().all(is_documented)
         && late[0] <= most_late
-        && late[1] <= limit / 4.0;
+        && late[1] <= limit / 10.0;
     let counts = [times as u64, due, missing, repeats.len() as u64].map(|count| count.to_string());
     Ok((
         [name.to_owned()].into_iter().chain(counts).chain(late.map(|late| format!("{late:.2} s"))).collect(),

@@ -19,6 +19,8 @@ pub const LEASE: Duration = Duration::from_secs(5);
 const RENEWAL: Duration = Duration::from_secs(2);
 /// How long the process that is next in line stays so after its last attempt. It must outlast the pause between two.
 pub const PLACE: Duration = Duration::from_millis(1500);
+/// The longest pause between two attempts of an election.
+pub const STANDBY: Duration = Duration::from_millis(1200);
 
 /// The answer to an attempt to take a lease.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -43,6 +45,11 @@ pub trait Candidate: Send + Sync + 'static {
 
     /// Makes a change. Fails with [`taken_over`] unless this candidate holds the lease.
     async fn commit(&self, change: Change) -> Result<(), Error>;
+
+    /// Waits between two attempts of an election, for [`STANDBY`] at most.
+    async fn stand_by(&self) {
+        sleep(Duration::from_millis(200)).await;
+    }
 
     /// Gives up the lease or the place in line.
     async fn leave(&self) -> Result<(), Error>;
@@ -112,15 +119,6 @@ fn millis(time: Duration) -> i64 {
     i64::try_from(time.as_millis()).unwrap_or(i64::MAX)
 }
 
-/// The pauses of a candidate that is next, and of one that is not; and the holder's first, which doubles up to [`RENEWAL`].
-fn pauses(purpose: Purpose) -> [Duration; 3] {
-    match purpose {
-        Purpose::Storage => [10, 25, 200],
-        Purpose::Election => [1000, 1000, 2000],
-    }
-    .map(Duration::from_millis)
-}
-
 /// Waits until the candidate holds its ledger. Calls `waiting` after each attempt that another candidate has won.
 ///
 /// # Errors
@@ -130,18 +128,22 @@ pub async fn hold_or_wait(
     purpose: Purpose,
     waiting: &(dyn Fn() + Send + Sync),
 ) -> Result<(Box<dyn Ledger>, Rows), Error> {
-    let [when_next, when_queued, mut renewal] = pauses(purpose);
     let mut ledger =
         Polled { candidate: Arc::new(candidate), state: watch::Sender::new(Ok(false)), renewing: None };
     let rows = loop {
         let pause = match in_time(ledger.candidate.take()).await? {
             Attempt::Taken(rows) => break rows,
-            Attempt::Next => when_next,
-            Attempt::Queued => when_queued,
+            Attempt::Next => Duration::from_millis(10),
+            Attempt::Queued => Duration::from_millis(25),
         };
         waiting();
-        sleep(pause).await;
+        match purpose {
+            Purpose::Storage => sleep(pause).await,
+            Purpose::Election => ledger.candidate.stand_by().await,
+        }
     };
+    // A holder that takes turns learns by its renewals that another candidate waits.
+    let mut renewal = if purpose == Purpose::Storage { Duration::from_millis(200) } else { RENEWAL };
     let (candidate, state) = (ledger.candidate.clone(), ledger.state.clone());
     let renewing = tokio::spawn(async move {
         while state.borrow().is_ok() {

@@ -2,7 +2,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use celeriac_broker::Error;
-use celeriac_broker::ledger::polled::{Attempt, Candidate, LEASE, PLACE, taken_over};
+use celeriac_broker::ledger::polled::{Attempt, Candidate, LEASE, PLACE, STANDBY, taken_over};
 use celeriac_broker::ledger::{Change, Purpose, Rows, UNUSED};
 use redis::Value;
 use uuid::Uuid;
@@ -12,6 +12,8 @@ use crate::reply::{number, text};
 
 /// What `commit.lua` answers to a candidate that does not hold the ledger.
 const NOT_HELD: i64 = -2;
+/// The end of the key that has the token of a ledger's holder.
+pub(super) const HOLDER: &str = "holder";
 
 /// A candidate for a ledger.
 pub(super) struct RedisCandidate {
@@ -25,7 +27,7 @@ pub(super) struct RedisCandidate {
 impl RedisCandidate {
     pub fn new(publisher: Arc<Publisher>, name: &str, purpose: Purpose) -> Self {
         let own = |part| publisher.state.client.keys.own(&format!("ledger.{name}.{part}"));
-        let keys = ["holder", "next", "rows", "keys"].map(own);
+        let keys = [HOLDER, "next", "rows", "keys"].map(own);
         RedisCandidate { publisher, keys, purpose, token: Uuid::new_v4().to_string() }
     }
 
@@ -60,6 +62,9 @@ fn rows(keys_and_values: Vec<Value>) -> Rows {
 #[async_trait]
 impl Candidate for RedisCandidate {
     async fn take(&self) -> Result<Attempt, Error> {
+        if self.purpose == Purpose::Election {
+            self.publisher.state.client.request_tracking().await;
+        }
         Ok(match self.call("take").await? {
             Value::Array(content) => Attempt::Taken(rows(content)),
             Value::Int(1) => Attempt::Next,
@@ -87,6 +92,11 @@ impl Candidate for RedisCandidate {
             None => number(&client.call_with(script, &mut keys, |call| call.arg(&row)).await?).unwrap_or(0),
         };
         if answer == NOT_HELD { Err(taken_over()) } else { Ok(()) }
+    }
+
+    /// Hosted Redis bills each attempt, so Redis reports when the holder changes or renews its lease.
+    async fn stand_by(&self) {
+        let _ = tokio::time::timeout(STANDBY, self.publisher.state.holder_changed.notified()).await;
     }
 
     async fn leave(&self) -> Result<(), Error> {

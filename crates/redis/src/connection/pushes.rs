@@ -6,6 +6,7 @@ use celeriac_broker::Error;
 use redis::{PushInfo, PushKind, Value};
 use tokio::sync::mpsc;
 
+use super::candidate::HOLDER;
 use crate::channels::Channel;
 use crate::connection_state::ConnectionState;
 use crate::fanout::FanoutSubscriptions;
@@ -29,6 +30,9 @@ pub(super) async fn run(
             PushKind::Invalidate => match data.next() {
                 Some(Value::Array(keys)) => {
                     let keys: Vec<_> = keys.into_iter().filter_map(bytes).collect();
+                    if keys.iter().any(|key| key.ends_with(HOLDER.as_bytes())) {
+                        connection.holder_changed.notify_one();
+                    }
                     connection.sessions.lists_changed(Some(&keys));
                 }
                 // All keys, as after FLUSHDB.
