@@ -1,5 +1,6 @@
 //! One instance of a scheduler: it connects, stands by until it is the leader, and starts over after any failure.
 
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -25,6 +26,8 @@ const HANDOVER: Duration = Duration::from_secs(2);
 /// How long the broker must refuse an instance that it had admitted before that sends alone, and how long it then does.
 const REFUSED: Duration = Duration::from_secs(5);
 const ALONE: Duration = Duration::from_secs(60);
+/// The first and the longest pause before a leader looks at the list of apps again.
+const RELISTING: (Duration, Duration) = (Duration::from_secs(15), Duration::from_secs(120));
 
 /// Whether the instance should stop.
 #[derive(Clone)]
@@ -215,18 +218,26 @@ impl Instance {
         self.admit(Role::Leader);
         tracing::info!("beat: Leading: this instance sends the tasks of {}.", self.app);
         let term = Arc::new(Term::new(connection.clone(), seat, rows));
-        let registering = async {
-            if let Err(error) = register(&**connection, &self.app, class).await {
-                tracing::debug!("beat: Cannot add {} to the list of apps: {error}", self.app);
-            }
-            std::future::pending().await
-        };
         let ended = tokio::select! {
             ended = duty.perform(&term, stop) => ended,
-            never = registering => never,
+            never = self.stay_listed(&**connection, class) => match never {},
         };
         term.seat.release().await;
         ended
+    }
+
+    /// Keeps the app in the list of apps. Nobody holds that ledger for long, so a policy of RabbitMQ may expire it.
+    async fn stay_listed(&self, connection: &dyn Connection, class: &str) -> Infallible {
+        let mut pause = RELISTING.0;
+        loop {
+            match register(connection, &self.app, class).await {
+                Ok(()) if self.transport.name() != "amqp" => std::future::pending().await,
+                Ok(()) => {}
+                Err(error) => tracing::debug!("beat: Cannot add {} to the list of apps: {error}", self.app),
+            }
+            sleep(pause).await;
+            pause = RELISTING.1.min(2 * pause);
+        }
     }
 }
 

@@ -1,6 +1,7 @@
 //! RabbitMQ's policies and limits, applied to all queues that celeriac declares for itself.
 
 use std::collections::HashSet;
+use std::ops::Range;
 use std::thread;
 
 use celeriac_testkit::{Process, Signal, Vhost, eventually, example_bin, rabbitmq};
@@ -8,11 +9,13 @@ use serde_json::{Value, json};
 
 use crate::project::{DEADLINE, Program, Project};
 
-use Expected::{Forgets, Refuses, Works};
+use Expected::{Forgets, Overflows, Refuses, Works};
 
 #[derive(Clone, Copy, PartialEq)]
 enum Expected {
     Works,
+    /// It works, but the store of failed tasks gets full. The log has this text then.
+    Overflows(&'static str),
     /// It works, but the schedule is lost while nothing runs. The log has this text then.
     Forgets(&'static str),
     /// The log has this text, and so has `check` if the second field is set.
@@ -20,12 +23,16 @@ enum Expected {
 }
 
 const DROPPED: Expected = Forgets("RabbitMQ has dropped what celeriac.ledger.beat.");
+const FULL: Expected = Overflows("Check the policy of celeriac.failed");
 const APPS: &str = "celeriac.ledger.beat.apps";
-const ANY: (u32, u32) = (3, 0);
+const ANY: Versions = (3, 0)..(u32::MAX, 0);
+const MIRRORING: Versions = (3, 0)..(4, 0);
 
-/// The first version that knows the keys, the keys, and the outcome. Old versions ignore a whole policy that has a key for
+type Versions = Range<(u32, u32)>;
+
+/// The versions that know the keys, the keys, and the outcome. Old versions ignore a whole policy that has a key for
 /// another type of queue, so those have rows of their own.
-fn table() -> Vec<((u32, u32), Value, Expected)> {
+fn table() -> Vec<(Versions, Value, Expected)> {
     let dead = |mut keys: Value| {
         keys["dead-letter-exchange"] = "dead".into();
         keys["dead-letter-routing-key"] = "dead".into();
@@ -41,12 +48,13 @@ fn table() -> Vec<((u32, u32), Value, Expected)> {
     vec![
         (ANY, dead(generous), Works),
         (ANY, dead(json!({"delivery-limit": 2})), Works),
-        (ANY, dead(json!({"max-length": 5})), Works),
-        (ANY, dead(json!({"max-length": 5, "overflow": "reject-publish-dlx"})), Works),
-        (ANY, json!({"max-length-bytes": 500, "overflow": "reject-publish"}), Works),
+        (ANY, dead(json!({"max-length": 5})), Overflows("stays at 5 tasks")),
+        (ANY, dead(json!({"max-length": 5, "overflow": "reject-publish-dlx"})), FULL),
+        (ANY, json!({"max-length-bytes": 500, "overflow": "reject-publish"}), FULL),
         (ANY, json!({"queue-mode": "lazy", "queue-version": 2, "alternate-exchange": "unrouted"}), Works),
+        (MIRRORING, json!({"ha-mode": "all", "ha-sync-mode": "automatic"}), Works),
         (ANY, of_streams, Works),
-        ((4, 3), of_quorum, Works),
+        ((4, 3)..ANY.end, of_quorum, Works),
         (ANY, dead(json!({"message-ttl": 2000})), DROPPED),
         (ANY, dead(json!({"max-length-bytes": 10})), DROPPED),
         (ANY, json!({"expires": 5000}), Forgets("policy `expires` has deleted it")),
@@ -62,7 +70,7 @@ fn each_policy_and_limit_works_or_is_named() {
     let mut numbers = version.split('.').map(|number| number.parse::<u32>().unwrap());
     let version = (numbers.next().unwrap(), numbers.next().unwrap());
     thread::scope(|scope| {
-        for (_, keys, expected) in table().into_iter().filter(|(since, ..)| *since <= version) {
+        for (_, keys, expected) in table().into_iter().filter(|(versions, ..)| versions.contains(&version)) {
             let row = thread::Builder::new().name(keys.to_string());
             let play = move || match expected {
                 Refuses(cause, is_checked) => Site::new().is_refused(&keys, cause, is_checked),
@@ -99,9 +107,20 @@ impl Site {
 
         let id = self.run("call periodic.clean");
         let failed = || self.celeriac(&["failed", "list"]).contains(id.trim());
-        if expected == Works {
+        if !matches!(expected, Forgets(_)) {
             eventually(DEADLINE, "a kept failure", || failed().then_some(()));
             assert!(failed(), "reading has deleted a kept failure");
+        }
+        if let Overflows(cause) = expected {
+            eventually(DEADLINE, cause, || {
+                self.run("call periodic.clean");
+                (first.log() + &second.log()).find(cause)
+            });
+        }
+        if expected == Works && keys.get("expires").is_some() {
+            rabbitmq().delete(&self.path("queues", APPS));
+            let is_listed = || self.celeriac(&["schedule", "list"]).contains("clean-uploads");
+            eventually(3 * DEADLINE, "the leader lists its app again", || is_listed().then_some(()));
         }
 
         eventually(DEADLINE, "a pause", || {
@@ -128,7 +147,7 @@ impl Site {
             }
             assert!(!second.log().contains("has dropped"), "{}", second.log());
         }
-        self.has_no_dead_letters_but(expected != Works);
+        self.has_only_dead_letters_of(expected);
         // Only the run that the kill has interrupted may be sent twice.
         let log = first.log() + &second.log();
         let ids = log
@@ -184,14 +203,16 @@ impl Site {
     }
 
     /// The arguments of ledgers and kept failures are those of released versions, so what they lose is dead-lettered.
-    fn has_no_dead_letters_but(&self, may_lose: bool) {
+    fn has_only_dead_letters_of(&self, expected: Expected) {
         let all = json!({"count": 1000, "ackmode": "ack_requeue_false", "encoding": "auto"});
         for letter in rabbitmq().post(&self.path("queues", "dead/get"), &all).as_array().unwrap() {
             let queue = letter["properties"]["headers"]["x-first-death-queue"].as_str().unwrap();
-            assert!(
-                may_lose && (queue.starts_with("celeriac.ledger.") || queue == "celeriac.failed"),
-                "{letter}"
-            );
+            let may_lose = match expected {
+                Forgets(_) => queue.starts_with("celeriac.ledger.") || queue == "celeriac.failed",
+                Overflows(_) => queue == "celeriac.failed",
+                Works | Refuses(..) => false,
+            };
+            assert!(may_lose, "{letter}");
         }
     }
 

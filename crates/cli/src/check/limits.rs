@@ -3,18 +3,25 @@
 use std::time::Duration;
 
 use celeriac_broker::{Connection, Error, Queue, QueueKind, Topology};
+use celeriac_worker::failed;
 use tokio::time::{sleep, timeout};
 use uuid::Uuid;
 
 use super::findings::About;
+use super::uses::Use;
 
 /// The queue that lists the apps with a scheduler. It always has a message, unless a process reads that.
 const APPS: &str = "celeriac.ledger.beat.apps";
 /// How often it is found empty before that counts, and the pause in between. A reader takes milliseconds.
 const LOOKS: (usize, Duration) = (10, Duration::from_millis(200));
 
-/// Adds a finding only for what it can see within `limit`.
-pub async fn on_rabbitmq(connection: &dyn Connection, limit: Duration, about: &mut About<'_>) {
+/// Warns only of what it can see within `limit`.
+pub async fn on_rabbitmq(connection: &dyn Connection, uses: &[Use], limit: Duration, about: &mut About<'_>) {
+    if uses.iter().flat_map(|one| &one.sends).any(|to| to.routing_key == failed::QUEUE) {
+        let risk =
+            "a policy with message-ttl, max-length, max-length-bytes or expires drops kept failures early";
+        about.not_checked("policies", format!("{risk}; see `rabbitmqctl list_queues name policy`"));
+    }
     if let Ok(Some(reason)) = timeout(limit, queue_limit(connection)).await {
         about.warning("limits", format!("no further queue can be created: {reason}")).advise(
             "Raise max-queues or cluster_queue_limit. The manual's page on RabbitMQ lists the queues.",

@@ -46,7 +46,7 @@ pub async fn on_rabbitmq(
         about.error("rights", error);
         return;
     }
-    limits::on_rabbitmq(connection, process.timeout, about).await;
+    limits::on_rabbitmq(connection, uses, process.timeout, about).await;
 }
 
 /// Python asks, since it has kombu's names of keys and channels, and needs the same means for the result store.

@@ -8,7 +8,7 @@ use tokio::time::{sleep, timeout};
 
 use super::reader::Reader;
 use super::store::FailedStore;
-use super::task::{FailedTask, true_exception};
+use super::task::{FailedTask, QUEUE, true_exception};
 use crate::settings::ExtraConfig;
 use crate::wall::now;
 
@@ -99,13 +99,14 @@ impl Keeper {
         let mut age_check = tokio::time::interval(self.max_age.clamp(TRIM_PAUSE, AGE_CHECK));
         age_check.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         age_check.reset();
+        let mut plateau = Plateau::default();
         loop {
             let is_age_check = tokio::select! {
                 () = self.added.notified() => false,
                 _ = age_check.tick() => true,
             };
             sleep(TRIM_PAUSE).await;
-            match timeout(TRIM_TIMEOUT, self.trim(is_age_check)).await {
+            match timeout(TRIM_TIMEOUT, self.trim(is_age_check, &mut plateau)).await {
                 Ok(Ok(())) => {}
                 Ok(Err(error)) => tracing::warn!("Cannot delete old failed tasks: {error}"),
                 Err(_) => self.added.notify_one(),
@@ -113,9 +114,15 @@ impl Keeper {
         }
     }
 
-    async fn trim(&self, is_age_check: bool) -> Result<(), Error> {
+    async fn trim(&self, is_age_check: bool, plateau: &mut Plateau) -> Result<(), Error> {
         // The count lacks the tasks that a reader holds, so it is trusted only far below the limit.
         let Some(count) = self.store.count().await? else { return Ok(()) };
+        if !is_age_check && count < self.max_count && plateau.begins_at(count) && self.store.is_amqp() {
+            tracing::warn!(
+                "The queue {QUEUE} stays at {count} tasks although more fail. Check RabbitMQ for a policy with \
+                 max-length, max-length-bytes or message-ttl, which drops the oldest."
+            );
+        }
         let is_needless =
             if is_age_check { count == 0 } else { count > 0 && count + MARGIN < self.max_count };
         if is_needless {
@@ -132,5 +139,20 @@ impl Keeper {
             reader.delete().await?;
         }
         Ok(())
+    }
+}
+
+/// The number of kept tasks after recent failures. AMQP shows no policy, so only this reveals one that drops tasks.
+#[derive(Default)]
+struct Plateau {
+    count: u64,
+    times: u64,
+}
+
+impl Plateau {
+    /// Whether the number is the same for the third time. An operator who retries each failure keeps it at one or none.
+    fn begins_at(&mut self, count: u64) -> bool {
+        *self = Plateau { count, times: if count == self.count { self.times + 1 } else { 1 } };
+        self.times == 3 && count > 1
     }
 }

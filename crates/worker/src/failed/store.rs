@@ -58,8 +58,8 @@ impl FailedStore {
     pub(super) async fn add(&self, task: FailedTask) -> Result<(), Error> {
         let (expires, address) = (task.expires - now(), Address::queue(QUEUE));
         let mut message = task.into_message();
-        if self.0.transport().capabilities().expiry {
-            // RabbitMQ refuses more than about 49 days.
+        // Under a policy, RabbitMQ would put an expired task among the app's dead letters. Readers delete it instead.
+        if self.0.transport().capabilities().expiry && !self.is_amqp() {
             message.properties.expiration =
                 u32::try_from((expires * 1e3) as i64).ok().map(|ms| ms.to_string());
         }
@@ -69,7 +69,17 @@ impl FailedStore {
         for _ in 0..2 {
             outcome = match self.0.publish_to(&topology, &address, message.clone()).await {
                 Ok(Published::Accepted) => return Ok(()),
-                Ok(_) => Err(Error::NotFound(format!("the queue {QUEUE}"))),
+                Ok(_) => {
+                    if self.is_amqp() {
+                        tracing::warn!(
+                            "The queue {QUEUE} is gone with its tasks. Somebody or RabbitMQ's policy `expires` has deleted it."
+                        );
+                    }
+                    Err(Error::NotFound(format!("the queue {QUEUE}")))
+                }
+                Err(Error::NotAccepted(reason)) if self.is_amqp() => Err(Error::NotAccepted(format!(
+                    "{reason}. Check the policy of {QUEUE} for max-length and max-length-bytes"
+                ))),
                 Err(error) => Err(error),
             };
             self.0.notice(&self.0.connection().await?, &outcome).await;
