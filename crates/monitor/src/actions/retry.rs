@@ -16,9 +16,13 @@ use crate::text::counted;
 /// Why a task cannot be retried.
 const NO_SOURCE: &str = "its exact arguments are not stored, and events hold only a shortened form. \
      Set celeriac_keep_failed to make future failures retryable";
-const GONE: &str = "its kept message no longer exists: it was retried or deleted, or has expired";
+const GONE: &str =
+    "its kept message no longer exists: it was retried or deleted, has expired, or was refused by the broker";
 const CHANGED: &str = "the arguments in its result differ from those that it was sent with. \
      Set celeriac_keep_failed to make future failures retryable";
+
+/// How long the broker may take to confirm a task. Meanwhile nobody else can read or delete kept tasks.
+const CONFIRMATION: Duration = Duration::from_secs(30);
 
 /// What has become of the tasks of one retry, by their ids. `None` until a source has the task.
 type Outcomes = BTreeMap<String, Option<Result<(), String>>>;
@@ -130,14 +134,18 @@ async fn send_kept(
             Some(Some(Ok(()))) => reader.delete().await?,
             Some(outcome @ None) => {
                 let new_id = Uuid::new_v4().to_string();
-                let sent =
-                    match monitor.client.producer().send_to_queue(&failed.queue, failed.again(&new_id)).await
-                    {
-                        Err(celeriac::SendError::Broker(error)) if error.is_recoverable() => {
-                            return Err(error.into());
-                        }
-                        sent => sent.map_err(|error| error.to_string()),
-                    };
+                let sending = monitor.client.producer().send_to_queue(&failed.queue, failed.again(&new_id));
+                let sent = match tokio::time::timeout(CONFIRMATION, sending).await {
+                    Err(_) => {
+                        return Err(Error::Refused(format!(
+                            "the broker has not confirmed task {id:?} in {CONFIRMATION:?}. It stays kept, and may still run as {new_id}"
+                        )));
+                    }
+                    Ok(Err(celeriac::SendError::Broker(error))) if error.is_recoverable() => {
+                        return Err(error.into());
+                    }
+                    Ok(sent) => sent.map_err(|error| error.to_string()),
+                };
                 if outcome.insert(sent).is_ok() {
                     let deleted = reader.delete().await;
                     note_sent(monitor, id, new_id).await?;

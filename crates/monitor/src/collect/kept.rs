@@ -21,23 +21,33 @@ const MAX_AGE: Duration = Duration::from_secs(600);
 const PER_FAILURE: f64 = 10.0;
 /// How many may be read a second on average: while the number of marks is right, while it is wrong, and while somebody
 /// watches as well.
-const RATES: [f64; 3] = [0.1, 1.0, 20.0];
+const RATE_IF_RIGHT: f64 = 0.1;
+const RATE_IF_WRONG: f64 = 1.0;
+const RATE_IF_WATCHED: f64 = 20.0;
+/// How many marks stay while the store cannot be read. The limits of the history spare marked tasks.
+const MAX_UNCHECKED: u32 = 10_000;
 /// The most new tasks in one transaction.
 const AT_ONCE: usize = 500;
 
 pub(super) async fn follow(monitor: Arc<Monitor>) {
     let Ok(store) = monitor.client.producer().failed_store() else { return };
     let mut follower = Follower { store, absence: Absence::default(), last: None, has_differed: false };
-    let mut has_failed = false;
+    let mut backoff = Duration::ZERO;
     loop {
         let start = Instant::now();
         let error = follower.round(&monitor).await.err().filter(|_| monitor.live().disconnected.is_none());
-        if let Some(error) = error.as_ref().filter(|_| !has_failed) {
-            tracing::warn!("Cannot read the kept failed tasks: {error}");
+        if let Some(error) = error {
+            if backoff.is_zero() {
+                tracing::warn!("Cannot read the kept failed tasks: {error}");
+            }
+            // Each attempt may download most of the store.
+            backoff = (backoff * 2).clamp(Duration::from_secs(1), MAX_AGE);
+            let _ = monitor.history.write(|writer| tasks::unmark_oldest(&writer.db, MAX_UNCHECKED)).await;
+        } else {
+            backoff = Duration::ZERO;
         }
-        has_failed = error.is_some();
         // Reading a large store takes at most a tenth of the time.
-        tokio::time::sleep((start.elapsed() * 9).min(Duration::from_secs(60))).await;
+        tokio::time::sleep((start.elapsed() * 9).min(Duration::from_secs(60)) + backoff).await;
         monitor.pause(2, 30).await;
     }
 }
@@ -77,7 +87,11 @@ impl Follower {
                 if !differs && failures == last.failures && age < MAX_AGE {
                     return Ok(());
                 }
-                let rate = RATES[usize::from(is_wrong) + usize::from(is_wrong && monitor.is_watched())];
+                let rate = match (is_wrong, monitor.is_watched()) {
+                    (false, _) => RATE_IF_RIGHT,
+                    (true, false) => RATE_IF_WRONG,
+                    (true, true) => RATE_IF_WATCHED,
+                };
                 ((failures - last.failures) as f64 * PER_FAILURE + age.as_secs_f64() * rate) as u64
             }
         };

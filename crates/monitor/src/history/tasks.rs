@@ -74,6 +74,13 @@ pub fn all_kept(db: &Connection) -> Result<u64> {
     db.query_row("SELECT count(*) FROM task WHERE kept = 1", [], |row| row.get(0)).map(i64::unsigned_abs)
 }
 
+/// Leaves the mark only to so many of the newest.
+pub fn unmark_oldest(db: &Connection, newest: u32) -> Result<()> {
+    let sql = "UPDATE task SET kept = 0
+        WHERE seq IN (SELECT seq FROM task WHERE kept = 1 ORDER BY seq DESC LIMIT -1 OFFSET ?1)";
+    db.execute(sql, [newest]).map(drop)
+}
+
 /// The names of the tasks, sorted.
 pub fn names(db: &Connection) -> Result<Vec<String>> {
     let sql = "SELECT text FROM label WHERE text != '' AND id IN (SELECT name FROM task) ORDER BY text";

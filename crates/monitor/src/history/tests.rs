@@ -105,6 +105,18 @@ async fn events_that_come_again_after_a_restart_count_once() {
 }
 
 #[tokio::test]
+async fn only_the_newest_marks_stay() {
+    let dir = TempDir::new();
+    let history = open(&dir, ROOMY);
+    for id in ["a", "b", "c"] {
+        record(&history, ended(id, "add", "failed", "()")).await;
+        history.write(|writer| writer.update(id, |task| task.is_kept = true)).await.unwrap();
+    }
+    history.write(|writer| tasks::unmark_oldest(&writer.db, 2)).await.unwrap();
+    assert_eq!(history.read(tasks::kept).await.unwrap(), ["b", "c"]);
+}
+
+#[tokio::test]
 async fn the_oldest_tasks_go_by_count_size_and_age_unless_they_are_kept() {
     let dir = TempDir::new();
     let history = open(&dir, Limits { tasks: 2, ..ROOMY });
