@@ -20,6 +20,8 @@ pub struct Entry {
     /// Where its tasks go. Entries with the same name and destination are forms of one entry, of which one runs. With
     /// `None`, it runs beside all others.
     pub destination: Option<String>,
+    /// The queue of its tasks, if that is known. It tells commands which stage of an app has the entry.
+    pub queue: Option<String>,
     /// The time that counts as its last run if the broker has none. By default, that is the start of the instance.
     pub start: Option<Time>,
     /// A last run from elsewhere, and the number of runs until then. It counts if the broker has no later one.
@@ -29,7 +31,7 @@ pub struct Entry {
 impl Entry {
     /// An entry that has never run.
     pub fn new(name: String, task: String, schedule: Schedule, details: String) -> Self {
-        Entry { name, task, schedule, details, destination: None, start: None, imported: None }
+        Entry { name, task, schedule, details, destination: None, queue: None, start: None, imported: None }
     }
 
     /// The same in all forms of this entry; empty if it runs beside them.

@@ -55,6 +55,11 @@ impl Listed {
         self.record.superseded.is_some()
     }
 
+    /// The queue of its tasks, if its scheduler has stated that.
+    pub fn queue(&self) -> Option<&str> {
+        self.record.queue.as_deref()
+    }
+
     /// Whether both send their tasks to different queues, as the stages of an app do.
     pub fn has_other_destination(&self, other: &Listed) -> bool {
         has_other_destination(&self.record, &other.record)

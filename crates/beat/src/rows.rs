@@ -72,6 +72,9 @@ pub struct Record {
     /// What all forms of the entry share. Version 0.2.0 drops it, and does not give way to other forms.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) identity: String,
+    /// The queue of its tasks. Version 0.2.0 drops it too.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) queue: Option<String>,
     /// Since when a newer form of the entry runs in its place.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) superseded: Option<Time>,

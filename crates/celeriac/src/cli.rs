@@ -181,7 +181,9 @@ fn execute(app: App, parsed: Parsed) -> Result<ExitCode, Error> {
 /// A program without periodic tasks of its own works on those of all apps.
 async fn schedule(app: &App, options: &schedule::Options) -> Result<(), Error> {
     let (broker, own) = (app.ledger_broker(), (!app.periodic().is_empty()).then(|| app.schedule_id()));
-    options.run(broker.as_ref().map(|(broker, _)| &**broker).map_err(String::clone), own.as_deref()).await
+    let queues: Vec<_> = app.periodic().iter().filter_map(|periodic| periodic.entry.queue.clone()).collect();
+    let broker = broker.as_ref().map(|(broker, _)| &**broker).map_err(String::clone);
+    options.run(broker, own.as_deref(), own.is_some().then_some(&queues)).await
 }
 
 /// Prints the steps of a worker and what they require.

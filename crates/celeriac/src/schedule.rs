@@ -91,18 +91,23 @@ pub(crate) fn resolve(
             (schedule.check().map_err(wrong)?, call.map_err(|error| wrong(error.to_string()))?);
         let mut entry = Entry::new(name, call.task.clone(), schedule, details(&call));
         entry.destination = (!separate.contains(&entry.name)).then(|| destination(&call, default_queue));
+        entry.queue = queue(&call, default_queue).map(str::to_owned);
         Ok(Periodic { entry, call })
     };
     all.into_iter().map(periodic).collect()
 }
 
-fn destination(call: &Call, default_queue: &str) -> String {
+/// `None` if an exchange decides.
+fn queue<'a>(call: &'a Call, default_queue: &'a str) -> Option<&'a str> {
     let options = &call.options;
-    let key = options.routing_key.as_deref().unwrap_or(default_queue);
-    match options.exchange.as_deref().filter(|exchange| !exchange.is_empty()) {
-        Some(exchange) => format!("{exchange} {key}"),
-        None => options.queue.as_deref().unwrap_or(key).to_owned(),
-    }
+    let queue = options.queue.as_deref().or(options.routing_key.as_deref()).unwrap_or(default_queue);
+    options.exchange.as_deref().is_none_or(str::is_empty).then_some(queue)
+}
+
+fn destination(call: &Call, default_queue: &str) -> String {
+    let exchange = call.options.exchange.as_deref().unwrap_or_default();
+    let key = call.options.routing_key.as_deref().unwrap_or(default_queue);
+    queue(call, default_queue).map_or_else(|| format!("{exchange} {key}"), str::to_owned)
 }
 
 /// The arguments and the destination of a call, as the same text in every process.

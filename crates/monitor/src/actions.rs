@@ -163,6 +163,9 @@ async fn change_entry(monitor: &Monitor, operation: Operation, id: String) -> Re
     let gone = || Error::Refused("the entry is no longer in the schedule".to_owned());
     let entry =
         monitor.live().schedule.entries.iter().find(|entry| entry.id == id).cloned().ok_or_else(gone)?;
+    if !scope::Scope::of(monitor).owns_entry(entry.queue()) {
+        return Err(Error::Refused(format!("the entry's queue {}", scope::FOREIGN)));
+    }
     if operation == Operation::Run && !entry.is_served {
         return Err(Error::Refused("no scheduler is running; start beat or worker -B".to_owned()));
     }

@@ -8,8 +8,8 @@ pub struct Deployment {
     /// The name of the app with its default queue, as its workers state them.
     pub id: String,
     pub queues: BTreeSet<String>,
-    /// If not, stages that differ only in their routes have the same id.
-    pub uses_default_queue: bool,
+    /// Whether it has routes or further queues. Stages that differ only in these have the same id.
+    pub names_queues: bool,
 }
 
 impl Deployment {
@@ -23,7 +23,12 @@ impl Deployment {
     /// Whether it has a task or a worker of this app and this queue. Celery's workers, Rust programs and 0.2.0 state no app.
     pub fn owns(&self, app: Option<&str>, queue: Option<&str>) -> bool {
         let has_queue = queue.is_some_and(|queue| self.queues.contains(queue));
-        app.map_or(has_queue, |app| app == self.id && (has_queue || self.uses_default_queue))
+        app.map_or(has_queue, |app| app == self.id && (has_queue || !self.names_queues))
+    }
+
+    /// Whether it has a periodic task with this queue. Schedulers of 0.2.0 state no queue.
+    pub fn owns_entry(&self, queue: Option<&str>) -> bool {
+        queue.is_none() || self.owns(Some(&self.id), queue)
     }
 }
 
@@ -34,8 +39,8 @@ mod tests {
     #[test]
     fn the_app_decides_where_it_tells_stages_apart_and_else_the_queue() {
         let queues = BTreeSet::from(["own".to_owned()]);
-        let by_default = Deployment { id: "shop".into(), queues, uses_default_queue: true };
-        let by_routes = Deployment { uses_default_queue: false, ..by_default.clone() };
+        let by_default = Deployment { id: "shop".into(), queues, names_queues: false };
+        let by_routes = Deployment { names_queues: true, ..by_default.clone() };
         for (app, queue, expected) in [
             (Some("shop"), "own", [true, true]),
             (Some("shop"), "other", [true, false]),

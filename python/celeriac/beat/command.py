@@ -90,9 +90,14 @@ def to_environment(_: Any, option: Any, value: str | None) -> None:
 
 def run_schedule(app: Any, words: list[str]) -> None:
     """The messenger prints the answer, and says with which code to exit."""
+    from ..client.deployment import deployment_facts
     from . import start
 
-    link = start.messenger({**start.facts(app, "command"), "words": words})
+    facts = {**start.facts(app, "command"), "words": words}
+    if words[1:2] != ["list"]:
+        app.loader.import_default_modules()
+        facts.update(deployment_facts(app))
+    link = start.messenger(facts)
     while link.is_open:
         link.serve(1)
     sys.exit(f"Error: {link.heard.get('standalone', 'the messenger has ended')}")

@@ -11,6 +11,7 @@ from celery import beat
 from celery.beat import logger
 from kombu.exceptions import OperationalError
 
+from ..client.deployment import queue_of
 from ..client.link import Link
 from . import entries, schedule_file
 from .producer import Message, capturing, without_waiting_for_results
@@ -86,7 +87,8 @@ class SharedScheduler(beat.Scheduler):
             start = given and entries.micros(given)
             if last_run and last_run[1] == 0:  # that is only when the file was made
                 start, last_run = last_run[0], ()
-            return (entries.text(name), *entries.describe(entry), entries.destination(entry), start, *last_run)
+            destination = entries.destination(entry), queue_of(self.app, vars(entry))
+            return (entries.text(name), *entries.describe(entry), *destination, start, *last_run)
         except Exception as error:
             return invalid(name, repr(error))
 

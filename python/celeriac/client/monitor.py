@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import signal
 import sys
 from typing import Any
@@ -20,6 +19,7 @@ from ..report.queues import queue_facts
 from ..report.settings import setting_facts
 from ..report.worker import own_content_type, reads_json
 from .answers import Answers
+from .deployment import deployment_facts
 from .link import Link
 
 
@@ -54,21 +54,8 @@ def facts(app: Any, words: list[str], beat_name: Any) -> Any:
         "replaces_json": not reads_json(),
         "tasks": list(app.tasks),
         "has_results": words[0] == "monitor" and has_results(app),
-        **own_queues(app),
+        **deployment_facts(app),
     })  # fmt: skip
-
-
-def own_queues(app: Any) -> dict[str, Any]:
-    """The queues that the app defines or routes its tasks to. Routing adds missing queues to `app.amqp.queues`."""
-    tasks = [task for name, task in app.tasks.items() if not name.startswith("celery.")]
-    routed = set() if tasks else {app.conf.task_default_queue}
-    for task in tasks:
-        options = {"queue": task.queue} if getattr(task, "queue", None) else {}
-        # The app's own router may need the arguments.
-        with contextlib.suppress(Exception):
-            routed.add(app.amqp.router.route(options, task.name, (), {}, task)["queue"].name)
-    defined = app.amqp.Queues(app.conf.task_queues) if app.conf.task_queues else ()
-    return {"own_queues": sorted({*routed, *defined}), "uses_default_queue": app.conf.task_default_queue in routed}
 
 
 def has_results(app: Any) -> bool:

@@ -61,6 +61,11 @@ fn a_button_leaves_the_tasks_queues_and_workers_of_another_deployment_alone() {
 }
 
 #[test]
+fn routes_tell_the_stages_of_an_app_apart() {
+    check_shared(&on_redis(), "stages_that_differ_in_routes", KEEP);
+}
+
+#[test]
 fn a_large_store_is_read_in_pages_and_not_for_each_failure() {
     for project in [on_rabbitmq(), on_redis()] {
         check_shared(&project, "pages", KEEP);

@@ -84,7 +84,14 @@ impl Slot {
     fn describe(&self, record: Record) -> Record {
         let Entry { name, task, schedule, .. } = &self.entry;
         let (name, task, schedule) = (name.clone(), task.clone(), schedule.to_string());
-        Record { name, task, schedule, identity: self.identity.clone(), ..record }
+        Record {
+            name,
+            task,
+            schedule,
+            identity: self.identity.clone(),
+            queue: self.entry.queue.clone(),
+            ..record
+        }
     }
 
     /// The record of a form that the broker does not know.

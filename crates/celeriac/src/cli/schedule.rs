@@ -51,20 +51,30 @@ struct Format {
 }
 
 impl Options {
-    /// Carries out the command for one app, or for all on the broker.
+    /// Carries out the command for one app, or for all on the broker. With `queues`, it changes only their entries.
     ///
     /// # Errors
     /// When the broker fails, or the entry is not found.
-    pub async fn run(&self, broker: Result<&dyn Transport, String>, app: Option<&str>) -> Result<(), Error> {
+    pub async fn run(
+        &self,
+        broker: Result<&dyn Transport, String>,
+        app: Option<&str>,
+        queues: Option<&[String]>,
+    ) -> Result<(), Error> {
         let connection = broker.map_err(failed)?.connect_for_ledgers().await?;
-        let done = tokio::time::timeout(TIMEOUT, self.run_on(&*connection, app)).await;
+        let done = tokio::time::timeout(TIMEOUT, self.run_on(&*connection, app, queues)).await;
         connection.close().await;
         done.unwrap_or_else(|_| {
             Err(failed(format!("the broker has not released it within {TIMEOUT:?}; try again")))
         })
     }
 
-    async fn run_on(&self, connection: &dyn Connection, app: Option<&str>) -> Result<(), Error> {
+    async fn run_on(
+        &self,
+        connection: &dyn Connection,
+        app: Option<&str>,
+        queues: Option<&[String]>,
+    ) -> Result<(), Error> {
         let console = Console::new(true, false);
         let entries = entries(connection, app).await?;
         let (operation, Chosen { name, format }) = match &self.command {
@@ -79,7 +89,8 @@ impl Options {
             Command::Resume(chosen) => (Operation::Resume, chosen),
             Command::Run(chosen) => (Operation::Run, chosen),
         };
-        let (app, ids) = choose(&entries, name, operation, app.is_some()).map_err(failed)?;
+        let found = find(&entries, name, queues).map_err(failed)?;
+        let (app, ids) = choose(found, name, operation, app.is_some()).map_err(failed)?;
         let changed = operations::apply(connection, app, &ids, operation).await?;
         let first = changed.first().ok_or_else(|| failed(format!("{name:?} has just been removed")))?;
         console.say(&match operation {
@@ -113,20 +124,34 @@ async fn entries(connection: &dyn Connection, app: Option<&str>) -> Result<Vec<L
     Ok(entries)
 }
 
+/// The entries with a name or an id, without those of other queues: these belong to another stage of the app.
+fn find<'a>(entries: &'a [Listed], name: &str, queues: Option<&[String]>) -> Result<Vec<&'a Listed>, String> {
+    let is_own = |entry: &&Listed| {
+        queues.zip(entry.queue()).is_none_or(|(own, queue)| own.iter().any(|own| own == queue))
+    };
+    let named = entries.iter().filter(|entry| entry.record.name == name || entry.id == name);
+    let (own, foreign): (Vec<_>, Vec<_>) = named.partition(is_own);
+    match foreign.first().and_then(|entry| entry.queue()) {
+        Some(queue) if own.is_empty() => Err(format!(
+            "{name:?} goes to the queue {queue:?}, which this app does not name. Without the app, `celeriac -b URL \
+             schedule` reaches all entries"
+        )),
+        _ => Ok(own),
+    }
+}
+
 /// The app and the ids of the entries that a name means. During a deploy, several versions of an entry have one name.
 /// The command of one app (`is_own`) must not change another stage of it.
 fn choose<'a>(
-    entries: &'a [Listed],
+    mut found: Vec<&'a Listed>,
     name: &str,
     operation: Operation,
     is_own: bool,
 ) -> Result<(&'a str, Vec<&'a str>), String> {
-    let mut found: Vec<_> =
-        entries.iter().filter(|entry| entry.record.name == name || entry.id == name).collect();
     if found.iter().any(|entry| !entry.is_superseded()) {
         found.retain(|entry| !entry.is_superseded());
     }
-    let first = found.first().ok_or_else(|| format!("there is no entry {name:?}; see `schedule list`"))?;
+    let first = *found.first().ok_or_else(|| format!("there is no entry {name:?}; see `schedule list`"))?;
     let apps: BTreeSet<_> = found.iter().map(|entry| &entry.app).collect();
     let has_stages = is_own && found.iter().any(|entry| entry.has_other_destination(first));
     if apps.len() > 1 || has_stages || operation == Operation::Run && found.len() > 1 {

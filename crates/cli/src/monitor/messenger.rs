@@ -49,7 +49,7 @@ fn prepare(link: &Arc<AppLink>, start: Value) -> Result<(Command, Client)> {
         schedule_id,
         app_id,
         own_queues,
-        uses_default_queue,
+        names_queues,
         tasks,
         has_results,
         replaces_json,
@@ -62,5 +62,5 @@ fn prepare(link: &Arc<AppLink>, start: Value) -> Result<(Command, Client)> {
     }
     let app = Arc::new(PythonApp { link: link.clone(), tasks, has_results, replaces_json });
     let client = Client::new(settings, producer, app.clone(), app, schedule_id);
-    Ok((Command::parse(&words)?, client.confined(app_id, own_queues, uses_default_queue)))
+    Ok((Command::parse(&words)?, client.confined(app_id, own_queues, names_queues)))
 }

@@ -6,7 +6,7 @@ use celeriac::control::Reply;
 use celeriac_protocol::{Map, Value};
 use celeriac_worker::wall::now;
 
-use super::scope::{check_queue, own_workers};
+use super::scope::{check_queue, consumers, own_workers};
 use crate::error::Error;
 use crate::history::timeline;
 use crate::monitor::Monitor;
@@ -41,12 +41,7 @@ pub async fn enforce_pauses(monitor: &Monitor) -> Result<(), Error> {
 
 /// Has the known consumers of a paused queue stop. Returns how many have, and how many there were.
 async fn stop_consuming(monitor: &Monitor, queue: &str) -> Result<(u64, u64), Error> {
-    let consumers: Vec<_> = {
-        let live = monitor.live();
-        let consumers = live.cluster.online().filter(|(_, worker)| worker.consumes(queue));
-        consumers.map(|(name, _)| name.clone()).collect()
-    };
-    let consumers = own_workers(monitor, consumers).await?;
+    let consumers = own_workers(monitor, consumers(monitor, queue)).await?;
     if consumers.is_empty() {
         return Ok((0, 0));
     }

@@ -14,7 +14,7 @@ pub const FOREIGN: &str = "is not known to belong to this monitor's app (see --o
 
 /// What belongs to the deployment at one moment. Without an app, everything does.
 pub struct Scope {
-    /// With the queues of its workers.
+    /// With the queues of the workers that it has by their app alone.
     deployment: Option<Deployment>,
     /// Whether it has each worker that has named its queues.
     workers: HashMap<String, bool>,
@@ -28,11 +28,12 @@ impl Scope {
         let mut consumed = Vec::new();
         for (name, worker) in live.cluster.workers.iter().filter(|(_, worker)| worker.queues.is_some()) {
             let (app, queues) = (worker.app.as_deref(), queues(name, worker, &live.paused));
-            let is_own = worker.is_own
-                || deployment.owns(app, None)
-                || queues.iter().any(|queue| deployment.owns(app, Some(queue)));
+            let has_app = deployment.owns(app, None);
+            let is_own =
+                worker.is_own || has_app || queues.iter().any(|queue| deployment.owns(app, Some(queue)));
             scope.workers.insert(name.clone(), is_own);
-            consumed.extend(queues.into_iter().filter(|_| is_own));
+            // One that only shares a queue may serve another deployment too.
+            consumed.extend(queues.into_iter().filter(|_| has_app));
         }
         Scope { deployment: Some(deployment.with(consumed)), ..scope }
     }
@@ -40,6 +41,11 @@ impl Scope {
     /// See [`Deployment::owns`].
     pub fn owns(&self, app: Option<&str>, queue: &str) -> bool {
         self.deployment.as_ref().is_none_or(|deployment| deployment.owns(app, Some(queue)))
+    }
+
+    /// See [`Deployment::owns_entry`].
+    pub fn owns_entry(&self, queue: Option<&str>) -> bool {
+        self.deployment.as_ref().is_none_or(|deployment| deployment.owns_entry(queue))
     }
 
     pub fn owns_worker(&self, name: &str) -> bool {
@@ -92,4 +98,22 @@ pub async fn check_worker(monitor: &Monitor, name: &str) -> Result<(), Error> {
 pub fn check_queue(monitor: &Monitor, name: &str) -> Result<(), Error> {
     let is_own = Scope::of(monitor).owns(None, name);
     is_own.then_some(()).ok_or_else(|| Error::Refused(format!("the queue {FOREIGN}")))
+}
+
+/// Refuses a queue that another deployment's worker consumes. A new queue belongs to nobody yet.
+pub async fn check_free_queue(monitor: &Monitor, name: &str) -> Result<(), Error> {
+    if Scope::of(monitor).owns(None, name) {
+        return Ok(());
+    }
+    // What the monitor knows of a worker's queues may be old.
+    monitor.inspect(&[], "active_queues").await?;
+    let consumers = consumers(monitor, name);
+    let is_free = own_workers(monitor, consumers.clone()).await? == consumers;
+    is_free.then_some(()).ok_or_else(|| Error::Refused(format!("the queue {FOREIGN}")))
+}
+
+/// The workers that are known to consume a queue.
+pub(super) fn consumers(monitor: &Monitor, queue: &str) -> Vec<String> {
+    let live = monitor.live();
+    live.cluster.online().filter(|(_, worker)| worker.consumes(queue)).map(|(name, _)| name.clone()).collect()
 }

@@ -36,8 +36,8 @@ impl Client {
     /// Leaves the tasks, queues and workers of other apps alone.
     #[doc(hidden)]
     #[must_use]
-    pub fn confined(self, id: String, queues: Vec<String>, uses_default_queue: bool) -> Self {
-        let deployment = Deployment { id, queues: queues.into_iter().collect(), uses_default_queue };
+    pub fn confined(self, id: String, queues: Vec<String>, names_queues: bool) -> Self {
+        let deployment = Deployment { id, queues: queues.into_iter().collect(), names_queues };
         Client { deployment: Some(deployment), ..self }
     }
 

@@ -40,6 +40,7 @@ pub(super) struct Selection<'a> {
     /// The ids of the selected tasks, and of those that match but are another deployment's.
     selected: HashSet<String>,
     foreign: HashSet<String>,
+    /// Their queues, each with the app that a task states.
     foreign_queues: BTreeSet<String>,
     /// Whether the store has any task.
     has_seen: bool,
@@ -73,7 +74,8 @@ impl<'a> Selection<'a> {
             self.selected.insert(headers.id.clone());
         } else if is_match {
             self.foreign.insert(headers.id.clone());
-            self.foreign_queues.insert(task.queue.clone());
+            let app = task.app.as_ref().map(|app| format!(" (app {app})"));
+            self.foreign_queues.insert(task.queue.clone() + &app.unwrap_or_default());
         }
         is_match && is_own
     }
@@ -116,10 +118,9 @@ impl<'a> Selection<'a> {
         let missing = self.ids.iter().filter(|id| !self.selected.contains(**id));
         let missing = Vec::from_iter(missing.map(|id| id.as_str()).collect::<BTreeSet<_>>());
         let ids = printable(&missing.join(", "), false);
-        missing
-            .is_empty()
-            .then_some(())
-            .ok_or_else(|| Error::Refused(format!("no task is kept with the id {ids}; see `failed list`")))
+        let task = if self.foreign.is_empty() { "task" } else { "task of this app" };
+        let reason = format!("no {task} is kept with the id {ids}; see `failed list`");
+        missing.is_empty().then_some(()).ok_or(Error::Refused(reason))
     }
 }
 

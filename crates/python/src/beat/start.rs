@@ -31,6 +31,8 @@ pub struct Start {
     pub mode: Mode,
     /// Identifies the app on its broker.
     pub app: String,
+    /// The queues whose entries a command may change; `None` for all entries of the app.
+    pub own_queues: Option<Vec<String>>,
     /// The broker of the tasks, or why it cannot be used.
     pub broker: Result<Broker, String>,
     /// `celeriac_control_url`.
@@ -78,6 +80,7 @@ impl Start {
             app: start
                 .text("celeriac_beat_name")
                 .unwrap_or_else(|| app_id(&text("main"), &text("task_default_queue"))),
+            own_queues: start.truth("names_queues").then(|| start.texts("own_queues")),
             broker,
             control_url: start.text("celeriac_control_url"),
             loglevel: start.number("loglevel")?.unwrap_or_default(),
@@ -95,7 +98,7 @@ fn policy(start: &Fields<'_>) -> Result<Policy, ReportError> {
     Ok(policy)
 }
 
-/// Reads `(name, task, details, kind, schedule, zone, destination, start, last run, runs)`.
+/// Reads `(name, task, details, kind, schedule, zone, destination, queue, start, last run, runs)`.
 fn entry(entry: &Value, separate: &[String]) -> Entry {
     let part = |index: usize| entry.as_list().and_then(|parts| parts.get(index)).unwrap_or(&Value::Null);
     let text = |index| part(index).as_str().unwrap_or_default().to_owned();
@@ -113,7 +116,8 @@ fn entry(entry: &Value, separate: &[String]) -> Entry {
     let schedule = schedule.unwrap_or_else(|error| Schedule::Broken(error.to_string()));
     let mut entry = Entry::new(text(0), text(1), schedule, text(2));
     entry.destination = part(6).as_str().filter(|_| !separate.contains(&entry.name)).map(str::to_owned);
-    entry.start = part(7).as_i64();
-    entry.imported = part(8).as_i64().map(|time| (time, part(9).as_i64().unwrap_or(0).unsigned_abs()));
+    entry.queue = part(7).as_str().map(str::to_owned);
+    entry.start = part(8).as_i64();
+    entry.imported = part(9).as_i64().map(|time| (time, part(10).as_i64().unwrap_or(0).unsigned_abs()));
     entry
 }

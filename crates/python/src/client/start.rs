@@ -30,8 +30,8 @@ pub struct MonitorStart {
     pub app_id: String,
     /// The queues that it defines, or routes its tasks to.
     pub own_queues: Vec<String>,
-    /// Whether any of its tasks goes to its default queue.
-    pub uses_default_queue: bool,
+    /// Whether it has routes, or other queues than its default one.
+    pub names_queues: bool,
     /// The names of its tasks.
     pub tasks: HashSet<String>,
     /// Whether any client can read its results.
@@ -86,7 +86,7 @@ impl MonitorStart {
             schedule_id,
             app_id,
             own_queues: start.texts("own_queues"),
-            uses_default_queue: start.truth("uses_default_queue"),
+            names_queues: start.truth("names_queues"),
             tasks: start.texts("tasks").into_iter().collect(),
             has_results: start.truth("has_results"),
             replaces_json: start.truth("replaces_json"),

@@ -28,7 +28,7 @@ const FILES: &[(&str, &[u8])] = files! {
     "module_path.py" "own_settings.py" "stacks.py" "versions.py" "wire.py"
     "beat/__init__.py" "beat/command.py" "beat/embedded.py" "beat/entries.py" "beat/leased.py"
     "beat/producer.py" "beat/schedule_file.py" "beat/service.py" "beat/shared.py" "beat/start.py"
-    "client/__init__.py" "client/answers.py" "client/link.py" "client/monitor.py" "client/shield.py"
+    "client/__init__.py" "client/answers.py" "client/deployment.py" "client/link.py" "client/monitor.py" "client/shield.py"
     "fast/__init__.py" "fast/log_line.py" "fast/lookups.py" "fast/path.py" "fast/publishing.py" "fast/redis_results.py"
     "fast/amqp_properties.py" "fast/redis_script.py" "fast/reprs.py"
     "main/__init__.py" "main/loop.py" "main/process_signals.py" "main/requests.py"

@@ -65,7 +65,17 @@ fn stages_and_separate_entries_all_run() {
     all.iter().for_each(wait_for_sends);
     assert_eq!(states(&site), ["active"; 3]);
     assert!(all.iter().all(|instance| instance.log().contains(LEADING)));
-    let refused = Process::start(&site.command(Program::Celeriac, "schedule pause often"));
-    assert!(!refused.wait(DEADLINE).success() && refused.log().contains("give one of their ids"));
-    assert_eq!(states(&site), ["active"; 3]);
+
+    let of_stage = |stage, line| Process::start(site.command(Program::Celeriac, line).env("STAGE", stage));
+    let paused_queues = || -> Vec<_> {
+        let paused = site.list().into_iter().filter(|entry| entry["paused"] == true);
+        paused.map(|entry| entry["queue"].clone()).collect()
+    };
+    for line in ["schedule pause often", "schedule run rare"] {
+        let refused = of_stage("review", line);
+        assert!(!refused.wait(DEADLINE).success() && refused.log().contains("which this app does not name"));
+    }
+    assert!(paused_queues().is_empty());
+    assert!(of_stage("staging", "schedule pause often").wait(DEADLINE).success());
+    assert_eq!(paused_queues(), ["staging"]);
 }

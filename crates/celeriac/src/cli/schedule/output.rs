@@ -18,6 +18,7 @@ pub(super) fn json(entries: &[Listed]) -> String {
             ("id", entry.id.as_str().into()),
             ("name", record.name.as_str().into()),
             ("task", record.task.as_str().into()),
+            ("queue", entry.queue().into()),
             ("schedule", record.schedule.as_str().into()),
             ("state", entry.state().into()),
             ("paused", record.paused.into()),

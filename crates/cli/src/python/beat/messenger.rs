@@ -56,7 +56,7 @@ async fn work(link: &Arc<AppLink>, start: Start) -> Result<Value, Stop> {
     if let Mode::Command(words) = &start.mode {
         let options = ScheduleOptions::try_parse_from(words).map_err(|error| anyhow!(error))?;
         let broker = brokers.as_ref().map(|brokers| &*brokers.ledger).map_err(String::clone);
-        options.run(broker, Some(&start.app)).await?;
+        options.run(broker, Some(&start.app), start.own_queues.as_deref()).await?;
         return Err(Stop::Reported(0));
     }
     let logger = link.clone();

@@ -8,7 +8,7 @@ use serde_json::json;
 use serde_json::value::{RawValue, to_raw_value};
 
 use super::answer::{Answer, Shared, json, known_task, message};
-use crate::actions::scope::{FOREIGN, Scope};
+use crate::actions::scope::{FOREIGN, Scope, check_free_queue};
 use crate::actions::{command, shut_down};
 use crate::cluster::Worker;
 use crate::collect::depths::depth;
@@ -164,6 +164,7 @@ pub async fn autoscale(State(site): Shared, Path(worker): Path<String>, request:
 pub async fn add_consumer(State(site): Shared, Path(worker): Path<String>, request: Parameters) -> Answer {
     let queue = known(&site.monitor, &worker).and(request.required("queue"))?;
     let failure = format!("Failed to add '{queue}' consumer to '{worker}' worker");
+    check_free_queue(&site.monitor, queue).await.map_err(|error| refusal(&failure, error))?;
     message(&control(&site.monitor, (&worker, "add_consumer"), [("queue", queue.into())], &failure).await?)
 }
 

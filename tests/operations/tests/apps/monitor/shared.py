@@ -48,7 +48,7 @@ class Relay:
     """Passes connections on to the broker, counts what that sends, and changes its product name."""
 
     def __init__(self):
-        self.received = 0
+        self.received, self.sent = 0, bytearray()
         url = urllib.parse.urlsplit(app.conf.broker_url)
         server = socket.create_server(("127.0.0.1", 0))
         self.url = app.conf.broker_url.replace(f":{url.port}", f":{server.getsockname()[1]}")
@@ -64,6 +64,8 @@ class Relay:
         try:
             while data := source.recv(65536):
                 self.received += is_answer * len(data)
+                if not is_answer:
+                    self.sent.extend(data)
                 target.sendall(data.replace(b"productS\0\0\0\x08RabbitMQ", b"productS\0\0\0\x08LavinMQ "))
             target.shutdown(socket.SHUT_WR)
         except OSError:
@@ -128,6 +130,30 @@ def buttons_of_two_stages():
     assert Monitor("--db=b", "--own-queues=idle").act("purge", target="idle") == "Deleted 1 message from idle."
 
 
+def stages_that_differ_in_routes():
+    """Both have the same name and default queue, which their other tasks use."""
+    staging, production = (
+        stage(task_routes={"mail.*": {"queue": name}, "reports.*": {"queue": name}}) for name in ("stage", "live")
+    )
+    worker("staging@h", "-c", "1", "-Q", "celery,stage", **staging)
+    worker("production@h", "-c", "1", "-Q", "celery,live", "-B", **production)
+    worker("mail@h", "-c", "1", "-Q", "live", **production)
+    monitor = Monitor(**staging)
+    ours, theirs = (mail.apply_async(["x"], queue=queue).id for queue in ("stage", "live"))
+    until(lambda: len(kept_ids("failed", "list")) == 2)
+    assert kept_ids("-A", "proj", "failed", "list", **staging) == [ours]
+    assert run("-A", "proj", "failed", "delete", "--all", **staging).stdout == "Deleted 1 task.\n"
+    assert kept_ids("failed", "list") == [theirs]
+
+    entry = until(lambda: kept_ids("schedule", "list"))[-1]
+    until(lambda: entry in monitor.page("schedule") and len(monitor.api("workers?status=1")) == 3)
+    refused = {"run-entry": entry, "pause-entry": entry, "purge": "live", "shutdown": "mail@h"}
+    for verb, target in refused.items():
+        assert "is not known to belong" in monitor.act(verb, target=target), verb
+    assert monitor.request("api/worker/queue/add-consumer/staging@h?queue=live", {})[0] == 403
+    assert monitor.request("api/worker/queue/add-consumer/staging@h?queue=new", {})[0] == 200
+
+
 def pages():
     """Readers at the same time each see all tasks, and a failure does not make the monitor read them again."""
     ids, relay = keep(numbered(1050)), Relay()
@@ -143,6 +169,9 @@ def pages():
     until(lambda: depth(STORE) == len(ids))
     before, failed = relay.received, mail.delay("x").id
     until(lambda: "original message" in monitor.page(f"task/{failed}"))
+    # A watched monitor counts the store every 2 s.
+    counts = relay.sent.count(STORE.encode())
+    until(lambda: monitor.page("") and relay.sent.count(STORE.encode()) > counts + 2)
     assert relay.received - before < 400_000, relay.received - before
     assert celeriac("failed", "delete", *ids[::2]) == "Deleted 525 tasks.\n"
     assert kept_ids("failed", "list") == [*ids[1::2], failed]
