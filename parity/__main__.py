@@ -18,7 +18,7 @@ from parity.situations import SITUATIONS
 def main() -> int:
     parser = argparse.ArgumentParser(prog="cargo xtask parity", description="Compares celeriac with Celery's worker.")
     parser.add_argument("--only", metavar="AREA", help="an area, a part of titles, or the name of a worker")
-    parser.add_argument("--write", action="store_true", help="write docs/reference/semantics.md")
+    parser.add_argument("--write", action="store_true", help="write parity/observed.md and docs/reference/semantics.md")
     parser.add_argument("--all", action="store_true", help="print what is the same, too")
     parser.add_argument("--keep", type=Path, metavar="FOLDER", help="keep the workers' logs there")
     parser.add_argument("--without-fast-paths", action="store_true", help="run celeriac with Celery's own functions")
@@ -47,11 +47,11 @@ def main() -> int:
     print(f"\n{len(rows)} situations in {time.monotonic() - begun:.0f} s")
     is_wrong = any(row.is_wrong for row in rows)
     if options.write and not is_wrong:
-        table.PAGE.write_text(table.page(rows, broker.version))
+        table.write(rows, broker.version)
     # A part of an area is no section of the page.
     changes = table.changes(rows) if options.only in (None, *areas) else ""
     if changes:
-        print("docs/reference/semantics.md differs. Check the changes, then run `cargo xtask parity --write`:")
+        print("The written outcomes differ. Check the changes, then run `cargo xtask parity --write`:")
         print(changes)
     return int(is_wrong or bool(changes))
 

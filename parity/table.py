@@ -1,10 +1,10 @@
-"""What both workers did, side by side: for the terminal, and as `docs/reference/semantics.md`."""
+"""What both workers did, side by side: for the terminal, as a full record, and as a page of the differences."""
 
 from __future__ import annotations
 
 import difflib
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 
 import celery
@@ -14,17 +14,24 @@ from parity.site import ROOT, Kind
 from parity.situation import Situation
 
 PAGE = ROOT / "docs/reference/semantics.md"
-INTRODUCTION = """\
-# What becomes of a task
+PAGE_INTRODUCTION = """\
+# Differences from Celery's worker
 
-What Celery {celery} and celeriac do in the same situation, observed from outside on RabbitMQ {rabbitmq}.
-`cargo xtask parity --write` generates this page, and `cargo xtask parity` fails when it is no longer true.
+`cargo xtask parity` plays {total} situations on Celery {celery} and on celeriac, with RabbitMQ {rabbitmq}.
+In {same} of them, both have the same outcome, result and events. This generated page lists the others, and
+`parity/observed.md` lists all.
 
-- **acknowledged**, **dead-lettered**, **stays in the queue**: what the broker did with the message in the end. Every
-  queue here has a dead-letter exchange; without one, a dead-lettered message is dropped.
-- **redelivered**: the broker delivered the message again.
-- **SUCCESS**, **FAILURE**, ...: the state in the result backend; none means that nothing was stored.
-- **same**: celeriac does what Celery does, with the same result and the same events.
+An outcome says how often the task ran, its stored state if it has one, and what the broker did with the message.
+Without a dead-letter exchange, a *dead-lettered* message is dropped.
+"""
+#: It has the equal outcomes too, so that a run notices when both workers change alike.
+RECORD = ROOT / "parity/observed.md"
+RECORD_INTRODUCTION = """\
+# Observed outcomes
+
+What Celery {celery} and celeriac do in each situation, observed from outside on RabbitMQ {rabbitmq}.
+`cargo xtask parity --write` generates this file, and `cargo xtask parity` fails when it is no longer true.
+[The manual](../docs/reference/semantics.md) explains the terms and lists the differences.
 """
 
 
@@ -59,39 +66,72 @@ def row(situation: Situation, celery: Observation, celeriac: Observation) -> Row
     return Row(situation, cell(celery), cell(celeriac), celery.is_unprepared or celeriac.is_unprepared)
 
 
-def page(table: Sequence[Row], rabbitmq: str) -> str:
-    """The whole of `docs/reference/semantics.md`, with the broker's version."""
-    areas = dict.fromkeys(row.situation.area for row in table)
-    introduction = INTRODUCTION.format(celery=celery.__version__, rabbitmq=rabbitmq)
-    return introduction + "".join(section(area, table) for area in areas)
+def write(table: Sequence[Row], rabbitmq: str) -> None:
+    """Writes the record and the page, with the broker's version."""
+    same = sum(row.celery == row.celeriac for row in table)
+    for file, introduction, content in (
+        (RECORD, RECORD_INTRODUCTION, all_outcomes),
+        (PAGE, PAGE_INTRODUCTION, differences),
+    ):
+        text = introduction.format(celery=celery.__version__, rabbitmq=rabbitmq, total=len(table), same=same)
+        file.write_text("\n".join([text, *sections(table, content)]))
 
 
-def section(area: str, table: Sequence[Row]) -> str:
-    """One area of the page."""
-    lines = [f"\n## {heading(area)}\n", "| situation | Celery | celeriac | setting |", "|---|---|---|---|"]
+def changes(table: Sequence[Row]) -> str:
+    """What is no longer as the record or the page says, in the areas of these situations."""
+    lines: list[str] = []
+    for file, content in ((RECORD, all_outcomes), (PAGE, differences)):
+        text = file.read_text() if file.exists() else ""
+        written = {part.split("\n")[0]: part for part in re.split(r"^(?=## )", text, flags=re.MULTILINE)}
+        for section in sections(table, content):
+            new = section.strip().split("\n")
+            old = written.get(new[0], "").strip().split("\n")
+            lines += difflib.unified_diff(old, new, str(file.relative_to(ROOT)), "this run", lineterm="", n=0)
+    return "\n".join(lines)
+
+
+def sections(table: Sequence[Row], content: Callable[[Sequence[Row]], list[str]]) -> list[str]:
+    """One section for each area. `content` makes its lines from the area's rows."""
+    areas: dict[str, list[Row]] = {}
     for row in table:
-        if row.situation.area == area:
-            ours = "same" if row.celery == row.celeriac else f"**{row.celeriac}**"
-            ours = ". ".join(filter(None, [ours, row.situation.intended or row.situation.note]))
-            setting = ", ".join(f"`{name}`" for name in row.situation.setting.split(", "))
-            cells = (row.situation.title, row.celery, ours, setting)
-            lines.append("| " + " | ".join(cell.replace("|", "\\|") for cell in cells) + " |")
-    return "\n".join(lines) + "\n"
+        areas.setdefault(row.situation.area, []).append(row)
+    return ["\n".join([f"## {heading(area)}", "", *content(own), ""]) for area, own in areas.items()]
+
+
+def all_outcomes(area: Sequence[Row]) -> list[str]:
+    lines = ["| situation | Celery | celeriac | setting |", "|---|---|---|---|"]
+    for row in area:
+        ours = "same" if row.celery == row.celeriac else f"**{row.celeriac}**"
+        ours = ". ".join(filter(None, [ours, row.situation.intended or row.situation.note]))
+        setting = ", ".join(f"`{name}`" for name in row.situation.setting.split(", "))
+        lines.append(table_line(row.situation.title, row.celery, ours, setting))
+    return lines
+
+
+def differences(area: Sequence[Row]) -> list[str]:
+    """The number of equal outcomes, and a table of the others. Situations that differ alike share a line."""
+    titles: dict[tuple[str, str, str], list[str]] = {}
+    for row in area:
+        if row.celery != row.celeriac:
+            titles.setdefault((row.celery, row.celeriac, row.situation.intended), []).append(row.situation.title)
+    if not titles:
+        return [f"All {len(area)} situations are the same."]
+    same = sum(row.celery == row.celeriac for row in area)
+    return [
+        f"{same} of {len(area)} situations are the same.",
+        "",
+        "| situation | Celery | celeriac | reason |",
+        "|---|---|---|---|",
+        *(table_line("<br> ".join(names), *cells) for cells, names in titles.items()),
+    ]
+
+
+def table_line(*cells: str) -> str:
+    return "| " + " | ".join(cell.replace("|", "\\|") for cell in cells) + " |"
 
 
 def heading(area: str) -> str:
     return "ETA" if area == "eta" else area.replace("_", " ").capitalize()
-
-
-def changes(table: Sequence[Row]) -> str:
-    """What is no longer as the page says, in the areas of these situations."""
-    written = PAGE.read_text() if PAGE.exists() else ""
-    sections = {part.split("\n")[0]: part for part in re.split(r"^(?=## )", written, flags=re.MULTILINE)}
-    lines: list[str] = []
-    for area in dict.fromkeys(row.situation.area for row in table):
-        current = section(area, table).strip().split("\n")
-        lines += difflib.unified_diff(sections.get(current[0], "").strip().split("\n"), current, lineterm="", n=0)
-    return "\n".join(lines)
 
 
 def report(table: Sequence[Row], is_full: bool = False) -> str:

@@ -21,8 +21,8 @@ from parity.steps import (
 
 LATE = {"acks_late": True}
 B = "broker_connection_retry"
-UNTOLD = "Celery does not tell monitors how a task ended that began before."
-RUNS = "celeriac does not run a message again whose task still runs: it settles both at the end."
+UNTOLD = "Celery sends no final event for a task that started before the reconnect."
+RUNS = "celeriac settles both deliveries when the running task ends."
 #: Tasks run until the worker consumes again.
 AGAIN = (gets_tasks_again, lets_tasks_end)
 #: The broker delivers nothing to the lost connection any more.
@@ -110,7 +110,7 @@ SITUATIONS = [
     *reduced(
         "",
         worker("reduced", *SOON, concurrency=2),
-        "celeriac always takes as many: tasks with acks_late that still run are among them.",
+        "celeriac keeps its prefetch count, which includes running tasks with acks_late.",
     ),
     *reduced(
         ", worker_enable_prefetch_count_reduction=False",
@@ -130,7 +130,7 @@ SITUATIONS = [
         when="after",
         patience=8,
         shows=["exit code"],
-        intended="celeriac looks for a broker that it has lost for as long as `broker_connection_max_retries` allows.",
+        intended="celeriac reconnects for as long as `broker_connection_max_retries` allows.",
     ),
     Situation(
         "the broker is away at the start, broker_connection_retry_on_startup=False",

@@ -10,7 +10,7 @@ from parity.steps import cuts, gets_tasks_again, lets_tasks_end
 
 D = "worker_deduplicate_successful_tasks"
 LATE = {"acks_late": True}
-RUNS = "celeriac does not run a message again whose task still runs: it settles both at the end."
+RUNS = "celeriac settles both deliveries when the running task ends."
 ONCE = {D: True}
 
 

@@ -181,7 +181,7 @@ SITUATIONS = [
         returns,
         calls=[{"countdown": WAIT}] * 8,
         is_mixed=True,
-        intended="What is above the limit goes back to the queue until it is due, and tasks behind it run.",
+        intended="Tasks above the limit return to the queue, so that the tasks behind them run.",
     ),
     Situation("a task behind them that can run", "worker_eta_task_limit", FEW, returns, shows=["delay"]),
 ]

@@ -98,7 +98,7 @@ SITUATIONS = [
         intended=FATAL,
     ),
     Situation(
-        "a correct task after it",
+        "a correct task after a body of two parts",
         "message",
         SHORT,
         returns,
@@ -120,7 +120,7 @@ SITUATIONS = [
         intended=FATAL,
     ),
     Situation(
-        "a correct task after that",
+        "a correct task after a header without an id",
         "message",
         NAMELESS,
         returns,

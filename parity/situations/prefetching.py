@@ -39,7 +39,7 @@ SITUATIONS = [
         "worker_disable_prefetch",
         busy("disabled", worker_disable_prefetch=True),
         8,
-        "It has an effect on Redis alone.",
+        "Both workers ignore it on RabbitMQ.",
     ),
     Situation(
         "a long task, and short ones that are sent after it",
