@@ -1,4 +1,4 @@
-//! What has happened, in an SQLite file. `docs/internals/monitor.md` explains the tables.
+//! What has happened, in an SQLite file. `crates/monitor/README.md` explains the tables.
 //!
 //! | file | purpose |
 //! |---|---|

@@ -1,4 +1,4 @@
-//! The Python processes: how they start, what they are told, and how they end. `docs/internals/python-host.md` describes
+//! The Python processes: how they start, what they are told, and how they end. `crates/python/README.md` describes
 //! the protocol.
 //!
 //! The [`MainProcess`] has imported the app. [`MainProcess::fork`] returns a [`Child`], which takes [`Job`]s and sends

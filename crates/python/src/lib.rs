@@ -1,7 +1,7 @@
 //! Runs the tasks of an unchanged Python Celery app, in its own Python processes.
 //!
 //! - [`host`] has the Python processes: the main process, which has imported the app, and the children that it forks.
-//!   `docs/internals/python-host.md` describes the protocol.
+//!   `crates/python/README.md` describes the protocol.
 //! - [`pool`] runs the worker's requests in them. What interrupts a task is in `pool/interrupt.rs`.
 //! - [`celery_pool`] runs them by Celery's classes instead, for an app that has its own request, strategy or pool class.
 //! - [`report`] has the app's settings, tasks and queues as Python reports them, and the worker's settings made from these.

@@ -2,7 +2,7 @@
 //!
 //! Programs may write a full literal of such a struct, and match such an enum without a wildcard. These files do both, so
 //! they stop compiling when a type gains, loses or changes a member, or becomes `#[non_exhaustive]`. Undo that change
-//! then, and do not edit the lists: `docs/reference/compatibility.md` says how the API grows.
+//! then, and do not edit the lists: `tests/released/README.md` says how the API grows.
 
 /// Compiles a full literal of each struct.
 macro_rules! structs {

@@ -1,4 +1,4 @@
-//! The page: a few numbers that parent and child share, so that no messages are needed for them (`docs/internals/python-host.md`).
+//! The page: a few numbers that parent and child share, so that no messages are needed for them (`crates/python/README.md`).
 
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};

@@ -1,4 +1,4 @@
-//! The requests to the main process and its answers: `docs/internals/python-host.md`.
+//! The requests to the main process and its answers: `crates/python/README.md`.
 
 use celeriac_protocol::{EncodedBody, Map, Value};
 
