@@ -74,7 +74,8 @@ jobs:
       - run: cargo xtask workflows
       - run: cargo xtask package
       - name: Test TLS with the OpenSSL that releases contain
-        run: cargo test --package celeriac-tls
+        run: cargo test --package celeriac-tls --features openssl/vendored
+      - run: cargo xtask neighbours --compile
 
   oldest-rust:
     runs-on: ubuntu-24.04

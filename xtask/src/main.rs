@@ -11,6 +11,7 @@ mod dist;
 mod files;
 mod kills;
 mod lint;
+mod neighbours;
 mod parity;
 mod publishable;
 mod released;
@@ -20,11 +21,14 @@ mod test;
 mod tutorial;
 mod wheel;
 
-use std::process::ExitCode;
+use std::env;
+use std::os::unix::process::CommandExt;
+use std::process::{Command, ExitCode};
 
 use anyhow::{Result, bail};
 
 const USAGE: &str = "\
+cargo xtask demo           builds the command without optimization, and runs its demo (--monitor, --help)
 cargo xtask setup          install what the tests need: Debian packages (as root) and a Python venv
 cargo xtask test           setup, then the quick suites on real servers; --all: the slow ones too (--help)
 cargo xtask check          formatting, clippy, documentation, lint, licences
@@ -42,6 +46,7 @@ cargo xtask wheel          installs the checkout by pip, and runs an app; --git:
                            --debug: with the build of the tests, and the pure Python wheel too
 cargo xtask dist           builds and tries the sdist and all wheels, in target/dist (--target NAME, --debug, --help)
 cargo xtask package        packages and verifies the crates, and builds the API documentation with all features
+cargo xtask neighbours     the crate resolves beside sqlx, diesel and others that link native libraries (--compile)
 cargo xtask advisories     looks for dependencies that are vulnerable or yanked; needs the network
 cargo xtask workflows      checks the GitHub workflows with actionlint, if it is installed
 
@@ -50,7 +55,7 @@ CELERIAC_TEST_RABBITMQ=4   tests on RabbitMQ 4 instead of the machine's own; roo
 CELERIAC_TEST_PYTHON=...   tests with that interpreter, which has Celery already.";
 
 fn main() -> ExitCode {
-    let args: Vec<String> = std::env::args().skip(1).collect();
+    let args: Vec<String> = env::args().skip(1).collect();
     let args: Vec<&str> = args.iter().map(String::as_str).collect();
     match run(&args) {
         Ok(code) => code,
@@ -61,8 +66,24 @@ fn main() -> ExitCode {
     }
 }
 
+/// Compiling OpenSSL takes minutes. This starts the task again, so that all builds below it make the same choice.
+fn prefer_system_openssl(args: &[&str]) -> Result<()> {
+    const VARIABLE: &str = "OPENSSL_NO_VENDOR";
+    let has_openssl = || cargo::succeeds(Command::new("pkg-config").args(["--atleast-version=3", "openssl"]));
+    if env::var_os(VARIABLE).is_none() && has_openssl() {
+        bail!(Command::new(env::current_exe()?).args(args).env(VARIABLE, "1").exec());
+    }
+    Ok(())
+}
+
 fn run(args: &[&str]) -> Result<ExitCode> {
+    prefer_system_openssl(args)?;
     match args {
+        ["demo", args @ ..] => {
+            let mut demo = cargo::cargo(["run", "--package", "celeriac-cli", "--", "demo"]);
+            Err(demo.args(args).current_dir(env::current_dir()?).exec().into())
+        }
+        ["neighbours", args @ ..] => neighbours::neighbours(args).map(|()| ExitCode::SUCCESS),
         ["setup"] => setup::setup().map(|_| ExitCode::SUCCESS),
         ["test", args @ ..] => test::test(args),
         ["check"] => check::check().map(|()| ExitCode::SUCCESS),

@@ -17,8 +17,10 @@ pub enum Compression {
     Brotli,
 }
 
-/// The memory limit for decompressing xz. Its highest preset needs 65 MiB.
-const LZMA_MEMORY: u64 = 128 << 20;
+/// The memory limit for decompressing xz, in KiB. Its highest preset needs 65 MiB.
+const LZMA_MEMORY: u32 = 128 << 10;
+/// What tells the xz format from the older one.
+const XZ_MAGIC: &[u8] = b"\xfd7zXZ\0";
 
 impl Compression {
     /// The compression with this name (`gzip`) or content type.
@@ -81,7 +83,7 @@ impl Compression {
                 out.finish()
             }
             Compression::Lzma => {
-                let mut out = liblzma::write::XzEncoder::new(Vec::new(), 6);
+                let mut out = lzma_rust2::XzWriter::new(Vec::new(), lzma_rust2::XzOptions::with_preset(6))?;
                 out.write_all(data)?;
                 out.finish()
             }
@@ -100,11 +102,10 @@ impl Compression {
         match self {
             Compression::Zlib => read(flate2::bufread::ZlibDecoder::new(data), limit),
             Compression::Bzip2 => read(bzip2::bufread::MultiBzDecoder::new(data), limit),
-            Compression::Lzma => {
-                let flags = liblzma::stream::CONCATENATED;
-                let stream = liblzma::stream::Stream::new_auto_decoder(LZMA_MEMORY, flags)?;
-                read(liblzma::bufread::XzDecoder::new_stream(data, stream), limit)
+            Compression::Lzma if data.starts_with(XZ_MAGIC) => {
+                read(lzma_rust2::XzReader::new_mem_limit(data, true, LZMA_MEMORY), limit)
             }
+            Compression::Lzma => read(lzma_rust2::LzmaReader::new_mem_limit(data, LZMA_MEMORY, None)?, limit),
             Compression::Zstd => read(zstd::stream::read::Decoder::with_buffer(data)?, limit),
             Compression::Brotli => {
                 // Streams with large windows need up to 1 GiB of memory. Python refuses them, too.
