@@ -96,7 +96,9 @@ class Lease:
             if (last_run := last_runs.get(entries.text(name))) is not None:
                 with suppress(AttributeError, OverflowError, TypeError):  # its entries have other times
                     entry.last_run_at = max(entry.last_run_at, entries.on_clock_of(entry, last_run))
-        scheduler._heap = None
+        # django-celery-beat has emptied it to fill it again. `None` would make it do so twice, and repeat a run.
+        if getattr(scheduler, "_heap", None):
+            scheduler._heap = None
         if not isinstance(scheduler, beat.PersistentScheduler):
             scheduler.sync_every_tasks = 1
         if not self.link.heard.get("publishes"):

@@ -68,6 +68,16 @@ fn django_celery_beat_runs_two_instances() {
 }
 
 #[test]
+fn django_celery_beat_sends_a_due_entry_of_beat_schedule_once() {
+    let site = Site::on_redis(&format!("{DJANGO}add('hourly', 3600); add('often', 1)"));
+    site.python(&format!("{MIGRATE}PeriodicTask.objects.filter(name='often').delete()"));
+    let beat = site.beat(LEADING);
+    wait_for_sends(&beat, 2);
+    stop(&beat);
+    assert_eq!(count(&site.drain(), "hourly"), 1);
+}
+
+#[test]
 fn django_projects_with_different_databases_both_run() {
     let site = Site::on_redis(DJANGO);
     site.python(MIGRATE);
