@@ -1,6 +1,7 @@
 //! What Redis adds to the ledgers that the conformance suite tests.
 
-use celeriac_broker::ledger::Purpose;
+use celeriac_broker::Error;
+use celeriac_broker::ledger::{Change, Purpose};
 use celeriac_testkit::Redis;
 use tokio::sync::mpsc;
 
@@ -24,4 +25,21 @@ async fn redis_wakes_a_standby_when_the_holder_leaves() {
     waiting.recv().await;
     ledger.release().await;
     assert_eq!(watching.await.unwrap(), Ok(true));
+}
+
+#[tokio::test]
+async fn a_holder_loses_a_ledger_of_which_redis_has_evicted_a_part() {
+    let server = Redis::start();
+    let connection = connect(&server.url(0)).await;
+    let set = |key: &str| vec![Change::new(key, Some("1".to_owned()))];
+    for (name, evicted) in [("a", "rows"), ("b", "keys"), ("c", "[rk]*s")] {
+        let (ledger, _) = connection.hold(name, Purpose::Storage).await.unwrap();
+        assert_eq!(ledger.commit(set("first")).await, [Ok(())]);
+        for key in server.cli(&["KEYS", &format!("*ledger.{name}.{evicted}")]).lines() {
+            server.cli(&["DEL", key]);
+        }
+        assert!(matches!(ledger.commit(set("second")).await[..], [Err(Error::Lost(_))]), "{evicted}");
+        let (ledger, rows) = connection.hold(name, Purpose::Storage).await.unwrap();
+        assert_eq!((rows.len(), ledger.commit(set("first")).await), (0, vec![Ok(())]), "{evicted}");
+    }
 }

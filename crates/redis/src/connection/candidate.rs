@@ -1,4 +1,5 @@
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use async_trait::async_trait;
 use celeriac_broker::Error;
@@ -22,13 +23,21 @@ pub(super) struct RedisCandidate {
     keys: [String; 4],
     purpose: Purpose,
     token: String,
+    /// Whether the ledger must have rows, unless Redis has evicted them.
+    has_rows: AtomicBool,
 }
 
 impl RedisCandidate {
     pub fn new(publisher: Arc<Publisher>, name: &str, purpose: Purpose) -> Self {
         let own = |part| publisher.state.client.keys.own(&format!("ledger.{name}.{part}"));
         let keys = [HOLDER, "next", "rows", "keys"].map(own);
-        RedisCandidate { publisher, keys, purpose, token: Uuid::new_v4().to_string() }
+        RedisCandidate {
+            publisher,
+            keys,
+            purpose,
+            token: Uuid::new_v4().to_string(),
+            has_rows: AtomicBool::new(false),
+        }
     }
 
     /// The rows, whoever holds them.
@@ -66,7 +75,10 @@ impl Candidate for RedisCandidate {
             self.publisher.state.client.request_tracking().await;
         }
         Ok(match self.call("take").await? {
-            Value::Array(content) => Attempt::Taken(rows(content)),
+            Value::Array(content) => {
+                self.has_rows.store(!content.is_empty(), Relaxed);
+                Attempt::Taken(rows(content))
+            }
             Value::Int(1) => Attempt::Next,
             _ => Attempt::Queued,
         })
@@ -82,7 +94,11 @@ impl Candidate for RedisCandidate {
         let client = &self.publisher.state.client;
         let Change { key, value, message, .. } = change;
         let [holder, _, rows, row_keys] = &self.keys;
-        let action = if value.is_some() { "set" } else { "delete" };
+        let action = match (value.is_some(), self.has_rows.fetch_and(value.is_some(), Relaxed)) {
+            (true, true) => "set",
+            (true, false) => "begin",
+            (false, _) => "delete",
+        };
         let row: [&str; 7] =
             [holder, rows, row_keys, &self.token, &key, action, value.as_deref().unwrap_or_default()];
         let (script, mut keys) =
@@ -91,6 +107,7 @@ impl Candidate for RedisCandidate {
             Some((address, message)) => self.publisher.run(script, &keys, &row, &address, message).await?,
             None => number(&client.call_with(script, &mut keys, |call| call.arg(&row)).await?).unwrap_or(0),
         };
+        self.has_rows.store(value.is_some(), Relaxed);
         if answer == NOT_HELD { Err(taken_over()) } else { Ok(()) }
     }
 

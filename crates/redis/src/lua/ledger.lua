@@ -7,8 +7,12 @@ local action, token, lease, place, unused = unpack(ARGV)
 -- Workers need no HGETALL, so restricted users may lack it.
 local function read()
     local content = {}
-    for index, key in ipairs(redis.call('SMEMBERS', row_keys)) do
-        content[2 * index - 1], content[2 * index] = key, redis.call('HGET', rows, key) or ''
+    for _, key in ipairs(redis.call('SMEMBERS', row_keys)) do
+        -- Redis may have evicted the rows and kept their keys.
+        local value = redis.call('HGET', rows, key)
+        if value then
+            content[#content + 1], content[#content + 2] = key, value
+        end
     end
     return content
 end
