@@ -1,6 +1,7 @@
 //! Which kept tasks a command is about.
 
 use std::collections::{BTreeSet, HashSet};
+use std::convert::Infallible;
 
 use celeriac_worker::failed::FailedTask;
 use celeriac_worker::wall::now;
@@ -18,11 +19,15 @@ pub(super) struct Filter {
     #[arg(long)]
     pub name: Option<String>,
     /// Only tasks of these comma-separated queues. With an app, they count as its own.
-    #[arg(long, value_name = "NAMES", value_delimiter = ',')]
+    #[arg(long, value_name = "NAMES", value_delimiter = ',', value_parser = trimmed)]
     pub queue: Vec<String>,
-    /// Only tasks that have failed since then, such as 2h or 2026-12-24T18:00Z.
+    /// Only tasks that have failed since then, such as 2h or 2026-12-24T18:00Z. A time without a zone is in UTC.
     #[arg(long, value_name = "TIME", value_parser = since)]
     pub since: Option<f64>,
+}
+
+fn trimmed(text: &str) -> Result<String, Infallible> {
+    Ok(text.trim().to_owned())
 }
 
 fn since(text: &str) -> Result<f64, String> {

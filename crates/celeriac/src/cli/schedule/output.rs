@@ -48,19 +48,22 @@ pub(super) fn table(entries: &[Listed]) -> String {
         let (runs, missed) = (record.runs.to_string(), record.missed.to_string());
         let (app, id, last, next) =
             (entry.app.clone(), entry.id.clone(), time(record.last), time(entry.next_run()));
-        [app, id, record.name, record.task, record.schedule, last, next, runs, missed, state]
+        let queue = entry.queue().unwrap_or("-").to_owned();
+        [app, id, queue, record.name, record.task, record.schedule, last, next, runs, missed, state]
             .map(|cell| clean(&cell).replace(['\n', '\t'], " "))
     };
-    let head = ["app", "id", "name", "task", "schedule", "last run", "next run", "runs", "missed", "state"];
+    let head =
+        ["app", "id", "queue", "name", "task", "schedule", "last run", "next run", "runs", "missed", "state"];
     let rows: Vec<_> = [head.map(str::to_owned)].into_iter().chain(entries.iter().map(row)).collect();
     let distinct = |column: usize| rows.iter().skip(1).map(|row| &row[column]).collect::<BTreeSet<_>>().len();
-    // The app and the id are only shown where they tell entries apart.
-    let is_shown = [distinct(0) > 1, distinct(2) < entries.len()];
+    // The app, the id and the queue are only shown where they tell entries apart.
+    let has_namesakes = distinct(3) < entries.len();
+    let is_shown = [distinct(0) > 1, has_namesakes, has_namesakes && distinct(2) > 1];
     let columns = (0..head.len()).filter(|column| is_shown.get(*column) != Some(&false));
     let widths: Vec<_> = columns
         .map(|column| (column, rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0).min(60)))
         .collect();
-    let line = |row: &[String; 10]| {
+    let line = |row: &[String; 11]| {
         let cells = widths.iter().map(|(column, width)| format!("{:width$}", row[*column]));
         cells.collect::<Vec<_>>().join("  ").trim_end().to_owned()
     };

@@ -87,7 +87,7 @@ def commands_of_two_stages():
     assert kept_ids(*failed, "list", **production) == [theirs[0], theirs[2]]
     assert kept_ids(*failed, "list", **stage("other", task_routes={"*": {"queue": "extra"}})) == ["old-extra"]
     assert kept_ids("failed", "list", "--name", "rep*") == ["old"]
-    assert kept_ids("failed", "list", "--since", "1h", "--queue", "celery,extra") == ["old-extra", ours[1]]
+    assert kept_ids("failed", "list", "--since", "1h", "--queue", "celery, extra") == ["old-extra", ours[1]]
     nothing = run("failed", "retry", "--name", "rep*", "--since", "1h")
     assert (nothing.stdout, nothing.stderr) == ("", "No kept task matches.\n")
     assert "Would delete 5 tasks." in celeriac("failed", "delete", "--all", "--dry-run")
