@@ -1,18 +1,23 @@
 //! The monitor's pages in headless Chromium.
 
 use std::fs;
+use std::path::Path;
 use std::process::{Command, ExitCode};
+use std::thread::sleep;
+use std::time::Duration;
 
 use anyhow::{Result, bail};
-use celeriac_testkit::workspace_root;
+use celeriac_testkit::{Process, Signal, free_port, workspace_root};
 
 use crate::cargo::run;
 use crate::setup::need;
 use crate::test::test_with;
 
 const AXE: &str = "axe-core@4.14.1";
-/// The pictures that the manual shows.
-const IN_MANUAL: [&str; 4] = ["overview", "tasks", "task", "cluster"];
+/// The test's pictures that the manual shows.
+const IN_MANUAL: [&str; 3] = ["tasks", "task", "cluster"];
+/// How long the demo runs before its picture is taken, so that its chart has something to show.
+const DEMO: Duration = Duration::from_secs(600);
 
 /// Runs the test. With `--screenshots`, it saves a picture of every page, and replaces those of the manual.
 ///
@@ -42,6 +47,22 @@ pub fn browser(args: &[&str]) -> Result<ExitCode> {
                 root.join(format!("docs/images/monitor-{name}.png")),
             )?;
         }
+        picture_of_demo(&root.join("docs/images/monitor-overview.png"))?;
     }
     Ok(code)
+}
+
+fn picture_of_demo(path: &Path) -> Result<()> {
+    let (port, mut demo) = (free_port(), Command::new(workspace_root().join("target/debug/celeriac")));
+    let demo = Process::start(
+        demo.args(["demo", "--monitor", &format!("--port={port}")]).current_dir(workspace_root()),
+    );
+    sleep(DEMO);
+    let mut chromium = Command::new("chromium");
+    chromium.args(["--headless", "--no-sandbox", "--disable-background-networking", "--hide-scrollbars"]);
+    chromium.args(["--window-size=1360,860", &format!("--screenshot={}", path.display())]);
+    let taken = run(chromium.arg(format!("http://127.0.0.1:{port}/")));
+    demo.signal(Signal::TERM);
+    demo.wait(DEMO);
+    taken
 }
