@@ -17,7 +17,7 @@ const AXE: &str = "axe-core@4.14.1";
 /// The test's pictures that the manual shows.
 const IN_MANUAL: [&str; 3] = ["tasks", "task", "cluster"];
 /// How long the demo runs before its picture is taken, so that its chart has something to show.
-const DEMO: Duration = Duration::from_secs(600);
+const DEMO: Duration = Duration::from_secs(1800);
 
 /// Runs the test. With `--screenshots`, it saves a picture of every page, and replaces those of the manual.
 ///
@@ -55,7 +55,7 @@ pub fn browser(args: &[&str]) -> Result<ExitCode> {
 fn picture_of_demo(path: &Path) -> Result<()> {
     let (port, mut demo) = (free_port(), Command::new(workspace_root().join("target/debug/celeriac")));
     let demo = Process::start(
-        demo.args(["demo", "--monitor", &format!("--port={port}")]).current_dir(workspace_root()),
+        demo.args(["demo", "docs", "--monitor", &format!("--port={port}")]).current_dir(workspace_root()),
     );
     sleep(DEMO);
     let mut chromium = Command::new("chromium");

@@ -80,7 +80,7 @@ fn run(args: &[&str]) -> Result<ExitCode> {
     prefer_system_openssl(args)?;
     match args {
         ["demo", args @ ..] => {
-            let mut demo = cargo::cargo(["run", "--package", "celeriac-cli", "--", "demo"]);
+            let mut demo = cargo::cargo(["run", "--profile=demo", "--package=celeriac-cli", "--", "demo"]);
             Err(demo.args(args).current_dir(env::current_dir()?).exec().into())
         }
         ["neighbours", args @ ..] => neighbours::neighbours(args).map(|()| ExitCode::SUCCESS),
