@@ -1,11 +1,12 @@
 //! The steps by which workers know of each other: heartbeats, mingle and gossip. `celeriac_cluster` decides,
-//! without I/O; the steps carry that out.
+//! without I/O; the steps carry that out. `traffic.rs` counts their messages.
 
 mod exchange;
 mod gossip;
 mod heart;
 mod load;
 mod mingle;
+pub(crate) mod traffic;
 
 pub(crate) use self::gossip::{Gossip, Handlers};
 pub(crate) use self::heart::{Heart, send as send_heartbeat};

@@ -10,8 +10,8 @@
 //! ```
 //!
 //! # Why does a worker not get messages?
-//! `inspect stats` shows the counts that these decisions depend on, as `celeriac.prefetch`. `lifecycle.rs` says
-//! what a worker does that is not consuming.
+//! `inspect stats` shows the counts that these decisions depend on, as `celeriac.prefetch`. `worker/lifecycle.rs`
+//! says what a worker does that is not consuming.
 //! - `watchdog.rs` notices queues that have messages while none are delivered. It logs each observation, and
 //!   reconnects once.
 //! - `prefetch.rs` has everything that the prefetch limit depends on.

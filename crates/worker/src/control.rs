@@ -28,6 +28,6 @@ pub use self::conf::shown as without_secrets;
 pub use self::error::CommandError;
 pub use self::signal::signal_name;
 pub(crate) use self::step::Control;
-pub use crate::topology::Codec;
+pub use crate::broker::topology::Codec;
 #[doc(hidden)]
-pub use crate::topology::{decode, encode};
+pub use crate::broker::topology::{decode, encode};

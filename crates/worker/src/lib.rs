@@ -1,87 +1,83 @@
 //! The worker: it receives task messages from a broker, runs the tasks, and stores their results.
 //!
-//! The modules form layers. Each one only imports those below it, and `cargo xtask lint` rejects cycles
-//! between files.
+//! A task passes these folders in order. `run_steps` in `execute/run.rs` shows the run of a native task as named steps.
 //!
-//! | layer, from the top | contains |
+//! | folder | what happens to the task |
 //! |---|---|
-//! | `worker` | [`Worker`], and the order in which its steps start and stop |
-//! | `control`, `cluster`, `monitor` | remote control; heartbeats, mingle and gossip; health checks and scrapes |
-//! | `consume` | from a delivery to a request: prefetch limit, ETA, rate limits, watchdog |
-//! | `step`, `consumer` | the interface of steps, and the [`Consumer`] that they share |
-//! | `execute` | executors, time limits, outcomes and retries of native tasks |
-//! | `canvas`, `publish`, `events`, `revokes` | workflows; sending tasks; events; revoked tasks |
-//! | `failed` | the messages of failed tasks, kept for a retry |
-//! | `connection`, `request`, `acks` | the connection that consumes; requests; settling deliveries |
-//! | `task`, `topology`, `settings`, `metrics` and the other files | plain data |
+//! | `broker` | its queue is declared, and a connection delivers its message |
+//! | `consume` | it is received within the prefetch limit, and waits for its ETA and its rate limit |
+//! | `request` | the worker holds it as a [`Request`], which may be revoked |
+//! | `execute` | it runs within its time limits, and its outcome is stored or it is retried |
+//! | `publish` | what follows it is sent: callbacks, the rest of its chain, the body of its chord |
+//! | `failed` | if it has failed for good, its message may be kept for a retry |
+//! | `acks` | its message is settled; with early acknowledgement, before it runs |
 //!
-//! `lifecycle` describes the states of a worker, and where to look when one does not consume.
+//! The other folders serve all tasks.
+//!
+//! | folder | contains |
+//! |---|---|
+//! | `worker` | [`Worker`], its steps and the [`Consumer`] that they share, its states, shutdown, the state file |
+//! | `control` | remote control |
+//! | `cluster` | heartbeats, mingle and gossip |
+//! | `observe` | events, counters, metrics, health checks, spans |
+//! | `task`, `settings` | what a program defines: native tasks with their options, and the settings |
+//! | `base` | the wall clock, the process id, locks, backoff, log targets |
+//!
+//! `worker/lifecycle.rs` says where to look when a worker does not consume. `cargo xtask lint` rejects import cycles
+//! between files.
 //!
 //! This crate uses brokers and result stores by their traits only. It traps no signals and prints nothing: a
 //! program passes a transport, and ends the worker by its [`ShutdownHandle`].
 
 mod acks;
-mod autoscale;
-mod backoff;
-#[doc(hidden)]
-pub mod canvas;
+mod base;
+mod broker;
 mod cluster;
-mod cluster_traffic;
-mod connection;
 mod consume;
-mod consumer;
 pub mod control;
-mod counters;
 mod error;
-mod events;
 mod execute;
 #[doc(hidden)]
 pub mod failed;
-mod lifecycle;
-mod lock;
-#[doc(hidden)]
-pub mod main_pid;
-mod metrics;
-mod monitor;
+mod observe;
 mod old_names;
 mod publish;
 mod request;
-mod revokes;
 pub mod settings;
-mod shutdown;
-pub mod spans;
-mod statedb;
-mod step;
 pub mod task;
-mod topology;
-pub mod wall;
 mod worker;
 
-pub use autoscale::Autoscale;
-pub use backoff::{Backoff, Reconnect};
+pub use base::backoff::{Backoff, Reconnect};
+#[doc(hidden)]
+pub use base::main_pid;
+pub use base::wall;
+pub use broker::topology::{ClusterExchange, ControlSettings, EventSettings, Queues, TaskQueue};
 #[doc(hidden)]
 pub use cluster::members_with_load;
-pub use cluster_traffic::ClusterTraffic;
-pub use consumer::{Cluster, Consumer};
-pub use counters::{Counters, TaskState};
+pub use cluster::traffic::ClusterTraffic;
 pub use error::{GraphError, SendError, WorkerError};
-pub use events::{Dispatcher, Observer};
 pub use execute::{Backend, Executor, ExecutorContext, HostedExecutor, PoolStats};
+pub use observe::counters::{Counters, TaskState};
+pub use observe::events::{Dispatcher, Observer};
+pub use observe::health::{ChildProcesses, Health, Monitor, NotHealthy, Probe};
 #[doc(hidden)]
-pub use metrics::Exposition;
-pub use monitor::{ChildProcesses, Health, Monitor, NotHealthy, Probe};
+pub use observe::metrics::Exposition;
+pub use observe::spans;
 pub use old_names::*;
+#[doc(hidden)]
+pub use publish::canvas;
 pub use publish::{Call, CallOptions, Expires, Producer, ProducerSettings};
+pub use request::revokes::{Revocation, Revokes};
 pub use request::{Origin, Policy, Progress, Request, RequestInfo, Stage, TaskEntry};
-pub use revokes::{Revocation, Revokes};
+pub use settings::autoscale::Autoscale;
 pub use settings::{GossipMode, Settings};
-pub use shutdown::{Shutdown, ShutdownHandle};
-pub use step::{Include, Step};
 pub use task::{
     ArgumentError, Failure, NativeTask, Next, Rate, RateError, Registry, Replaced, RetryOptions, Run, Task,
     TaskError, TaskOptions,
 };
 #[doc(hidden)]
 pub use task::{Period, Replacement, StateType};
-pub use topology::{ClusterExchange, ControlSettings, EventSettings, Queues, TaskQueue};
 pub use worker::Worker;
+pub use worker::consumer::{Cluster, Consumer};
+pub use worker::shutdown::{Shutdown, ShutdownHandle};
+pub use worker::step::{Include, Step};

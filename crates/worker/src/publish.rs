@@ -1,6 +1,8 @@
-//! Sending tasks.
+//! Sending tasks: single ones by the [`Producer`], and workflows by `canvas`.
 
 mod call;
+#[doc(hidden)]
+pub mod canvas;
 mod delay;
 mod producer;
 mod retry;

@@ -2,27 +2,29 @@
 //!
 //! A delivery is read ([`read`]), its details become a shared [`RequestInfo`], and the [`Request`] owns the
 //! right to settle it. The [`HeldRequests`] list all that the worker holds, for remote control.
+//! `revokes` says whether a request may still run.
 
 mod delivery;
+mod held;
 mod info;
 mod invalid;
 mod policy;
 mod progress;
-mod registry;
 mod returned;
+pub(crate) mod revokes;
 mod task_entry;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 pub(crate) use self::delivery::{forget_delay, read};
+pub(crate) use self::held::{HeldRequests, Listing, Recognized};
 pub use self::info::{Origin, RequestInfo};
 pub(crate) use self::info::{label, reply_to};
 pub(crate) use self::invalid::{log_invalid, log_unregistered};
 pub use self::policy::Policy;
 pub(crate) use self::progress::Termination;
 pub use self::progress::{Progress, Stage};
-pub(crate) use self::registry::{HeldRequests, Listing, Recognized};
 pub(crate) use self::task_entry::TaskEntries;
 pub use self::task_entry::TaskEntry;
 use crate::acks::AckHandle;

@@ -22,6 +22,7 @@
 //! `None` where there is always a value. `settings/resolve.rs` makes the second from the first. For a Python app, Celery
 //! has resolved some settings already, together with the worker's options (`crates/python/src/report/settings.rs`).
 
+pub(crate) mod autoscale;
 pub mod celery;
 mod config;
 mod declare;

@@ -1,16 +1,22 @@
 //! The worker: its configuration by a program, and its life from the start to the end.
 //!
-//! `run.rs` runs the steps of `steps.rs` in the order of `blueprint.rs`. `lifecycle.rs`, beside this folder,
-//! describes the states.
+//! `run.rs` runs the steps of `builtin_steps.rs` in the order of `blueprint.rs`. `step.rs` is their interface,
+//! and `consumer.rs` the state that they share. `lifecycle.rs` describes the states, and `statedb.rs` what outlasts a
+//! restart.
 
 mod assemble;
 mod blueprint;
+mod builtin_steps;
 mod connect;
+pub(crate) mod consumer;
+pub(crate) mod lifecycle;
 mod ready;
 mod run;
 mod second_broker;
 mod send_events;
-mod steps;
+pub(crate) mod shutdown;
+mod statedb;
+pub(crate) mod step;
 
 use std::pin::pin;
 use std::sync::{Arc, OnceLock};
@@ -22,21 +28,21 @@ use celeriac_results::ResultStore;
 
 use self::assemble::Assembly;
 use self::blueprint::Blueprint;
+use self::consumer::Consumer;
+use self::shutdown::{Shutdown, ShutdownHandle};
+use self::statedb::{PersistentState, StateDb};
+use self::step::Step;
+use crate::broker::topology::Codec;
 use crate::cluster::Handlers;
-use crate::consumer::Consumer;
 use crate::control::{Commands, Handler};
-use crate::counters::Counters;
 use crate::error::{GraphError, WorkerError};
-use crate::events::Observer;
 use crate::execute::{ExecutorContext, HostedExecutor};
-use crate::monitor::{Health, Monitor};
+use crate::observe::counters::Counters;
+use crate::observe::events::Observer;
+use crate::observe::health::{Health, Monitor};
 use crate::publish::Producer;
 use crate::settings::Settings;
-use crate::shutdown::{Shutdown, ShutdownHandle};
-use crate::statedb::{self, PersistentState, StateDb};
-use crate::step::Step;
 use crate::task::Registry;
-use crate::topology::Codec;
 
 /// A worker that runs the tasks of a program.
 pub struct Worker {
@@ -227,7 +233,7 @@ impl Worker {
     /// # Errors
     /// When the steps cannot be ordered.
     pub fn graph(self) -> Result<String, GraphError> {
-        Ok(Blueprint::new(steps::all(self.steps, self.commands, self.handlers))?.dot())
+        Ok(Blueprint::new(builtin_steps::all(self.steps, self.commands, self.handlers))?.dot())
     }
 
     /// Like [`run`](Self::run), and starts a warm shutdown when `signal` completes.
@@ -265,7 +271,7 @@ impl Worker {
         let Worker { mut assembly, commands, handlers, steps, revoked, monitor, health } = self;
         let health = health.into_inner().map(Health::into_monitor);
         assembly.measures_tasks |= health.is_some();
-        let mut blueprint = Blueprint::new(steps::all(steps, commands, handlers))?;
+        let mut blueprint = Blueprint::new(builtin_steps::all(steps, commands, handlers))?;
         let path = assembly.settings.statedb.clone();
         let (file, acknowledged) = statedb::open(path.as_deref()).await?.unzip();
         let consumer = Arc::new(assembly.assemble(acknowledged.unwrap_or_default()));

@@ -124,7 +124,7 @@ class Gossip(gossip.Gossip):
         self.on_message(None, message)
 
     def accepted(self) -> set[str]:
-        """The content types of events, as the messenger accepts them (`crates/worker/src/events/format.rs`)."""
+        """The content types of events that the messenger accepts (`crates/worker/src/observe/events/format.rs`)."""
         conf = self.app.conf
         accepts_json = "application/json" in prepare_accept_content(conf.accept_content)
         return {conf.event_serializer or "json", *(["json"] if accepts_json else [])}

@@ -13,7 +13,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use super::change_log::{Change, ChangeLog, Known};
 use super::journal::{Journal, Line};
 use super::message_key::MessageKey;
-use crate::lock::lock;
+use crate::base::lock::lock;
 
 /// The messages that were acknowledged last.
 #[derive(Default)]

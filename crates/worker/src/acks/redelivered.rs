@@ -3,7 +3,7 @@
 use std::sync::Mutex;
 
 use super::handle::AckHandle;
-use crate::lock::lock;
+use crate::base::lock::lock;
 
 /// The handle of the second delivery of a task's message. It is settled together with the first one, whose
 /// connection is lost.

@@ -8,7 +8,7 @@ use celeriac_broker::Session;
 use tokio::sync::Notify;
 
 use super::ledger::Ledger;
-use crate::lock::lock;
+use crate::base::lock::lock;
 
 /// The longest time that an acknowledgement waits to be sent with others.
 const LINGER: Duration = Duration::from_millis(5);

@@ -11,9 +11,9 @@ use celeriac_cluster::heart::{Beat, Input, Load};
 use futures_util::{StreamExt, stream};
 use tokio::task::JoinHandle;
 
-use crate::consumer::Consumer;
 use crate::request::Stage;
-use crate::step::{Include, Step};
+use crate::worker::consumer::Consumer;
+use crate::worker::step::{Include, Step};
 
 /// How long it may take to send the last message.
 const PATIENCE: Duration = Duration::from_secs(2);

@@ -16,8 +16,8 @@ use tokio::sync::OnceCell;
 use tokio::time::timeout;
 
 use super::exchange::publish_encoded;
-use crate::consumer::Consumer;
-use crate::wall::now;
+use crate::base::wall::now;
+use crate::worker::consumer::Consumer;
 
 pub(super) const QUESTION: &str = "ask-load";
 pub(super) const ANSWER: &str = "load";

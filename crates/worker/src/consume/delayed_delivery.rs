@@ -6,10 +6,10 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use celeriac_broker::{Connection, Error, QueueKind, Topology};
 
-use crate::consumer::{ConsumedQueues, Consumer};
+use crate::broker::topology::TaskQueue;
 use crate::settings::Settings;
-use crate::step::{Include, Step};
-use crate::topology::TaskQueue;
+use crate::worker::consumer::{ConsumedQueues, Consumer};
+use crate::worker::step::{Include, Step};
 
 /// The step that declares Celery's native delayed delivery and binds the task queues to it.
 pub(crate) struct DelayedDelivery;

@@ -20,10 +20,10 @@ use super::submit::Submitter;
 use super::subscribe::{Subscriber, can_be_boosted};
 use super::watchdog::{self, Watchdog};
 use crate::acks::SessionAcks;
-use crate::connection::DisconnectReporter;
-use crate::consumer::{Change, Prefetching};
+use crate::broker::connection::DisconnectReporter;
 use crate::execute::Pool;
 use crate::request::{self, HeldRequests, Stage};
+use crate::worker::consumer::{Change, Prefetching};
 
 /// The most events that are taken from the inbox at once.
 const BATCH: usize = 256;

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use tokio::sync::Notify;
 
 use crate::acks::SessionAcks;
-use crate::lock::lock;
+use crate::base::lock::lock;
 
 /// The lost sessions whose tasks still run, if running tasks keep their slots there.
 #[derive(Default)]

@@ -12,19 +12,19 @@ use tokio::task::JoinSet;
 
 use super::dead_letters::dead_letter_reason;
 use crate::acks::{AckHandle, MessageKey};
-use crate::consumer::Consumer;
-use crate::counters::{Counters, TaskState};
-use crate::events::{Dispatcher, Observer};
+use crate::broker::topology::{Codec, accepts_json};
 use crate::execute::Backend;
 use crate::failed::{Failed, RETRY_OF};
-use crate::metrics::{TaskMetrics, send_time};
+use crate::observe::counters::{Counters, TaskState};
+use crate::observe::events::{Dispatcher, Observer};
+use crate::observe::metrics::{TaskMetrics, send_time};
 use crate::publish::Producer;
+use crate::request::revokes::Revokes;
 use crate::request::{
     self, HeldRequests, Origin, Recognized, Request, RequestInfo, Stage, TaskEntries, label, log_invalid,
 };
-use crate::revokes::Revokes;
 use crate::settings::Settings;
-use crate::topology::{Codec, accepts_json};
+use crate::worker::consumer::Consumer;
 
 /// How long the result store may take at the end.
 const PATIENCE: Duration = Duration::from_secs(5);
@@ -273,7 +273,7 @@ fn add_received_fields(info: &RequestInfo, app: Option<&str>, keeps: bool, field
         ("keeps", keeps.then(|| true.into())),
         ("group", headers.group.as_deref().map(Value::from)),
         ("retry_of", headers.other.get(RETRY_OF).cloned()),
-        ("sent", send_time(headers, &info.properties, crate::wall::now()).map(Value::from)),
+        ("sent", send_time(headers, &info.properties, crate::base::wall::now()).map(Value::from)),
     ];
     fields.insert(IDENT, own.into_iter().filter_map(|(name, value)| Some((name, value?))).collect::<Map>());
 }

@@ -12,8 +12,8 @@ use futures_util::future::join_all;
 use tokio::task::JoinHandle;
 
 use crate::acks::SessionAcks;
-use crate::connection::DisconnectReporter;
-use crate::lock::lock;
+use crate::base::lock::lock;
+use crate::broker::connection::DisconnectReporter;
 
 /// How long the broker may take to accept the last acknowledgements.
 const PATIENCE: Duration = Duration::from_secs(5);

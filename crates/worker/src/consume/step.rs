@@ -19,9 +19,9 @@ use super::submit::{LimitedRequests, Submitter};
 use super::subscribe::Subscriber;
 use super::watchdog::Watchdog;
 use crate::acks::SessionAcks;
-use crate::consumer::Consumer;
-use crate::lock::lock;
-use crate::step::Step;
+use crate::base::lock::lock;
+use crate::worker::consumer::Consumer;
+use crate::worker::step::Step;
 
 /// Declares the task queues, and runs the delivery loop. Its fields outlive connections.
 #[derive(Default)]

@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex};
 use tokio::time::Instant;
 
 use super::rate_limiter::RateLimiter;
+use crate::base::lock::lock;
 use crate::execute::Executor;
-use crate::lock::lock;
 use crate::request::{Request, TaskEntries};
 
 /// Requests that wait for the rate limits of their tasks. It outlives connections, so that a reconnect

@@ -6,9 +6,9 @@ use std::time::Duration;
 use celeriac_broker::{Connection, Error, QueueKind, Session, Subscription};
 
 use super::delayed_delivery::DelayedBindings;
-use crate::consumer::ConsumedQueues;
+use crate::broker::topology::TaskQueue;
 use crate::settings::Settings;
-use crate::topology::TaskQueue;
+use crate::worker::consumer::ConsumedQueues;
 
 /// How long the broker may take to answer while the worker ends.
 const PATIENCE: Duration = Duration::from_secs(5);

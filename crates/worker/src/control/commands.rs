@@ -13,7 +13,7 @@ use super::arguments::Arguments;
 use super::builtin::{self, Call};
 use super::error::{CommandError, other};
 use super::memory::MemorySamples;
-use crate::consumer::Consumer;
+use crate::worker::consumer::Consumer;
 
 /// The longest time that a command may take: the next one waits for it.
 const TIMEOUT: Duration = Duration::from_secs(10);

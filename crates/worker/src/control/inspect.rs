@@ -9,10 +9,10 @@ use celeriac_protocol::{Map, Value, time};
 
 use super::arguments::{Arguments, cut, maybe_list};
 use super::error::CommandError;
+use crate::base::wall::now;
 use crate::cluster::{monotonic, watched};
-use crate::consumer::Consumer;
 use crate::request::{RequestInfo, Stage};
-use crate::wall::now;
+use crate::worker::consumer::Consumer;
 
 /// The most bytes of bodies that are decoded for one answer. For further ones, it shows the arguments as
 /// their callers formatted them.

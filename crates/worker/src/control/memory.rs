@@ -8,8 +8,8 @@ use celeriac_protocol::Value;
 
 use super::arguments::Arguments;
 use super::error::CommandError;
-use crate::consumer::Consumer;
-use crate::lock::lock;
+use crate::base::lock::lock;
+use crate::worker::consumer::Consumer;
 
 /// The most samples that are kept.
 const KEPT: usize = 1000;

@@ -10,8 +10,8 @@ use celeriac_protocol::{Map, Value};
 
 use super::arguments::{Arguments, cut};
 use super::error::{CommandError, ok};
-use crate::consumer::{Change, Consumer};
-use crate::topology::TaskQueue;
+use crate::broker::topology::TaskQueue;
+use crate::worker::consumer::{Change, Consumer};
 
 /// The most queues that a worker consumes.
 const LIMIT: usize = 1000;

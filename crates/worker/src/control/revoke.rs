@@ -8,10 +8,10 @@ use celeriac_protocol::{Map, Value, repr};
 use super::arguments::{Arguments, cut, maybe_list, no_attribute, type_name};
 use super::error::{CommandError, ok, other};
 use super::signal::signum;
-use crate::consumer::Consumer;
+use crate::base::wall::now;
+use crate::request::revokes::items;
 use crate::request::{RequestInfo, Stage};
-use crate::revokes::items;
-use crate::wall::now;
+use crate::worker::consumer::Consumer;
 
 /// The most stamps that one request may revoke.
 const STAMPS: usize = 1000;

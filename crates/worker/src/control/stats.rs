@@ -11,7 +11,7 @@ use super::arguments::Arguments;
 use super::error::CommandError;
 use super::tasks::seconds;
 use crate::consume::{Inputs, reported_limit};
-use crate::consumer::{Consumer, Prefetching};
+use crate::worker::consumer::{Consumer, Prefetching};
 
 /// The size of a disk block in the system's statistics.
 const BLOCK: u64 = 512;
@@ -29,7 +29,7 @@ pub(super) fn stats(consumer: &Arc<Consumer>, _: Arguments) -> Result<Value, Com
     let uptime = consumer.lifecycle.uptime().as_secs_f64().round();
     let mut stats = Map::from_iter([
         ("total", Value::from(total)),
-        ("pid", crate::main_pid::get().into()),
+        ("pid", crate::base::main_pid::get().into()),
         ("clock", consumer.clock().value().to_string().into()),
         ("uptime", (uptime as u64).into()),
         ("pool", pool(consumer).into()),

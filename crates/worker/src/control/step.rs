@@ -14,13 +14,13 @@ use tokio::task::{JoinHandle, JoinSet};
 use super::arguments::cut;
 use super::commands::Commands;
 use super::inspect;
+use crate::base::wall::now;
+use crate::broker::connection::Mailbox;
+use crate::broker::topology::{decode, encode};
 use crate::cluster::{is_for_all, watched};
-use crate::connection::Mailbox;
-use crate::consumer::Consumer;
 use crate::settings::GossipMode;
-use crate::step::{Include, Step};
-use crate::topology::{decode, encode};
-use crate::wall::now;
+use crate::worker::consumer::Consumer;
+use crate::worker::step::{Include, Step};
 
 /// How long it may take to send an answer.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(5);

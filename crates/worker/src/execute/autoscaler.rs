@@ -8,9 +8,9 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use super::executor::{Executor, PoolStats};
-use crate::autoscale::Autoscale;
-use crate::lock::lock;
+use crate::base::lock::lock;
 use crate::request::{Request, RequestInfo};
+use crate::settings::autoscale::Autoscale;
 
 /// The time between two checks of an idle pool.
 const TICK: Duration = Duration::from_secs(1);

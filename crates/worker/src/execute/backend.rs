@@ -3,8 +3,8 @@
 use async_trait::async_trait;
 use celeriac_protocol::TaskMessage;
 
+use crate::request::revokes::Revocation;
 use crate::request::{Origin, Request};
-use crate::revokes::Revocation;
 
 /// Stores and reports what the worker decides about a task without running it. Celery's main process uses
 /// `task.backend` for that; for tasks in Python, only Python can do it.

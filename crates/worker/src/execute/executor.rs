@@ -8,12 +8,12 @@ use celeriac_protocol::{Map, Value};
 use tokio::sync::watch;
 
 use super::backend::Backend;
-use crate::counters::Counters;
-use crate::events::Dispatcher;
 use crate::failed::Failed;
+use crate::observe::counters::Counters;
+use crate::observe::events::Dispatcher;
 use crate::publish::Producer;
+use crate::request::revokes::Revokes;
 use crate::request::{Request, RequestInfo};
-use crate::revokes::Revokes;
 use crate::settings::Settings;
 
 /// Runs requests concurrently (Celery's pool). It checks as late as possible whether a request is revoked,

@@ -19,7 +19,7 @@ use super::run;
 use super::run_queue::RunQueue;
 use super::threads::Threads;
 use super::tracer::Tracer;
-use crate::lock::lock;
+use crate::base::lock::lock;
 use crate::request::{Request, RequestInfo};
 
 /// Runners that take requests from one queue. A busy runner takes none, so no request waits behind a long one

@@ -9,12 +9,12 @@ use celeriac_protocol::{Embed, Signature, State, TaskHeaders, TaskMeta, Value, r
 
 use super::time_limits::seconds;
 use super::tracer::{Tracer, ended};
-use crate::canvas::{after_failure, after_success, in_place_of};
-use crate::counters::TaskState;
 use crate::error::SendError;
 use crate::failed::Failed;
+use crate::observe::counters::TaskState;
+use crate::observe::spans::OptionalSpan;
+use crate::publish::canvas::{after_failure, after_success, in_place_of};
 use crate::request::{Policy, Request, RequestInfo};
-use crate::spans::OptionalSpan;
 use crate::task::{Failure, Task, TaskOptions};
 
 /// A request whose arguments were passed to its task.

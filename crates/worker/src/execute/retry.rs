@@ -9,7 +9,7 @@ use chrono::{DateTime, Utc};
 use super::outcome::{Running, traceback};
 use super::time_limits::seconds;
 use super::tracer::Tracer;
-use crate::counters::TaskState;
+use crate::observe::counters::TaskState;
 use crate::publish::{expiration, retry_until_sent};
 use crate::task::{Failure, RetryOptions};
 

@@ -12,12 +12,12 @@ use super::backend::Backend;
 use super::outcome::Running;
 use super::time_limits::{self, Ended};
 use super::tracer::Tracer;
-use crate::counters::TaskState;
+use crate::base::wall::now;
+use crate::observe::counters::TaskState;
+use crate::observe::spans::OptionalSpan;
 use crate::request::Request;
-use crate::revokes::Revocation;
-use crate::spans::OptionalSpan;
+use crate::request::revokes::Revocation;
 use crate::task::{ArgumentError, Context, Failure, Run, SoftLimit, Task, TaskError};
-use crate::wall::now;
 
 /// Runs a request and settles it.
 pub(super) async fn run(tracer: &Tracer, request: Box<Request>) {

@@ -6,7 +6,7 @@ use std::sync::{Mutex, MutexGuard};
 
 use tokio::sync::Notify;
 
-use crate::lock::lock;
+use crate::base::lock::lock;
 
 /// Items that wait for a runner. [`push`](Self::push) wakes no runner: call [`wake`](Self::wake) after the
 /// last one, which wakes one runner. That runner wakes the next one before it starts an item that may take

@@ -10,12 +10,12 @@ use celeriac_results::{Error, ReplyTo, ResultStore, Retry};
 use chrono::Utc;
 
 use super::backend::Backend;
-use crate::canvas::{Chords, Ended};
-use crate::counters::Counters;
-use crate::events::Dispatcher;
+use crate::observe::counters::Counters;
+use crate::observe::events::Dispatcher;
 use crate::publish::Producer;
+use crate::publish::canvas::{Chords, Ended};
+use crate::request::revokes::{Revocation, Revokes};
 use crate::request::{Origin, Request, RequestInfo, log_unregistered, reply_to};
-use crate::revokes::{Revocation, Revokes};
 use crate::task::Environment;
 
 /// The services that native tasks need around their code (`celery/app/trace.py`, `build_tracer`).

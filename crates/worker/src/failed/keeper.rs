@@ -9,8 +9,8 @@ use tokio::time::{sleep, timeout};
 use super::reader::Reader;
 use super::store::FailedStore;
 use super::task::{FailedTask, QUEUE, true_exception};
+use crate::base::wall::now;
 use crate::settings::ExtraConfig;
-use crate::wall::now;
 
 /// How long a failed task waits for the broker before it is settled without a copy.
 const KEEP_TIMEOUT: Duration = Duration::from_secs(5);

@@ -6,7 +6,7 @@ use tokio::time::timeout;
 
 use super::task::{FailedTask, QUEUE};
 use super::turn::{Turn, count};
-use crate::wall::now;
+use crate::base::wall::now;
 
 /// After this long without a message, a reader asks whether the rest has expired.
 const SILENCE: Duration = Duration::from_secs(2);

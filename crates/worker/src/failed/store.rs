@@ -5,7 +5,7 @@ use celeriac_broker::{Address, Error, Published, PublisherConnection, Queue, Top
 use super::reader::Reader;
 use super::task::{FailedTask, QUEUE};
 use super::turn::count;
-use crate::wall::now;
+use crate::base::wall::now;
 
 /// How many messages a reader fetches at a time.
 const PAGE: u16 = 100;

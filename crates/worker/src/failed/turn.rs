@@ -8,7 +8,7 @@ use celeriac_broker::{Connection, Error, Inbox, Prefetch, Queue, Session, Subscr
 use tokio::time::{Instant, sleep};
 
 use super::task::QUEUE;
-use crate::backoff::Backoff;
+use crate::base::backoff::Backoff;
 
 /// The queue that a reader has exclusively.
 const LOCK_QUEUE: &str = "celeriac.failed.reader";

@@ -15,13 +15,13 @@ use super::call::{Call, CallOptions, Expires};
 use super::delay::{Delayed, Delays};
 use super::sent_event;
 use super::settings::ProducerSettings;
-use crate::backoff::Backoff;
+use crate::base::backoff::Backoff;
+use crate::base::lock::lock;
 use crate::error::SendError;
 use crate::failed::{FailedStore, Keeper};
-use crate::lock::lock;
+use crate::observe::spans::OptionalSpan;
 use crate::request::Origin;
 use crate::settings::ExtraConfig;
-use crate::spans::OptionalSpan;
 use crate::task::Failure;
 
 /// Sends calls.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::backoff::Backoff;
+use crate::base::backoff::Backoff;
 use crate::error::SendError;
 
 /// Calls `send` until it succeeds: the callbacks of a task must not be lost because the broker is

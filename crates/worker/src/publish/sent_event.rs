@@ -7,8 +7,8 @@ use celeriac_protocol::event::Event;
 use celeriac_protocol::{LamportClock, Map, TaskHeaders, Value, time};
 use chrono::{DateTime, Utc};
 
-use crate::topology::EventSettings;
-use crate::wall::now;
+use crate::base::wall::now;
+use crate::broker::topology::EventSettings;
 
 /// How long a call waits for its event, which may go to a second broker that is down.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -47,7 +47,7 @@ pub(super) async fn publish(
         kind: "task-sent".into(),
         hostname: origin.to_owned(),
         utcoffset: Some(settings.utcoffset()),
-        pid: Some(crate::main_pid::get().into()),
+        pid: Some(crate::base::main_pid::get().into()),
         clock: Some(clock.forward()),
         timestamp: now(),
         fields,

@@ -2,7 +2,7 @@
 
 use celeriac_protocol::codec::{Compression, Serializer};
 
-use crate::topology::{EventSettings, Queues};
+use crate::broker::topology::{EventSettings, Queues};
 
 /// The configuration of a producer.
 #[derive(Debug, Clone)]

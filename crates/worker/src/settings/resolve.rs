@@ -13,9 +13,9 @@ use super::config::Config;
 use super::error::ConfigError;
 use super::host::{host, origin};
 use super::worker::Settings;
+use crate::broker::topology::{ControlSettings, EventSettings, Queues, TaskQueue};
 use crate::publish::ProducerSettings;
 use crate::task::{Rate, RateError};
-use crate::topology::{ControlSettings, EventSettings, Queues, TaskQueue};
 
 /// How many workers may listen to the heartbeats of all.
 const WATCHERS: RangeInclusive<usize> = 1..=MAX_WATCHERS;

@@ -6,10 +6,10 @@ use celeriac_protocol::codec::Accept;
 use celeriac_protocol::{Map, revoked};
 use celeriac_results::Retry;
 
+use super::autoscale::Autoscale;
 use super::gossip::GossipMode;
-use crate::autoscale::Autoscale;
+use crate::broker::topology::{ControlSettings, EventSettings, Queues, TaskQueue};
 use crate::task::Rate;
-use crate::topology::{ControlSettings, EventSettings, Queues, TaskQueue};
 
 /// The settings that a worker uses: checked, and with the options of its command line.
 #[derive(Debug, Clone)]

@@ -13,8 +13,8 @@ use tokio::sync::watch;
 use super::code::Run;
 use super::type_map::TypeMap;
 use super::{Failure, Replaced, RetryOptions, TaskError};
+use crate::base::lock::lock;
 use crate::error::SendError;
-use crate::lock::lock;
 
 /// A call as its task sees it (Celery's `self` and `self.request`). Cheap to clone.
 #[derive(Debug, Clone)]

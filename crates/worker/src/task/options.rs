@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::Rate;
-use crate::backoff::random;
+use crate::base::backoff::random;
 
 /// The options of a task, with the names and defaults of Celery's task attributes (`celery/app/task.py`).
 ///

@@ -7,24 +7,24 @@ use celeriac_cluster::heart::Heart;
 use celeriac_results::ResultStore;
 use chrono::Utc;
 
+use super::consumer::{Cluster, ConsumedQueues, Consumer};
+use super::lifecycle::Lifecycle;
+use super::shutdown::ShutdownHandle;
 use crate::acks::AckHistory;
-use crate::canvas::{Accumulate, Chords};
-use crate::cluster_traffic::ClusterTraffic;
-use crate::connection::BrokerConnection;
-use crate::consumer::{Cluster, ConsumedQueues, Consumer};
-use crate::counters::Counters;
-use crate::events::{Dispatcher, DispatcherSettings, EventFormat, Observer};
+use crate::broker::connection::BrokerConnection;
+use crate::broker::topology::{ClusterExchange, Codec, ControlSettings};
+use crate::cluster::traffic::ClusterTraffic;
 use crate::execute::{
     Autoscaler, ExecutorContext, ExecutorFactory, HostedExecutor, NativeExecutor, Pool, Threads, Tracer,
 };
-use crate::lifecycle::Lifecycle;
+use crate::observe::counters::Counters;
+use crate::observe::events::{Dispatcher, DispatcherSettings, EventFormat, Observer};
 use crate::publish::Producer;
+use crate::publish::canvas::{Accumulate, Chords};
+use crate::request::revokes::{RevokedResults, Revokes};
 use crate::request::{HeldRequests, TaskEntries};
-use crate::revokes::{RevokedResults, Revokes};
 use crate::settings::{GossipMode, Settings};
-use crate::shutdown::ShutdownHandle;
 use crate::task::{NativeTask, Registry};
-use crate::topology::{ClusterExchange, Codec, ControlSettings};
 
 /// What a program provides for its worker.
 pub(super) struct Assembly {

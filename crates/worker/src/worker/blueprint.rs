@@ -6,10 +6,10 @@ use std::sync::Arc;
 use celeriac_broker::Error;
 
 use super::connect::Connect;
-use crate::consumer::Consumer;
+use super::consumer::Consumer;
+use super::lifecycle::State;
+use super::step::{Include, Step};
 use crate::error::GraphError;
-use crate::lifecycle::State;
-use crate::step::{Include, Step};
 
 /// Steps in the order in which they start.
 pub(super) struct Blueprint(Vec<Box<dyn Step>>);

@@ -6,9 +6,9 @@ use async_trait::async_trait;
 use celeriac_broker::{Connection, Error};
 use tokio::task::JoinHandle;
 
-use crate::connection::BrokerConnection;
-use crate::consumer::Consumer;
-use crate::step::Step;
+use super::consumer::Consumer;
+use super::step::Step;
+use crate::broker::connection::BrokerConnection;
 
 /// Opens a connection, by default to the broker of the tasks, and reports its loss.
 #[derive(Default)]

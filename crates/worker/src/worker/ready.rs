@@ -6,8 +6,8 @@ use async_trait::async_trait;
 use celeriac_broker::Error;
 use tokio::task::JoinHandle;
 
-use crate::consumer::Consumer;
-use crate::step::Step;
+use super::consumer::Consumer;
+use super::step::Step;
 
 /// Reports that the worker is ready, and logs the cluster traffic from then on. Celery's last step is called
 /// `Evloop`.

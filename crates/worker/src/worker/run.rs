@@ -8,12 +8,12 @@ use celeriac_broker::Error;
 use futures_util::FutureExt;
 
 use super::blueprint::Blueprint;
-use crate::backoff::{self, Reconnect};
-use crate::consumer::Consumer;
+use super::consumer::Consumer;
+use super::lifecycle::State;
+use super::shutdown::Shutdown;
+use crate::base::backoff::{self, Reconnect};
 use crate::error::WorkerError;
 use crate::execute::Executor;
-use crate::lifecycle::State;
-use crate::shutdown::Shutdown;
 
 /// How long the result store may take to store the last revoked tasks.
 const STORE_TIMEOUT: Duration = Duration::from_secs(2);

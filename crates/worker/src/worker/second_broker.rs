@@ -11,9 +11,9 @@ use tokio::task::JoinHandle;
 
 use super::blueprint::Blueprint;
 use super::connect::Connect;
-use crate::backoff::{self, Reconnect};
-use crate::consumer::Consumer;
-use crate::step::Step;
+use super::consumer::Consumer;
+use super::step::Step;
+use crate::base::backoff::{self, Reconnect};
 
 /// The steps that use the second broker.
 const STEPS: &[&str] = &["Events", "Mingle", "Control", "Gossip", "Heart"];

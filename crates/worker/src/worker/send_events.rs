@@ -6,9 +6,9 @@ use async_trait::async_trait;
 use celeriac_broker::Error;
 use tokio::task::JoinHandle;
 
-use crate::consumer::Consumer;
-use crate::events::Dispatcher;
-use crate::step::{Include, Step};
+use super::consumer::Consumer;
+use super::step::{Include, Step};
+use crate::observe::events::Dispatcher;
 
 /// Runs the event dispatcher.
 #[derive(Default)]

@@ -9,9 +9,9 @@ use tokio::sync::mpsc;
 use uuid::Uuid;
 
 use super::handlers::{self, Handlers};
-use crate::connection::Mailbox;
-use crate::consumer::{Consumer, Election, Membership};
-use crate::wall::now;
+use crate::base::wall::now;
+use crate::broker::connection::Mailbox;
+use crate::worker::consumer::{Consumer, Election, Membership};
 
 /// How long it may take to send an event.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -24,7 +24,7 @@ pub(super) async fn open(consumer: &Arc<Consumer>) -> Result<Mailbox, Error> {
     let config = Config {
         interval: settings.gossip_interval.as_secs_f64(),
         heartbeat_interval: settings.gossip_heartbeat_interval.as_secs_f64(),
-        ..Config::new(consumer.hostname(), crate::main_pid::get())
+        ..Config::new(consumer.hostname(), crate::base::main_pid::get())
     };
     let mut topology = settings.events.listener(&Uuid::new_v4().to_string(), "worker.#");
     // Events that were not fetched before the next heartbeat are out of date.

@@ -11,8 +11,8 @@ use celeriac_cluster::state::{Drift, Worker as Member};
 use celeriac_protocol::{Event, Signature, Value};
 use uuid::Uuid;
 
-use crate::consumer::Consumer;
 use crate::publish::Call;
+use crate::worker::consumer::Consumer;
 
 /// After so many invalid events, ever fewer of those that cannot be decoded are logged.
 const LOGGED_EVENTS: u64 = 32;

@@ -12,10 +12,10 @@ use uuid::Uuid;
 
 use super::refusal::Refusal;
 use super::subscriptions::{Received, Subscriptions};
+use crate::base::wall::now;
+use crate::broker::connection::Mailbox;
 use crate::cluster::exchange::{is_refused, publish};
-use crate::connection::Mailbox;
-use crate::consumer::{ClusterMailbox, Consumer, Membership, random_node};
-use crate::wall::now;
+use crate::worker::consumer::{ClusterMailbox, Consumer, Membership, random_node};
 
 /// How long the broker may take to accept the first message.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -83,7 +83,7 @@ fn config(consumer: &Consumer) -> Config {
     let heart = consumer.cluster.heart();
     Config {
         hostname: consumer.hostname().to_owned(),
-        pid: crate::main_pid::get(),
+        pid: crate::base::main_pid::get(),
         node: consumer.cluster.node(),
         incarnation: heart.incarnation(),
         heartbeat: settings.heartbeat.then(|| heart.interval()),

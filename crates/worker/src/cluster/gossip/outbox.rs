@@ -21,7 +21,7 @@ use tokio::time::Instant;
 use super::refusal::Refusal;
 use crate::cluster::exchange::{is_refused, publish_encoded};
 use crate::cluster::{heart, load};
-use crate::consumer::Consumer;
+use crate::worker::consumer::Consumer;
 
 /// The most messages that wait for the broker. Further ones are dropped.
 const WAITING: usize = 4096;

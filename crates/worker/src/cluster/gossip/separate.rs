@@ -7,7 +7,7 @@ use celeriac_cluster::heart::IDENT;
 use celeriac_protocol::{Event, Map, Value};
 
 use super::outbox::Outgoing;
-use crate::consumer::Consumer;
+use crate::worker::consumer::Consumer;
 
 /// The clock of these candidacies. Real ones stay below 2^62, so any candidate of Celery's beats it.
 const CLOCK: u64 = 5 << 60;
@@ -22,7 +22,7 @@ pub(super) fn candidacy(consumer: &Consumer, id: &str, topic: &str) -> Option<Ou
         [("id", id.into()), ("topic", topic.into()), ("action", Value::Null), ("cver", Value::Int(1))];
     (cluster.exchange().is_separate() && has_others()).then(|| Outgoing::Event {
         hostname: consumer.hostname().into(),
-        pid: Some(crate::main_pid::get().into()),
+        pid: Some(crate::base::main_pid::get().into()),
         clock: Some(CLOCK),
         kind: "worker-elect",
         fields: Map::from_iter(fields),

@@ -11,9 +11,9 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 use uuid::Uuid;
 
+use crate::broker::connection::Mailbox;
 use crate::cluster::exchange::is_refused;
-use crate::connection::Mailbox;
-use crate::consumer::Consumer;
+use crate::worker::consumer::Consumer;
 
 /// The most received messages that wait to be handled.
 const WAITING: usize = 64;

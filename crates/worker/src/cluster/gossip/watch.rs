@@ -19,11 +19,11 @@ use super::outbox::{Outbox, Outcome, Outgoing};
 use super::refusal::Refusal;
 use super::separate;
 use super::subscriptions::{Received, Subscriptions};
+use crate::base::wall::now;
+use crate::broker::topology::roster_of;
 use crate::cluster::load::{self, Loads};
 use crate::cluster::mingle::greet;
-use crate::consumer::{Consumer, Election, Membership};
-use crate::topology::roster_of;
-use crate::wall::now;
+use crate::worker::consumer::{Consumer, Election, Membership};
 
 /// The shortest wait in seconds.
 const SHORTEST: f64 = 0.01;

@@ -11,10 +11,10 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout, timeout_at};
 use uuid::Uuid;
 
-use crate::connection::Mailbox;
-use crate::consumer::Consumer;
-use crate::topology::{decode, encode};
-use crate::wall::now;
+use crate::base::wall::now;
+use crate::broker::connection::Mailbox;
+use crate::broker::topology::{decode, encode};
+use crate::worker::consumer::Consumer;
 
 /// How long the other workers have to answer.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(1);

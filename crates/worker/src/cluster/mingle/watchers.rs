@@ -10,10 +10,10 @@ use celeriac_cluster::membership::revocations::Reconciliation;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::hello::TIMEOUT;
+use crate::base::wall::now;
+use crate::broker::connection::Mailbox;
 use crate::cluster::exchange::{is_refused, publish};
-use crate::connection::Mailbox;
-use crate::consumer::{BUSY, ClusterMailbox, Consumer};
-use crate::wall::now;
+use crate::worker::consumer::{BUSY, ClusterMailbox, Consumer};
 
 /// How long the leader has for the first page of its answer before all watchers are asked.
 const SILENCE: Duration = Duration::from_millis(200);

@@ -5,9 +5,9 @@ use std::time::Duration;
 use celeriac_broker::{Exchange, ExchangeKind, Queue, QueueKind};
 use celeriac_protocol::{Map, Value};
 
+use crate::broker::topology::TaskQueue;
 use crate::control::arguments::{Arguments, cut, maybe_list, wrong};
 use crate::control::error::CommandError;
-use crate::topology::TaskQueue;
 
 /// The longest name in AMQP, in bytes.
 const NAME: usize = 255;

@@ -1,0 +1,8 @@
+//! Small parts that all folders use, and that use nothing else of this crate.
+
+pub(crate) mod backoff;
+pub(crate) mod lock;
+pub(crate) mod log_target;
+#[doc(hidden)]
+pub mod main_pid;
+pub mod wall;

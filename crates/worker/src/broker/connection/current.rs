@@ -1,0 +1,122 @@
+//! The current connection.
+
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
+
+use celeriac_broker::{Connection, Error, Subscription, Topology, Transport};
+use tokio::sync::mpsc;
+
+use super::disconnects::DisconnectReporter;
+use super::mailboxes::{Mailbox, Mailboxes};
+use crate::base::lock::lock;
+
+/// The connection that consumes, which is replaced after each loss.
+pub(crate) struct BrokerConnection {
+    pub(crate) transport: Arc<dyn Transport>,
+    current: Mutex<Option<Arc<dyn Connection>>>,
+    /// The number of connections so far.
+    generation: AtomicU64,
+    reports: mpsc::UnboundedSender<(u64, Error)>,
+    disconnects: tokio::sync::Mutex<mpsc::UnboundedReceiver<(u64, Error)>>,
+    mailboxes: tokio::sync::Mutex<Option<Mailboxes>>,
+    /// Whether the last connection was lost because the broker was unavailable, as far as this worker can
+    /// tell. Other workers have lost theirs too, then.
+    broker_was_down: AtomicBool,
+}
+
+impl BrokerConnection {
+    pub(crate) fn new(transport: Arc<dyn Transport>) -> Self {
+        let (reports, disconnects) = mpsc::unbounded_channel();
+        BrokerConnection {
+            transport,
+            current: Mutex::default(),
+            generation: AtomicU64::new(0),
+            reports,
+            disconnects: disconnects.into(),
+            mailboxes: tokio::sync::Mutex::default(),
+            broker_was_down: AtomicBool::new(false),
+        }
+    }
+
+    /// The current connection.
+    ///
+    /// # Errors
+    /// [`Error::Lost`] while there is none.
+    pub(crate) fn current(&self) -> Result<Arc<dyn Connection>, Error> {
+        let connection = lock(&self.current).clone();
+        connection.ok_or_else(|| Error::Lost("not connected".to_owned()))
+    }
+
+    /// Replaces the connection. Reports about earlier ones are ignored from now on.
+    pub(crate) fn replace(&self, connection: Arc<dyn Connection>) {
+        self.generation.fetch_add(1, Ordering::AcqRel);
+        *lock(&self.current) = Some(connection);
+    }
+
+    /// The number of connections after the first.
+    pub(crate) fn reconnects(&self) -> u64 {
+        self.generation.load(Ordering::Acquire).saturating_sub(1)
+    }
+
+    /// Reports the loss of the current connection.
+    pub(crate) fn reporter(&self) -> DisconnectReporter {
+        DisconnectReporter {
+            generation: self.generation.load(Ordering::Acquire),
+            reports: self.reports.clone(),
+        }
+    }
+
+    /// Waits until the current connection is lost, and returns the reason.
+    pub(crate) async fn lost(&self) -> Error {
+        let mut disconnects = self.disconnects.lock().await;
+        while let Some((generation, error)) = disconnects.recv().await {
+            if generation == self.generation.load(Ordering::Acquire) {
+                return error;
+            }
+        }
+        // This is never reached: `self` holds a sender.
+        std::future::pending().await
+    }
+
+    pub(crate) fn broker_was_down(&self) -> bool {
+        self.broker_was_down.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_broker_was_down(&self, was_down: bool) {
+        self.broker_was_down.store(was_down, Ordering::Relaxed);
+    }
+
+    /// Declares a queue and opens a mailbox for it. All mailboxes share one session.
+    pub(crate) async fn listen(&self, topology: &Topology, queue: &str) -> Result<Mailbox, Error> {
+        self.subscribe(topology, Subscription::new(queue)).await
+    }
+
+    /// Declares a queue and opens a mailbox for it, with options for the subscription.
+    pub(crate) async fn subscribe(
+        &self,
+        topology: &Topology,
+        subscription: Subscription,
+    ) -> Result<Mailbox, Error> {
+        let connection = self.current()?;
+        let mut slot = self.mailboxes.lock().await;
+        let mailboxes = match slot.take() {
+            Some(mailboxes) => mailboxes,
+            None => Mailboxes::open(&*connection, self.reporter()).await?,
+        };
+        let mailbox = slot.insert(mailboxes).subscribe(&*connection, topology, subscription).await;
+        // A queue that is missing right after its declaration has expired: the broker is slow. A new
+        // connection tries again.
+        mailbox.map_err(|error| match error {
+            Error::NotFound(_) => Error::Lost(error.to_string()),
+            error => error,
+        })
+    }
+
+    /// Closes the session of the mailboxes.
+    pub(crate) async fn close_mailboxes(&self) {
+        let mailboxes = self.mailboxes.lock().await.take();
+        if let Some(mailboxes) = mailboxes {
+            mailboxes.close().await;
+        }
+    }
+}

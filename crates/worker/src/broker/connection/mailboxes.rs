@@ -1,0 +1,220 @@
+//! The session for everything except tasks: remote control, events and messages of the cluster.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use celeriac_broker::{
+    Connection, Delivery, Error, Event, Inbox, Prefetch, Session, Settlement, Subscription, Topology,
+};
+use tokio::sync::mpsc;
+use tokio::task::JoinHandle;
+use tokio::time::{Instant, timeout_at};
+
+use super::disconnects::DisconnectReporter;
+use crate::base::lock::lock;
+use crate::base::log_target;
+
+/// The prefetch limit of each queue, so that a slow reader only slows down itself. The leader of a cluster
+/// receives the heartbeats of a thousand workers, from a broker that may need a second to process an
+/// acknowledgement.
+const PREFETCH: u16 = 512;
+/// The most messages of a queue that are settled together.
+const BATCH: usize = 32;
+/// The longest time that a message waits to be settled with others. Brokers close sessions that hold messages
+/// for half an hour.
+const OLDEST: Duration = Duration::from_secs(60);
+
+/// One session with many mailboxes.
+pub(super) struct Mailboxes {
+    session: Arc<dyn Session>,
+    routes: Arc<Routes>,
+    routing: JoinHandle<()>,
+}
+
+/// The mailboxes by queue.
+#[derive(Default)]
+struct Routes(Mutex<HashMap<String, mpsc::UnboundedSender<Delivery>>>);
+
+impl Routes {
+    fn lock(&self) -> MutexGuard<'_, HashMap<String, mpsc::UnboundedSender<Delivery>>> {
+        lock(&self.0)
+    }
+}
+
+impl Mailboxes {
+    pub(super) async fn open(
+        connection: &dyn Connection,
+        reporter: DisconnectReporter,
+    ) -> Result<Self, Error> {
+        let (session, inbox) = connection.open_session(Prefetch::Queue(PREFETCH)).await?;
+        let routes = Arc::<Routes>::default();
+        let routing = tokio::spawn(route(inbox, session.clone(), routes.clone(), reporter));
+        Ok(Mailboxes { session, routes, routing })
+    }
+
+    /// Declares a queue and opens a mailbox for it.
+    pub(super) async fn subscribe(
+        &self,
+        connection: &dyn Connection,
+        topology: &Topology,
+        subscription: Subscription,
+    ) -> Result<Mailbox, Error> {
+        // Subscribed before it is bound: Celery's queues expire while nobody consumes them, and a broker on
+        // which a thousand workers start may need seconds for each step.
+        let mut first = topology.clone().exclusive_where_needed(connection);
+        let bindings =
+            if connection.binds_existing_queues() { std::mem::take(&mut first.bindings) } else { Vec::new() };
+        connection.declare(&first).await?;
+        let (sender, deliveries) = mpsc::unbounded_channel();
+        self.routes.lock().insert(subscription.queue.clone(), sender);
+        if let Err(error) = self.session.subscribe(&subscription).await {
+            self.routes.lock().remove(&subscription.queue);
+            return Err(error);
+        }
+        let mailbox = Mailbox {
+            queue: subscription.queue,
+            session: self.session.clone(),
+            routes: self.routes.clone(),
+            deliveries,
+            unsettled: Unsettled::default(),
+        };
+        if let Err(error) = connection.declare(&Topology { bindings, ..Topology::default() }).await {
+            mailbox.close().await;
+            return Err(error);
+        }
+        Ok(mailbox)
+    }
+
+    pub(super) async fn close(self) {
+        self.routing.abort();
+        self.session.close().await;
+    }
+}
+
+/// The messages of one queue. Settle each with [`done`](Mailbox::done) or [`done_soon`](Mailbox::done_soon).
+pub(crate) struct Mailbox {
+    queue: String,
+    session: Arc<dyn Session>,
+    routes: Arc<Routes>,
+    deliveries: mpsc::UnboundedReceiver<Delivery>,
+    unsettled: Unsettled,
+}
+
+/// Messages that were read and are not settled yet.
+#[derive(Default)]
+struct Unsettled {
+    settlements: Vec<Settlement>,
+    since: Option<Instant>,
+}
+
+impl Mailbox {
+    /// The next message; `None` when the session is lost.
+    pub(crate) async fn recv(&mut self) -> Option<Delivery> {
+        if let Some(since) = self.unsettled.since {
+            match timeout_at(since + OLDEST, self.deliveries.recv()).await {
+                Ok(delivery) => return delivery,
+                // If the session is lost, the next `recv` returns `None`.
+                Err(_) => drop(self.settle_all().await),
+            }
+        }
+        self.deliveries.recv().await
+    }
+
+    /// Settles a message now.
+    ///
+    /// # Errors
+    /// [`Error::Lost`].
+    pub(crate) async fn done(&self, tag: u64) -> Result<(), Error> {
+        self.session.settle(&[Settlement::Ack(tag)]).await
+    }
+
+    /// Settles a message soon, together with others: a settlement costs the broker and the worker as much as
+    /// a message. Only for queues that are deleted with the connection, so that no message is delivered
+    /// again.
+    ///
+    /// # Errors
+    /// [`Error::Lost`].
+    pub(crate) async fn done_soon(&mut self, tag: u64) -> Result<(), Error> {
+        let Unsettled { settlements, since } = &mut self.unsettled;
+        settlements.push(Settlement::Ack(tag));
+        if settlements.len() < BATCH && since.get_or_insert_with(Instant::now).elapsed() < OLDEST {
+            return Ok(());
+        }
+        self.settle_all().await
+    }
+
+    async fn settle_all(&mut self) -> Result<(), Error> {
+        let Unsettled { settlements, .. } = std::mem::take(&mut self.unsettled);
+        self.session.settle(&settlements).await
+    }
+
+    /// Closes the mailbox.
+    pub(crate) async fn close(self) {
+        self.routes.lock().remove(&self.queue);
+        // Messages that were read must not be delivered again with the others.
+        if !self.unsettled.settlements.is_empty() {
+            let _ = self.session.settle(&self.unsettled.settlements).await;
+        }
+        if let Err(error) = self.session.unsubscribe(&self.queue).await {
+            tracing::debug!(target: log_target::MAILBOXES, "cannot stop consuming {}: {error}", self.queue);
+        }
+    }
+}
+
+/// Passes deliveries on to the mailboxes.
+async fn route(
+    mut inbox: Inbox,
+    session: Arc<dyn Session>,
+    routes: Arc<Routes>,
+    reporter: DisconnectReporter,
+) {
+    while let Some(event) = inbox.recv().await {
+        match event {
+            Event::Delivery(delivery) => {
+                let tag = delivery.tag;
+                let route = routes.lock().get(&*delivery.queue).cloned();
+                let taken = route.is_some_and(|route| route.send(delivery).is_ok());
+                // Its mailbox is closed.
+                if !taken && session.settle(&[Settlement::Ack(tag)]).await.is_err() {
+                    return;
+                }
+            }
+            Event::Cancelled { queue } => {
+                if routes.lock().remove(&queue).is_some() {
+                    return reporter
+                        .report(Error::Lost(format!("the broker cancelled the consumer of {queue}")));
+                }
+            }
+            Event::Lost(error) => return reporter.report(error),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use celeriac_broker::{Address, MemoryTransport, Queue, Transport};
+    use celeriac_protocol::Message;
+    use tokio::time::timeout;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn messages_are_settled_in_time_without_further_ones() {
+        let transport = MemoryTransport::new();
+        let connection = transport.connect().await.unwrap();
+        let reporter = DisconnectReporter { generation: 0, reports: mpsc::unbounded_channel().0 };
+        let mailboxes = Mailboxes::open(&*connection, reporter).await.unwrap();
+        let topology = Topology { queues: vec![Queue::new("deliveries")], ..Topology::default() };
+        let opened = mailboxes.subscribe(&*connection, &topology, Subscription::new("deliveries")).await;
+        let mut mailbox = opened.unwrap();
+        connection.publish(&Address::queue("deliveries"), Message::default()).await.unwrap();
+        let delivery = mailbox.recv().await.unwrap();
+        mailbox.done_soon(delivery.tag).await.unwrap();
+        assert!(timeout(2 * OLDEST, mailbox.recv()).await.is_err());
+        // An unsettled message would be in the queue again.
+        connection.close().await;
+        let other = transport.connect().await.unwrap();
+        assert_eq!(other.queue_len("deliveries").await.unwrap(), 0);
+    }
+}

@@ -1,0 +1,358 @@
+//! Sends events (`celery/events/dispatcher.py`).
+
+use std::borrow::Cow;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, PoisonError, RwLock};
+use std::time::Duration;
+
+use celeriac_broker::{Address, Error, Published, PublisherConnection, Topology};
+use celeriac_protocol::event::{Event, group_from};
+use celeriac_protocol::{LamportClock, Map, Message, Value};
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
+use tokio::sync::Notify;
+use tokio::time::Instant;
+
+use super::format::EventFormat;
+use super::groups::Groups;
+use super::unsent::{Batch, TASKS, UnsentEvents};
+use crate::base::backoff::Backoff;
+use crate::base::log_target;
+use crate::base::wall::now;
+use crate::broker::topology::EventSettings;
+use crate::cluster::traffic::ClusterTraffic;
+use crate::observe::counters::Counters;
+use crate::request::RequestInfo;
+
+/// How long the last events may take to be sent at the end.
+const LAST_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long later events wait for the confirm of a message, which may never come.
+const CONFIRM_TIMEOUT: Duration = Duration::from_millis(500);
+/// The most messages that wait for their confirms.
+const UNCONFIRMED: usize = 64;
+/// The pause after a message that empties the queue, so that the next one has more events. Each costs the broker as much
+/// as a task.
+const COLLECT: Duration = Duration::from_millis(5);
+
+/// Sends events. Those of tasks are collected and sent together. The first word of a kind is its group, and
+/// groups can be switched off.
+pub struct Dispatcher {
+    hostname: Arc<str>,
+    clock: Arc<LamportClock>,
+    publisher: Arc<PublisherConnection>,
+    settings: EventSettings,
+    format: EventFormat,
+    exchange: Topology,
+    enabled: bool,
+    groups: RwLock<Groups>,
+    /// Whether the group `task` is on, as `groups` says.
+    tasks: AtomicBool,
+    /// The offset from UTC in hours, as the bits of a float.
+    utcoffset: AtomicU64,
+    unsent: UnsentEvents,
+    soon: Notify,
+    end: Notify,
+    traffic: Arc<ClusterTraffic>,
+}
+
+/// The configuration of a dispatcher.
+pub(crate) struct DispatcherSettings {
+    pub(crate) hostname: Arc<str>,
+    pub(crate) settings: EventSettings,
+    pub(crate) format: EventFormat,
+    /// Counts the dropped events.
+    pub(crate) counters: Arc<Counters>,
+    /// Counts the sent messages.
+    pub(crate) traffic: Arc<ClusterTraffic>,
+    /// Whether any events are sent.
+    pub(crate) enabled: bool,
+    /// Whether events of tasks are sent (`worker_send_task_events`).
+    pub(crate) task_events: bool,
+}
+
+impl Dispatcher {
+    pub(crate) fn new(
+        settings: DispatcherSettings,
+        clock: Arc<LamportClock>,
+        publisher: Arc<PublisherConnection>,
+    ) -> Self {
+        let DispatcherSettings { hostname, settings, format, enabled, task_events, counters, traffic } =
+            settings;
+        let groups = if task_events { Groups::all() } else { Groups::only("worker") };
+        Dispatcher {
+            hostname,
+            clock,
+            publisher,
+            exchange: settings.topology(),
+            utcoffset: AtomicU64::new(settings.utcoffset().to_bits()),
+            settings,
+            format,
+            enabled,
+            groups: RwLock::new(groups),
+            tasks: AtomicBool::new(enabled && task_events),
+            unsent: UnsentEvents::new(counters),
+            soon: Notify::new(),
+            end: Notify::new(),
+            traffic,
+        }
+    }
+
+    /// Decodes a received message of events.
+    pub(crate) async fn decode(&self, message: &Message) -> Result<Value, String> {
+        self.format.decode(message).await
+    }
+
+    /// Whether any events are sent.
+    pub(crate) fn is_enabled(&self) -> bool {
+        self.enabled
+    }
+
+    /// Whether events of this group are sent.
+    pub fn sends(&self, group: &str) -> bool {
+        self.enabled && self.groups.read().unwrap_or_else(PoisonError::into_inner).has(group)
+    }
+
+    /// Whether events of tasks are sent.
+    pub fn wants_tasks(&self) -> bool {
+        self.tasks.load(Ordering::Relaxed)
+    }
+
+    /// Switches a group on. Returns whether it was off.
+    pub fn enable(&self, group: &str) -> bool {
+        self.switch(group, true)
+    }
+
+    /// Switches a group off. Returns whether it was on.
+    pub fn disable(&self, group: &str) -> bool {
+        self.switch(group, false)
+    }
+
+    fn switch(&self, group: &str, on: bool) -> bool {
+        let mut groups = self.groups.write().unwrap_or_else(PoisonError::into_inner);
+        let changed = groups.switch(group, on);
+        self.tasks.store(self.enabled && groups.has(TASKS), Ordering::Relaxed);
+        changed
+    }
+
+    /// Sends an event soon, perhaps together with others. While the broker is unavailable, a limited number
+    /// is kept.
+    pub fn send(&self, kind: impl Into<Cow<'static, str>>, fields: Map) {
+        let kind = kind.into();
+        if self.sends(group_from(&kind)) {
+            self.push(self.event(kind, fields));
+        }
+    }
+
+    /// Sends an event of a task. `fill` adds further fields.
+    pub fn task(&self, kind: &'static str, info: &RequestInfo, fill: impl FnOnce(&mut Map)) {
+        if !self.wants_tasks() || !info.task.sends_events() {
+            return;
+        }
+        let mut fields = Map::with_capacity(12);
+        fields.insert("uuid", info.headers.id.as_str());
+        fill(&mut fields);
+        self.push(self.event(Cow::Borrowed(kind), fields));
+    }
+
+    /// Publishes an event now. It is not kept if that fails.
+    ///
+    /// # Errors
+    /// Those of [`PublisherConnection::publish_to`].
+    pub async fn publish(&self, kind: impl Into<Cow<'static, str>>, fields: Map) -> Result<(), Error> {
+        self.publish_now(kind.into(), fields, false).await.map(drop)
+    }
+
+    /// Publishes an event now, and returns whether any queue received it.
+    pub(crate) async fn publish_mandatory(
+        &self,
+        kind: &'static str,
+        fields: Map,
+    ) -> Result<Published, Error> {
+        self.publish_now(Cow::Borrowed(kind), fields, true).await
+    }
+
+    /// Publishes an event now, perhaps on behalf of another worker. Without `clock`, the own logical clock
+    /// advances.
+    pub(crate) async fn publish_as(
+        &self,
+        hostname: &str,
+        pid: Option<i64>,
+        clock: Option<u64>,
+        kind: &'static str,
+        fields: Map,
+    ) -> Result<(), Error> {
+        if !self.sends(group_from(kind)) {
+            return Ok(());
+        }
+        let clock = clock.unwrap_or_else(|| self.clock.forward());
+        let event = Event {
+            kind: Cow::Borrowed(kind),
+            hostname: hostname.to_owned(),
+            utcoffset: Some(self.utcoffset()),
+            pid,
+            clock: Some(clock),
+            timestamp: now(),
+            fields,
+        };
+        let routing_key = event.routing_key();
+        self.transmit(hostname, &routing_key, event.into_value(), false).await.map(drop)
+    }
+
+    async fn publish_now(
+        &self,
+        kind: Cow<'static, str>,
+        fields: Map,
+        mandatory: bool,
+    ) -> Result<Published, Error> {
+        if !self.sends(group_from(&kind)) {
+            return Ok(Published::Accepted);
+        }
+        let event = self.event(kind, fields);
+        self.utcoffset.store(self.settings.utcoffset().to_bits(), Ordering::Relaxed);
+        let routing_key = event.routing_key();
+        self.transmit(&self.hostname, &routing_key, event.into_value(), mandatory).await
+    }
+
+    fn utcoffset(&self) -> f64 {
+        f64::from_bits(self.utcoffset.load(Ordering::Relaxed))
+    }
+
+    fn event(&self, kind: Cow<'static, str>, fields: Map) -> Event {
+        Event {
+            kind,
+            hostname: self.hostname.to_string(),
+            utcoffset: Some(self.utcoffset()),
+            pid: Some(crate::base::main_pid::get().into()),
+            clock: Some(self.clock.forward()),
+            timestamp: now(),
+            fields,
+        }
+    }
+
+    fn push(&self, event: Event) {
+        if self.unsent.push(event) {
+            self.soon.notify_one();
+        }
+    }
+
+    /// Sends collected events until [`end`](Self::end) is called, then the rest within a time limit, because
+    /// the broker may accept nothing. Events that were collected while the broker was unavailable are sent
+    /// first.
+    pub(crate) async fn run(&self) {
+        self.soon.notify_one();
+        let mut backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(5));
+        loop {
+            tokio::select! {
+                biased;
+                () = self.end.notified() => return last(self.flush()).await,
+                () = self.soon.notified() => {}
+            }
+            loop {
+                let flush = self.flush();
+                tokio::pin!(flush);
+                let flushed = tokio::select! {
+                    biased;
+                    flushed = &mut flush => flushed,
+                    () = self.end.notified() => return last(flush).await,
+                };
+                let Err(error) = flushed else { break };
+                tracing::debug!(target: log_target::DISPATCHER, "events wait: {error}");
+                tokio::select! {
+                    // The broker may be available again.
+                    () = self.end.notified() => return last(self.flush()).await,
+                    () = tokio::time::sleep(backoff.next()) => {}
+                }
+            }
+            backoff.reset();
+        }
+    }
+
+    /// Ends [`run`](Self::run).
+    pub(crate) fn end(&self) {
+        self.end.notify_one();
+    }
+
+    /// Sends all collected events.
+    async fn flush(&self) -> Result<(), Error> {
+        let mut unconfirmed = FuturesUnordered::new();
+        loop {
+            let batch = (unconfirmed.len() < UNCONFIRMED).then(|| self.unsent.take());
+            let batch = batch.filter(|batch| !batch.events().is_empty());
+            let next = (batch.is_some() && self.unsent.is_empty()).then(|| Instant::now() + COLLECT);
+            unconfirmed.extend(batch.map(|batch| self.send_batch(batch)));
+            match tokio::time::timeout(CONFIRM_TIMEOUT, unconfirmed.next()).await {
+                Ok(None) => return Ok(()),
+                Ok(Some(sent)) => sent?,
+                Err(_) => {}
+            }
+            while let Some(sent) = unconfirmed.next().now_or_never().flatten() {
+                sent?;
+            }
+            if let Some(next) = next {
+                tokio::time::sleep_until(next).await;
+            }
+        }
+    }
+
+    /// Only events of tasks are sent together: Celery's gossip cannot read lists.
+    async fn send_batch(&self, batch: Batch<'_>) -> Result<(), Error> {
+        let (routing_key, body) = match batch.events() {
+            [event] if event.group() != TASKS => (event.routing_key(), event.clone().into_value()),
+            events => (
+                "task.multi".to_owned(),
+                Value::List(events.iter().cloned().map(Event::into_value).collect()),
+            ),
+        };
+        self.transmit(&self.hostname, &routing_key, body, false).await?;
+        batch.sent();
+        Ok(())
+    }
+
+    async fn transmit(
+        &self,
+        hostname: &str,
+        routing_key: &str,
+        body: Value,
+        mandatory: bool,
+    ) -> Result<Published, Error> {
+        let encoded = async {
+            let message = self.settings.message(hostname, &body).map_err(|error| error.to_string())?;
+            self.format.encode(message).await
+        };
+        let message = match encoded.await {
+            Ok(message) => message,
+            Err(error) => {
+                tracing::error!(target: log_target::DISPATCHER, "cannot encode an event: {error}");
+                return Ok(Published::Accepted);
+            }
+        };
+        let address = Address { mandatory, ..Address::exchange(&self.settings.exchange, routing_key) };
+        let published = self.publisher.publish_to(&self.exchange, &address, message).await?;
+        self.traffic.sent(&counted(routing_key));
+        Ok(published)
+    }
+}
+
+/// The kind as which a message is counted. A message about tasks may contain events of several kinds.
+fn counted(routing_key: &str) -> Cow<'static, str> {
+    match routing_key.strip_prefix(TASKS).is_some_and(|rest| rest.starts_with('.')) {
+        true => Cow::Borrowed("task-*"),
+        false => Cow::Owned(routing_key.replace('.', "-")),
+    }
+}
+
+/// Sends the last events within a time limit.
+async fn last(flush: impl Future<Output = Result<(), Error>>) {
+    match tokio::time::timeout(LAST_TIMEOUT, flush).await {
+        Ok(Ok(())) => {}
+        Ok(Err(error)) => {
+            tracing::debug!(target: log_target::DISPATCHER, "the last events could not be sent: {error}")
+        }
+        Err(_) => {
+            tracing::debug!(target: log_target::DISPATCHER, "the last events could not be sent within {LAST_TIMEOUT:?}")
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,175 @@
+//! Answers health checks and scrapes. `celeriac::cli` serves the answers by HTTP and in a file, and a program gets
+//! them from [`Health`].
+//!
+//! | the worker | started | live | ready |
+//! |---|---|---|---|
+//! | imports the app, starts its first child | no | yes | no |
+//! | connects, or has lost the broker | yes | yes | no |
+//! | has a broker that cannot deliver (`broker_check.rs`) | yes | yes | no |
+//! | consumes, however long its tasks take | yes | yes | yes |
+//! | has processes that do not respond (`pool_check.rs`) | yes | no | no |
+//! | shuts down | yes | yes | no |
+//!
+//! A worker that is not live gets killed with its tasks. Only faults that a restart repairs count for that.
+
+mod broker_check;
+mod pool_check;
+mod procfs;
+mod queue_lengths;
+mod scrape;
+
+use std::convert::Infallible;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock, Weak};
+use std::time::Duration;
+
+use self::broker_check::BrokerCheck;
+pub use self::pool_check::ChildProcesses;
+use self::pool_check::PoolCheck;
+use self::queue_lengths::QueueLengths;
+use super::metrics::Exposition;
+use crate::worker::consumer::Consumer;
+use crate::worker::shutdown::Shutdown;
+
+/// A question about the health of a worker.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Probe {
+    /// Has it loaded its app and started its pool?
+    Startup,
+    /// Do its processes respond?
+    Live,
+    /// Does it consume its queues?
+    Ready,
+}
+
+/// The health and the metrics of one worker. It answers before the worker exists, and after its end.
+pub struct Monitor {
+    pub(crate) measures_tasks: bool,
+    consumer: OnceLock<Weak<Consumer>>,
+    children: OnceLock<Arc<dyn ChildProcesses>>,
+    has_started: AtomicBool,
+    pool_check: PoolCheck,
+    broker_check: BrokerCheck,
+    queue_lengths: QueueLengths,
+}
+
+impl Monitor {
+    /// Creates a monitor. A fault must last for `liveness_timeout` before the worker is not live. Tasks have
+    /// metrics only with `measures_tasks`.
+    pub fn new(liveness_timeout: Duration, measures_tasks: bool) -> Self {
+        Monitor {
+            measures_tasks,
+            consumer: OnceLock::new(),
+            children: OnceLock::new(),
+            has_started: AtomicBool::new(false),
+            pool_check: PoolCheck::new(liveness_timeout),
+            broker_check: BrokerCheck::default(),
+            queue_lengths: QueueLengths::default(),
+        }
+    }
+
+    /// Includes the processes of a pool in the checks. Call it once, before the worker runs.
+    pub fn include(&self, children: Arc<dyn ChildProcesses>) {
+        let _ = self.children.set(children);
+    }
+
+    /// Answers a probe. Call it on the worker's event loop: the answer then proves that the loop runs.
+    ///
+    /// # Errors
+    /// The reason why the probe fails.
+    pub fn check(&self, probe: Probe) -> Result<(), String> {
+        let running = self.consumer().filter(|consumer| consumer.shutdown.current() == Shutdown::No);
+        match (probe, running) {
+            (Probe::Startup | Probe::Ready, _) if !self.has_started() => Err("starting".to_owned()),
+            (Probe::Startup, _) | (Probe::Live, None) => Ok(()),
+            (Probe::Live, Some(_)) => self.pool_check.verdict(),
+            (Probe::Ready, None) => Err("shutting down".to_owned()),
+            (Probe::Ready, Some(consumer)) => match consumer.lifecycle.state() {
+                _ if consumer.queues.lock().is_empty() => Err("no queue is consumed".to_owned()),
+                // The standby of a single active consumer is stalled, and must not block a rolling update.
+                state if state.consumes() => self.pool_check.verdict().and(self.broker_check.verdict()),
+                state => Err(state.to_string()),
+            },
+        }
+    }
+
+    /// All metrics in the text format of Prometheus. This waits for the broker for at most 2 s.
+    pub async fn metrics(&self) -> String {
+        let mut out = Exposition::default();
+        let passes = |probe| u8::from(self.check(probe).is_ok());
+        out.gauge("celeriac_worker_live", "Whether the liveness check passes.").value(passes(Probe::Live));
+        out.gauge("celeriac_worker_ready", "Whether the worker is consuming.").value(passes(Probe::Ready));
+        if let Some(consumer) = self.consumer() {
+            scrape::write(&mut out, &consumer);
+            self.queue_lengths.write(&mut out, &consumer).await;
+        }
+        out.finish()
+    }
+
+    /// Watches a worker while it runs. Never returns.
+    pub(crate) async fn watch(&self, consumer: &Arc<Consumer>) -> Infallible {
+        let _ = self.consumer.set(Arc::downgrade(consumer));
+        let pool = async {
+            if let Some(children) = self.children.get() {
+                self.pool_check.run(consumer, &**children).await;
+            }
+        };
+        tokio::join!(self.broker_check.run(consumer), pool).0
+    }
+
+    fn consumer(&self) -> Option<Arc<Consumer>> {
+        self.consumer.get()?.upgrade()
+    }
+
+    /// Stays true while children are replaced.
+    fn has_started(&self) -> bool {
+        let has_pool = self.consumer().is_some_and(|consumer| {
+            // A pool that scales from zero has no child until a task arrives.
+            consumer.pool.executor.concurrency() == 0
+                || consumer.counters.succeeded.value() > 0
+                || self.children.get().is_none_or(|children| !children.started().is_empty())
+        });
+        self.has_started.fetch_or(has_pool, Ordering::Relaxed) || has_pool
+    }
+}
+
+/// The health checks and metrics of a worker, from [`Worker::health`](crate::Worker::health). Cheap to clone.
+///
+/// It answers before the worker runs and after its end, as the command line does with `--http`.
+#[derive(Clone)]
+pub struct Health(Arc<Monitor>);
+
+/// Why a health check fails.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct NotHealthy(String);
+
+impl Health {
+    pub(crate) fn new() -> Self {
+        // The timeout is for child processes, which native tasks do not have.
+        Health(Arc::new(Monitor::new(Duration::MAX, true)))
+    }
+
+    pub(crate) fn into_monitor(self) -> Arc<Monitor> {
+        self.0
+    }
+
+    /// Answers a probe. For a worker in Rust, [`Probe::Ready`] says most: the broker delivers, and the worker consumes.
+    ///
+    /// # Errors
+    /// When the probe fails.
+    pub fn check(&self, probe: Probe) -> Result<(), NotHealthy> {
+        self.0.check(probe).map_err(NotHealthy)
+    }
+
+    /// All metrics in the text format of Prometheus. This waits for the broker for at most 2 s.
+    pub async fn metrics(&self) -> String {
+        self.0.metrics().await
+    }
+}
+
+impl std::fmt::Debug for Health {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Health").field("ready", &self.check(Probe::Ready)).finish()
+    }
+}

@@ -1,0 +1,128 @@
+//! Checks that the processes of a pool respond.
+//!
+//! A child that runs a task cannot answer a ping, and the task may take hours. So only the main process is pinged, and
+//! children respond by starting the tasks that wait for them.
+
+use std::convert::Infallible;
+use std::sync::Mutex;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::procfs::ProcessStat;
+use crate::base::lock::lock;
+use crate::base::log_target;
+use crate::request::Stage;
+use crate::worker::consumer::Consumer;
+
+/// The pause between two checks, and the time after which an unanswered ping is a fault.
+const INTERVAL: Duration = Duration::from_secs(1);
+const NO_ANSWER: &str = "the process that forks the children does not respond";
+
+/// The processes in which a pool runs its tasks.
+#[async_trait]
+pub trait ChildProcesses: Send + Sync {
+    /// The process ids of the children that have finished their startup.
+    fn started(&self) -> Vec<u32>;
+
+    /// Waits for an answer of the process that forks the children. Returns false if there is no such process.
+    async fn ping(&self) -> bool;
+}
+
+/// Remembers for how long the checks have failed without a break.
+pub(super) struct PoolCheck {
+    timeout: Duration,
+    fault: Mutex<Option<Fault>>,
+}
+
+struct Fault {
+    since: Instant,
+    reason: String,
+    /// Whether it has lasted for the timeout.
+    is_confirmed: bool,
+}
+
+impl PoolCheck {
+    pub(super) fn new(timeout: Duration) -> Self {
+        PoolCheck { timeout, fault: Mutex::default() }
+    }
+
+    pub(super) fn verdict(&self) -> Result<(), String> {
+        match &*lock(&self.fault) {
+            Some(fault) if fault.is_confirmed => Err(fault.reason.clone()),
+            _ => Ok(()),
+        }
+    }
+
+    pub(super) async fn run(&self, consumer: &Consumer, children: &dyn ChildProcesses) -> Infallible {
+        loop {
+            let taken_before = taken(consumer);
+            sleep(INTERVAL).await;
+            // One ping at a time, so that they do not pile up before a process that hangs.
+            let mut ping = children.ping();
+            let fault = loop {
+                match timeout(INTERVAL, &mut ping).await {
+                    Ok(true) => break find_fault(consumer, &children.started(), taken_before),
+                    Ok(false) => break Some(NO_ANSWER.to_owned()),
+                    Err(_) => self.note(Some(NO_ANSWER.to_owned())),
+                }
+            };
+            self.note(fault);
+        }
+    }
+
+    fn note(&self, reason: Option<String>) {
+        let mut fault = lock(&self.fault);
+        let (since, was_confirmed) =
+            fault.take().map_or((Instant::now(), false), |last| (last.since, last.is_confirmed));
+        let is_confirmed = since.elapsed() >= self.timeout;
+        match &reason {
+            Some(reason) if is_confirmed && !was_confirmed => {
+                tracing::error!(target: log_target::POOL_CHECK, "The pool is unhealthy: {reason}")
+            }
+            None if was_confirmed => {
+                tracing::warn!(target: log_target::POOL_CHECK, "The pool is healthy again")
+            }
+            _ => {}
+        }
+        *fault = reason.map(|reason| Fault { since, reason, is_confirmed });
+    }
+}
+
+fn find_fault(consumer: &Consumer, children: &[u32], taken_before: u64) -> Option<String> {
+    if let Some(pid) = children.iter().find(|pid| ProcessStat::read(pid).is_some_and(|stat| stat.is_stopped))
+    {
+        return Some(format!("child process {pid} is stopped"));
+    }
+    // Children that are still starting have their own timeout, and a restart does not make them faster.
+    let is_stuck = !children.is_empty()
+        && consumer.pool.executor.load() > 0
+        && taken(consumer) == taken_before
+        && consumer.requests.count(Stage::Active) == 0;
+    is_stuck.then(|| "tasks are waiting, but no child process starts them".to_owned())
+}
+
+/// The number of tasks that were started or discarded.
+fn taken(consumer: &Consumer) -> u64 {
+    let counters = &consumer.counters;
+    counters.started.value() + counters.revoked.value() + counters.expired.value()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_fault_that_lasts_for_the_timeout_counts() {
+        let check = PoolCheck::new(Duration::from_secs(60));
+        let fault = Some("stopped");
+        for (reason, is_live) in
+            [(fault, true), (None, true), (fault, true), (fault, true), (fault, false), (None, true)]
+        {
+            check.note(reason.map(str::to_owned));
+            assert_eq!(check.verdict().is_ok(), is_live);
+            sleep(Duration::from_secs(40)).await;
+        }
+    }
+}

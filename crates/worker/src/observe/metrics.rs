@@ -1,0 +1,8 @@
+//! Measurements of tasks, and the text format of Prometheus. `health/scrape.rs` adds the state of the worker.
+
+mod exposition;
+mod histogram;
+mod tasks;
+
+pub use self::exposition::Exposition;
+pub(crate) use self::tasks::{Measurement, TaskMetrics, send_time};

@@ -1,0 +1,314 @@
+//! Counts the parts of chords in the result store, where the last part calls the body (`celery/backends/redis.py`,
+//! `on_chord_part_return`). Ends the tasks that never run, since they may be parts too.
+//!
+//! All of this comes before the message of the task is settled: if the worker dies in between, it is repeated. The
+//! methods return false when the store has failed, and the task should run again for that.
+
+mod join;
+
+use std::collections::HashSet;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use celeriac_protocol::result::Exception;
+use celeriac_protocol::{Signature, TaskHeaders, TaskMeta, Value, time};
+use celeriac_results::{CHORD_CLAIM, ChordHeader, ChordPart, Error, ReplyTo, ResultStore, Retry};
+use tokio::time::{sleep, timeout};
+
+use self::join::{Reason, join};
+use super::callbacks;
+use super::open::Unreached;
+use super::send::SignatureSender;
+use super::signatures::{is, new_id, signatures, tasks, text};
+use crate::base::log_target;
+use crate::publish::Producer;
+
+/// The interval between two renewals of a claim, and how long one may take.
+const RENEWAL: Duration = Duration::from_millis(CHORD_CLAIM.as_millis() as u64 / 4);
+/// How long the sending of a body is suspended for a renewal before it starts over. It may hold a connection that others
+/// wait for.
+const MAX_SUSPENSION: Duration = Duration::from_secs(30);
+
+/// Counts the parts of chords.
+pub(crate) struct Chords {
+    pub(crate) producer: Arc<Producer>,
+    pub(crate) store: Arc<dyn ResultStore>,
+    pub(crate) retry: Retry,
+    /// `result_chord_join_timeout`: how long the last part waits for missing results.
+    pub(crate) join_timeout: Duration,
+}
+
+/// The task that has ended.
+#[derive(Clone, Copy)]
+pub(crate) struct Ended<'a> {
+    pub(crate) headers: &'a TaskHeaders,
+    /// The queue of its caller, for `rpc://`.
+    pub(crate) reply_to: Option<&'a str>,
+    /// Whether it may have ended before.
+    pub(crate) again: bool,
+    /// Whether its message is settled: then it does not run again.
+    pub(crate) settled: bool,
+    /// Whether its failure is stored, and so that of the tasks after it.
+    pub(crate) stores_errors: bool,
+}
+
+/// Tasks that never run.
+struct Abandoned {
+    tasks: Unreached,
+    failure: TaskMeta,
+    /// Whether the failure is stored for those tasks too that do not ask for their result.
+    stores_errors: bool,
+    /// The chord whose body they are. It is done when all of them have ended.
+    chord: Option<String>,
+}
+
+/// What is left to do after a part.
+enum Next {
+    Nothing,
+    /// The body is never called.
+    Abandon(Box<Abandoned>),
+    /// The store has failed, and the task should run again.
+    RunAgain,
+}
+
+impl Chords {
+    /// Counts the task in its chord, if it has one.
+    pub(crate) async fn end_task(
+        &self,
+        ended: Ended<'_>,
+        body: Option<Signature>,
+        outcome: &TaskMeta,
+    ) -> bool {
+        let Some((body, group)) = body.zip(ended.headers.group.as_deref()) else { return true };
+        // Boxed, so that the futures of all other tasks stay small.
+        match Box::pin(self.end_part(ended, group, ended.headers.group_index, outcome, &body)).await {
+            Next::Nothing => true,
+            Next::Abandon(abandoned) => Box::pin(self.end_all(ended, *abandoned)).await,
+            Next::RunAgain => false,
+        }
+    }
+
+    /// Ends the steps that never run after a failure: a client may wait for them, or a chord count them
+    /// (`celery/backends/base.py`, `mark_as_failure`, which does not look into groups and chords).
+    pub(crate) async fn abandon(&self, ended: Ended<'_>, steps: Vec<Signature>, failure: &TaskMeta) -> bool {
+        let (tasks, failure) = (Unreached::new(steps), failure.clone());
+        Box::pin(
+            self.end_all(
+                ended,
+                Abandoned { tasks, failure, stores_errors: ended.stores_errors, chord: None },
+            ),
+        )
+        .await
+    }
+
+    /// Ends these tasks, and the bodies of the chords that fail with them.
+    async fn end_all(&self, ended: Ended<'_>, first: Abandoned) -> bool {
+        let mut failed_chords: HashSet<_> = first.chord.iter().cloned().collect();
+        let mut stack = vec![first];
+        while let Some(Abandoned { tasks, failure, stores_errors, chord }) = stack.last_mut() {
+            let Some(Signature { task, mut options, .. }) = tasks.next() else {
+                if let Some(group) = chord {
+                    self.done(group).await;
+                }
+                stack.pop();
+                continue;
+            };
+            let id = text(&options, "task_id");
+            let asks = options.get("ignore_result").and_then(Value::as_bool) == Some(false);
+            let is_awaited = id.is_some() && (*stores_errors || asks);
+            let (group_id, parent_id) = (text(&options, "group_id"), text(&options, "parent_id"));
+            let meta = TaskMeta { id: id.unwrap_or_else(new_id), group_id, parent_id, ..failure.clone() };
+            if is_awaited && !self.store_failure(ended, &task, meta.clone()).await {
+                return false;
+            }
+            let body = options.remove("chord").and_then(|body| Signature::from_value(body).ok());
+            let group = meta.group_id.as_deref().filter(|group| !failed_chords.contains(*group));
+            let Some((body, group)) = body.zip(group) else { continue };
+            match self
+                .end_part(ended, group, options.get("group_index").and_then(Value::as_i64), &meta, &body)
+                .await
+            {
+                Next::Nothing => {}
+                Next::Abandon(abandoned) => {
+                    failed_chords.insert(group.to_owned());
+                    stack.push(*abandoned);
+                }
+                Next::RunAgain => return false,
+            }
+        }
+        true
+    }
+
+    /// Counts a part. The last one calls the body with all results, or fails it.
+    ///
+    /// A part that cannot be counted and cannot run again fails the chord, which would wait forever. Celery acknowledges
+    /// such a part, and the chord never ends.
+    async fn end_part(
+        &self,
+        ended: Ended<'_>,
+        group: &str,
+        index: Option<i64>,
+        TaskMeta { id, state, result, .. }: &TaskMeta,
+        body: &Signature,
+    ) -> Next {
+        let claimant = &new_id();
+        // The store may have counted it although it gave no answer.
+        let mut again = ended.again;
+        let count = move || {
+            let part =
+                ChordPart { group, index, id, state, result, again: std::mem::replace(&mut again, true) };
+            async move { self.store.claim_chord(&part, claimant).await }
+        };
+        match self.retry.insist(id, count).await {
+            Ok(Some(header)) => {
+                self.holding_claim(ended, group, claimant, || self.call(ended, group, &header, body)).await
+            }
+            Ok(None) => Next::Nothing,
+            Err(error) => {
+                tracing::error!(target: log_target::CHORD, "Cannot count {id} in the chord {group}: {error}");
+                if runs_again(ended, &error) {
+                    return Next::RunAgain;
+                }
+                Next::Abandon(Box::new(self.fail(group, body, format!("Join error: {error}").into()).await))
+            }
+        }
+    }
+
+    /// Calls the body only while this worker has the claim to do so, however long the broker is away.
+    async fn holding_claim<F>(
+        &self,
+        ended: Ended<'_>,
+        group: &str,
+        claimant: &str,
+        start: impl Fn() -> F,
+    ) -> Next
+    where
+        F: Future<Output = Result<(), Abandoned>>,
+    {
+        let renew = || self.store.renew_chord_claim(group, claimant);
+        let keep_claim = || async {
+            sleep(RENEWAL).await;
+            while matches!(timeout(RENEWAL, renew()).await, Ok(Ok(true))) {
+                sleep(RENEWAL).await;
+            }
+        };
+        let mut call = Box::pin(start());
+        let called = loop {
+            tokio::select! {
+                biased;
+                called = &mut call => break called,
+                () = keep_claim() => {}
+            }
+            // The claim may expire now, and a second delivery of a part may take it. The call is suspended, not dropped:
+            // a broker that only stalls still takes the message that is on its way.
+            let mut renewal = pin!(self.retry.insist(group, renew));
+            let renewed = match timeout(MAX_SUSPENSION, &mut renewal).await {
+                Ok(renewed) => renewed,
+                Err(_) => {
+                    call = Box::pin(start());
+                    renewal.await
+                }
+            };
+            match renewed {
+                Ok(true) => {}
+                Ok(false) => return Next::Nothing,
+                Err(error) if runs_again(ended, &error) => return Next::RunAgain,
+                // A body that is called twice is better than one that is never called.
+                Err(_) => break call.await,
+            }
+        };
+        match called {
+            Ok(()) => self.done(group).await,
+            Err(abandoned) => {
+                return Next::Abandon(Box::new(Abandoned { chord: Some(group.to_owned()), ..abandoned }));
+            }
+        }
+        Next::Nothing
+    }
+
+    async fn call(
+        &self,
+        ended: Ended<'_>,
+        group: &str,
+        header: &ChordHeader,
+        body: &Signature,
+    ) -> Result<(), Abandoned> {
+        let reason = match join(header.clone(), &*self.store, self.join_timeout).await {
+            Ok(results) => match self.sender(ended.headers).send(body.clone(), &[results]).await {
+                Ok(_) => return Ok(()),
+                Err(error) => format!("Callback error: {error}").into(),
+            },
+            Err(reason) => reason,
+        };
+        Err(self.fail(group, body, reason).await)
+    }
+
+    /// Sends the errbacks of a body that is never called, and returns its tasks (`celery/backends/base.py`,
+    /// `chord_error_from_stack`; the members of a group fail with the part's own error).
+    async fn fail(&self, group: &str, body: &Signature, reason: Reason) -> Abandoned {
+        tracing::error!(target: log_target::CHORD, "Chord {group} raised: {}", reason.text);
+        let is_group = is(body, "group");
+        let failed = if is_group { tasks(body) } else { vec![body.clone()] };
+        for id in failed.iter().filter_map(|task| text(&task.options, "task_id")) {
+            let errbacks = own_errbacks(body);
+            callbacks::after_failure(&self.sender(&TaskHeaders::new(&body.task, &id)), &id, errbacks).await;
+        }
+        let exception = reason.cause.filter(|_| is_group);
+        let exception =
+            exception.unwrap_or_else(|| Exception::new("ChordError", "celery.exceptions", reason.text));
+        let mut steps = vec![body.clone()];
+        // Python's clients may wait for the id of a chain or group itself.
+        if let Some(id) = text(&body.options, "task_id").filter(|_| body.subtask_type.is_some()) {
+            let options = [("task_id", id.into())].into_iter().collect();
+            steps.push(Signature { options, ..Signature::new(&body.task, Vec::new()) });
+        }
+        let failure = TaskMeta::failure("", exception, None);
+        Abandoned { tasks: Unreached::new(steps), failure, stores_errors: true, chord: None }
+    }
+
+    async fn done(&self, group: &str) {
+        if let Err(error) = self.retry.insist(group, || self.store.chord_done(group)).await {
+            tracing::error!(target: log_target::CHORD, "Cannot delete the parts of the chord {group}: {error}");
+        }
+    }
+
+    async fn store_failure(&self, ended: Ended<'_>, task: &str, mut meta: TaskMeta) -> bool {
+        meta.date_done = Some(time::iso(self.producer.now()));
+        let reply_to =
+            ReplyTo { queue: ended.reply_to.unwrap_or_default().to_owned(), correlation_id: meta.id.clone() };
+        let stored = if ended.settled {
+            self.store.hold(&meta, Some(&reply_to)).await
+        } else {
+            self.retry.insist(&meta.id, || self.store.store(&meta, Some(&reply_to))).await
+        };
+        let Err(error) = stored else { return true };
+        tracing::error!(target: log_target::CHORD, "Cannot store the result of {task}[{}]: {error}", meta.id);
+        !runs_again(ended, &error)
+    }
+
+    /// Sends signatures on behalf of a task.
+    pub(crate) fn sender<'a>(&'a self, parent: &'a TaskHeaders) -> SignatureSender<'a> {
+        SignatureSender { producer: &self.producer, store: &*self.store, parent: Some(parent) }
+    }
+}
+
+/// The error callbacks of a body, without those of the chord around it. Celery copies them to the inner body, because its
+/// workers never fail the outer one. Here that fails too and calls them, so they would run once for each level.
+fn own_errbacks(body: &Signature) -> Vec<Signature> {
+    let errbacks = |signature: &Signature| signatures(signature.options.get("link_error").cloned());
+    let mut own = errbacks(body);
+    // Only Celery sets this option, when it starts the members of a group. Without it, none of them is a copy.
+    if body.options.get("add_to_parent").is_some() {
+        for outer in signatures(body.options.get("chord").cloned()) {
+            let copies = errbacks(&outer);
+            own.retain(|errback| !copies.contains(errback));
+        }
+    }
+    own
+}
+
+/// Whether the task should run again because of this error.
+fn runs_again(ended: Ended<'_>, error: &Error) -> bool {
+    error.is_recoverable() && !ended.settled
+}

@@ -1,0 +1,188 @@
+//! The requests that a worker holds, for remote control and for messages that are delivered again.
+
+use std::borrow::Borrow;
+use std::collections::{HashMap, HashSet};
+use std::hash::{Hash, Hasher};
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex};
+
+use super::info::RequestInfo;
+use super::progress::{Progress, Stage};
+use super::returned::ReturnedTasks;
+use crate::acks::{AckHandle, AckHistory, MessageKey};
+use crate::base::lock::lock;
+
+/// What a delivered message is to this worker.
+pub(crate) enum Recognized {
+    /// Not known to have started: its task must run.
+    New(AckHandle),
+    /// The message of a running task, which now holds the delivery.
+    Running,
+    /// The message of a task that has run. It must be acknowledged again.
+    Finished(AckHandle),
+}
+
+/// All requests that were received and have not ended, by id.
+pub(crate) struct HeldRequests {
+    held: Mutex<HashSet<ById>>,
+    /// Requests whose id a later one has taken, by address. They still count: a long task must not vanish for
+    /// the liveness check. Locked after `held`.
+    replaced: Mutex<HashMap<usize, Arc<RequestInfo>>>,
+    /// The messages that were acknowledged last.
+    pub(crate) acknowledged: AckHistory,
+    pub(crate) returned: ReturnedTasks,
+}
+
+impl HeldRequests {
+    pub(crate) fn new(acknowledged: AckHistory) -> Arc<Self> {
+        Arc::new(HeldRequests {
+            held: Mutex::default(),
+            replaced: Mutex::default(),
+            acknowledged,
+            returned: ReturnedTasks::default(),
+        })
+    }
+
+    /// Lists a request until the returned value is dropped. It replaces one with the same id.
+    pub(crate) fn list(self: &Arc<Self>, info: &Arc<RequestInfo>) -> Listing {
+        let mut held = lock(&self.held);
+        if let Some(ById(earlier)) = held.replace(ById(info.clone())) {
+            lock(&self.replaced).insert(Arc::as_ptr(&earlier).addr(), earlier);
+        }
+        Listing { requests: self.clone(), info: info.clone() }
+    }
+
+    /// The request with this id.
+    pub(crate) fn find(&self, id: &str) -> Option<Arc<RequestInfo>> {
+        lock(&self.held).get(id).map(|entry| entry.0.clone())
+    }
+
+    /// Finds out whether a message was delivered again although its task has run or still runs.
+    pub(crate) fn recognize(
+        &self,
+        id: &str,
+        key: MessageKey,
+        is_redelivered: bool,
+        mut ack: AckHandle,
+    ) -> Recognized {
+        let history = &self.acknowledged;
+        let connection = history.connection();
+        if !is_redelivered {
+            history.delivered(key);
+            return Recognized::New(ack);
+        }
+        if let Some(held) = self.find(id).filter(|held| held.key == Some(key)) {
+            // This connection still holds the first message, so the second one may be another call.
+            if held.redelivered.is_open_on(connection) {
+                history.add_twins(key);
+            } else if held.progress.stage() == Stage::Active && !history.has_twins(key) {
+                match held.redelivered.hold(ack, connection) {
+                    Ok(()) => return Recognized::Running,
+                    Err(returned) => ack = returned,
+                }
+            }
+        }
+        if history.redelivered(key) { Recognized::Finished(ack) } else { Recognized::New(ack) }
+    }
+
+    /// The number of running requests whose message was delivered again.
+    pub(crate) fn redelivered(&self) -> usize {
+        lock(&self.held).iter().filter(|entry| entry.0.redelivered.is_held()).count()
+    }
+
+    /// The number of requests that count towards the prefetch limit: they are not acknowledged, and do not wait for
+    /// their ETA.
+    pub(crate) fn unsettled(&self) -> usize {
+        let is_unsettled = |progress: &Progress| {
+            !progress.acknowledged.load(Ordering::Relaxed) && progress.stage() != Stage::Scheduled
+        };
+        lock(&self.held).iter().filter(|entry| is_unsettled(&entry.0.progress)).count()
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        lock(&self.held).is_empty() && lock(&self.replaced).is_empty()
+    }
+
+    /// The number of requests at a stage.
+    pub(crate) fn count(&self, stage: Stage) -> usize {
+        let (held, replaced) = (lock(&self.held), lock(&self.replaced));
+        let all = held.iter().map(|entry| &entry.0).chain(replaced.values());
+        all.filter(|info| info.progress.stage() == stage).count()
+    }
+
+    /// All requests at a stage, in no particular order.
+    pub(crate) fn at(&self, stage: Stage) -> Vec<Arc<RequestInfo>> {
+        let requests = lock(&self.held);
+        requests
+            .iter()
+            .filter(|entry| entry.0.progress.stage() == stage)
+            .map(|entry| entry.0.clone())
+            .collect()
+    }
+}
+
+/// Keeps a request in the list until it is dropped.
+pub(crate) struct Listing {
+    requests: Arc<HeldRequests>,
+    info: Arc<RequestInfo>,
+}
+
+impl Listing {
+    /// Notes that its message goes back to the queue.
+    pub(crate) fn returned(&self) {
+        self.requests.returned.add(&self.info.headers);
+    }
+
+    /// Adds its message to the history of acknowledgements; `is_lost` says that its connection is lost.
+    pub(crate) fn acknowledged(&self, is_lost: bool) {
+        let Some(key) = self.info.key else { return };
+        let newest = self.requests.find(&self.info.headers.id);
+        // A twin may have arrived before all that the history remembers.
+        if newest.is_some_and(|newest| !Arc::ptr_eq(&newest, &self.info) && newest.key == Some(key)) {
+            self.requests.acknowledged.add_twins(key);
+        } else {
+            self.requests.acknowledged.add(key, is_lost);
+        }
+    }
+}
+
+impl Drop for Listing {
+    fn drop(&mut self) {
+        if !self.info.is_settled() {
+            self.returned();
+        }
+        // Other parts may keep the details for longer, but must not keep the second delivery.
+        drop(self.info.redelivered.settle());
+        let mut requests = lock(&self.requests.held);
+        // A new call may have replaced it.
+        let listed = requests.take(self.info.headers.id.as_str());
+        if listed.as_ref().is_none_or(|listed| !Arc::ptr_eq(&listed.0, &self.info)) {
+            requests.extend(listed);
+            lock(&self.requests.replaced).remove(&Arc::as_ptr(&self.info).addr());
+        }
+    }
+}
+
+/// Compares requests by id.
+struct ById(Arc<RequestInfo>);
+
+impl Borrow<str> for ById {
+    fn borrow(&self) -> &str {
+        &self.0.headers.id
+    }
+}
+
+impl PartialEq for ById {
+    fn eq(&self, other: &Self) -> bool {
+        self.0.headers.id == other.0.headers.id
+    }
+}
+
+impl Eq for ById {}
+
+impl Hash for ById {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        // The hash must be the one of the `str` that requests are looked up by.
+        self.0.headers.id.as_str().hash(state);
+    }
+}

@@ -1,0 +1,218 @@
+//! Revoked tasks, by id and by stamp.
+
+mod results;
+
+use std::collections::{HashMap, HashSet};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Mutex, MutexGuard};
+
+use bytes::Bytes;
+use celeriac_protocol::codec::{self, Serializer};
+use celeriac_protocol::{Revoked, Value, repr};
+use chrono::{DateTime, Utc};
+
+pub(crate) use self::results::RevokedResults;
+use crate::base::lock::lock;
+use crate::base::log_target;
+use crate::base::wall;
+use crate::observe::counters::{Counters, TaskState};
+use crate::request::RequestInfo;
+
+/// The most revoked values of stamps.
+const STAMPS: usize = 10_000;
+
+/// The longest header and value of a stamp, in bytes.
+const SIZE: usize = 1024;
+
+/// Revoked values by header, as JSON so that they can be hashed.
+pub(crate) type Stamps = HashMap<String, HashSet<Bytes>>;
+
+/// All revoked ids and stamps that this worker knows.
+#[derive(Default)]
+pub struct Revokes {
+    /// False until something is revoked: nothing is looked up until then.
+    any: AtomicBool,
+    ids: Mutex<Revoked>,
+    stamps: Mutex<Stamps>,
+    /// The number of changes of the ids.
+    pub(crate) id_changes: AtomicU64,
+    /// The number of changes of the stamps.
+    pub(crate) stamp_changes: AtomicU64,
+}
+
+/// Why a task does not run.
+#[derive(Debug, Clone, PartialEq)]
+pub enum Revocation {
+    /// It expired.
+    Expired,
+    /// Its id was revoked.
+    Id,
+    /// A stamp that it carries was revoked.
+    Stamp {
+        /// The header of the stamp.
+        header: String,
+        /// The revoked value.
+        value: Value,
+    },
+}
+
+impl Revocation {
+    /// Whether it expired.
+    pub fn is_expired(&self) -> bool {
+        matches!(self, Revocation::Expired)
+    }
+
+    /// The reason that is stored as its result: `expired` or `revoked`.
+    pub fn state(&self) -> &'static str {
+        if self.is_expired() { "expired" } else { "revoked" }
+    }
+
+    /// Counts and logs the discarded request.
+    pub fn tell(&self, info: &RequestInfo, counters: &Counters) {
+        info.count(if self.is_expired() { TaskState::Expired } else { TaskState::Revoked }, counters);
+        tracing::info!(target: log_target::REVOKES, "Discarding revoked task: {}{}", info.label(), self.reason());
+    }
+
+    /// The end of the log line.
+    fn reason(&self) -> String {
+        match self {
+            Revocation::Expired | Revocation::Id => String::new(),
+            Revocation::Stamp { header, value } => {
+                format!(" (revoked by header: {{'{header}': {}}})", repr::value(value))
+            }
+        }
+    }
+}
+
+impl Revokes {
+    /// Remembers at most `limit` ids, each for `expires` seconds.
+    pub(crate) fn new(limit: usize, expires: f64) -> Self {
+        Revokes { ids: Mutex::new(Revoked::new(limit, expires)), ..Revokes::default() }
+    }
+
+    /// Why a request must not run, if so.
+    pub fn check(&self, info: &RequestInfo, now: DateTime<Utc>) -> Option<Revocation> {
+        if info.is_expired(now) {
+            // Unlike in Celery, it is not added to the ids. If it is delivered again, its header says the
+            // same; and workers that compare their revoked ids would find differences forever.
+            return Some(Revocation::Expired);
+        }
+        if !self.any.load(Ordering::Acquire) {
+            return None;
+        }
+        if self.ids().contains(&info.headers.id) {
+            return Some(Revocation::Id);
+        }
+        let stamps = self.stamps();
+        if stamps.is_empty() {
+            return None;
+        }
+        let headers = info.headers.stamped_headers.iter().flatten();
+        headers
+            .filter_map(|header| Some((header, stamps.get(header)?, info.headers.stamps.get(header)?)))
+            .find_map(|(header, revoked, stamp)| {
+                let value = items(stamp)
+                    .iter()
+                    .find(|value| json(value).is_some_and(|json| revoked.contains(&json)))?;
+                Some(Revocation::Stamp { header: header.clone(), value: value.clone() })
+            })
+    }
+
+    /// The revoked ids.
+    pub(crate) fn ids(&self) -> MutexGuard<'_, Revoked> {
+        lock(&self.ids)
+    }
+
+    /// Revokes ids now. Those that are revoked already keep their time.
+    pub fn take_over(&self, ids: &[String]) {
+        let now = wall::now();
+        self.change_ids(|revoked| {
+            for id in ids {
+                revoked.add(id, now);
+            }
+        });
+    }
+
+    /// Lets these ids run again. Other workers that know them may pass them on once more.
+    pub fn forget(&self, ids: &[String]) {
+        self.change_ids(|revoked| ids.iter().for_each(|id| revoked.remove(id)));
+    }
+
+    /// Whether an id is revoked.
+    pub fn contains(&self, id: &str) -> bool {
+        self.ids().contains(id)
+    }
+
+    /// All revoked ids.
+    pub fn all(&self) -> Vec<String> {
+        self.look_at_ids(false, |revoked| revoked.iter().map(|(id, _)| id.to_owned()).collect())
+    }
+
+    /// Changes the revoked ids.
+    pub(crate) fn change_ids<T>(&self, change: impl FnOnce(&mut Revoked) -> T) -> T {
+        let mut ids = self.ids();
+        let changed = change(&mut ids);
+        if !ids.is_empty() {
+            self.any.store(true, Ordering::Release);
+        }
+        drop(ids);
+        self.id_changes.fetch_add(1, Ordering::Release);
+        changed
+    }
+
+    /// Calls `look` with the revoked ids. Set `changes` if it may modify them without changing their number.
+    pub(crate) fn look_at_ids<T>(&self, changes: bool, look: impl FnOnce(&mut Revoked) -> T) -> T {
+        let mut ids = self.ids();
+        let before = ids.len();
+        let seen = look(&mut ids);
+        let (after, changed) = (ids.len(), changes || ids.len() != before);
+        drop(ids);
+        if changed {
+            self.any.fetch_or(after > 0, Ordering::Release);
+            self.id_changes.fetch_add(1, Ordering::Release);
+        }
+        seen
+    }
+
+    /// Revokes all tasks with one of these values of a stamp.
+    pub(crate) fn add_stamp(&self, header: &str, values: &[Value]) {
+        self.add_stamps(values.iter().filter_map(json).map(|value| (header.to_owned(), value)));
+    }
+
+    /// Revokes all tasks with one of these stamps. The values are JSON.
+    pub(crate) fn add_stamps(&self, added: impl IntoIterator<Item = (String, Bytes)>) {
+        let mut stamps = self.stamps();
+        let mut count: usize = stamps.values().map(HashSet::len).sum();
+        for (header, value) in added {
+            if header.len() > SIZE || value.len() > SIZE {
+                tracing::warn!(target: log_target::REVOKES, "cannot revoke a stamp of more than {SIZE} bytes");
+                continue;
+            }
+            if count >= STAMPS {
+                tracing::warn!(target: log_target::REVOKES, "cannot revoke more stamps: the limit of {STAMPS} is reached");
+                break;
+            }
+            count += usize::from(stamps.entry(header).or_default().insert(value));
+        }
+        drop(stamps);
+        self.any.store(true, Ordering::Release);
+        self.stamp_changes.fetch_add(1, Ordering::Release);
+    }
+
+    /// The revoked stamps.
+    pub(crate) fn stamps(&self) -> MutexGuard<'_, Stamps> {
+        lock(&self.stamps)
+    }
+}
+
+/// The items of a list, or the value itself.
+pub(crate) fn items(value: &Value) -> &[Value] {
+    match value {
+        Value::List(items) => items,
+        value => std::slice::from_ref(value),
+    }
+}
+
+fn json(value: &Value) -> Option<Bytes> {
+    codec::encode(value, Serializer::Json, None).ok().map(|body| body.data)
+}

@@ -1,0 +1,168 @@
+//! The running worker, as its steps, its remote control commands and its election handlers see it.
+//!
+//! [`Consumer`] has no behaviour of its own: each component owns its state and the methods that change it.
+
+mod cluster;
+mod queues;
+
+use std::sync::Arc;
+
+use celeriac_broker::{Connection, Error};
+use celeriac_protocol::LamportClock;
+use celeriac_results::ResultStore;
+
+pub use self::cluster::Cluster;
+pub(crate) use self::cluster::{BUSY, ClusterMailbox, ELECTIONS, Election, Membership, random_node};
+pub(crate) use self::queues::{Change, ConsumedQueues, Prefetching};
+use super::lifecycle::Lifecycle;
+use super::shutdown::ShutdownHandle;
+use crate::broker::connection::BrokerConnection;
+use crate::broker::topology::Codec;
+use crate::cluster::traffic::ClusterTraffic;
+use crate::execute::Pool;
+use crate::observe::counters::Counters;
+use crate::observe::events::{Dispatcher, Observer};
+use crate::observe::metrics::TaskMetrics;
+use crate::publish::Producer;
+use crate::request::revokes::{RevokedResults, Revokes};
+use crate::request::{HeldRequests, TaskEntries};
+use crate::settings::Settings;
+use crate::task::{Registry, TaskOptions};
+
+/// A running worker, as its steps and its remote control commands see it (Celery's `Consumer`).
+pub struct Consumer {
+    pub(crate) settings: Arc<Settings>,
+    pub(crate) lifecycle: Arc<Lifecycle>,
+    pub(crate) shutdown: ShutdownHandle,
+    /// The broker of the tasks.
+    pub(crate) broker: Arc<BrokerConnection>,
+    /// The broker of `celeriac_control_url`.
+    pub(crate) second_broker: Option<Arc<BrokerConnection>>,
+    pub(crate) queues: Arc<ConsumedQueues>,
+    /// Runs the tasks.
+    pub(crate) pool: Pool,
+    pub(crate) tasks: Arc<TaskEntries>,
+    pub(crate) requests: Arc<HeldRequests>,
+    pub(crate) revokes: Arc<Revokes>,
+    pub(crate) revoked_results: RevokedResults,
+    pub(crate) producer: Arc<Producer>,
+    pub(crate) store: Arc<dyn ResultStore>,
+    pub(crate) cluster: Cluster,
+    pub(crate) events: Arc<Dispatcher>,
+    pub(crate) observer: Option<Arc<dyn Observer>>,
+    pub(crate) counters: Arc<Counters>,
+    /// Only while metrics are served.
+    pub(crate) metrics: Option<Arc<TaskMetrics>>,
+    pub(crate) traffic: Arc<ClusterTraffic>,
+    /// Decodes and encodes control messages for which Rust has no serializer.
+    pub(crate) codec: Option<Arc<dyn Codec>>,
+}
+
+impl Consumer {
+    /// The worker's name, `celery@host`.
+    pub fn hostname(&self) -> &str {
+        &self.settings.hostname
+    }
+
+    /// The settings of the worker.
+    pub fn settings(&self) -> &Settings {
+        &self.settings
+    }
+
+    /// The logical clock of all its messages.
+    pub fn clock(&self) -> &Arc<LamportClock> {
+        self.producer.clock()
+    }
+
+    /// Sends its events.
+    pub fn events(&self) -> &Arc<Dispatcher> {
+        &self.events
+    }
+
+    /// Its counters.
+    pub fn counters(&self) -> &Counters {
+        &self.counters
+    }
+
+    /// The number of messages between it and the rest of the cluster.
+    pub fn chatter(&self) -> &ClusterTraffic {
+        &self.traffic
+    }
+
+    /// The other workers that it knows.
+    pub fn cluster(&self) -> &Cluster {
+        &self.cluster
+    }
+
+    /// Requests its shutdown.
+    pub fn shutdown(&self) -> &ShutdownHandle {
+        &self.shutdown
+    }
+
+    /// Sets the prefetch count, where 0 is no limit. With `None` it follows the size of the pool again.
+    pub fn set_prefetch_count(&self, count: Option<u16>) {
+        self.queues.set_fixed_prefetch(count);
+    }
+
+    /// The revoked tasks that it knows.
+    pub fn revokes(&self) -> &Revokes {
+        &self.revokes
+    }
+
+    /// Adds or replaces a task that its executor runs, as [`Registry::declare`] does before the start.
+    pub fn declare_task(&self, name: &str, options: TaskOptions) {
+        let mut registry = Registry::default();
+        registry.declare(name, options);
+        self.tasks.add(&registry, &self.settings);
+        self.queues.notify(Change::RateLimit(name.to_owned()));
+    }
+
+    /// Consumes a queue too, as the settings describe it.
+    #[doc(hidden)]
+    pub fn consume(&self, name: &str) {
+        let mut queues = self.queues.lock();
+        if queues.iter().all(|queue| queue.name() != name) {
+            let queue = self.settings.queues.queue(Some(name));
+            queues.push(queue.clone());
+            self.queues.notify(Change::AddQueue(Box::new(queue)));
+        }
+    }
+
+    /// Whether it holds a task that waits or runs.
+    #[doc(hidden)]
+    pub fn holds_tasks(&self) -> bool {
+        !self.requests.is_empty()
+    }
+
+    /// Declares the queues that it is about to consume. One that the broker refuses is reported when that happens.
+    ///
+    /// # Errors
+    /// [`Error::Lost`] while there is no connection.
+    pub async fn declare_task_queues(&self) -> Result<(), Error> {
+        let connection = self.connection()?;
+        for queue in self.queues.all() {
+            if let Err(lost @ Error::Lost(_)) = connection.declare(&queue.topology()).await {
+                return Err(lost);
+            }
+        }
+        Ok(())
+    }
+
+    /// The connection that consumes.
+    ///
+    /// # Errors
+    /// [`Error::Lost`] while there is none.
+    pub fn connection(&self) -> Result<Arc<dyn Connection>, Error> {
+        self.broker.current()
+    }
+
+    /// The broker that carries events, remote control, mingle and gossip.
+    pub(crate) fn control_broker(&self) -> &Arc<BrokerConnection> {
+        self.second_broker.as_ref().unwrap_or(&self.broker)
+    }
+
+    /// Seconds since the start, by a monotonic clock: the time base of heartbeats and gossip.
+    pub(crate) fn steady(&self) -> f64 {
+        self.lifecycle.uptime().as_secs_f64()
+    }
+}

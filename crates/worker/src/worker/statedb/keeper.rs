@@ -1,0 +1,134 @@
+//! Loads the state file, and saves changes on its own thread.
+
+use std::path::Path;
+use std::sync::atomic::Ordering;
+use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
+use std::time::Duration;
+
+use tokio::sync::oneshot;
+
+use super::file::{File, Saved};
+use super::foreign::appended;
+use super::state::PersistentState;
+use crate::acks::AckHistory;
+use crate::base::log_target;
+use crate::base::wall::now;
+use crate::error::WorkerError;
+
+/// The time between two saves.
+const INTERVAL: Duration = Duration::from_secs(1);
+
+/// The thread that saves changes.
+pub(crate) struct StateDb {
+    end: Sender<()>,
+    ended: oneshot::Receiver<()>,
+}
+
+impl StateDb {
+    /// Loads a file, and keeps it up to date.
+    ///
+    /// # Errors
+    /// [`WorkerError::StateDb`], when it cannot be read.
+    pub(crate) async fn start(
+        state: PersistentState,
+        path: Option<&Path>,
+        mut file: File,
+    ) -> Result<Self, WorkerError> {
+        let (end, is_over) = channel();
+        let (ending, ended) = oneshot::channel();
+        let starting = move || {
+            let saved = load(&state, &mut file)?;
+            let keeping = move || {
+                keep(&state, file, saved, &is_over);
+                let _ = ending.send(());
+            };
+            let thread = std::thread::Builder::new().name("celeriac-statedb".to_owned());
+            thread.spawn(keeping).map_err(|error| error.to_string())
+        };
+        blocking(path, starting).await?;
+        Ok(StateDb { end, ended })
+    }
+
+    /// Saves the last changes.
+    pub(crate) async fn close(self) {
+        drop(self.end);
+        let _ = self.ended.await;
+    }
+}
+
+/// Opens the state file, if there is one, and the file of acknowledgements beside it.
+///
+/// # Errors
+/// [`WorkerError::StateDb`], when it is another kind of file, is in use, or cannot be created.
+pub(crate) async fn open(path: Option<&Path>) -> Result<Option<(File, AckHistory)>, WorkerError> {
+    let Some(named) = path.map(Path::to_owned) else { return Ok(None) };
+    let opening = move || {
+        let file = File::open(&named)?;
+        let beside = appended(&named, ".acknowledged");
+        let acknowledged =
+            AckHistory::open(&beside).map_err(|error| format!("{}: {error}", beside.display()))?;
+        Ok((file, acknowledged))
+    };
+    blocking(path, opening).await.map(Some)
+}
+
+/// Runs blocking work on its own thread.
+async fn blocking<T: Send + 'static>(
+    path: Option<&Path>,
+    work: impl FnOnce() -> Result<T, String> + Send + 'static,
+) -> Result<T, WorkerError> {
+    let done = tokio::task::spawn_blocking(work).await;
+    let wrong = |reason| WorkerError::StateDb { path: path.unwrap_or(Path::new("")).to_owned(), reason };
+    done.unwrap_or_else(|panic| Err(panic.to_string())).map_err(wrong)
+}
+
+/// Applies the content of the file.
+fn load(state: &PersistentState, file: &mut File) -> Result<Saved, String> {
+    let loaded = file.load().map_err(|error| error.to_string())?;
+    // As in Celery, a restart counts as an event.
+    state.clock.adjust(loaded.clock);
+    let (now, expires) = (now(), state.revoke_expires.as_secs_f64());
+    if !loaded.ids.is_empty() {
+        state.revokes.change_ids(|revoked| {
+            for (id, stamp) in &loaded.ids {
+                // If the clock was set back, a task must not stay revoked forever.
+                let stamp = stamp.min(now);
+                if stamp + expires > now {
+                    revoked.add(id, stamp);
+                }
+            }
+        });
+    }
+    if !loaded.stamps.is_empty() {
+        state.revokes.add_stamps(loaded.stamps);
+    }
+    let mut total = 0_u64;
+    for (name, count) in loaded.runs {
+        if let Some(task) = state.tasks.get(&name) {
+            task.runs.fetch_add(count, Ordering::Relaxed);
+            total = total.saturating_add(count);
+        }
+    }
+    state.counters.started.add(total);
+    Ok(Saved::default())
+}
+
+/// Saves changes until the channel is closed.
+fn keep(state: &PersistentState, mut file: File, mut saved: Saved, is_over: &Receiver<()>) {
+    let mut failed = false;
+    loop {
+        let waited = is_over.recv_timeout(INTERVAL);
+        state.requests.acknowledged.trim();
+        match file.save(state, &mut saved) {
+            Ok(()) => failed = false,
+            // It is tried again, but only logged once.
+            Err(error) if !std::mem::replace(&mut failed, true) => {
+                tracing::error!(target: log_target::STATEDB, "cannot write the statedb: {error}");
+            }
+            Err(_) => {}
+        }
+        if waited != Err(RecvTimeoutError::Timeout) {
+            return;
+        }
+    }
+}
