@@ -20,12 +20,12 @@
 mod deleted;
 mod driver;
 mod leases;
-mod ledger;
 mod outbox;
 mod queue;
 mod routes;
 mod session;
 mod sessions;
+mod slots;
 mod source;
 #[cfg(test)]
 mod tests;

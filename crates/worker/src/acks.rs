@@ -8,10 +8,10 @@ mod change_log;
 mod handle;
 mod history;
 mod journal;
-mod ledger;
 mod message_key;
 mod redelivered;
 mod session;
+mod tags;
 
 pub(crate) use self::handle::AckHandle;
 pub(crate) use self::history::AckHistory;

@@ -1,4 +1,4 @@
-//! The task of a session: it carries out what the ledger decides.
+//! The task of a session: it carries out what [`SlotTable`] decides.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -8,9 +8,9 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout};
 
-use super::ledger::Ledger;
 use super::outbox::Change;
 use super::queue::{Demand, DemandId, Leased, LeasedQueue};
+use super::slots::SlotTable;
 use super::source::Source;
 use crate::{Error, Event, Prefetch, Settlement, Subscription};
 
@@ -39,7 +39,7 @@ enum Call {
 }
 
 pub(super) struct Driver {
-    ledger: Ledger,
+    table: SlotTable,
     events: mpsc::UnboundedSender<Event>,
     calls: JoinSet<(Call, Result<(), Error>)>,
     supplies: mpsc::UnboundedSender<(DemandId, Vec<Leased>)>,
@@ -54,7 +54,7 @@ impl Driver {
     pub fn new(prefetch: Prefetch, events: mpsc::UnboundedSender<Event>) -> Self {
         let (supplies, supplied) = mpsc::unbounded_channel();
         Driver {
-            ledger: Ledger::new(prefetch),
+            table: SlotTable::new(prefetch),
             events,
             calls: JoinSet::new(),
             supplies,
@@ -96,9 +96,9 @@ impl Driver {
     }
 
     async fn close(&mut self) {
-        let subscribed = self.ledger.sources.values().filter(|source| source.is_subscribed);
+        let subscribed = self.table.sources.values().filter(|source| source.is_subscribed);
         let queues: Vec<_> = subscribed.map(|source| source.queue.clone()).collect();
-        self.ledger.close(Instant::now());
+        self.table.close(Instant::now());
         self.act();
         while !self.calls.is_empty() {
             // A lease that cannot be released expires.
@@ -114,13 +114,13 @@ impl Driver {
         let now = Instant::now();
         match command {
             Command::Subscribe(subscription, queue) => {
-                if self.ledger.subscribed(&subscription.queue).is_none() {
+                if self.table.subscribed(&subscription.queue).is_none() {
                     self.counter += 1;
-                    self.ledger.sources.insert(self.counter, Source::new(&subscription, queue, now));
+                    self.table.sources.insert(self.counter, Source::new(&subscription, queue, now));
                 }
             }
             Command::Unsubscribe(name, done) => {
-                let Some(source) = self.ledger.subscribed(&name) else { return };
+                let Some(source) = self.table.subscribed(&name) else { return };
                 source.unsubscribe(now);
                 let queue = source.queue.clone();
                 self.calls.spawn(async move {
@@ -129,9 +129,9 @@ impl Driver {
                     (Call::Unsubscribed, Ok(()))
                 });
             }
-            Command::SetPrefetch(prefetch) => self.ledger.prefetch = prefetch,
+            Command::SetPrefetch(prefetch) => self.table.prefetch = prefetch,
             Command::Settle(settlements) => {
-                settlements.into_iter().for_each(|one| self.ledger.settle(one, now))
+                settlements.into_iter().for_each(|one| self.table.settle(one, now))
             }
             Command::Close => {}
         }
@@ -140,14 +140,14 @@ impl Driver {
     /// Delivers messages, and starts the calls that are due.
     fn act(&mut self) {
         let now = Instant::now();
-        self.ledger.sources.retain(|_, source| !source.is_finished());
-        self.ledger.sources.values_mut().for_each(|source| source.advance(now));
-        let counts = self.ledger.sources.values().any(|source| source.queue.counts_deliveries());
+        self.table.sources.retain(|_, source| !source.is_finished());
+        self.table.sources.values_mut().for_each(|source| source.advance(now));
+        let counts = self.table.sources.values().any(|source| source.queue.counts_deliveries());
         self.counts_deliveries.store(counts, Ordering::Relaxed);
-        while let Some(delivery) = self.ledger.next_delivery(now) {
+        while let Some(delivery) = self.table.next_delivery(now) {
             let _ = self.events.send(Event::Delivery(delivery));
         }
-        for (&key, source) in &mut self.ledger.sources {
+        for (&key, source) in &mut self.table.sources {
             while let Some((change, receipts)) = source.leases.outbox.start(&source.limits) {
                 let (queue, lease) = (source.queue.clone(), source.limits.lease);
                 self.calls.spawn(async move {
@@ -161,8 +161,8 @@ impl Driver {
                 });
             }
         }
-        while let Some((key, count)) = self.ledger.next_demand()
-            && let Some(source) = self.ledger.sources.get_mut(&key)
+        while let Some((key, count)) = self.table.next_demand()
+            && let Some(source) = self.table.sources.get_mut(&key)
         {
             self.counter += 1;
             let id = DemandId { source: key, number: self.counter };
@@ -175,7 +175,7 @@ impl Driver {
 
     /// Waits for messages, the end of a call or a deadline. It is safe to cancel.
     async fn progress(&mut self) -> Result<(), Error> {
-        let deadline = self.ledger.sources.values().filter_map(Source::deadline).min();
+        let deadline = self.table.sources.values().filter_map(Source::deadline).min();
         tokio::select! {
             Some((id, messages)) = self.supplied.recv() => self.on_supply(id, messages),
             Some(joined) = self.calls.join_next() => {
@@ -188,7 +188,7 @@ impl Driver {
     }
 
     fn on_supply(&mut self, id: DemandId, messages: Vec<Leased>) {
-        if let Some(source) = self.ledger.sources.get_mut(&id.source) {
+        if let Some(source) = self.table.sources.get_mut(&id.source) {
             source.supply(id.number, messages, Instant::now());
         }
     }
@@ -201,7 +201,7 @@ impl Driver {
         let is_deleted = matches!(outcome, Err(Error::NotFound(_)));
         match call {
             Call::Receive(id) => {
-                if let Some(source) = self.ledger.sources.get_mut(&id.source) {
+                if let Some(source) = self.table.sources.get_mut(&id.source) {
                     source.close_demand(id.number);
                     if is_deleted && source.is_subscribed {
                         source.unsubscribe(Instant::now());
@@ -210,7 +210,7 @@ impl Driver {
                 }
             }
             Call::Change(key, change) => {
-                self.ledger.sources.entry(key).and_modify(|source| source.leases.outbox.finish(change));
+                self.table.sources.entry(key).and_modify(|source| source.leases.outbox.finish(change));
             }
             Call::Unsubscribed => {}
         }

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use super::ledger::Ledger;
 use super::session::SessionAcks;
+use super::tags::DeliveryTags;
 
 /// The right to settle one delivery once. If it is dropped before that, the delivery goes back to its queue.
 pub(crate) struct AckHandle {
@@ -16,7 +16,7 @@ pub(crate) struct AckHandle {
 impl SessionAcks {
     /// Registers a delivery, and returns its handle.
     pub(crate) fn deliver(self: &Arc<Self>, tag: u64) -> AckHandle {
-        self.ledger().deliver(tag);
+        self.tags().deliver(tag);
         AckHandle { acks: Some(self.clone()), tag, is_done: false }
     }
 }
@@ -30,10 +30,10 @@ impl AckHandle {
     /// Acknowledges the delivery.
     pub(crate) fn ack(&mut self) {
         let Some(acks) = self.acks.as_ref().filter(|acks| acks.keeps_slots()) else {
-            return self.settle(|ledger, tag| ledger.ack(tag));
+            return self.settle(|tags, tag| tags.ack(tag));
         };
         if !std::mem::replace(&mut self.is_done, true) {
-            acks.with_ledger(|ledger| ledger.keep(self.tag));
+            acks.with_tags(|tags| tags.keep(self.tag));
         }
     }
 
@@ -50,13 +50,13 @@ impl AckHandle {
     /// one.
     pub(crate) fn refuse(&mut self, requeue: bool) {
         if !self.is_done {
-            self.settle(|ledger, tag| ledger.refuse(tag, requeue));
+            self.settle(|tags, tag| tags.refuse(tag, requeue));
         }
     }
 
-    fn settle(&mut self, how: impl FnOnce(&mut Ledger, u64)) {
+    fn settle(&mut self, how: impl FnOnce(&mut DeliveryTags, u64)) {
         if let Some(acks) = self.acks.take() {
-            acks.with_ledger(|ledger| how(ledger, self.tag));
+            acks.with_tags(|tags| how(tags, self.tag));
             if let Some(freed) = acks.freed_after_loss() {
                 freed.notify_one();
             }
@@ -67,7 +67,7 @@ impl AckHandle {
 impl Drop for AckHandle {
     fn drop(&mut self) {
         match self.is_done {
-            true => self.settle(|ledger, tag| ledger.ack(tag)),
+            true => self.settle(|tags, tag| tags.ack(tag)),
             false => self.refuse(true),
         }
     }
@@ -87,6 +87,6 @@ mod tests {
         second.ack();
         second.refuse(true);
         drop(second);
-        assert_eq!(acks.ledger().flush(0), [Settlement::Requeue(1), Settlement::AckThrough(2)]);
+        assert_eq!(acks.tags().flush(0), [Settlement::Requeue(1), Settlement::AckThrough(2)]);
     }
 }

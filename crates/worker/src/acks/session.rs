@@ -7,7 +7,7 @@ use std::time::Duration;
 use celeriac_broker::Session;
 use tokio::sync::Notify;
 
-use super::ledger::Ledger;
+use super::tags::DeliveryTags;
 use crate::base::lock::lock;
 
 /// The longest time that an acknowledgement waits to be sent with others.
@@ -15,7 +15,7 @@ const LINGER: Duration = Duration::from_millis(5);
 
 /// The acknowledgements of one session. `acks/handle.rs` registers deliveries.
 pub(crate) struct SessionAcks {
-    ledger: Mutex<Ledger>,
+    tags: Mutex<DeliveryTags>,
     /// Sends all settlements now.
     flush: Notify,
     /// Sends them within [`LINGER`].
@@ -46,7 +46,7 @@ impl SessionAcks {
 
     fn with(batch: usize, slots: Option<Arc<Notify>>) -> Arc<Self> {
         Arc::new(SessionAcks {
-            ledger: Mutex::new(Ledger::new()),
+            tags: Mutex::new(DeliveryTags::new()),
             flush: Notify::new(),
             soon: Notify::new(),
             end: Notify::new(),
@@ -57,8 +57,8 @@ impl SessionAcks {
         })
     }
 
-    pub(super) fn ledger(&self) -> MutexGuard<'_, Ledger> {
-        lock(&self.ledger)
+    pub(super) fn tags(&self) -> MutexGuard<'_, DeliveryTags> {
+        lock(&self.tags)
     }
 
     /// Marks the session as lost.
@@ -90,20 +90,20 @@ impl SessionAcks {
 
     /// The number of deliveries that nobody has settled yet.
     pub(crate) fn held(&self) -> usize {
-        self.ledger().held()
+        self.tags().held()
     }
 
     /// The number of acknowledgements so far.
     pub(crate) fn acked(&self) -> u64 {
-        self.ledger().acked()
+        self.tags().acked()
     }
 
-    /// Changes the ledger, and has its settlements sent.
-    pub(super) fn with_ledger(&self, change: impl FnOnce(&mut Ledger)) {
+    /// Changes the tags, and has their settlements sent.
+    pub(super) fn with_tags(&self, change: impl FnOnce(&mut DeliveryTags)) {
         let pending = {
-            let mut ledger = self.ledger();
-            change(&mut ledger);
-            ledger.pending()
+            let mut tags = self.tags();
+            change(&mut tags);
+            tags.pending()
         };
         self.changed(pending);
     }
@@ -122,7 +122,7 @@ impl SessionAcks {
     }
 
     /// Sends settlements until [`end`](Self::end) is called. It must not be dropped before: settlements that
-    /// are being sent are not in the ledger any more.
+    /// are being sent are not among the tags any more.
     ///
     /// # Errors
     /// When the session is lost.
@@ -138,7 +138,7 @@ impl SessionAcks {
             };
             let scattered = if lingered { 0 } else { self.batch.load(Ordering::Relaxed).div_ceil(2) };
             self.send(session, scattered).await?;
-            if self.ledger().pending() > 0 {
+            if self.tags().pending() > 0 {
                 self.soon.notify_one();
             }
         }
@@ -150,7 +150,7 @@ impl SessionAcks {
     }
 
     async fn send(&self, session: &dyn Session, scattered: usize) -> Result<(), celeriac_broker::Error> {
-        let settlements = self.ledger().flush(scattered);
+        let settlements = self.tags().flush(scattered);
         if settlements.is_empty() {
             return Ok(());
         }

@@ -9,7 +9,7 @@ use super::outbox::Change;
 use super::source::Source;
 use crate::{Delivery, Envelope, Prefetch, Settlement};
 
-pub(super) struct Ledger {
+pub(super) struct SlotTable {
     pub prefetch: Prefetch,
     pub sources: BTreeMap<u64, Source>,
     /// By tag.
@@ -23,9 +23,9 @@ struct Slot {
     message_id: Option<String>,
 }
 
-impl Ledger {
+impl SlotTable {
     pub fn new(prefetch: Prefetch) -> Self {
-        Ledger { prefetch, sources: BTreeMap::new(), slots: BTreeMap::new(), last_tag: 0 }
+        SlotTable { prefetch, sources: BTreeMap::new(), slots: BTreeMap::new(), last_tag: 0 }
     }
 
     pub fn subscribed(&mut self, queue: &str) -> Option<&mut Source> {

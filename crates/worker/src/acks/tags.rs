@@ -9,7 +9,7 @@ use celeriac_broker::Settlement;
 /// `AckThrough(n)` settles all tags up to `n`. It is only correct when none of these is still held or not yet
 /// received: with several queues, deliveries may arrive out of order.
 #[derive(Debug, Default)]
-pub(super) struct Ledger {
+pub(super) struct DeliveryTags {
     /// All tags below this one were delivered.
     seen_below: u64,
     /// Delivered tags above that one.
@@ -26,9 +26,9 @@ pub(super) struct Ledger {
     acked: u64,
 }
 
-impl Ledger {
+impl DeliveryTags {
     pub(super) fn new() -> Self {
-        Ledger { seen_below: 1, ..Ledger::default() }
+        DeliveryTags { seen_below: 1, ..DeliveryTags::default() }
     }
 
     pub(super) fn deliver(&mut self, tag: u64) {
@@ -100,61 +100,61 @@ impl Ledger {
 mod tests {
     use super::*;
 
-    fn ledger(delivered: &[u64]) -> Ledger {
-        let mut ledger = Ledger::new();
-        delivered.iter().for_each(|tag| ledger.deliver(*tag));
-        ledger
+    fn tags(delivered: &[u64]) -> DeliveryTags {
+        let mut tags = DeliveryTags::new();
+        delivered.iter().for_each(|tag| tags.deliver(*tag));
+        tags
     }
 
     #[test]
     fn consecutive_acknowledgements_are_one_settlement() {
-        let mut ledger = ledger(&[1, 2, 3, 4]);
-        [2, 1, 3].iter().for_each(|tag| ledger.ack(*tag));
-        assert_eq!(ledger.flush(0), [Settlement::AckThrough(3)]);
-        assert_eq!(ledger.flush(0), []);
+        let mut tags = tags(&[1, 2, 3, 4]);
+        [2, 1, 3].iter().for_each(|tag| tags.ack(*tag));
+        assert_eq!(tags.flush(0), [Settlement::AckThrough(3)]);
+        assert_eq!(tags.flush(0), []);
     }
 
     #[test]
     fn nothing_is_acknowledged_past_a_held_delivery() {
-        let mut ledger = ledger(&[1, 2, 3, 4]);
-        [1, 3, 4].iter().for_each(|tag| ledger.ack(*tag));
-        assert_eq!(ledger.flush(0), [Settlement::AckThrough(1), Settlement::Ack(3), Settlement::Ack(4)]);
-        ledger.ack(2);
-        assert_eq!(ledger.flush(0), [Settlement::AckThrough(2)]);
+        let mut tags = tags(&[1, 2, 3, 4]);
+        [1, 3, 4].iter().for_each(|tag| tags.ack(*tag));
+        assert_eq!(tags.flush(0), [Settlement::AckThrough(1), Settlement::Ack(3), Settlement::Ack(4)]);
+        tags.ack(2);
+        assert_eq!(tags.flush(0), [Settlement::AckThrough(2)]);
     }
 
     #[test]
     fn nothing_is_acknowledged_past_a_missing_delivery() {
-        let mut ledger = ledger(&[1, 3]);
-        [1, 3].iter().for_each(|tag| ledger.ack(*tag));
-        assert_eq!(ledger.flush(0), [Settlement::AckThrough(1), Settlement::Ack(3)]);
-        ledger.deliver(2);
-        ledger.deliver(4);
-        ledger.ack(4);
-        assert_eq!(ledger.flush(0), [Settlement::Ack(4)]);
-        ledger.ack(2);
-        assert_eq!(ledger.flush(0), [Settlement::AckThrough(2)]);
+        let mut tags = tags(&[1, 3]);
+        [1, 3].iter().for_each(|tag| tags.ack(*tag));
+        assert_eq!(tags.flush(0), [Settlement::AckThrough(1), Settlement::Ack(3)]);
+        tags.deliver(2);
+        tags.deliver(4);
+        tags.ack(4);
+        assert_eq!(tags.flush(0), [Settlement::Ack(4)]);
+        tags.ack(2);
+        assert_eq!(tags.flush(0), [Settlement::AckThrough(2)]);
     }
 
     #[test]
     fn few_scattered_acknowledgements_wait_for_the_gap_to_close() {
-        let mut ledger = ledger(&[1, 2, 3, 4]);
-        [3, 4].iter().for_each(|tag| ledger.ack(*tag));
-        assert_eq!(ledger.flush(3), []);
-        assert_eq!(ledger.pending(), 2);
-        [1, 2].iter().for_each(|tag| ledger.ack(*tag));
-        assert_eq!(ledger.flush(3), [Settlement::AckThrough(4)]);
-        assert_eq!(ledger.pending(), 0);
+        let mut tags = tags(&[1, 2, 3, 4]);
+        [3, 4].iter().for_each(|tag| tags.ack(*tag));
+        assert_eq!(tags.flush(3), []);
+        assert_eq!(tags.pending(), 2);
+        [1, 2].iter().for_each(|tag| tags.ack(*tag));
+        assert_eq!(tags.flush(3), [Settlement::AckThrough(4)]);
+        assert_eq!(tags.pending(), 0);
     }
 
     #[test]
     fn rejections_are_sent_first_and_never_acknowledged() {
-        let mut ledger = ledger(&[1, 2, 3]);
-        ledger.refuse(2, true);
-        ledger.refuse(3, false);
-        ledger.ack(1);
-        ledger.ack(2);
+        let mut tags = tags(&[1, 2, 3]);
+        tags.refuse(2, true);
+        tags.refuse(3, false);
+        tags.ack(1);
+        tags.ack(2);
         let expected = [Settlement::Requeue(2), Settlement::Reject(3), Settlement::AckThrough(1)];
-        assert_eq!(ledger.flush(0), expected);
+        assert_eq!(tags.flush(0), expected);
     }
 }
