@@ -7,8 +7,9 @@
 //!                             └──▶ tracer.rs     stores results and reports revoked tasks
 //! ```
 //!
-//! The order is the one of `celery/app/trace.py`: callbacks are sent before the result is stored, and a late
-//! acknowledgement comes last. A worker that dies in between repeats a step instead of losing it.
+//! `run_steps` in `run.rs` names the steps. Their order is the one of `celery/app/trace.py`: callbacks are sent before
+//! the result is stored, and a late acknowledgement comes last. A worker that dies in between repeats a step instead of
+//! losing it.
 //!
 //! What happens at a time limit of a native task is in `time_limits.rs`. Python tasks have an executor of
 //! their own in the crate `celeriac-python`, which implements [`Executor`] and [`Backend`].

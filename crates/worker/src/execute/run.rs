@@ -5,14 +5,15 @@ use std::pin::pin;
 use std::sync::Mutex;
 use std::time::Instant;
 
-use celeriac_protocol::{State, TaskMeta};
+use celeriac_protocol::{Body, Signature, State, TaskMeta};
 use tokio::sync::watch;
 
 use super::backend::Backend;
 use super::outcome::Running;
-use super::time_limits::{self, Ended};
+use super::time_limits::{self, Outcome};
 use super::tracer::Tracer;
 use crate::base::wall::now;
+use crate::error::SendError;
 use crate::observe::counters::TaskState;
 use crate::observe::spans::OptionalSpan;
 use crate::request::Request;
@@ -25,15 +26,53 @@ pub(super) async fn run(tracer: &Tracer, request: Box<Request>) {
         return tracer.discard(request, revocation).await;
     }
     let span = OptionalSpan::running(&request.info, &tracer.hostname);
-    span.around(pin!(run_in(span.clone(), tracer, request))).await;
+    span.around(pin!(run_steps(span.clone(), tracer, request))).await;
 }
 
-async fn run_in(span: OptionalSpan, tracer: &Tracer, request: Box<Request>) {
-    let info = request.info.clone();
-    let body = match info.body.decode(&tracer.accept) {
-        Ok(body) => body,
+/// The way of a native task, from its message to its settlement.
+async fn run_steps(span: OptionalSpan, tracer: &Tracer, request: Box<Request>) {
+    let (mut running, code, soft_limit) = match request.info.body.decode(&tracer.accept) {
+        Ok(body) => match_arguments(span, tracer, request, body),
         Err(error) => return tracer.reject_body(request, &error.to_string()).await,
     };
+    let (code, blocks) = match code {
+        Ok(code) => running.add_middleware(code),
+        Err(error) => return running.reject_arguments(tracer, error).await,
+    };
+    let Some(code) = time_limits::start(code, &running.info.termination).await else {
+        return tracer.discard(running.request, Revocation::Id).await;
+    };
+    running.ack_early();
+    running.report_started(tracer);
+    if running.policy().track_started {
+        running.store_started(tracer).await;
+    }
+    running.started = code.since().into_std();
+    let outcome = time_limits::run(&running.task, code, blocks, &running.info, soft_limit).await;
+    if let Some(steps) = running.replacement(&outcome) {
+        return Box::pin(running.replace(tracer, steps)).await;
+    }
+    match outcome {
+        Outcome::Returned(Ok(value)) => running.succeed(tracer, value).await,
+        Outcome::Returned(Err(TaskError::Failure(failure))) => running.fail_or_retry(tracer, failure).await,
+        Outcome::Returned(Err(TaskError::Retry(options))) => running.retry(tracer, *options).await,
+        Outcome::Returned(Err(TaskError::Reject { requeue, reason })) => {
+            running.decline(tracer, requeue, &reason)
+        }
+        Outcome::Returned(Err(TaskError::Ignore)) => running.ignore(tracer),
+        Outcome::TimedOut(limit) => running.time_out(tracer, limit).await,
+        Outcome::Terminated(signal) => running.terminate(tracer, signal).await,
+    }
+}
+
+/// Passes the arguments to the task. Also returns its code, and the sender that notifies it of its soft time limit.
+fn match_arguments(
+    span: OptionalSpan,
+    tracer: &Tracer,
+    request: Box<Request>,
+    body: Body,
+) -> (Running, Result<Run, ArgumentError>, Option<watch::Sender<bool>>) {
+    let info = request.info.clone();
     let soft_limit = info.policy.soft_time_limit.map(|_| watch::channel(false));
     let (notify, soft_limit) = soft_limit.map(|(notify, watch)| (notify, SoftLimit::new(watch))).unzip();
     let extended = tracer.extended(&info, &body.args, &body.kwargs);
@@ -50,56 +89,61 @@ async fn run_in(span: OptionalSpan, tracer: &Tracer, request: Box<Request>) {
     });
     // The types of the task parse the arguments: a panic there is a failure of the task.
     let prepare = || info.task.task.task.prepare(&task, body.args, body.kwargs);
-    let prepared = catch_unwind(AssertUnwindSafe(prepare))
+    let code = catch_unwind(AssertUnwindSafe(prepare))
         .unwrap_or_else(|_| Err(ArgumentError::new("reading the arguments panicked")));
     let embed = body.embed;
-    let mut running =
+    let running =
         Running { task, info, request, embed, extended, span, started: Instant::now(), undone: false };
-    let code = match prepared {
-        Ok(code) => running.span.around_blocking(code),
-        Err(error) => {
-            // It can never run here: it is rejected whatever its acknowledgement mode is, so that a
-            // dead-letter exchange gets it.
-            let event = running.fail(tracer, Failure::new("TypeError", error.to_string())).await;
-            return running.reject_failed(tracer, event).await;
+    (running, code, notify)
+}
+
+impl Running {
+    /// Puts the span and the middleware around the code. Also returns whether the task's own code blocks.
+    fn add_middleware(&self, code: Run) -> (Run, bool) {
+        let code = self.span.around_blocking(code);
+        let blocks = matches!(code, Run::Blocking(_));
+        (self.task.with_middleware(code), blocks)
+    }
+
+    /// Fails a task whose arguments do not fit. It can never run here: it is rejected whatever its acknowledgement
+    /// mode is, so that a dead-letter exchange gets it.
+    async fn reject_arguments(&mut self, tracer: &Tracer, error: ArgumentError) {
+        let event = self.fail(tracer, Failure::new("TypeError", error.to_string())).await;
+        self.reject_failed(tracer, event).await;
+    }
+
+    /// Acknowledges the message unless the task has `acks_late`. Only a short task lets that wait for a batch.
+    fn ack_early(&mut self) {
+        if !self.info.policy.acks_late {
+            let is_short = self.info.task.task.pace.is_short();
+            if is_short { self.request.ack() } else { self.request.ack_now() }
         }
-    };
-    let blocks = matches!(code, Run::Blocking(_));
-    let code = running.task.with_middleware(code);
-    let Some(code) = time_limits::start(code, &running.info.termination).await else {
-        return tracer.discard(running.request, Revocation::Id).await;
-    };
-    if !running.info.policy.acks_late {
-        let is_short = running.info.task.task.pace.is_short();
-        if is_short { running.request.ack() } else { running.request.ack_now() }
     }
-    running.info.progress.start(now(), tracer.pid);
-    running.info.task.count_run();
-    running.info.count(TaskState::Started, &tracer.counters);
-    tracer.events.task("task-started", &running.info, |_| {});
-    if running.info.policy.track_started {
-        let meta = TaskMeta::started(running.task.id(), tracer.pid, &*tracer.hostname);
-        running.store(tracer, meta).await;
+
+    /// Counts the start, and reports it to monitors.
+    fn report_started(&self, tracer: &Tracer) {
+        self.info.progress.start(now(), tracer.pid);
+        self.info.task.count_run();
+        self.info.count(TaskState::Started, &tracer.counters);
+        tracer.events.task("task-started", &self.info, |_| {});
     }
-    running.started = code.since().into_std();
-    let ended = time_limits::run(&running.task, code, blocks, &running.info, notify).await;
-    if let Ended::Returned(outcome) = &ended
-        && let Some(steps) = running.task.take_replacement(outcome.is_ok())
-    {
-        return Box::pin(running.replace(tracer, steps)).await;
+
+    async fn store_started(&mut self, tracer: &Tracer) {
+        let meta = TaskMeta::started(self.task.id(), tracer.pid, &*tracer.hostname);
+        self.store(tracer, meta).await;
     }
-    match ended {
-        Ended::Returned(Ok(value)) => running.succeed(tracer, value).await,
-        Ended::Returned(Err(TaskError::Failure(failure))) => running.fail_or_retry(tracer, failure).await,
-        Ended::Returned(Err(TaskError::Retry(options))) => running.retry(tracer, *options).await,
-        Ended::Returned(Err(TaskError::Reject { requeue, reason })) => {
-            running.info.count(TaskState::Rejected, &tracer.counters);
-            running.span.record(|span| span.set_state(&State::Rejected));
-            tracing::info!("Task {} rejected: {reason}", running.info.label());
-            running.reject(tracer, requeue);
-        }
-        Ended::Returned(Err(TaskError::Ignore)) => running.ignore(tracer),
-        Ended::TimedOut(limit) => running.time_out(tracer, limit).await,
-        Ended::Terminated(signal) => running.terminate(tracer, signal).await,
+
+    /// The steps that the task has put in its place, if any.
+    fn replacement(&self, outcome: &Outcome) -> Option<Result<Vec<Signature>, SendError>> {
+        let Outcome::Returned(returned) = outcome else { return None };
+        self.task.take_replacement(returned.is_ok())
+    }
+
+    /// Handles `Reject`: no state is stored.
+    fn decline(&mut self, tracer: &Tracer, requeue: bool, reason: &str) {
+        self.info.count(TaskState::Rejected, &tracer.counters);
+        self.span.record(|span| span.set_state(&State::Rejected));
+        tracing::info!("Task {} rejected: {reason}", self.label());
+        self.reject(tracer, requeue);
     }
 }

@@ -19,7 +19,7 @@ use crate::request::{RequestInfo, Termination};
 use crate::task::{BlockingCode, Caught, Failure, Run, Task, TaskError};
 
 /// How a run ended.
-pub(super) enum Ended {
+pub(super) enum Outcome {
     /// The code returned, panicked or was dropped at the soft time limit.
     Returned(Result<Value, TaskError>),
     /// It exceeded this hard time limit.
@@ -73,7 +73,7 @@ pub(super) async fn run(
     blocks: bool,
     info: &RequestInfo,
     soft_limit: Option<watch::Sender<bool>>,
-) -> Ended {
+) -> Outcome {
     let policy = &info.policy;
     match code {
         StartedCode::Async(future) => {
@@ -81,8 +81,8 @@ pub(super) async fn run(
             if policy.time_limit.is_none() && policy.soft_time_limit.is_none() {
                 return tokio::select! {
                     biased;
-                    caught = guarded => Ended::Returned(caught.unwrap_or_else(TaskError::of_panic)),
-                    signal = info.termination.requested() => Ended::Terminated(signal),
+                    caught = guarded => Outcome::Returned(caught.unwrap_or_else(TaskError::of_panic)),
+                    signal = info.termination.requested() => Outcome::Terminated(signal),
                 };
             }
             within_limits(task, info, soft_limit, !blocks, Instant::now(), guarded).await
@@ -100,7 +100,7 @@ async fn within_limits(
     can_be_dropped: bool,
     start: Instant,
     run: impl Future<Output = Caught>,
-) -> Ended {
+) -> Outcome {
     let policy = &info.policy;
     let at = |limit: Option<Duration>| async move {
         match limit.and_then(|limit| start.checked_add(limit)) {
@@ -115,10 +115,10 @@ async fn within_limits(
         tokio::select! {
             biased;
             caught = &mut run => {
-                return Ended::Returned(caught.unwrap_or_else(TaskError::of_panic));
+                return Outcome::Returned(caught.unwrap_or_else(TaskError::of_panic));
             }
-            signal = info.termination.requested() => return Ended::Terminated(signal),
-            () = &mut hard => return Ended::TimedOut(policy.time_limit.unwrap_or_default()),
+            signal = info.termination.requested() => return Outcome::Terminated(signal),
+            () = &mut hard => return Outcome::TimedOut(policy.time_limit.unwrap_or_default()),
             () = &mut soft, if !is_notified => {
                 is_notified = true;
                 let seconds = seconds(policy.soft_time_limit.unwrap_or_default());
@@ -129,7 +129,7 @@ async fn within_limits(
                 let is_handled = task.request().soft_limit.as_ref().is_some_and(|limit| limit.is_handled());
                 if can_be_dropped && !is_handled {
                     let failure = Failure::celery("SoftTimeLimitExceeded", seconds);
-                    return Ended::Returned(Err(TaskError::Failure(failure)));
+                    return Outcome::Returned(Err(TaskError::Failure(failure)));
                 }
             }
         }
