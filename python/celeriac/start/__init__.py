@@ -5,8 +5,10 @@
 | `celeriac -A proj worker` | `launch`, then `command` |
 | `celeriac -A proj check` | `check`, then the same |
 | `celeriac -A proj inspect`, and Celery's other commands | `celerys` |
+| `celeriac multi` | `multi` |
 | `celeriac run COMMAND` | `sitecustomize`, then `hook` |
 | `celeriac.install()` | `hook`, which also adds `subcommands` to Celery's command |
 
 `bootstrap.py` calls `prepare` of the first module, removes the package from the module path, and calls the result.
+`demo`, `has_celery` and `plugin` only answer a question about the interpreter.
 """

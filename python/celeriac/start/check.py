@@ -1,4 +1,4 @@
-"""Starts the app's process of `check`. Its modules come with the start message (`crates/cli/src/check`)."""
+"""Starts the app's process of `check`. The package `celeriac.check` does the rest."""
 
 from __future__ import annotations
 
@@ -7,7 +7,6 @@ import sys
 from _socket import socketpair
 from collections.abc import Callable
 from functools import partial
-from types import ModuleType
 from typing import Any, NoReturn
 
 from ..messenger import link
@@ -29,10 +28,9 @@ def prepare(descriptor: str) -> Callable[[], None]:
 
 
 def main(run_command: Callable[[], None]) -> None:
-    for name, source in link.current().options["check_modules"].items():
-        sys.modules[name] = ModuleType(name)
-        exec(compile(source, f"<{name}>", "exec"), vars(sys.modules[name]))
-    sys.modules["celeriac_check"].main(run_command)
+    from ..check.main import main as check
+
+    check(run_command)
 
 
 def run_with(app: Any, words: list[str]) -> NoReturn:

@@ -33,10 +33,10 @@ pub struct Worker {
 pub struct Facts {
     pub main: MainFacts,
     pub has_beat: bool,
-    /// The signals whose receivers `main.py` has left out.
+    /// The signals whose receivers `python/celeriac/check/main.py` has left out.
     skipped_signals: Vec<String>,
     steps: Vec<String>,
-    /// The subject, message and advice of each error that `prerequisites.py` has found.
+    /// The subject, message and advice of each error that `python/celeriac/check/prerequisites.py` has found.
     problems: Vec<(String, String, String)>,
 }
 

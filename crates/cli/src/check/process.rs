@@ -1,4 +1,5 @@
-//! The Python process that has loaded the app and set up its worker. `main.py` answers its questions.
+//! The Python process that has loaded the app and set up its worker.
+//! `python/celeriac/check/main.py` answers its questions.
 
 use std::cell::Cell;
 use std::env;
@@ -31,13 +32,6 @@ const IMPORT_TIMEOUT: Duration = Duration::from_secs(300);
 /// The time for a question besides that for its servers: it may import libraries.
 const ALLOWANCE: Duration = Duration::from_secs(10);
 
-/// The modules that `python/celeriac/start/check.py` loads, in this order.
-const MODULES: [(&str, &str); 4] = [
-    ("celeriac_check_prerequisites", include_str!("prerequisites.py")),
-    ("celeriac_check_redis", include_str!("redis_rights.py")),
-    ("celeriac_check_store", include_str!("store.py")),
-    ("celeriac_check", include_str!("main.py")),
-];
 /// The exit codes of `main.py`.
 const USAGE: i32 = 2;
 const OWN_COMMAND: i32 = 42;
@@ -83,8 +77,6 @@ impl AppProcess {
         };
         let child = Child(pid);
         let mut message = start_message(&options.given, &options.words);
-        message
-            .insert("check_modules", Map::from_iter(MODULES.map(|(name, text)| (name, Value::from(text)))));
         message.insert("check_may_be_hidden", may_be_hidden);
         let attached = timeout(
             IMPORT_TIMEOUT,

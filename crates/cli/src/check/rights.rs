@@ -10,7 +10,7 @@ use super::process::AppProcess;
 use super::rabbitmq::Probe;
 use super::uses::{GRANT, RANDOM, Use};
 
-/// What `redis_rights.py` has found missing.
+/// What `python/celeriac/check/redis_rights.py` has found missing.
 #[derive(Deserialize)]
 struct Denied {
     /// What every worker needs.
@@ -127,8 +127,9 @@ mod tests {
     /// `redis_rights.py` has the commands and the namespaces of the transport a second time.
     #[test]
     fn python_knows_what_the_redis_transport_uses() {
-        let (python, source) =
-            (include_str!("redis_rights.py"), celeriac_testkit::workspace_root().join("crates/redis/src"));
+        let root = celeriac_testkit::workspace_root();
+        let python = fs::read_to_string(root.join("python/celeriac/check/redis_rights.py")).unwrap();
+        let source = root.join("crates/redis/src");
         let scripts = fs::read_dir(source.join("lua")).unwrap().map(|entry| entry.unwrap().path());
         let scripts = scripts.filter(|path| !path.ends_with("doctor.lua")).map(|path| (path, "call('", '\''));
         for (path, start, end) in scripts.chain([(source.join("namespace.rs"), "key_prefix: \"", '"')]) {

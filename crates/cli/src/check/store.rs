@@ -7,7 +7,7 @@ use super::findings::{Area, Findings, Status, without_passwords};
 use super::process::AppProcess;
 use super::tls::Tls;
 
-/// What `store.py` has found.
+/// What `python/celeriac/check/store.py` has found.
 #[derive(Deserialize)]
 struct Store {
     server: Option<String>,

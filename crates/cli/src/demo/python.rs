@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 use celeriac::{ResultError, TaskCall};
-use celeriac_python::host::find_python;
+use celeriac_python::host::{BOOTSTRAP, find_python, python_with_package};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::Command;
@@ -47,11 +47,8 @@ pub async fn count(dir: &Path, files: &[PathBuf]) -> Result<Option<WordCount>> {
 
 /// The version of Celery in an interpreter; `None` without Celery, or without SQLAlchemy for its SQLite broker.
 async fn celery(python: &Path) -> Option<String> {
-    let mut command = Command::new(python);
-    command
-        .args(["-c", "import celery, sqlalchemy; print(celery.__version__)"])
-        .stdin(Stdio::null())
-        .kill_on_drop(true);
+    let mut command = Command::from(python_with_package(python, BOOTSTRAP).ok()?);
+    command.arg("start.demo").stdin(Stdio::null()).kill_on_drop(true);
     let output = command.output().await.ok().filter(|output| output.status.success())?;
     Some(String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }

@@ -1,33 +1,27 @@
 //! `multi` starts and stops several workers in the background. The app's own Celery reads the nodes and their
-//! options (`multi.py`), so the syntax is that of its version.
+//! options (`python/celeriac/start/multi.py`), so the syntax is that of its version.
 
 use std::env;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
-use std::process::{Command, ExitCode};
+use std::process::ExitCode;
 
 use anyhow::{Context, anyhow};
-use celeriac_python::host::find_python;
+use celeriac_python::host::{BOOTSTRAP, find_python, python_with_package};
 
 use super::error::Stop;
-use super::{detach, parse};
-
-const PROGRAM: &str = include_str!("multi.py");
-
-/// Runs the program without the current folder in the module path, where an app's `celery.py` would hide
-/// Celery. The program comes by the environment, which keeps it out of `ps`.
-const LOADER: &str =
-    "import os, sys; sys.path[:] = filter(None, sys.path); exec(os.environ.pop('CELERIAC_MULTI'))";
+use super::{detach, parse, system};
 
 /// Replaces this process by `multi.py`. `at` is the position of the command in the words.
 pub fn run(words: &[String], at: usize) -> Result<ExitCode, Stop> {
     let globals = parse::parse(&words[..at]).map_err(Stop::Usage)?;
     let arguments = arguments(&words[..at], &words[at + 1..]);
     let named = arguments.iter().rev().find_map(|word| word.strip_prefix("--executable="));
+    system::check()?;
     let python = find_python(named.or(globals.text("executable")).map(Path::new))?;
     let celeriac = env::current_exe().context("cannot find this program")?;
-    let mut command = Command::new(&python);
-    command.args(["-c", LOADER]).arg(celeriac).args(&arguments).env("CELERIAC_MULTI", PROGRAM);
+    let mut command = python_with_package(&python, BOOTSTRAP).context("cannot prepare the interpreter")?;
+    command.arg("start.multi").arg(celeriac).args(&arguments);
     // A task of a detached worker may start other workers.
     command.env_remove(detach::MARK);
     Err(anyhow!("cannot run {}: {}", python.display(), command.exec()).into())

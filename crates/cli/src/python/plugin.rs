@@ -1,23 +1,23 @@
 //! Commands that packages add to Celery, under a name that celeriac has too.
 
 use std::path::Path;
-use std::process::{Command, ExitCode, Stdio};
+use std::process::{ExitCode, Stdio};
 
-use celeriac_python::host::find_python;
+use celeriac_python::host::{BOOTSTRAP, find_python, python_with_package};
 
 use super::celery;
 use super::error::Stop;
 use super::parse::parse;
 
-/// The exit code of `plugin.py` if there is such a command.
+/// The exit code of `python/celeriac/start/plugin.py` if there is such a command.
 const FOUND: i32 = 42;
 
 /// Whether the app's interpreter has a plugin for the command at this position.
 pub fn is_installed(words: &[String], at: usize) -> bool {
     let given = parse(&words[..at]).unwrap_or_default();
     let Ok(python) = find_python(given.text("executable").map(Path::new)) else { return false };
-    let mut command = Command::new(python);
-    command.args(["-c", include_str!("plugin.py"), &words[at]]);
+    let Ok(mut command) = python_with_package(&python, BOOTSTRAP) else { return false };
+    command.args(["start.plugin", &words[at]]);
     command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
     command.status().is_ok_and(|status| status.code() == Some(FOUND))
 }

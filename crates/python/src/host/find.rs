@@ -9,13 +9,8 @@ use std::process::{Command, Stdio};
 
 use super::error::StartError;
 
-/// Exits with [`NO_CELERY`], without importing Celery. An app's `celery.py` in the current folder does not count.
-const PROBE: &str = "
-import sys
-sys.path[:] = filter(None, sys.path)
-from importlib.util import find_spec
-sys.exit(0 if find_spec('celery') else 42)
-";
+const PROBE: &str = include_str!("../../package/start/has_celery.py");
+/// The exit code of [`PROBE`] without Celery.
 const NO_CELERY: i32 = 42;
 /// Linux reads no more than this of the first line of a script.
 const LONGEST_LINE: u64 = 256;

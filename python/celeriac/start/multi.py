@@ -1,7 +1,4 @@
-"""`celeriac multi`: Celery's own program (`celery/bin/multi.py`), with nodes that celeriac runs.
-
-The arguments are the path of celeriac and the words after `multi`.
-"""
+"""`celeriac multi`: Celery's own program (`celery/bin/multi.py`), with nodes that celeriac runs."""
 
 from __future__ import annotations
 
@@ -10,6 +7,8 @@ import re
 import shlex
 import signal
 import sys
+from collections.abc import Callable
+from functools import partial
 from typing import Any
 
 try:
@@ -21,8 +20,6 @@ except ModuleNotFoundError as error:
         f"Error: {sys.executable} has no Celery ({error}).\n"
         "Activate the app's virtual environment, or name its interpreter: --python=PATH."
     )
-
-CELERIAC, *WORDS = sys.argv[1:]
 
 #: Celery makes a list of each range, so a mistyped number would fill the memory.
 MAX_NODES = 10_000
@@ -38,8 +35,6 @@ examples:
 
 class Node(nodes.Node):
     """A worker that celeriac runs. `--executable` stays among its options, and names its Python."""
-
-    executable = shlex.quote(CELERIAC)
 
     def __init__(self, name: str, cmd: str | None = None, *others: Any) -> None:
         command = re.fullmatch(r"(?:-m )?(?:celery|celeriac) (.+)", cmd or "celery worker --detach")
@@ -110,14 +105,17 @@ class Tool(multi.MultiTool):
             sys.exit(2)
 
 
-def main() -> None:
+def prepare(celeriac: str, *words: str) -> Callable[[], None]:
+    """The arguments are the path of celeriac and the words after `multi`."""
+    Node.executable = shlex.quote(celeriac)
+    return partial(main, words)
+
+
+def main(words: tuple[str, ...]) -> None:
     signal.signal(signal.SIGINT, signal.SIG_DFL)
     nodes.Node = Parser.Node = Node  # before Celery 5.7, the parser ignores its attribute
-    tool = Tool(no_color="-C" in WORDS or bool(os.environ.get("NO_COLOR")) or not sys.stdout.isatty())
+    tool = Tool(no_color="-C" in words or bool(os.environ.get("NO_COLOR")) or not sys.stdout.isatty())
     try:
-        sys.exit(tool.execute_from_commandline(["celeriac multi", *(["help"] if "--help" in WORDS else WORDS)]))
+        sys.exit(tool.execute_from_commandline(["celeriac multi", *(["help"] if "--help" in words else words)]))
     except (OSError, ValueError) as error:
         sys.exit(f"Error: {error}")
-
-
-main()

@@ -1,14 +1,19 @@
-"""Exits with 42 if a package has added the command of the first argument to Celery (`celery/bin/celery.py`)."""
+"""Exits with 42 if a package has added a command of this name to Celery (`celery/bin/celery.py`)."""
 
 import os
+import signal
 import sys
+from collections.abc import Callable
+from importlib.metadata import distributions
+
+
+def prepare(command: str) -> Callable[[], None]:
+    sys.argv[1:] = [command]  # a plugin may read them when it is imported
+    return lambda: os._exit(42 if is_installed(command) else 0)
 
 
 def is_installed(command: str) -> bool:
-    sys.path[:] = [*filter(None, sys.path), os.getcwd()]
-    import signal
-    from importlib.metadata import distributions
-
+    sys.path.append(os.getcwd())
     signal.alarm(60)  # ends an import that hangs
     entries = (entry for package in distributions() for entry in package.entry_points)
     for entry in (entry for entry in entries if entry.group == "celery.commands"):
@@ -19,6 +24,3 @@ def is_installed(command: str) -> bool:
         if name == command:
             return True
     return False
-
-
-os._exit(42 if is_installed(sys.argv[1]) else 0)

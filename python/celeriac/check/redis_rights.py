@@ -7,8 +7,9 @@ from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from typing import Any
 
-from celeriac.report.connection import alternate
 from kombu import Connection
+
+from ..report.connection import alternate
 
 #: The commands of `crates/redis` besides those for channels. Each has as many arguments as it needs, after its key.
 COMMANDS = {

@@ -10,7 +10,7 @@ from typing import Any
 from urllib.parse import unquote, urlsplit
 from uuid import uuid4
 
-from celeriac_check_redis import Rehearsal
+from .redis_rights import Rehearsal
 
 GRANT = "Grant them: the manual's page on security has the least privileges."
 CORRECT = "Check result_backend, its credentials and its TLS options, and that its library is installed."

@@ -14,20 +14,21 @@ from typing import Any, NoReturn
 
 import celery.apps.worker
 import click
-from celeriac import application, fast
-from celeriac.messenger import link
-from celeriac.plain import plain
-from celeriac.pools.runner import needs_celery_pool
-from celeriac.report import report
-from celeriac.report.credentials import ask_provider
-from celeriac.start import command
-from celeriac.start.subcommands import Check
-from celeriac_check_prerequisites import problems
-from celeriac_check_redis import broker_rights
-from celeriac_check_store import examine_store
 from celery import signals
 from celery.app import backends
 from celery.bin.worker import worker as worker_command
+
+from .. import application, fast
+from ..messenger import link
+from ..plain import plain
+from ..pools.runner import needs_celery_pool
+from ..report import report
+from ..report.credentials import ask_provider
+from ..start import command
+from ..start.subcommands import Check
+from .prerequisites import problems
+from .redis_rights import broker_rights
+from .store import examine_store
 
 #: The exit codes that `process.rs` knows.
 FAILED, USAGE, OWN_COMMAND = 1, 2, 42
@@ -140,7 +141,8 @@ def describe(error: BaseException) -> str:
     """An exception in one line, with the app's last line that led to it. The source may have passwords."""
     if isinstance(error, SystemExit) and isinstance(error.code, str):
         return error.code.removeprefix("Error: ")
-    libraries = ("<", *(sysconfig.get_path(name) for name in ("stdlib", "purelib", "platlib")))
+    installed = (sysconfig.get_path(name) for name in ("stdlib", "purelib", "platlib"))
+    libraries = ("<", os.path.dirname(__file__), *installed)
     own = [frame for frame in traceback.extract_tb(error.__traceback__) if not frame.filename.startswith(libraries)]
     place = f" ({own[-1].filename}:{own[-1].lineno})" if own else ""
     return f"{type(error).__name__}: {' '.join(str(error).split())}{place}"
