@@ -11,7 +11,8 @@ from typing import Any
 from celery import Celery
 
 from parity import bodies
-from parity.situation import Body, Situation, Worker
+from parity.bodies import Body
+from parity.situation import Situation, Worker
 from parity.situations import SITUATIONS
 
 SETTINGS = {

@@ -12,8 +12,8 @@ from typing import Any
 
 from celery.exceptions import Ignore, Reject, SoftTimeLimitExceeded
 
-from parity.situation import Body
-
+#: A task's function, bound to its task.
+Body = Callable[..., Any]
 #: Longer than any situation waits.
 LONG = 60.0
 FILES = Path(os.environ.get("PARITY_FILES", "."))

@@ -10,10 +10,12 @@ from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Any
 
 from kombu import Producer
 
+from parity.app import made
 from parity.measures import MEASURES
 from parity.site import POLL, Kind, Servers, Site
 from parity.situation import Situation
@@ -60,7 +62,7 @@ def play_all(situations: Sequence[Situation], servers: Servers) -> dict[Kind, di
 def play(kind: Kind, situations: Sequence[Situation], servers: Servers) -> dict[str, Observation]:
     """What one worker does in all its situations."""
     worker = situations[0].worker
-    site = Site(kind, worker, situations, servers)
+    site = Site(kind, worker, partial(made, worker, situations), servers)
     begun = time.monotonic()
     tasks = site.tasks
     try:

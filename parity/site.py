@@ -8,16 +8,17 @@ import subprocess
 import threading
 import time
 from collections import Counter
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Literal
 
-from parity.app import made
+from celery import Celery
+
 from parity.bodies import journal
 from parity.broker import Broker
-from parity.situation import Situation, Worker
+from parity.launch import Launch
 from parity.wire import Wire
 
 ROOT = Path(__file__).parent.parent
@@ -47,14 +48,15 @@ class Servers:
 class Site:
     """One worker and its situations."""
 
-    def __init__(self, kind: Kind, worker: Worker, situations: Sequence[Situation], servers: Servers) -> None:
+    def __init__(self, kind: Kind, worker: Launch, make_app: Callable[[str, str], Celery], servers: Servers) -> None:
+        """`make_app` takes the URLs of the broker and the result backend."""
         self.kind, self.worker, self.servers = kind, worker, servers
         self.name = f"parity-{os.getpid()}-{kind}-{worker.name.replace(' ', '-')}"
         self.files = servers.files / self.name
         self.files.mkdir(parents=True)
         servers.broker.create(self.name)
         self.wire = Wire(*servers.broker.address)
-        self.app = made(worker, situations, servers.broker.vhost(self.name), servers.backend)
+        self.app = make_app(servers.broker.vhost(self.name), servers.backend)
         self.processes: list[subprocess.Popen[bytes]] = []
         #: How the workers ended, one after the other.
         self.exits: list[int | None] = []

@@ -7,11 +7,12 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Union
 
+from parity.bodies import Body
+from parity.launch import Launch
+
 if TYPE_CHECKING:
     from parity.site import Site
 
-#: A task's function, bound to its task.
-Body = Callable[..., Any]
 #: Something that happens to a worker.
 Step = Callable[["Site"], None]
 #: The options of `apply_async`, or a function that computes them when the task is sent.
@@ -32,22 +33,13 @@ class Message:
 
 
 @dataclass(frozen=True)
-class Worker:
+class Worker(Launch):
     """How a worker is started, and what happens to it. Situations with the same worker share it."""
 
-    name: str
-    options: Sequence[str] = ()
-    settings: Mapping[str, Any] = field(default_factory=dict)
-    environment: Mapping[str, str] = field(default_factory=dict)
-    concurrency: int = 4
-    #: How many of them there are.
-    instances: int = 1
     #: What happens before it starts.
     before: Sequence[Step] = ()
     #: What happens once every situation has reached its `reach`.
     steps: Sequence[Step] = ()
-    #: Further options that only celeriac gets.
-    own_options: Sequence[str] = ()
     #: Whether events are compared. Celery's pool threads loses some.
     has_all_events: bool = True
     #: What the app does when the worker imports it.

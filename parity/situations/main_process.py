@@ -16,8 +16,8 @@ from typing import Any
 from celery import Celery, signals
 from celery.worker import state
 
-from parity.bodies import FILES, LONG, returns
-from parity.situation import Body, Situation, Worker
+from parity.bodies import FILES, LONG, Body, returns
+from parity.situation import Situation, Worker
 
 #: What the import and the receivers leave for tasks.
 SHARED: dict[str, Any] = {}

@@ -6,8 +6,8 @@ import json
 import pickle
 from typing import Any
 
-from parity.bodies import returns, tells
-from parity.situation import Body, Message, Situation, Worker
+from parity.bodies import Body, returns, tells
+from parity.situation import Message, Situation, Worker
 
 PLAIN = Worker("messages")
 WIDE = Worker("all contents", settings={"accept_content": ["json", "pickle", "yaml", "msgpack"]})

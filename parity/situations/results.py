@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from parity.bodies import raises, returns
-from parity.situation import Body, Situation, Worker
+from parity.bodies import Body, raises, returns
+from parity.situation import Situation, Worker
 
 SETTING = "result_backend"
 LATE = {"acks_late": True}
