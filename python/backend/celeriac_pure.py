@@ -9,7 +9,7 @@ from tempfile import TemporaryDirectory
 
 ROOT = Path(__file__).resolve().parents[2]
 #: What the metadata in `pyproject.toml` refers to.
-DOCUMENTS = ("LICENSE-APACHE", "LICENSE-MIT", "README.md")
+DOCUMENTS = ("LICENSE-APACHE", "LICENSE-MIT", "python/description.md")
 #: In `pyproject.toml` itself, this would collide with the compiled command.
 SCRIPTS = b'\n[project.scripts]\nceleriac = "celeriac.command:main"\n'
 
@@ -23,7 +23,8 @@ def build(folder: str) -> str:
         project = Path(temporary)
         shutil.copytree(ROOT / "python/handover", project / "celeriac")
         for name in DOCUMENTS:
-            shutil.copy(ROOT / name, project)
+            (project / name).parent.mkdir(exist_ok=True)
+            shutil.copy(ROOT / name, project / name)
         (project / "pyproject.toml").write_bytes((ROOT / "pyproject.toml").read_bytes() + SCRIPTS)
         os.chdir(project)
         try:

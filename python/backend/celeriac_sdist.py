@@ -18,7 +18,7 @@ from tempfile import TemporaryDirectory
 import celeriac_pure
 from celeriac_pure import DOCUMENTS, ROOT
 
-FILES = (*DOCUMENTS, "CHANGELOG.md", "Cargo.lock", "Cargo.toml", "pyproject.toml")
+FILES = (*DOCUMENTS, "CHANGELOG.md", "Cargo.lock", "Cargo.toml", "README.md", "pyproject.toml")
 PACKAGES = ("patches", "python/backend", "python/celeriac", "python/handover")
 #: The members of the workspace, as in `Cargo.toml`.
 MEMBERS = ("benches/chatter", "benches/load", "benches/state", "crates/*", "testkit", "tests/*", "xtask")
