@@ -98,12 +98,17 @@ fn decompression_bombs_are_refused() {
 
 #[test]
 fn large_compression_windows_are_refused() {
-    // Dictionaries of 4 GiB - 1 (xz, lzma), and windows of 1 GiB (brotli) and 2 GiB (zstd).
+    // Dictionaries of 4 GiB - 1 (lzma) and 1 GiB (lzma, xz), and windows of 1 GiB (brotli) and 2 GiB (zstd).
     let lzma = b"\x5d\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\x00\x00\x00\x00\x00\x00";
+    let smaller_lzma = [b"\x5d\x00\x00\x00\x40", &lzma[5..]].concat();
+    let xz =
+        b"\xfd\x37\x7a\x58\x5a\x00\x00\x04\xe6\xd6\xb4\x46\x02\x00\x21\x01\x24\x00\x00\x00\x5e\x1f\xc7\xf9";
     let brotli = b"\x11\x1e\x00\x00\x00";
     let zstd = b"\x28\xb5\x2f\xfd\x00\xa8\x01\x00\x00";
     for (compression, data, reason) in [
-        (Compression::Lzma, &lzma[..], "memory"),
+        (Compression::Lzma, &lzma[..], "too large"),
+        (Compression::Lzma, &smaller_lzma, "memory"),
+        (Compression::Lzma, xz, "memory"),
         (Compression::Brotli, brotli, "large windows"),
         (Compression::Zstd, zstd, "memory"),
     ] {
