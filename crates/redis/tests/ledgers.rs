@@ -43,3 +43,14 @@ async fn a_holder_loses_a_ledger_of_which_redis_has_evicted_a_part() {
         assert_eq!((rows.len(), ledger.commit(set("first")).await), (0, vec![Ok(())]), "{evicted}");
     }
 }
+
+#[tokio::test]
+async fn the_winner_of_an_election_outlasts_an_eviction_of_its_rows() {
+    let server = Redis::start();
+    let connection = connect(&server.url(0)).await;
+    let (ledger, _) = connection.hold("seat", Purpose::Election).await.unwrap();
+    for _ in 0..2 {
+        assert_eq!(ledger.commit(vec![Change::new("run", Some("1".to_owned()))]).await, [Ok(())]);
+        server.cli(&["DEL", server.cli(&["KEYS", "*ledger.seat.rows"]).trim()]);
+    }
+}

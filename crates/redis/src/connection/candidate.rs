@@ -94,7 +94,10 @@ impl Candidate for RedisCandidate {
         let client = &self.publisher.state.client;
         let Change { key, value, message, .. } = change;
         let [holder, _, rows, row_keys] = &self.keys;
-        let action = match (value.is_some(), self.has_rows.fetch_and(value.is_some(), Relaxed)) {
+        // The winner of an election goes on from what it knows, which is more than any successor does.
+        let is_checked =
+            self.has_rows.fetch_and(value.is_some(), Relaxed) && self.purpose == Purpose::Storage;
+        let action = match (value.is_some(), is_checked) {
             (true, true) => "set",
             (true, false) => "begin",
             (false, _) => "delete",
