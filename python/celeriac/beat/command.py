@@ -95,7 +95,10 @@ def run_schedule(app: Any, words: list[str]) -> None:
 
     facts = {**start.facts(app, "command"), "words": words}
     if words[1:2] != ["list"]:
-        app.loader.import_default_modules()
+        try:
+            app.loader.import_default_modules()
+        except Exception as error:  # a broken release is a reason to pause
+            print(f"Not all tasks and their queues are known: {error!r}", file=sys.stderr)
         facts.update(deployment_facts(app))
     link = start.messenger(facts)
     while link.is_open:

@@ -6,25 +6,41 @@ from collections.abc import Mapping
 from contextlib import suppress
 from typing import Any
 
+from kombu.common import Broadcast
+
 
 def deployment_facts(app: Any) -> dict[str, Any]:
     """The queues that the app defines, or routes its tasks and periodic tasks to, and whether it names any at all."""
     default = app.conf.task_default_queue
     calls = [{"task": name} for name in app.tasks if not name.startswith("celery.")]
-    routed = {queue_of(app, call) for call in [*calls, *app.conf.beat_schedule.values()]}
+    routed = {place for call in [*calls, *app.conf.beat_schedule.values()] for place in places_of(app, call)}
     # Routing adds missing queues to `app.amqp.queues`.
     defined = app.amqp.Queues(app.conf.task_queues) if app.conf.task_queues else ()
-    queues = {*filter(None, routed), *defined, *(() if calls else [default])}
+    queues = {*routed, *defined, *(() if calls else [default])}
     return {"own_queues": sorted(queues), "names_queues": bool(app.conf.task_routes) or queues != {default}}
 
 
-def queue_of(app: Any, call: Mapping[str, Any]) -> str | None:
-    """`call` has the keys of an entry in `beat_schedule`. The app's own router may fail without the arguments."""
+def queue_of(app: Any, entry: Mapping[str, Any]) -> str | None:
+    """What a periodic task states as its queue. Celery's own ones belong to every stage."""
+    places = [] if str(entry["task"]).startswith("celery.") else places_of(app, entry)
+    return places[-1] if places else None
+
+
+def places_of(app: Any, call: Mapping[str, Any]) -> list[str]:
+    """The queue of a call, then `EXCHANGE/KEY` if these decide where it goes. A router may fail without the arguments.
+
+    `call` has the keys of an entry in `beat_schedule`.
+    """
+    places = []
     with suppress(Exception):
         task = app.tasks.get(call["task"])
         options = {"queue": task.queue} if getattr(task, "queue", None) else {}
         options.update(call.get("options") or {})
         route = app.amqp.router.route(options, call["task"], call.get("args") or (), call.get("kwargs") or {}, task)
+        queue, exchange, key = (route.get(name) for name in ("queue", "exchange", "routing_key"))
         # A `Broadcast` has a random name.
-        return str(route["queue"].alias or route["queue"].name)
-    return None
+        name = queue.alias if isinstance(queue, Broadcast) else getattr(queue, "name", app.conf.task_default_queue)
+        places.append(str(name))
+        if (exchange or key) and name == app.conf.task_default_queue:
+            places.append(f"{getattr(exchange, 'name', exchange) or ''}/{key or ''}")
+    return places
