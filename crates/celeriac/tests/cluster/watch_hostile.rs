@@ -24,6 +24,13 @@ with app.connection_for_write() as connection:
     queue = Queue('spy', cluster, routing_key='node.' + spy, exclusive=True, auto_delete=True)
     Consumer(channel, [queue(channel)], callbacks=[on_beat]).consume()
 
+    # Workers that start together do not know each other, so they follow strangers until a leader tells all
+    # that it is sure of its roster.
+    queue(channel).bind_to(cluster, 'all.beat')
+    while not any(beat['sure'] for beat in beats):
+        connection.drain_events(timeout=120)
+    queue(channel).unbind_from(cluster, 'all.beat')
+
     def wait_for_lead(key):
         """The leader answers once it has read its queue for this key, and hears its own heartbeats in time."""
         beats.clear()
