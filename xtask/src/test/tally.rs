@@ -41,7 +41,7 @@ impl Tally {
             } else if let Some((test, reason)) = rust_test(line, " ... ignored, ") {
                 tally.skipped.insert(name(test), reason.to_owned());
             } else if let Some((test, _)) = rust_test(line, " ... FAILED").filter(|_| !succeeded) {
-                tally.failed.push(name(test));
+                tally.failed.push(name(test) + &cause(log, test));
             } else if let Some(test) = unittest_failure(line).filter(|_| !succeeded) {
                 not_passed.insert(name(test), None);
             }
@@ -103,6 +103,13 @@ impl Sum for Tally {
     }
 }
 
+/// Where a Rust test has panicked, and the first line of its message. CI may show only the end of the output.
+fn cause(log: &str, test: &str) -> String {
+    let thread = format!("thread '{test}'");
+    let lines = log.lines().skip_while(|line| !line.starts_with(&thread)).take(2);
+    lines.map(|line| format!("\n    {:.300}", line.rsplit("panicked at ").next().unwrap_or(line))).collect()
+}
+
 fn number_before(text: &str, word: &str) -> usize {
     let number = text.split_once(word).and_then(|(before, _)| before.rsplit(' ').next()?.parse().ok());
     number.unwrap_or_default()
@@ -130,6 +137,12 @@ mod tests {
         let tally = Tally::read("s", log, false);
         assert_eq!(tally.to_string(), "1 passed, 1 failed, 3 skipped");
         assert_eq!(tally.details(), "skipped 2 tests: needs Java\nskipped s d: takes minutes\nFAILED s e\n");
+    }
+
+    #[test]
+    fn a_failure_is_listed_with_its_cause() {
+        let log = "test a ... FAILED\nthread 'a' (7) panicked at a.rs:1:2:\nno worker\nits log\n";
+        assert_eq!(Tally::read("s", log, false).details(), "FAILED s a\n    a.rs:1:2:\n    no worker\n");
     }
 
     #[test]
