@@ -13,6 +13,8 @@ async fn redis_wakes_a_standby_when_the_holder_leaves() {
     let server = Redis::start();
     let (holder, standby) = (connect(&server.url(0)).await, connect(&server.url(0)).await);
     let (ledger, _) = holder.hold("seat", Purpose::Election).await.unwrap();
+    // A candidate of an earlier release has exited without giving up its place in line.
+    server.cli(&["SET", &server.cli(&["KEYS", "*seat.holder"]).trim().replace("holder", "next"), "gone"]);
     let (waits, mut waiting) = mpsc::unbounded_channel();
     let (wins, won) = std::sync::mpsc::channel();
     tokio::time::pause();

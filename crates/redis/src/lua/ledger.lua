@@ -3,6 +3,7 @@
 -- line, how long unused rows stay (0: for good).
 local holder, next_one, rows, row_keys = unpack(KEYS, #KEYS - 3)
 local action, token, lease, place, unused = unpack(ARGV)
+local is_election = unused ~= '0'
 
 -- Workers need no HGETALL, so restricted users may lack it.
 local function read()
@@ -19,7 +20,7 @@ end
 
 local function extend()
     redis.call('SET', holder, token, 'PX', lease)
-    if unused ~= '0' and redis.call('PEXPIRE', rows, unused) == 1 then
+    if is_election and redis.call('PEXPIRE', rows, unused) == 1 then
         redis.call('PEXPIRE', row_keys, unused)
     end
 end
@@ -27,14 +28,15 @@ end
 if action == 'peek' then
     return read()
 end
--- The winner of an election keeps its ledger, whoever waits.
-local is_indifferent = action == 'renew' and unused ~= '0'
-local held_by, waiting = redis.call('GET', holder), not is_indifferent and redis.call('GET', next_one)
+-- An election has no line: its winner stays, and the place of a candidate that has exited would delay the others.
+local held_by, waiting = redis.call('GET', holder), not is_election and redis.call('GET', next_one)
 if action == 'take' then
     if waiting and waiting ~= token then
         return 0
     elseif held_by then
-        redis.call('SET', next_one, token, 'PX', place)
+        if not is_election then
+            redis.call('SET', next_one, token, 'PX', place)
+        end
         return 1
     end
     redis.call('DEL', next_one)
