@@ -73,7 +73,7 @@ impl Modules {
         parent: usize,
         read: &impl Fn(&str) -> io::Result<String>,
     ) -> io::Result<usize> {
-        let tokens = tokens(&read(file)?);
+        let tokens = tokens(&read(file)?)?;
         self.add_module(file, folder, parent, &tokens, read)
     }
 

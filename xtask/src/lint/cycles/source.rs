@@ -1,6 +1,10 @@
 //! Splits Rust source into tokens, as far as finding imports needs it.
 
-/// A token. Comments, texts and numbers are left out.
+use std::io;
+
+use proc_macro2::{Delimiter, LexError, Spacing, TokenStream, TokenTree};
+
+/// A token. Texts and numbers are left out.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Token {
     Word(String),
@@ -10,79 +14,35 @@ pub enum Token {
 }
 
 /// The tokens of a file, without items that are only compiled for tests.
-pub fn tokens(source: &str) -> Vec<Token> {
-    without_tests(&split(source))
+pub fn tokens(source: &str) -> io::Result<Vec<Token>> {
+    let stream = source.parse().map_err(|error: LexError| io::Error::other(error.to_string()))?;
+    Ok(without_tests(&flatten(stream)))
 }
 
-fn split(source: &str) -> Vec<Token> {
-    let chars: Vec<char> = source.chars().collect();
-    let at = |index: usize| chars.get(index).copied().unwrap_or('\0');
-    let is_word = |char: char| char.is_alphanumeric() || char == '_';
-    let (mut tokens, mut index) = (Vec::new(), 0);
-    while index < chars.len() {
-        match (at(index), at(index + 1)) {
-            ('/', '/') => index = end(&chars, index, |index| at(index) == '\n'),
-            ('/', '*') => {
-                let mut depth = 0;
-                loop {
-                    match (at(index), at(index + 1)) {
-                        ('/', '*') => (depth, index) = (depth + 1, index + 2),
-                        ('*', '/') => (depth, index) = (depth - 1, index + 2),
-                        _ => index += 1,
-                    }
-                    if depth == 0 || index >= chars.len() {
-                        break;
-                    }
-                }
-            }
-            ('"', _) => {
-                index = end(&chars, index + 1, |index| at(index) == '"' && !is_escaped(&chars, index)) + 1;
-            }
-            // A raw string: `r"…"`, `r#"…"#`.
-            ('r', '"' | '#') if !is_word(at(index.wrapping_sub(1))) && raw_marks(&chars, index).is_some() => {
-                let marks = raw_marks(&chars, index).unwrap_or_default();
-                let is_close =
-                    |index: usize| at(index) == '"' && (1..=marks).all(|mark| at(index + mark) == '#');
-                index = end(&chars, index + marks + 2, is_close) + marks + 1;
-            }
-            // A character, not a lifetime.
-            ('\'', '\\') => index = end(&chars, index + 3, |index| at(index) == '\'') + 1,
-            ('\'', _) if at(index + 2) == '\'' => index += 3,
-            (':', ':') => {
+fn flatten(stream: TokenStream) -> Vec<Token> {
+    let mut tokens = Vec::new();
+    for tree in stream {
+        match tree {
+            TokenTree::Ident(word) => tokens.push(Token::Word(word.to_string())),
+            TokenTree::Punct(sign) if sign.as_char() == ':' && tokens.last() == Some(&Token::Path) => {}
+            TokenTree::Punct(sign) if sign.as_char() == ':' && sign.spacing() == Spacing::Joint => {
                 tokens.push(Token::Path);
-                index += 2;
             }
-            (char, _) if is_word(char) => {
-                let close = end(&chars, index, |index| !is_word(at(index)));
-                if !char.is_ascii_digit() {
-                    tokens.push(Token::Word(chars[index..close].iter().collect()));
-                }
-                index = close;
+            TokenTree::Punct(sign) => tokens.push(Token::Sign(sign.as_char())),
+            TokenTree::Group(group) => {
+                let (open, close) = match group.delimiter() {
+                    Delimiter::Brace => ('{', '}'),
+                    Delimiter::Bracket => ('[', ']'),
+                    Delimiter::Parenthesis | Delimiter::None => ('(', ')'),
+                };
+                tokens.extend(
+                    [vec![Token::Sign(open)], flatten(group.stream()), vec![Token::Sign(close)]].concat(),
+                );
             }
-            (char, _) => {
-                if !char.is_whitespace() {
-                    tokens.push(Token::Sign(char));
-                }
-                index += 1;
-            }
+            TokenTree::Literal(_) => {}
         }
     }
     tokens
-}
-
-/// The first index from `start` on for which a condition holds, else the end.
-fn end(chars: &[char], start: usize, is_end: impl Fn(usize) -> bool) -> usize {
-    (start..chars.len()).find(|index| is_end(*index)).unwrap_or(chars.len())
-}
-
-fn is_escaped(chars: &[char], index: usize) -> bool {
-    chars[..index].iter().rev().take_while(|char| **char == '\\').count() % 2 == 1
-}
-
-/// The number of `#` in front of a raw string that starts at `index`.
-fn raw_marks(chars: &[char], index: usize) -> Option<usize> {
-    let marks = chars[index + 1..].iter().take_while(|char| **char == '#').count();
-    (chars.get(index + 1 + marks) == Some(&'"')).then_some(marks)
 }
 
 fn without_tests(tokens: &[Token]) -> Vec<Token> {
@@ -145,6 +105,7 @@ mod tests {
         let source = r##"a::b /* c /* d */ e */ 'x' '\'' 'life r#"f"# "g\"h" 7u8 // i
             #[cfg(test)] use j; #[cfg(not(test))] k"##;
         let words: Vec<_> = tokens(source)
+            .unwrap()
             .into_iter()
             .filter_map(|token| match token {
                 Token::Word(word) => Some(word),
