@@ -2,7 +2,6 @@
 
 mod cluster;
 mod installation;
-mod proxy;
 mod vhosts;
 
 use std::env;
@@ -16,7 +15,6 @@ use serde_json::Value;
 
 pub use self::cluster::RabbitMqCluster;
 pub use self::installation::{RABBITMQ, rabbitmq_root};
-pub use self::proxy::Proxy;
 use crate::management::{http, request};
 use crate::{Process, Signal, TempDir, Tls, Totals, Vhost, eventually, free_port};
 

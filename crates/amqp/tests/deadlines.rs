@@ -1,18 +1,21 @@
 //! Answers of the broker that never arrive.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use celeriac_broker::{
     Address, Connection, Error, Event, Prefetch, Published, Queue, Subscription, Topology,
 };
 use celeriac_protocol::Message;
-use celeriac_testkit::Vhost;
+use celeriac_testkit::{Proxy, Vhost};
+use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use crate::proxy::{Method, Proxy};
 use crate::{blocking, transport};
+
+/// The numbers of a method's class and of the method (AMQP 0-9-1).
+type Method = [u8; 2];
 
 const DEADLINE: Duration = Duration::from_secs(120);
 const CONFIRM: Method = [60, 80];
@@ -43,12 +46,49 @@ async fn nobody_waits_forever_for_an_answer() {
     blocking(move || drop(vhost)).await;
 }
 
-async fn connect(vhost: &Vhost) -> (Proxy, Arc<dyn Connection>) {
-    let proxy = Proxy::start(celeriac_testkit::rabbitmq().port()).await;
+/// Takes one frame out of the broker's answers.
+#[derive(Default)]
+struct Filter {
+    next: Mutex<Option<Method>>,
+    swallowed: Notify,
+}
+
+impl Filter {
+    fn swallow(&self, method: Method) {
+        *self.next.lock().unwrap() = Some(method);
+    }
+
+    async fn swallowed(&self) {
+        self.swallowed.notified().await;
+    }
+
+    /// Removes the whole frames from `bytes`, and returns those that pass.
+    fn pass(&self, bytes: &mut Vec<u8>) -> Vec<u8> {
+        // A frame has type, channel and size; then the payload and an end marker.
+        let length = |bytes: &[u8]| Some(8 + u32::from_be_bytes(bytes.get(3..7)?.try_into().ok()?) as usize);
+        let mut passed = Vec::new();
+        while let Some(length) = length(bytes).filter(|length| *length <= bytes.len()) {
+            let frame: Vec<u8> = bytes.drain(..length).collect();
+            let is_it = |method: &mut Method| frame[0] == 1 && [frame[8], frame[10]] == *method;
+            match self.next.lock().unwrap().take_if(is_it) {
+                Some(_) => self.swallowed.notify_one(),
+                None => passed.extend(frame),
+            }
+        }
+        passed
+    }
+}
+
+async fn connect(vhost: &Vhost) -> (Arc<Filter>, Arc<dyn Connection>) {
+    let (proxy, filter) = (Proxy::start(celeriac_testkit::rabbitmq().port()), Arc::<Filter>::default());
+    let (filtering, mut received) = (filter.clone(), Vec::new());
+    proxy.edit_answers(move |bytes| {
+        received.extend(bytes);
+        Some(filtering.pass(&mut received))
+    });
     let url =
-        format!("amqp://guest:guest@127.0.0.1:{}/{}?connection_timeout=60000", proxy.port, vhost.name());
-    let connection = transport(&url).connect().await.unwrap();
-    (proxy, connection)
+        format!("amqp://guest:guest@127.0.0.1:{}/{}?connection_timeout=60000", proxy.port(), vhost.name());
+    (filter, transport(&url).connect().await.unwrap())
 }
 
 /// Makes each of the requests.
@@ -61,21 +101,21 @@ async fn use_queue(connection: &dyn Connection, queue: &str) -> Result<(), Error
 }
 
 async fn a_request_fails(vhost: Arc<Vhost>, request: &str, answer: Method) {
-    let (proxy, connection) = connect(&vhost).await;
-    proxy.swallow(answer);
+    let (filter, connection) = connect(&vhost).await;
+    filter.swallow(answer);
     let expected = Error::Lost(format!("the broker has not answered {request} for 30s"));
     assert_eq!(use_queue(&*connection, request).await, Err(expected));
     assert_eq!(use_queue(&*connection, request).await, Ok(()), "{request}");
 }
 
 async fn an_unconfirmed_message_fails_alone(vhost: Arc<Vhost>) {
-    let (proxy, connection) = connect(&vhost).await;
+    let (filter, connection) = connect(&vhost).await;
     connection.declare(&Topology::task_queue(Queue::new("confirms"))).await.unwrap();
     let publish =
         async |queue: &str| connection.publish(&Address::queue(queue).mandatory(), Message::default()).await;
-    proxy.swallow(CONFIRM);
+    filter.swallow(CONFIRM);
     let later = async {
-        proxy.swallowed().await;
+        filter.swallowed().await;
         assert_eq!(publish("nowhere").await, Ok(Published::Returned));
         assert_eq!(publish("confirms").await, Ok(Published::Accepted));
     };
@@ -90,12 +130,12 @@ async fn an_unconfirmed_message_fails_alone(vhost: Arc<Vhost>) {
 }
 
 async fn a_session_is_lost_and_returns_its_deliveries(vhost: Arc<Vhost>) {
-    let (proxy, connection) = connect(&vhost).await;
+    let (filter, connection) = connect(&vhost).await;
     use_queue(&*connection, "held").await.unwrap();
     let (session, mut inbox) = connection.open_session(Prefetch::Queue(1)).await.unwrap();
     session.subscribe(&Subscription::new("held")).await.unwrap();
     assert!(matches!(inbox.recv().await, Some(Event::Delivery(_))));
-    proxy.swallow([60, 11]);
+    filter.swallow([60, 11]);
     assert!(matches!(session.set_prefetch(Prefetch::Queue(9)).await, Err(Error::Lost(_))));
     assert!(matches!(inbox.recv().await, Some(Event::Lost(_))));
     let (next, mut inbox) = connection.open_session(Prefetch::Queue(1)).await.unwrap();
@@ -104,10 +144,10 @@ async fn a_session_is_lost_and_returns_its_deliveries(vhost: Arc<Vhost>) {
 }
 
 async fn closing_ends(vhost: Arc<Vhost>) {
-    let (proxy, connection) = connect(&vhost).await;
+    let (filter, connection) = connect(&vhost).await;
     let (session, _inbox) = connection.open_session(Prefetch::Queue(1)).await.unwrap();
-    proxy.swallow([20, 41]);
-    tokio::join!(session.close(), proxy.swallowed());
-    proxy.swallow([10, 51]);
-    tokio::join!(connection.close(), proxy.swallowed());
+    filter.swallow([20, 41]);
+    tokio::join!(session.close(), filter.swallowed());
+    filter.swallow([10, 51]);
+    tokio::join!(connection.close(), filter.swallowed());
 }

@@ -9,7 +9,6 @@ mod ledgers;
 mod log;
 mod losses;
 mod prefetch;
-mod proxy;
 mod refused;
 mod streams;
 mod tls;

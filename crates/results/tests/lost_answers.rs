@@ -1,20 +1,24 @@
 //! Redis executes a command, but its answer is lost, so the command is repeated.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+
 use celeriac_protocol::{State, Value};
 use celeriac_results::conformance::id;
 use celeriac_results::{ChordPart, ResultStore, Settings};
-use celeriac_testkit::{Redis, free_port};
+use celeriac_testkit::{Proxy, Redis};
 
-use crate::proxy::Proxy;
 use crate::redis;
 
 /// This also holds if Redis has forgotten the script in between.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_part_counts_once_if_the_answer_is_lost() {
     let server = Redis::start();
-    let proxy = Proxy::start(free_port(), server.port()).await;
+    let (proxy, loses) = (Proxy::start(server.port()), Arc::new(AtomicBool::new(false)));
+    let (url, losing) = (format!("redis://127.0.0.1:{}/0", proxy.port()), loses.clone());
+    proxy.edit_answers(move |answer| (!losing.swap(false, SeqCst)).then(|| answer.to_vec()));
     for chord_ordered in [true, false] {
-        let store = redis::open(&proxy.url(), Settings { chord_ordered, ..Settings::default() });
+        let store = redis::open(&url, Settings { chord_ordered, ..Settings::default() });
         for forgets in [false, true] {
             let group = id();
             store.set_chord_size(&group, 3).await.unwrap();
@@ -25,9 +29,9 @@ async fn a_part_counts_once_if_the_answer_is_lost() {
             };
             assert_eq!(count("a").await, None);
             let lost = async |id: &str| {
-                proxy.lose_an_answer();
+                loses.store(true, SeqCst);
                 let forgetting = async {
-                    while !proxy.has_lost_it() {
+                    while loses.load(SeqCst) {
                         tokio::task::yield_now().await;
                     }
                     if forgets {

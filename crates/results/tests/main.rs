@@ -7,7 +7,6 @@ mod failover;
 mod faults;
 mod large;
 mod lost_answers;
-mod proxy;
 mod python;
 mod redis;
 mod rpc;

@@ -6,12 +6,11 @@ use std::time::Duration;
 use celeriac_protocol::TaskMeta;
 use celeriac_results::conformance::{DEADLINE, id};
 use celeriac_results::{ResultStore, Settings};
-use celeriac_testkit::{Redis, free_port};
+use celeriac_testkit::{Proxy, Redis, free_port};
 use futures_util::FutureExt;
 use tokio::runtime::{Builder, Runtime};
 use tokio::time::timeout;
 
-use crate::proxy::Proxy;
 use crate::redis;
 
 /// A runtime that only runs tasks within `block_on`.
@@ -81,7 +80,7 @@ fn writing_survives_the_end_of_the_first_runtime() {
         let mut storing = std::pin::pin!(store.store(&waits, None));
         assert!(storing.as_mut().now_or_never().is_none());
         tokio::task::spawn_blocking(move || drop(first)).await.unwrap();
-        let _proxy = Proxy::start(port, server.port()).await;
+        Proxy::start_on(port, server.port());
         timeout(DEADLINE, storing).await.expect("it is written").unwrap();
         assert_eq!(store.fetch(&held.id).await.unwrap(), held);
         store.close().await;

@@ -6,12 +6,11 @@ use celeriac_protocol::result::Exception;
 use celeriac_protocol::{State, TaskMeta};
 use celeriac_results::conformance::id;
 use celeriac_results::{Error, ResultStore, Retry, Settings};
-use celeriac_testkit::{Redis, free_port};
+use celeriac_testkit::{Proxy, Redis, free_port};
 use futures_util::FutureExt;
 use futures_util::future::join_all;
 use tokio::runtime::Runtime;
 
-use crate::proxy::Proxy;
 use crate::redis;
 
 /// `hold` does not wait for Redis. `store` waits until all earlier results are written, too.
@@ -137,7 +136,7 @@ async fn reads_are_retried_if_the_settings_say_so() {
     }
     let server = Redis::start();
     tokio::time::resume();
-    let _proxy = Proxy::start(port, server.port()).await;
+    Proxy::start_on(port, server.port());
     for (outcome, id) in reads.await.into_iter().zip(["x", "y"]) {
         assert_eq!(outcome.unwrap(), TaskMeta::pending(id));
     }
@@ -160,7 +159,7 @@ async fn queued_results_replace_no_final_state() {
     let store = redis::open(&server.url(0), Settings::default());
     let failed = TaskMeta::failure(&ids[1], error, None);
     store.store(&failed, None).await.unwrap();
-    let _proxy = Proxy::start(port, server.port()).await;
+    Proxy::start_on(port, server.port());
     // This is written after all queued states.
     late.store(&TaskMeta::success(id(), 1), None).await.unwrap();
     for meta in [retried, failed] {

@@ -8,9 +8,9 @@ use std::io::{Read, Write};
 use std::net::{Ipv4Addr, TcpStream};
 use std::os::unix::fs::PermissionsExt;
 
-use super::proxy::Proxy;
 use super::{Identity, Plugin, RabbitMq};
 use crate::free_port;
+use crate::proxy::Proxy;
 
 /// A cluster of our own.
 #[derive(Debug)]

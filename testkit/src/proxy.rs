@@ -1,5 +1,6 @@
-//! The network in front of a server, which can break and stall.
+//! The network in front of a server, which can break, stall and lose answers.
 
+use std::fmt;
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, Shutdown, TcpListener, TcpStream};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -11,15 +12,18 @@ use std::time::Duration;
 const LOOK: Duration = Duration::from_millis(10);
 
 /// Listens on a port of its own and passes everything on.
-#[derive(Debug)]
 pub struct Proxy {
     port: u16,
     network: Arc<Network>,
 }
 
-#[derive(Debug, Default)]
+/// Returns what the client gets for some bytes of the server, or `None` to break the connection.
+type Edit = dyn FnMut(&[u8]) -> Option<Vec<u8>> + Send;
+
+#[derive(Default)]
 struct Network {
     sockets: Mutex<Vec<TcpStream>>,
+    edit: Mutex<Option<Box<Edit>>>,
     is_stalled: AtomicBool,
 }
 
@@ -28,14 +32,24 @@ impl Network {
         self.sockets.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    fn edit(&self) -> MutexGuard<'_, Option<Box<Edit>>> {
+        self.edit.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// Passes on what one side says, until either side ends.
-    fn pass(&self, mut from: TcpStream, mut to: TcpStream) {
+    fn pass(&self, mut from: TcpStream, mut to: TcpStream, is_answer: bool) {
         let mut buffer = vec![0; 64 << 10];
         while let Ok(count @ 1..) = from.read(&mut buffer) {
             while self.is_stalled.load(Ordering::Relaxed) {
                 thread::sleep(LOOK);
             }
-            if to.write_all(buffer.get(..count).unwrap_or_default()).is_err() {
+            let bytes = buffer.get(..count).unwrap_or_default();
+            let edited = self.edit().as_mut().filter(|_| is_answer).map(|edit| edit(bytes));
+            let is_passed = match edited {
+                None => to.write_all(bytes).is_ok(),
+                Some(edited) => edited.is_some_and(|bytes| to.write_all(&bytes).is_ok()),
+            };
+            if !is_passed {
                 break;
             }
         }
@@ -50,7 +64,15 @@ impl Proxy {
     /// # Panics
     /// When it cannot listen.
     pub fn start(target: u16) -> Self {
-        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a free port");
+        Self::start_on(0, target)
+    }
+
+    /// The same on a chosen port, so that a server seems to appear there.
+    ///
+    /// # Panics
+    /// When it cannot listen.
+    pub fn start_on(port: u16, target: u16) -> Self {
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).expect("a free port");
         let (port, network) = (listener.local_addr().expect("its address").port(), Arc::<Network>::default());
         let accepting = network.clone();
         thread::spawn(move || {
@@ -62,8 +84,8 @@ impl Proxy {
                 let [Ok(near_too), Ok(far_too)] = [near.try_clone(), far.try_clone()] else { continue };
                 accepting.sockets().extend([near.try_clone(), far.try_clone()].into_iter().flatten());
                 let (up, down) = (accepting.clone(), accepting.clone());
-                thread::spawn(move || up.pass(near, far));
-                thread::spawn(move || down.pass(far_too, near_too));
+                thread::spawn(move || up.pass(near, far, false));
+                thread::spawn(move || down.pass(far_too, near_too, true));
             }
         });
         Proxy { port, network }
@@ -81,8 +103,19 @@ impl Proxy {
         }
     }
 
+    /// Replaces the server's bytes by what `edit` returns for them. `None` breaks that connection.
+    pub fn edit_answers(&self, edit: impl FnMut(&[u8]) -> Option<Vec<u8>> + Send + 'static) {
+        *self.network.edit() = Some(Box::new(edit));
+    }
+
     /// Holds back what either side says, or lets it pass again.
     pub fn stall(&self, is_stalled: bool) {
         self.network.is_stalled.store(is_stalled, Ordering::Relaxed);
+    }
+}
+
+impl fmt::Debug for Proxy {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Proxy({})", self.port)
     }
 }
