@@ -3,7 +3,7 @@
 use celeriac_broker::Error;
 use celeriac_broker::ledger::{Change, Purpose};
 use celeriac_testkit::Redis;
-use tokio::sync::mpsc;
+use tokio::sync::{Notify, mpsc};
 
 use crate::support::*;
 
@@ -13,7 +13,7 @@ async fn redis_wakes_a_standby_when_the_holder_leaves() {
     let server = Redis::start();
     let (holder, standby) = (connect(&server.url(0)).await, connect(&server.url(0)).await);
     let (ledger, _) = holder.hold("seat", Purpose::Election).await.unwrap();
-    // A candidate of an earlier release has exited without giving up its place in line.
+    // A candidate has exited without giving up its place in line.
     server.cli(&["SET", &server.cli(&["KEYS", "*seat.holder"]).trim().replace("holder", "next"), "gone"]);
     let (waits, mut waiting) = mpsc::unbounded_channel();
     let (wins, won) = std::sync::mpsc::channel();
@@ -27,6 +27,23 @@ async fn redis_wakes_a_standby_when_the_holder_leaves() {
     waiting.recv().await;
     ledger.release().await;
     assert_eq!(watching.await.unwrap(), Ok(true));
+}
+
+/// A scheduler that starts after the leader's death would count the runs since then as missed.
+#[tokio::test]
+async fn a_newcomer_waits_behind_a_standby_when_the_holder_dies() {
+    let server = Redis::start();
+    let connection = connect(&server.url(0)).await;
+    let (_ledger, _) = connection.hold("seat", Purpose::Election).await.unwrap();
+    let holder = server.cli(&["KEYS", "*seat.holder"]).trim().to_owned();
+    server.cli(&["SET", &holder.replace("holder", "next"), "standby"]);
+    server.cli(&["DEL", &holder]);
+    let waits = Notify::new();
+    let waiting = || waits.notify_one();
+    tokio::select! {
+        _ = connection.hold_or_wait("seat", Purpose::Election, &waiting) => panic!("the newcomer has won"),
+        () = waits.notified() => {}
+    }
 }
 
 #[tokio::test]

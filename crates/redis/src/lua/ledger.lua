@@ -28,15 +28,14 @@ end
 if action == 'peek' then
     return read()
 end
--- An election has no line: its winner stays, and the place of a candidate that has exited would delay the others.
-local held_by, waiting = redis.call('GET', holder), not is_election and redis.call('GET', next_one)
+-- The winner of an election keeps its ledger, whoever waits.
+local is_indifferent = action == 'renew' and is_election
+local held_by, waiting = redis.call('GET', holder), not is_indifferent and redis.call('GET', next_one)
 if action == 'take' then
     if waiting and waiting ~= token then
         return 0
     elseif held_by then
-        if not is_election then
-            redis.call('SET', next_one, token, 'PX', place)
-        end
+        redis.call('SET', next_one, token, 'PX', place)
         return 1
     end
     redis.call('DEL', next_one)
@@ -50,6 +49,10 @@ elseif action == 'renew' then
     return waiting and 1 or 0
 elseif held_by == token then
     redis.call('DEL', holder)
+    -- Any candidate may follow a winner that leaves in order, and the next one may have exited too.
+    if is_election then
+        redis.call('DEL', next_one)
+    end
 elseif waiting == token then
     redis.call('DEL', next_one)
 end
