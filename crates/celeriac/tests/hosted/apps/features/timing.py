@@ -39,7 +39,7 @@ def etas(heard):
     calls = [now.apply_async(countdown=1), now.apply_async(eta=eta), now.apply_async(eta=past)]
     for call in calls:
         call.get(timeout=TIMEOUT)
-    return [float(journal(call.id)[0]) >= eta.timestamp() - 0.01 for call in calls]
+    return [float(journal(call.id)[0]) >= due.timestamp() - 0.01 for call, due in zip(calls, [eta, eta, past])]
 
 
 @check
