@@ -47,6 +47,24 @@ async fn a_newcomer_waits_behind_a_standby_when_the_holder_dies() {
 }
 
 #[tokio::test]
+async fn one_that_takes_turns_keeps_its_place_for_less_than_a_second() {
+    let server = Redis::start_with(&["--slowlog-log-slower-than", "0"]);
+    let connection = connect(&server.url(0)).await;
+    let (_ledger, _) = connection.hold("runs", Purpose::Storage).await.unwrap();
+    let waits = Notify::new();
+    let waiting = || waits.notify_one();
+    tokio::select! {
+        _ = connection.hold_or_wait("runs", Purpose::Storage, &waiting) => panic!("it has two holders"),
+        () = waits.notified() => {}
+    }
+    // SET, the key, the token, PX, the milliseconds.
+    let commands = server.cli(&["SLOWLOG", "GET", "100"]);
+    let words: Vec<_> = commands.lines().collect();
+    let set = words.windows(5).find(|words| words[0] == "SET" && words[1].ends_with("runs.next")).unwrap();
+    assert!(set[4].parse::<u32>().unwrap() < 1000, "{set:?}");
+}
+
+#[tokio::test]
 async fn a_holder_loses_a_ledger_of_which_redis_has_evicted_a_part() {
     let server = Redis::start();
     let connection = connect(&server.url(0)).await;

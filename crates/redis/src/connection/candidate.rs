@@ -1,5 +1,6 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::Duration;
 
 use async_trait::async_trait;
 use celeriac_broker::Error;
@@ -15,6 +16,9 @@ use crate::reply::{number, text};
 const NOT_HELD: i64 = -2;
 /// The end of the key that has the token of a ledger's holder.
 pub(super) const HOLDER: &str = "holder";
+/// The place in line of a candidate that takes turns, and asks many times a second. One that exits while it waits holds
+/// the others back for this long.
+const SHORT_PLACE: Duration = Duration::from_millis(600);
 
 /// A candidate for a ledger.
 pub(super) struct RedisCandidate {
@@ -52,8 +56,11 @@ impl RedisCandidate {
     async fn call(&self, action: &str) -> Result<Value, Error> {
         self.publisher.state.check()?;
         let client = &self.publisher.state.client;
-        let unused = if self.purpose == Purpose::Election { UNUSED.as_millis() } else { 0 };
-        let times = [LEASE.as_millis(), PLACE.as_millis(), unused].map(|time| time.to_string());
+        let (place, unused) = match self.purpose {
+            Purpose::Election => (PLACE, UNUSED),
+            _ => (SHORT_PLACE, Duration::ZERO),
+        };
+        let times = [LEASE, place, unused].map(|time| time.as_millis().to_string());
         let mut keys = self.keys.to_vec();
         client
             .call_with(&client.scripts.ledger, &mut keys, |call| {
