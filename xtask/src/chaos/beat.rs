@@ -1,6 +1,6 @@
-//! Three schedulers on each broker, which begin as the last released version or as `--from`. They are upgraded,
-//! deployed, killed, frozen and cut off, and the broker restarts or loses their data. Afterwards the ids in the queue
-//! are compared with those of the runs that were due.
+//! Three schedulers on each broker, which begin as the last released version. They are upgraded, deployed, killed, frozen
+//! and cut off, and the broker restarts or loses their data. Afterwards the ids in the queue are compared with those of
+//! the runs that were due.
 
 mod site;
 
@@ -15,7 +15,8 @@ use crate::bench::table::print;
 use crate::broker::Broker;
 use crate::released::latest_command;
 
-pub const USAGE: &str = "cargo xtask chaos --beat [--times N] [--broker rabbitmq|redis|sqlite] [--again SECONDS] [--from PROGRAM]";
+pub const USAGE: &str =
+    "cargo xtask chaos --beat [--times N] [--broker rabbitmq|redis|sqlite] [--again SECONDS]";
 const HEAD: [&str; 8] = [
     "",
     "faults",
@@ -33,17 +34,15 @@ const HEAD: [&str; 8] = [
 /// When the arguments are wrong, or a scheduler does not recover.
 pub fn play(args: &[&str], python: &Path) -> Result<bool> {
     let (mut times, mut brokers, mut limit) = (100, vec!["rabbitmq", "redis", "sqlite"], 10.0);
-    let mut first = None;
     for pair in args.chunks(2) {
         match pair {
             ["--times", value] => times = value.parse().context("--times")?,
             ["--again", value] => limit = value.parse().context("--again")?,
-            ["--from", value] => first = Some(Path::new(value).canonicalize().context("--from")?),
             ["--broker", value] if brokers.contains(value) => brokers = vec![value],
             _ => bail!("usage: {USAGE}"),
         }
     }
-    let released = &first.map_or_else(latest_command, Ok)?;
+    let released = &latest_command()?;
     let outcomes = thread::scope(|scope| {
         let rounds: Vec<_> = brokers
             .iter()
