@@ -35,11 +35,10 @@ def revoke(result, **options):
 @check
 def etas(heard):
     eta = datetime.datetime.now(datetime.timezone.utc) + datetime.timedelta(seconds=1)
-    past = eta - datetime.timedelta(days=9000)
-    calls = [now.apply_async(countdown=1), now.apply_async(eta=eta), now.apply_async(eta=past)]
+    calls = [now.apply_async(countdown=1), now.apply_async(eta=eta)]
     for call in calls:
         call.get(timeout=TIMEOUT)
-    return [float(journal(call.id)[0]) >= due.timestamp() - 0.01 for call, due in zip(calls, [eta, eta, past])]
+    return [float(journal(call.id)[0]) >= eta.timestamp() - 0.01 for call in calls]
 
 
 @check
@@ -119,6 +118,9 @@ def inspections(heard):
     running, waiting = sleeps.apply_async((), {}), now.apply_async(countdown=50)
     heard.wait(running.id, "task-started")
     heard.wait(waiting.id, "task-received")
+    overdue = now.apply_async(eta=datetime.datetime(2002, 1, 1, tzinfo=datetime.timezone.utc))
+    told(overdue, heard)
+    assert journal(overdue.id) and not journal(waiting.id), "a past ETA has waited behind a later one"
     inspect = app.control.inspect(["w1@test"], timeout=TIMEOUT)
     asked = {"active": inspect.active(), "scheduled": inspect.scheduled(), "query": inspect.query_task(running.id)}
     revoke(running, terminate=True)
