@@ -24,6 +24,7 @@
 mod close_reason;
 mod connection;
 mod convert;
+mod description;
 mod io;
 mod ledger;
 mod link;
@@ -38,5 +39,7 @@ mod transport;
 
 #[doc(hidden)]
 pub use convert::typed::use_python_types;
+#[doc(hidden)]
+pub use description::DESCRIPTION;
 pub use io::{STACK, serve_here};
 pub use transport::AmqpTransport;

@@ -4,10 +4,12 @@ use std::time::Duration;
 use amqprs::connection::OpenConnectionArguments;
 use amqprs::security::SecurityCredentials;
 use async_trait::async_trait;
+use celeriac_broker::description::Description;
 use celeriac_broker::url::UrlError;
-use celeriac_broker::{BrokerUrl, Capabilities, Connection, Error, Transport};
+use celeriac_broker::{BrokerUrl, Connection, Error, Transport};
 
 use crate::connection::AmqpConnection;
+use crate::description::{DESCRIPTION, SCHEMES};
 use crate::publish::MaxMessageSize;
 use crate::{io, probe};
 
@@ -35,7 +37,7 @@ pub struct AmqpTransport {
 
 impl AmqpTransport {
     /// The schemes that this transport supports.
-    pub const SCHEMES: [&str; 4] = ["amqp", "pyamqp", "librabbitmq", "amqps"];
+    pub const SCHEMES: [&str; 4] = SCHEMES;
 
     /// Reads a URL. It opens nothing.
     ///
@@ -128,25 +130,8 @@ impl Transport for AmqpTransport {
         self.url.to_string()
     }
 
-    fn capabilities(&self) -> Capabilities {
-        Capabilities {
-            priorities: true,
-            expiry: true,
-            dead_letters: true,
-            quorum_queues: true,
-            streams: true,
-            durable: true,
-            fanout_queues: true,
-            kept_places: false,
-        }
-    }
-
-    fn limits_queues(&self) -> bool {
-        true
-    }
-
-    fn has_ledgers(&self) -> bool {
-        true
+    fn description(&self) -> Option<&'static Description> {
+        Some(&DESCRIPTION)
     }
 
     async fn connect(&self) -> Result<Arc<dyn Connection>, Error> {

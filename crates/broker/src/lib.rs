@@ -24,6 +24,8 @@ mod connection;
 mod death;
 pub mod delayed;
 mod delivery;
+#[doc(hidden)]
+pub mod description;
 pub mod envelope;
 mod error;
 mod io_runtime;

@@ -27,4 +27,4 @@ mod state;
 mod tests;
 mod transport;
 
-pub use self::transport::MemoryTransport;
+pub use self::transport::{DESCRIPTION, MemoryTransport};

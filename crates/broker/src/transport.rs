@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 
+use crate::description::{self, Description, Extra};
 use crate::{Capabilities, Connection, Error, StandardFeature};
 
 /// One broker, and how to reach it. It opens nothing before [`connect`](Transport::connect).
@@ -23,16 +24,12 @@ use crate::{Capabilities, Connection, Error, StandardFeature};
 /// 2. **Read the URL.** [`BrokerUrl`](crate::BrokerUrl) splits it and hides the password. Refuse parameters
 ///    that make no sense at once: a worker then ends with a clear message instead of trying to connect again
 ///    and again.
-/// 3. **Declare what the broker lacks** in [`Capabilities`] and [`supports`](Transport::supports). Their
-///    documentation says what is lost without each of them.
-///    These methods are optional too, and have a default: [`Connection::declare_delayed`],
-///    [`Connection::shares_transient_queues`], [`Connection::binds_existing_queues`],
-///    [`Session::exempt_from_prefetch`](crate::Session::exempt_from_prefetch),
-///    [`Session::counts_by_queue`](crate::Session::counts_by_queue) and
-///    [`is_reachable`](Transport::is_reachable). [`Connection::bindings`] may return [`Error::Unsupported`].
-///    [`has_ledgers`](Transport::has_ledgers) and [`Connection::hold`] let several schedulers run.
-///    [`limits_queues`](Transport::limits_queues) lets a monitor's events wait for its restart.
-///    Everything else is required.
+/// 3. **Describe the broker** in `src/description.rs`: its schemes, its features, how a Python app's settings become
+///    parameters of its URL, and how `celeriac check` examines it. A broker outside celeriac states its features by
+///    [`capabilities`](Transport::capabilities), [`supports`](Transport::supports),
+///    [`has_ledgers`](Transport::has_ledgers) and [`limits_queues`](Transport::limits_queues) instead. Their
+///    documentation says what is lost without each. Only the methods without a default are required, in all three
+///    traits, and [`Connection::bindings`] may return [`Error::Unsupported`].
 /// 4. **Implement [`Connection`]**: [`declare`](Connection::declare), [`publish`](Connection::publish),
 ///    `queue_len`, `purge` and `delete_queue`. Three helpers are for brokers without exchanges, headers or
 ///    dead letters of their own: [`ExchangeKind::matches`](crate::ExchangeKind::matches) routes,
@@ -60,8 +57,8 @@ use crate::{Capabilities, Connection, Error, StandardFeature};
 ///    The suite covers declaring, routing, content, settling, prefetch limits, expiry, the end of sessions
 ///    and connections, and load. It skips what the capabilities exclude, or checks that it is refused.
 ///    Further tests of the crate cover what is special to the broker, such as a server that restarts.
-/// 8. **Map the URL scheme to the transport** in `transport` of `crates/celeriac/src/connect.rs`, behind a
-///    feature of that crate, and describe the broker in `docs/brokers/overview.md`.
+/// 8. **Add a line to `BROKERS`** in `crates/celeriac/src/connect.rs`, behind a feature of that crate, and a row to
+///    `docs/brokers/overview.md`.
 ///
 /// `crates/broker/src/memory` is the smallest complete example. `crates/sqlite` shows a broker without a
 /// server, and `crates/redis` one that has neither exchanges nor acknowledgements of its own.
@@ -73,12 +70,20 @@ pub trait Transport: Send + Sync + fmt::Debug {
     /// The URL of the broker without its password, for logs and messages.
     fn display_url(&self) -> String;
 
-    /// What this broker can do.
-    fn capabilities(&self) -> Capabilities;
+    /// What one of celeriac's own brokers is. The defaults of the methods about features read it.
+    #[doc(hidden)]
+    fn description(&self) -> Option<&'static Description> {
+        None
+    }
+
+    /// What this broker can do. By default, it has none of these extras.
+    fn capabilities(&self) -> Capabilities {
+        description::capabilities(self.description())
+    }
 
     /// Whether this broker has a feature that most brokers have. By default, it has all of them.
-    fn supports(&self, _feature: StandardFeature) -> bool {
-        true
+    fn supports(&self, feature: StandardFeature) -> bool {
+        self.description().is_none_or(|broker| !broker.lacks.contains(&feature))
     }
 
     /// Opens a connection.
@@ -89,12 +94,12 @@ pub trait Transport: Send + Sync + fmt::Debug {
 
     /// Whether its connections can [`hold`](Connection::hold) ledgers. By default, they cannot.
     fn has_ledgers(&self) -> bool {
-        false
+        self.description().is_some_and(|broker| broker.has(Extra::Ledgers))
     }
 
     /// Whether a queue with the argument `x-max-length-bytes` drops its oldest messages. By default, it does not.
     fn limits_queues(&self) -> bool {
-        false
+        self.description().is_some_and(|broker| broker.has(Extra::QueueLimits))
     }
 
     /// Opens a connection whose ledgers are free within [`TAKEOVER`](crate::ledger::TAKEOVER) when this process stops

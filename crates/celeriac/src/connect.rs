@@ -14,33 +14,44 @@
 
 use std::sync::Arc;
 
-use celeriac_broker::{BrokerUrl, MemoryTransport, PublisherConnection, StandardFeature, Transport};
+use celeriac_broker::description::Description;
+use celeriac_broker::url::UrlError;
+use celeriac_broker::{BrokerUrl, MemoryTransport, PublisherConnection, StandardFeature, Transport, memory};
 use celeriac_results::ResultStore;
 
 use crate::{Config, ConfigError, broker};
 
-/// The schemes of the brokers that this build supports.
-const SCHEMES: &[&str] = &[
+type Open = fn(&str) -> Result<Arc<dyn Transport>, ConfigError>;
+
+/// The brokers of this build, each with the function that creates its transport.
+const BROKERS: &[(&Description, Open)] = &[
     #[cfg(feature = "amqp")]
-    "amqp://",
-    #[cfg(all(feature = "amqp", feature = "tls"))]
-    "amqps://",
+    (&celeriac_amqp::DESCRIPTION, |url| open(url, celeriac_amqp::AmqpTransport::new)),
     #[cfg(feature = "redis")]
-    "redis://",
-    #[cfg(all(feature = "redis", feature = "tls"))]
-    "rediss://",
-    #[cfg(feature = "redis")]
-    "sentinel://",
-    #[cfg(feature = "redis")]
-    "redis+cluster://",
+    (&celeriac_redis::DESCRIPTION, |url| Ok(Arc::new(url.parse::<celeriac_redis::RedisTransport>()?))),
     #[cfg(feature = "sqs")]
-    "sqs://",
+    (&celeriac_sqs::DESCRIPTION, |url| open(url, celeriac_sqs::SqsTransport::new)),
     #[cfg(feature = "gcpubsub")]
-    "gcpubsub://",
+    (&celeriac_gcpubsub::DESCRIPTION, |url| open(url, celeriac_gcpubsub::PubsubTransport::new)),
     #[cfg(feature = "sqlite")]
-    "sqlite:",
-    "memory://",
+    (&celeriac_sqlite::DESCRIPTION, |url| open(url, |url| celeriac_sqlite::SqliteTransport::from_url(&url))),
+    (&memory::DESCRIPTION, |url| {
+        open(url, |url| Ok(MemoryTransport::named(if url.host.is_empty() { url.path } else { url.host })))
+    }),
 ];
+
+fn open<T: Transport + 'static>(
+    url: &str,
+    new: fn(BrokerUrl) -> Result<T, UrlError>,
+) -> Result<Arc<dyn Transport>, ConfigError> {
+    Ok(Arc::new(new(BrokerUrl::parse(url)?)?))
+}
+
+/// The description of a URL's broker, if this build has it.
+#[doc(hidden)]
+pub fn description(url: &str) -> Option<&'static Description> {
+    BROKERS.iter().map(|(description, _)| *description).find(|description| description.serves(url))
+}
 
 /// Creates the transport for a broker's URL. It does not connect.
 ///
@@ -60,38 +71,20 @@ pub fn transport(url: &str) -> Result<Arc<dyn Transport>, ConfigError> {
     if let Some(open) = broker::opener(url) {
         return open(url);
     }
-    #[cfg(feature = "redis")]
-    if celeriac_redis::RedisTransport::serves(url) {
-        return Ok(Arc::new(url.parse::<celeriac_redis::RedisTransport>()?));
+    if let Some((_, open)) = BROKERS.iter().find(|(description, _)| description.serves(url)) {
+        return open(url);
     }
     let parsed = BrokerUrl::parse(url)?;
-    Ok(match parsed.scheme.as_str() {
-        #[cfg(feature = "amqp")]
-        "amqp" | "amqps" | "pyamqp" | "librabbitmq" => Arc::new(celeriac_amqp::AmqpTransport::new(parsed)?),
-        #[cfg(feature = "sqlite")]
-        "sqlite" | "sqla+sqlite" | "sqlalchemy+sqlite" => {
-            Arc::new(celeriac_sqlite::SqliteTransport::from_url(&parsed)?)
+    let reason = match parsed.scheme.as_str() {
+        feature @ ("sqs" | "gcpubsub") => missing_feature(feature),
+        _ => {
+            let own =
+                BROKERS.iter().flat_map(|(description, _)| description.urls).map(|url| (*url).to_owned());
+            let urls: Vec<_> = own.chain(broker::urls()).collect();
+            format!("this kind of broker is not supported; use one of {}", urls.join(", "))
         }
-        #[cfg(feature = "sqs")]
-        "sqs" => Arc::new(celeriac_sqs::SqsTransport::new(parsed)?),
-        #[cfg(feature = "gcpubsub")]
-        "gcpubsub" => Arc::new(celeriac_gcpubsub::PubsubTransport::new(parsed)?),
-        "memory" => {
-            let name = if parsed.host.is_empty() { parsed.path } else { parsed.host };
-            Arc::new(MemoryTransport::named(name))
-        }
-        scheme => {
-            let reason = match scheme {
-                "sqs" | "gcpubsub" => missing_feature(scheme),
-                _ => {
-                    let urls: Vec<_> =
-                        SCHEMES.iter().map(|url| (*url).to_owned()).chain(broker::urls()).collect();
-                    format!("this kind of broker is not supported; use one of {}", urls.join(", "))
-                }
-            };
-            return Err(ConfigError::Broker { url: parsed.to_string(), reason });
-        }
-    })
+    };
+    Err(ConfigError::Broker { url: parsed.to_string(), reason })
 }
 
 /// Says how to add a cloud broker, both to the command and to a Rust program.

@@ -13,6 +13,7 @@ mod channel;
 mod client;
 mod connection;
 mod credentials;
+mod description;
 mod failure;
 mod gcloud;
 mod leases;
@@ -26,4 +27,6 @@ mod stream;
 mod subscriber;
 mod transport;
 
+#[doc(hidden)]
+pub use description::DESCRIPTION;
 pub use transport::PubsubTransport;

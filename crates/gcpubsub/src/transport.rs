@@ -4,11 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use celeriac_broker::description::Description;
 use celeriac_broker::url::UrlError;
-use celeriac_broker::{BrokerUrl, Capabilities, Connection, Error, StandardFeature, Transport};
+use celeriac_broker::{BrokerUrl, Connection, Error, Transport};
 use tokio::net::TcpStream;
 
 use crate::connection::{IO, PubsubConnection};
+use crate::description::DESCRIPTION;
 use crate::options::{NAME, Options};
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -43,21 +45,8 @@ impl Transport for PubsubTransport {
         self.options.display_url()
     }
 
-    fn capabilities(&self) -> Capabilities {
-        Capabilities {
-            priorities: false,
-            expiry: false,
-            dead_letters: false,
-            quorum_queues: false,
-            streams: false,
-            durable: true,
-            fanout_queues: false,
-            kept_places: true,
-        }
-    }
-
-    fn supports(&self, feature: StandardFeature) -> bool {
-        matches!(feature, StandardFeature::Broadcast | StandardFeature::StoredBindings)
+    fn description(&self) -> Option<&'static Description> {
+        Some(&DESCRIPTION)
     }
 
     async fn connect(&self) -> Result<Arc<dyn Connection>, Error> {

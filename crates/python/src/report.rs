@@ -2,7 +2,6 @@
 
 mod app;
 mod broker;
-mod cloud_options;
 mod command;
 mod error;
 pub(crate) mod fields;

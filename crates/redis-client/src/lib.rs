@@ -27,4 +27,4 @@ pub use dialect::Dialect;
 pub use failure::{code, is_lost, is_misplaced, is_refused};
 pub use server::Server;
 pub use target::Target;
-pub use urls::{Urls, serves};
+pub use urls::{SCHEMES, Urls, serves};

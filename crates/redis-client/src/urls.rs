@@ -3,10 +3,19 @@
 use celeriac_broker::BrokerUrl;
 use celeriac_broker::url::UrlError;
 
-const SOCKETS: [&str; 4] = ["redis+socket", "socket", "unix", "redis+unix"];
-const SERVERS: [&str; 2] = ["redis", "rediss"];
-const CLUSTERS: [&str; 2] = ["redis+cluster", "rediss+cluster"];
-const SENTINEL: &str = "sentinel";
+/// The schemes of Redis.
+#[doc(hidden)]
+pub const SCHEMES: &[&str] = &[
+    "redis",
+    "rediss",
+    "sentinel",
+    "redis+cluster",
+    "rediss+cluster",
+    "redis+socket",
+    "socket",
+    "unix",
+    "redis+unix",
+];
 
 /// Whether the scheme of a URL, or of the first of several, is one of Redis.
 pub fn serves(url: &str) -> bool {
@@ -25,11 +34,11 @@ pub(crate) enum Kind {
 impl Kind {
     fn of(scheme: &str) -> Option<Self> {
         Some(match scheme {
-            _ if SERVERS.contains(&scheme) => Kind::Server,
-            _ if SOCKETS.contains(&scheme) => Kind::Socket,
-            _ if CLUSTERS.contains(&scheme) => Kind::Cluster,
-            SENTINEL => Kind::Sentinel,
-            _ => return None,
+            _ if !SCHEMES.contains(&scheme) => return None,
+            "redis" | "rediss" => Kind::Server,
+            "sentinel" => Kind::Sentinel,
+            _ if scheme.ends_with("+cluster") => Kind::Cluster,
+            _ => Kind::Socket,
         })
     }
 }

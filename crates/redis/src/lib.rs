@@ -19,6 +19,7 @@ mod channels;
 mod client;
 mod connection;
 mod connection_state;
+mod description;
 pub mod doctor;
 mod endpoint;
 mod error;
@@ -38,6 +39,8 @@ mod signals;
 mod transport;
 
 pub use celeriac_redis_client::Credentials;
+#[doc(hidden)]
+pub use description::DESCRIPTION;
 pub use io::serve_here;
 pub use options::{Options, Order};
 pub use transport::RedisTransport;

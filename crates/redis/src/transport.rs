@@ -3,11 +3,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use celeriac_broker::description::Description;
 use celeriac_broker::url::UrlError;
-use celeriac_broker::{BrokerUrl, Capabilities, Connection, Error, Transport};
+use celeriac_broker::{BrokerUrl, Connection, Error, Transport};
 use celeriac_redis_client::{Credentials, Dialect, Target, Urls};
 
 use crate::connection::RedisConnection;
+use crate::description::DESCRIPTION;
 use crate::endpoint::Endpoint;
 use crate::io::IO;
 use crate::keys::Keys;
@@ -100,22 +102,8 @@ impl Transport for RedisTransport {
         self.endpoint.target.display_url().to_owned()
     }
 
-    /// `priorities` means AMQP's. Redis has kombu's instead: four steps, of which the lowest number is served first.
-    fn capabilities(&self) -> Capabilities {
-        Capabilities {
-            priorities: false,
-            expiry: false,
-            dead_letters: false,
-            quorum_queues: false,
-            streams: false,
-            durable: true,
-            fanout_queues: false,
-            kept_places: true,
-        }
-    }
-
-    fn has_ledgers(&self) -> bool {
-        true
+    fn description(&self) -> Option<&'static Description> {
+        Some(&DESCRIPTION)
     }
 
     async fn connect(&self) -> Result<Arc<dyn Connection>, Error> {

@@ -36,6 +36,7 @@
 mod candidate;
 mod connection;
 mod database_file;
+mod description;
 mod engine;
 mod lease;
 mod owner;
@@ -48,4 +49,6 @@ mod transport;
 mod wake;
 
 pub use database_file::Synchronous;
+#[doc(hidden)]
+pub use description::DESCRIPTION;
 pub use transport::SqliteTransport;

@@ -2,11 +2,13 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use celeriac_broker::description::Description;
 use celeriac_broker::url::UrlError;
-use celeriac_broker::{BrokerUrl, Capabilities, Connection, Error, Transport};
+use celeriac_broker::{BrokerUrl, Connection, Error, Transport};
 
 use crate::connection::SqliteConnection;
 use crate::database_file::{DatabaseFile, Synchronous};
+use crate::description::DESCRIPTION;
 
 /// A broker in an SQLite file.
 #[derive(Debug, Clone)]
@@ -32,7 +34,7 @@ impl SqliteTransport {
     /// When the URL names no file or a host, or when `synchronous` is neither `normal` nor `full`.
     pub fn from_url(url: &BrokerUrl) -> Result<Self, UrlError> {
         let fail = |reason: &str| UrlError { url: url.to_string(), reason: reason.to_owned() };
-        if !matches!(url.scheme.as_str(), "sqlite" | "sqla+sqlite" | "sqlalchemy+sqlite") {
+        if !DESCRIPTION.schemes.contains(&url.scheme.as_str()) {
             return Err(fail("its scheme is not sqlite"));
         }
         if !url.host.is_empty() {
@@ -62,21 +64,8 @@ impl Transport for SqliteTransport {
         self.file.url()
     }
 
-    fn capabilities(&self) -> Capabilities {
-        Capabilities {
-            priorities: true,
-            expiry: true,
-            dead_letters: true,
-            quorum_queues: false,
-            streams: false,
-            durable: true,
-            fanout_queues: true,
-            kept_places: false,
-        }
-    }
-
-    fn has_ledgers(&self) -> bool {
-        true
+    fn description(&self) -> Option<&'static Description> {
+        Some(&DESCRIPTION)
     }
 
     async fn connect(&self) -> Result<Arc<dyn Connection>, Error> {

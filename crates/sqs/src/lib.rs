@@ -13,6 +13,7 @@ mod body;
 mod bucket;
 mod connection;
 mod credentials;
+mod description;
 mod directory;
 mod error;
 mod http;
@@ -25,4 +26,6 @@ mod sdk;
 mod sender;
 mod transport;
 
+#[doc(hidden)]
+pub use description::DESCRIPTION;
 pub use transport::SqsTransport;

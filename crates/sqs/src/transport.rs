@@ -4,12 +4,14 @@ use std::fmt;
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use celeriac_broker::description::Description;
 use celeriac_broker::leased::Routes;
 use celeriac_broker::url::UrlError;
-use celeriac_broker::{BrokerUrl, Capabilities, Connection, Error, StandardFeature, Transport};
+use celeriac_broker::{BrokerUrl, Connection, Error, StandardFeature, Transport};
 use tokio::sync::{Mutex, OnceCell};
 
 use crate::connection::{IO, NAME, SqsConnection};
+use crate::description::DESCRIPTION;
 use crate::directory::Directory;
 use crate::error::RequestError;
 use crate::options::Options;
@@ -51,26 +53,13 @@ impl Transport for SqsTransport {
         self.options.display_url.clone()
     }
 
-    fn capabilities(&self) -> Capabilities {
-        Capabilities {
-            priorities: false,
-            expiry: false,
-            dead_letters: false,
-            quorum_queues: false,
-            streams: false,
-            durable: true,
-            fanout_queues: false,
-            kept_places: true,
-        }
+    fn description(&self) -> Option<&'static Description> {
+        Some(&DESCRIPTION)
     }
 
-    fn supports(&self, capability: StandardFeature) -> bool {
-        use StandardFeature::{LargeMessages, QueueLengths, RedeliveryMarks, Returns, TopicExchanges};
-        match capability {
-            QueueLengths | RedeliveryMarks | Returns | TopicExchanges => true,
-            LargeMessages => self.options.bucket.is_some(),
-            _ => false,
-        }
+    fn supports(&self, feature: StandardFeature) -> bool {
+        !DESCRIPTION.lacks.contains(&feature)
+            && (feature != StandardFeature::LargeMessages || self.options.bucket.is_some())
     }
 
     async fn connect(&self) -> Result<Arc<dyn Connection>, Error> {

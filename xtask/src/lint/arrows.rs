@@ -26,6 +26,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "celeriac-python",
         &[
+            "celeriac",
             "celeriac-beat",
             "celeriac-broker",
             "celeriac-cluster",

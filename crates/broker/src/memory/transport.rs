@@ -6,7 +6,15 @@ use async_trait::async_trait;
 
 use super::broker::Broker;
 use super::connection::MemoryConnection;
-use crate::{Capabilities, Connection, Error, Transport};
+use crate::description::Extra::{DeadLetters, Expiry, FanoutQueues, KeptPlaces, Ledgers, Priorities};
+use crate::description::{Check, Description};
+use crate::{Connection, Error, Transport};
+
+#[doc(hidden)]
+pub static DESCRIPTION: Description = Description::new("a broker in memory", &["memory"])
+    .urls(&["memory://"])
+    .extras(&[Priorities, Expiry, DeadLetters, FanoutQueues, KeptPlaces, Ledgers])
+    .check(Check::Unreachable);
 
 /// The named brokers. They exist until the process ends.
 static BROKERS: LazyLock<Mutex<HashMap<String, Arc<Broker>>>> = LazyLock::new(Mutex::default);
@@ -94,21 +102,8 @@ impl Transport for MemoryTransport {
         format!("memory://{}", self.name)
     }
 
-    fn capabilities(&self) -> Capabilities {
-        Capabilities {
-            priorities: true,
-            expiry: true,
-            dead_letters: true,
-            quorum_queues: false,
-            streams: false,
-            durable: false,
-            fanout_queues: true,
-            kept_places: true,
-        }
-    }
-
-    fn has_ledgers(&self) -> bool {
-        true
+    fn description(&self) -> Option<&'static Description> {
+        Some(&DESCRIPTION)
     }
 
     async fn connect(&self) -> Result<Arc<dyn Connection>, Error> {

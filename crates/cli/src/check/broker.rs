@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use celeriac::cli::parts;
+use celeriac_broker::description::Check;
 use celeriac_broker::{BrokerUrl, Connection, Error, StandardFeature, Transport};
 use celeriac_python::report::Broker;
 use celeriac_python::report::Identity;
@@ -45,7 +46,7 @@ pub async fn examine(worker: &Worker, process: &AppProcess, findings: &mut Findi
                 Err(reason) => about
                     .error("connection", reason)
                     .advise("Check the address, the credentials and the TLS options."),
-                Ok(None) => examine_local(url, &worker.report.worker.identity, &mut about),
+                Ok(None) => examine_local(url, &**transport, &worker.report.worker.identity, &mut about),
                 Ok(Some(connection)) => {
                     describe(url, &**transport, &mut about);
                     if used == Some(index) {
@@ -105,19 +106,23 @@ fn roles(worker: &Worker, process: &AppProcess, findings: &mut Findings) -> Vec<
     [Some(read), write, control.map(|(role, _)| role)].into_iter().flatten().collect()
 }
 
-/// `None` for a broker without a server. Opening SQLite would create its file and register this process in it.
+fn check_of(transport: &dyn Transport) -> Check {
+    transport.description().map_or(Check::Queues, |broker| broker.check)
+}
+
+/// `None` for a broker without a server.
 async fn open(
     transport: &dyn Transport,
     role: &Role,
     process: &AppProcess,
 ) -> Result<Option<Arc<dyn Connection>>, String> {
-    if matches!(transport.name(), "sqlite" | "memory") {
+    if matches!(check_of(transport), Check::File | Check::Unreachable) {
         return Ok(None);
     }
     let connection = within(process, transport.connect()).await.map_err(reason)?;
     // A replica of Redis accepts connections, but none of the transport's scripts.
     let queue = role.queues.first().map_or("celery", TaskQueue::name);
-    if transport.name() == "redis"
+    if check_of(transport) == Check::RedisAcl
         && let Err(error @ Error::Lost(_)) = within(process, connection.queue_len(queue)).await
     {
         return Err(reason(error));
@@ -127,7 +132,9 @@ async fn open(
 
 fn describe(url: &str, transport: &dyn Transport, about: &mut About<'_>) {
     match url.split(';').next().map(BrokerUrl::parse) {
-        Some(Ok(url)) if matches!(transport.name(), "amqp" | "redis") => Tls::of(&url).report(about),
+        Some(Ok(url)) if matches!(check_of(transport), Check::AmqpRights | Check::RedisAcl) => {
+            Tls::of(&url).report(about)
+        }
         _ => about.ok("connection", "connected"),
     }
 }
@@ -147,7 +154,7 @@ async fn examine_use(
             Ok(count) => about.ok(&subject, format!("{count} {} waiting", parts::plural(count, "message"))),
             Err(Error::Unsupported { .. }) => about.ok(&subject, "found"),
             // Redis has no empty lists, and consumes any name.
-            Err(Error::NotFound(_)) if transport.name() == "redis" => {
+            Err(Error::NotFound(_)) if check_of(transport) == Check::RedisAcl => {
                 about.ok(&subject, "no messages waiting")
             }
             Err(Error::NotFound(reason)) if queue.no_declare || reason.contains("predefined_queues") => {
@@ -157,7 +164,7 @@ async fn examine_use(
             }
             Err(Error::NotFound(_)) => about.ok(&subject, "not found; the worker creates missing queues"),
             // The probe of the rights names all that is missing.
-            Err(error @ Error::AccessRefused { .. }) if transport.name() == "amqp" => {
+            Err(error @ Error::AccessRefused { .. }) if check_of(transport) == Check::AmqpRights => {
                 about.not_checked(&subject, reason(error))
             }
             Err(error) => {
@@ -174,9 +181,9 @@ async fn examine_use(
         Area::ControlBroker => "control",
         _ => "read",
     };
-    match transport.name() {
-        "amqp" => rights::on_rabbitmq(connection, &role.uses, process, about).await,
-        "redis" => rights::on_redis(name, url, &role.uses, process, about).await,
+    match check_of(transport) {
+        Check::AmqpRights => rights::on_rabbitmq(connection, &role.uses, process, about).await,
+        Check::RedisAcl => rights::on_redis(name, url, &role.uses, process, about).await,
         _ => about
             .add(
                 Status::NotChecked,
@@ -187,8 +194,8 @@ async fn examine_use(
     }
 }
 
-fn examine_local(url: &str, user: &Identity, about: &mut About<'_>) {
-    let Some(url) = BrokerUrl::parse(url).ok().filter(|url| url.scheme != "memory") else {
+fn examine_local(url: &str, transport: &dyn Transport, user: &Identity, about: &mut About<'_>) {
+    let Some(url) = BrokerUrl::parse(url).ok().filter(|_| check_of(transport) == Check::File) else {
         let message = "a broker in memory belongs to one process, so no client can send tasks to the worker";
         return about.warning("connection", message).advise("Name another broker in broker_url.");
     };

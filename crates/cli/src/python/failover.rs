@@ -5,7 +5,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use async_trait::async_trait;
 use celeriac::connect;
-use celeriac_broker::{Capabilities, Connection, Error, StandardFeature, Transport};
+use celeriac_broker::description::Description;
+use celeriac_broker::{Connection, Error, StandardFeature, Transport};
 use celeriac_python::report::Broker;
 use celeriac_redis::RedisTransport;
 use futures_util::future::BoxFuture;
@@ -88,8 +89,8 @@ impl Transport for Failover {
         self.current().display_url()
     }
 
-    fn capabilities(&self) -> Capabilities {
-        self.current().capabilities()
+    fn description(&self) -> Option<&'static Description> {
+        self.current().description()
     }
 
     fn supports(&self, capability: StandardFeature) -> bool {
@@ -98,14 +99,6 @@ impl Transport for Failover {
 
     async fn connect(&self) -> Result<Arc<dyn Connection>, Error> {
         self.first(|transport| transport.connect()).await
-    }
-
-    fn limits_queues(&self) -> bool {
-        self.current().limits_queues()
-    }
-
-    fn has_ledgers(&self) -> bool {
-        self.current().has_ledgers()
     }
 
     async fn connect_for_ledgers(&self) -> Result<Arc<dyn Connection>, Error> {

@@ -44,10 +44,6 @@ impl<'a> Fields<'a> {
         self.map.iter().map(|(name, value)| (name.to_owned(), Fields::of(name, value)))
     }
 
-    pub fn entries(&self) -> impl Iterator<Item = (&'a str, &'a Value)> {
-        self.map.iter()
-    }
-
     pub fn value(&self, name: &str) -> &'a Value {
         self.map.get(name).unwrap_or(&Value::Null)
     }

@@ -1,0 +1,177 @@
+//! Converts the settings of a Python app to parameters of its broker's URL.
+
+use std::time::Duration;
+
+use celeriac_protocol::{Value, repr};
+
+/// One address of a Python app's broker, as kombu has resolved it.
+pub trait AppSettings {
+    /// `broker_transport_options`.
+    fn options(&self) -> &Value;
+
+    /// The parameters of TLS. The value is false without TLS.
+    fn tls(&self) -> &Value;
+
+    /// `broker_login_method`.
+    fn login_method(&self) -> Option<String>;
+
+    /// `broker_heartbeat`, or that of the URL.
+    fn heartbeat(&self) -> Result<Option<Duration>, InvalidSetting>;
+
+    /// `broker_connection_timeout`.
+    fn connect_timeout(&self) -> Result<Option<Duration>, InvalidSetting>;
+}
+
+/// A setting that no worker can use.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct InvalidSetting {
+    pub name: String,
+    pub reason: String,
+}
+
+impl InvalidSetting {
+    pub fn new(name: impl Into<String>, reason: String) -> Self {
+        InvalidSetting { name: name.into(), reason }
+    }
+}
+
+/// A URL, and the parameters that are added to it.
+#[non_exhaustive]
+pub struct Parameters {
+    pub scheme: String,
+    /// Whether the URL keeps its own parameters beside the added ones. Otherwise kombu has read them already.
+    pub keeps_own: bool,
+    /// A line for each option that has no effect.
+    pub unsupported: Vec<String>,
+    title: &'static str,
+    after_scheme: String,
+    pairs: Vec<(String, String)>,
+}
+
+impl Parameters {
+    /// `title` names the broker in messages.
+    pub fn new(title: &'static str, url: &str) -> Self {
+        let (scheme, after_scheme) = url.split_once(':').unwrap_or(("", url));
+        let (scheme, after_scheme) = (scheme.to_owned(), after_scheme.to_owned());
+        Parameters {
+            scheme,
+            keeps_own: false,
+            unsupported: Vec::new(),
+            title,
+            after_scheme,
+            pairs: Vec::new(),
+        }
+    }
+
+    pub fn add(&mut self, name: &str, value: impl ToString) {
+        self.pairs.push((name.to_owned(), value.to_string()));
+    }
+
+    /// Adds text, a number, or a list of integers with commas between them.
+    pub fn add_value(&mut self, prefix: &str, name: &str, value: &Value) -> Result<(), InvalidSetting> {
+        let text = match value {
+            Value::Bytes(bytes) => String::from_utf8(bytes.clone()).ok(),
+            Value::List(items) if !items.is_empty() => {
+                let items = items.iter().map(|item| item.as_i64().map(|item| item.to_string()));
+                items.collect::<Option<Vec<_>>>().map(|items| items.join(","))
+            }
+            value => scalar(value),
+        };
+        let text = text.ok_or_else(|| {
+            let shown = match value.as_map().and_then(|map| map.get("__repr__")?.as_str()) {
+                _ if name.ends_with("password") => value.type_name().to_owned(),
+                Some(repr) => repr.to_owned(),
+                None => repr::value(value),
+            };
+            let reason = format!("expected text, a number or a list of integers, not {shown}");
+            InvalidSetting::new(format!("broker_transport_options: {name}"), reason)
+        })?;
+        self.add(&format!("{prefix}{name}"), text);
+        Ok(())
+    }
+
+    /// Adds the parameters of TLS. A list repeats one.
+    pub fn add_tls(&mut self, prefix: &str, tls: &Value) -> Result<(), InvalidSetting> {
+        for (name, value) in Self::entries(tls) {
+            let values = value.as_list().unwrap_or(std::slice::from_ref(value));
+            for value in values.iter().filter(|value| !value.is_null()) {
+                self.add_value(prefix, name, value)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds the options that the transport takes, and reports the others unless they are `unneeded`. The names of nested
+    /// options are joined by dots, and a list repeats its name.
+    pub fn add_options(&mut self, options: &Value, is_taken: impl Fn(&str) -> bool, unneeded: &[&str]) {
+        let mut pairs = Vec::new();
+        Self::entries(options).for_each(|(name, value)| flatten(name.to_owned(), value, &mut pairs));
+        for (name, value) in pairs {
+            if is_taken(&name) {
+                self.pairs.push((name, value));
+            } else if !Self::is_among(&name, unneeded) {
+                self.report(&name);
+            }
+        }
+    }
+
+    /// Reports that an option has no effect.
+    pub fn report(&mut self, name: &str) {
+        self.unsupported.push(format!("broker_transport_options: {name} has no effect on {}", self.title));
+    }
+
+    /// The URL with all parameters.
+    pub fn url(&self) -> String {
+        let is_read = !self.pairs.is_empty() && !self.keeps_own;
+        let rest = self.after_scheme.as_str();
+        let rest = if is_read { rest.split('?').next().unwrap_or(rest) } else { rest };
+        let pairs = self.pairs.iter().map(|(name, value)| format!("{}={}", escape(name), escape(value)));
+        let pairs = pairs.collect::<Vec<_>>().join("&");
+        let mark = match (pairs.is_empty(), rest.contains('?')) {
+            (true, _) => "",
+            (false, true) => "&",
+            (false, false) => "?",
+        };
+        format!("{}:{rest}{mark}{pairs}", self.scheme)
+    }
+
+    /// The entries of a dict that are not `None`.
+    pub fn entries(dict: &Value) -> impl Iterator<Item = (&str, &Value)> {
+        dict.as_map().into_iter().flat_map(|dict| dict.iter()).filter(|(_, value)| !value.is_null())
+    }
+
+    /// Whether a name is that of one of these options, or of something nested in it.
+    pub fn is_among(name: &str, options: &[&str]) -> bool {
+        let mut rests = options.iter().filter_map(|option| name.strip_prefix(option));
+        rests.any(|rest| rest.is_empty() || rest.starts_with('.'))
+    }
+}
+
+fn flatten(name: String, value: &Value, pairs: &mut Vec<(String, String)>) {
+    match value {
+        Value::Map(map) => map.iter().for_each(|(key, item)| flatten(format!("{name}.{key}"), item, pairs)),
+        Value::List(items) => items.iter().for_each(|item| flatten(name.clone(), item, pairs)),
+        value => pairs.extend(scalar(value).map(|text| (name, text))),
+    }
+}
+
+fn scalar(value: &Value) -> Option<String> {
+    match value {
+        Value::String(text) => Some(text.clone()),
+        Value::Bool(truth) => Some(truth.to_string()),
+        Value::Int(number) => Some(number.to_string()),
+        Value::Float(number) => Some(number.to_string()),
+        _ => None,
+    }
+}
+
+fn escape(text: &str) -> String {
+    let byte = |byte: u8| match byte {
+        b'A'..=b'Z' | b'a'..=b'z' | b'0'..=b'9' | b'-' | b'.' | b'_' | b'~' | b'/' => {
+            char::from(byte).to_string()
+        }
+        other => format!("%{other:02X}"),
+    };
+    text.bytes().map(byte).collect()
+}

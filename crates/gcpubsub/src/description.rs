@@ -1,0 +1,48 @@
+//! What the rest of celeriac knows about Pub/Sub.
+
+use celeriac_broker::StandardFeature::{
+    ArgumentChecks, ConsumerTracking, LargeMessages, Order, QueueLengths, RedeliveryMarks, Returns,
+    SelectivePurge, TopicExchanges,
+};
+use celeriac_broker::description::Extra::{Durable, KeptPlaces};
+use celeriac_broker::description::{AppSettings, Description, InvalidSetting, Parameters};
+
+/// Of the standard features, it has only broadcasts and stored bindings.
+pub static DESCRIPTION: Description = Description::new("Pub/Sub", &["gcpubsub"])
+    .urls(&["gcpubsub://"])
+    .extras(&[Durable, KeptPlaces])
+    .lacks(&[
+        TopicExchanges,
+        Returns,
+        ConsumerTracking,
+        ArgumentChecks,
+        Order,
+        RedeliveryMarks,
+        QueueLengths,
+        SelectivePurge,
+        LargeMessages,
+    ])
+    .read_settings(read_settings);
+
+/// The `broker_transport_options` that the transport takes.
+const TAKEN: &[&str] = &[
+    "ack_deadline_seconds",
+    "ack_modify_batch_size",
+    "api_endpoint",
+    "bulk_max_messages",
+    "credentials_file",
+    "emulator_host",
+    "grpc_proxy",
+    "no_grpc_proxy",
+    "ssl_roots_file",
+    "enable_exactly_once_delivery",
+    "expiration_seconds",
+    "queue_name_prefix",
+    "retry_timeout_seconds",
+    "wait_time_seconds",
+];
+
+fn read_settings(app: &dyn AppSettings, parameters: &mut Parameters) -> Result<(), InvalidSetting> {
+    parameters.add_options(app.options(), |name| Parameters::is_among(name, TAKEN), &["polling_interval"]);
+    Ok(())
+}
