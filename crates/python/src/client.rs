@@ -2,11 +2,11 @@
 //!
 //! | file | purpose |
 //! |---|---|
-//! | `link` | the socket between the two processes, for the scheduler and the monitor |
+//! | `app` | the app's process: its questions, its log, and whether it responds |
 //! | `start` | the first message to the monitor's messenger |
 
-mod link;
+mod app;
 mod start;
 
-pub use link::AppLink;
+pub use app::AppLink;
 pub use start::MonitorStart;

@@ -11,6 +11,7 @@ mod deprecated;
 mod error;
 mod event;
 mod find;
+pub(crate) mod link;
 mod main_process;
 pub mod marshal;
 mod message;

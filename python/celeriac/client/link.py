@@ -1,4 +1,4 @@
-"""The messenger of a scheduler or a monitor, and the socket to it (`crates/python/src/client/link.rs`)."""
+"""The messenger of a scheduler or a monitor, and the socket to it (`crates/python/src/client/app.rs`)."""
 
 from __future__ import annotations
 
@@ -6,14 +6,13 @@ import logging
 import os
 import signal
 import time
-from _socket import socketpair
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from queue import SimpleQueue
 from typing import Any
 
 from .. import wire
-from ..messenger.program import find_program
+from ..messenger.program import start_messenger
 from ..report.credentials import ask_provider
 from .shield import shield
 
@@ -43,17 +42,13 @@ class Link:
         self.busy_since: float | None = None
         self.lock = wire.allocate_lock()
         variables = {name: value for name, value in os.environ.items() if name not in hidden}
-        program, (ours, theirs) = find_program(), socketpair()
         try:
-            os.set_inheritable(theirs.fileno(), True)
-            self.pid = os.posix_spawnp(program, [program, command, str(theirs.fileno())], variables)
+            self.pid, fd = start_messenger(command, variables)
         except OSError as error:
             self.heard["standalone"] = f"cannot run the command celeriac: {error}"
             return
-        finally:
-            theirs.close()
         self.is_open = True
-        self.stream = wire.Stream(ours.detach())
+        self.stream = wire.Stream(fd)
         self.send(start)
         wire.start_new_thread(self.pulse, ())
 
@@ -112,7 +107,7 @@ class Link:
             answer = find(argument)
         except Exception as error:
             answer = repr(error)
-        self.send(("answer", number, answer))
+        self.send(("answer", number, not isinstance(answer, str), answer))
 
     def answer_later(self, *question: Any) -> None:
         if self.slow_questions is None:
@@ -122,7 +117,7 @@ class Link:
         if self.slow_questions.qsize() < MAX_WAITING:
             self.slow_questions.put(question)
         else:
-            self.send(("answer", question[0], "the app cannot keep up with the monitor's requests"))
+            self.send(("answer", question[0], False, "the app cannot keep up with the monitor's requests"))
 
     def answer_slow_questions(self, questions: SimpleQueue[tuple[Any, ...]]) -> None:
         while True:

@@ -1,4 +1,4 @@
-"""The link: the socket on which the messenger sends requests (`crates/python/src/host/main_process/link.rs`)."""
+"""The link: the socket on which the messenger sends requests (`crates/python/src/host/link.rs`)."""
 
 from __future__ import annotations
 
@@ -7,7 +7,6 @@ import fcntl
 import os
 import signal
 import sys
-from _socket import socketpair
 from contextlib import suppress
 from typing import Any
 
@@ -15,7 +14,7 @@ import celeriac
 
 from .. import wire
 from . import calls
-from .program import find_program
+from .program import find_program, start_messenger
 
 #: The link of this process, from the messenger's start to its end.
 _current: Link | None = None
@@ -72,17 +71,14 @@ def current() -> Link:
     """The link of this process. The messenger starts now, unless the command `celeriac` has started it."""
     if _current is not None:
         return _current
-    program, (ours, theirs) = find_program(), socketpair()
     try:
-        os.set_inheritable(theirs.fileno(), True)
-        os.posix_spawn(program, [program, "messenger", str(theirs.fileno())], os.environ)
+        _, fd = start_messenger("messenger", os.environ)
     except OSError as error:
         sys.exit(f"Error: cannot run the command celeriac: {error}")
-    finally:
-        theirs.close()
-    link = adopt(ours.detach())
+    link = adopt(fd)
     if (version := link.options["version"]) != celeriac.__version__:
         link.end()
+        program = find_program()
         sys.exit(f"Error: {program} has version {version}, but the package has {celeriac.__version__}; reinstall it")
     return link
 

@@ -1,6 +1,18 @@
-"""Finds the command `celeriac`."""
+"""Finds the command `celeriac`, and starts it as a messenger."""
 
 import os
+from _socket import socketpair
+from collections.abc import Mapping
+
+
+def start_messenger(command: str, variables: Mapping[str, str]) -> tuple[int, int]:
+    """Returns its process id, and the descriptor of this end of the link."""
+    program, (ours, theirs) = find_program(), socketpair()
+    try:
+        os.set_inheritable(theirs.fileno(), True)
+        return os.posix_spawnp(program, [program, command, str(theirs.fileno())], variables), ours.detach()
+    finally:
+        theirs.close()
 
 
 def find_program() -> str:

@@ -3,15 +3,13 @@
 //!
 //! | file | job |
 //! |---|---|
-//! | `link` | queues requests, and matches answers with them |
-//! | `driver` | writes and reads the link, and notices the end of the process |
+//! | `driver` | follows the children, and kills them when the process has ended |
 //! | `messages` | the form of each request |
 //! | `calls` | answers what the main process asks |
 //! | `serializer` | talks to the process that runs the app's own serializers |
 
 mod calls;
 mod driver;
-mod link;
 mod messages;
 mod serializer;
 
@@ -32,13 +30,13 @@ use tokio::sync::{mpsc, watch};
 pub use self::calls::CallHandler;
 use self::calls::Handlers;
 use self::driver::Driver;
-use self::link::{Link, Pending};
 pub use self::messages::{About, Action, Lost};
 use self::serializer::Serializer;
 use super::call::Call;
 use super::child::{Child, PendingChild};
 use super::error::HostError;
 use super::event::Events;
+use super::link::{self, Link, Pending};
 use super::marshal::Writer;
 use super::message::unexpected;
 use super::process::{Owned, Process};
@@ -103,9 +101,9 @@ impl MainProcess {
         let (reporter, events) = mpsc::unbounded_channel();
         let (ends, has_ended) = watch::channel(false);
         let calls = tokio::spawn(calls::serve(calls, handlers.clone()));
-        let driver = Driver::new(link.clone(), process.clone(), receiver, reporter);
+        let driver = Driver::new(link.clone(), process.clone(), reporter);
         tokio::spawn(async move {
-            driver.run(child, calls).await;
+            driver.run(receiver, child, calls).await;
             ends.send_replace(true);
         });
         let pool = ["worker", "pool"].into_iter().try_fold(report, |value, key| value.as_map()?.get(key));
@@ -147,7 +145,7 @@ impl MainProcess {
         let pending = PendingChild::new()?;
         let fds = pending.descriptors().into_iter().chain(notes.as_deref().map(File::as_fd));
         let fds = fds.map(|fd| fd.try_clone_to_owned()).collect::<Result<_, _>>()?;
-        let process = self.0.link.fork(index, fds)?.await.map_err(|_| HostError::Gone)??;
+        let process = self.0.link.fork(messages::fork(index), fds)?.await.map_err(|_| HostError::Gone)??;
         let is_main_process = process.pid == self.0.process.pid;
         Ok(pending.forked(index, process, is_main_process))
     }

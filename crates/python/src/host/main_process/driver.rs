@@ -1,4 +1,4 @@
-//! Writes and reads the link of the main process, and notices the end of that process.
+//! Follows the children of the main process, and kills them when that has ended.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -9,10 +9,10 @@ use rustix::process::Signal;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
-use super::link::{Forked, Link};
 use crate::host::error::HostError;
 use crate::host::event::Event;
-use crate::host::message::{parts, unexpected, unsigned};
+use crate::host::link::{Forked, Link, refused};
+use crate::host::message::{parts, unexpected};
 use crate::host::process::{Owned, Process};
 use crate::host::stream::Receiver;
 
@@ -22,25 +22,20 @@ const KILL_TIMEOUT: Duration = Duration::from_secs(1);
 pub struct Driver {
     link: Arc<Link>,
     process: Arc<Process>,
-    receiver: Receiver,
     events: mpsc::UnboundedSender<Event>,
     /// The children that have not ended.
     children: HashMap<i32, Arc<Process>>,
 }
 
 impl Driver {
-    pub fn new(
-        link: Arc<Link>,
-        process: Arc<Process>,
-        receiver: Receiver,
-        events: mpsc::UnboundedSender<Event>,
-    ) -> Self {
-        Driver { link, process, receiver, events, children: HashMap::new() }
+    pub fn new(link: Arc<Link>, process: Arc<Process>, events: mpsc::UnboundedSender<Event>) -> Self {
+        Driver { link, process, events, children: HashMap::new() }
     }
 
     /// Runs until the main process has ended or has closed the link. `child` is set if this process has started it.
-    pub async fn run(mut self, mut child: Option<Owned>, calls: JoinHandle<()>) {
-        if let Err(error) = self.serve().await {
+    pub async fn run(mut self, receiver: Receiver, mut child: Option<Owned>, calls: JoinHandle<()>) {
+        let (link, process) = (self.link.clone(), self.process.clone());
+        if let Err(error) = link.serve(receiver, Some(&process), |message| self.received(&message)).await {
             tracing::error!("Killing the main process: {error}");
             self.process.signal(Signal::KILL);
         }
@@ -57,42 +52,11 @@ impl Driver {
         let _ = self.events.send(Event::Gone { status });
     }
 
-    async fn serve(&mut self) -> Result<(), HostError> {
-        let link = self.link.clone();
-        // If writing fails, the reader sees the end of the link.
-        let mut writing = std::pin::pin!(async {
-            link.write_backlog().await;
-            std::future::pending::<()>().await;
-        });
-        loop {
-            tokio::select! {
-                biased;
-                () = &mut writing => {}
-                message = self.receiver.receive() => match message {
-                    Err(HostError::Gone) => return Ok(()),
-                    message => self.received(&message?)?,
-                },
-                // A process that it has forked may keep the socket open.
-                () = self.process.ended() => {
-                    while let Some(message) = self.receiver.try_receive()? {
-                        self.received(&message)?;
-                    }
-                    return Ok(());
-                }
-            }
-        }
-    }
-
     fn received(&mut self, message: &Value) -> Result<(), HostError> {
         let number = |value: &Value| {
             value.as_i64().and_then(|number| i32::try_from(number).ok()).ok_or_else(|| unexpected(message))
         };
-        let refused = |text: &Value| HostError::Refused(text.as_str().unwrap_or_default().to_owned());
         match parts(message) {
-            Some(("answer", [seq, Value::Bool(is_ok), value])) => {
-                let answer = if *is_ok { Ok(value.clone()) } else { Err(refused(value)) };
-                self.link.answered(unsigned(seq).ok_or_else(|| unexpected(message))?, answer);
-            }
             Some(("forked", [_, reason @ Value::String(_)])) => self.link.forked(Err(refused(reason))),
             Some(("forked", [_, pid])) => {
                 let forked = self.watch(number(pid)?);

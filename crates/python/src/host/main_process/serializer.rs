@@ -10,9 +10,9 @@ use celeriac_protocol::{EncodedBody, Value};
 use tokio::net::UnixStream;
 use tokio::sync::{mpsc, oneshot};
 
-use super::link::Link;
 use super::messages;
 use crate::host::error::HostError;
+use crate::host::link::Link;
 use crate::host::marshal::Writer;
 use crate::host::message::unexpected;
 use crate::host::stream::{Receiver, Sender, split};

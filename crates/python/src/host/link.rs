@@ -1,8 +1,11 @@
-//! The requests to the main process that are not written or not answered yet.
+//! The link between a messenger and the app's process, be that a worker, a scheduler or a monitor. It queues messages,
+//! and matches answers with requests.
 //!
 //! A request is written at once if the socket has room. It therefore arrives before any job that a child is sent later.
 
 use std::collections::{HashMap, VecDeque};
+use std::convert::Infallible;
+use std::future::pending;
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -10,11 +13,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use celeriac_protocol::Value;
 use tokio::sync::{Notify, oneshot, watch};
 
-use super::messages;
-use crate::host::error::HostError;
-use crate::host::marshal::Writer;
-use crate::host::process::Process;
-use crate::host::stream::{Sender, framed};
+use super::error::HostError;
+use super::marshal::Writer;
+use super::message::{parts, unexpected, unsigned};
+use super::process::Process;
+use super::stream::{Receiver, Sender, framed};
 
 /// Senders wait while this many bytes are not written. That is about 10,000 log lines.
 const BACKLOG: usize = 4 << 20;
@@ -80,25 +83,73 @@ impl Link {
     }
 
     /// Queues the request for a child with these descriptors.
-    pub fn fork(&self, index: u32, fds: Vec<OwnedFd>) -> Result<oneshot::Receiver<Forked>, HostError> {
+    pub fn fork(&self, message: Writer, fds: Vec<OwnedFd>) -> Result<oneshot::Receiver<Forked>, HostError> {
         let (reply, forked) = oneshot::channel();
         let mut state = self.lock();
-        self.push(&mut state, messages::fork(index), fds)?;
+        self.push(&mut state, message, fds)?;
         state.forks.push_back(reply);
         Ok(forked)
     }
 
     /// Waits while the backlog is too long.
     pub async fn room(&self) {
-        if *self.is_full.borrow() {
+        if self.is_full() {
             let _ = self.is_full.subscribe().wait_for(|is_full| !is_full).await; // `self` is the sender
         }
     }
 
-    pub fn answered(&self, seq: u64, answer: Answer) {
+    /// Whether the backlog is too long.
+    pub fn is_full(&self) -> bool {
+        *self.is_full.borrow()
+    }
+
+    /// Writes and reads until the `process` has ended or has closed the link. `received` gets all messages but answers.
+    pub async fn serve(
+        &self,
+        mut receiver: Receiver,
+        process: Option<&Process>,
+        mut received: impl FnMut(Value) -> Result<(), HostError>,
+    ) -> Result<(), HostError> {
+        let mut handle = |message: Value| match parts(&message) {
+            Some(("answer", _)) => self.answered(&message),
+            _ => received(message),
+        };
+        let mut writing = std::pin::pin!(self.write_backlog());
+        let mut ended = std::pin::pin!(async {
+            match process {
+                Some(process) => process.ended().await,
+                None => pending().await,
+            }
+        });
+        loop {
+            tokio::select! {
+                biased;
+                never = &mut writing => match never {},
+                message = receiver.receive() => match message {
+                    Err(HostError::Gone) => return Ok(()),
+                    message => handle(message?)?,
+                },
+                // A process that it has forked may keep the socket open.
+                () = &mut ended => {
+                    while let Some(message) = receiver.try_receive()? {
+                        handle(message)?;
+                    }
+                    return Ok(());
+                }
+            }
+        }
+    }
+
+    fn answered(&self, message: &Value) -> Result<(), HostError> {
+        let Some((_, [seq, Value::Bool(is_ok), value])) = parts(message) else {
+            return Err(unexpected(message));
+        };
+        let seq = unsigned(seq).ok_or_else(|| unexpected(message))?;
+        let answer = if *is_ok { Ok(value.clone()) } else { Err(refused(value)) };
         if let Some(reply) = self.lock().open.remove(&seq) {
             let _ = reply.send(answer); // nobody may wait any more
         }
+        Ok(())
     }
 
     /// The main process has answered the oldest request for a child.
@@ -108,12 +159,12 @@ impl Link {
         }
     }
 
-    /// Writes the backlog whenever the socket has room. Returns only if that fails.
-    pub async fn write_backlog(&self) -> io::Error {
+    /// Writes the backlog whenever the socket has room. If that fails, the reader sees the end of the link.
+    async fn write_backlog(&self) -> Infallible {
         loop {
             self.has_backlog.notified().await;
-            if let Err(error) = self.sender.when_writable(|| self.write(&mut self.lock())).await {
-                return error;
+            if self.sender.when_writable(|| self.write(&mut self.lock())).await.is_err() {
+                return pending().await;
             }
         }
     }
@@ -166,6 +217,11 @@ impl Link {
     fn lock(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// The error for the repr of an exception.
+pub fn refused(text: &Value) -> HostError {
+    HostError::Refused(text.as_str().unwrap_or_default().to_owned())
 }
 
 /// The answer to a request that is queued already. Dropping it does not cancel the request.

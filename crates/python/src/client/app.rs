@@ -1,0 +1,156 @@
+//! A scheduler's or a monitor's Python process, as its messenger sees it (`python/celeriac/client/link.py`).
+
+use std::convert::Infallible;
+use std::io;
+use std::os::unix::net::UnixStream as StdStream;
+use std::sync::Arc;
+use std::time::Duration;
+
+use celeriac_protocol::Value;
+use tokio::net::UnixStream;
+use tokio::sync::{Mutex, Notify, mpsc, watch};
+use tokio::time::timeout;
+
+use crate::host::HostError;
+use crate::host::link::Link;
+use crate::host::marshal::Writer;
+use crate::host::process::Process;
+use crate::host::stream::{Receiver, split};
+
+/// Python sends a pulse every second. After this long without one, another instance should take over.
+const SILENCE: Duration = Duration::from_secs(4);
+/// How long Python may take to close the link after the last message.
+const FAREWELL: Duration = Duration::from_secs(2);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum State {
+    Responding,
+    Silent,
+    /// Python has asked the messenger to stop.
+    Stopping,
+    Closed,
+}
+
+/// The messenger's end of the link.
+pub struct AppLink {
+    link: Link,
+    state: watch::Sender<State>,
+    /// What a scheduler class asks for. Python waits for the answer to each.
+    pub(crate) requests: Mutex<mpsc::Receiver<Vec<Value>>>,
+}
+
+impl AppLink {
+    /// Takes the socket from the parent of this process, and returns the content of its first message too.
+    ///
+    /// # Errors
+    /// When the parent has ended.
+    pub async fn open(socket: StdStream) -> Result<(Arc<Self>, Value), HostError> {
+        socket.set_nonblocking(true)?;
+        let (sender, mut receiver) = split(UnixStream::from_std(socket)?);
+        let parent = std::os::unix::process::parent_id().try_into().map_err(io::Error::other)?;
+        let parent = Process::watch(parent).ok();
+        let start = receiver.receive().await?;
+        let (state, (request, requests)) = (watch::Sender::new(State::Responding), mpsc::channel(1));
+        let app = Arc::new(AppLink { link: Link::new(sender), state, requests: requests.into() });
+        tokio::spawn(app.clone().serve(receiver, parent, request));
+        Ok((app, start))
+    }
+
+    async fn serve(
+        self: Arc<Self>,
+        receiver: Receiver,
+        parent: Option<Process>,
+        requests: mpsc::Sender<Vec<Value>>,
+    ) {
+        let heard = Notify::new();
+        let received = |message| {
+            let Value::List(message) = message else { return Err(HostError::Gone) };
+            heard.notify_one();
+            self.change(State::Silent, State::Responding);
+            match message.first().and_then(Value::as_str) {
+                Some("pulse") => {}
+                Some("stop") => self.change(State::Responding, State::Stopping),
+                _ => drop(requests.try_send(message)),
+            }
+            Ok(())
+        };
+        tokio::select! {
+            biased;
+            _ = self.link.serve(receiver, parent.as_ref(), received) => {}
+            never = self.notice_silence(&heard) => match never {},
+        }
+        self.state.send_replace(State::Closed);
+        self.link.close();
+    }
+
+    async fn notice_silence(&self, heard: &Notify) -> Infallible {
+        loop {
+            if timeout(SILENCE, heard.notified()).await.is_err() {
+                self.change(State::Responding, State::Silent);
+            }
+        }
+    }
+
+    fn change(&self, from: State, to: State) {
+        self.state.send_if_modified(|state| *state == from && std::mem::replace(state, to) != to);
+    }
+
+    /// Sends a message that has no answer.
+    pub async fn tell(&self, kind: &str, content: Value) {
+        self.link.room().await;
+        let _ = self.link.post(message(kind, content));
+    }
+
+    /// Passes a line to the app's log. It is dropped if Python is far behind.
+    pub fn log(&self, level: i64, text: String) {
+        if !self.link.is_full() {
+            let _ = self.link.post(message("log", Value::List(vec![level.into(), text.into()])));
+        }
+    }
+
+    /// Asks a question, and waits for the answer.
+    ///
+    /// # Errors
+    /// The exception that Python has raised, or that it has ended.
+    pub async fn ask(&self, question: &str, argument: Value) -> Result<Value, String> {
+        self.link.room().await;
+        let asked = |seq: u64| message("question", Value::List(vec![seq.into(), question.into(), argument]));
+        self.link.request(asked).await.map_err(|error| match error {
+            HostError::Refused(exception) => exception,
+            HostError::Gone => "the app's process has ended".to_owned(),
+            error => error.to_string(),
+        })
+    }
+
+    /// Waits until Python is silent, stops or has ended.
+    pub async fn interrupted(&self) {
+        let _ = self.state.subscribe().wait_for(|state| *state != State::Responding).await;
+    }
+
+    /// Whether Python lives and does not respond.
+    pub fn is_silent(&self) -> bool {
+        *self.state.borrow() == State::Silent
+    }
+
+    /// Waits while Python is silent. Returns false if it stops or has ended.
+    pub async fn responds(&self) -> bool {
+        let mut state = self.state.subscribe();
+        state.wait_for(|state| *state != State::Silent).await.is_ok_and(|state| *state == State::Responding)
+    }
+
+    /// Sends the last message, and waits until Python has read it.
+    pub async fn finish(&self, kind: &str, content: Value) {
+        let mut state = self.state.subscribe();
+        let farewell = async {
+            self.tell(kind, content).await;
+            let _ = state.wait_for(|state| *state == State::Closed).await;
+        };
+        let _ = timeout(FAREWELL, farewell).await;
+    }
+}
+
+fn message(kind: &str, content: Value) -> Writer {
+    let mut writer = Writer::new();
+    writer.value(&Value::List(vec![kind.into(), content]));
+    writer
+}
