@@ -1,7 +1,10 @@
-//! The workers, as their events and answers tell them. No I/O: the caller passes the time, in seconds since 1970.
+//! When workers join and go, and what they answer. [`state::Worker`] reads their heartbeats.
+//!
+//! No I/O: the caller passes the time, in seconds since 1970.
 
 use std::collections::{BTreeMap, VecDeque};
 
+use celeriac::state;
 use celeriac_protocol::{Event, Value};
 use serde_json::value::RawValue;
 
@@ -32,15 +35,8 @@ pub struct Worker {
     /// When it has left, by its own clock.
     left: f64,
     process: Option<i64>,
-    /// The seconds between its heartbeats, if it sends any.
-    pub interval: Option<f64>,
-    pub software: String,
-    pub is_celeriac: bool,
-    /// Whether it takes part in linear gossip.
-    pub is_linear: bool,
-    pub active: Option<i64>,
-    pub processed: Option<i64>,
-    pub load: Option<f64>,
+    /// What its heartbeats state.
+    pub reported: state::Worker,
     /// Whether it is known to have sent events of tasks, or to have agreed to.
     pub has_events_on: bool,
     last_task_event: Option<f64>,
@@ -68,9 +64,24 @@ impl Worker {
         self.status == Change::JOINED
     }
 
+    /// The seconds between its heartbeats, if it sends any.
+    pub fn interval(&self) -> Option<f64> {
+        self.reported.active.map(|_| self.reported.freq)
+    }
+
+    pub fn is_celeriac(&self) -> bool {
+        self.reported.celeriac.is_some()
+    }
+
+    /// Whether it takes part in linear gossip.
+    pub fn is_linear(&self) -> bool {
+        let mut names = self.reported.celeriac.iter().flat_map(|own| own.iter()).map(|(name, _)| name);
+        names.any(|name| name == "node" || name.starts_with("node:"))
+    }
+
     /// Its events of tasks were just switched on.
     pub fn expect_task_events(&mut self) {
-        (self.has_events_on, self.silent_since, self.processed) = (true, None, None);
+        (self.has_events_on, self.silent_since, self.reported.processed) = (true, None, None);
     }
 
     pub fn consumes(&self, queue: &str) -> bool {
@@ -140,32 +151,25 @@ impl Cluster {
         // During a rolling deploy, two processes with one name may beat in turn.
         if is_other
             && is_online
-            && (event.subject() == "online" || known.is_some_and(|worker| worker.interval.is_none()))
+            && (event.subject() == "online" || known.is_some_and(|worker| worker.interval().is_none()))
         {
             self.remove(&event.hostname, Change::LOST, event.timestamp, now);
         }
         let Some(worker) = self.join(&event.hostname, process, now) else { return };
-        let text = |name| event.fields.get(name).and_then(Value::as_str).unwrap_or_default();
-        worker.software =
-            cut(&format!("{} {}", text("sw_ident").replace("py-celery", "Celery"), text("sw_ver")), 60);
-        (worker.process, worker.is_celeriac) = (process, own.is_some());
-        worker.is_linear = own.is_some_and(|own| {
-            own.get("node").is_some() || own.iter().any(|(name, _)| name.starts_with("node:"))
-        });
+        let (freq, processed) = (worker.reported.freq, worker.reported.processed);
+        (worker.process, worker.reported.celeriac) = (process, None);
+        // Only the last one counts here, also after this machine's clock was set back.
+        worker.reported.heartbeats.clear();
+        worker.reported.update(event, now, 0.0);
         // The answer to the command `heartbeat` has no load, and not the worker's interval.
-        let Some(active) = event.fields.get("active").and_then(Value::as_i64) else {
-            return worker.expires = worker.expires.max(now + GRACE);
-        };
-        let interval = event.fields.get("freq").and_then(Value::as_f64).filter(|interval| *interval > 0.0);
-        let interval = interval.unwrap_or(2.0).min(86_400.0);
-        let processed = event.fields.get("processed").and_then(Value::as_i64);
-        let is_quiet = worker.last_task_event.is_none_or(|last| now - last > 2.0 * interval + MARGIN);
-        if is_quiet && worker.processed.is_some() && processed > worker.processed {
+        if event.fields.get("active").is_none() {
+            return (worker.reported.freq, worker.expires) = (freq, worker.expires.max(now + GRACE));
+        }
+        worker.expires = worker.reported.heartbeat_expires().unwrap_or(now) + MARGIN;
+        let is_quiet = worker.last_task_event.is_none_or(|last| now - last > worker.expires - now);
+        if is_quiet && processed.is_some() && worker.reported.processed > processed {
             worker.silent_since.get_or_insert(now);
         }
-        worker.load = event.fields.get("loadavg").and_then(|load| load.as_list()?.first()?.as_f64());
-        (worker.interval, worker.active, worker.processed) = (Some(interval), Some(active), processed);
-        worker.expires = now + 2.0 * interval + MARGIN;
     }
 
     /// Handles an event of a task, and adds the queue that Celery's workers do not state, if there is only one.
@@ -206,7 +210,7 @@ impl Cluster {
                     .and_then(|stats| stats.get("pool")?.as_map()?.get("processes")?.as_list());
                 // Celery's `max-concurrency` does not follow `pool_grow`.
                 let processes = processes
-                    .filter(|_| !worker.is_celeriac)
+                    .filter(|_| !worker.is_celeriac())
                     .map(|pids| pids.len() as i64)
                     .filter(|count| *count > 1);
                 let app =
@@ -251,14 +255,14 @@ impl Cluster {
     pub fn after_gap(&mut self, now: f64) {
         self.samples.clear();
         for worker in self.workers.values_mut() {
-            worker.expires = worker.expires.max(now + GRACE.max(2.0 * worker.interval.unwrap_or(0.0)));
+            worker.expires = worker.expires.max(now + GRACE.max(2.0 * worker.interval().unwrap_or(0.0)));
         }
     }
 
     /// A sign of life that is no heartbeat.
     fn heard(&mut self, name: &str, now: f64) -> Option<&mut Worker> {
         let worker = self.join(name, None, now)?;
-        worker.expires = worker.expires.max(now + worker.interval.map_or(WITHOUT_HEARTBEATS, |_| MARGIN));
+        worker.expires = worker.expires.max(now + worker.interval().map_or(WITHOUT_HEARTBEATS, |_| MARGIN));
         Some(worker)
     }
 
@@ -290,7 +294,7 @@ impl Cluster {
 
     fn remove(&mut self, name: &str, status: &'static str, by_its_clock: f64, now: f64) {
         let Some(worker) = self.workers.get_mut(name) else { return };
-        (worker.status, worker.since, worker.active) = (status, now, None);
+        (worker.status, worker.since, worker.reported.active) = (status, now, None);
         worker.left = if status == Change::LEFT { by_its_clock } else { 0.0 };
         self.news.changes.push(Change {
             at: now,

@@ -116,7 +116,7 @@ impl Metrics {
         cluster
             .workers
             .iter()
-            .for_each(|(name, worker)| out.sample(&[("worker", name)], worker.active.unwrap_or(0)));
+            .for_each(|(name, worker)| out.sample(&[("worker", name)], worker.reported.active.unwrap_or(0)));
     }
 }
 

@@ -69,6 +69,13 @@ impl Drift {
     }
 }
 
+impl Default for Worker {
+    /// A worker without a name or any events.
+    fn default() -> Self {
+        Worker::new("")
+    }
+}
+
 impl Worker {
     /// A worker without any events.
     pub fn new(hostname: impl Into<Arc<str>>) -> Self {

@@ -71,7 +71,7 @@ pub(super) async fn resume(monitor: &Monitor, queue: &str) -> Result<String, Err
     }
     // `celery/worker/consumer/consumer.py`: `add_task_queue` does not undo all of `cancel_task_queue`.
     let has_celerys =
-        monitor.live().cluster.online().any(|(name, worker)| !worker.is_celeriac && all.contains(name));
+        monitor.live().cluster.online().any(|(name, worker)| !worker.is_celeriac() && all.contains(name));
     let warning = if has_celerys {
         " Restart Celery's own workers soon: they drop the queue when they reconnect."
     } else {

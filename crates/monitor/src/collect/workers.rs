@@ -54,7 +54,7 @@ async fn refresh(monitor: &Monitor, asks_all: bool) -> Result<(), Error> {
     let now = now();
     let is_due = |worker: &Worker| {
         let age = worker.asked.map_or(f64::MAX, |asked| now - asked);
-        let needs_answer = worker.interval.is_none() || worker.queues.is_none() && now - worker.since < AGE;
+        let needs_answer = worker.interval().is_none() || worker.queues.is_none() && now - worker.since < AGE;
         age > RETRY && (needs_answer || worker.asked.is_none())
             || age > SHOWN_AGE && now - worker.shown < SHOWN_AGE
             || age > AGE && asks_all
@@ -113,7 +113,7 @@ async fn describe_opened(monitor: &Monitor) -> Result<(), Error> {
 async fn ask_for_leader(monitor: &Monitor) -> Result<(), Error> {
     let asked = {
         let live = monitor.live();
-        let linear = live.cluster.online().filter(|(_, worker)| worker.is_linear);
+        let linear = live.cluster.online().filter(|(_, worker)| worker.is_linear());
         linear.max_by_key(|(_, worker)| worker.expires as i64).map(|(name, _)| name.clone())
     };
     let Some(asked) = asked else { return Ok(()) };

@@ -9,7 +9,7 @@ use super::frame::{Frame, Page, render};
 use super::show::{NONE, When, megabytes, number};
 use crate::cluster::{Cluster, Worker};
 use crate::history::timeline::{self, Change};
-use crate::text::{count, counted, rate};
+use crate::text::{count, counted, cut, rate};
 use crate::web::request::Parameters;
 use crate::web::site::Site;
 
@@ -55,17 +55,21 @@ pub struct Row {
 impl Row {
     pub fn new(name: &str, worker: &Worker, cluster: &Cluster) -> Self {
         let watcher = cluster.watchers.iter().any(|watcher| watcher == name).then_some("watcher");
+        let reported = &worker.reported;
+        let [ident, version] =
+            [&reported.sw_ident, &reported.sw_ver].map(|text| text.as_deref().unwrap_or_default());
+        let software = cut(&format!("{} {version}", ident.replace("py-celery", "Celery")), 60);
         Row {
             name: name.to_owned(),
             status: if worker.is_online() { "online" } else { worker.status },
             since: When(worker.since),
             role: (cluster.leader.as_deref() == Some(name)).then_some("leader").or(watcher),
-            software: Some(worker.software.trim()).filter(|text| !text.is_empty()).unwrap_or(NONE).to_owned(),
-            active: number(worker.active),
+            software: Some(software.trim()).filter(|text| !text.is_empty()).unwrap_or(NONE).to_owned(),
+            active: number(reported.active),
             concurrency: number(worker.concurrency),
-            processed: number(worker.processed),
+            processed: number(reported.processed),
             memory: megabytes(worker.peak_memory),
-            load: worker.load.map_or(NONE.to_owned(), |load| format!("{load:.2}")),
+            load: reported.loadavg.map_or(NONE.to_owned(), |[load, ..]| format!("{load:.2}")),
             queues: worker
                 .queues
                 .as_ref()
@@ -86,7 +90,7 @@ impl Traffic {
     fn of(cluster: &Cluster) -> Option<Self> {
         let (heartbeats, workers) =
             (cluster.heartbeat_rate()?, Some(cluster.online().count()).filter(|count| *count > 0)?);
-        let linear = cluster.online().filter(|(_, worker)| worker.is_linear).count();
+        let linear = cluster.online().filter(|(_, worker)| worker.is_linear()).count();
         let watchers = if cluster.watchers.is_empty() { WATCHERS } else { cluster.watchers.len() };
         let deliveries = |linear: usize| {
             heartbeats * (workers - linear + watchers.min(linear)) as f64

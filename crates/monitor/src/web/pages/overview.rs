@@ -75,9 +75,9 @@ pub async fn show(State(site): State<Arc<Site>>, frame: Frame, query: Parameters
     };
     let (waiting, running) = (
         live.queues.0.values().filter_map(|queue| queue.depth()).sum::<u64>(),
-        live.cluster.online().filter_map(|(_, worker)| worker.active),
+        live.cluster.online().filter_map(|(_, worker)| worker.reported.active),
     );
-    let running = running.fold(0i64, i64::saturating_add);
+    let running = running.fold(0, u64::saturating_add);
     let since = format!("since:{}m", range.minutes * range.bars as i64);
     let share =
         format!("{:.1} % of all finished tasks", failed as f64 * 100.0 / (succeeded + failed).max(1) as f64);
