@@ -86,9 +86,13 @@ fn round(
         Some((number, starts[number].1))
     };
     let latest = |kinds: &[Fault]| {
-        let runs =
-            listed("late").filter(|run| fault_at(&run[0]).is_some_and(|(_, fault)| kinds.contains(&fault)));
-        runs.filter_map(|run| run[1].as_f64()).fold(0.0, f64::max)
+        let runs = listed("late").filter_map(|run| Some((run[1].as_f64()?, fault_at(&run[0])?)));
+        let runs = runs.filter(|(_, (_, fault))| kinds.contains(fault));
+        let Some((late, (number, fault))) = runs.max_by(|one, other| one.0.total_cmp(&other.0)) else {
+            return 0.0;
+        };
+        eprintln!("{name}: a run was {late:.2} s late after fault {number}, {fault:?}");
+        late
     };
     let exits = [Stopped, Upgraded, Deployed];
     let late = [&[Killed, Frozen, CutOff][..], &exits, &[BrokerRestarted, DataLost]].map(latest);
