@@ -16,6 +16,8 @@ use crate::text::{cut, masked};
 const MAX_WORKERS: usize = 10_000;
 /// The most bytes of one answer that are kept.
 const MAX_ANSWER: usize = 256 << 10;
+/// Seconds between the heartbeats of a worker that does not state them: Celery's default.
+const USUAL_INTERVAL: f64 = 2.0;
 /// Seconds that a heartbeat may be late, besides Celery's two intervals.
 const MARGIN: f64 = 3.0;
 /// Seconds for which an answer or an event of a task shows that a worker without heartbeats lives.
@@ -164,6 +166,9 @@ impl Cluster {
         // The answer to the command `heartbeat` has no load, and not the worker's interval.
         if event.fields.get("active").is_none() {
             return (worker.reported.freq, worker.expires) = (freq, worker.expires.max(now + GRACE));
+        }
+        if !event.fields.get("freq").and_then(Value::as_f64).is_some_and(|interval| interval > 0.0) {
+            worker.reported.freq = USUAL_INTERVAL;
         }
         worker.expires = worker.reported.heartbeat_expires().unwrap_or(now) + MARGIN;
         let is_quiet = worker.last_task_event.is_none_or(|last| now - last > worker.expires - now);

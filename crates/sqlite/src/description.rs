@@ -3,9 +3,10 @@
 use celeriac_broker::description::Extra::{DeadLetters, Durable, Expiry, FanoutQueues, Ledgers, Priorities};
 use celeriac_broker::description::{Check, Description};
 
-/// It has no options but those of its URL.
+/// It accepts any transport options without a warning: an app that is tried on SQLite keeps those of its real broker.
 pub static DESCRIPTION: Description =
     Description::new("SQLite", &["sqlite", "sqla+sqlite", "sqlalchemy+sqlite"])
         .urls(&["sqlite:"])
         .extras(&[Priorities, Expiry, DeadLetters, Durable, FanoutQueues, Ledgers])
+        .read_settings(|_, _| Ok(()))
         .check(Check::File);

@@ -14,6 +14,7 @@ use crate::{Connection, Error, Transport};
 pub static DESCRIPTION: Description = Description::new("a broker in memory", &["memory"])
     .urls(&["memory://"])
     .extras(&[Priorities, Expiry, DeadLetters, FanoutQueues, KeptPlaces, Ledgers])
+    .read_settings(|_, _| Ok(()))
     .check(Check::Unreachable);
 
 /// The named brokers. They exist until the process ends.

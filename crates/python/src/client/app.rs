@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use celeriac_protocol::Value;
 use tokio::net::UnixStream;
-use tokio::sync::{Mutex, Notify, mpsc, watch};
+use tokio::sync::{Mutex, mpsc, watch};
 use tokio::time::timeout;
 
 use crate::host::HostError;
@@ -62,14 +62,11 @@ impl AppLink {
         parent: Option<Process>,
         requests: mpsc::Sender<Vec<Value>>,
     ) {
-        let heard = Notify::new();
         let received = |message| {
             let Value::List(message) = message else { return Err(HostError::Gone) };
-            heard.notify_one();
-            self.change(State::Silent, State::Responding);
             match message.first().and_then(Value::as_str) {
                 Some("pulse") => {}
-                Some("stop") => self.change(State::Responding, State::Stopping),
+                Some("stop") => _ = self.state.send_replace(State::Stopping),
                 _ => drop(requests.try_send(message)),
             }
             Ok(())
@@ -77,16 +74,17 @@ impl AppLink {
         tokio::select! {
             biased;
             _ = self.link.serve(receiver, parent.as_ref(), received) => {}
-            never = self.notice_silence(&heard) => match never {},
+            never = self.notice_silence() => match never {},
         }
         self.state.send_replace(State::Closed);
         self.link.close();
     }
 
-    async fn notice_silence(&self, heard: &Notify) -> Infallible {
+    async fn notice_silence(&self) -> Infallible {
         loop {
-            if timeout(SILENCE, heard.notified()).await.is_err() {
-                self.change(State::Responding, State::Silent);
+            match timeout(SILENCE, self.link.heard.notified()).await {
+                Ok(()) => self.change(State::Silent, State::Responding),
+                Err(_) => self.change(State::Responding, State::Silent),
             }
         }
     }

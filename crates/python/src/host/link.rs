@@ -30,6 +30,8 @@ pub struct Link {
     sender: Sender,
     state: Mutex<State>,
     has_backlog: Notify,
+    /// Notified by each message from Python.
+    pub heard: Notify,
     is_full: watch::Sender<bool>,
 }
 
@@ -55,6 +57,7 @@ impl Link {
             sender,
             state: Mutex::default(),
             has_backlog: Notify::new(),
+            heard: Notify::new(),
             is_full: watch::Sender::new(false),
         }
     }
@@ -110,9 +113,12 @@ impl Link {
         process: Option<&Process>,
         mut received: impl FnMut(Value) -> Result<(), HostError>,
     ) -> Result<(), HostError> {
-        let mut handle = |message: Value| match parts(&message) {
-            Some(("answer", _)) => self.answered(&message),
-            _ => received(message),
+        let mut handle = |message: Value| {
+            self.heard.notify_one();
+            match parts(&message) {
+                Some(("answer", _)) => self.answered(&message),
+                _ => received(message),
+            }
         };
         let mut writing = std::pin::pin!(self.write_backlog());
         let mut ended = std::pin::pin!(async {
