@@ -1,6 +1,6 @@
 """Builds, runs and reads workflows that are described as JSON.
 
-It is the Python half of `crates/celeriac/tests/redis/canvas.rs`, where `Node` explains the description.
+It is the Python half of `tests/operations/tests/redis/canvas.rs`, where `Node` explains the description.
 """
 
 from __future__ import annotations

@@ -34,7 +34,11 @@ pub fn example_bin(name: &str) -> PathBuf {
 
 /// cargo, in the workspace's root.
 pub fn cargo() -> Command {
-    let mut cargo = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+    as_cargo(Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into())))
+}
+
+/// Prepares cargo, or a program that runs it.
+pub fn as_cargo(mut cargo: Command) -> Command {
     // What cargo has told this program of its package: build scripts that look at it would run again for nothing, and
     // all that depends on them.
     for (name, _) in env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("CARGO_PKG_")) {
@@ -49,7 +53,7 @@ fn built(kind: &str, name: &str, path: &Path) -> PathBuf {
     if env::var_os(BUILT).is_none() || !path.exists() {
         let _turn = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
         let mut cargo = cargo();
-        cargo.args(["build", "--quiet", "--workspace", FEATURES, kind, name]);
+        cargo.args(["build", "--quiet", "--workspace", FEATURES, "--tests", kind, name]);
         if profile_dir().ends_with("release") {
             cargo.arg("--release");
         }

@@ -29,7 +29,7 @@ mod temp;
 mod tls;
 
 pub use amqp::{AmqpProbe, Field, Queue, TaskMessage};
-pub use artifact::{BUILT, FEATURES, cargo, cargo_bin, example_bin, workspace_root};
+pub use artifact::{BUILT, FEATURES, as_cargo, cargo, cargo_bin, example_bin, workspace_root};
 pub use celery::CeleryWorker;
 pub use flower::Flower;
 pub use management::Vhost;
@@ -46,7 +46,7 @@ pub use rabbitmq::{RABBITMQ, RabbitMq, RabbitMqCluster, rabbitmq_root};
 pub use redis::{Redis, RedisTraffic};
 pub use redis_cluster::RedisCluster;
 pub use sentinels::Sentinels;
-pub use shared::{AMQP_MANAGEMENT, AMQP_URL, rabbitmq, redis, redis_cluster};
+pub use shared::{SharedServers, moto, pubsub, rabbitmq, redis, redis_cluster};
 pub use skip::{SKIPPED, skip};
-pub use temp::TempDir;
+pub use temp::{TempDir, unique_name};
 pub use tls::Tls;

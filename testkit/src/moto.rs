@@ -11,7 +11,7 @@ use crate::{Process, Python, free_port};
 #[derive(Debug)]
 pub struct Moto {
     port: u16,
-    process: Process,
+    process: Option<Process>,
 }
 
 impl Moto {
@@ -24,7 +24,12 @@ impl Moto {
         let mut command = Python::find().command();
         let process = Process::start(command.args(["-m", "moto_server", &port.to_string()]).envs(env(port)));
         process.wait_for_line("listening", Duration::from_secs(120));
-        Moto { port, process }
+        Moto { port, process: Some(process) }
+    }
+
+    /// The server on this port of 127.0.0.1.
+    pub(crate) fn at(port: u16) -> Self {
+        Moto { port, process: None }
     }
 
     /// Its port on 127.0.0.1.
@@ -33,8 +38,11 @@ impl Moto {
     }
 
     /// Its process.
+    ///
+    /// # Panics
+    /// On a shared server.
     pub fn process(&self) -> &Process {
-        &self.process
+        self.process.as_ref().expect("a test that stops or kills a broker starts its own")
     }
 
     /// The URL of the broker.

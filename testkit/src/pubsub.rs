@@ -2,12 +2,10 @@
 
 use std::path::PathBuf;
 use std::process::Command;
-use std::sync::OnceLock;
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 use std::{env, fs};
 
-use crate::{Process, free_port, skip};
+use crate::{Process, free_port, skip, unique_name};
 
 /// The folder of the Google Cloud SDK, if it is not where Debian's package puts it.
 const SDK: &str = "CLOUDSDK_ROOT_DIR";
@@ -16,8 +14,7 @@ const SDK: &str = "CLOUDSDK_ROOT_DIR";
 #[derive(Debug)]
 pub struct Pubsub {
     port: u16,
-    process: Process,
-    projects: AtomicU32,
+    process: Option<Process>,
 }
 
 impl Pubsub {
@@ -27,24 +24,26 @@ impl Pubsub {
     /// # Panics
     /// When it does not start.
     pub fn start() -> Option<Self> {
-        or_skip(Self::launch())
+        let emulator = Self::launch();
+        if emulator.is_none() {
+            skip(&format!("needs Java and the Pub/Sub emulator of the Google Cloud SDK ({SDK})"));
+        }
+        emulator
     }
 
-    /// The emulator of this process, or `None` as from [`start`](Self::start). Tests share it, so each takes a
-    /// [`fresh_url`](Self::fresh_url).
-    pub fn shared() -> Option<&'static Self> {
-        static EMULATOR: OnceLock<Option<Pubsub>> = OnceLock::new();
-        or_skip(EMULATOR.get_or_init(Self::launch).as_ref())
+    /// The emulator on this port of 127.0.0.1.
+    pub(crate) fn at(port: u16) -> Self {
+        Pubsub { port, process: None }
     }
 
-    fn launch() -> Option<Self> {
+    pub(crate) fn launch() -> Option<Self> {
         let jar = jar().filter(|_| Command::new("java").arg("-version").output().is_ok())?;
         let (port, mut command) = (free_port(), Command::new("java"));
         // Java's optimizing compiler takes more processor time than it saves in a short life.
         command.args(["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData", "-jar"]).arg(jar);
         let process = Process::start(command.args(["--host=127.0.0.1", &format!("--port={port}")]));
         process.wait_for_line("Server started", Duration::from_secs(120));
-        Some(Pubsub { port, process, projects: AtomicU32::new(0) })
+        Some(Pubsub { port, process: Some(process) })
     }
 
     /// Its port on 127.0.0.1.
@@ -58,13 +57,16 @@ impl Pubsub {
     }
 
     /// Its process.
+    ///
+    /// # Panics
+    /// On a shared server.
     pub fn process(&self) -> &Process {
-        &self.process
+        self.process.as_ref().expect("a test that stops or kills a broker starts its own")
     }
 
     /// The broker URL of an empty project. It leads here only together with [`env`](Self::env).
     pub fn fresh_url(&self) -> String {
-        format!("gcpubsub://projects/test-{}", self.projects.fetch_add(1, Ordering::Relaxed))
+        format!("gcpubsub://projects/test-{}", unique_name())
     }
 
     /// The variables with which a process uses the emulator on this port, and finds no real credentials.
@@ -76,13 +78,6 @@ impl Pubsub {
             ("no_grpc_proxy", "127.0.0.1".to_owned()),
         ]
     }
-}
-
-fn or_skip<T>(emulator: Option<T>) -> Option<T> {
-    if emulator.is_none() {
-        skip(&format!("needs Java and the Pub/Sub emulator of the Google Cloud SDK ({SDK})"));
-    }
-    emulator
 }
 
 fn jar() -> Option<PathBuf> {

@@ -68,6 +68,15 @@ impl RedisCluster {
         cluster
     }
 
+    /// The cluster whose nodes have these [`ports`](Self::ports). Only its [`url`](Self::url) is of use.
+    pub(crate) fn at(ports: [u16; 4]) -> Self {
+        Self { nodes: ports.map(Redis::at).into(), owner: 0 }
+    }
+
+    pub(crate) fn ports(&self) -> Vec<u16> {
+        self.nodes.iter().map(Redis::port).collect()
+    }
+
     /// Its masters, as they are at the start, as `redis+cluster://` takes them, with parameters.
     pub fn url(&self, query: &str) -> String {
         let nodes: Vec<_> = self.nodes[..3].iter().map(|node| format!("127.0.0.1:{}", node.port())).collect();

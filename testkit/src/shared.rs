@@ -1,46 +1,82 @@
-//! Servers that are started once.
+//! The servers that tests share. Each test is a process, so `cargo xtask test` starts the slow ones and passes their ports.
+//! Without it, a process starts its own, which die with it.
 
-use std::env;
 use std::sync::OnceLock;
+use std::{env, thread};
 
-use crate::{RabbitMq, Redis, RedisCluster};
+use crate::{Moto, Pubsub, RabbitMq, Redis, RedisCluster};
 
-/// The URL of a RabbitMQ that runs already.
-pub const AMQP_URL: &str = "CELERIAC_TEST_AMQP_URL";
-/// The address of its management API, `http://127.0.0.1:PORT`.
-pub const AMQP_MANAGEMENT: &str = "CELERIAC_TEST_AMQP_MANAGEMENT";
+const RABBITMQ: &str = "CELERIAC_TEST_RABBITMQ_PORTS";
+const REDIS_CLUSTER: &str = "CELERIAC_TEST_REDIS_CLUSTER_PORTS";
+const MOTO: &str = "CELERIAC_TEST_MOTO_PORT";
+const PUBSUB: &str = "CELERIAC_TEST_PUBSUB_PORT";
 
-/// The RabbitMQ of this test run: that of `cargo xtask test`, or one for this process, which dies with it.
-///
-/// Tests share it, so each takes a [`Vhost`](crate::Vhost) of its own.
-pub fn rabbitmq() -> &'static RabbitMq {
-    static SERVER: OnceLock<RabbitMq> = OnceLock::new();
-    SERVER.get_or_init(|| match (port(AMQP_URL), port(AMQP_MANAGEMENT)) {
-        (Some(port), Some(management)) => RabbitMq::at(port, management),
-        _ => RabbitMq::start(),
-    })
+/// The servers of a test run.
+#[derive(Debug)]
+pub struct SharedServers {
+    rabbitmq: RabbitMq,
+    others: Option<(RedisCluster, Moto, Option<Pubsub>)>,
 }
 
-/// A Redis for this process, which dies with it.
-///
-/// Tests share it, so each takes a [`fresh_url`](Redis::fresh_url) of its own.
+impl SharedServers {
+    /// Starts RabbitMQ, and for a run of `all` packages also the servers that few tests use.
+    pub fn start(all: bool) -> Self {
+        let others =
+            thread::spawn(move || all.then(|| (RedisCluster::start(), start_moto(), Pubsub::launch())));
+        SharedServers { rabbitmq: RabbitMq::start(), others: others.join().expect("the shared servers") }
+    }
+
+    /// The environment variables by which tests find them.
+    pub fn variables(&self) -> Vec<(&'static str, String)> {
+        let mut all = vec![(RABBITMQ, vec![self.rabbitmq.port(), self.rabbitmq.management_port()])];
+        if let Some((cluster, moto, pubsub)) = &self.others {
+            all.extend([(REDIS_CLUSTER, cluster.ports()), (MOTO, vec![moto.port()])]);
+            all.extend(pubsub.iter().map(|pubsub| (PUBSUB, vec![pubsub.port()])));
+        }
+        let joined = |ports: Vec<u16>| ports.iter().map(u16::to_string).collect::<Vec<_>>().join(",");
+        all.into_iter().map(|(name, ports)| (name, joined(ports))).collect()
+    }
+}
+
+/// RabbitMQ. Each test takes a [`Vhost`](crate::Vhost) of its own.
+pub fn rabbitmq() -> &'static RabbitMq {
+    static SERVER: OnceLock<RabbitMq> = OnceLock::new();
+    SERVER
+        .get_or_init(|| ports(RABBITMQ).map_or_else(RabbitMq::start, |[amqp, http]| RabbitMq::at(amqp, http)))
+}
+
+/// The Redis of this process. Each test takes a [`fresh_url`](Redis::fresh_url) of its own.
 pub fn redis() -> &'static Redis {
     static SERVER: OnceLock<Redis> = OnceLock::new();
     SERVER.get_or_init(Redis::start)
 }
 
-/// A cluster for this process, which dies with it; nothing moves there.
-///
-/// Tests share it, so each takes a hash tag of its own.
+/// A cluster in which nothing moves. Each test takes a hash tag of its own.
 pub fn redis_cluster() -> &'static RedisCluster {
     static CLUSTER: OnceLock<RedisCluster> = OnceLock::new();
-    CLUSTER.get_or_init(RedisCluster::start)
+    CLUSTER.get_or_init(|| ports(REDIS_CLUSTER).map_or_else(RedisCluster::start, RedisCluster::at))
 }
 
-/// The port in the URL that the variable holds.
-fn port(variable: &str) -> Option<u16> {
-    let url = env::var(variable).ok()?;
-    let port = url.rsplit(':').next()?.split('/').next()?.parse().ok();
-    assert!(port.is_some(), "{variable} has no port: {url}");
-    port
+/// moto, with the bucket `large`. Each test takes a prefix of its own.
+pub fn moto() -> &'static Moto {
+    static SERVER: OnceLock<Moto> = OnceLock::new();
+    SERVER.get_or_init(|| ports(MOTO).map_or_else(start_moto, |[port]| Moto::at(port)))
+}
+
+/// The emulator of Pub/Sub, or `None` as from [`Pubsub::start`]. Each test takes a [`fresh_url`](Pubsub::fresh_url).
+pub fn pubsub() -> Option<&'static Pubsub> {
+    static SERVER: OnceLock<Option<Pubsub>> = OnceLock::new();
+    SERVER.get_or_init(|| ports(PUBSUB).map_or_else(Pubsub::start, |[port]| Some(Pubsub::at(port)))).as_ref()
+}
+
+fn start_moto() -> Moto {
+    let moto = Moto::start();
+    moto.boto("s3.create_bucket(Bucket='large')");
+    moto
+}
+
+fn ports<const N: usize>(variable: &str) -> Option<[u16; N]> {
+    let ports: Vec<_> =
+        env::var(variable).ok()?.split(',').map(|port| port.parse().expect(variable)).collect();
+    Some(ports.try_into().expect(variable))
 }

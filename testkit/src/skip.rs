@@ -1,14 +1,20 @@
 //! Tests that cannot run on this machine. Rust's test harness has no such outcome.
 
-use std::io::{self, Write};
-use std::thread;
+use std::env;
+use std::fs::File;
+use std::io::Write;
 
-/// How the line of a skipped test starts. The name of the test follows, then `: ` and the reason.
-pub const SKIPPED: &str = "skipped ";
+/// The variable that names the file in which `cargo xtask test` collects the reasons, a line for each test.
+pub const SKIPPED: &str = "CELERIAC_TEST_SKIPPED";
 
-/// Reports the calling test as skipped; the test then returns. `cargo xtask test` does not count it as passed.
+/// Reports the calling test as skipped; the test then returns.
+///
+/// # Panics
+/// When the file cannot be written.
 pub fn skip(reason: &str) {
-    let line = format!("\n{SKIPPED}{}: {reason}\n", thread::current().name().unwrap_or("a test"));
-    // The harness would hide `eprintln!`. One write keeps other threads out of the line.
-    let _ = io::stderr().write_all(line.as_bytes());
+    eprintln!("skipped: {reason}");
+    if let Some(path) = env::var_os(SKIPPED) {
+        let mut file = File::options().append(true).create(true).open(path).expect(SKIPPED);
+        file.write_all(format!("{reason}\n").as_bytes()).expect(SKIPPED);
+    }
 }

@@ -1,11 +1,17 @@
-//! Temporary folders.
+//! Temporary folders and names.
 
+use std::hash::{BuildHasher, RandomState};
 use std::path::{Path, PathBuf};
 use std::sync::Once;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::{env, fs, io, process, thread};
 
 const PREFIX: &str = "celeriac-test-";
+
+/// A name that no other test on a shared server has.
+pub fn unique_name() -> String {
+    format!("{:016x}", RandomState::new().hash_one(process::id()))
+}
 
 /// A temporary folder, removed at drop; a failing test keeps it and prints where it is.
 #[derive(Debug)]

@@ -19,7 +19,7 @@ pub fn kills(args: &[&str]) -> Result<ExitCode> {
         _ => bail!("usage: cargo xtask kills [--rounds N]"),
     };
     let mut tests = Command::new(env::current_exe().context("the path of xtask")?);
-    tests.args(["test", "--suite", "celeriac", "hosted::kills", "--", "--nocapture"]);
+    tests.args(["test", "hosted::kills", "--no-capture"]);
     let status = tests.env("CELERIAC_TEST_KILLS", rounds).status().context("cargo xtask test")?;
     let code = status.code().and_then(|code| u8::try_from(code).ok());
     Ok(code.map_or(ExitCode::FAILURE, ExitCode::from))

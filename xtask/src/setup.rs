@@ -1,5 +1,6 @@
 //! Installs what the tests need and is not there yet.
 
+mod nextest;
 mod packages;
 mod rabbitmq;
 
@@ -10,6 +11,7 @@ use std::{env, fs};
 use anyhow::{Context, Result};
 use celeriac_testkit::{rabbitmq_root, workspace_root};
 
+pub use self::nextest::nextest;
 use self::packages::{install, installed, on_path};
 use crate::cargo::{output, run, succeeds};
 
@@ -131,10 +133,15 @@ fn minor(version: &str) -> (u32, u32) {
     (numbers.next().unwrap_or_default(), numbers.next().unwrap_or_default())
 }
 
+/// `target/python` is where `.ci/run` installs a faster one.
 fn interpreter() -> Option<PathBuf> {
     let newer = (9..20).rev().map(|minor| format!("python3.{minor}"));
     let names = ["python3".to_owned()].into_iter().chain(newer).chain(["/usr/bin/python3".to_owned()]);
-    names.filter_map(|name| on_path(&name)).find(|python| succeeds(Command::new(python).args(["-c", USABLE])))
+    let own = workspace_root().join("target/python/bin/python3");
+    [own]
+        .into_iter()
+        .chain(names.filter_map(|name| on_path(&name)))
+        .find(|python| succeeds(Command::new(python).args(["-c", USABLE])))
 }
 
 #[cfg(test)]

@@ -1,32 +1,27 @@
-//! Runs the tests against real servers: several suites at once, each with a log of its own.
-
-mod selection;
-mod suite;
-mod tally;
+//! Runs the tests against real servers: those in Rust by nextest, beside the doc tests and those of the Python package.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
-use std::sync::{Mutex, PoisonError};
-use std::thread::{self, available_parallelism};
-use std::time::Instant;
+use std::thread;
 
-use anyhow::{Context, Result, ensure};
-use celeriac_testkit::{AMQP_MANAGEMENT, AMQP_URL, BUILT, FEATURES, RabbitMq, workspace_root};
+use anyhow::{Context, Result, anyhow, ensure};
+use celeriac_testkit::{BUILT, FEATURES, SKIPPED, SharedServers, workspace_root};
 
-use self::selection::{Selection, USAGE};
-use self::suite::Suite;
-use self::tally::Tally;
-use crate::cargo::{cargo, run};
-use crate::setup::setup;
+use crate::cargo::{cargo, output, run};
+use crate::setup::{nextest, setup};
 
-/// How many tests of one suite run at once. Most of them wait for a server or a timeout.
-const THREADS: usize = 4;
+const USAGE: &str = "\
+usage: cargo xtask test            the quick tests, by the filter in .config/nextest.toml
+       cargo xtask test --all      the slow ones too, and the doc tests
+       cargo xtask test --python   the tests of the Python package
+       cargo xtask test [NAME...] [-E 'package(celeriac-redis)'] [OPTION...]
+                                   the Rust tests whose names contain a NAME; the options are those of `cargo nextest run`";
 
-/// Runs the tests that the arguments select, and prints what passed, failed and was skipped.
+/// Runs the tests that the arguments select.
 ///
 /// # Errors
-/// When the tests could not be started, or a filter selects none.
+/// When the tests could not be started, or a name selects none.
 pub fn test(args: &[&str]) -> Result<ExitCode> {
     test_with(args, &[])
 }
@@ -40,78 +35,97 @@ pub fn test_with(args: &[&str], variables: &[(&str, PathBuf)]) -> Result<ExitCod
         println!("{USAGE}");
         return Ok(ExitCode::SUCCESS);
     }
-    let selection = Selection::parse(args)?;
     let python = setup()?;
     build()?;
-    let mut suites = selection.apply(suite::discover(&python)?)?;
-
-    let started = Instant::now();
+    let mut suites = match args {
+        [] => vec![rust("run", &["--profile=quick"])?, python_package(&python)],
+        ["--all"] => vec![rust("run", &["--profile=all"])?, python_package(&python), documentation()],
+        ["--python"] => vec![python_package(&python)],
+        _ => {
+            check_names(args)?;
+            vec![rust("run", args)?]
+        }
+    };
     let logs = workspace_root().join("target/test-logs");
     fs::create_dir_all(&logs)?;
-    eprintln!("running {} suites; their logs are in {}", suites.len(), logs.display());
-    let rabbitmq = RabbitMq::start();
+    let skipped = logs.join(format!("skipped-{}", std::process::id()));
+    let servers = SharedServers::start(matches!(args, [] | ["--all"]));
     for suite in &mut suites {
-        suite
-            .command
-            .envs(variables.iter().cloned())
-            .env(AMQP_URL, rabbitmq.url())
-            .env(AMQP_MANAGEMENT, format!("http://127.0.0.1:{}", rabbitmq.management_port()))
-            .env("RUST_TEST_THREADS", THREADS.to_string())
-            .env("CELERIAC_TEST_PYTHON", &python)
-            .env(BUILT, "1");
+        suite.envs(variables.iter().cloned()).envs(servers.variables());
+        suite.env("CELERIAC_TEST_PYTHON", &python).env(BUILT, "1").env(SKIPPED, &skipped);
     }
-    let total = run_all(suites, &logs, selection.shows_output())?;
-
-    print!("\n{}", total.details());
-    println!("{total} in {} s", started.elapsed().as_secs());
-    if selection.is_quick() {
-        println!("`cargo xtask test --all` also runs the slow suites.");
+    let have_passed = run_together(suites, &logs)?;
+    print_skipped(&skipped);
+    if args.is_empty() {
+        println!("`cargo xtask test --all` also runs the slow tests.");
     }
-    // A test that was renamed must not drop out of a list unnoticed.
-    for filter in selection.filters() {
-        ensure!(total.names().any(|name| name.contains(filter)), "no test matches `{filter}`");
-    }
-    Ok(if total.has_failures() { ExitCode::FAILURE } else { ExitCode::SUCCESS })
+    Ok(if have_passed { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-/// Builds the programs of the workspace. Another choice of them would have cargo compile most of it again.
+/// Builds the programs and the tests. Another choice of targets would select other features, and compile most crates again.
+pub fn build_command() -> Command {
+    cargo(["build", "--workspace", FEATURES, "--bins", "--examples", "--tests"])
+}
+
+/// Runs [`build_command`].
 ///
 /// # Errors
 /// When something does not compile.
 pub fn build() -> Result<()> {
-    run(&mut cargo(["build", "--workspace", FEATURES, "--bins", "--examples"]))
+    run(&mut build_command())
 }
 
-/// Runs one suite for each processor at a time, in the given order.
-fn run_all(suites: Vec<Suite>, logs: &Path, shows_output: bool) -> Result<Tally> {
-    let waiting = Mutex::new(suites.into_iter());
-    let next = || waiting.lock().unwrap_or_else(PoisonError::into_inner).next();
-    let work =
-        || std::iter::from_fn(next).map(|suite| run_one(suite, logs, shows_output)).sum::<Result<Tally>>();
-    thread::scope(|scope| {
-        let count = available_parallelism().map_or(2, usize::from);
-        let threads: Vec<_> = (0..count).map(|_| scope.spawn(work)).collect();
-        threads.into_iter().map(|thread| thread.join().ok().context("a thread panicked")?).sum()
-    })
+fn rust(verb: &str, args: &[&str]) -> Result<Command> {
+    let mut command = nextest()?;
+    command.args([verb, "--workspace", FEATURES, "--tests", "--cargo-quiet"]).args(args);
+    Ok(command)
 }
 
-fn run_one(Suite { name, mut command, .. }: Suite, logs: &Path, shows_output: bool) -> Result<Tally> {
-    let started = Instant::now();
-    let (succeeded, log) =
-        run_logged(&mut command, &logs.join(format!("{name}.log"))).with_context(|| name.clone())?;
-    let tally = Tally::read(&name, &log, succeeded);
-    if shows_output || tally.has_failures() {
-        print!("{log}");
+fn documentation() -> Command {
+    cargo(["test", "--workspace", FEATURES, "--doc", "--no-fail-fast", "--quiet"])
+}
+
+fn python_package(python: &Path) -> Command {
+    let mut command = Command::new(python);
+    command.args(["-m", "unittest", "discover", "-s", "tests", "-t", "."]);
+    command.current_dir(workspace_root().join("python"));
+    command
+}
+
+/// A test that was renamed must not drop out of a list unnoticed.
+fn check_names(args: &[&str]) -> Result<()> {
+    let all = output(&mut rust("list", &["--run-ignored=all", "--message-format=oneline"])?)?;
+    for name in args.iter().take_while(|arg| !arg.starts_with('-')) {
+        ensure!(all.contains(name), "no test matches `{name}`");
     }
-    if !tally.is_empty() {
-        println!("{name:<28} {:>4} s  {tally}", started.elapsed().as_secs());
-    }
-    Ok(tally)
+    Ok(())
 }
 
-/// The output goes to a file, because a process that a test leaves behind would keep a pipe open.
-fn run_logged(command: &mut Command, path: &Path) -> Result<(bool, String)> {
-    let file = fs::File::create(path)?;
-    let status = command.stdout(file.try_clone()?).stderr(file).status()?;
-    Ok((status.success(), String::from_utf8_lossy(&fs::read(path)?).into_owned()))
+/// Shows the output of the first suite while it runs, and that of the others afterwards. Theirs goes to files, because a
+/// process that a test leaves behind would keep a pipe open.
+fn run_together(mut suites: Vec<Command>, logs: &Path) -> Result<bool> {
+    let mut first = suites.remove(0);
+    let others = thread::spawn({
+        let log = logs.join(format!("others-{}", std::process::id()));
+        move || {
+            let (file, mut have_passed) = (fs::File::create(&log)?, true);
+            for mut suite in suites {
+                have_passed &= suite.stdout(file.try_clone()?).stderr(file.try_clone()?).status()?.success();
+            }
+            anyhow::Ok((have_passed, fs::read(&log)?))
+        }
+    });
+    let has_passed = first.status().context("cannot start the tests")?.success();
+    let (have_passed, log) = others.join().map_err(|_| anyhow!("a thread has panicked"))??;
+    print!("{}", String::from_utf8_lossy(&log));
+    Ok(has_passed && have_passed)
+}
+
+fn print_skipped(file: &Path) {
+    let text = fs::read_to_string(file).unwrap_or_default();
+    let mut reasons: Vec<_> = text.lines().collect();
+    reasons.sort_unstable();
+    for same in reasons.chunk_by(|one, other| one == other) {
+        println!("{} of the passed tests did nothing here: {}", same.len(), same[0]);
+    }
 }

@@ -6,12 +6,13 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 
 use anyhow::{Context, Result, bail};
-use celeriac_testkit::{FEATURES, TempDir, workspace_root};
+use celeriac_testkit::{TempDir, workspace_root};
 use serde_json::Value;
 
-use crate::cargo::{cargo, output};
+use crate::cargo::output;
 use crate::dist::environment::Environment;
 use crate::dist::{dist, portable};
+use crate::test::build_command;
 
 const USAGE: &str = "usage: cargo xtask wheel [--debug | --git | --sdist | --release]";
 
@@ -53,11 +54,14 @@ fn with_build_of_tests(folder: &TempDir) -> Result<()> {
 /// A stand-in for cargo that gives maturin the command as the tests have built it. maturin builds one package, which
 /// selects other features of the dependencies than the workspace does, so nearly everything would compile again.
 fn prebuilt_cargo(folder: &TempDir) -> Result<PathBuf> {
-    let mut build = cargo(["build", "--workspace", FEATURES, "--bins", "--examples"]);
-    let messages = output(build.arg("--message-format=json-render-diagnostics"))?;
+    let messages = output(build_command().arg("--message-format=json-render-diagnostics"))?;
     let mut messages = messages.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
     let mut artifact = messages
-        .find(|message| message["target"]["name"] == "celeriac" && message["executable"].is_string())
+        .find(|message| {
+            message["target"]["name"] == "celeriac"
+                && message["executable"].is_string()
+                && message["profile"]["test"] == false
+        })
         .context("cargo has not built the command")?;
 
     // maturin moves the file that it is given.

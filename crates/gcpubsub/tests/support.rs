@@ -10,7 +10,7 @@ pub struct Project(BrokerUrl);
 
 impl Project {
     pub fn new(options: &str) -> Option<Self> {
-        Some(Self::on(Pubsub::shared()?, options))
+        Some(Self::on(celeriac_testkit::pubsub()?, options))
     }
 
     pub fn on(emulator: &Pubsub, options: &str) -> Self {

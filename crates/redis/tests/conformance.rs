@@ -1,4 +1,3 @@
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, LazyLock};
 
 use celeriac_broker::Transport;
@@ -33,8 +32,7 @@ impl Place {
 
     /// A cluster, with a hash tag of its own.
     fn tag() -> Self {
-        static NEXT: AtomicUsize = AtomicUsize::new(0);
-        let prefix = format!("?global_keyprefix={{{}}}", NEXT.fetch_add(1, Ordering::Relaxed));
+        let prefix = format!("?global_keyprefix={{{}}}", celeriac_testkit::unique_name());
         Place { url: celeriac_testkit::redis_cluster().url(&prefix) }
     }
 }

@@ -98,7 +98,7 @@ async fn crashes_leave_nothing() {
 
 /// As many crashes as one a minute for a day.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "takes minutes: run it with `-- --ignored`"]
+#[ignore = "takes minutes: run it with `--run-ignored=only`"]
 async fn a_day_of_crashes_leaves_nothing() {
     crash(36).await;
 }

@@ -7,7 +7,7 @@ use crate::support::*;
 
 #[tokio::test]
 async fn an_object_stays_until_its_message_is_acknowledged() {
-    MOTO.boto("s3.create_bucket(Bucket='own')");
+    moto().boto("s3.create_bucket(Bucket='own')");
     let space = Namespace::new("large_payload_bucket=own");
     let (connection, body) = (space.connect().await, "x".repeat(1_100_000));
     send(&connection, "q", &body).await;
@@ -19,7 +19,7 @@ async fn an_object_stays_until_its_message_is_acknowledged() {
         session.close().await;
     }
     celeriac_testkit::eventually(DEADLINE, "an empty bucket", || {
-        (MOTO.boto("print(s3.list_objects_v2(Bucket='own')['KeyCount'])") == "0").then_some(())
+        (moto().boto("print(s3.list_objects_v2(Bucket='own')['KeyCount'])") == "0").then_some(())
     });
 }
 

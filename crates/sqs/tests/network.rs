@@ -27,7 +27,7 @@ async fn certificates_are_checked_as_by_botocore() {
         ("other", tls.authority(), "not for localhost"),
         ("server", tls.key(), "cannot load the CA bundle"),
     ] {
-        let (port, _gateway) = MOTO.gateway(serving(&tls, server));
+        let (port, _gateway) = moto().gateway(serving(&tls, server));
         let url = format!("sqs://test:test@localhost:{port}?is_secure=true&ca_bundle={}", bundle.display());
         let outcome = outcome(&url).await;
         assert!(outcome.contains(expected), "{server}, {bundle:?}: {outcome}");
@@ -35,7 +35,7 @@ async fn certificates_are_checked_as_by_botocore() {
 
     let mut settings = serving(&tls, "server");
     settings["client_authority"] = json!(tls.authority());
-    let (port, _gateway) = MOTO.gateway(settings);
+    let (port, _gateway) = moto().gateway(settings);
     let url =
         format!("sqs://test:test@localhost:{port}?is_secure=true&ca_bundle={}", tls.authority().display());
     assert_ne!(outcome(&url).await, "connected");
@@ -74,7 +74,7 @@ async fn requests_go_through_the_proxy_to_the_endpoints_of_the_partition() {
     let hosts = endpoints.iter().flat_map(|(_, sqs, s3)| [sqs, s3]).filter(|host| !host.is_empty());
     let names: String = hosts.map(|host| format!(",DNS:{host}")).collect();
     tls.issue("amazon", "rsa:2048", &format!("subjectAltName=DNS:localhost{names}"));
-    let (port, gateway) = MOTO.gateway(serving(&tls, "amazon"));
+    let (port, gateway) = moto().gateway(serving(&tls, "amazon"));
     let proxy = format!("me:p%2540ss@127.0.0.1:{port}");
     let options = format!(
         "client-config.proxies.https={proxy}&client-config.proxies.http=http://{proxy}&ca_bundle={}\

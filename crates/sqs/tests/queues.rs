@@ -16,11 +16,11 @@ async fn kombu_finds_the_queues_and_reads_both_encodings() {
             "channel = kombu.Connection('{}', transport_options={{'queue_name_prefix': '{}'}}).channel()\n\
              message = channel.basic_get('{queue}')\n\
              print(message.body, ascii(message.headers['text']))\n",
-            MOTO.url(),
+            moto().url(),
             space.prefix
         );
     }
-    assert_eq!(MOTO.boto(&script), [r"b'body' '\xfc\U0001f980\uffff'"; 2].join("\n"));
+    assert_eq!(moto().boto(&script), [r"b'body' '\xfc\U0001f980\uffff'"; 2].join("\n"));
 }
 
 #[tokio::test]
@@ -76,9 +76,10 @@ async fn a_deleted_queue_is_created_again_by_the_next_message() {
 
 #[tokio::test]
 async fn predefined_queues_are_neither_created_nor_deleted() {
-    let url = MOTO.boto("print(boto3.client('sqs', 'eu-west-1').create_queue(QueueName='far')['QueueUrl'])");
+    let url =
+        moto().boto("print(boto3.client('sqs', 'eu-west-1').create_queue(QueueName='far')['QueueUrl'])");
     let options = format!("predefined_queues.a-b.url={url}&predefined_queues.a-b.region=eu-west-1");
-    let connection = transport(&format!("{}?{PATIENT}&{options}", MOTO.url())).connect().await.unwrap();
+    let connection = transport(&format!("{}?{PATIENT}&{options}", moto().url())).connect().await.unwrap();
     send(&connection, "a.b", "").await;
     connection.delete_queue("a.b").await.unwrap();
     assert_eq!(connection.queue_len("a.b").await, Ok(1));

@@ -1,6 +1,6 @@
 //! One server of moto for all tests, each with a prefix of its own.
 
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use celeriac_broker::conformance::Fixture;
@@ -9,17 +9,11 @@ use celeriac_broker::{
 };
 use celeriac_protocol::Message;
 use celeriac_sqs::SqsTransport;
-use celeriac_testkit::Moto;
+pub use celeriac_testkit::moto;
 
 pub const DEADLINE: Duration = Duration::from_secs(120);
 /// On a busy machine, a timeout would repeat a request that has had its effect.
 pub const PATIENT: &str = "client-config.read_timeout=100";
-
-pub static MOTO: LazyLock<Moto> = LazyLock::new(|| {
-    let moto = Moto::start();
-    moto.boto("s3.create_bucket(Bucket='large')");
-    moto
-});
 
 pub struct Namespace {
     pub prefix: String,
@@ -37,7 +31,7 @@ impl Namespace {
 
     /// Runs a script in which `url` is that of the queue `q`.
     pub fn boto(&self, script: &str) -> String {
-        MOTO.boto(&format!("url = sqs.get_queue_url(QueueName='{}q')['QueueUrl']\n{script}", self.prefix))
+        moto().boto(&format!("url = sqs.get_queue_url(QueueName='{}q')['QueueUrl']\n{script}", self.prefix))
     }
 }
 
@@ -47,8 +41,8 @@ impl Fixture for Namespace {
         transport(&format!(
             "{}?region=us-east-1&wait_time_seconds=1&queue_name_prefix={prefix}&{PATIENT}\
              &s3_endpoint_url=http://127.0.0.1:{}&{options}",
-            MOTO.url(),
-            MOTO.port()
+            moto().url(),
+            moto().port()
         ))
     }
 

@@ -1,9 +1,8 @@
 //! Makes virtual hosts on a server.
 
-use std::sync::atomic::{AtomicU32, Ordering};
-
 use super::RabbitMq;
 use crate::management::Vhost;
+use crate::unique_name;
 
 impl Vhost {
     /// Makes one with a name never used before on this server.
@@ -11,9 +10,7 @@ impl Vhost {
     /// # Panics
     /// When the management API does not answer or refuses.
     pub fn new(server: &RabbitMq) -> Self {
-        static NEXT: AtomicU32 = AtomicU32::new(0);
-        let name = format!("test-{}-{}", std::process::id(), NEXT.fetch_add(1, Ordering::Relaxed));
-        Self::named(server, &name)
+        Self::named(server, &format!("test-{}", unique_name()))
     }
 
     /// Makes one with this name: letters, digits, `-` and `_` only.
