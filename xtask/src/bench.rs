@@ -1,57 +1,90 @@
 //! Measures celeriac beside its peers, in one run: machines differ and are noisy, ratios hold.
+//!
+//! A benchmark is a line of [`BENCHMARKS`]. It lists its rows, and [`driver`] measures and prints them. Only `chatter`
+//! and `monitor` have reports of their own.
 
 mod beat;
 mod chatter;
 mod cloud;
 mod countdown;
 pub mod cpu;
-mod earlier;
-mod events;
+mod drain;
+mod driver;
 mod fill;
 mod green;
-mod growth;
-mod hosted;
+mod idle;
+mod latency;
 mod library;
 mod monitor;
+mod noop;
 mod options;
 mod programs;
-mod redis;
+mod redis_cluster;
 mod sender;
 mod sqlite;
-mod startup;
 mod state;
 pub mod table;
-mod throughput;
 mod workloads;
 
-use anyhow::{Result, bail};
+use anyhow::{Context, Result};
 
 use self::options::Options;
-pub use self::options::USAGE;
 
-/// Runs the benchmark that the arguments name and prints its table.
+/// A name, the options with their defaults, the function, and what it measures.
+type Benchmark = (&'static str, &'static str, fn(&Options) -> Result<()>, &'static str);
+
+#[rustfmt::skip]
+const BENCHMARKS: [Benchmark; 17] = [
+    ("workloads", "--count 6000 --rounds 3", workloads::workloads,
+        "Python apps with results, logs, events, Django and workflows; on Redis also Taskiq and Dramatiq"),
+    ("hosted", "--count 40000 --rounds 3 --seconds 60", noop::hosted,
+        "a Python app on RabbitMQ: speed, latency when idle and at 100 tasks/s, start, memory"),
+    ("throughput", "--count 40000 --rounds 3", noop::throughput,
+        "tasks in Rust on RabbitMQ, beside rusty-celery and a client that only reads and acknowledges"),
+    ("redis", "--count 40000 --rounds 3 --size 300", noop::redis,
+        "a Python app and tasks in Rust on Redis; what an idle cluster of this size says there"),
+    ("sqlite", "--count 40000 --rounds 3", sqlite::sqlite,
+        "tasks in Rust through one SQLite file, with two workers and results"),
+    ("events", "--count 40000 --rounds 3", noop::events,
+        "the CPU time of a task with its three events, and without"),
+    ("growth", "--count 40000 --rounds 3", noop::growth,
+        "time and memory with ten times as many tasks, and ten times their size"),
+    ("startup", "--rounds 3", noop::startup,
+        "tasks in Rust: from the start to the line `ready.`, and idle memory"),
+    ("earlier", "--folder . --count 40000 --rounds 5", noop::earlier,
+        "this build beside the programs `celeriac` and `hello` in a folder"),
+    ("green", "--rounds 3", green::green,
+        "1,000 tasks that each sleep 1 s, in the pools gevent and eventlet"),
+    ("countdown", "--count 1000000 --celery 50000 --seconds 60 --size 0 --rounds 1", countdown::countdown,
+        "tasks that wait for their time, and fewer for Celery: memory, and how late they and others start"),
+    ("cloud", "--count 100000 --backlog 0 --seconds 120 --rounds 3", cloud::cloud,
+        "the emulators of Pub/Sub and SQS: a backlog's speed, each task runs once, requests when idle"),
+    ("library", "--count 30000 --rounds 3", library::library,
+        "the Rust library beside apalis: speed and cold build; a chord of 10,000 beside Celery"),
+    ("beat", "--count 10000 --rounds 3", beat::beat,
+        "so many periodic tasks a minute, spread out or all at once: lateness, CPU, memory"),
+    ("state", "--count 40000 --rounds 3", state::state,
+        "the events of so many tasks on 5,000 workers, fed to the cluster's state"),
+    ("monitor", "--count 1000000 --rounds 3", monitor::monitor,
+        "the same events for Flower and for the monitor, which keeps so many tasks"),
+    ("chatter", "--sizes 10,40,100,300,1000 --stream 10,100 --classic 10,40,100,300 --python 10,20,40 --signed 100 \
+                 --seconds 30 --redis-seconds 240 --minutes-loaded 0 --out docs/reference", chatter::chatter,
+        "idle clusters of these sizes, and deaths in them; it writes data and a plot. `--only redis`: one idle worker"),
+];
+
+/// All benchmarks, with the defaults of their options.
+pub fn usage() -> String {
+    let lines = BENCHMARKS
+        .map(|(name, defaults, _, what)| format!("cargo xtask bench {name} {defaults}\n    {what}\n"));
+    lines.concat() + "`--only ROW,...` selects rows. A name that is unknown lists them."
+}
+
+/// Runs the benchmark that the arguments name and prints its tables.
 ///
 /// # Errors
 /// When a program does not build or does no work.
 pub fn bench(args: &[&str]) -> Result<()> {
-    match args {
-        ["throughput", options @ ..] => throughput::throughput(&Options::parse(options)?),
-        ["events", options @ ..] => events::events(&Options::parse(options)?),
-        ["countdown", options @ ..] => countdown::countdown(&countdown::Plan::parse(options)?),
-        ["green", options @ ..] => green::green(&Options::parse(options)?),
-        ["growth", options @ ..] => growth::growth(&Options::parse(options)?),
-        ["startup", options @ ..] => startup::startup(&Options::parse(options)?),
-        ["hosted", options @ ..] => hosted::hosted(&hosted::Plan::parse(options)?),
-        ["workloads", options @ ..] => workloads::workloads(&Options::with_count(workloads::COUNT, options)?),
-        ["beat", options @ ..] => beat::beat(&Options::with_count(beat::COUNT, options)?),
-        ["monitor", options @ ..] => monitor::monitor(&Options::with_count(monitor::COUNT, options)?),
-        ["library", options @ ..] => library::library(&Options::with_count(library::COUNT, options)?),
-        ["earlier", options @ ..] => earlier::earlier(&earlier::Plan::parse(options)?),
-        ["state", options @ ..] => state::state(&Options::parse(options)?),
-        ["chatter", options @ ..] => chatter::chatter(&chatter::Plan::parse(options)?),
-        ["redis", options @ ..] => redis::redis(&redis::Plan::parse(options)?),
-        ["cloud", options @ ..] => cloud::cloud(&cloud::Plan::parse(options)?),
-        ["sqlite", options @ ..] => sqlite::sqlite(&Options::parse(options)?),
-        _ => bail!("{USAGE}"),
-    }
+    let benchmark = BENCHMARKS.iter().find(|(name, ..)| args.first() == Some(name));
+    let (_, defaults, run, _) = benchmark.with_context(usage)?;
+    run(&Options::parse(defaults, &args[1..])?)
 }

@@ -44,6 +44,15 @@ impl Broker {
         }
     }
 
+    /// The id of its process.
+    pub fn id(&self) -> u32 {
+        match self {
+            Broker::RabbitMq(server) => server.id(),
+            Broker::Redis(server) => server.id(),
+            Broker::Cloud(cloud) => cloud.process().id(),
+        }
+    }
+
     /// What a client is told, to reach it by this port.
     pub fn url(&self, port: u16) -> String {
         match self {

@@ -30,7 +30,7 @@ use anyhow::{Result, bail};
 const USAGE: &str = "\
 cargo xtask demo           builds the command without optimization, and runs its demo (--monitor, --help)
 cargo xtask setup          install what the tests need: Debian packages (as root) and a Python venv
-cargo xtask test           setup, then the quick suites on real servers; --all: the slow ones too (--help)
+cargo xtask test           setup, then the quick tests on real servers; --all: the slow ones too (--help)
 cargo xtask check          formatting, clippy, documentation, lint, licences
 cargo xtask lint           who may depend on whom, and the length of files
 cargo xtask ci             check, then test --all
@@ -105,7 +105,7 @@ fn run(args: &[&str]) -> Result<ExitCode> {
         ["workflows"] => publishable::workflows().map(|()| ExitCode::SUCCESS),
         ["bench", args @ ..] => bench::bench(args).map(|()| ExitCode::SUCCESS),
         [] | ["help" | "-h" | "--help"] => {
-            println!("{USAGE}\n\n{}", bench::USAGE);
+            println!("{USAGE}\n\n{}", bench::usage());
             Ok(ExitCode::SUCCESS)
         }
         _ => bail!("no such task: {}\n{USAGE}", args.join(" ")),

@@ -15,10 +15,10 @@ use std::time::{Duration, Instant};
 use anyhow::{Error, Result, bail};
 use celeriac_testkit::{Process, workspace_root};
 
+use super::options::Options;
 use super::programs::build_release;
-use crate::setup::setup;
 use faults::{crash, elect, kill_watchers};
-pub use plan::Plan;
+use plan::Plan;
 use plan::System;
 use report::Row;
 use swarm::Swarm;
@@ -32,11 +32,10 @@ const CANDIDATES: usize = 40;
 ///
 /// # Errors
 /// When a program does not build, or some cluster did not do what it must.
-pub fn chatter(plan: &Plan) -> Result<()> {
-    build_release()?;
-    setup()?;
+pub fn chatter(options: &Options) -> Result<()> {
+    let (plan, celeriac) = (&Plan::new(options)?, build_release()?);
     if plan.redis_seconds > 0 {
-        idle_redis::measure(SETTLE, Duration::from_secs(plan.redis_seconds))?;
+        idle_redis::measure(&celeriac, SETTLE, Duration::from_secs(plan.redis_seconds))?;
     }
     let (mut rows, mut failed) = (Vec::new(), Vec::new());
     for (system, size) in plan.clusters() {

@@ -5,14 +5,15 @@ use std::net::{Ipv4Addr, UdpSocket};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 use celeriac_testkit::Process;
 use chrono::{DateTime, SecondsFormat, TimeDelta, Utc};
 
-use super::hosted::contender::{self, Contender};
-use super::options::USAGE;
+use super::driver::{Figures, Row, run};
+use super::options::Options;
+use super::programs::{Worker, build_release};
 use super::sender::Sender;
-use super::table::{print, quantile};
+use super::table::quantile;
 use super::{cpu, fill::QUEUE};
 use crate::broker::Broker;
 
@@ -28,66 +29,29 @@ const TAKEN: u32 = 3_000;
 /// How long nothing may come.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// What the command line asks for.
-pub struct Plan {
-    count: u32,
-    celery: u32,
-    /// How long tasks become due.
-    seconds: u32,
-    /// How long the text is that each task gets.
-    size: usize,
-    brokers: Vec<&'static str>,
+pub fn countdown(options: &Options) -> Result<()> {
+    let (many, few): (u32, u32) = (options.get("--count")?, options.get("--celery")?);
+    let (seconds, size) = (options.get("--seconds")?, options.get("--size")?);
+    build_release()?;
+    let rows = Broker::NAMES.map(|broker| {
+        let all = [
+            ("Celery", Worker::CELERY, few),
+            ("celeriac", Worker::python(), few),
+            ("celeriac", Worker::python(), many),
+        ];
+        let contenders = all.into_iter().filter(|(.., count)| *count > 0);
+        let contenders =
+            contenders.map(|(name, worker, count)| (format!("{name}, {count}"), (worker, count)));
+        Row::new(broker, contenders, move |(worker, count)| round(broker, worker, *count, seconds, size))
+    });
+    run(options, rows.into())
 }
 
-impl Plan {
-    /// Reads the options.
-    pub fn parse(args: &[&str]) -> Result<Self> {
-        let mut plan =
-            Self { count: 1_000_000, celery: 50_000, seconds: 60, size: 0, brokers: Broker::NAMES.to_vec() };
-        for pair in args.chunks(2) {
-            match pair {
-                ["--count", value] => plan.count = value.parse().context("--count")?,
-                ["--celery", value] => plan.celery = value.parse().context("--celery")?,
-                ["--seconds", value] => plan.seconds = value.parse().context("--seconds")?,
-                ["--size", value] => plan.size = value.parse().context("--size")?,
-                ["--broker", value] => plan.brokers.retain(|name| name == value),
-                _ => bail!("no such option, or it has no value: {}\n{USAGE}", pair.concat()),
-            }
-        }
-        ensure!(!plan.brokers.is_empty(), "there are only {}\n{USAGE}", Broker::NAMES.join(", "));
-        Ok(plan)
-    }
-}
-
-/// Has workers wait for the tasks of a queue, and prints what that costs.
-///
-/// # Errors
-/// When a worker does not start, or tasks that are due do not run.
-pub fn countdown(plan: &Plan) -> Result<()> {
-    contender::build()?;
-    let mut rows = Vec::new();
-    for broker in &plan.brokers {
-        for (contender, count) in [
-            (Contender::Celeriac, plan.count),
-            (Contender::Celeriac, plan.celery),
-            (Contender::Celery, plan.celery),
-        ] {
-            if count > 0 {
-                let row = round(broker, contender, count, plan)?;
-                eprintln!("{}", row.join("  "));
-                rows.push(row);
-            }
-        }
-    }
-    let head = ["", "tasks", "taken after", "memory", "late p50", "late p99", "others p50", "others p99"];
-    print(&head, &rows);
-    Ok(())
-}
-
-fn round(broker: &str, contender: Contender, count: u32, plan: &Plan) -> Result<Vec<String>> {
+/// Tasks become due for `seconds`. Each gets a text of this `size`.
+fn round(broker: &str, worker: &Worker, count: u32, seconds: u32, size: usize) -> Result<Figures> {
     let server = Broker::start(broker);
     let mut sender = Sender::open(&server)?;
-    let padding = "x".repeat(plan.size);
+    let padding = "x".repeat(size);
     // The first are due when a worker has had time to take all.
     let first = Utc::now() + TimeDelta::seconds(i64::from(30 + count / TAKEN));
     let due = |number: u32| first + TimeDelta::milliseconds(i64::from(number) * 1_000 / i64::from(RATE));
@@ -102,7 +66,7 @@ fn round(broker: &str, contender: Contender, count: u32, plan: &Plan) -> Result<
     sender.flush()?;
     let reports = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0))?;
     reports.set_read_timeout(Some(PATIENCE))?;
-    let mut worker = contender.worker(&server.url(server.port()), &["-c", "2", "-l", "warning"]);
+    let mut worker = worker.on(&server, &[]);
     let worker = Process::start(worker.env("REPORT", reports.local_addr()?.port().to_string()));
     let started = Instant::now();
     while sender.left()? > 0 && Utc::now() < first {
@@ -110,21 +74,18 @@ fn round(broker: &str, contender: Contender, count: u32, plan: &Plan) -> Result<
     }
     let (taken, left) = (started.elapsed().as_secs_f64(), sender.left()?);
     if left > 0 {
-        eprintln!("{}: {left} messages are still in {QUEUE} when the first are due", contender.name());
+        eprintln!("{left} messages are still in {QUEUE} when the first are due");
     }
     thread::sleep((first - Utc::now()).to_std().unwrap_or_default());
-    let (late, others) = listen(&reports, sender, first, due, count.min(RATE * plan.seconds), &worker)?;
+    let (late, others) = listen(&reports, sender, first, due, count.min(RATE * seconds), &worker)?;
     let memory = cpu::resident_at_most(worker.id()).context("the worker has ended")?;
-    let seconds = |figures: &[f64], share| format!("{:.3} s", quantile(figures, share));
     Ok(vec![
-        format!("{}, {}", server.title(), contender.name()),
-        count.to_string(),
-        format!("{taken:.1} s"),
-        format!("{memory:.0} MiB"),
-        seconds(&late, 0.5),
-        seconds(&late, 0.99),
-        seconds(&others, 0.5),
-        seconds(&others, 0.99),
+        ("all taken after, s", taken),
+        ("peak MiB", memory),
+        ("late p50, ms", quantile(&late, 0.5) * 1e3),
+        ("p99, ms", quantile(&late, 0.99) * 1e3),
+        ("others p50, ms", quantile(&others, 0.5) * 1e3),
+        ("p99, ms", quantile(&others, 0.99) * 1e3),
     ])
 }
 

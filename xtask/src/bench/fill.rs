@@ -1,28 +1,11 @@
 //! Messages as Celery 5.6 sends them.
 
-use std::time::Duration;
-
-use celeriac_testkit::{AmqpProbe, Field, TaskMessage, eventually};
+use celeriac_testkit::{AmqpProbe, Field, TaskMessage};
 
 /// The queue of every benchmark, and Celery's default.
 pub const QUEUE: &str = "celery";
 
-/// Declares [`QUEUE`] and puts `count` persistent messages of `tasks.noop` into it, results ignored.
-pub fn fill(probe: &mut AmqpProbe, count: u32) {
-    probe.declare(QUEUE);
-    (0..count).for_each(|number| publish(probe, "tasks.noop", number));
-    probe.flush();
-    eventually(Duration::from_secs(60), "the queue holds all messages", || {
-        (probe.queue(QUEUE)?.depth == count).then_some(())
-    });
-}
-
-/// Puts one persistent message of a task, with this argument, into [`QUEUE`]; it goes off when the probe is flushed.
-pub fn publish(probe: &mut AmqpProbe, task: &str, number: u32) {
-    publish_at(probe, task, number, None, "");
-}
-
-/// The same, not to run before a time, and with a second argument.
+/// Puts a persistent message of a task into [`QUEUE`]. It goes off when the probe is flushed.
 pub fn publish_at(probe: &mut AmqpProbe, task: &str, number: u32, eta: Option<&str>, padding: &str) {
     let (id, body) = (id(number), body(number, padding));
     let args = format!("({number},)");

@@ -5,37 +5,17 @@ mod compile;
 mod drained;
 mod package;
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 
 use self::package::Broker;
+use super::driver::run;
 use super::options::Options;
 use crate::setup::setup;
 
-/// The default of `--count`.
-pub const COUNT: u32 = 30_000;
-
-const PARTS: [&str; 4] = ["redis", "sqlite", "chord", "compile"];
-
-/// Measures the parts that are wanted, and prints medians and ratios.
-///
-/// # Errors
-/// When a program does not build, fails, or leaves tasks in its queue.
 pub fn library(options: &Options) -> Result<()> {
-    let unknown = options.only.iter().find(|name| !PARTS.contains(&name.as_str()));
-    ensure!(unknown.is_none(), "{unknown:?} is not one of {}", PARTS.join(", "));
-    ensure!(options.count > 0 && options.rounds > 0, "--count and --rounds must be at least 1");
-    let wants = |part: &str| options.only.is_empty() || options.only.iter().any(|only| only == part);
+    let count = options.get("--count")?;
     setup()?;
-    for broker in Broker::ALL {
-        if wants(broker.name()) {
-            drained::drained(broker, options)?;
-        }
-    }
-    if wants("chord") {
-        chord::chord(options.rounds)?;
-    }
-    if wants("compile") {
-        compile::compile()?;
-    }
-    Ok(())
+    package::build_release()?;
+    let drained = Broker::ALL.map(|broker| drained::row(broker, count));
+    run(options, drained.into_iter().chain([chord::row()]).chain(Broker::ALL.map(compile::row)).collect())
 }

@@ -13,8 +13,6 @@ use super::table::{median, print};
 use crate::broker::Broker;
 use crate::setup::setup;
 
-/// The tasks in celeriac's history, unless `--count` says otherwise.
-pub const COUNT: u32 = 1_000_000;
 const HEAD: [&str; 7] = [
     "median",
     "tasks kept",
@@ -30,6 +28,7 @@ const HEAD: [&str; 7] = [
 /// # Errors
 /// When a program does not build or does not run.
 pub fn monitor(options: &Options) -> Result<()> {
+    options.select(vec!["monitor"], |name| name)?;
     let (celeriac, python) = (build_as_pip()?, setup()?);
     let (broker, files, source) =
         (Broker::start("rabbitmq"), TempDir::new(), workspace_root().join("benches/monitor"));
@@ -37,7 +36,7 @@ pub fn monitor(options: &Options) -> Result<()> {
     command
         .arg(source.join("measure.py"))
         .arg(celeriac)
-        .args([options.count.to_string(), options.rounds.to_string()]);
+        .args([options.get::<String>("--count")?, options.get("--rounds")?]);
     command.current_dir(files.path()).env("PYTHONPATH", source).env("CELERY_WORKER_EXECUTABLE", &python);
     let process = Process::start(command.env("CELERY_BROKER_URL", broker.url(broker.port())));
     ensure!(process.wait(Duration::from_secs(3600)).success(), "{}", process.log());

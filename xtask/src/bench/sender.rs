@@ -2,12 +2,25 @@
 
 use std::io::{BufRead, BufReader, BufWriter, Write};
 use std::net::{Ipv4Addr, TcpStream};
+use std::sync::OnceLock;
 
 use anyhow::{Result, ensure};
+use base64::prelude::{BASE64_STANDARD, Engine};
 use celeriac_testkit::AmqpProbe;
 
 use crate::bench::fill::{QUEUE, body, id, publish_at};
 use crate::broker::Broker;
+
+/// The RabbitMQ or the Redis of all rounds, without tasks. A new server would be slow in the first seconds.
+pub fn emptied(name: &str) -> Result<&'static Broker> {
+    static SERVERS: [OnceLock<Broker>; 2] = [const { OnceLock::new() }; 2];
+    let broker = SERVERS[usize::from(name == "redis")].get_or_init(|| Broker::start(name));
+    match broker {
+        Broker::Redis(server) => drop(server.cli(&["FLUSHALL"])),
+        _ => Sender::open(broker).map(|_| broker.delete_queue())?,
+    }
+    Ok(broker)
+}
 
 /// One connection.
 pub enum Sender {
@@ -67,28 +80,37 @@ impl Sender {
     pub fn left(&mut self) -> Result<u32> {
         match self {
             Sender::Amqp(probe) => Ok(probe.queue(QUEUE).map_or(0, |queue| queue.depth)),
-            Sender::Redis { answers, commands, .. } => {
-                write!(commands, "LLEN {QUEUE}\r\n")?;
-                commands.flush()?;
-                let mut line = String::new();
-                answers.read_line(&mut line)?;
-                Ok(line.trim().trim_start_matches(':').parse()?)
-            }
+            Sender::Redis { .. } => self.ask_redis(&format!("LLEN {QUEUE}")),
         }
+    }
+
+    /// The same with those that workers hold. Only Redis counts these at once.
+    pub fn unfinished(&mut self) -> Result<u32> {
+        Ok(self.left()? + self.ask_redis("HLEN unacked")?)
+    }
+
+    fn ask_redis(&mut self, command: &str) -> Result<u32> {
+        let Sender::Redis { answers, commands, .. } = self else { return Ok(0) };
+        write!(commands, "{command}\r\n")?;
+        commands.flush()?;
+        let mut line = String::new();
+        answers.read_line(&mut line)?;
+        Ok(line.trim().trim_start_matches(':').parse()?)
     }
 }
 
 /// A message as kombu keeps it in Redis.
 fn envelope(task: &str, number: u32, eta: Option<&str>, padding: &str) -> String {
-    let (id, body) = (id(number), serde_json::Value::from(body(number, padding)));
+    let (id, body) = (id(number), BASE64_STANDARD.encode(body(number, padding)));
     let eta = eta.map_or("null".to_owned(), |eta| format!("\"{eta}\""));
     format!(
-        r#"{{"body": {body}, "content-encoding": "utf-8", "content-type": "application/json", "headers": {{"lang": "py",
+        r#"{{"body": "{body}", "content-encoding": "utf-8", "content-type": "application/json", "headers": {{"lang": "py",
  "task": "{task}", "id": "{id}", "shadow": null, "eta": {eta}, "expires": null, "group": null, "group_index": null,
  "retries": 0, "timelimit": [null, null], "root_id": "{id}", "parent_id": null, "argsrepr": "({number},)",
  "kwargsrepr": "{{}}", "origin": "gen19433@example", "ignore_result": true, "replaced_task_nesting": 0,
  "stamped_headers": null, "stamps": {{}}}}, "properties": {{"correlation_id": "{id}",
  "reply_to": "b13cdb3b-37e1-3405-bf02-b312c707af08", "delivery_mode": 2,
- "delivery_info": {{"exchange": "", "routing_key": "{QUEUE}"}}, "priority": 0, "delivery_tag": "{id}"}}}}"#
+ "delivery_info": {{"exchange": "", "routing_key": "{QUEUE}"}}, "priority": 0, "body_encoding": "base64",
+ "delivery_tag": "{id}"}}}}"#
     )
 }

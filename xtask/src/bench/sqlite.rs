@@ -5,12 +5,12 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
-use celeriac_testkit::{Process, Signal, TempDir, workspace_root};
+use celeriac_testkit::{Process, Signal, TempDir};
 
 use super::cpu;
+use super::driver::{Figures, Row, run};
 use super::options::Options;
-use super::programs::build_release;
-use super::table::{median, print};
+use super::programs::{build_release, target};
 use crate::cargo::output;
 
 const WORKERS: usize = 2;
@@ -18,45 +18,18 @@ const STOP: Duration = Duration::from_secs(30);
 /// Tasks that are run before the measurement.
 const WARM: u32 = 100;
 
-/// What one round gave.
-struct Round {
-    sent_per_second: f64,
-    tasks_per_second: f64,
-    /// Microseconds, of all workers.
-    cpu_per_task: f64,
-}
-
-type Way = fn(u32) -> Result<Round>;
-
-/// Runs both ways several times and prints medians.
-///
-/// # Errors
-/// When a program does not build, or a task has no result after three minutes.
 pub fn sqlite(options: &Options) -> Result<()> {
+    let count = options.get("--count")?;
     build_release()?;
     let ways = [
-        ("sent while two workers run", together as Way),
-        ("sent before two workers start", one_after_the_other as Way),
+        ("sent before the workers start", one_after_the_other as fn(_) -> _),
+        ("sent while they run", together),
     ];
-    let mut rows = Vec::new();
-    for (name, way) in ways {
-        let mut rounds = Vec::new();
-        for number in 1..=options.rounds {
-            let round = way(options.count)?;
-            eprintln!("round {number}: {name}: {:.0} tasks/s", round.tasks_per_second);
-            rounds.push(round);
-        }
-        let of = |figure: fn(&Round) -> f64| median(rounds.iter().map(figure).collect());
-        let sent = of(|round| round.sent_per_second);
-        let (speed, cost) = (of(|round| round.tasks_per_second), of(|round| round.cpu_per_task));
-        rows.push(vec![name.to_owned(), format!("{sent:.0}"), format!("{speed:.0}"), format!("{cost:.1}")]);
-    }
-    print(&["median", "sent/s", "tasks/s", "us CPU a task"], &rows);
-    Ok(())
+    run(options, vec![Row::new("sqlite", ways, |way| way(count))])
 }
 
 /// From the first call sent to the last result stored, with the workers at work beforehand.
-fn together(count: u32) -> Result<Round> {
+fn together(count: u32) -> Result<Figures> {
     let dir = TempDir::new();
     let file = dir.path().join("celeriac.db");
     let workers = warm_workers(&file)?;
@@ -65,7 +38,7 @@ fn together(count: u32) -> Result<Round> {
 }
 
 /// From the start of the workers to the last result stored, with all calls sent beforehand.
-fn one_after_the_other(count: u32) -> Result<Round> {
+fn one_after_the_other(count: u32) -> Result<Figures> {
     let dir = TempDir::new();
     let file = dir.path().join("celeriac.db");
     for worker in warm_workers(&file)? {
@@ -86,16 +59,16 @@ fn warm_workers(file: &Path) -> Result<Vec<Process>> {
     Ok(workers)
 }
 
-fn round(count: u32, sent: f64, stored: f64, workers: &[Process]) -> Round {
+fn round(count: u32, sent: f64, stored: f64, workers: &[Process]) -> Figures {
     let (count, cpu) =
         (f64::from(count), workers.iter().map(|worker| cpu::seconds(worker.id())).sum::<f64>());
-    Round { sent_per_second: count / sent, tasks_per_second: count / stored, cpu_per_task: cpu / count * 1e6 }
+    vec![("sent/s", count / sent), ("tasks/s", count / stored), ("CPU a task, us", cpu / count * 1e6)]
 }
 
 fn workers(file: &Path) -> Vec<Process> {
     let url = format!("sqlite:{}", file.display());
     let start = |number| {
-        let mut hello = Command::new(workspace_root().join("target/release/examples/hello"));
+        let mut hello = Command::new(target("release/examples/hello"));
         hello.args([
             "-b",
             &url,
@@ -115,7 +88,7 @@ fn workers(file: &Path) -> Vec<Process> {
 }
 
 fn load(what: &str, file: &Path, count: u32, before: u32) -> Result<String> {
-    let mut load = Command::new(workspace_root().join("target/release/celeriac-load"));
+    let mut load = Command::new(target("release/celeriac-load"));
     output(load.arg(what).arg(file).args([count, before].map(|number| number.to_string())))
 }
 

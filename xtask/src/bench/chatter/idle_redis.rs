@@ -1,13 +1,13 @@
 //! What one idle worker of a Python app asks of Redis, which hosted servers bill by command.
 
-use std::process::Command;
+use std::path::Path;
 use std::thread;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use celeriac_testkit::{Python, Redis, workspace_root};
+use celeriac_testkit::Redis;
 
-use crate::bench::programs::start_until_ready;
+use crate::bench::programs::{celery, start_until_ready};
 use crate::bench::table::print;
 
 const DAY: f64 = 86_400.0;
@@ -20,15 +20,15 @@ const SETUPS: [(&str, &str, &[&str]); 4] = [
 ];
 
 /// Runs Celery's worker and celeriac's in each setup, all at once and each in a database of its own.
-pub fn measure(settle: Duration, span: Duration) -> Result<()> {
+pub fn measure(celeriac: &Path, settle: Duration, span: Duration) -> Result<()> {
     let server = Redis::start();
     server.cli(&["ACL", "SETUSER", "plain", "on", ">word", "~*", "&*", "+@all", "-client|tracking"]);
     let mut workers = Vec::new();
     for (_, login, options) in SETUPS {
-        for mut command in programs() {
+        for mut command in [None, Some(celeriac)].map(celery) {
             let url = format!("redis://{login}127.0.0.1:{}/{}", server.port(), workers.len());
             command.args(["-A", "pyapp", "worker", "-l", "info", "-c", "1"]).args(options);
-            workers.push(start_until_ready(command.env("BROKER", url).env("C_FORCE_ROOT", "1"))?.0);
+            workers.push(start_until_ready(command.env("BROKER", url))?.0);
         }
     }
     thread::sleep(settle);
@@ -56,14 +56,4 @@ pub fn measure(settle: Duration, span: Duration) -> Result<()> {
     ];
     print(&head, &rows.collect::<Vec<_>>());
     Ok(())
-}
-
-/// The commands `celery` and `celeriac`, which find the app of the tests.
-fn programs() -> [Command; 2] {
-    let mut celery = Python::find().command();
-    let mut celeriac = Command::new(workspace_root().join("target/release/celeriac"));
-    celeriac.arg("--python").arg(celery.get_program());
-    celeriac.envs(celery.get_envs().filter_map(|(name, value)| Some((name, value?))));
-    celery.args(["-m", "celery"]);
-    [celery, celeriac]
 }

@@ -1,8 +1,8 @@
 //! What is measured.
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result};
 
-use crate::bench::options::USAGE;
+use crate::bench::options::Options;
 
 /// Whose cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,37 +52,25 @@ pub struct Plan {
 }
 
 impl Plan {
-    pub fn parse(args: &[&str]) -> Result<Self> {
-        let mut plan = Self {
-            sizes: [
-                (System::Watch, vec![10, 40, 100, 300, 1000]),
-                (System::Stream, vec![10, 100]),
-                (System::Classic, vec![10, 40, 100, 300]),
-                (System::Celery, vec![10, 20, 40]),
-                (System::Signed, vec![100]),
-            ],
-            seconds: 30,
-            redis_seconds: 240,
-            minutes_loaded: 0,
-            out: "docs/reference".to_owned(),
+    pub fn new(options: &Options) -> Result<Self> {
+        let parts = options.select(vec!["clusters", "redis"], |part| part)?;
+        let of = |name| match parts.contains(&"clusters") {
+            true => sizes(&options.get::<String>(name)?),
+            false => Ok(Vec::new()),
         };
-        for pair in args.chunks(2) {
-            let &[name, value] = pair else { bail!("{} has no value\n{USAGE}", pair.concat()) };
-            match name {
-                "--sizes" => plan.sizes[0].1 = sizes(value)?,
-                "--stream" => plan.sizes[1].1 = sizes(value)?,
-                "--classic" => plan.sizes[2].1 = sizes(value)?,
-                "--python" => plan.sizes[3].1 = sizes(value)?,
-                "--signed" => plan.sizes[4].1 = sizes(value)?,
-                "--seconds" => plan.seconds = value.parse().context("--seconds")?,
-                "--redis-seconds" => plan.redis_seconds = value.parse().context("--redis-seconds")?,
-                "--only" if value == "redis" => plan.sizes.iter_mut().for_each(|(_, sizes)| sizes.clear()),
-                "--minutes-loaded" => plan.minutes_loaded = value.parse().context("--minutes-loaded")?,
-                "--out" => plan.out = value.to_owned(),
-                _ => bail!("no such option: {name}\n{USAGE}"),
-            }
-        }
-        Ok(plan)
+        Ok(Self {
+            sizes: [
+                (System::Watch, of("--sizes")?),
+                (System::Stream, of("--stream")?),
+                (System::Classic, of("--classic")?),
+                (System::Celery, of("--python")?),
+                (System::Signed, of("--signed")?),
+            ],
+            seconds: options.get("--seconds")?,
+            redis_seconds: if parts.contains(&"redis") { options.get("--redis-seconds")? } else { 0 },
+            minutes_loaded: options.get("--minutes-loaded")?,
+            out: options.get("--out")?,
+        })
     }
 
     /// All clusters, in their order.

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, ensure};
 use celeriac_testkit::{Process, Python, Signal, TempDir};
 
+use crate::bench::programs::celery;
 use crate::cloud::Cloud;
 use crate::runs::Runs;
 
@@ -35,14 +36,7 @@ impl<'a> Site<'a> {
 
     /// Starts a worker with two processes: this build of celeriac, or else Celery.
     pub fn worker(&self, celeriac: Option<&Path>, options: &[&str]) -> Process {
-        let mut command = Python::find().command();
-        if let Some(celeriac) = celeriac {
-            let python = std::mem::replace(&mut command, Command::new(celeriac));
-            command.arg("--python").arg(python.get_program());
-        } else {
-            command.args(["-m", "celery"]);
-        }
-        self.start(command.args(["-A", "app", "worker", "-c", "2"]).args(options))
+        self.start(celery(celeriac).args(["-A", "app", "worker", "-c", "2"]).args(options))
     }
 
     /// Waits until so many tasks have run, and returns the actual number.

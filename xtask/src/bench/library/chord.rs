@@ -6,32 +6,16 @@ use anyhow::{Context, Result, ensure};
 use celeriac_testkit::{Process, Python, workspace_root};
 
 use super::package::{self, finish};
-use crate::bench::table::{median, print};
+use crate::bench::driver::Row;
 
 const PARTS: u32 = 10_000;
 
-/// The rows. The ratios refer to the first.
 const CONTENDERS: [Contender; 3] =
     [Contender::Celery, Contender::Celeriac { concurrency: 2 }, Contender::Celeriac { concurrency: 100 }];
 
-/// Runs all contenders in turn, and prints medians and ratios.
-pub fn chord(rounds: usize) -> Result<()> {
-    package::build_release()?;
-    let mut times = CONTENDERS.map(|_| Vec::new());
-    for number in 1..=rounds {
-        for (contender, times) in CONTENDERS.into_iter().zip(&mut times) {
-            let seconds = contender.seconds().with_context(|| contender.name())?;
-            eprintln!("round {number}: {}: {seconds:.2} s", contender.name());
-            times.push(seconds);
-        }
-    }
-    let medians @ [celery, ..] = times.map(median);
-    let row = |(contender, seconds): (Contender, f64)| {
-        vec![contender.name(), format!("{seconds:.2}"), format!("{:.3}", seconds / celery)]
-    };
-    let rows: Vec<_> = CONTENDERS.into_iter().zip(medians).map(row).collect();
-    print(&[&format!("a chord of {PARTS} on Redis, other settings default"), "seconds", "/ Celery"], &rows);
-    Ok(())
+pub fn row() -> Row<'static> {
+    let contenders = CONTENDERS.map(|contender| (contender.name(), contender));
+    Row::new("chord", contenders, |contender| Ok(vec![("seconds", contender.seconds()?)]))
 }
 
 /// A client and a worker, each a process of its own.

@@ -7,31 +7,16 @@ use celeriac_testkit::TempDir;
 
 use super::package::{Broker, Library, cargo_for};
 use crate::bench::cpu;
-use crate::bench::table::print;
+use crate::bench::driver::{Figures, Row};
 use crate::cargo::run;
 
-/// Builds each worker once, and prints wall time and CPU time. Other programs disturb the second less.
-pub fn compile() -> Result<()> {
-    run(cargo_for("fetch").arg("--quiet"))?;
-    let mut rows = Vec::new();
-    for broker in Broker::ALL {
-        let (apalis, celeriac) = (cold(Library::Apalis, broker)?, cold(Library::Celeriac, broker)?);
-        for ((clock, theirs), ours) in ["wall", "CPU"].into_iter().zip(apalis).zip(celeriac) {
-            let name = format!("{}, {clock} seconds", broker.name());
-            rows.push(vec![
-                name,
-                format!("{theirs:.1}"),
-                format!("{ours:.1}"),
-                format!("{:.2}", ours / theirs),
-            ]);
-        }
-    }
-    print(&["cold build, dev profile", "apalis", "celeriac", "celeriac / apalis"], &rows);
-    Ok(())
+pub fn row(broker: Broker) -> Row<'static> {
+    let libraries = [Library::Apalis, Library::Celeriac].map(|library| (library.name(), library));
+    Row::new(format!("compile-{}", broker.name()), libraries, move |library| cold(*library, broker)).once()
 }
 
-/// Wall seconds and CPU seconds.
-fn cold(library: Library, broker: Broker) -> Result<[f64; 2]> {
+/// Other programs disturb the CPU time less than the wall time.
+fn cold(library: Library, broker: Broker) -> Result<Figures> {
     let target = TempDir::new();
     let mut build = cargo_for("build");
     build.args(["--quiet", "--offline", "--features", &format!("{}-{}", library.name(), broker.name())]);
@@ -39,5 +24,5 @@ fn cold(library: Library, broker: Broker) -> Result<[f64; 2]> {
     build.env("CARGO_TARGET_DIR", target.path()).env("RUSTC_WRAPPER", "");
     let (begun, before) = (Instant::now(), cpu::of_ended_children());
     run(&mut build)?;
-    Ok([begun.elapsed().as_secs_f64(), cpu::of_ended_children() - before])
+    Ok(vec![("wall, s", begun.elapsed().as_secs_f64()), ("CPU, s", cpu::of_ended_children() - before)])
 }

@@ -7,8 +7,7 @@ use celeriac_testkit::{Python, Redis, TempDir};
 
 use super::package::{self, Broker, Library, finish};
 use crate::bench::cpu;
-use crate::bench::options::Options;
-use crate::bench::table::{median, print};
+use crate::bench::driver::{Figures, Row};
 
 /// Tasks that run at once, in every row.
 const CONCURRENCY: u32 = 100;
@@ -21,7 +20,6 @@ const PROMOTE: &str = "
 for _, id in ipairs(redis.call('ZRANGE', 'library:scheduled', 0, -1)) do redis.call('RPUSH', 'library:active', id) end
 redis.call('DEL', 'library:scheduled')";
 
-/// The rows. The ratios refer to the first two.
 const CONTENDERS: [Contender; 6] = [
     Contender { library: Library::Apalis, tuned: false, results: true },
     Contender { library: Library::Apalis, tuned: true, results: true },
@@ -31,29 +29,9 @@ const CONTENDERS: [Contender; 6] = [
     Contender { library: Library::Celeriac, tuned: true, results: false },
 ];
 
-/// Runs all contenders in turn, and prints medians and ratios.
-pub fn drained(broker: Broker, options: &Options) -> Result<()> {
-    package::build_release()?;
-    let mut rounds = CONTENDERS.map(|_| Vec::new());
-    for number in 1..=options.rounds {
-        for (contender, rounds) in CONTENDERS.into_iter().zip(&mut rounds) {
-            let round = drain(contender, broker, options.count).with_context(|| contender.name())?;
-            eprintln!("round {number}: {}: {:.0} tasks/s", contender.name(), round.tasks_per_second);
-            rounds.push(round);
-        }
-    }
-    let of =
-        |figure: fn(&Round) -> f64| rounds.each_ref().map(|all| median(all.iter().map(figure).collect()));
-    let speeds @ [defaults, tuned, ..] = of(|round| round.tasks_per_second);
-    let costs = of(|round| round.cpu_per_task);
-    let row = |((contender, speed), cost): ((Contender, f64), f64)| {
-        let ratios = [defaults, tuned].map(|apalis| format!("{:.2}", speed / apalis));
-        [[contender.name(), format!("{speed:.0}"), format!("{cost:.1}")].as_slice(), &ratios].concat()
-    };
-    let rows: Vec<_> = CONTENDERS.into_iter().zip(speeds).zip(costs).map(row).collect();
-    let title = format!("{}, {CONCURRENCY} at once, late acknowledgement", broker.name());
-    print(&[&title, "tasks/s", "us CPU a task", "/ apalis defaults", "/ apalis tuned"], &rows);
-    Ok(())
+pub fn row(broker: Broker, count: u32) -> Row<'static> {
+    let contenders = CONTENDERS.map(|contender| (contender.name(), contender));
+    Row::new(broker.name(), contenders, move |contender| drain(*contender, broker, count))
 }
 
 #[derive(Clone, Copy)]
@@ -79,37 +57,31 @@ impl Contender {
     }
 }
 
-/// What one round gave, from the first task until the worker has stopped.
-struct Round {
-    tasks_per_second: f64,
-    /// Microseconds of the worker and of Redis.
-    cpu_per_task: f64,
-}
-
-fn drain(contender: Contender, broker: Broker, count: u32) -> Result<Round> {
-    let site = Site::new(broker);
-    finish(&contender.command("fill", &site.url(), count))?;
-    if let (Site::Redis(server), Library::Apalis) = (&site, contender.library) {
+/// Measures from the first task until the worker has stopped. The CPU time includes that of Redis.
+fn drain(contender: Contender, broker: Broker, count: u32) -> Result<Figures> {
+    let queue = Queue::new(broker);
+    finish(&contender.command("fill", &queue.url(), count))?;
+    if let (Queue::Redis(server), Library::Apalis) = (&queue, contender.library) {
         server.cli(&["EVAL", PROMOTE, "0"]);
     }
-    let used = || cpu::of_ended_children() + site.cpu();
+    let used = || cpu::of_ended_children() + queue.cpu();
     let before = used();
-    let seconds: f64 = finish(&contender.command("drain", &site.url(), count))?.trim().parse()?;
+    let seconds: f64 = finish(&contender.command("drain", &queue.url(), count))?.trim().parse()?;
     let cpu = used() - before;
-    let (left, stored) = site.left_and_stored(contender)?;
+    let (left, stored) = queue.left_and_stored(contender)?;
     ensure!(left == 0, "{left} tasks are not acknowledged");
     ensure!(!contender.results || stored == count, "{stored} of {count} results are stored");
     let count = f64::from(count);
-    Ok(Round { tasks_per_second: count / seconds, cpu_per_task: cpu / count * 1e6 })
+    Ok(vec![("tasks/s", count / seconds), ("CPU a task, us", cpu / count * 1e6)])
 }
 
 /// A broker for one round.
-enum Site {
+enum Queue {
     Redis(Redis),
     Sqlite(TempDir),
 }
 
-impl Site {
+impl Queue {
     fn new(broker: Broker) -> Self {
         match broker {
             Broker::Redis => Self::Redis(package::redis()),

@@ -11,21 +11,11 @@ use celeriac_testkit::{Process, RabbitMq, Redis, TempDir, Vhost, workspace_root}
 use super::catalog::{Contender, Store, Workload};
 use super::programs::Programs;
 use crate::bench::cpu;
+use crate::bench::driver::Figures;
 use crate::cargo::output;
 
 const POLL: Duration = Duration::from_millis(5);
 const DEADLINE: Duration = Duration::from_secs(600);
-
-/// What a round gives, without its first and last tenth.
-#[derive(Clone, Copy, Debug)]
-pub struct Figures {
-    /// Tasks a second.
-    pub rate: f64,
-    /// Microseconds a task, of all processes of the worker.
-    pub cpu: f64,
-    /// Microseconds a task, of RabbitMQ and Redis.
-    pub servers: f64,
-}
 
 pub struct Site<'a> {
     workload: &'a Workload,
@@ -59,7 +49,7 @@ impl<'a> Site<'a> {
         }
     }
 
-    /// Fills the queue, and has a worker run its tasks.
+    /// Fills the queue, and has a worker run its tasks. The first and the last tenth do not count.
     pub fn drain(&self, count: u32) -> Result<Figures> {
         self.fill(count)?;
         let worker = self.worker(&[]);
@@ -77,26 +67,32 @@ impl<'a> Site<'a> {
         let (last, seconds) = (mark(count / 10 * 9)?, start.elapsed().as_secs_f64());
         self.wait_for(count / 50 * 50, &worker)?; // the largest shape has 50 tasks
         let [tasks, cpu, servers] = [0, 1, 2].map(|index| last[index] - first[index]);
-        Ok(Figures { rate: tasks / seconds, cpu: cpu / tasks * 1e6, servers: servers / tasks * 1e6 })
+        drop(worker);
+        Ok(vec![
+            ("tasks/s", tasks / seconds),
+            ("CPU a task, us", cpu / tasks * 1e6),
+            ("of the servers, us", servers / tasks * 1e6),
+            // With its hooks and its log call, in a plain loop.
+            ("task alone, us", self.ask(&["floor", &count.to_string(), self.workload.level])?),
+        ])
     }
 
-    /// Microseconds of the task, its hooks and its log call in a plain loop.
-    pub fn floor(&self, count: u32) -> Result<f64> {
-        self.ask(&["floor", &count.to_string(), self.workload.level])
-    }
-
-    /// Microseconds of `delay().get()` on an idle worker, by this clock of Python's `time`.
-    pub fn round_trip(&self, clock: &str) -> Result<f64> {
+    /// `delay().get()` on an idle worker.
+    pub fn round_trip(&self) -> Result<Figures> {
         let _worker = self.worker(&[]);
-        self.ask(&["round-trip", clock])
+        let by = |clock| self.ask(&["round-trip", clock]);
+        Ok(vec![
+            ("delay().get(), us", by("perf_counter")?),
+            ("the client's CPU time, us", by("process_time")?),
+        ])
     }
 
-    /// MiB of all processes of a worker with four children, after 1,000 tasks.
-    pub fn memory(&self) -> Result<f64> {
+    /// All processes of a worker with four children, after 1,000 tasks.
+    pub fn memory(&self) -> Result<Figures> {
         self.fill(1000)?;
         let worker = self.worker(&["-c", "4"]);
         self.wait_for(1000, &worker)?;
-        Ok(cpu::proportional_together(worker.id()))
+        Ok(vec![("PSS, MiB", cpu::proportional_together(worker.id()))])
     }
 
     fn fill(&self, count: u32) -> Result<()> {

@@ -10,8 +10,8 @@ use serde_json::Value;
 
 use crate::bench::chatter::swarm::program;
 use crate::bench::cpu;
-use crate::bench::programs::build_release;
-use crate::bench::table::{median, print};
+use crate::bench::driver::Figures;
+use crate::bench::table::median;
 use crate::cargo::output;
 
 const READY: Duration = Duration::from_secs(120);
@@ -31,8 +31,7 @@ struct Count {
 }
 
 /// Starts so many workers at once, and counts while they have nothing to do.
-pub fn chatter(size: usize) -> Result<()> {
-    build_release()?;
+pub fn chatter(size: usize) -> Result<Figures> {
     let server = Redis::start();
     let begun = Instant::now();
     let workers: Vec<Process> =
@@ -51,26 +50,14 @@ pub fn chatter(size: usize) -> Result<()> {
     let per_worker = |more: u64| more as f64 / seconds / size as f64;
     let sockets = server.cli(&["CLIENT", "LIST"]).lines().count();
     let resident = median(workers.iter().filter_map(|worker| cpu::resident(worker.id())).collect());
-    let row = vec![
-        size.to_string(),
-        format!("{ready:.1}"),
-        format!("{:.2}", per_worker(last.sent - first.sent)),
-        format!("{:.2}", per_worker(last.received - first.received)),
-        format!("{:.2}", sockets as f64 / size as f64),
-        format!("{:.1}", (last.redis - first.redis) / seconds * 100.0),
-        format!("{resident:.1}"),
-    ];
-    let head = [
-        "workers on Redis",
-        "s to ready",
-        "sent/s each",
-        "received/s each",
-        "sockets each",
-        "Redis CPU %",
-        "MiB each",
-    ];
-    print(&head, &[row]);
-    Ok(())
+    Ok(vec![
+        ("s to ready", ready),
+        ("sent/s each", per_worker(last.sent - first.sent)),
+        ("received/s each", per_worker(last.received - first.received)),
+        ("sockets each", sockets as f64 / size as f64),
+        ("Redis CPU %", (last.redis - first.redis) / seconds * 100.0),
+        ("MiB each", resident),
+    ])
 }
 
 fn worker(url: &str, number: usize) -> Command {

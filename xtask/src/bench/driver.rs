@@ -1,0 +1,99 @@
+//! Measures the contenders of each row in turn, and prints medians with their ratios to the first contender.
+
+use anyhow::{Context, Result, ensure};
+
+use super::options::Options;
+use super::table::{median, print};
+
+/// What a contender gives in one round, each figure with its name and unit.
+pub type Figures = Vec<(&'static str, f64)>;
+type Measure<'a> = Box<dyn Fn() -> Result<Figures> + 'a>;
+
+/// One piece of work, and who does it.
+pub struct Row<'a> {
+    name: String,
+    contenders: Vec<(String, Measure<'a>)>,
+    most_rounds: usize,
+}
+
+impl<'a> Row<'a> {
+    /// `--only` selects it by this name. All contenders must give the same figures.
+    pub fn new<C: 'a, N: Into<String>>(
+        name: impl Into<String>,
+        contenders: impl IntoIterator<Item = (N, C)>,
+        measure: impl Fn(&C) -> Result<Figures> + Clone + 'a,
+    ) -> Self {
+        let contenders = contenders.into_iter().map(|(name, contender)| {
+            let measure = measure.clone();
+            (name.into(), Box::new(move || measure(&contender)) as Measure<'a>)
+        });
+        Row { name: name.into(), contenders: contenders.collect(), most_rounds: usize::MAX }
+    }
+
+    /// For work that is slow and steady.
+    pub fn once(self) -> Self {
+        Row { most_rounds: 1, ..self }
+    }
+
+    /// The figures of each contender, round by round. The order changes, so that a drift of the machine favours none.
+    fn measure(&self, rounds: usize) -> Result<Vec<Vec<Figures>>> {
+        let mut all = vec![Vec::new(); self.contenders.len()];
+        for round in 1..=rounds.min(self.most_rounds) {
+            let mut turns: Vec<_> = self.contenders.iter().zip(&mut all).collect();
+            if round % 2 == 0 {
+                turns.reverse();
+            }
+            for ((name, measure), rounds) in turns {
+                let figures = measure().with_context(|| format!("{}: {name}", self.name))?;
+                eprintln!("round {round}: {}: {name}: {figures:.1?}", self.name);
+                rounds.push(figures);
+            }
+        }
+        Ok(all)
+    }
+}
+
+/// Prints a table for each row that the options select.
+pub fn run(options: &Options, rows: Vec<Row<'_>>) -> Result<()> {
+    let rounds = options.get("--rounds")?;
+    ensure!(rounds > 0, "--rounds must be at least 1");
+    for row in options.select(rows, |row| &row.name)? {
+        let all = row.measure(rounds)?;
+        let Some(first) = all.first() else { continue };
+        let names = first[0].iter().flat_map(|(name, _)| [*name, "ratio"]);
+        let head: Vec<_> = [row.name.as_str()].into_iter().chain(names).collect();
+        let line = |((name, _), rounds): (&(String, _), &Vec<Figures>)| {
+            [vec![name.clone()], cells(rounds, first)].concat()
+        };
+        print(&head, &row.contenders.iter().zip(&all).map(line).collect::<Vec<_>>());
+        println!();
+    }
+    Ok(())
+}
+
+/// The median of each figure, and the median of its ratios within the rounds.
+fn cells(rounds: &[Figures], first: &[Figures]) -> Vec<String> {
+    let medians = (0..first[0].len()).flat_map(|at| {
+        let ratios = rounds.iter().zip(first).map(|(own, first)| own[at].1 / first[at].1);
+        [median(rounds.iter().map(|round| round[at].1).collect()), median(ratios.collect())]
+    });
+    let shown = |figure: f64| match figure.abs() {
+        size if !size.is_finite() => "-".to_owned(),
+        100.0.. => format!("{figure:.0}"),
+        10.0.. => format!("{figure:.1}"),
+        _ => format!("{figure:.2}"),
+    };
+    medians.map(shown).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_ratio_compares_figures_of_the_same_round() {
+        let rounds = |figures: [f64; 3]| figures.map(|figure| vec![("tasks/s", figure)]);
+        assert_eq!(cells(&rounds([200.0, 900.0, 300.0]), &rounds([100.0, 200.0, 150.0])), ["300", "2.00"]);
+        assert_eq!(cells(&rounds([10.0, 40.0, 50.0]), &rounds([5.0, 10.0, 25.0])), ["40.0", "2.00"]);
+    }
+}
