@@ -18,7 +18,8 @@ use super::workers;
 
 /// The number of files for the Python tasks: few enough that nobody has to wait for them.
 pub const FILES: usize = 500;
-const APP: &str = include_str!("celeriac_demo.py");
+/// `demo` is a symbolic link to `python/demo`, because a packaged crate has only its own folder.
+const APP: &str = include_str!("../../demo/celeriac_demo.py");
 const QUEUE: &str = "python";
 
 /// The result of the Python tasks.
