@@ -4,19 +4,14 @@
 
 mod beat;
 mod client;
-mod cluster;
 mod countdown;
 mod embedding;
 mod errors;
 mod examples;
 mod extending;
 mod extractors;
-mod hosted;
 mod middleware;
-mod python;
-mod redis;
 mod result_store;
-mod servers;
 mod tasks;
 mod testing;
 mod workflows;

@@ -1,6 +1,5 @@
 //! Workflows that Rust programs build, on the broker in memory.
 
-mod kills;
 mod outages;
 
 use std::time::Duration;

@@ -15,61 +15,9 @@ mod secure;
 mod spellings;
 
 /// Sets up the worker as the main process does, and prints what it would report.
-const SCRIPT: &str = r#"
-import json, sys
-sys.path[:0] = sys.argv[1:3]
-import celeriac
-celeriac.install()
-import celery.apps.worker
-from celeriac.report import report
-from celeriac.start import command
-found = {}
-def start(worker):
-    pidfile, worker.pidfile = worker.pidfile, None
-    worker.on_start()
-    worker.pidfile = pidfile
-    found.update(report(worker, worker.report_notes))
-celery.apps.worker.Worker.start = start
-try:
-    command.run({"argv": ["celery", "worker"], "app": "proj", **json.loads(sys.argv[3])})
-except SystemExit as end:
-    if end.code:
-        raise
-# JSON has no infinity.
-sys.__stdout__.write(json.dumps(json.loads(json.dumps(found), parse_constant=lambda _: 1e300)))
-"#;
+const SCRIPT: &str = include_str!("scripts/report_script.py");
 
-const APP: &str = r##"
-from datetime import timedelta
-from celery import Celery
-from kombu import Exchange, Queue, binding
-
-app = Celery("proj", broker="amqp://me:s3cret@one//;amqp://me:s3cret@two:1234//")
-media = Exchange("media", "topic", durable=False)
-app.conf.update(
-    task_queues=[
-        Queue("video", media, routing_key="video.#", queue_arguments={"x-queue-type": "quorum"}),
-        Queue("audio", bindings=[binding(media, "audio"), binding(Exchange("all", "fanout"), "")], durable=False,
-              queue_arguments={"x-dead-letter-exchange": "dead", "x-custom": 1}),
-        Queue("plain", Exchange("plain"), routing_key="plain", max_priority=7, expires=10, message_ttl=2.5),
-    ],
-    accept_content=["json", "application/x-own"],
-    task_acks_late=1,
-    task_time_limit="90",
-    task_soft_time_limit=timedelta(minutes=1),
-    task_default_rate_limit=0.5,
-    broker_use_ssl={"ca_certs": "/ca & co.pem", "cert_reqs": 0},
-    broker_connection_retry=False,
-    event_queue_prefix="seen",
-    control_queue_ttl=30,
-    worker_prefetch_multiplier=9,
-    celeriac_gossip_beat=1.5,
-)
-
-@app.task(rate_limit="10/m", acks_late=False, reject_on_worker_lost=True, max_retries=None, time_limit=5)
-def add(x, y):
-    return x + y
-"##;
+const APP: &str = include_str!("scripts/report_app.py");
 
 fn value(app: &str, options: &str) -> Value {
     let dir = TempDir::new();

@@ -16,25 +16,7 @@ use crate::{redis, rpc};
 const DATE: &str = "2026-11-21T02:40:30.778324+00:00";
 
 /// Reads the results of the ids in `argv` and prints them as JSON.
-const READ: &str = r#"
-import json, os, sys
-from celery import Celery
-app = Celery(backend=os.environ['BACKEND'])
-app.conf.update(result_serializer=os.environ['SERIALIZER'], result_accept_content=[os.environ['SERIALIZER']])
-seen = []
-for id in sys.argv[1:]:
-    result = app.AsyncResult(id)
-    value = result.get(timeout=60, propagate=False)
-    if isinstance(value, Exception):
-        cls = type(value)
-        value = [cls.__module__, cls.__qualname__, list(value.args)]
-    else:
-        value = repr(value)
-    seen.append([result.state, value, result.traceback, str(result.date_done), result.name, result.args,
-                 result.kwargs, result.worker, result.retries, result.queue,
-                 [child.id for child in result.children or []]])
-print(json.dumps(seen))
-"#;
+const READ: &str = include_str!("scripts/python_read.py");
 
 fn run(script: &str, args: &[&str], env: &[(&str, &str)]) -> Json {
     let output = Python::find().run(script, args, env);
@@ -115,19 +97,7 @@ async fn python_reads_our_redis_results() {
 }
 
 /// Prints a result that was stored with `result_compression`, decompressed as in Celery 5.7.
-const READ_COMPRESSED: &str = r#"
-import json, os, sys
-from celery import Celery
-from kombu.compression import decompress
-app = Celery(backend=os.environ['BACKEND'])
-decode = app.backend.decode
-def unpacked(payload):
-    start, mark, content_type, body = payload.split(b'\0', 3)
-    assert (start, mark) == (b'', b'celery-compressed'), payload
-    return decode(decompress(body, content_type.decode()))
-app.backend.decode = unpacked
-print(json.dumps(app.AsyncResult(sys.argv[1]).get(timeout=60)))
-"#;
+const READ_COMPRESSED: &str = include_str!("scripts/python_read_compressed.py");
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn python_reads_our_compressed_results() {
@@ -164,40 +134,7 @@ async fn python_waits_for_our_redis_results() {
 }
 
 /// Stores results with Python's backend, like a Python worker.
-const WRITE: &str = r#"
-import datetime, decimal, json, os, sys
-from celery import Celery
-from celery.app.task import Context
-from celery.exceptions import Retry
-app = Celery(broker=os.environ.get('BROKER'), backend=os.environ['BACKEND'])
-app.conf.update(result_serializer=os.environ['SERIALIZER'], result_accept_content=[os.environ['SERIALIZER']],
-                result_extended=True)
-success, failure, retry, revoked, started = sys.argv[1:6]
-def request(id):
-    return Context(id=id, correlation_id=id, reply_to=os.environ.get('REPLY_TO'), task='tasks.add', args=[2, 2],
-                   kwargs={'k': 'v'}, hostname='w1@host', retries=3, delivery_info={'routing_key': 'celery'},
-                   group='group', parent_id='parent', _children=[app.AsyncResult('child')],
-                   stamped_headers=['s'], stamps={'s': ['v']})
-backend = app.backend
-if 'COMPRESSION' in os.environ:
-    # As Celery does since 5.7 with `result_compression`.
-    from kombu.compression import compress
-    encode = backend.encode
-    def packed(data):
-        body, content_type = compress(encode(data), os.environ['COMPRESSION'])
-        return b'\0celery-compressed\0' + content_type.encode() + b'\0' + body
-    backend.encode = packed
-value = [1, 'é', float('inf')] if os.environ['SERIALIZER'] != 'json' else [
-    1, 'é', float('inf'), b'\xff', datetime.date(2026, 11, 21), decimal.Decimal('1.10'), 2**70]
-backend.mark_as_done(success, value, request=request(success))
-class Broken(Exception): pass
-backend.mark_as_failure(failure, Broken('boom', 7), traceback='Traceback: é', request=request(failure),
-                        call_errbacks=False)
-backend.mark_as_retry(retry, ValueError('again'), traceback='Traceback', request=request(retry))
-backend.mark_as_revoked(revoked, 'terminated', request=request(revoked))
-backend.store_result(started, {'pid': 7, 'hostname': 'w1@host'}, 'STARTED', request=request(started))
-print('{}')
-"#;
+const WRITE: &str = include_str!("scripts/python_write.py");
 
 fn settings(serializer: &str) -> Settings {
     Settings {

@@ -9,26 +9,7 @@ use celeriac_testkit::{Python, TempDir};
 use crate::support::*;
 
 /// `put N` publishes messages to the queue `q`, `get N` receives them, `count` prints how many wait.
-const KOMBU: &str = r#"
-import sys
-from kombu import Connection
-path, *orders = sys.argv[1:]
-with Connection('sqla+sqlite:///' + path) as connection:
-    queue = connection.SimpleQueue('q')
-    for order in orders:
-        what, _, number = order.partition(' ')
-        if what == 'put':
-            for i in range(int(number)):
-                queue.put({'number': i}, headers={'h': [1, None, 'ü']}, priority=i % 3)
-        elif what == 'get':
-            for i in range(int(number)):
-                message = queue.get(timeout=30)
-                print(message.body if isinstance(message.body, str) else message.body.decode(), message.headers)
-                message.ack()
-        else:
-            print(queue.qsize())
-    queue.close()
-"#;
+const KOMBU: &str = include_str!("scripts/python_kombu.py");
 
 fn kombu(file: &Path, orders: &[&str]) -> Vec<String> {
     let mut args = vec![file.to_str().unwrap()];

@@ -25,10 +25,3 @@ fn expect(command: &Command, code: i32, text: &str) -> Process {
     assert!(process.log().contains(text), "{command:?}\n{}", process.log());
     process
 }
-
-/// Starts a command, and waits for a line.
-fn start(command: &Command, line: &str) -> Process {
-    let process = Process::start(command);
-    process.wait_for_line(line, DEADLINE);
-    process
-}

@@ -1,14 +1,17 @@
-//! The ways to run a worker, tested from outside: these tests start the programs and link none of their code.
+//! The end-to-end tests. They start the programs, beside real brokers and Celery. [`project`] has their fixture.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by a panic")]
 
 mod beat;
 mod bootsteps;
+mod cluster;
+mod command_line;
 mod commands;
 mod fast_paths;
 mod gossip;
 mod green_pools;
 mod health;
+mod hosted;
 mod instrumentation;
 mod loggers;
 mod main_process;
@@ -21,11 +24,14 @@ mod properties;
 mod pubsub;
 mod rabbitmq_access;
 mod rabbitmq_policies;
+mod redis;
 mod redis_access;
 mod redis_credentials;
 mod redis_list;
 mod redis_sharing;
+mod rust_client;
 mod rust_traces;
+mod servers;
 mod shutdown;
 mod signing;
 mod spellings;

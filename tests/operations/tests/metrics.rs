@@ -9,18 +9,7 @@ use serde_json::Value;
 use crate::health::monitored::{APP, LANGUAGES, Language, Monitored, call, celeriac, worker_command};
 use crate::project::Project;
 
-const PARSE: &str = "
-import json
-from prometheus_client.parser import text_string_to_metric_families
-samples = {}
-for family in text_string_to_metric_families(open('scrape', encoding='utf-8').read()):
-    assert family.type != 'unknown' and family.documentation, family
-    for sample in family.samples:
-        key = ' '.join([sample.name, *sample.labels.values()])
-        assert key not in samples, key
-        samples[key] = sample.value
-print(json.dumps(samples))
-";
+const PARSE: &str = include_str!("scripts/metrics_parse.py");
 
 /// The samples by their name and the values of their labels, with spaces between them.
 fn parse(project: &Project, text: &str) -> BTreeMap<String, f64> {

@@ -1,10 +1,12 @@
-//! A Python project in a temporary folder, with a broker of its own.
+//! The fixture of these tests: a project in a temporary folder, with a broker of its own.
 
+use std::collections::BTreeMap;
 use std::ffi::OsStr;
-use std::process::Command;
+use std::path::PathBuf;
+use std::process::{Command, Output};
 use std::time::Duration;
 
-use celeriac_testkit::{Process, Python, TempDir, Vhost, cargo_bin, rabbitmq, redis};
+use celeriac_testkit::{Process, Python, Signal, TempDir, Vhost, cargo_bin, example_bin, rabbitmq, redis};
 
 /// How long a test waits for anything.
 pub const DEADLINE: Duration = Duration::from_secs(120);
@@ -14,72 +16,181 @@ pub const DEADLINE: Duration = Duration::from_secs(120);
 pub enum Program {
     Celeriac,
     Celery,
+    /// The example `hello`, whose tasks are in Rust.
+    Hello,
 }
 
-/// The app is `proj.py`. Celery's environment variables give it its broker, and Redis for results.
+/// Its programs get broker and backend by Celery's environment variables, and as `BROKER` and `BACKEND`.
 pub struct Project {
     pub dir: TempDir,
+    /// Where its programs run, by default in `dir`, and the argument of `-A`.
+    pub folder: PathBuf,
+    pub app: &'static str,
+    /// A URL that is empty is not passed on.
     pub broker: String,
     pub backend: String,
-    _vhost: Option<Vhost>,
+    pub variables: BTreeMap<&'static str, String>,
+    vhost: Option<Vhost>,
 }
 
 impl Project {
+    /// `app` is the text of `proj.py`.
+    pub fn without_servers(app: &str) -> Self {
+        Self::at(app, String::new(), String::new())
+    }
+
     pub fn on_rabbitmq(app: &str) -> Self {
         let vhost = Vhost::new(rabbitmq());
-        Self::new(app, vhost.url(), Some(vhost))
+        let project = Self::at(app, vhost.url(), redis().fresh_url());
+        Self { vhost: Some(vhost), ..project }
     }
 
     pub fn on_redis(app: &str) -> Self {
-        Self::new(app, redis().fresh_url(), None)
+        Self::at(app, redis().fresh_url(), redis().fresh_url())
     }
 
-    fn new(app: &str, broker: String, vhost: Option<Vhost>) -> Self {
+    pub fn on_sqlite(app: &str) -> Self {
+        let project = Self::without_servers(app);
+        let [broker, backend] = ["broker.db", "results.db"]
+            .map(|name| format!("sqlite:///{}", project.dir.path().join(name).display()));
+        Self { broker, backend, ..project }
+    }
+
+    pub fn at(app: &str, broker: String, backend: String) -> Self {
         let dir = TempDir::new();
         dir.write("proj.py", app);
-        Self { dir, broker, backend: redis().fresh_url(), _vhost: vhost }
+        Self {
+            folder: dir.path().to_owned(),
+            dir,
+            app: "proj",
+            broker,
+            backend,
+            variables: BTreeMap::new(),
+            vhost: None,
+        }
     }
 
-    /// `celeriac ARGS` or `celery ARGS`.
+    /// Sets a variable for all its programs.
+    pub fn with(mut self, name: &'static str, value: impl Into<String>) -> Self {
+        self.variables.insert(name, value.into());
+        self
+    }
+
+    pub fn vhost(&self) -> &Vhost {
+        self.vhost.as_ref().expect("a project on RabbitMQ")
+    }
+
+    /// `celeriac ARGS`, `celery ARGS` or `hello ARGS`.
     pub fn command(&self, program: Program, args: &[&str]) -> Command {
-        let mut command = match program {
-            Program::Celeriac => self.any_command(cargo_bin("celeriac")),
-            Program::Celery => self.any_command("celery"),
-        };
+        let mut command = self.any_command(match program {
+            Program::Celeriac => cargo_bin("celeriac"),
+            Program::Celery => "celery".into(),
+            Program::Hello => example_bin("hello"),
+        });
+        if program == Program::Hello {
+            command.env_remove("CELERY_BROKER_URL").env_remove("CELERY_RESULT_BACKEND");
+            command.args(["-b", &self.broker, "--result-backend", &self.backend]);
+        }
         command.args(args);
         command
     }
 
+    /// The same for a line of words, after `-A`.
+    pub fn line(&self, program: Program, line: &str) -> Command {
+        self.command(program, &["-A", self.app].into_iter().chain(line.split(' ')).collect::<Vec<_>>())
+    }
+
     /// Any program, in the folder of the project, with the Python of the tests first in `PATH`.
     pub fn any_command(&self, program: impl AsRef<OsStr>) -> Command {
-        let python = std::path::PathBuf::from(Python::find().command().get_program());
+        let python = PathBuf::from(Python::find().command().get_program());
         let path = format!("{}:{}", python.parent().unwrap().display(), std::env::var("PATH").unwrap());
         let mut command = Command::new(program);
-        command.current_dir(self.dir.path()).env("PATH", path).env_remove("VIRTUAL_ENV");
-        command.env("CELERY_BROKER_URL", &self.broker).env("CELERY_RESULT_BACKEND", &self.backend);
-        command.env("PYTHONUNBUFFERED", "1").env("C_FORCE_ROOT", "1");
-        // By these variables, a developer's own accounts and proxies would get the records of the tests.
+        // A developer's own settings would change the tests, or send their records to real accounts and proxies.
         for (name, _) in std::env::vars_os() {
             let upper = name.to_string_lossy().to_uppercase();
-            if ["OTEL_", "DD_", "SENTRY_", "NEW_RELIC_", "_PROXY"].iter().any(|part| upper.contains(part)) {
+            let foreign =
+                ["CELERY_", "VIRTUAL_ENV", "NO_COLOR", "OTEL_", "DD_", "SENTRY_", "NEW_RELIC_", "_PROXY"];
+            if upper == "APP" || foreign.iter().any(|part| upper.contains(part)) {
                 command.env_remove(name);
             }
         }
+        let (broker, backend) = (&self.broker, &self.backend);
+        let urls = [
+            ("CELERY_BROKER_URL", broker),
+            ("BROKER", broker),
+            ("CELERY_RESULT_BACKEND", backend),
+            ("BACKEND", backend),
+        ];
+        command.current_dir(&self.folder).envs(urls.into_iter().filter(|(_, url)| !url.is_empty()));
+        command.env("PATH", path).env("PYTHONUNBUFFERED", "1").env("C_FORCE_ROOT", "1").envs(&self.variables);
         command
     }
 
-    /// Starts `-A proj worker -l info OPTIONS` and waits until it is ready.
-    pub fn worker(&self, program: Program, options: &[&str]) -> Process {
-        let mut command = self.command(program, &["-A", "proj", "worker", "-l", "info"]);
-        let worker = Process::start(command.args(options));
-        worker.wait_for_line(" ready.", DEADLINE);
-        worker
+    /// Runs a command until it ends, and has closed its output.
+    pub fn run(&self, program: Program, args: &[&str]) -> Ended {
+        self.command(program, args).output().unwrap().into()
     }
 
-    /// Runs a Python script, which must succeed, and returns its output without the last line break.
-    pub fn python(&self, script: &str) -> String {
-        let process = Process::start(self.any_command("python").args(["-c", script]));
-        assert!(process.wait(DEADLINE).success(), "{}", process.log());
-        process.stdout().trim_end().to_owned()
+    /// Starts `worker -l info OPTIONS` and waits until it is ready.
+    pub fn worker(&self, program: Program, options: &[&str]) -> Process {
+        let app = if program == Program::Hello { &[][..] } else { &["-A", self.app] };
+        start(self.command(program, app).args(["worker", "-l", "info"]).args(options), " ready.")
     }
+
+    /// The [`output`] of a Python script.
+    pub fn python(&self, script: &str) -> String {
+        output(self.any_command("python").args(["-c", script]))
+    }
+
+    /// The same for a script that uses the names of `proj.py`.
+    pub fn in_app(&self, script: &str) -> String {
+        self.python(&format!("from proj import *\n{script}"))
+    }
+}
+
+/// The exit code and output of a command.
+#[derive(Debug)]
+pub struct Ended {
+    pub code: Option<i32>,
+    pub stdout: String,
+    pub stderr: String,
+}
+
+impl From<Output> for Ended {
+    fn from(output: Output) -> Self {
+        let text = |bytes: Vec<u8>| String::from_utf8(bytes).unwrap();
+        Ended { code: output.status.code(), stdout: text(output.stdout), stderr: text(output.stderr) }
+    }
+}
+
+/// Starts a command, and waits for a line.
+pub fn start(command: &Command, line: &str) -> Process {
+    let process = Process::start(command);
+    process.wait_for_line(line, DEADLINE);
+    process
+}
+
+/// Runs a command, which must succeed, and returns its output without the last line break.
+pub fn output(command: &Command) -> String {
+    let process = Process::start(command);
+    assert!(process.wait(DEADLINE).success(), "{command:?}\n{}", process.log());
+    process.stdout().trim_end().to_owned()
+}
+
+/// Sends signals, and returns the exit code.
+pub fn end(process: &Process, signals: &[Signal]) -> Option<i32> {
+    signals.iter().for_each(|signal| process.signal(*signal));
+    process.wait(DEADLINE).code()
+}
+
+/// Ends a process by a warm shutdown, which must succeed.
+pub fn stop(process: &Process) {
+    assert_eq!(end(process, &[Signal::TERM]), Some(0), "{}", process.log());
+    assert!(!process.log().contains("panicked"), "{}", process.log());
+}
+
+/// The output of `redis-cli` in a database of the shared server.
+pub fn redis_cli(url: &str, words: &[&str]) -> String {
+    let database = url.rsplit('/').next().unwrap_or_default();
+    redis().cli(&[&["-n", database], words].concat()).trim().to_owned()
 }

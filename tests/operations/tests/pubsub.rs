@@ -17,7 +17,7 @@ struct Emulated {
 
 impl Emulated {
     fn new() -> Option<Self> {
-        let emulator = Pubsub::shared()?;
+        let emulator = celeriac_testkit::pubsub()?;
         let mut project = Project::on_redis(include_str!("apps/pubsub_app.py"));
         project.broker = emulator.fresh_url();
         Some(Emulated { project, port: emulator.port() })

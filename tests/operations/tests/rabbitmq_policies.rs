@@ -4,7 +4,7 @@ use std::collections::HashSet;
 use std::ops::Range;
 use std::thread;
 
-use celeriac_testkit::{Process, Signal, Vhost, eventually, example_bin, rabbitmq};
+use celeriac_testkit::{Process, Signal, eventually, example_bin, rabbitmq};
 use serde_json::{Value, json};
 
 use crate::project::{DEADLINE, Program, Project};
@@ -73,25 +73,22 @@ fn each_policy_and_limit_works_or_is_named() {
         for (_, keys, expected) in table().into_iter().filter(|(versions, ..)| versions.contains(&version)) {
             let row = thread::Builder::new().name(keys.to_string());
             let play = move || match expected {
-                Refuses(cause, is_checked) => Site::new().is_refused(&keys, cause, is_checked),
-                _ => Site::new().works(&keys, expected),
+                Refuses(cause, is_checked) => Trial::new().is_refused(&keys, cause, is_checked),
+                _ => Trial::new().works(&keys, expected),
             };
             row.spawn_scoped(scope, play).unwrap();
         }
     });
 }
 
-struct Site {
-    project: Project,
-    vhost: Vhost,
-}
+/// One row of the table, played by the example `periodic`.
+struct Trial(Project);
 
-impl Site {
+impl Trial {
     fn new() -> Self {
-        let mut project = Project::on_redis("from celery import Celery\napp = Celery('proj')");
-        let vhost = rabbitmq().vhost();
-        project.broker = vhost.user(".*", ".*", ".*");
-        Site { project, vhost }
+        let mut project = Project::on_rabbitmq("from celery import Celery\napp = Celery('proj')");
+        project.broker = project.vhost().user(".*", ".*", ".*");
+        Trial(project)
     }
 
     fn works(&self, keys: &Value, expected: Expected) {
@@ -100,7 +97,7 @@ impl Site {
         first.wait_for_line("beat: Leading", DEADLINE);
         let second = self.worker("second", "stream");
         second.wait_for_line("beat: Standing by", DEADLINE);
-        let monitor = Process::start(&self.project.command(Program::Celeriac, &["monitor", "--port=0"]));
+        let monitor = Process::start(&self.0.command(Program::Celeriac, &["monitor", "--port=0"]));
         monitor.wait_for_line("Connected to", DEADLINE);
         eventually(DEADLINE, "both answer", || self.run("status").contains("2 nodes online").then_some(()));
         monitor.kill();
@@ -164,7 +161,7 @@ impl Site {
             let is_gone = || !rabbitmq().management(&self.path("queues", "")).to_string().contains(APPS);
             eventually(DEADLINE, "the queue expires", || is_gone().then_some(()));
         } else {
-            eventually(DEADLINE, "an empty queue", || (self.vhost.queue(APPS)?.depth == 0).then_some(()));
+            eventually(DEADLINE, "an empty queue", || (self.0.vhost().queue(APPS)?.depth == 0).then_some(()));
             let checked = self.celeriac(&["-A", "proj", "check"]);
             assert!(
                 checked.contains("has dropped the messages") && checked.contains("message-ttl"),
@@ -178,7 +175,7 @@ impl Site {
 
     fn is_refused(&self, limits: &Value, cause: &str, is_checked: bool) {
         let (limit, value) = limits.as_object().unwrap().iter().next().unwrap();
-        let user = format!("user-limits/{}-user-0/{limit}", self.vhost.name());
+        let user = format!("user-limits/{}-user-0/{limit}", self.0.vhost().name());
         let path = if limit == "max-channels" { user } else { self.path("vhost-limits", limit) };
         rabbitmq().put(&self.path("queues", "other"), &json!({"durable": true}));
         rabbitmq().put(&path, &json!({"value": value}));
@@ -222,7 +219,7 @@ impl Site {
     }
 
     fn start(&self, line: &str) -> Process {
-        let mut command = self.project.any_command(example_bin("periodic"));
+        let mut command = self.0.any_command(example_bin("periodic"));
         command.env("CELERIAC_KEEP_FAILED", "true").env("CELERIAC_TASK_DEFAULT_QUEUE_TYPE", "quorum");
         Process::start(
             command
@@ -239,12 +236,12 @@ impl Site {
     }
 
     fn celeriac(&self, words: &[&str]) -> String {
-        let process = Process::start(&self.project.command(Program::Celeriac, words));
+        let process = Process::start(&self.0.command(Program::Celeriac, words));
         process.wait(DEADLINE);
         process.log()
     }
 
     fn path(&self, kind: &str, rest: &str) -> String {
-        format!("{kind}/{}/{rest}", self.vhost.name())
+        format!("{kind}/{}/{rest}", self.0.vhost().name())
     }
 }

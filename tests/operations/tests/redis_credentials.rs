@@ -4,21 +4,7 @@ use celeriac_testkit::Redis;
 
 use crate::project::{Program, Project};
 
-const APP: &str = "
-from pathlib import Path
-from celery import Celery
-from redis import CredentialProvider
-
-class Tokens(CredentialProvider):
-    def get_credentials(self):
-        return 'app', Path('token').read_text()
-
-app = Celery('proj')
-
-@app.task
-def add(x, y):
-    return x + y
-";
+const APP: &str = include_str!("scripts/redis_credentials_app.py");
 
 #[test]
 fn each_connection_logs_in_with_the_current_token() {

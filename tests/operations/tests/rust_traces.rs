@@ -10,25 +10,7 @@ use crate::project::{DEADLINE, Project};
 const RECEIVER: &str = include_str!("apps/instrumented/receiver.py");
 
 /// The tasks of the example `traced`, in Python.
-const APP: &str = "
-from celery import Celery
-from opentelemetry import trace
-app = Celery('proj')
-
-@app.task(name='shop.price')
-def price(items):
-    with trace.get_tracer('shop').start_as_current_span('look up'):
-        return items * 3
-
-@app.task(name='shop.invoice')
-def invoice(amount):
-    with trace.get_tracer('shop').start_as_current_span('render'):
-        return f'{amount} EUR'
-
-@app.task(name='shop.charge', bind=True)
-def charge(self, total):
-    raise ValueError(f'cannot charge {total}') if self.request.retries else self.retry(countdown=0)
-";
+const APP: &str = include_str!("scripts/rust_traces_app.py");
 
 const CHAIN: &str = "from proj import *; (price.s(2) | invoice.s() | charge.s()).delay()";
 const WORKER: [&str; 6] = ["worker", "-l", "info", "-P", "solo", "--without-mingle"];

@@ -86,7 +86,7 @@ fn the_log_counts_the_tasks_that_are_too_many_to_name() {
     assert!(line.ends_with("], 30 not listed"), "{line}");
 }
 
-/// `crates/cli/tests/python/init.rs` tests this for Python apps.
+/// `command_line/python/init.rs` tests this for Python apps.
 #[test]
 fn a_rust_program_reaps_orphans_as_process_1() {
     const UNSHARE: [&str; 3] = ["--pid", "--fork", "--kill-child"];

@@ -7,26 +7,25 @@ use std::process::Command;
 use celeriac_testkit::{Moto, Process, Redis, Signal, Tls, eventually, example_bin};
 use serde_json::{Value, json};
 
-use crate::project::{DEADLINE, Program, Project};
+use crate::project::{DEADLINE, Program, Project, output, start};
 
 /// A project whose programs send all their requests for AWS to a server of its own.
-struct Site {
+struct OnSqs {
     project: Project,
     moto: Moto,
 }
 
-impl Site {
+impl OnSqs {
     fn new(settings: &str) -> Self {
         let (mut project, moto) = (Project::on_redis(include_str!("apps/on_sqs.py")), Moto::start());
         project.broker = moto.url();
+        project.variables.extend(moto.env());
         project.dir.write("settings.py", settings);
-        Site { project, moto }
+        OnSqs { project, moto }
     }
 
     fn command(&self, program: Program, line: &str) -> Command {
-        let mut command = self.project.command(program, &line.split(' ').collect::<Vec<_>>());
-        command.envs(self.moto.env());
-        command
+        self.project.command(program, &line.split(' ').collect::<Vec<_>>())
     }
 
     /// The example `hello`, a Rust program.
@@ -34,19 +33,15 @@ impl Site {
         let common = "queue_name_prefix=shop.&wait_time_seconds=1&client-config.read_timeout=100";
         let url = format!("{}?{common}&{options}", self.project.broker);
         let mut command = self.project.any_command(example_bin("hello"));
-        command.args(["-b", &url]).args(line.split(' ')).envs(self.moto.env());
+        command.args(["-b", &url]).args(line.split(' '));
         command
     }
 
     fn worker(&self, program: Program, name: &str) -> Process {
-        ready(
+        start(
             &self.command(program, &format!("-A proj worker -l info -c 1 --prefetch-multiplier 1 -n {name}")),
+            " ready.",
         )
-    }
-
-    fn python(&self, script: &str) -> String {
-        let script = format!("from proj import *\n{script}");
-        output(self.project.any_command("python").args(["-c", &script]).envs(self.moto.env()))
     }
 
     /// The lines that tasks have recorded, once there are at least `count`.
@@ -56,18 +51,6 @@ impl Site {
             Some(runs.lines().map(str::to_owned).collect::<Vec<_>>()).filter(|runs| runs.len() >= count)
         })
     }
-}
-
-fn ready(command: &Command) -> Process {
-    let worker = Process::start(command);
-    worker.wait_for_line(" ready.", DEADLINE);
-    worker
-}
-
-fn output(command: &Command) -> String {
-    let process = Process::start(command);
-    assert!(process.wait(DEADLINE).success(), "{}", process.log());
-    process.stdout().trim_end().to_owned()
 }
 
 fn failure(command: &Command) -> String {
@@ -91,18 +74,18 @@ fn serve(status: u16, body: &'static str) -> u16 {
 
 #[test]
 fn celery_and_celeriac_share_a_queue() {
-    let site = Site::new("");
+    let site = OnSqs::new("");
     let _theirs = site.worker(Program::Celery, "theirs@h");
     let id = output(&site.hello("", "call tasks.add --args [103,1] --exchange celery --routing-key celery"));
-    assert_eq!(site.python(&format!("print(app.AsyncResult('{id}').get(100))")), "104");
+    assert_eq!(site.project.in_app(&format!("print(app.AsyncResult('{id}').get(100))")), "104");
     let id = output(&site.hello("", "call tasks.add --args [100,1]"));
-    assert_eq!(site.python(&format!("print(app.AsyncResult('{id}').get(100)); hold.delay()")), "101");
+    assert_eq!(site.project.in_app(&format!("print(app.AsyncResult('{id}').get(100)); hold.delay()")), "101");
     site.runs(3);
 
     // Celery's worker is busy, so ours gets these.
     let ours = site.worker(Program::Celeriac, "ours@h");
     assert!(ours.log().contains("events, remote control, mingle and gossip are off"), "{}", ours.log());
-    let shown = site.python(
+    let shown = site.project.in_app(
         "print(retries.delay().get(100), (add.s(101, 1) | add.s(1))().get(100))\n\
          open('release', 'w')\n\
          print(sum(result.get(100) for result in [add.delay(x, 0) for x in range(100)]))",
@@ -118,8 +101,8 @@ fn celery_and_celeriac_share_a_queue() {
 
 #[test]
 fn check_counts_messages_and_neither_receives_nor_creates() {
-    let site = Site::new("");
-    site.python("add.delay(1, 2)");
+    let site = OnSqs::new("");
+    site.project.in_app("add.delay(1, 2)");
     let before = site.moto.requests();
     let shown = output(&site.command(Program::Celeriac, "-A proj check --timeout 60 -Q celery,other"));
     for line in ["queue celery: 1 message waiting", "queue other: not found", "broadcasts: "] {
@@ -132,10 +115,10 @@ fn check_counts_messages_and_neither_receives_nor_creates() {
 
 #[test]
 fn a_task_stays_hidden_while_it_runs_and_returns_when_its_worker_dies() {
-    let site = Site::new("options['visibility_timeout'] = 15");
+    let site = OnSqs::new("options['visibility_timeout'] = 15");
     let names = ["first@h", "second@h"];
     let workers = names.map(|name| site.worker(Program::Celeriac, name));
-    site.python("hold.delay()");
+    site.project.in_app("hold.delay()");
     let busy = usize::from(site.runs(1)[0] == names[1]);
     // Extensions are at least a third of the timeout apart. Each worker has also checked its permission.
     eventually(DEADLINE, "four extensions", || {
@@ -152,34 +135,38 @@ fn a_second_broker_carries_remote_control_events_and_gossip() {
     let server = Redis::start();
     let url = server.url(0);
     let site =
-        Site::new(&format!("conf.celeriac_control_url = '{url}'\nconf.worker_send_task_events = True"));
+        OnSqs::new(&format!("conf.celeriac_control_url = '{url}'\nconf.worker_send_task_events = True"));
     let events = Process::start(site.hello("", "events --dump").env("CELERIAC_CONTROL_URL", &url));
     let python = site.worker(Program::Celeriac, "python@h");
-    let rust = ready(site.hello("", "worker -l info -n rust@h -Q rust").env("CELERIAC_CONTROL_URL", &url));
+    let rust = start(
+        site.hello("", "worker -l info -n rust@h -Q rust").env("CELERIAC_CONTROL_URL", &url),
+        " ready.",
+    );
     eventually(DEADLINE, "one worker follows the other", || {
         (python.log() + &rust.log()).contains("gossip: following").then_some(())
     });
     events.wait_for_line("rust@h", DEADLINE);
     assert_eq!(
-        site.python("print(add.delay(1, 2).get(100), add.apply_async((3, 4), queue='rust').get(100))"),
+        site.project
+            .in_app("print(add.delay(1, 2).get(100), add.apply_async((3, 4), queue='rust').get(100))"),
         "3 7"
     );
     events.wait_for_line("task succeeded", DEADLINE);
     let pongs = output(&site.command(Program::Celeriac, "-A proj inspect ping -t 100 -d python@h,rust@h"));
     assert_eq!(pongs.matches("pong").count(), 2, "{pongs}");
 
-    site.python("hold.delay()");
+    site.project.in_app("hold.delay()");
     site.runs(2);
     events.wait_for_line("holding", DEADLINE);
     server.kill();
     python.wait_for_line("Connection to the second broker lost", DEADLINE);
     rust.wait_for_line("Connection to the second broker lost", DEADLINE);
-    assert_eq!(site.python("print(add.apply_async((5, 6), queue='rust').get(100))"), "11");
+    assert_eq!(site.project.in_app("print(add.apply_async((5, 6), queue='rust').get(100))"), "11");
     rust.signal(Signal::TERM);
     assert!(rust.wait(DEADLINE).success(), "{}", rust.log());
 
     server.restart();
-    site.python(
+    site.project.in_app(
         "while not app.control.ping(['python@h']): pass\n\
          assert app.control.revoke('unwanted', reply=True, limit=1, timeout=100)\n\
          add.apply_async((7, 0), task_id='unwanted')",
@@ -188,7 +175,7 @@ fn a_second_broker_carries_remote_control_events_and_gossip() {
     python.wait_for_line("Discarding revoked task", DEADLINE);
     assert_eq!(site.runs(2), ["1", "python@h"]);
     assert!(!python.log().contains("Connection to broker lost"), "{}", python.log());
-    assert_eq!(site.python("print(add.delay(5, 6).get(100))"), "11");
+    assert_eq!(site.project.in_app("print(add.delay(5, 6).get(100))"), "11");
     output(site.hello("", "inspect ping -t 100 -d python@h").env("CELERIAC_CONTROL_URL", &url));
     let refused = failure(site.hello("", "worker").env("CELERIAC_CONTROL_URL", site.moto.url()));
     assert!(refused.contains("needs a broker that can broadcast"), "{refused}");
@@ -198,7 +185,7 @@ fn a_second_broker_carries_remote_control_events_and_gossip() {
 fn a_predefined_queue_of_a_role_has_its_backoff_policy() {
     // moto gives a role the queues of its account, so the worker finds this one only with the role.
     let role = "arn:aws:iam::111122223333:role/worker";
-    let mut site = Site::new("");
+    let mut site = OnSqs::new("");
     let queue = format!("http://127.0.0.1:{}/111122223333/shop-celery", site.moto.port());
     let settings = format!(
         "import os; os.environ['AWS_ACCESS_KEY_ID'] = 'test'\n\
@@ -212,7 +199,7 @@ fn a_predefined_queue_of_a_role_has_its_backoff_policy() {
     output(&site.hello(&format!("sts_role_arn={role}"), "call proj.fails"));
     assert_eq!(site.moto.boto("print(sqs.list_queues().get('QueueUrls') or None)"), "None");
     let mut worker = site.command(Program::Celeriac, "-A proj worker -l info -c 1");
-    let worker = ready(worker.env_remove("AWS_ACCESS_KEY_ID").env("AWS_REGION", "eu-west-1"));
+    let worker = start(worker.env_remove("AWS_ACCESS_KEY_ID").env("AWS_REGION", "eu-west-1"), " ready.");
     assert!(worker.log().contains("broker_transport_options: odd has no effect on SQS"), "{}", worker.log());
     assert!(worker.log().contains("profile (use AWS_PROFILE) has no effect"), "{}", worker.log());
     site.runs(3);
@@ -220,19 +207,21 @@ fn a_predefined_queue_of_a_role_has_its_backoff_policy() {
 
 #[test]
 fn a_refused_download_names_the_permissions_and_local_endpoints_need_no_proxy() {
-    let site = Site::new("");
+    let site = OnSqs::new("");
     let url = format!("http://127.0.0.1:{}", serve(403, "<Code>AccessDenied</Code>"));
     site.moto.boto("s3.create_bucket(Bucket='large')");
     let mut call = site.hello("large_payload_bucket=large&large_payload_threshold=0", "call tasks.add");
     output(call.env("HTTP_PROXY", &url).env_remove("NO_PROXY").env_remove("no_proxy"));
-    let worker =
-        ready(&site.hello(&format!("large_payload_bucket=large&s3_endpoint_url={url}"), "worker -l info"));
+    let worker = start(
+        &site.hello(&format!("large_payload_bucket=large&s3_endpoint_url={url}"), "worker -l info"),
+        " ready.",
+    );
     worker.wait_for_line("s3:ListBucket", DEADLINE);
 }
 
 #[test]
 fn temporary_credentials_are_renewed_and_missing_ones_are_reported() {
-    let mut site = Site::new("");
+    let mut site = OnSqs::new("");
     site.project.broker = format!("sqs://127.0.0.1:{}", site.moto.port());
     let mut worker = site.hello("", "worker -l info");
     worker.env_remove("AWS_ACCESS_KEY_ID").env_remove("AWS_SECRET_ACCESS_KEY");
@@ -241,7 +230,7 @@ fn temporary_credentials_are_renewed_and_missing_ones_are_reported() {
         date -u -d '2 seconds' '+{"Version": 1, "AccessKeyId": "a", "SecretAccessKey": "s", "Expiration": "%FT%TZ"}'"#;
     site.project.dir.write("keys.sh", script);
     site.project.dir.write("config", "[default]\ncredential_process = sh keys.sh\n");
-    let _worker = ready(worker.env("AWS_CONFIG_FILE", "config"));
+    let _worker = start(worker.env("AWS_CONFIG_FILE", "config"), " ready.");
     site.runs(3);
 }
 
@@ -249,7 +238,7 @@ fn temporary_credentials_are_renewed_and_missing_ones_are_reported() {
 fn the_credentials_of_a_container_are_fetched_without_the_proxy() {
     let keys =
         r#"{"AccessKeyId": "a", "SecretAccessKey": "s", "Token": "t", "Expiration": "2999-01-01T00:00:00Z"}"#;
-    let (mut site, proxy) = (Site::new(""), format!("http://127.0.0.1:{}", serve(403, "from the proxy")));
+    let (mut site, proxy) = (OnSqs::new(""), format!("http://127.0.0.1:{}", serve(403, "from the proxy")));
     site.project.broker = format!("sqs://127.0.0.1:{}", site.moto.port());
     let mut call = site.hello("", "call tasks.add");
     call.env_remove("AWS_ACCESS_KEY_ID").env_remove("AWS_SECRET_ACCESS_KEY");
@@ -260,13 +249,13 @@ fn the_credentials_of_a_container_are_fetched_without_the_proxy() {
 
 #[test]
 fn a_task_finds_the_message_of_sqs_as_with_celery() {
-    let site = Site::new(
+    let site = OnSqs::new(
         "options['fetch_message_attributes'] = \
          {'MessageSystemAttributeNames': ['SentTimestamp'], 'MessageAttributeNames': ['trace']}",
     );
     let [theirs, ours] = [Program::Celery, Program::Celeriac].map(|program| {
         let worker = site.worker(program, "w@h");
-        let shown = site.python(
+        let shown = site.project.in_app(
             "trace = {'DataType': 'String', 'StringValue': 'x'}\n\
              print(describe.apply_async(message_attributes={'trace': trace}).get(100))",
         );
@@ -279,7 +268,7 @@ fn a_task_finds_the_message_of_sqs_as_with_celery() {
 
 #[test]
 fn the_environment_sets_the_authority_the_proxy_and_fips() {
-    let (mut site, tls, stranger) = (Site::new(""), Tls::generate(), Tls::generate());
+    let (mut site, tls, stranger) = (OnSqs::new(""), Tls::generate(), Tls::generate());
     let (sqs, sts) = ("sqs-fips.us-east-1.amazonaws.com", "sts-fips.us-east-1.amazonaws.com");
     tls.issue("amazon", "rsa:2048", &format!("subjectAltName=DNS:sqs.localhost,DNS:{sqs},DNS:{sts}"));
     let (port, gateway) =
@@ -321,7 +310,7 @@ fn policy(queue: &[&str], bucket: &[&str], is_predefined: bool) -> Value {
 
 #[test]
 fn workers_and_clients_need_only_the_documented_permissions() {
-    let mut site = Site::new("");
+    let mut site = OnSqs::new("");
     site.moto.boto("s3.create_bucket(Bucket='large')");
     let url = format!("http://127.0.0.1:{}/123456789012/shop-celery", site.moto.port());
     let of_client = ["sqs:SendMessage", "sqs:GetQueueAttributes"];
@@ -350,7 +339,7 @@ fn workers_and_clients_need_only_the_documented_permissions() {
         let options = format!("{options}&s3_endpoint_url=http://127.0.0.1:{port}");
         let id = output(&site.hello(&options, "call tasks.add --args [1,2]"));
         let script = format!("print(app.AsyncResult('{id}').get(100), retries.delay().get(100))");
-        assert_eq!(site.python(&script), "3 again");
+        assert_eq!(site.project.in_app(&script), "3 again");
         gateway.wait_for_line("allowed s3:DeleteObject", DEADLINE);
         worker.signal(Signal::TERM);
         assert!(worker.wait(DEADLINE).success(), "{}", worker.log());

@@ -93,7 +93,7 @@ fn on_sqs() {
 
 #[test]
 fn on_pubsub() {
-    let Some(emulator) = Pubsub::shared() else { return };
+    let Some(emulator) = celeriac_testkit::pubsub() else { return };
     let control = redis().fresh_url();
     compare(
         || on(|_| emulator.fresh_url()),

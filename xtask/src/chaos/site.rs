@@ -24,7 +24,7 @@ const FAKETIME: &str = "/usr/$LIB/faketime/libfaketimeMT.so.1";
 /// Writes the app into a folder.
 pub fn write_app(files: &TempDir) {
     files.write("app.py", include_str!("app.py"));
-    files.write("workflows.py", workspace_file("crates/celeriac/tests/hosted/apps/workflows.py"));
+    files.write("workflows.py", workspace_file("tests/operations/tests/apps/hosted/workflows.py"));
 }
 
 /// One worker, and what it is to do.

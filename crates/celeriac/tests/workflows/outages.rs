@@ -12,7 +12,7 @@ use tokio::sync::Notify;
 use tokio::time::sleep;
 
 /// The first worker's way to the broker, and what has run.
-struct Site {
+struct Outage {
     broker: MemoryTransport,
     was_cut: AtomicBool,
     cut: Notify,
@@ -20,30 +20,30 @@ struct Site {
 }
 
 #[celeriac::task(acks_late)]
-async fn part(State(site): State<Arc<Site>>) {
-    if !site.was_cut.swap(true, Ordering::Relaxed) {
-        site.broker.halt();
-        site.cut.notify_one();
+async fn part(State(outage): State<Arc<Outage>>) {
+    if !outage.was_cut.swap(true, Ordering::Relaxed) {
+        outage.broker.halt();
+        outage.cut.notify_one();
     }
 }
 
 #[celeriac::task]
-async fn body(State(site): State<Arc<Site>>, _results: Vec<()>) {
-    site.bodies.fetch_add(1, Ordering::Relaxed);
+async fn body(State(outage): State<Arc<Outage>>, _results: Vec<()>) {
+    outage.bodies.fetch_add(1, Ordering::Relaxed);
 }
 
-/// The part goes to a second worker after `outage`, while the first one still tries to send the body, unless it dies.
-async fn bodies_after(outage: Duration, dies: bool) -> usize {
-    let url = format!("memory://outage-{}-{dies}", outage.as_millis());
+/// The part goes to a second worker after `length`, while the first one still tries to send the body, unless it dies.
+async fn bodies_after(length: Duration, dies: bool) -> usize {
+    let url = format!("memory://outage-{}-{dies}", length.as_millis());
     let broker = MemoryTransport::named(&url["memory://".len()..]);
-    let site = Arc::new(Site { broker, was_cut: false.into(), cut: Notify::new(), bodies: 0.into() });
+    let outage = Arc::new(Outage { broker, was_cut: false.into(), cut: Notify::new(), bodies: 0.into() });
     let app = || {
         App::builder("test")
             .broker(&url)
             .result_backend(&url)
             .task(part)
             .task(body)
-            .state(site.clone())
+            .state(outage.clone())
             .build()
             .unwrap()
     };
@@ -55,15 +55,15 @@ async fn bodies_after(outage: Duration, dies: bool) -> usize {
     let result = client.start(chord([part::new()], body::s())).await.unwrap();
     let shutdown = first.shutdown_handle();
     tokio::spawn(first.run());
-    site.cut.notified().await;
-    sleep(outage).await;
+    outage.cut.notified().await;
+    sleep(length).await;
     // Either way it takes no more deliveries.
     shutdown.request(if dies { Shutdown::Now } else { Shutdown::Warm });
-    site.broker.resume();
+    outage.broker.resume();
     tokio::spawn(worker(app(), "second@test").run());
     result.get_timeout(Duration::from_secs(100)).await.unwrap();
     sleep(Duration::from_secs(100)).await;
-    site.bodies.load(Ordering::Relaxed)
+    outage.bodies.load(Ordering::Relaxed)
 }
 
 #[tokio::test(start_paused = true)]

@@ -5,37 +5,9 @@ use celeriac_testkit::{Python, TempDir, workspace_root};
 
 use super::spellings::with;
 
-const PROVIDERS: &str = "
-from itertools import count
-from redis.credentials import CredentialProvider, StreamingCredentialProvider
+const PROVIDERS: &str = include_str!("../scripts/report_secure_providers.py");
 
-class Plain(CredentialProvider):
-    def get_credentials(self):
-        return (b'word',)
-
-class Rotating(StreamingCredentialProvider):
-    on_next = on_error = is_streaming = None
-    def __init__(self):
-        self.tokens = count()
-    def get_credentials(self):
-        return 'me', f'token {next(self.tokens)}'
-";
-
-const ASK: &str = "
-import sys
-sys.path[:0] = sys.argv[1:]
-from kombu import Connection
-from celeriac.report.credentials import ask_provider, provider_name
-import providers
-rotating = Connection('redis://h?credential_provider=providers.Rotating', transport_options={'reauth_check_interval': 3})
-for conn in (
-    rotating,
-    rotating,
-    Connection('redis+socket:///r.sock?credential_provider=providers.Plain'),
-    Connection('rediss://h', ssl={'credential_provider': providers.Plain()}),
-):
-    print(*ask_provider(provider_name(conn)).values())
-";
+const ASK: &str = include_str!("../scripts/report_secure_ask.py");
 
 #[test]
 fn each_address_names_its_credential_provider() {

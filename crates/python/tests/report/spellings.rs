@@ -7,21 +7,7 @@ use celeriac_python::report::{Features, Report};
 
 use super::report;
 
-const IMPORTS: &str = r#"
-import functools, sys
-from datetime import timedelta
-from decimal import Decimal
-from math import inf
-from pathlib import Path
-from celery import Celery
-from celery.worker.control import Panel, control_command
-from kombu import Exchange, Queue
-app = Celery("proj", broker="amqp://one")
-
-@app.task
-def add(x, y):
-    return x + y
-"#;
+const IMPORTS: &str = include_str!("../scripts/report_spellings_imports.py");
 
 /// The report of an app with these arguments of `app.conf.update`.
 pub fn with(settings: &str) -> Report {

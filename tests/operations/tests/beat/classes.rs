@@ -2,8 +2,8 @@
 
 use celeriac_testkit::{Process, Signal, eventually, redis};
 
-use super::{LEADING, STANDING_BY, Site, count, start, stop};
-use crate::project::{DEADLINE, Program};
+use super::{LEADING, STANDING_BY, count, on_rabbitmq, on_redis};
+use crate::project::{DEADLINE, Program, start, stop};
 
 const DJANGO: &str = "
 import django
@@ -35,13 +35,13 @@ fn wait_for_sends(beat: &Process, more: usize) {
 
 #[test]
 fn django_celery_beat_runs_two_instances() {
-    for site in [Site::on_redis(DJANGO), Site::on_rabbitmq(DJANGO)] {
-        site.python(MIGRATE);
-        let (first, second) = (site.beat(LEADING), site.beat(STANDING_BY));
+    for project in [on_redis(DJANGO), on_rabbitmq(DJANGO)] {
+        project.in_app(MIGRATE);
+        let (first, second) = (project.beat(LEADING), project.beat(STANDING_BY));
         wait_for_sends(&first, 2);
         assert!(!second.log().contains("Sending due task"), "{}", second.log());
         // An outage of the lease alone: a frozen Python could hold the lock of the database.
-        let all = celeriac_testkit::Marked::find("CELERY_BROKER_URL", &site.project.broker);
+        let all = celeriac_testkit::Marked::find("CELERY_BROKER_URL", &project.broker);
         let messenger = all.iter().find(|process| process.parent == first.id()).unwrap();
         messenger.signal(Signal::STOP);
         wait_for_sends(&second, 2);
@@ -52,15 +52,15 @@ fn django_celery_beat_runs_two_instances() {
         stop(&first);
         let code =
             "print(*(PeriodicTask.objects.get(name=name).total_run_count for name in ('often', 'hourly')))";
-        let counted: Vec<u64> = site.python(code).split(' ').map(|count| count.parse().unwrap()).collect();
-        let messages = site.drain();
+        let counted: Vec<u64> = project.in_app(code).split(' ').map(|count| count.parse().unwrap()).collect();
+        let messages = project.drain();
         // The freeze may have come between a message and the answer that it was sent.
         assert!(
             (counted[0]..=counted[0] + 1).contains(&count(&messages, "often")),
             "{counted:?} {messages:?}"
         );
         assert_eq!([count(&messages, "hourly"), counted[1]], [1, 1]);
-        let refused = site.command(Program::Celeriac, "schedule pause often").output().unwrap();
+        let refused = project.line(Program::Celeriac, "schedule pause often").output().unwrap();
         assert!(
             String::from_utf8_lossy(&refused.stderr).contains("DatabaseScheduler keeps the entries of proj")
         );
@@ -69,23 +69,23 @@ fn django_celery_beat_runs_two_instances() {
 
 #[test]
 fn django_celery_beat_sends_a_due_entry_of_beat_schedule_once() {
-    let site = Site::on_redis(&format!("{DJANGO}add('hourly', 3600); add('often', 1)"));
-    site.python(&format!("{MIGRATE}PeriodicTask.objects.filter(name='often').delete()"));
-    let beat = site.beat(LEADING);
+    let project = on_redis(&format!("{DJANGO}add('hourly', 3600); add('often', 1)"));
+    project.in_app(&format!("{MIGRATE}PeriodicTask.objects.filter(name='often').delete()"));
+    let beat = project.beat(LEADING);
     wait_for_sends(&beat, 2);
     stop(&beat);
-    assert_eq!(count(&site.drain(), "hourly"), 1);
+    assert_eq!(count(&project.drain(), "hourly"), 1);
 }
 
 #[test]
 fn django_projects_with_different_databases_both_run() {
-    let site = Site::on_redis(DJANGO);
-    site.python(MIGRATE);
-    let folder = site.project.dir.path();
+    let project = on_redis(DJANGO);
+    project.in_app(MIGRATE);
+    let folder = project.dir.path();
     std::fs::copy(folder.join("django.db"), folder.join("other.db")).unwrap();
-    let _first = site.beat("Sending due task often");
+    let _first = project.beat("Sending due task often");
     start(
-        site.command(Program::Celeriac, "beat -l info").env("DATABASE", "other.db"),
+        project.line(Program::Celeriac, "beat -l info").env("DATABASE", "other.db"),
         "Sending due task often",
     );
 }
@@ -109,9 +109,9 @@ class Raises(BaseSchedule):
 add('raises', Raises())
 add('often', 0.25)
 add('hourly', 3600, last_run_at=app.now() - timedelta(hours=2))";
-    let site = Site::on_redis(schedule);
+    let project = on_redis(schedule);
     let beat = |file, line| {
-        start(&site.command(Program::Celeriac, &format!("beat -l info -S proj:Mine -s {file}")), line)
+        start(&project.line(Program::Celeriac, &format!("beat -l info -S proj:Mine -s {file}")), line)
     };
     let first = beat("one", "Sending due task hourly");
     wait_for_sends(&first, 2);
@@ -120,10 +120,10 @@ add('hourly', 3600, last_run_at=app.now() - timedelta(hours=2))";
     first.kill();
     // The standby has read the last runs.
     let lose = "return redis.call('DEL', unpack(redis.call('KEYS', '*ledger.beat.*')))";
-    redis().cli(&["-n", site.project.broker.rsplit('/').next().unwrap(), "EVAL", lose, "0"]);
+    redis().cli(&["-n", project.broker.rsplit('/').next().unwrap(), "EVAL", lose, "0"]);
     wait_for_sends(&second, 2);
     stop(&second);
-    assert_eq!(count(&site.drain(), "hourly"), 1);
+    assert_eq!(count(&project.drain(), "hourly"), 1);
     assert_eq!(second.stdout().matches("set up tick").count(), 1, "{}", second.log());
     assert!(first.log().contains("Cannot calculate the next run of 'raises'"), "{}", first.log());
 }
@@ -131,11 +131,11 @@ add('hourly', 3600, last_run_at=app.now() - timedelta(hours=2))";
 #[test]
 fn a_class_with_a_file_has_a_lease_for_each_beat_schedule() {
     let class = "from celery.beat import PersistentScheduler\nclass Mine(PersistentScheduler): pass\n";
-    let mut site = Site::on_redis("");
+    let mut project = on_redis("");
     let _beats = ["one", "two"].map(|name| {
-        site.schedule = format!("{class}add('{name}', 0.25)");
+        project.variables.insert("SCHEDULE", format!("{class}add('{name}', 0.25)"));
         start(
-            &site.command(Program::Celeriac, &format!("beat -l info -S proj:Mine -s {name}")),
+            &project.line(Program::Celeriac, &format!("beat -l info -S proj:Mine -s {name}")),
             "Sending due task",
         )
     });
@@ -143,12 +143,12 @@ fn a_class_with_a_file_has_a_lease_for_each_beat_schedule() {
 
 #[test]
 fn redbeat_keeps_its_own_lock() {
-    let site =
-        Site::on_redis("add('often', 0.25); app.conf.redbeat_redis_url = os.environ['CELERY_BROKER_URL']");
+    let project =
+        on_redis("add('often', 0.25); app.conf.redbeat_redis_url = os.environ['CELERY_BROKER_URL']");
     let beat =
-        start(&site.command(Program::Celeriac, "beat -l info -S redbeat.RedBeatScheduler"), "Acquired lock");
+        start(&project.line(Program::Celeriac, "beat -l info -S redbeat.RedBeatScheduler"), "Acquired lock");
     wait_for_sends(&beat, 2);
     stop(&beat);
     assert!(!beat.log().contains(LEADING) && !beat.log().contains("standalone"), "{}", beat.log());
-    assert!(count(&site.drain(), "often") > 0);
+    assert!(count(&project.drain(), "often") > 0);
 }

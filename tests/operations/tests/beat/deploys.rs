@@ -3,8 +3,8 @@
 use celeriac_testkit::{Process, eventually};
 use serde_json::Value;
 
-use super::{LEADING, Site, count, start, stop};
-use crate::project::{DEADLINE, Program};
+use super::{LEADING, count, on_rabbitmq, on_redis};
+use crate::project::{DEADLINE, Program, Project, start, stop};
 
 /// Two entries whose argument is the variable `FORM`. Only an operator runs the second.
 const FORMS: &str = "
@@ -12,8 +12,8 @@ add('often', 0.25, args=[os.environ.get('FORM')])
 add('rare', 3600, args=['rare ' + os.environ.get('FORM', '')])
 app.conf.task_routes = [lambda *_, **__: {'queue': os.environ.get('STAGE', 'celery')}]";
 
-fn instance(site: &Site, form: &str, variables: &[(&str, &str)]) -> Process {
-    let mut command = site.command(Program::Celeriac, &format!("beat -l info -s {form}"));
+fn instance(project: &Project, form: &str, variables: &[(&str, &str)]) -> Process {
+    let mut command = project.line(Program::Celeriac, &format!("beat -l info -s {form}"));
     start(command.env("FORM", form).envs(variables.iter().copied()), "Sending due task often")
 }
 
@@ -26,8 +26,8 @@ fn wait_for_sends(instance: &Process) {
     eventually(DEADLINE, "more runs", || (sends(instance) >= wanted).then_some(()));
 }
 
-fn states(site: &Site) -> Vec<Value> {
-    let often = site.list().into_iter().filter(|entry| entry["name"] == "often");
+fn states(project: &Project) -> Vec<Value> {
+    let often = project.list().into_iter().filter(|entry| entry["name"] == "often");
     let mut states: Vec<_> = often.map(|mut entry| entry["state"].take()).collect();
     states.sort_by_key(Value::to_string);
     states
@@ -35,19 +35,19 @@ fn states(site: &Site) -> Vec<Value> {
 
 #[test]
 fn the_newest_form_of_an_entry_runs_and_an_older_one_replaces_it() {
-    for (site, most_repeated) in [(Site::on_redis(FORMS), 0), (Site::on_rabbitmq(FORMS), 1)] {
-        let (old, new) = (instance(&site, "old", &[]), instance(&site, "new", &[]));
+    for (project, most_repeated) in [(on_redis(FORMS), 0), (on_rabbitmq(FORMS), 1)] {
+        let (old, new) = (instance(&project, "old", &[]), instance(&project, "new", &[]));
         old.wait_for_line("Leaving \"often\" to an instance that has a newer form", DEADLINE);
-        eventually(DEADLINE, "both forms", || (states(&site) == ["active", "superseded"]).then_some(()));
-        site.schedule(&["run", "rare"]);
+        eventually(DEADLINE, "both forms", || (states(&project) == ["active", "superseded"]).then_some(()));
+        project.schedule(&["run", "rare"]);
         new.wait_for_line("Sending due task rare", DEADLINE);
         wait_for_sends(&new);
         new.kill();
         wait_for_sends(&old);
-        site.schedule(&["pause", "often"]);
-        let runs = site.list().iter().filter_map(|entry| entry["runs"].as_u64()).max().unwrap();
+        project.schedule(&["pause", "often"]);
+        let runs = project.list().iter().filter_map(|entry| entry["runs"].as_u64()).max().unwrap();
         stop(&old);
-        let messages = site.drain();
+        let messages = project.drain();
         let sent = count(&messages, "old") + count(&messages, "new");
         assert!((runs..=runs + most_repeated).contains(&sent), "{runs} runs: {messages:?}");
         assert_eq!([count(&messages, "rare old"), count(&messages, "rare new")], [0, 1]);
@@ -56,19 +56,19 @@ fn the_newest_form_of_an_entry_runs_and_an_older_one_replaces_it() {
 
 #[test]
 fn stages_and_separate_entries_all_run() {
-    let site = Site::on_redis(FORMS);
+    let project = on_redis(FORMS);
     let all = [
-        instance(&site, "production", &[]),
-        instance(&site, "staging", &[("STAGE", "staging")]),
-        instance(&site, "host", &[("CELERIAC_BEAT_SEPARATE", "other, often")]),
+        instance(&project, "production", &[]),
+        instance(&project, "staging", &[("STAGE", "staging")]),
+        instance(&project, "host", &[("CELERIAC_BEAT_SEPARATE", "other, often")]),
     ];
     all.iter().for_each(wait_for_sends);
-    assert_eq!(states(&site), ["active"; 3]);
+    assert_eq!(states(&project), ["active"; 3]);
     assert!(all.iter().all(|instance| instance.log().contains(LEADING)));
 
-    let of_stage = |stage, line| Process::start(site.command(Program::Celeriac, line).env("STAGE", stage));
+    let of_stage = |stage, line| Process::start(project.line(Program::Celeriac, line).env("STAGE", stage));
     let paused_queues = || -> Vec<_> {
-        let paused = site.list().into_iter().filter(|entry| entry["paused"] == true);
+        let paused = project.list().into_iter().filter(|entry| entry["paused"] == true);
         paused.map(|entry| entry["queue"].clone()).collect()
     };
     for line in ["schedule pause often", "schedule run rare"] {

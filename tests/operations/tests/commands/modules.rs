@@ -1,7 +1,7 @@
 //! The module path, and what tools see of celeriac's own modules.
 
-use super::{celeriac, expect, start};
-use crate::project::Project;
+use super::{celeriac, expect};
+use crate::project::{Project, start};
 
 /// `wave`, `sched` and `colorsys` are modules of Python, too. The options have numbers in Python's spellings.
 #[test]

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use celeriac_testkit::{eventually, redis};
 use serde_json::{Map, Value, json};
 
-use super::{celeriac, expect, start};
-use crate::project::{DEADLINE, Project};
+use super::{celeriac, expect};
+use crate::project::{DEADLINE, Project, start};
 
 const MANUAL: &str = include_str!("../../../../docs/reference/settings.md");
 

@@ -4,9 +4,9 @@ use std::net::{TcpListener, UdpSocket};
 
 use celeriac_testkit::{Signal, eventually};
 
-use super::{celeriac, expect, start};
+use super::{celeriac, expect};
 use crate::instrumentation::DDTRACE;
-use crate::project::{DEADLINE, Project};
+use crate::project::{DEADLINE, Project, start};
 
 const APP: &str = include_str!("../apps/own_command.py");
 const OPENTELEMETRY: &str =

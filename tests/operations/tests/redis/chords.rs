@@ -1,0 +1,138 @@
+//! Chords that Python clients send. Python workers and those of celeriac run their headers and bodies.
+
+use celeriac_testkit::Signal;
+
+use crate::project::{DEADLINE, Project};
+
+/// `ours` and `theirs` create signatures for the worker of celeriac and for the Python worker.
+const PRELUDE: &str = include_str!("../scripts/redis_chords_prelude.py");
+
+fn run(options: &[&str], script: &str) -> String {
+    let project = Project::on_redis("");
+    let worker = project.ours("rs", &[&["-Q", "rust", "-c", "4"], options].concat());
+    let python = project.theirs("py", &["-Q", "celery"]);
+    let printed = project.client(&format!("{PRELUDE}{script}"));
+    python.stop();
+    worker.signal(Signal::TERM);
+    assert_eq!(worker.wait(DEADLINE).code(), Some(0), "{}", worker.log());
+    printed.trim().to_owned()
+}
+
+/// The worker of the last task calls the body, with the results in the order of the header. No key remains in
+/// Redis.
+#[test]
+fn whoever_ends_last_calls_the_body() {
+    let script = r#"
+for body in ours, theirs:
+    both = [maker('add', n, n) for n in range(50) for maker in (ours, theirs)]
+    assert chord(both)(body('xsum')).get(timeout=60) == 4 * sum(range(50))
+    for last in ours, theirs:
+        header = [last('sleep', .3), theirs('echo', 'b'), ours('echo', 'c'), ours('echo', None), theirs('echo', [1.5, {'a': 'ö'}])]
+        seen = chord(header)(body('echo')).get(timeout=60)
+        assert seen == [.3, 'b', 'c', None, [1.5, {'a': 'ö'}]], seen
+    assert chord([ours('echo', 1, ignore_result=True), theirs('echo', 2)])(body('xsum')).get(timeout=60) == 3
+    assert (group([ours('echo', 1), theirs('echo', 2)]) | body('xsum') | ours('add', 1) | theirs('add', 1))().get(timeout=60) == 5
+    assert chord([ours('flaky', 1), theirs('echo', 4)])(body('xsum')).get(timeout=60) == 5
+assert cleaned(), left()
+"#;
+    run(&[], script);
+}
+
+/// This works whichever worker has finished the chord before.
+#[test]
+fn a_chord_may_be_sent_again() {
+    let script = r#"
+pairs = [(ours, ours), (ours, theirs), (theirs, theirs)]
+if celery.VERSION >= (5, 7):
+    # It ignores a part that ends before the last one is sent: it takes it for a late one of the time before.
+    pairs.pop()
+for first, last in pairs:
+    frozen = chord([first('echo', 1), ours('sleep', .1), last('sleep', .3)], ours('echo'))
+    body = frozen.freeze().id
+    for _ in range(3):
+        frozen.apply_async()
+        assert value(body) == [1, .1, .3], value(body)
+        assert cleaned(), left()
+        app.backend.forget(body)
+"#;
+    run(&[], script);
+}
+
+/// If a task of the header fails, the body fails and its error callbacks run. The other tasks keep their
+/// results.
+#[test]
+fn a_part_that_fails_fails_the_body() {
+    let script = r#"
+import uuid
+for body in ours, theirs:
+    for last in ours, theirs:
+        for bad in ours('fail', 'it broke'), theirs('fail', 'it broke'), chain(ours('fail', 'it broke'), ours('echo')):
+            errback = str(uuid.uuid4())
+            called = body('xsum')
+            called.link_error(ours('echo', task_id=errback))
+            result = chord([bad, last('sleep', .2)])(called)
+            error = result.get(timeout=60, propagate=False)
+            part = result.parent.results[0].id
+            assert isinstance(error, ChordError), repr(error)
+            assert str(error) == f"Dependency {part} raised ValueError('it broke')", error
+            assert value(errback) == result.id
+            assert value(result.parent.results[1].id) == .2
+# With Python's worker the outer one waits for ever.
+for inner in ours('echo'), chain(theirs('echo'), ours('echo')):
+    nested = chord([chord([ours('fail', 'it broke')], inner), theirs('echo', 4)], theirs('xsum'))
+    error = nested.apply_async().get(timeout=60, propagate=False)
+    assert isinstance(error, ChordError) and 'raised ChordError(' in str(error), repr(error)
+"#;
+    run(&[], script);
+}
+
+/// Chains, groups and chords in headers, and callbacks of tasks in celeriac, have the same results as with
+/// Python only.
+#[test]
+fn what_is_nested_ends_as_with_python_alone() {
+    let script = r#"
+def shapes(a, b):
+    return [
+        chord([group(a('echo', 1), b('echo', 2)), chain(b('add', 1, 1), a('add', 1)), a('echo', 4)], b('echo')),
+        chord([chord([a('echo', 1), b('echo', 2)], a('xsum')), b('echo', 4)], a('echo')),
+        chain(a('echo', 5), group(a('add', 1), b('add', 2)), a('xsum'), b('add', 1)),
+        chain(group(a('echo', 5), b('echo', 6)), group(a('echo'), b('echo')), b('echo')),
+        chord([a('echo', 1)], chain(b('echo'), a('echo'), b('xsum'))),
+    ]
+alone = [shape.apply_async().get(timeout=60) for shape in shapes(theirs, theirs)]
+for makers in (ours, theirs), (theirs, ours), (ours, ours):
+    seen = [shape.apply_async().get(timeout=60) for shape in shapes(*makers)]
+    assert seen == alone, (seen, alone)
+print(alone)
+# Python's worker hangs when it has to join a header that ends in a group; ours does not.
+nested = chord([chain(ours('echo', 1), group(ours('add', 1), ours('add', 2))), ours('echo', 4)], theirs('echo'))
+print(nested.apply_async().get(timeout=60))
+"#;
+    let seen = run(&[], script);
+    assert_eq!(seen, "[[2, 1, 3, 4], [3, 4], 14, [[5, 6], [5, 6]], 1]\n[[2, 3], 4]");
+}
+
+/// `result_chord_ordered` is off, which both sides must agree on.
+#[test]
+fn results_may_come_in_the_order_of_their_ends() {
+    let script = r#"
+app.conf.result_backend_transport_options = {'result_chord_ordered': False}
+import itertools, uuid
+for order in itertools.permutations(range(3)):
+    # Each part waits in a queue of its own until the parts before it are counted.
+    queues = [str(uuid.uuid4()) for _ in order]
+    result = chord([to(queue)('echo', n) for n, queue in enumerate(queues)])(ours('echo'))
+    counted = app.backend.get_key_for_group(result.parent.id, '.j')
+    for before, n in enumerate(order):
+        until = time.time() + 60
+        while app.backend.client.llen(counted) < before:
+            assert time.time() < until, (order, before)
+            time.sleep(.01)
+        with app.connection() as broker:
+            assert broker.default_channel.client.rpoplpush(queues[n], 'rust')
+    seen = result.get(timeout=60)
+    assert seen == list(order), (seen, order)
+assert cleaned(), left()
+"#;
+    run(&["result_chord_ordered=false"], script);
+}
