@@ -7,13 +7,13 @@
 //! # How to add a setting
 //! [`Config`], [`PythonConfig`] and [`Settings`] get no new fields: programs may name all that they have.
 //!
-//! 1. Declare it in [`ExtraConfig`], in `settings/extra.rs`. Run
+//! 1. Declare it in [`ExtraConfig`], in `settings/extra.rs`. If Celery has it, update its row in `settings/celery.rs`. Run
 //!    `UPDATE_DOCS=1 cargo test -p celeriac-worker --lib settings` to update `docs/reference/settings.md`.
 //! 2. Pass its value to the part that acts on it, by a builder method, as
 //!    [`Producer::control_broker`](crate::Producer::control_broker) takes `celeriac_control_url`. A Rust program's parts
 //!    are built in `crates/celeriac/src/app/builder.rs`, a Python app's in
 //!    `crates/cli/src/python/messenger/worker.rs`.
-//! 3. If a Python app has the setting and Celery does not, add its name to `OWN` in `python/celeriac/report/settings.py`.
+//! 3. If a Python app has the setting and Celery does not, add its name to `OWN` in `python/celeriac/own_settings.py`.
 //!
 //! The compiler or a test reports a mistake: a wrong type or default, a page that is out of date.
 //!

@@ -34,8 +34,6 @@ pub fn short(letter: char) -> Option<&'static Opt> {
 mod tests {
     use std::collections::BTreeSet;
 
-    use celeriac_worker::settings::Config;
-
     use super::*;
 
     #[test]
@@ -51,8 +49,7 @@ mod tests {
         for option in all() {
             assert!(!option.python_help().is_empty(), "{}", option.long);
             assert_eq!(option.value.is_empty(), option.takes == Takes::Flag, "{}", option.long);
-            let is_declared = |name: &str| Config::DECLARED.iter().any(|setting| setting.name == name);
-            assert!(option.setting.is_none_or(is_declared), "{}", option.long);
+            assert_eq!(option.declared().map(|setting| setting.name), option.setting, "{}", option.long);
         }
     }
 }

@@ -5,7 +5,8 @@
 //!
 //! 1. Describe it in [`COMMANDS`]. `own: true` says that Celery lacks it: `celeriac -b URL inspect` knows it,
 //!    Celery's command line refuses it.
-//! 2. Write its handler in `crates/worker/src/control/builtin.rs`, which shows how, and list it there.
+//! 2. Write its handler in `crates/worker/src/control/builtin.rs`, which shows how, and list it there. If it needs a
+//!    Python app's objects, forward it in `crates/cli/src/python/messenger/control.rs`.
 //! 3. Test it in `crates/worker/tests/control/inspect.rs`.
 //! 4. Run `UPDATE_DOCS=1 cargo test -p celeriac-cli --bin celeriac page`, which writes `docs/reference/command-line.md`.
 //!

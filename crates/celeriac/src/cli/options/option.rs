@@ -1,6 +1,6 @@
 //! What an option is, and the words of its declaration.
 
-use celeriac_worker::settings::Config;
+use celeriac_worker::settings::{Config, Declared, ExtraConfig};
 
 /// What follows an option.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -120,9 +120,17 @@ impl Opt {
         self.text(self.rust_help)
     }
 
+    /// The declaration of its setting.
+    pub(super) fn declared(&self) -> Option<&'static Declared> {
+        Config::DECLARED
+            .iter()
+            .chain(ExtraConfig::DECLARED)
+            .find(|setting| Some(setting.name) == self.setting)
+    }
+
     /// The summary of the setting, what both command lines say, and what one of them adds.
     fn text(&self, addition: &str) -> String {
-        let setting = Config::DECLARED.iter().find(|setting| Some(setting.name) == self.setting);
+        let setting = self.declared();
         let setting = setting.map(|setting| setting.summary()).unwrap_or_default();
         let parts = [&*setting, self.help, addition];
         parts.into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join(" ")
