@@ -140,7 +140,9 @@ import ctypes
 
 @app.task
 def stuck():
-    ctypes.PyDLL(None).sleep(60)
+    libc = ctypes.PyDLL(None)
+    libc.creat(b'started', 0o600)
+    libc.sleep(60)
 ";
 
 #[test]
@@ -151,12 +153,12 @@ fn usr1_shows_what_tasks_do() {
     let mut client = Python::find().command();
     let client = client.args(["-c", "from proj import stuck\nstuck.delay()"]).current_dir(project.dir.path());
     assert!(client.env("BROKER", vhost.url()).status().unwrap().success());
-    worker.wait_for_line("Task proj.stuck[", DEADLINE);
-    // The task may not have started yet.
-    eventually(DEADLINE, "the stack of the task", || {
-        worker.signal(Signal::USR1);
-        worker.log().contains(" in stuck").then_some(())
+    eventually(DEADLINE, "the start of the task", || {
+        project.dir.path().join("started").exists().then_some(())
     });
+    // After a second signal, the main process would print its stack into the child's.
+    worker.signal(Signal::USR1);
+    worker.wait_for_line(" in stuck", DEADLINE);
     assert!(worker.log().contains("==== ForkPoolWorker-1 pid:"), "{}", worker.log());
     assert_eq!(end(&worker, &[Signal::QUIT]), Some(0), "{}", worker.log());
     assert!(!worker.log().contains("exited with"), "it was ended by the worker: {}", worker.log());
