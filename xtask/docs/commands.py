@@ -61,7 +61,9 @@ def check_commands() -> Iterator[str]:
 def wrong_chores(words: list[str], xtask: str) -> Iterator[str]:
     """Chores and options that no code of xtask has. Placeholders are in capitals."""
     names = words[: 2 if words[:1] == ["bench"] else 1]
-    yield from (f"cargo xtask has no {name}" for name in names if not name.isupper() and f'["{name}"' not in xtask)
+    for name, form in zip(names, ('["{}"', '("{}", "--')):
+        if not name.isupper() and form.format(name) not in xtask:
+            yield f"cargo xtask has no {name}"
     options = [word for word in words if re.fullmatch(r"--[\w-]+", word)]
     yield from (f"cargo xtask has no {option}" for option in options if f'"{option}"' not in xtask)
 
