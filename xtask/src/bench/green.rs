@@ -5,11 +5,12 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use celeriac_testkit::{Process, Python, RabbitMq, workspace_root};
+use celeriac_testkit::{Process, Python, RabbitMq, TempDir};
 
 use super::driver::{Figures, Row, run};
 use super::options::Options;
 use super::programs::{both, build_release, celery};
+use crate::files::workspace_file;
 
 const DEADLINE: Duration = Duration::from_secs(120);
 
@@ -21,10 +22,10 @@ pub fn green(options: &Options) -> Result<()> {
 
 /// From the request to consume a full queue to the end of its last task.
 fn round(server: &RabbitMq, program: Option<&Path>, pool: &str) -> Result<Figures> {
-    let vhost = server.vhost();
+    let (vhost, dir) = (server.vhost(), TempDir::new());
+    dir.write("greenapp.py", workspace_file("benches/green/greenapp.py"));
     let start = |command: &mut Command| {
-        command.current_dir(workspace_root().join("benches/green"));
-        Process::start(command.env("CELERY_BROKER_URL", vhost.url()))
+        Process::start(command.current_dir(dir.path()).env("CELERY_BROKER_URL", vhost.url()))
     };
     let worker =
         start(celery(program).args(["-A", "greenapp", "worker", "-l", "info", "-c", "1000", "-P", pool]));
