@@ -119,13 +119,14 @@ impl<'a> Site<'a> {
         Ok(serde_json::from_str(&output(self.celeriac(None).args(["schedule", "list", "--json"]))?)?)
     }
 
-    /// Waits until all runs that are due by now are sent.
+    /// Waits until a leader sends, and has sent all runs that were due by then. Otherwise the next fault would be blamed
+    /// for the backlog of the last one.
     pub fn wait_until_current(&self) -> Result<()> {
+        // An earlier question would wait for the schedule too, and could take the turn of the next leader.
+        self.leader();
         let (start, deadline) = (now(), now() + DEADLINE.as_secs_f64());
         let next = |entry: &Value| chrono::DateTime::parse_from_rfc3339(entry["next_run"].as_str()?).ok();
         let is_current = |entry: &Value| next(entry).is_some_and(|next| next.timestamp() as f64 > start);
-        // An earlier question would wait for the schedule too, and could take the turn of the next leader.
-        self.leader();
         while !self.list()?.iter().all(is_current) {
             anyhow::ensure!(now() < deadline, "the schedulers have not caught up");
             thread::sleep(Duration::from_millis(500));
