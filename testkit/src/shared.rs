@@ -19,7 +19,7 @@ pub struct SharedServers {
 }
 
 impl SharedServers {
-    /// Starts RabbitMQ, and for a run of `all` packages also the servers that few tests use.
+    /// Starts RabbitMQ, and with `all` also the servers that few tests use.
     pub fn start(all: bool) -> Self {
         let others =
             thread::spawn(move || all.then(|| (RedisCluster::start(), start_moto(), Pubsub::launch())));

@@ -133,15 +133,10 @@ fn minor(version: &str) -> (u32, u32) {
     (numbers.next().unwrap_or_default(), numbers.next().unwrap_or_default())
 }
 
-/// `target/python` is where `.ci/run` installs a faster one.
 fn interpreter() -> Option<PathBuf> {
     let newer = (9..20).rev().map(|minor| format!("python3.{minor}"));
     let names = ["python3".to_owned()].into_iter().chain(newer).chain(["/usr/bin/python3".to_owned()]);
-    let own = workspace_root().join("target/python/bin/python3");
-    [own]
-        .into_iter()
-        .chain(names.filter_map(|name| on_path(&name)))
-        .find(|python| succeeds(Command::new(python).args(["-c", USABLE])))
+    names.filter_map(|name| on_path(&name)).find(|python| succeeds(Command::new(python).args(["-c", USABLE])))
 }
 
 #[cfg(test)]

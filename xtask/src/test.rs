@@ -49,7 +49,8 @@ pub fn test_with(args: &[&str], variables: &[(&str, PathBuf)]) -> Result<ExitCod
     let logs = workspace_root().join("target/test-logs");
     fs::create_dir_all(&logs)?;
     let skipped = logs.join(format!("skipped-{}", std::process::id()));
-    let servers = SharedServers::start(matches!(args, [] | ["--all"]));
+    // A few tests start the rarer servers by themselves, if they need them at all.
+    let servers = SharedServers::start(matches!(args, [] | ["--all"] | [_, _, _, ..]));
     for suite in &mut suites {
         suite.envs(variables.iter().cloned()).envs(servers.variables());
         suite.env("CELERIAC_TEST_PYTHON", &python).env(BUILT, "1").env(SKIPPED, &skipped);
