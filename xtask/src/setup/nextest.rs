@@ -15,7 +15,8 @@ const VERSION: &str = "0.9.132";
 /// # Errors
 /// When it cannot be installed.
 pub fn nextest() -> Result<Command> {
-    let folder = workspace_root().join("target/nextest");
+    // nextest writes its reports to `target/nextest`, and conda refuses a folder that exists.
+    let folder = workspace_root().join("target/tools-nextest");
     let program = on_path("cargo-nextest").unwrap_or_else(|| folder.join("bin/cargo-nextest"));
     if !program.exists() {
         let package = format!("cargo-nextest={VERSION}");
