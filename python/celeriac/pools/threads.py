@@ -83,6 +83,7 @@ class Threads(InMainProcess):
             self.busy.discard(job[0])
             self.idle.release()
             self.send(packets)
+        self.jobs.put(None)  # for the next thread
 
     def send(self, packets: list[bytes]) -> None:
         with suppress(OSError):  # the worker has ended
@@ -113,9 +114,11 @@ class Threads(InMainProcess):
         return packets
 
     def close(self) -> None:
-        """The thread that reads jobs ends with the messenger."""
-        for _ in self.threads:
-            self.jobs.put(None)
+        """The threads pass the end on, because one may run before `submit` has counted it.
+
+        The thread that reads jobs ends with the messenger.
+        """
+        self.jobs.put(None)
 
     def has_abandoned_tasks(self) -> bool:
         return bool(self.busy)
