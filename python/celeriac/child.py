@@ -13,10 +13,9 @@ from billiard import pool as billiard_pool
 from billiard.compat import mem_rss
 from billiard.common import _should_have_exited
 from billiard.einfo import ExceptionInfo
-from celery.app import trace
 from celery.concurrency import prefork
 
-from . import answers, fast, limits, process, wire
+from . import answers, fast, guards, limits, process, wire
 from .notes import NOTE, Notes
 from .request import complete
 
@@ -77,7 +76,7 @@ class Jobs:
         while not (job := self.take()):
             self.flush()
             self.waiting = self.received()
-        return TASK, (job[0], None, trace.fast_trace_task, job[1:NOTE], {})
+        return TASK, (job[0], None, guards.trace_job, job[1:NOTE], {})
 
     def take(self):
         """The next of the jobs that have been received, unless it is recalled."""
@@ -189,6 +188,7 @@ class Worker(billiard_pool.Worker):
         os.register_at_fork(after_in_child=self.jobs.disown)
 
     def on_loop_start(self, pid):
+        guards.install(self.app, self.jobs.packets, self.jobs.page)
         fast.install(self.app, self.jobs.packets)
         self.jobs.packets.send(("up", pid))
 

@@ -16,6 +16,8 @@ OWN = (
     "celeriac_failed_max_count",
     "celeriac_failed_max_size",
     "celeriac_failed_max_age",
+    "celeriac_lost_after",
+    "celeriac_recovery_backoff",
 )
 BEAT = ("celeriac_beat_catch_up", "celeriac_beat_name", "celeriac_beat_separate", "celeriac_beat_standalone")
 ALL = (*OWN, *BEAT, "celeriac_fast_paths")

@@ -110,8 +110,9 @@ impl Broker {
                 queues.lines().find_map(count).unwrap_or_default()
             }
             Broker::Redis(server) => {
-                let counts = [["LLEN", "celery"], ["HLEN", "unacked"]].map(|command| server.cli(&command));
-                counts.iter().filter_map(|count| count.trim().parse::<usize>().ok()).sum()
+                let is_task = |lease: &&str| !lease.is_empty() && !lease.contains("celeriac.recovery.");
+                let held = server.cli(&["HVALS", "unacked"]).lines().filter(is_task).count();
+                held + server.cli(&["LLEN", "celery"]).trim().parse::<usize>().unwrap_or_default()
             }
             Broker::Cloud(cloud) => cloud.tasks(),
         }

@@ -5,6 +5,7 @@ mod cluster;
 mod fault;
 mod round;
 mod site;
+mod workers;
 
 use std::path::Path;
 use std::process::ExitCode;
@@ -79,7 +80,7 @@ impl Plan {
                     let names = Broker::NAMES.into_iter().chain(Cloud::NAMES).chain([cluster::NAME]);
                     plan.brokers = names.filter(|name| name == value).collect();
                 }
-                _ => bail!("{USAGE}\n       {}", beat::USAGE),
+                _ => bail!("{USAGE}\n       {}\n       {}", beat::USAGE, workers::USAGE),
             }
         }
         let has_faults =
@@ -102,10 +103,11 @@ impl Plan {
 /// # Errors
 /// When a server or a worker does not start.
 pub fn chaos(args: &[&str]) -> Result<ExitCode> {
-    if let ["--beat", args @ ..] = args {
+    if let [form @ ("--beat" | "--workers"), args @ ..] = args {
         let python = setup()?;
         build()?;
-        return Ok(if beat::play(args, &python)? { ExitCode::SUCCESS } else { ExitCode::FAILURE });
+        let play = if *form == "--beat" { beat::play } else { workers::play };
+        return Ok(if play(args, &python)? { ExitCode::SUCCESS } else { ExitCode::FAILURE });
     }
     let plan = Plan::parse(args)?;
     let python = setup()?;

@@ -37,6 +37,7 @@ cargo xtask ci             check, then test --all
 cargo xtask browser        the monitor's pages in Chromium; --screenshots: also replaces the pictures of the manual
 cargo xtask chaos          kills, restarts and cuts off workers and brokers, and counts lost and repeated tasks (--minutes N)
 cargo xtask chaos --beat   the same for three schedulers on each broker, and counts missing and repeated runs (--times N)
+cargo xtask chaos --workers  kills workers with long tasks, and counts workflows that never end (--tasks N)
 cargo xtask kills          a worker killed 1,000 times under load, with RabbitMQ and with Redis (--rounds N)
 cargo xtask parity         what becomes of tasks with celeriac and with Celery, side by side (--help)
 cargo xtask released       programs, files and workers of the released versions work with this one (--api, --help)

@@ -223,6 +223,10 @@ impl State {
 async fn close_with_main_process(main: Arc<MainProcess>, pool: Weak<CeleryPool>) {
     main.ended().await;
     if let Some(pool) = pool.upgrade() {
+        let state = pool.lock();
+        let held = state.slots.iter().filter_map(|token| state.requests.info(*token));
+        held.filter(|info| info.progress.stage() == Stage::Active).for_each(|info| info.progress.abandon());
+        drop(state);
         pool.close();
     }
 }

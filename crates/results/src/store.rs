@@ -87,6 +87,12 @@ pub trait ResultStore: Send + Sync {
         self.store(meta, reply_to).await
     }
 
+    /// Whether states that [`hold`](Self::hold) has taken wait for the store.
+    #[doc(hidden)]
+    fn is_behind(&self) -> bool {
+        false
+    }
+
     /// Prepares for the result of a call that is about to be sent. Stores that receive replies need this, so
     /// that they miss none.
     ///

@@ -16,6 +16,7 @@
 //!   reconnects once.
 //! - `prefetch.rs` has everything that the prefetch limit depends on.
 //! - `submit.rs` holds tasks back for their rate limit, and they fill the limit.
+//! - `gate.rs` holds all tasks back while it asks about a redelivered one, and while one runs alone.
 //! - `subscribe.rs` ends the consumption of queues that the broker refuses or remote control cancels.
 //! - `receive.rs` waits for the app's signal receivers, and rejects unregistered tasks once their failure is
 //!   stored.
@@ -23,10 +24,11 @@
 //! - `orphans.rs` counts tasks that still run after their connection was lost and keep their slots.
 
 mod backlog;
-mod dead_letters;
 mod delayed_delivery;
 mod delivery_loop;
 mod eta;
+mod gate;
+mod give_back;
 mod orphans;
 mod prefetch;
 mod queue_turns;

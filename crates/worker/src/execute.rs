@@ -20,6 +20,7 @@ mod executor;
 mod native;
 mod outcome;
 mod pool;
+mod repeats;
 mod retry;
 mod run;
 mod run_queue;

@@ -19,6 +19,7 @@
 //! | `worker` | [`Worker`], its steps and the [`Consumer`] that they share, its states, shutdown, the state file |
 //! | `control` | remote control |
 //! | `cluster` | heartbeats, mingle and gossip |
+//! | `recovery` | ends or recovers the tasks of workers that have died |
 //! | `observe` | events, counters, metrics, health checks, spans |
 //! | `task`, `settings` | what a program defines: native tasks with their options, and the settings |
 //! | `base` | the wall clock, the process id, locks, backoff, log targets |
@@ -42,6 +43,7 @@ pub mod failed;
 mod observe;
 mod old_names;
 mod publish;
+mod recovery;
 mod request;
 pub mod settings;
 pub mod task;
@@ -67,6 +69,8 @@ pub use old_names::*;
 #[doc(hidden)]
 pub use publish::canvas;
 pub use publish::{Call, CallOptions, Expires, Producer, ProducerSettings};
+#[doc(hidden)]
+pub use recovery::RecoverySettings;
 pub use request::revokes::{Revocation, Revokes};
 pub use request::{Origin, Policy, Progress, Request, RequestInfo, Stage, TaskEntry};
 pub use settings::autoscale::Autoscale;

@@ -4,6 +4,7 @@
 //! right to settle it. The [`HeldRequests`] list all that the worker holds, for remote control.
 //! `revokes` says whether a request may still run.
 
+mod deaths;
 mod delivery;
 mod held;
 mod info;
@@ -17,13 +18,14 @@ mod task_entry;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+pub(crate) use self::deaths::{dead_letter_reason, with_deaths};
 pub(crate) use self::delivery::{forget_delay, read};
 pub(crate) use self::held::{HeldRequests, Listing, Recognized};
 pub use self::info::{Origin, RequestInfo};
 pub(crate) use self::info::{label, reply_to};
 pub(crate) use self::invalid::{log_invalid, log_unregistered};
 pub use self::policy::Policy;
-pub(crate) use self::progress::Termination;
+pub(crate) use self::progress::{End, Termination};
 pub use self::progress::{Progress, Stage};
 pub(crate) use self::task_entry::TaskEntries;
 pub use self::task_entry::TaskEntry;

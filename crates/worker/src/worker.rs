@@ -41,6 +41,7 @@ use crate::observe::counters::Counters;
 use crate::observe::events::Observer;
 use crate::observe::health::{Health, Monitor};
 use crate::publish::Producer;
+use crate::recovery::{judge_when_needed, report_during};
 use crate::settings::Settings;
 use crate::task::Registry;
 
@@ -291,7 +292,7 @@ impl Worker {
             second_broker::separate(&mut blueprint);
         }
         let running = async {
-            let running = run::run(&consumer, &mut blueprint);
+            let running = with_recovery(&consumer, run::run(&consumer, &mut blueprint));
             let Some(keeper) = &consumer.producer.keeper else { return running.await };
             tokio::select! {
                 never = keeper.enforce_limits() => match never {},
@@ -313,6 +314,19 @@ impl Worker {
         }
         outcome
     }
+}
+
+/// Runs the worker's life beside its part in recovery.
+async fn with_recovery<T>(consumer: &Arc<Consumer>, life: impl Future<Output = T>) -> T {
+    let Some(log) = &consumer.recovery else { return life.await };
+    let judging = async {
+        tokio::select! {
+            biased;
+            outcome = life => outcome,
+            never = Box::pin(judge_when_needed(consumer, log)) => match never {},
+        }
+    };
+    report_during(consumer, log, Box::pin(judging)).await
 }
 
 fn persistent_state(consumer: &Consumer) -> PersistentState {

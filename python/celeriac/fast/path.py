@@ -10,6 +10,8 @@ from typing import Any
 
 #: The packages whose functions are no patch. `contextlib` wraps some of the others'.
 STOCK = frozenset(("amqp", "celeriac", "celery", "contextlib", "kombu", "logging", "redis"))
+#: The packages whose frames a traceback does not show.
+HIDDEN = ("celeriac.fast", "celeriac.guards")
 
 
 class Unavailable(Exception):
@@ -64,7 +66,7 @@ def replace(cls: type, function: Any) -> Any:
             return function(*args, **kwargs)
         except Exception as error:
             # A stored traceback has Celery's frames only. Before Python 3.11, `raise` restores the others.
-            while error.__traceback__ and error.__traceback__.tb_frame.f_globals.get("__package__") == __package__:
+            while error.__traceback__ and error.__traceback__.tb_frame.f_globals.get("__package__") in HIDDEN:
                 error.__traceback__ = error.__traceback__.tb_next
             raise
 
@@ -86,6 +88,8 @@ def is_patch(member: Any) -> bool:
         return False
     # Unlike `__module__`, `functools.wraps` does not copy the globals.
     module = member.__globals__.get("__name__", "") if kind is FunctionType else kind.__module__
+    if module == __name__:  # `replace` has put this around the app's function, or around Celery's
+        return is_patch(member.__wrapped__)
     return module.partition(".")[0] not in STOCK
 
 

@@ -12,7 +12,7 @@ from celery.utils.collections import AttributeDict
 from celery.utils.log import worker_logger
 from celery.worker.control import Panel
 
-from .. import logs, lost, messenger, serializer, statedb
+from .. import logs, lost, messenger, serializer, statedb, verdict
 from ..beat.embedded import Beat
 from ..carried import pack, unpack
 from ..messenger import calls
@@ -149,6 +149,9 @@ class Requests:
         except Exception as error:
             worker_logger.critical("Cannot settle a task: %r", error, exc_info=True)
             raise
+
+    def on_verdict(self, reason: str, name: str, task_id: str, *call: Any) -> Any:
+        return verdict.carry_out(self.worker, name, task_id, call, reason)
 
     def on_control(self, name: str, arguments: dict[str, Any]) -> Any:
         worker = self.worker

@@ -12,7 +12,7 @@ from celery.app.task import Task
 from celery.utils.imports import symbol_by_name
 from celery.worker.request import Request
 
-from .. import fast, versions, wire
+from .. import fast, guards, versions, wire
 from ..notes import Notes
 from ..steps import proxies
 from .processes import Processes
@@ -74,6 +74,7 @@ class InMainProcess(Runner):
         self.packets = packets = wire.Packets(socket)
         self.notes = Notes(self.app, *notes)
         os.register_at_fork(after_in_child=packets.close)
+        guards.install(self.app, packets)
         fast.install(self.app, packets)
         self.take_jobs(packets, page)
         packets.send(("up", os.getpid()))

@@ -9,10 +9,9 @@ from typing import Any
 from billiard.einfo import ExceptionInfo
 from billiard.exceptions import SoftTimeLimitExceeded
 from celery import platforms
-from celery.app import trace
 from celery.exceptions import Ignore, Reject, WorkerShutdown, WorkerTerminate
 
-from .. import child, limits, wire
+from .. import child, guards, limits, wire
 from ..messenger import calls
 from ..notes import NOTE
 from .processes import Processes
@@ -35,6 +34,7 @@ class Solo(InMainProcess):
 
     def take_jobs(self, packets: wire.Packets, page: int) -> None:
         self.jobs = child.Jobs(packets, child.page_of(page), self.notes, exit_state="internal")
+        guards.install(self.app, packets, self.jobs.page)
         self.pid = os.getpid()
         os.register_at_fork(after_in_child=self.jobs.disown)
         platforms.signals["SIGURG"] = lambda *_: calls.outside_of_calls(self.interrupt)
@@ -61,7 +61,7 @@ class Solo(InMainProcess):
         try:
             try:
                 jobs.begin(token)
-                outcome = True, trace.fast_trace_task(*job[1:NOTE])
+                outcome = True, guards.trace_job(*job[1:NOTE])
             finally:
                 jobs.page[limits.RUNNING] = 0  # no interrupt comes from here on
         except Interrupted:  # the messenger knows the reason, and has it stored

@@ -11,10 +11,9 @@ from time import monotonic_ns
 from typing import Any
 
 from billiard.einfo import ExceptionInfo
-from celery.app import trace
 from celery.utils.log import worker_logger
 
-from .. import answers, child, messenger, wire
+from .. import answers, child, guards, messenger, wire
 from ..notes import NOTE
 from .runner import InMainProcess
 
@@ -94,7 +93,7 @@ class Threads(InMainProcess):
         """A thread cannot be stopped."""
 
     def call(self, job: Job) -> Any:
-        return trace.fast_trace_task(*job[1:NOTE])
+        return guards.trace_job(*job[1:NOTE])
 
     def trace(self, job: Job) -> list[bytes]:
         """Runs a job, and returns the packets of its answer."""

@@ -28,6 +28,7 @@ from .values import (
 
 #: AMQP has 16 bits for it, and the broker may choose a shorter one.
 HEARTBEAT = Quantity(2**16 - 1, is_whole=True, above=2**16 - 1, negative="no heartbeats")
+SECONDS = Quantity(LONGEST, is_whole=False, above=LONGEST, negative="not set")
 #: The store of failed tasks always has limits.
 KEPT = Quantity(LARGEST, is_whole=True, above=LARGEST, negative="not set")
 
@@ -84,7 +85,9 @@ READERS: dict[str, Reader] = {
     "celeriac_keep_failed": spelled_flag,
     "celeriac_failed_max_count": KEPT,
     "celeriac_failed_max_size": KEPT,
-    "celeriac_failed_max_age": Quantity(LONGEST, is_whole=False, above=LONGEST, negative="not set"),
+    "celeriac_failed_max_age": SECONDS,
+    "celeriac_lost_after": SECONDS,
+    "celeriac_recovery_backoff": SECONDS,
 }
 
 

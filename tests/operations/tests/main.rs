@@ -7,6 +7,7 @@ mod bootsteps;
 mod cluster;
 mod command_line;
 mod commands;
+mod dead_workers;
 mod fast_paths;
 mod gossip;
 mod green_pools;

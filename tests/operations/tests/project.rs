@@ -189,6 +189,14 @@ pub fn stop(process: &Process) {
     assert!(!process.log().contains("panicked"), "{}", process.log());
 }
 
+/// For tests that kill workers in quick succession, where a task that is hit twice would wait for a minute.
+pub const NO_BACKOFF: &str = "celeriac_recovery_backoff=0";
+
+/// The number of tasks in the output of `HVALS unacked`, which also has the records of recovery.
+pub fn held_tasks(leases: &str) -> usize {
+    leases.lines().filter(|lease| !lease.trim().is_empty() && !lease.contains("celeriac.recovery.")).count()
+}
+
 /// The output of `redis-cli` in a database of the shared server.
 pub fn redis_cli(url: &str, words: &[&str]) -> String {
     let database = url.rsplit('/').next().unwrap_or_default();

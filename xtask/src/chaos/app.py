@@ -15,6 +15,8 @@ from kombu.utils import functional
 
 app = Celery("app", broker=os.environ["BROKER"], backend=os.environ.get("BACKEND"))
 app.conf.update(broker_connection_retry_on_startup=True, task_ignore_result=True, broker_heartbeat=4)
+# A short task that two kills happen to hit would wait for a minute.
+app.conf.celeriac_recovery_backoff = 0
 # A task that gives up sending the next one ends its chain, whatever the worker does.
 app.conf.task_publish_retry_policy = {"max_retries": None, "interval_start": 0.1, "interval_max": 0.2}
 # What RabbitMQ has not confirmed may be lost with it, whatever the worker does.

@@ -1,7 +1,9 @@
 use std::fmt;
 use std::sync::Arc;
 
+use celeriac_beat::app_id;
 use celeriac_broker::{PublisherConnection, Transport};
+use celeriac_worker::RecoverySettings;
 use celeriac_worker::{NativeTask, Next, Producer, Registry, StateType, Task, TaskError, Worker};
 use tokio::sync::OnceCell;
 
@@ -229,6 +231,7 @@ impl AppBuilder {
         }
         let broker = transport.display_url();
         producer = producer
+            .recover(RecoverySettings::new(&app_id(&name, &config.task_default_queue), &extra))
             .keep_failed(&extra)
             .map_err(|error| ConfigError::Broker { url: broker, reason: error.to_string() })?;
         extra.show_in(&mut settings);

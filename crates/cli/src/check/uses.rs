@@ -8,12 +8,14 @@ use celeriac_broker::{
 };
 use celeriac_protocol::EncodedBody;
 use celeriac_worker::control::Codec;
-use celeriac_worker::{ClusterExchange, ControlSettings, GossipMode, TaskQueue, failed};
+use celeriac_worker::{ClusterExchange, ControlSettings, GossipMode, RecoverySettings, TaskQueue, failed};
 
 use super::app::Worker;
 use super::findings::Status;
 
 pub const GRANT: &str = "Grant them: the manual's page on security has the least privileges.";
+/// The subject of the findings about recovery.
+pub const DEAD_WORKERS: &str = "dead workers";
 /// Stands for the random part of a name. Messages show it as `UUID`.
 pub const RANDOM: &str = "c4ec4c4e-c4ec-4c4e-8c4e-c4ec4c4ec4ec";
 
@@ -124,6 +126,16 @@ pub fn keeping(worker: &Worker) -> Option<Use> {
     let keep = keep.listening(Topology { queues: vec![Queue::new(failed::QUEUE)], ..Topology::default() });
     let is_set = worker.report.extra_config().is_ok_and(|config| config.celeriac_keep_failed);
     is_set.then_some(Use { sends: vec![Address::queue(failed::QUEUE)], ..keep })
+}
+
+/// What workers do to recover the tasks of dead ones, if this broker can.
+pub fn recovering(worker: &Worker, transport: &dyn Transport) -> Option<Use> {
+    let config = worker.report.extra_config().ok().filter(|_| RecoverySettings::suits(transport))?;
+    let advice = "Grant them, or the tasks of a worker that dies stay unfinished, as with Celery.";
+    let log = RecoverySettings::new(&worker.report.app_id(), &config).log(transport);
+    let recover = Use::new(DEAD_WORKERS, Status::Warning, advice);
+    let recover = recover.listening(log).listening(RecoverySettings::answers(RANDOM));
+    Some(Use { sends: recover.consumes.iter().map(Address::queue).collect(), ..recover })
 }
 
 /// Remote control, events, mingle and gossip, as far as they are on.

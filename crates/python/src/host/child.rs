@@ -5,6 +5,7 @@ mod packets;
 use std::fs::File;
 use std::io::{self, Write};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use celeriac_protocol::{Map, Value};
@@ -49,6 +50,7 @@ pub struct Child {
     packets: Packets,
     page: Page,
     fast_paths: Mutex<Map>,
+    has_outage: AtomicBool,
 }
 
 /// What a child needs before the main process forks it.
@@ -70,7 +72,15 @@ impl PendingChild {
     /// The main process has forked the child.
     pub fn forked(self, index: u32, process: Arc<Process>, is_main_process: bool) -> Child {
         let PendingChild { packets, page } = self;
-        Child { index, process, is_main_process, packets, page, fast_paths: Mutex::default() }
+        Child {
+            index,
+            process,
+            is_main_process,
+            packets,
+            page,
+            fast_paths: Mutex::default(),
+            has_outage: AtomicBool::new(false),
+        }
     }
 }
 
@@ -135,14 +145,24 @@ impl Child {
         Ok(None)
     }
 
-    /// Keeps the states of the fast paths, which are no [`Message`].
+    /// Keeps the states of the fast paths and of the result store, which are no [`Message`].
     fn read(&self, packet: &[u8]) -> Result<Option<Message>, HostError> {
         let message = loads(packet)?;
-        let Some(("paths", [Value::Map(states)])) = parts(&message) else {
-            return Message::read(&message).map(Some);
-        };
-        self.fast_paths.lock().unwrap_or_else(PoisonError::into_inner).clone_from(states);
+        match parts(&message) {
+            Some(("paths", [Value::Map(states)])) => {
+                self.fast_paths.lock().unwrap_or_else(PoisonError::into_inner).clone_from(states);
+            }
+            Some(("outage", [Value::Bool(has_outage)])) => {
+                self.has_outage.store(*has_outage, Ordering::Relaxed)
+            }
+            _ => return Message::read(&message).map(Some),
+        }
         Ok(None)
+    }
+
+    /// Whether one of its tasks waits for the result store (`python/celeriac/guards/outage.py`).
+    pub(crate) fn has_outage(&self) -> bool {
+        self.has_outage.load(Ordering::Relaxed)
     }
 
     /// For each fast path `on`, or `off` with the reason (`python/celeriac/fast`).

@@ -211,6 +211,12 @@ impl MainProcess {
         messages::actions(&actions).ok_or_else(|| unexpected(&actions))
     }
 
+    /// Fails a task of a worker that has died. The actions have an `Ack` unless the task had ended before.
+    pub(crate) async fn verdict(&self, call: &Call<'_>, reason: &str) -> Result<Vec<Action>, HostError> {
+        let actions = self.ask(|seq| messages::verdict(seq, call, reason)).await?;
+        messages::actions(&actions).ok_or_else(|| unexpected(&actions))
+    }
+
     /// Runs a remote control command and returns its reply.
     ///
     /// # Errors

@@ -1,4 +1,4 @@
-//! Stores what the worker itself decides about a task: that it is revoked, expired or unknown.
+//! Stores what the worker itself decides about a task: that it is revoked, expired, unknown or lost.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -28,6 +28,16 @@ pub struct AppBackend<R> {
     pub spares_running: bool,
 }
 
+impl<R> AppBackend<R> {
+    fn send_events(&self, actions: Vec<Action>) {
+        for action in actions {
+            if let Action::Event { kind, fields } = action {
+                self.parts.events.send(kind, fields);
+            }
+        }
+    }
+}
+
 #[async_trait]
 impl<R: HoldsRequests> Backend for AppBackend<R> {
     async fn discard(&self, request: Box<Request>, revocation: Revocation) {
@@ -55,13 +65,7 @@ impl<R: HoldsRequests> Backend for AppBackend<R> {
             Err(error) => Err(HostError::Refused(error.to_string())),
         };
         match stored {
-            Ok(actions) => {
-                for action in actions {
-                    if let Action::Event { kind, fields } = action {
-                        self.parts.events.send(kind, fields);
-                    }
-                }
-            }
+            Ok(actions) => self.send_events(actions),
             Err(error) => tracing::error!("{}[{}] is not registered: {error}", headers.task, headers.id),
         }
     }
@@ -72,5 +76,19 @@ impl<R: HoldsRequests> Backend for AppBackend<R> {
         }
         let arguments = Map::from_iter([("task_id", Value::from(id))]);
         self.main.control("revoke", &arguments).await.map(drop).map_err(|error| error.to_string())
+    }
+
+    async fn lost(&self, message: &TaskMessage, origin: &Origin, reason: &str) -> Result<bool, String> {
+        let (settings, TaskMessage { headers, properties, body }) = (&self.parts.settings, message);
+        let call = TaskCall::of(headers, properties, body, origin, &settings.hostname, &settings.accept);
+        let call = call.map_err(|error| error.to_string())?;
+        let actions = self.main.verdict(&call.as_call(), reason).await.map_err(|error| error.to_string())?;
+        let has_failed = actions.contains(&Action::Ack);
+        self.send_events(actions);
+        Ok(has_failed)
+    }
+
+    fn has_outage(&self) -> bool {
+        self.main.children().iter().any(|(_, child)| child.has_outage())
     }
 }

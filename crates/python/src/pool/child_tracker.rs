@@ -114,7 +114,12 @@ impl ChildTracker {
         // An interrupted request may have been settled already.
         let Some(mut held) = state.requests.remove(token) else { return };
         match self.interrupts.interrupted(&held, &answer).or_else(|| Unfinished::of(&answer)) {
-            Some(why) => self.settler.settle_soon(held, why),
+            Some(why) => {
+                if let Unfinished::Revoked(revocation) = &why {
+                    revocation.tell(&held.request.info, &self.parts.counters);
+                }
+                self.settler.settle_soon(held, why);
+            }
             None if answer.state == AnswerState::Failure && self.parts.producer.keeps_failed() => {
                 let parts = self.parts.clone();
                 tokio::spawn(async move {

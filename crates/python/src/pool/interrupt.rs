@@ -89,6 +89,8 @@ use crate::report::FloatLimits;
 
 /// When to try again to interrupt a job that has not begun, or whose process takes no message.
 const RETRY: Duration = Duration::from_millis(5);
+/// The start of a job that waits for the result store (`python/celeriac/guards/outage.py`).
+const PAUSED: u64 = 1 << 63;
 
 /// Interrupts one job at a time, for its time limits or a revoke.
 pub struct Interrupts {
@@ -240,6 +242,9 @@ fn cancel_coroutine(
 
 /// How long a job may still run, if it has not reached its limit.
 fn remaining(limit: Duration, running: Running) -> Option<Duration> {
+    if running.since == PAUSED {
+        return Some(RETRY);
+    }
     let now = clock_gettime(ClockId::Monotonic);
     let now = Duration::new(now.tv_sec.unsigned_abs(), u32::try_from(now.tv_nsec).unwrap_or_default());
     let age = now.saturating_sub(Duration::from_nanos(running.since));

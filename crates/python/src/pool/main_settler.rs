@@ -62,8 +62,15 @@ impl MainSettler {
             },
             Err(error) => {
                 tracing::error!("Cannot store the outcome of {}: {error}", request.info.label());
+                // Another worker fails an early task then. For a late one, only the death of this worker counts.
+                let is_refused = matches!(error, HostError::Refused(_));
+                if matches!(why, Unfinished::Lost(_) | Unfinished::TimedOut(_))
+                    && !(is_refused && request.info.policy.acks_late)
+                {
+                    request.info.progress.abandon();
+                }
                 // A message that Celery cannot handle would fail again. After any other error it comes again, if it can.
-                if matches!(error, HostError::Refused(_)) {
+                if is_refused {
                     settle::reject(parts, request, false);
                 } else if let Some(fatal) = fatal.filter(|_| self.kind == Some(Kind::Solo)) {
                     // The task has killed the main process, and would kill that of the next worker.

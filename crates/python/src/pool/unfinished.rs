@@ -32,6 +32,10 @@ impl Unfinished {
             AnswerState::Internal => Unfinished::Internal,
             AnswerState::Exit => Unfinished::Exited,
             AnswerState::Refused => Unfinished::Refused,
+            // The child has found it revoked in the result store (`python/celeriac/guards/repeats.py`).
+            AnswerState::Ignore if answer.text == "revoked" => {
+                return Some(Unfinished::Revoked(Revocation::Id));
+            }
             _ => return None,
         };
         Some(reason(answer.text.clone(), answer.traceback.clone()))

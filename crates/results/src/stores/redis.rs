@@ -173,6 +173,10 @@ impl ResultStore for RedisStore {
         self.write_queue.hold(EncodedState::new(meta, &self.settings)?).await
     }
 
+    fn is_behind(&self) -> bool {
+        !self.write_queue.is_empty()
+    }
+
     async fn fetch(&self, id: &str) -> Result<TaskMeta, Error> {
         self.retry(id, || self.fetcher.fetch(id)).await
     }

@@ -9,10 +9,11 @@ mod declare;
 mod events;
 mod task_queues;
 
-pub(crate) use self::cluster::roster_of;
+pub(crate) use self::cluster::{own as own_queue, roster_of};
 pub use self::cluster_exchange::ClusterExchange;
 pub(crate) use self::codec::accepts_json;
 pub use self::codec::{Codec, decode, encode};
 pub use self::control::ControlSettings;
+pub(crate) use self::declare::harmless;
 pub use self::events::EventSettings;
 pub use self::task_queues::{Queues, TaskQueue};

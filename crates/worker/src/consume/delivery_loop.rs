@@ -22,7 +22,7 @@ use super::watchdog::{self, Watchdog};
 use crate::acks::SessionAcks;
 use crate::broker::connection::DisconnectReporter;
 use crate::execute::Pool;
-use crate::request::{self, HeldRequests, Stage};
+use crate::request::{self, HeldRequests, RequestInfo, Stage};
 use crate::worker::consumer::{Change, Prefetching};
 
 /// The most events that are taken from the inbox at once.
@@ -148,13 +148,16 @@ impl DeliveryLoop {
         let returned = &self.parts.requests.returned;
         returned.add_unnamed(self.eta.parked());
         while let Ok(event) = inbox.try_recv() {
-            if let Event::Delivery(delivery) = event {
+            if let Event::Lost(_) = event {
+                self.sessions.void();
+            } else if let Event::Delivery(delivery) = event {
                 drop(self.acks.deliver(delivery.tag));
                 if let (_, Ok(message)) = request::read(delivery, &self.parts.subscriber.settings.accept) {
                     returned.add(&message.headers);
                 }
             }
         }
+        sessions::void_when_lost(inbox, self.sessions.clone());
         self.give_back();
         self.parts.receiver.finish().await;
     }
@@ -368,6 +371,11 @@ impl DeliveryLoop {
         // RabbitMQ 4.3 takes back messages that a consumer of a quorum queue has not settled in time, and
         // delivers them again. The messages of a deleted queue are gone.
         if self.parts.subscriber.connection.queue_len(name).await.is_ok() {
+            // Only after a lost connection is a delivery recognized as that of a task which still runs.
+            let is_taken = |info: &Arc<RequestInfo>| *info.origin.queue == *name && !info.is_settled();
+            if self.parts.requests.at(Stage::Active).iter().any(is_taken) {
+                return Err(Error::Lost(format!("the broker has taken back the running tasks of {name}")));
+            }
             self.give_back();
         }
         let subscriber = &self.parts.subscriber;

@@ -10,7 +10,6 @@ use celeriac_protocol::{Map, Message, TaskError, TaskHeaders, Value, repr, time}
 use chrono::{DateTime, Utc};
 use tokio::task::JoinSet;
 
-use super::dead_letters::dead_letter_reason;
 use crate::acks::{AckHandle, MessageKey};
 use crate::broker::topology::{Codec, accepts_json};
 use crate::execute::Backend;
@@ -21,7 +20,8 @@ use crate::observe::metrics::{TaskMetrics, send_time};
 use crate::publish::Producer;
 use crate::request::revokes::Revokes;
 use crate::request::{
-    self, HeldRequests, Origin, Recognized, Request, RequestInfo, Stage, TaskEntries, label, log_invalid,
+    self, HeldRequests, Origin, Recognized, Request, RequestInfo, Stage, TaskEntries, dead_letter_reason,
+    label, log_invalid,
 };
 use crate::settings::Settings;
 use crate::worker::consumer::Consumer;

@@ -116,3 +116,14 @@ pub(super) fn watch(
         }
     });
 }
+
+/// Notices the loss of a session while the worker drains: the tasks that still run have lost their messages.
+pub(super) fn void_when_lost(mut inbox: Inbox, sessions: Arc<Sessions>) {
+    tokio::spawn(async move {
+        while let Some(event) = inbox.recv().await {
+            if let Event::Lost(_) = event {
+                return sessions.void();
+            }
+        }
+    });
+}

@@ -11,6 +11,7 @@ use tokio::task::JoinHandle;
 
 use super::delayed_delivery::DelayedBindings;
 use super::delivery_loop::{DeliveryLoop, Parts};
+use super::gate::Gate;
 use super::orphans::OrphanedTasks;
 use super::prefetch::{self, Inputs};
 use super::receive::Receiver;
@@ -87,6 +88,7 @@ impl Step for ConsumeTasks {
             receiver: Receiver::new(consumer),
             submitter: Submitter {
                 executor: consumer.pool.executor.clone(),
+                gate: consumer.recovery.as_ref().map(|log| Gate::new(consumer, log)),
                 tasks: consumer.tasks.clone(),
                 limited: self.limited.clone(),
                 disable_rate_limits: consumer.settings.disable_rate_limits,

@@ -4,6 +4,7 @@ use std::sync::{Arc, Mutex};
 
 use tokio::time::Instant;
 
+use super::gate::Gate;
 use super::rate_limiter::RateLimiter;
 use crate::base::lock::lock;
 use crate::execute::Executor;
@@ -16,6 +17,7 @@ pub(super) type LimitedRequests = Arc<Mutex<RateLimiter<Box<Request>>>>;
 /// Passes requests on to the executor, at the rate limits of their tasks.
 pub(super) struct Submitter {
     pub(super) executor: Arc<dyn Executor>,
+    pub(super) gate: Option<Gate>,
     pub(super) tasks: Arc<TaskEntries>,
     pub(super) limited: LimitedRequests,
     /// `worker_disable_rate_limits`.
@@ -29,7 +31,17 @@ impl Submitter {
         let rate = if self.disable_rate_limits { None } else { task.rate() };
         match rate {
             Some(rate) => lock(&self.limited).push(&task.name.clone(), &rate, request, Instant::now()),
-            None => self.executor.submit(request),
+            None => self.pass(request),
+        }
+    }
+
+    fn pass(&self, request: Box<Request>) {
+        let admitted = match &self.gate {
+            Some(gate) => gate.admit(request),
+            None => Some(request),
+        };
+        if let Some(request) = admitted {
+            self.executor.submit(request);
         }
     }
 
@@ -39,7 +51,7 @@ impl Submitter {
         let mut limited = lock(&self.limited);
         let waited = limited.len();
         while let Some(request) = limited.pop(Instant::now()) {
-            self.executor.submit(request);
+            self.pass(request);
         }
         (waited, limited.len())
     }
@@ -55,7 +67,7 @@ impl Submitter {
             Some(rate) => lock(&self.limited).change(task, &rate, Instant::now()),
             None => {
                 for request in lock(&self.limited).lift(task) {
-                    self.executor.submit(request);
+                    self.pass(request);
                 }
             }
         }
@@ -64,6 +76,7 @@ impl Submitter {
     /// Returns all requests that have not started to their queues.
     pub(super) fn discard_waiting(&self) {
         lock(&self.limited).clear();
+        self.gate.iter().for_each(Gate::clear);
         self.executor.discard_waiting();
     }
 }

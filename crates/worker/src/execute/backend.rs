@@ -18,4 +18,17 @@ pub trait Backend: Send + Sync {
 
     /// Stores a task as revoked that no worker reports as such. Fails when the store does.
     async fn mark_revoked(&self, id: &str) -> Result<(), String>;
+
+    /// Fails a task of a dead worker with `WorkerLostError`. Returns false if it had a final state, and an error if
+    /// another attempt may succeed.
+    #[doc(hidden)]
+    async fn lost(&self, _message: &TaskMessage, _origin: &Origin, _reason: &str) -> Result<bool, String> {
+        Ok(true)
+    }
+
+    /// Whether tasks or their results wait for a result store that is unreachable.
+    #[doc(hidden)]
+    fn has_outage(&self) -> bool {
+        false
+    }
 }

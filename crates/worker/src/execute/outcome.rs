@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use celeriac_protocol::result::{Exception, Extended};
 use celeriac_protocol::{Embed, Signature, State, TaskHeaders, TaskMeta, Value, repr};
 
+use super::repeats;
 use super::time_limits::seconds;
 use super::tracer::{Tracer, ended};
 use crate::error::SendError;
@@ -51,6 +52,10 @@ impl Running {
         self.info.label()
     }
 
+    pub(super) fn may_be_repeated(&self) -> bool {
+        repeats::may_be_repeated(&self.info, &self.embed)
+    }
+
     /// Sends what follows, stores the result, counts the task in its chord and settles its message, in this
     /// order.
     pub(super) async fn succeed(&mut self, tracer: &Tracer, value: Value) {
@@ -58,6 +63,9 @@ impl Running {
         self.info.record_runtime(runtime);
         let shown = (tracing::enabled!(tracing::Level::INFO) || tracer.events.wants_tasks())
             .then(|| repr::value(&value));
+        if self.may_be_repeated() {
+            repeats::continue_once(tracer, &self.info, &mut self.embed).await;
+        }
         let mut embed = std::mem::take(&mut self.embed);
         let followed = after_success(&tracer.chords.sender(self.headers()), &mut embed, &value).await;
         let chord = embed.chord.take();

@@ -10,6 +10,7 @@ use tokio::sync::watch;
 
 use super::backend::Backend;
 use super::outcome::Running;
+use super::repeats;
 use super::time_limits::{self, Outcome};
 use super::tracer::Tracer;
 use crate::base::wall::now;
@@ -25,6 +26,9 @@ pub(super) async fn run(tracer: &Tracer, request: Box<Request>) {
     if let Some(revocation) = tracer.revokes.check(&request.info, tracer.producer.now()) {
         return tracer.discard(request, revocation).await;
     }
+    if repeats::is_revoked(tracer, &request.info).await {
+        return tracer.discard(request, Revocation::Id).await;
+    }
     let span = OptionalSpan::running(&request.info, &tracer.hostname);
     span.around(pin!(run_steps(span.clone(), tracer, request))).await;
 }
@@ -39,6 +43,9 @@ async fn run_steps(span: OptionalSpan, tracer: &Tracer, request: Box<Request>) {
         Ok(code) => running.add_middleware(code),
         Err(error) => return running.reject_arguments(tracer, error).await,
     };
+    if running.may_be_repeated() && repeats::has_succeeded(tracer, &running.info, &running.embed).await {
+        return running.skip();
+    }
     let Some(code) = time_limits::start(code, &running.info.termination).await else {
         return tracer.discard(running.request, Revocation::Id).await;
     };
@@ -110,6 +117,12 @@ impl Running {
     async fn reject_arguments(&mut self, tracer: &Tracer, error: ArgumentError) {
         let event = self.fail(tracer, Failure::new("TypeError", error.to_string())).await;
         self.reject_failed(tracer, event).await;
+    }
+
+    /// Acknowledges a step of a chain that has succeeded before.
+    fn skip(&mut self) {
+        tracing::info!("Task {} has succeeded before, so it does not run again", self.label());
+        self.request.ack();
     }
 
     /// Acknowledges the message unless the task has `acks_late`. Only a short task lets that wait for a batch.

@@ -1,6 +1,7 @@
 //! Stores results, and reports tasks that were revoked or cancelled.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use async_trait::async_trait;
 use celeriac_protocol::codec::Accept;
@@ -13,7 +14,7 @@ use super::backend::Backend;
 use crate::observe::counters::Counters;
 use crate::observe::events::Dispatcher;
 use crate::publish::Producer;
-use crate::publish::canvas::{Chords, Ended};
+use crate::publish::canvas::{Chords, Ended, after_failure};
 use crate::request::revokes::{Revocation, Revokes};
 use crate::request::{Origin, Request, RequestInfo, log_unregistered, reply_to};
 use crate::task::Environment;
@@ -26,6 +27,8 @@ pub(crate) struct Tracer {
     pub(crate) accept: Accept,
     pub(crate) result_extended: bool,
     pub(crate) retry: Retry,
+    /// Whether the last attempt to store a result has found the store unavailable, and is repeated.
+    pub(crate) retrying: AtomicBool,
     pub(crate) store: Arc<dyn ResultStore>,
     pub(crate) chords: Chords,
     pub(crate) producer: Arc<Producer>,
@@ -111,7 +114,14 @@ impl Tracer {
         let stored = if settled {
             self.store.hold(&meta, Some(reply_to)).await
         } else {
-            self.retry.insist(&meta.id, || self.store.store(&meta, Some(reply_to))).await
+            let attempt = || async {
+                let stored = self.store.store(&meta, Some(reply_to)).await;
+                self.retrying.fetch_or(stored.as_ref().is_err_and(Error::is_recoverable), Ordering::Relaxed);
+                stored
+            };
+            let stored = self.retry.insist(&meta.id, attempt).await;
+            self.retrying.store(false, Ordering::Relaxed);
+            stored
         };
         match stored {
             Ok(()) => true,
@@ -119,6 +129,18 @@ impl Tracer {
                 tracing::error!("Cannot store the result of {}[{}]: {error}", headers.task, headers.id);
                 !error.is_recoverable()
             }
+        }
+    }
+
+    /// The stored state of a task; `None` if the store cannot say.
+    pub(super) async fn stored(&self, id: &str) -> Result<Option<TaskMeta>, Error> {
+        // Replies go to the caller.
+        if self.store.name() == "rpc" {
+            return Ok(None);
+        }
+        match self.store.fetch(id).await {
+            Err(error @ (Error::Unavailable { .. } | Error::Invalid { .. })) => Err(error),
+            fetched => Ok(fetched.ok()),
         }
     }
 
@@ -165,6 +187,39 @@ impl Backend for Tracer {
 
     async fn mark_revoked(&self, id: &str) -> Result<(), String> {
         mark_revoked(&self.store, id).await.map_err(|error| error.to_string())
+    }
+
+    async fn lost(&self, message: &TaskMessage, _: &Origin, reason: &str) -> Result<bool, String> {
+        let TaskMessage { headers, properties, body } = message;
+        let (stores_errors, reply) = (!headers.ignore_result, properties.reply_to.as_deref());
+        let ended = Ended { headers, reply_to: reply, again: true, settled: false, stores_errors };
+        let exception = Exception::new("WorkerLostError", "billiard.exceptions", reason);
+        let stored = match self.stored(&headers.id).await {
+            // Only a final state has a value that may be unreadable here.
+            Err(Error::Invalid { .. }) => return Ok(false),
+            stored => stored.map_err(|error| error.to_string())?,
+        };
+        // This failure itself is repeated: the worker that stored it may have died before it sent the errbacks.
+        let is_own =
+            |meta: &TaskMeta| meta.exception().is_some_and(|stored| stored.repr() == exception.repr());
+        if let Some(meta) = stored.filter(|meta| meta.state.is_ready() && !is_own(meta)) {
+            self.end_workflow(ended, body, &meta).await;
+            return Ok(false);
+        }
+        let fields = [("uuid", headers.id.as_str().into()), ("exception", exception.repr().into())];
+        let meta = TaskMeta::failure(&headers.id, exception, None);
+        if stores_errors && !self.store(meta.clone(), headers, &reply_to(headers, properties), false).await {
+            return Err("the result store is unavailable".to_owned());
+        }
+        self.end_workflow(ended, body, &meta).await;
+        let errbacks = body.decode(&self.accept).map(|body| body.embed.errbacks).unwrap_or_default();
+        after_failure(&self.chords.sender(headers), &headers.id, errbacks).await;
+        self.events.send("task-failed", Map::from_iter(fields));
+        Ok(true)
+    }
+
+    fn has_outage(&self) -> bool {
+        self.retrying.load(Ordering::Relaxed) || self.store.is_behind()
     }
 }
 

@@ -10,11 +10,13 @@ pub const RETRY_OF: &str = "celeriac_retry_of";
 /// The most bytes of an exception and of a traceback. All headers have to fit into one frame of AMQP.
 const MAX_TEXT: usize = 8192;
 /// Headers with these beginnings count the deliveries of a message.
-const DELIVERY_COUNTS: [&str; 6] = [
+const DELIVERY_COUNTS: [&str; 8] = [
     "x-death",
     "x-first-death-",
     "x-last-death-",
     "x-delivery-count",
+    "celeriac_again",
+    "celeriac_alone",
     "celeriac_deliveries",
     "celeriac_dead_letter_reason",
 ];

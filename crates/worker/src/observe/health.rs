@@ -6,6 +6,7 @@
 //! | imports the app, starts its first child | no | yes | no |
 //! | connects, or has lost the broker | yes | yes | no |
 //! | has a broker that cannot deliver (`broker_check.rs`) | yes | yes | no |
+//! | has tasks that wait for the result store | yes | yes | no |
 //! | consumes, however long its tasks take | yes | yes | yes |
 //! | has processes that do not respond (`pool_check.rs`) | yes | no | no |
 //! | shuts down | yes | yes | no |
@@ -86,6 +87,7 @@ impl Monitor {
             (Probe::Ready, None) => Err("shutting down".to_owned()),
             (Probe::Ready, Some(consumer)) => match consumer.lifecycle.state() {
                 _ if consumer.queues.lock().is_empty() => Err("no queue is consumed".to_owned()),
+                _ if consumer.pool.backend.has_outage() => Err("the result store is unreachable".to_owned()),
                 // The standby of a single active consumer is stalled, and must not block a rolling update.
                 state if state.consumes() => self.pool_check.verdict().and(self.broker_check.verdict()),
                 state => Err(state.to_string()),

@@ -20,6 +20,7 @@ use crate::base::lock::lock;
 use crate::error::SendError;
 use crate::failed::{FailedStore, Keeper};
 use crate::observe::spans::OptionalSpan;
+use crate::recovery::RecoverySettings;
 use crate::request::Origin;
 use crate::settings::ExtraConfig;
 use crate::task::Failure;
@@ -36,6 +37,8 @@ pub struct Producer {
     pub(crate) app: Option<String>,
     /// Set by `celeriac_keep_failed`.
     pub(crate) keeper: Option<Keeper>,
+    /// Set for an app, whose workers recover each other's tasks.
+    pub(crate) recovery: Option<RecoverySettings>,
     testing: Option<Testing>,
 }
 
@@ -62,6 +65,7 @@ impl Producer {
             control: None,
             app: None,
             keeper: None,
+            recovery: None,
             testing: None,
             settings,
             clock: Arc::default(),
@@ -106,6 +110,14 @@ impl Producer {
             self.keeper = Some(Keeper::new(self.failed_store()?, self.app.clone(), config));
         }
         Ok(self)
+    }
+
+    /// Has workers with this producer recover the tasks of those that have died.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn recover(mut self, settings: RecoverySettings) -> Self {
+        self.recovery = Some(settings);
+        self
     }
 
     /// Lets this producer and its workers follow tokio's clock. `record` gets each task before it is sent, with the time.

@@ -4,10 +4,12 @@ use std::borrow::Borrow;
 use std::collections::{HashMap, HashSet};
 use std::hash::{Hash, Hasher};
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
+
+use tokio::sync::mpsc;
 
 use super::info::RequestInfo;
-use super::progress::{Progress, Stage};
+use super::progress::{End, Progress, Stage};
 use super::returned::ReturnedTasks;
 use crate::acks::{AckHandle, AckHistory, MessageKey};
 use crate::base::lock::lock;
@@ -31,6 +33,7 @@ pub(crate) struct HeldRequests {
     /// The messages that were acknowledged last.
     pub(crate) acknowledged: AckHistory,
     pub(crate) returned: ReturnedTasks,
+    ends: OnceLock<mpsc::UnboundedSender<Arc<RequestInfo>>>,
 }
 
 impl HeldRequests {
@@ -40,7 +43,15 @@ impl HeldRequests {
             replaced: Mutex::default(),
             acknowledged,
             returned: ReturnedTasks::default(),
+            ends: OnceLock::new(),
         })
+    }
+
+    /// Yields the requests whose end concerns other workers. Call it once.
+    pub(crate) fn follow_ends(&self) -> mpsc::UnboundedReceiver<Arc<RequestInfo>> {
+        let (sender, ends) = mpsc::unbounded_channel();
+        let _ = self.ends.set(sender);
+        ends
     }
 
     /// Lists a request until the returned value is dropped. It replaces one with the same id.
@@ -136,6 +147,9 @@ impl Listing {
     /// Adds its message to the history of acknowledgements; `is_lost` says that its connection is lost.
     pub(crate) fn acknowledged(&self, is_lost: bool) {
         let Some(key) = self.info.key else { return };
+        if is_lost && self.info.policy.acks_late {
+            self.info.progress.lose_ack();
+        }
         let newest = self.requests.find(&self.info.headers.id);
         // A twin may have arrived before all that the history remembers.
         if newest.is_some_and(|newest| !Arc::ptr_eq(&newest, &self.info) && newest.key == Some(key)) {
@@ -150,6 +164,13 @@ impl Drop for Listing {
     fn drop(&mut self) {
         if !self.info.is_settled() {
             self.returned();
+        }
+        let progress = &self.info.progress;
+        progress.dropped();
+        if (progress.is_recorded() || progress.end() != Some(End::Orderly))
+            && let Some(ends) = self.requests.ends.get()
+        {
+            let _ = ends.send(self.info.clone()); // the worker has ended
         }
         // Other parts may keep the details for longer, but must not keep the second delivery.
         drop(self.info.redelivered.settle());

@@ -90,6 +90,9 @@ impl RequestInfo {
     /// Counts that it has reached a state, in the counters of the worker and in the metrics of its task.
     pub fn count(&self, state: TaskState, counters: &Counters) {
         counters.of(state).count();
+        if !matches!(state, TaskState::Received | TaskState::Started) {
+            self.progress.conclude(matches!(state, TaskState::Succeeded | TaskState::Failed));
+        }
         if let Some(measurement) = &self.measurement {
             measurement.count(state, self.progress.started());
         }

@@ -24,6 +24,26 @@ pub struct Progress {
     /// The process that runs it; zero before the start.
     pid: AtomicU32,
     pub(crate) acknowledged: AtomicBool,
+    /// [`RESULT`], [`ABANDONED`], or 0 for any other.
+    outcome: AtomicU8,
+    /// Whether it was acknowledged late, and after its connection was lost.
+    has_lost_ack: AtomicBool,
+    is_dropped: AtomicBool,
+    is_recorded: AtomicBool,
+}
+
+const RESULT: u8 = 1;
+const ABANDONED: u8 = 2;
+
+/// How a worker's part in a request has ended.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum End {
+    /// Nothing is left to do for other workers.
+    Orderly,
+    /// It has started and gets no outcome here.
+    Abandoned,
+    /// It has finished, but the broker delivers its message again.
+    Unacknowledged,
 }
 
 impl Progress {
@@ -62,6 +82,48 @@ impl Progress {
         self.pid.store(pid, Ordering::Relaxed);
         self.started.store(now.to_bits(), Ordering::Relaxed);
         self.set_stage(Stage::Active);
+    }
+
+    /// Says that it gets no outcome here, so that another worker takes it for lost.
+    #[doc(hidden)]
+    pub fn abandon(&self) {
+        self.outcome.store(ABANDONED, Ordering::Relaxed);
+    }
+
+    /// It has an outcome after all.
+    pub(super) fn conclude(&self, has_result: bool) {
+        self.outcome.store(if has_result { RESULT } else { 0 }, Ordering::Relaxed);
+    }
+
+    /// Whether it has succeeded or failed.
+    pub(crate) fn has_result(&self) -> bool {
+        self.outcome.load(Ordering::Relaxed) == RESULT
+    }
+
+    pub(super) fn lose_ack(&self) {
+        self.has_lost_ack.store(true, Ordering::Relaxed);
+    }
+
+    pub(super) fn dropped(&self) {
+        self.is_dropped.store(true, Ordering::Release);
+    }
+
+    /// `None` while the worker holds it.
+    pub(crate) fn end(&self) -> Option<End> {
+        self.is_dropped.load(Ordering::Acquire).then(|| match self.outcome.load(Ordering::Relaxed) {
+            ABANDONED => End::Abandoned,
+            _ if self.has_lost_ack.load(Ordering::Relaxed) => End::Unacknowledged,
+            _ => End::Orderly,
+        })
+    }
+
+    /// Whether other workers know that it runs here.
+    pub(crate) fn is_recorded(&self) -> bool {
+        self.is_recorded.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_recorded(&self, is_recorded: bool) {
+        self.is_recorded.store(is_recorded, Ordering::Relaxed);
     }
 }
 

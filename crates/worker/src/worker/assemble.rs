@@ -21,6 +21,7 @@ use crate::observe::counters::Counters;
 use crate::observe::events::{Dispatcher, DispatcherSettings, EventFormat, Observer};
 use crate::publish::Producer;
 use crate::publish::canvas::{Accumulate, Chords};
+use crate::recovery::{RecoveryLog, RecoverySettings};
 use crate::request::revokes::{RevokedResults, Revokes};
 use crate::request::{HeldRequests, TaskEntries};
 use crate::settings::{GossipMode, Settings};
@@ -70,11 +71,26 @@ impl Assembly {
             Utc::now().timestamp_millis().unsigned_abs(),
         );
         let control = ControlSettings { accept: settings.accept.clone(), ..settings.control.clone() };
+        let exchange = || {
+            ClusterExchange::new(&settings.events, &control, self.codec.clone(), self.event_codec.as_deref())
+        };
+        let broker = connection(self.transport);
+        let second_broker = self.producer.control_transport().cloned().map(connection);
+        let brokers = [
+            (Some(&broker), self.producer.publisher()),
+            (second_broker.as_ref(), self.producer.control_publisher()),
+        ];
+        let recovery = brokers.into_iter().find_map(|(broker, publisher)| {
+            let broker = broker.filter(|broker| RecoverySettings::suits(&*broker.transport))?.clone();
+            let recovery = self.producer.recovery.clone()?;
+            Some(Arc::new(RecoveryLog::new(recovery, broker, publisher, exchange(), settings.clone())))
+        });
+        let cluster = Cluster::new(heart, exchange());
         Consumer {
             lifecycle: Arc::<Lifecycle>::default(),
             shutdown: self.shutdown,
-            broker: connection(self.transport),
-            second_broker: self.producer.control_transport().cloned().map(connection),
+            broker,
+            second_broker,
             queues: Arc::new(ConsumedQueues::new(settings.task_queues())),
             pool,
             tasks: Arc::new(task_entries(&self.registry, &settings)),
@@ -83,15 +99,8 @@ impl Assembly {
             revoked_results: RevokedResults::default(),
             producer: self.producer,
             store: self.store,
-            cluster: Cluster::new(
-                heart,
-                ClusterExchange::new(
-                    &settings.events,
-                    &control,
-                    self.codec.clone(),
-                    self.event_codec.as_deref(),
-                ),
-            ),
+            cluster,
+            recovery,
             events,
             observer: self.observer,
             counters: self.counters,
@@ -178,6 +187,7 @@ impl Assembly {
         let settings = &shared.settings;
         let tracer = Arc::new(Tracer {
             pid: std::process::id(),
+            retrying: Default::default(),
             hostname: settings.hostname.as_str().into(),
             accept: settings.accept.clone(),
             result_extended: settings.result_extended,

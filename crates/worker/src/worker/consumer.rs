@@ -24,6 +24,7 @@ use crate::observe::counters::Counters;
 use crate::observe::events::{Dispatcher, Observer};
 use crate::observe::metrics::TaskMetrics;
 use crate::publish::Producer;
+use crate::recovery::RecoveryLog;
 use crate::request::revokes::{RevokedResults, Revokes};
 use crate::request::{HeldRequests, TaskEntries};
 use crate::settings::Settings;
@@ -48,6 +49,8 @@ pub struct Consumer {
     pub(crate) producer: Arc<Producer>,
     pub(crate) store: Arc<dyn ResultStore>,
     pub(crate) cluster: Cluster,
+    /// `None` if neither broker can have the log.
+    pub(crate) recovery: Option<Arc<RecoveryLog>>,
     pub(crate) events: Arc<Dispatcher>,
     pub(crate) observer: Option<Arc<dyn Observer>>,
     pub(crate) counters: Arc<Counters>,

@@ -14,8 +14,9 @@ use super::shutdown::Shutdown;
 use crate::base::backoff::{self, Reconnect};
 use crate::error::WorkerError;
 use crate::execute::Executor;
+use crate::request::Stage;
 
-/// How long the result store may take to store the last revoked tasks.
+/// How long the result store may take to store the last revoked or lost tasks.
 const STORE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Consumes until a shutdown is requested or an error makes a retry useless, then drains and stops. Logs
@@ -141,7 +142,16 @@ async fn drain_and_stop(
         true = may_end_early => {}
         () = deadline(consumer, waits_on_idle) => {}
     }
+    if executor.load() > 0 {
+        executor.poll_started();
+        let early = consumer.requests.at(Stage::Active).into_iter().filter(|info| !info.policy.acks_late);
+        early.for_each(|info| info.progress.abandon());
+    }
     executor.cancel().await;
+    if let Some(log) = &consumer.recovery {
+        // The judge needs the connection to finish its verdicts.
+        drop(tokio::time::timeout(STORE_TIMEOUT, log.judging.lock()).await);
+    }
     let is_connected = was_connected && consumer.broker.lost().now_or_never().is_none();
     blueprint.stop().await;
     if is_connected {

@@ -174,6 +174,7 @@ while message := channel.basic_get('celery', no_ack=True):
             "error broker queue celery: PRECONDITION_FAILED - inequivalent arg 'x-max-priority'",
             "error broker queue other: the user lacks these rights: other (read)",
             "warning broker sending tasks: the user lacks these rights: other (read)",
+            "warning broker dead workers: the user lacks these rights: celeriac.UUID (configure), ",
             "error broker events: the user lacks these rights: celeryev (write)",
             "warning broker cluster: the user lacks these rights: celeriac.UUID (configure), ",
         ],

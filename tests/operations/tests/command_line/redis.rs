@@ -78,8 +78,10 @@ fn what_others_left_is_shown_and_mended() {
     ]);
     let ours = Process::start(command.arg("task_acks_late=true"));
     ours.wait_for_line(" ready.", DEADLINE);
+    // Ours wait for their time: the record of a running task would be a further lease.
     let script = "from pyapp import app\n\
-        for queue in ['celery', 'ours', 'ours']: app.send_task('tasks.sleep', (600,), queue=queue)\n\
+        app.send_task('tasks.sleep', (600,))\n\
+        for _ in range(2): app.send_task('tasks.sleep', (600,), queue='ours', countdown=600)\n\
         app.send_task('tasks.add', (1, 2), queue='nobody', priority=6)";
     Python::find().run(script, &[], &env);
     eventually(DEADLINE, "they hold their tasks", || {

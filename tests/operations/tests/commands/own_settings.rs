@@ -37,7 +37,9 @@ fn settings(control_url: &str) -> Map<String, Value> {
         "celeriac_gossip_beat": 1.5,
         "celeriac_gossip_watchers": 3,
         "celeriac_keep_failed": true,
+        "celeriac_lost_after": 90.5,
         "celeriac_max_deliveries": 4,
+        "celeriac_recovery_backoff": 2.5,
     });
     serde_json::from_value(settings).unwrap()
 }

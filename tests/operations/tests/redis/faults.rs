@@ -2,7 +2,7 @@
 
 use celeriac_testkit::{CeleryWorker, PYAPP, Redis, Signal, eventually};
 
-use crate::project::{DEADLINE, Project, redis_cli};
+use crate::project::{DEADLINE, Project, held_tasks, redis_cli};
 
 /// Another worker soon runs the tasks of a killed one, without waiting for the visibility timeout of an hour.
 #[test]
@@ -11,21 +11,19 @@ fn a_killed_worker_s_tasks_run_elsewhere() {
     let options = ["-c", "4", "task_acks_late=true"];
     let victim = project.ours("victim", &options);
     let ids = project.client("print(*[app.send_task('tasks.sleep', (15,)).id for _ in range(4)])");
+    let held = || held_tasks(&redis_cli(&project.broker, &["HVALS", "unacked"]));
     eventually(DEADLINE, "all four run there", || {
-        (redis_cli(&project.broker, &["HLEN", "unacked"]) == "4"
-            && victim.log().matches(" received").count() == 4)
-            .then_some(())
+        (held() == 4 && victim.log().matches(" received").count() == 4).then_some(())
     });
-    let other = project.ours("other", &options);
     victim.signal(Signal::KILL);
     victim.wait(DEADLINE);
+    let leases = redis_cli(&project.broker, &["HLEN", "unacked"]);
+    let other = project.ours("other", &options);
     let script =
         format!("for id in '{}'.split():\n    assert app.AsyncResult(id).get(timeout=60) == 15", ids.trim());
     project.client(&script);
-    assert!(other.log().contains("is gone: 4 messages"), "{}", other.log());
-    eventually(DEADLINE, "nothing is held", || {
-        (redis_cli(&project.broker, &["EXISTS", "unacked"]) == "0").then_some(())
-    });
+    assert!(other.log().contains(&format!("is gone: {leases} messages")), "{}", other.log());
+    eventually(DEADLINE, "nothing is held", || (held() == 0).then_some(()));
 }
 
 /// With celeriac, a task runs once even if it or its ETA takes longer than the visibility timeout. A Python

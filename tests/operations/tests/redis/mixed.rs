@@ -3,7 +3,7 @@
 use celeriac::{App, Call, TaskCall};
 use celeriac_testkit::{Signal, eventually};
 
-use crate::project::{DEADLINE, Project, redis_cli};
+use crate::project::{DEADLINE, Project, held_tasks, redis_cli};
 
 /// Python sends, and celeriac runs: results, errors, retries and priorities.
 #[test]
@@ -94,7 +94,8 @@ fn without_prefetch_nothing_is_taken_ahead() {
     );
     let received = |log: String| log.matches("] received").count();
     eventually(DEADLINE, "it runs, and is acknowledged", || {
-        (received(busy.log()) == 1 && redis_cli(&project.broker, &["EXISTS", "unacked"]) == "0").then_some(())
+        (received(busy.log()) == 1 && held_tasks(&redis_cli(&project.broker, &["HVALS", "unacked"])) == 0)
+            .then_some(())
     });
     assert_eq!(redis_cli(&project.broker, &["LLEN", "celery"]), "2");
     let free = project.ours("free", &["-c", "1", "--disable-prefetch"]);

@@ -13,7 +13,7 @@ use celeriac_testkit::{Proxy, Redis, eventually};
 use tokio::runtime::Runtime;
 use tokio::sync::watch;
 
-use crate::project::DEADLINE;
+use crate::project::{DEADLINE, held_tasks};
 
 /// Lets the test choose when the last part ends, and counts the bodies.
 #[derive(Default)]
@@ -57,14 +57,13 @@ fn the_body_runs_once(is_counted: bool) {
     };
     let wait_for = |what, holds: &dyn Fn() -> bool| eventually(DEADLINE, what, || holds().then_some(()));
     let number = |words: &[&str]| server.cli(words).trim().parse::<u32>().unwrap();
-    let is_idle = || number(&["EXISTS", "celery", "unacked"]) == 0;
+    let held = || held_tasks(&server.cli(&["HVALS", "unacked"]));
+    let is_idle = || number(&["EXISTS", "celery"]) == 0 && held() == 0;
 
     let workflow = chord([1, 2, 3].map(|number| part::new(number, number == 3)), body::s());
     let id = runtime.block_on(app(server.port()).start(workflow)).unwrap().id().to_owned();
     let first = start("first@test", proxy.port());
-    wait_for("only the last part is left", &|| {
-        progress.has_started.load(Ordering::Relaxed) && number(&["HLEN", "unacked"]) == 1
-    });
+    wait_for("only the last part is left", &|| progress.has_started.load(Ordering::Relaxed) && held() == 1);
     if is_counted {
         // The worker reaches the store, but its call of the body does not reach the broker.
         proxy.stall(true);

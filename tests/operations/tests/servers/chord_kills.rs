@@ -8,7 +8,7 @@ use celeriac::{App, AsyncResult};
 use celeriac_testkit::{Process, TempDir, eventually, example_bin, redis};
 use tokio::runtime::Runtime;
 
-use crate::project::DEADLINE;
+use crate::project::{DEADLINE, NO_BACKOFF};
 
 const CHORDS: u32 = 100;
 const PARTS: u32 = 8;
@@ -35,7 +35,13 @@ fn every_chord_finishes(broker: &str, store: &str) {
     let start = |number: usize| {
         let mut command = Command::new(&program);
         command.args(["-b", broker, "--result-backend", store, "worker", "-l", "info", "-c", "4"]);
-        command.args(["-n", &format!("w{number}@test"), "--without-mingle", "task_acks_late=true"]);
+        command.args([
+            "-n",
+            &format!("w{number}@test"),
+            "--without-mingle",
+            "task_acks_late=true",
+            NO_BACKOFF,
+        ]);
         Process::start(&command)
     };
     let mut workers = VecDeque::from([start(0), start(1)]);

@@ -10,7 +10,7 @@ use celeriac_broker::PublisherConnection;
 use celeriac_python::host::MainProcess;
 use celeriac_python::pool::Kind;
 use celeriac_python::report::Report;
-use celeriac_worker::{Autoscale, Producer, Settings};
+use celeriac_worker::{Autoscale, Producer, RecoverySettings, Settings};
 
 use super::log::relay;
 use crate::python::error::Stop;
@@ -113,7 +113,8 @@ pub fn notes(report: &Report) -> Vec<String> {
     }
     if report.uses_celery_pool() && report.has("celeriac_max_deliveries") {
         notes.push(
-            "celeriac_max_deliveries has no effect: the app's own classes acknowledge its tasks".to_owned(),
+            "celeriac_max_deliveries counts only whole workers: the app's own classes acknowledge its tasks"
+                .to_owned(),
         );
     }
     notes
@@ -132,5 +133,9 @@ pub fn producer(report: &Report, credentials: &failover::AskApp) -> anyhow::Resu
     if let Some(url) = control_url(report) {
         producer = producer.control_broker(celeriac::connect::control_transport(&url)?);
     }
-    producer.keep_failed(&report.extra_config()?).context("celeriac_keep_failed")
+    let extra = report.extra_config()?;
+    producer
+        .recover(RecoverySettings::new(&report.app_id(), &extra))
+        .keep_failed(&extra)
+        .context("celeriac_keep_failed")
 }

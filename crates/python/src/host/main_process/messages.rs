@@ -233,6 +233,13 @@ pub fn lost(seq: u64, call: &Call<'_>, why: Lost<'_>) -> Writer {
     writer
 }
 
+pub fn verdict(seq: u64, call: &Call<'_>, reason: &str) -> Writer {
+    let mut writer = Writer::new();
+    writer.tuple(9).str("verdict").uint(seq).str(reason).str(call.name).str(call.id);
+    call.write_message(&mut writer);
+    writer
+}
+
 /// The answer to `decode` and `encode`: content type, content encoding and body.
 pub fn encoded(answer: &Value) -> Option<EncodedBody> {
     let [Value::String(content_type), Value::String(content_encoding), Value::Bytes(data)] =

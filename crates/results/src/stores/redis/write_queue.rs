@@ -144,7 +144,7 @@ impl WriteQueue {
         self.progress.notify_waiters();
     }
 
-    fn is_empty(&self) -> bool {
+    pub(super) fn is_empty(&self) -> bool {
         self.lock().queue.is_empty()
     }
 

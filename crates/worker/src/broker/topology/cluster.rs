@@ -101,7 +101,7 @@ pub(crate) fn roster_of(headers: &Map) -> Option<(NodeId, u64, u64)> {
 }
 
 /// A queue that its worker alone reads, and that is deleted with the worker's connection.
-fn own(name: &str) -> Queue {
+pub(crate) fn own(name: &str) -> Queue {
     harmless(Queue { exclusive: true, message_ttl: Some(CLUSTER_TTL), ..transient(name) })
 }
 

@@ -10,7 +10,7 @@ pub(super) fn transient(name: &str) -> Queue {
 
 /// Adds arguments that RabbitMQ prefers to its policies. A queue that is full then refuses no message of others, and what
 /// it drops does not reach the app's dead letters.
-pub(super) fn harmless(mut queue: Queue) -> Queue {
+pub(crate) fn harmless(mut queue: Queue) -> Queue {
     // No exchange has this name, and whoever may bind the queue may write to it.
     for (key, value) in [("x-overflow", "drop-head"), ("x-dead-letter-exchange", queue.name.as_str())] {
         if queue.arguments.get(key).is_none() {

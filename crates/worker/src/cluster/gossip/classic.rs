@@ -89,8 +89,8 @@ async fn handle(consumer: &Arc<Consumer>, handlers: &Arc<Handlers>, input: Input
 async fn carry_out(consumer: &Arc<Consumer>, handlers: &Arc<Handlers>, action: Action) {
     match action {
         Action::Joined(member) => handlers.joined(&member.hostname, || &*member),
-        Action::Left(member) => handlers.left(&member.hostname, || &*member),
-        Action::Lost(member) => handlers.lost(&member.hostname, || &*member),
+        Action::Left(member) => handlers.left(consumer, &member.hostname, || &*member),
+        Action::Lost(member) => handlers.lost(consumer, &member.hostname, || &*member),
         Action::Drifted(drift) => handlers::log_drift(&drift),
         Action::Crowded { limit } => {
             tracing::warn!(

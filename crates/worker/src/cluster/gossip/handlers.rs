@@ -40,13 +40,25 @@ impl Handlers {
         call(&self.node_join, hostname, member);
     }
 
-    pub(super) fn left<M: Borrow<Member>>(&self, hostname: &str, member: impl FnOnce() -> M) {
+    pub(super) fn left<M: Borrow<Member>>(
+        &self,
+        consumer: &Consumer,
+        hostname: &str,
+        member: impl FnOnce() -> M,
+    ) {
         tracing::debug!("{hostname} left");
+        consumer.recovery.iter().for_each(|log| log.alert(false));
         call(&self.node_leave, hostname, member);
     }
 
-    pub(super) fn lost<M: Borrow<Member>>(&self, hostname: &str, member: impl FnOnce() -> M) {
+    pub(super) fn lost<M: Borrow<Member>>(
+        &self,
+        consumer: &Consumer,
+        hostname: &str,
+        member: impl FnOnce() -> M,
+    ) {
         tracing::info!("missed heartbeat from {hostname}");
+        consumer.recovery.iter().for_each(|log| log.alert(true));
         call(&self.node_lost, hostname, member);
     }
 }

@@ -239,11 +239,11 @@ impl Driver {
             Action::Joined(member) => self.handlers.joined(&member.hostname, || member.to_worker(now())),
             Action::Left(member) => {
                 self.loads.forget(&member.hostname);
-                self.handlers.left(&member.hostname, || member.to_worker(now()));
+                self.handlers.left(&self.consumer, &member.hostname, || member.to_worker(now()));
             }
             Action::Lost(member) => {
                 self.loads.forget(&member.hostname);
-                self.handlers.lost(&member.hostname, || member.to_worker(now()));
+                self.handlers.lost(&self.consumer, &member.hostname, || member.to_worker(now()));
             }
             Action::Drifted(drift) => handlers::log_drift(&drift),
             Action::Twins(hostname) => {

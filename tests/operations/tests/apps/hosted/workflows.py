@@ -4,7 +4,6 @@ import json
 
 from celery import chain, chord, current_app, shared_task
 from celery._state import _set_task_join_will_block
-from celery.exceptions import Ignore
 
 #: The parts of a chord.
 PARTS = 3
@@ -17,9 +16,8 @@ def early(self):
 
 @shared_task(name="workflows.late", acks_late=True, reject_on_worker_lost=True, ignore_result=False)
 def late(before=0):
-    # If a part that runs again ends beside the last one, Celery 5.6 calls the body twice. One call then lacks results.
     if isinstance(before, list) and len(before) < PARTS:
-        raise Ignore
+        current_app.backend.client.incr("incomplete")
     return 1 + (sum(before) if isinstance(before, list) else before)
 
 
@@ -42,4 +40,6 @@ def print_missing(numbers):
         metas = map(backend.get_task_meta, ids)
         return sum((meta["status"], meta["result"]) != ("SUCCESS", value) for meta in metas)
 
-    print(json.dumps([count("early", None), count("late", 1), count("chain", 3), count("chord", 4)]))
+    # A body that was called with results missing counts too, even if another call had them all.
+    chords = count("chord", 4) + int(backend.client.get("incomplete") or 0)
+    print(json.dumps([count("early", None), count("late", 1), count("chain", 3), chords]))

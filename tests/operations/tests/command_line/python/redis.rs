@@ -3,7 +3,7 @@
 use celeriac_testkit::{Process, Python, Sentinels, Signal, eventually, redis};
 
 use crate::command_line::python::APP;
-use crate::project::{DEADLINE, Program, Project, end};
+use crate::project::{DEADLINE, Program, Project, end, held_tasks};
 
 const TASKS: &str = "
 import time
@@ -43,7 +43,7 @@ fn without_prefetch_a_message_is_left_to_who_is_free() {
     );
     busy.wait_for_line("proj.wait", DEADLINE);
     eventually(DEADLINE, "it is acknowledged", || {
-        (redis().cli(&["-n", database, "EXISTS", "unacked"]).trim() == "0").then_some(())
+        (held_tasks(&redis().cli(&["-n", database, "HVALS", "unacked"])) == 0).then_some(())
     });
     assert_eq!(waiting(), "3");
     let free = start(&project, &url, "free@test", &["worker.disable_prefetch=true"]);

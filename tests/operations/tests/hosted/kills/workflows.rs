@@ -5,7 +5,7 @@ use celeriac_testkit::eventually;
 use super::on_redis;
 use super::{Dice, rounds};
 use crate::hosted::hosted;
-use crate::project::{DEADLINE, Program, Project, redis_cli, stop};
+use crate::project::{DEADLINE, NO_BACKOFF, Program, Project, redis_cli, stop};
 
 /// Sets of nine tasks for each kill: more than a worker runs before it.
 const SETS: u64 = 40;
@@ -21,8 +21,10 @@ fn kill_again_and_again(project: &Project) {
         project.json(&["-c", &format!("import steady, workflows; {call}{ending}")])
     };
     let start = || {
-        project
-            .worker(Program::Celeriac, &["-I", "workflows", "-c", &PROCESSES.to_string(), "--without-mingle"])
+        project.worker(
+            Program::Celeriac,
+            &["-I", "workflows", "-c", &PROCESSES.to_string(), "--without-mingle", NO_BACKOFF],
+        )
     };
     let stored = || redis_cli(&project.backend, &["DBSIZE"]).trim().parse::<u64>().unwrap();
     client("send");

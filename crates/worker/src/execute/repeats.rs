@@ -1,0 +1,72 @@
+//! Asks the result store about a task whose past the worker may not know.
+//!
+//! Workers forget revokes when all of them restart, but the store does not.
+//!
+//! A chain's step sends the next one and then stores its result. If it is delivered again after that, it would start the
+//! rest of the chain a second time. So it is skipped if its result is stored. Without a result, it may still have sent the
+//! next step. It then marks the one that it sends, and a marked step stops as soon as its twin has succeeded.
+
+use std::time::Duration;
+
+use celeriac_protocol::{Embed, Map, State, TaskMeta, Value, repr};
+
+use super::tracer::Tracer;
+use crate::request::RequestInfo;
+
+/// The header of a chain's step whose predecessor may have run twice.
+const AGAIN: &str = "celeriac_again";
+/// How long a task waits for the store. Without an answer, it runs.
+const TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Whether a task with an ETA is stored as revoked. An id that is not random may be that of an earlier call.
+pub(super) async fn is_revoked(tracer: &Tracer, info: &RequestInfo) -> bool {
+    info.headers.eta.is_some()
+        && (info.origin.redelivered || info.key.is_some())
+        && stored(tracer, info).await.is_some_and(|meta| {
+            meta.state == State::Revoked && meta.exception().is_none_or(|reason| reason.text() != "expired")
+        })
+}
+
+/// Whether this is a step of a chain that may have run before. A part of a chord may not be counted yet, so it runs again.
+pub(super) fn may_be_repeated(info: &RequestInfo, embed: &Embed) -> bool {
+    (info.origin.redelivered && !embed.chain.is_empty() || is_marked(info))
+        && embed.chord.is_none()
+        && info.key.is_some()
+        && !info.policy.ignore_result
+}
+
+/// A success that has sent another next step is that of an earlier call with this id.
+pub(super) async fn has_succeeded(tracer: &Tracer, info: &RequestInfo, embed: &Embed) -> bool {
+    let next = embed.chain.last().filter(|next| next.subtask_type.is_none());
+    let next = next.and_then(|next| next.options.get("task_id")?.as_str());
+    stored(tracer, info).await.is_some_and(|TaskMeta { state, children, .. }| {
+        state == State::Success
+            && (children.is_empty() || next.is_none_or(|id| repr::value(&children.into()).contains(id)))
+    })
+}
+
+/// Marks the next step of a task that [may be repeated](may_be_repeated), or drops it if the twin has sent it.
+pub(super) async fn continue_once(tracer: &Tracer, info: &RequestInfo, embed: &mut Embed) {
+    if embed.chain.is_empty() || !(info.policy.acks_late || is_marked(info)) {
+        return;
+    }
+    if has_succeeded(tracer, info, embed).await {
+        embed.chain.clear();
+    } else if let Some(next) = embed.chain.last_mut().filter(|next| next.subtask_type.is_none()) {
+        let mut headers = match next.options.remove("headers") {
+            Some(Value::Map(headers)) => headers,
+            _ => Map::new(),
+        };
+        headers.insert(AGAIN, true);
+        next.options.insert("headers", headers);
+    }
+}
+
+fn is_marked(info: &RequestInfo) -> bool {
+    info.headers.other.get(AGAIN).is_some()
+}
+
+async fn stored(tracer: &Tracer, info: &RequestInfo) -> Option<TaskMeta> {
+    // Boxed, so that the futures of all other tasks stay small.
+    Box::pin(tokio::time::timeout(TIMEOUT, tracer.stored(&info.headers.id))).await.ok()?.ok()?
+}

@@ -1,0 +1,112 @@
+//! Asks the judge about a redelivered task. The question is the task's record too, so its start counts even if it kills
+//! the worker at once.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use celeriac_broker::{Error, Event, Inbox, Prefetch, Session, Subscription};
+use tokio::time::{Instant, timeout};
+use uuid::Uuid;
+
+use super::entry::{Answer, Entry, State};
+use super::log::RecoveryLog;
+use super::settings::RecoverySettings;
+use crate::request::RequestInfo;
+
+/// How long a task waits for an answer, and how long no task waits after one has got none.
+const TIMEOUT: Duration = Duration::from_secs(10);
+const PAUSE: Duration = Duration::from_secs(60);
+/// How often a worker that waits checks that the log has a judge.
+const CHECK: Duration = Duration::from_millis(200);
+
+/// Asks one question at a time.
+pub(crate) struct Asker {
+    log: Arc<RecoveryLog>,
+    answers: Option<Answers>,
+    unanswered: Option<Instant>,
+}
+
+/// The queue for answers, which ends with its session.
+struct Answers {
+    queue: String,
+    inbox: Inbox,
+    _session: Arc<dyn Session>,
+}
+
+impl Asker {
+    pub(crate) fn new(log: Arc<RecoveryLog>) -> Self {
+        Asker { log, answers: None, unanswered: None }
+    }
+
+    /// Gives up the queue for answers until the next question.
+    pub(crate) fn rest(&mut self) {
+        self.answers = None;
+    }
+
+    /// `None` if there is no answer: in any doubt, the task runs. Its record stays only if `runs` is true of the answer.
+    pub(crate) async fn ask(
+        &mut self,
+        info: &Arc<RequestInfo>,
+        runs: impl Fn(Answer) -> bool,
+    ) -> Option<Answer> {
+        if self.log.is_denied() || self.unanswered.is_some_and(|at| at.elapsed() < PAUSE) {
+            return None;
+        }
+        let serial = self.log.records().open(info.clone(), true);
+        let answer = match timeout(TIMEOUT, self.exchange(serial, info)).await {
+            Ok(Ok(answer)) => Some(answer),
+            Ok(Err(error)) => {
+                self.log.notice(&error);
+                None
+            }
+            Err(_) => {
+                tracing::warn!("No worker has said in {TIMEOUT:?} whether {} has run before", info.label());
+                None
+            }
+        };
+        if answer.is_none() {
+            (self.answers, self.unanswered) = (None, Some(Instant::now()));
+        }
+        if !answer.is_some_and(runs) {
+            self.log.records().close(serial);
+        }
+        answer
+    }
+
+    async fn exchange(&mut self, serial: u64, info: &RequestInfo) -> Result<Answer, Error> {
+        let (log, lost) = (&*self.log, || Error::Lost("the queue for answers is gone".to_owned()));
+        let answers = match self.answers.take().filter(|answers| answers.inbox.is_empty()) {
+            Some(answers) => answers,
+            None => Answers::open(log).await?,
+        };
+        let answers = self.answers.insert(answers);
+        let question = log.record(serial, State::Open, info, Some(&answers.queue)).ok_or_else(lost)?;
+        log.write(&question).await?;
+        loop {
+            log.wanted.notify_one();
+            match timeout(CHECK, answers.inbox.recv()).await {
+                Ok(Some(Event::Delivery(delivery))) => {
+                    if let Ok(Entry::Answer { serial: asked, answer }) = log.read(&delivery.message).await
+                        && asked == serial
+                    {
+                        return Ok(answer);
+                    }
+                }
+                Ok(_) => return Err(lost()),
+                Err(_) => {}
+            }
+        }
+    }
+}
+
+impl Answers {
+    async fn open(log: &RecoveryLog) -> Result<Self, Error> {
+        let connection = log.broker.current()?;
+        let mut topology = RecoverySettings::answers(&Uuid::new_v4().to_string());
+        connection.declare(&topology).await?;
+        let queue = topology.queues.swap_remove(0).name;
+        let (session, inbox) = connection.open_session(Prefetch::Unlimited).await?;
+        session.subscribe(&Subscription { no_ack: true, ..Subscription::new(&queue) }).await?;
+        Ok(Answers { queue, inbox, _session: session })
+    }
+}

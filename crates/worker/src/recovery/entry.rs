@@ -1,0 +1,118 @@
+//! What workers write to the log. Later releases have to read these: new fields need defaults.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+/// The longest time between two heartbeats of a worker with open records.
+const PULSE: Duration = Duration::from_secs(2);
+
+/// A message of the log, or an answer to one.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Entry {
+    Record(Box<Record>),
+    Heartbeat(Heartbeat),
+    /// The judge sends it to itself. When it returns, the judge has read all that was written before.
+    Tick(String),
+    Answer {
+        serial: u64,
+        answer: Answer,
+    },
+}
+
+/// A task that a worker has started, or is about to. It replaces an earlier record with the same serial number.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub(super) struct Record {
+    /// Random for each start of a worker, because two workers may have one name.
+    pub worker: String,
+    pub serial: u64,
+    pub hostname: String,
+    /// Where others can see whether the worker exists (`presence.rs`).
+    pub place: Option<String>,
+    /// The worker's `celeriac_lost_after`, in milliseconds.
+    pub lost_after: Option<u64>,
+    /// In seconds since 1970.
+    pub written: u64,
+    pub state: State,
+    pub task: Task,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum State {
+    /// It runs for as long as the worker's heartbeats list it.
+    Open,
+    /// The worker knows that it gets no outcome.
+    Abandoned,
+    /// It has ended, but the broker had taken its message back.
+    Finished,
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Task {
+    Early(Early),
+    Late(Late),
+}
+
+/// A task that was acknowledged early, so only this record can end it.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub(super) struct Early {
+    pub queue: String,
+    /// Its message in kombu's JSON.
+    pub envelope: String,
+    /// False if its arguments were too large, and are left out.
+    pub is_whole: bool,
+}
+
+/// A task whose message the broker delivers again.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub(super) struct Late {
+    /// A hash of its id, retries and body.
+    pub call: String,
+    /// The hash of its whole message, if its id is random.
+    pub message: Option<String>,
+    /// How many workers have died with it before.
+    pub deaths: u32,
+    /// Whether it fails if this worker dies too.
+    pub is_last: bool,
+    /// The queue for an [`Answer`], if the worker waits for one before it starts the task.
+    pub reply_to: Option<String>,
+}
+
+/// Shows that a worker lives, and closes its records up to `newest` that it does not list.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub(super) struct Heartbeat {
+    pub worker: String,
+    /// Counts up, because a reconnect may change the order.
+    pub number: u64,
+    pub newest: u64,
+    /// In ascending order.
+    pub open: Vec<u64>,
+}
+
+/// What other workers have done with a redelivered task.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Answer {
+    /// So many have died with it, as far as the log knows.
+    Deaths(u32),
+    /// One may still run it.
+    Running,
+    /// One has run it to its end.
+    Finished,
+}
+
+impl Heartbeat {
+    pub(super) fn closes(&self, record: &Record) -> bool {
+        record.state == State::Open
+            && record.serial <= self.newest
+            && self.open.binary_search(&record.serial).is_err()
+    }
+}
+
+/// The time between two heartbeats of a worker that counts as dead after this silence.
+pub(super) fn pulse(lost_after: Option<Duration>) -> Duration {
+    lost_after.map_or(PULSE, |silence| PULSE.min(silence / 5))
+}

@@ -1,0 +1,296 @@
+//! Decides which workers are dead, and what that means for their tasks. It has no I/O and no clock.
+//!
+//! It decides only when one of its own ticks has come back through the log, and only then does a worker's silence grow.
+//! So a broker that is away, blocked or behind makes nobody look dead, and neither does a pause of the judge.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, HashMap};
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::entry::{Answer, Early, Heartbeat, Late, Record, State, Task, pulse};
+
+/// The silence after which a redelivered task need not wait for its last worker. Without this judge, it would not wait at all.
+const PATIENCE: Duration = Duration::from_secs(5);
+/// The silence that ends a last attempt if `celeriac_lost_after` is off.
+const LAST_PATIENCE: Duration = Duration::from_secs(60);
+/// For how many seconds a record is kept that needs no verdict, and one whose verdict cannot be carried out.
+const KEPT: u64 = 900;
+const RETRIED: u64 = 86_400;
+/// The pause before a verdict is tried again. It doubles six times.
+const RETRY_PAUSE: Duration = Duration::from_secs(5);
+/// How long the last heartbeat of a worker without records is remembered.
+const REMEMBERED: Duration = Duration::from_secs(60);
+/// The most bytes of all records, and what each record and worker counts for besides its message.
+const MAX_BYTES: usize = 256 << 20;
+const OVERHEAD: usize = 1024;
+/// The most verdicts that are carried out at once.
+const MAX_VERDICTS: usize = 16;
+
+/// What the judge knows of the log.
+#[derive(Default)]
+pub(super) struct Judge {
+    workers: HashMap<String, Worker>,
+    /// The records whose workers wait for an answer.
+    questions: Vec<RecordId>,
+    bytes: usize,
+    verdicts: usize,
+    /// The tags of the entries that can be acknowledged, in this order.
+    pub(super) settled: Vec<u64>,
+}
+
+/// A worker and a serial number.
+pub(super) type RecordId = (String, u64);
+
+/// What the judge wants done.
+#[derive(Debug, PartialEq)]
+pub(super) enum Decision {
+    /// Fail this task, and report that by [`Judge::judged`].
+    Fail {
+        id: RecordId,
+        hostname: String,
+        task: Early,
+    },
+    Answer {
+        queue: String,
+        serial: u64,
+        answer: Answer,
+    },
+}
+
+struct Worker {
+    records: BTreeMap<u64, Held>,
+    heartbeat: Option<Heartbeat>,
+    /// When its last entry was read.
+    heard: Instant,
+    /// The silence so far, and up to when it is counted.
+    silence: Duration,
+    counted: Instant,
+    is_gone: bool,
+}
+
+struct Held {
+    tag: u64,
+    record: Record,
+    verdict: Verdict,
+    attempts: u32,
+}
+
+enum Verdict {
+    NotBefore(Instant),
+    Running,
+}
+
+impl Judge {
+    pub(super) fn is_empty(&self) -> bool {
+        self.workers.values().all(|worker| worker.records.is_empty())
+    }
+
+    pub(super) fn has_questions(&self) -> bool {
+        !self.questions.is_empty()
+    }
+
+    /// Takes a record. Returns false if there is no room for it.
+    pub(super) fn record(&mut self, tag: u64, record: Record, now: Instant) -> bool {
+        let (id, has_room) = ((record.worker.clone(), record.serial), self.has_room());
+        let is_news = self.hear(&id.0, now).is_some_and(|worker| {
+            let is_closed = worker.heartbeat.as_ref().is_some_and(|heartbeat| heartbeat.closes(&record));
+            let is_replaceable = |held: &Held| held.record.state == State::Open && !held.is_being_judged();
+            !is_closed && worker.records.get(&id.1).is_none_or(is_replaceable)
+        });
+        if !(is_news && has_room) {
+            self.settled.push(tag);
+            return has_room;
+        }
+        self.remove(&id);
+        self.bytes += size(&record);
+        if matches!(&record.task, Task::Late(late) if late.reply_to.is_some()) {
+            self.questions.push(id.clone());
+        }
+        let held = Held { tag, record, verdict: Verdict::NotBefore(now), attempts: 0 };
+        self.workers.entry(id.0).and_modify(|worker| drop(worker.records.insert(id.1, held)));
+        true
+    }
+
+    /// Takes a heartbeat. It is acknowledged after the records that it closes, so that none outlasts it.
+    pub(super) fn heartbeat(&mut self, tag: u64, heartbeat: Heartbeat, now: Instant) {
+        let name = heartbeat.worker.clone();
+        let is_newer = |worker: &&mut Worker| {
+            worker.heartbeat.as_ref().is_none_or(|last| last.number < heartbeat.number)
+        };
+        if let Some(worker) = self.hear(&name, now).filter(is_newer) {
+            let closed = worker.records.iter().filter(|(_, held)| heartbeat.closes(&held.record));
+            let closed: Vec<_> = closed.map(|(serial, _)| (name.clone(), *serial)).collect();
+            worker.heartbeat = Some(heartbeat);
+            closed.iter().for_each(|id| self.remove(id));
+        }
+        self.settled.push(tag);
+    }
+
+    /// Returns whether a tick is needed. Deaths are noted before it, so that it returns after the worker's last entry.
+    pub(super) fn prepare_tick(&mut self, now: Instant, is_gone: impl Fn(&Record) -> bool) -> bool {
+        let is_due = |worker: &Worker| worker.records.values().any(|held| worker.needs_tick(held, now));
+        let is_needed = self.has_questions() || self.workers.values().any(is_due);
+        for worker in self.workers.values_mut().filter(|_| is_needed) {
+            worker.is_gone = worker.records.values().next().is_some_and(|held| is_gone(&held.record));
+        }
+        is_needed
+    }
+
+    /// A tick has come back.
+    pub(super) fn ticked(&mut self, now: Instant) -> Vec<Decision> {
+        let mut decisions = Vec::new();
+        for (name, worker) in &mut self.workers {
+            let pulse = pulse(worker.records.values().next().and_then(|held| lost_after(&held.record)));
+            worker.silence += (now - std::mem::replace(&mut worker.counted, now)).min(2 * pulse);
+            let due = worker.records.iter().filter(|(_, held)| worker.awaits_verdict(held, now));
+            let due: Vec<u64> = due.map(|(serial, _)| *serial).take(MAX_VERDICTS - self.verdicts).collect();
+            for serial in due {
+                if let Some(Held {
+                    record: Record { task: Task::Early(task), hostname, .. }, verdict, ..
+                }) = worker.records.get_mut(&serial)
+                {
+                    (*verdict, self.verdicts) = (Verdict::Running, self.verdicts + 1);
+                    let (id, hostname, task) = ((name.clone(), serial), hostname.clone(), task.clone());
+                    decisions.push(Decision::Fail { id, hostname, task });
+                }
+            }
+        }
+        for (asker, serial) in std::mem::take(&mut self.questions) {
+            let held = self.workers.get(&asker).and_then(|worker| worker.records.get(&serial));
+            if let Some(Task::Late(late @ Late { reply_to: Some(queue), .. })) =
+                held.map(|held| &held.record.task)
+            {
+                decisions.push(Decision::Answer {
+                    queue: queue.clone(),
+                    serial,
+                    answer: self.answer(&asker, late),
+                });
+            }
+        }
+        decisions
+    }
+
+    /// A verdict was carried out, or has to be tried again.
+    pub(super) fn judged(&mut self, id: &RecordId, is_done: bool, now: Instant) {
+        self.verdicts = self.verdicts.saturating_sub(1);
+        if is_done {
+            self.remove(id);
+        } else if let Some(held) =
+            self.workers.get_mut(&id.0).and_then(|worker| worker.records.get_mut(&id.1))
+        {
+            held.verdict = Verdict::NotBefore(now + RETRY_PAUSE * (1 << held.attempts.min(6)));
+            held.attempts += 1;
+        }
+    }
+
+    /// Forgets what is of no use any more. `wall` is in seconds since 1970.
+    pub(super) fn expire(&mut self, now: Instant, wall: u64) {
+        let mut expired = Vec::new();
+        for (name, worker) in &self.workers {
+            let old = worker.records.iter().filter(|(_, held)| worker.has_expired(held, wall));
+            expired.extend(old.map(|(serial, _)| (name.clone(), *serial)));
+        }
+        expired.iter().for_each(|id| self.remove(id));
+        self.workers.retain(|_, worker| !worker.records.is_empty() || now - worker.heard < REMEMBERED);
+    }
+
+    /// It changes nothing, because the next judge answers the same questions again.
+    fn answer(&self, asker: &str, asked: &Late) -> Answer {
+        let (mut deaths, mut is_running) = (0, false);
+        for (_, worker) in self.workers.iter().filter(|(name, _)| *name != asker) {
+            for Held { record, .. } in worker.records.values() {
+                let Task::Late(late) = &record.task else { continue };
+                match record.state {
+                    _ if late.call != asked.call => {}
+                    State::Finished if late.message.is_some() && late.message == asked.message => {
+                        return Answer::Finished;
+                    }
+                    State::Finished => {}
+                    State::Open if !worker.is_gone && worker.silence < patience(record) => is_running = true,
+                    State::Open | State::Abandoned => deaths = deaths.max(late.deaths.saturating_add(1)),
+                }
+            }
+        }
+        if is_running { Answer::Running } else { Answer::Deaths(deaths) }
+    }
+
+    fn has_room(&self) -> bool {
+        self.bytes + self.workers.len() * OVERHEAD < MAX_BYTES
+    }
+
+    fn hear(&mut self, name: &str, now: Instant) -> Option<&mut Worker> {
+        if !self.workers.contains_key(name) && !self.has_room() {
+            return None;
+        }
+        let (records, silence) = (BTreeMap::new(), Duration::ZERO);
+        let new = Worker { records, heartbeat: None, heard: now, silence, counted: now, is_gone: false };
+        let worker = self.workers.entry(name.to_owned()).or_insert(new);
+        (worker.heard, worker.silence, worker.counted, worker.is_gone) = (now, silence, now, false);
+        Some(worker)
+    }
+
+    fn remove(&mut self, (name, serial): &RecordId) {
+        if let Some(held) = self.workers.get_mut(name).and_then(|worker| worker.records.remove(serial)) {
+            self.bytes -= size(&held.record);
+            self.settled.push(held.tag);
+        }
+    }
+}
+
+impl Worker {
+    /// Whether its early task has to fail.
+    fn has_lost(&self, record: &Record) -> bool {
+        let lost_after = lost_after(record);
+        // A machine and its clone have the same place, so even a worker that is gone has to miss a heartbeat.
+        record.state == State::Abandoned
+            || self.is_gone && self.silence > pulse(lost_after)
+            || lost_after.is_some_and(|limit| self.silence >= limit)
+    }
+
+    fn awaits_verdict(&self, held: &Held, now: Instant) -> bool {
+        matches!((&held.record.task, &held.verdict), (Task::Early(_), Verdict::NotBefore(at)) if *at <= now)
+            && self.has_lost(&held.record)
+    }
+
+    fn needs_tick(&self, held: &Held, now: Instant) -> bool {
+        let pulse = pulse(lost_after(&held.record));
+        let is_undecided = held.record.state == State::Open && self.silence < patience(&held.record);
+        is_undecided && now - self.heard > pulse * 3 / 2 && now - self.counted >= pulse / 2
+            || self.awaits_verdict(held, now)
+    }
+
+    fn has_expired(&self, Held { record, attempts, .. }: &Held, wall: u64) -> bool {
+        let age = wall.saturating_sub(record.written);
+        if matches!(record.task, Task::Early(_)) && self.has_lost(record) {
+            // The next worker may start weeks later, and its store a little after it.
+            return age > RETRIED && *attempts > 10;
+        }
+        age > KEPT && (record.state != State::Open || self.silence >= patience(record))
+    }
+}
+
+impl Held {
+    fn is_being_judged(&self) -> bool {
+        matches!(self.verdict, Verdict::Running)
+    }
+}
+
+fn lost_after(record: &Record) -> Option<Duration> {
+    record.lost_after.map(|millis| Duration::from_millis(millis.max(1000)))
+}
+
+/// The silence after which nothing more is to be learned about a record by waiting.
+fn patience(record: &Record) -> Duration {
+    match &record.task {
+        Task::Late(late) if !late.is_last => PATIENCE,
+        _ => lost_after(record).unwrap_or(LAST_PATIENCE),
+    }
+}
+
+fn size(record: &Record) -> usize {
+    OVERHEAD + if let Task::Early(task) = &record.task { task.envelope.len() } else { 0 }
+}

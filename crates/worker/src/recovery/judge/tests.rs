@@ -1,0 +1,192 @@
+use super::*;
+
+const SECOND: Duration = Duration::from_secs(1);
+
+/// A judge with a clock, and the workers that are gone for certain.
+struct Court {
+    judge: Judge,
+    now: Instant,
+    gone: Vec<&'static str>,
+    tag: u64,
+}
+
+impl Court {
+    fn new() -> Self {
+        Court { judge: Judge::default(), now: Instant::now(), gone: Vec::new(), tag: 0 }
+    }
+
+    fn record(&mut self, record: Record) -> u64 {
+        self.tag += 1;
+        assert!(self.judge.record(self.tag, record, self.now));
+        self.tag
+    }
+
+    fn heartbeat(&mut self, worker: &str, number: u64, newest: u64, open: &[u64]) -> u64 {
+        self.tag += 1;
+        let heartbeat = Heartbeat { worker: worker.into(), number, newest, open: open.into() };
+        self.judge.heartbeat(self.tag, heartbeat, self.now);
+        self.tag
+    }
+
+    fn tick(&mut self) -> Vec<Decision> {
+        match self.judge.prepare_tick(self.now, |record| self.gone.contains(&&*record.worker)) {
+            true => self.judge.ticked(self.now),
+            false => Vec::new(),
+        }
+    }
+
+    /// The seconds until the first verdict, while the log works.
+    fn seconds_to_verdict(&mut self, limit: u32) -> Option<u32> {
+        (1..=limit).find(|_| {
+            self.now += SECOND;
+            self.tick().iter().any(|decision| matches!(decision, Decision::Fail { .. }))
+        })
+    }
+
+    fn ask(&mut self, serial: u64) -> Answer {
+        let mut question = late("asker", 1, State::Open);
+        question.serial = serial;
+        if let Task::Late(late) = &mut question.task {
+            late.reply_to = Some("answers".into());
+        }
+        self.record(question);
+        match &self.tick()[..] {
+            [Decision::Answer { answer, serial: answered, .. }] if *answered == serial => *answer,
+            other => panic!("{other:?}"),
+        }
+    }
+}
+
+fn early(worker: &str, serial: u64) -> Record {
+    let task = Task::Early(Early { queue: "celery".into(), envelope: "{}".into(), is_whole: true });
+    let (worker, hostname) = (worker.into(), "same@name".into());
+    Record {
+        worker,
+        serial,
+        hostname,
+        place: None,
+        lost_after: Some(60_000),
+        written: 0,
+        state: State::Open,
+        task,
+    }
+}
+
+fn late(worker: &str, deaths: u32, state: State) -> Record {
+    let late =
+        Late { call: "call".into(), message: Some("message".into()), deaths, is_last: false, reply_to: None };
+    Record { task: Task::Late(late), state, ..early(worker, 1) }
+}
+
+#[test]
+fn silence_fails_a_task_after_its_workers_limit_and_once() {
+    let mut court = Court::new();
+    let tag = court.record(early("a", 1));
+    assert_eq!(court.seconds_to_verdict(100), Some(60));
+    assert_eq!(court.seconds_to_verdict(100), None);
+    assert!(court.judge.settled.is_empty(), "the record outlasts a judge that dies now");
+    court.judge.judged(&("a".into(), 1), true, court.now);
+    assert_eq!((&court.judge.settled[..], court.judge.is_empty(), court.judge.bytes), (&[tag][..], true, 0));
+}
+
+#[test]
+fn a_certain_death_takes_one_missed_heartbeat_even_without_a_limit() {
+    let mut court = Court::new();
+    court.record(Record { lost_after: None, ..early("a", 1) });
+    court.gone.push("a");
+    assert_eq!(court.seconds_to_verdict(100), Some(4));
+}
+
+#[test]
+fn without_a_limit_silence_fails_nothing_and_the_record_expires() {
+    let mut court = Court::new();
+    court.record(Record { lost_after: None, ..early("a", 1) });
+    assert_eq!(court.seconds_to_verdict(500), None);
+    court.judge.expire(court.now, KEPT);
+    assert!(!court.judge.is_empty());
+    court.judge.expire(court.now, KEPT + 1);
+    assert!(court.judge.is_empty());
+}
+
+#[test]
+fn time_in_which_the_log_stands_still_does_not_count() {
+    let mut court = Court::new();
+    court.record(early("a", 1));
+    court.now += 3600 * SECOND;
+    assert_eq!(court.seconds_to_verdict(100), Some(57));
+}
+
+#[test]
+fn heartbeats_keep_a_task_alive_even_if_its_machine_has_a_clone() {
+    let mut court = Court::new();
+    court.record(early("a", 1));
+    court.gone.push("a");
+    for number in 1..100 {
+        assert_eq!(court.seconds_to_verdict(2), None);
+        court.heartbeat("a", number, 1, &[1]);
+    }
+}
+
+#[test]
+fn a_heartbeat_closes_only_its_own_workers_older_records_in_any_order() {
+    let mut court = Court::new();
+    let [closed, ..] =
+        [("a", 1), ("a", 2), ("a", 4), ("b", 1)].map(|(name, serial)| court.record(early(name, serial)));
+    let heartbeat = court.heartbeat("a", 2, 3, &[2]);
+    let outdated = court.heartbeat("a", 1, 9, &[]);
+    let overtaken = court.record(early("a", 3));
+    assert_eq!(court.judge.settled, [closed, heartbeat, outdated, overtaken]);
+}
+
+#[test]
+fn an_abandoned_task_fails_at_once_and_again_until_that_is_stored() {
+    let mut court = Court::new();
+    court.record(Record { state: State::Abandoned, ..early("a", 1) });
+    court.record(early("a", 1));
+    court.heartbeat("a", 1, 1, &[]);
+    court.judge.expire(court.now, 10 * RETRIED);
+    assert_eq!(court.tick().len(), 1);
+    court.judge.judged(&("a".into(), 1), false, court.now);
+    assert_eq!(court.seconds_to_verdict(100), Some(5));
+}
+
+#[test]
+fn a_redelivered_task_waits_while_its_worker_is_heard() {
+    let mut court = Court::new();
+    assert_eq!(court.ask(1), Answer::Deaths(0));
+    court.record(late("a", 0, State::Open));
+    assert_eq!(court.ask(2), Answer::Running);
+    assert_eq!(court.seconds_to_verdict(5), None);
+    assert_eq!([court.ask(3), court.ask(4)], [Answer::Deaths(1); 2]);
+    court.record(late("a", 0, State::Finished));
+    assert_eq!(court.ask(5), Answer::Finished);
+}
+
+#[test]
+fn deaths_add_to_those_that_the_dead_worker_knew() {
+    let mut court = Court::new();
+    court.record(late("a", 0, State::Abandoned));
+    court.record(late("b", 4, State::Open));
+    court.gone.push("b");
+    assert_eq!(court.ask(1), Answer::Deaths(5));
+}
+
+#[test]
+fn a_last_attempt_gets_the_whole_limit() {
+    let (mut court, mut record) = (Court::new(), late("a", 2, State::Open));
+    if let Task::Late(late) = &mut record.task {
+        late.is_last = true;
+    }
+    court.record(record);
+    assert_eq!((court.seconds_to_verdict(59), court.ask(1)), (None, Answer::Running));
+    court.now += SECOND;
+    assert_eq!(court.ask(2), Answer::Deaths(3));
+}
+
+#[test]
+fn records_beyond_the_limit_are_dropped() {
+    let mut court = Court::new();
+    court.judge.bytes = MAX_BYTES;
+    assert!(!court.judge.record(7, early("a", 1), court.now));
+    assert_eq!((&court.judge.settled[..], court.judge.workers.len()), (&[7][..], 0));
+}

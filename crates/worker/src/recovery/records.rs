@@ -1,0 +1,92 @@
+//! Which of this worker's tasks the log knows.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::entry::{Heartbeat, State};
+use crate::request::{End, RequestInfo};
+
+/// How often a record is written again. The judge holds it unacknowledged, which RabbitMQ allows for 30 minutes.
+const RENEWAL: Duration = Duration::from_secs(300);
+
+/// The records that are open, or whose last state is not written yet.
+#[derive(Default)]
+pub(super) struct Records {
+    by_serial: BTreeMap<u64, Own>,
+    newest: u64,
+    heartbeats: u64,
+    /// Grows whenever the log may have a record that is closed here.
+    pub(super) closings: u64,
+}
+
+struct Own {
+    info: Arc<RequestInfo>,
+    written: Option<(State, Instant)>,
+}
+
+impl Records {
+    /// Opens a record, and returns its serial number. `is_written` says that the caller writes it.
+    pub(super) fn open(&mut self, info: Arc<RequestInfo>, is_written: bool) -> u64 {
+        info.progress.set_recorded(true);
+        self.newest += 1;
+        let written = is_written.then(|| (State::Open, Instant::now()));
+        self.by_serial.insert(self.newest, Own { info, written });
+        self.newest
+    }
+
+    pub(super) fn close(&mut self, serial: u64) {
+        if let Some(own) = self.by_serial.remove(&serial) {
+            own.info.progress.set_recorded(false);
+            self.closings += 1;
+        }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.by_serial.is_empty()
+    }
+
+    /// Closes the records of which the log needs no more, and returns those that have to be written. `is_store_behind`
+    /// says that results wait in memory, and would die with this worker.
+    pub(super) fn update(&mut self, is_store_behind: bool) -> Vec<(u64, State, Arc<RequestInfo>)> {
+        let (mut due, before) = (Vec::new(), self.by_serial.len());
+        self.by_serial.retain(|serial, Own { info, written }| {
+            let state = match info.progress.end() {
+                None => State::Open,
+                Some(End::Orderly)
+                    if is_store_behind && info.progress.has_result() && !info.policy.ignore_result =>
+                {
+                    State::Open
+                }
+                Some(End::Orderly) => return false,
+                Some(End::Abandoned) => State::Abandoned,
+                Some(End::Unacknowledged) => State::Finished,
+            };
+            let is_known = written.is_some_and(|(known, at)| known == state && at.elapsed() < RENEWAL);
+            due.extend((!is_known).then(|| (*serial, state, info.clone())));
+            state == State::Open || !is_known
+        });
+        self.closings += u64::from(self.by_serial.len() < before);
+        due
+    }
+
+    pub(super) fn written(&mut self, serial: u64, state: State) {
+        if let Some(own) = self.by_serial.get_mut(&serial) {
+            own.written = Some((state, Instant::now()));
+        }
+    }
+
+    /// Has everything written again: a broker that restarts may lose both entries and their acknowledgements.
+    pub(super) fn doubt(&mut self) {
+        self.by_serial.values_mut().for_each(|own| own.written = None);
+        self.closings += u64::from(self.newest > 0);
+    }
+
+    pub(super) fn heartbeat(&mut self, worker: &str) -> Heartbeat {
+        self.heartbeats += 1;
+        let open = self.by_serial.keys().copied().collect();
+        Heartbeat { worker: worker.to_owned(), number: self.heartbeats, newest: self.newest, open }
+    }
+}

@@ -1,0 +1,75 @@
+//! Counts how often a task has died with its process or its worker.
+//!
+//! Brokers do not know why a delivery failed, so the message itself carries the count. To run the task again,
+//! the worker sends a copy with the new count to its queue. After the last delivery, it sends a copy with a
+//! reason, which the next worker dead-letters.
+
+use celeriac_protocol::{TaskHeaders, Value};
+
+use super::info::RequestInfo;
+
+/// The header with the number of deliveries that ended with a death.
+const COUNT: &str = "celeriac_deliveries";
+/// The header with the reason to dead-letter a message.
+const REASON: &str = "celeriac_dead_letter_reason";
+/// The header of a task that runs alone. It has the number of retries, because a retry inherits all headers.
+const ALONE: &str = "celeriac_alone";
+/// The headers that RabbitMQ adds to a dead-lettered message. If it is sent to its queue again, the count
+/// starts again.
+const DEAD_LETTERED: [&str; 7] = [
+    "x-death",
+    "x-first-death-exchange",
+    "x-first-death-queue",
+    "x-first-death-reason",
+    "x-last-death-exchange",
+    "x-last-death-queue",
+    "x-last-death-reason",
+];
+
+fn header<'a>(headers: &'a TaskHeaders, name: &str) -> Option<&'a Value> {
+    headers.other.get(name).filter(|_| headers.other.get("x-death").is_none())
+}
+
+/// The reason to dead-letter a message instead of running it.
+pub(crate) fn dead_letter_reason(headers: &TaskHeaders) -> Option<&str> {
+    header(headers, REASON)?.as_str()
+}
+
+/// The headers for a copy with this count. With a reason, it does not run again.
+pub(crate) fn with_deaths(
+    info: &RequestInfo,
+    count: u32,
+    is_alone: bool,
+    reason: Option<&str>,
+) -> TaskHeaders {
+    let mut headers = TaskHeaders::clone(&info.headers);
+    for name in DEAD_LETTERED.into_iter().chain([REASON, ALONE]) {
+        headers.other.remove(name);
+    }
+    headers.other.insert(COUNT, count);
+    if let Some(reason) = reason {
+        headers.other.insert(REASON, reason);
+    }
+    if is_alone {
+        headers.other.insert(ALONE, headers.retries);
+    }
+    headers
+}
+
+impl RequestInfo {
+    /// The number of deliveries of its message that ended with the crash of a process.
+    pub fn fatal_deliveries(&self) -> u32 {
+        header(&self.headers, COUNT).and_then(|count| count.as_i64()?.try_into().ok()).unwrap_or(0)
+    }
+
+    /// Whether no other task may run on its worker beside it.
+    pub(crate) fn runs_alone(&self) -> bool {
+        self.fatal_deliveries() > 0 && header(&self.headers, ALONE) == Some(&self.headers.retries.into())
+    }
+
+    /// Whether it fails if its worker dies. Only a task that runs alone is the culprit for certain.
+    pub(crate) fn is_last_attempt(&self, max_deliveries: Option<u32>) -> bool {
+        self.runs_alone()
+            && max_deliveries.is_some_and(|limit| self.fatal_deliveries() >= limit.saturating_sub(1))
+    }
+}

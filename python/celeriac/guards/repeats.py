@@ -1,0 +1,95 @@
+"""Asks the result store about a task whose past the worker may not know: it was revoked earlier, or has run already.
+
+`crates/worker/src/execute/repeats.rs` does the same for tasks in Rust, and explains it.
+"""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import Any
+from uuid import UUID
+
+from celery import states
+from celery.app import trace
+from celery.canvas import maybe_signature
+from celery.utils.saferepr import saferepr
+
+from ..answers import StoredAsRevoked
+from .outage import OUTAGE, can_be_asked
+
+#: The header of a chain's step whose predecessor may have run twice.
+AGAIN = "celeriac_again"
+
+
+def is_redelivered(request: dict[str, Any]) -> bool:
+    return bool((request.get("delivery_info") or {}).get("redelivered"))
+
+
+def may_be_repeated(request: dict[str, Any]) -> bool:
+    return AGAIN in request or is_redelivered(request)
+
+
+def is_random(task_id: Any) -> bool:
+    """Any other id may have been that of an earlier call."""
+    try:
+        return UUID(task_id).version == 4
+    except (AttributeError, TypeError, ValueError):
+        return False
+
+
+def stored(task: Any, task_id: Any) -> dict[str, Any]:
+    """What the store has, or nothing if it cannot say. A task that stores results waits for an unreachable one."""
+    try:
+        if not can_be_asked(task.backend):
+            return {}
+        read = partial(task.backend.get_task_meta, task_id, cache=False)
+        meta: dict[str, Any] = read() if task.ignore_result else OUTAGE.insist(task.backend, read)
+    except Exception:
+        return {}
+    return meta
+
+
+def task_of(name: str) -> Any:
+    return trace._localized[0][name]
+
+
+def check_revoked(name: str, task_id: Any, request: dict[str, Any]) -> None:
+    meta = stored(task_of(name), task_id) if is_redelivered(request) or is_random(task_id) else {}
+    if meta.get("status") == states.REVOKED and str(meta.get("result")) != "expired":
+        raise StoredAsRevoked
+
+
+def decoded(body: Any, content_type: str | None, content_encoding: str | None) -> tuple[Any, None, None]:
+    """The arguments of the tracer for a body that it need not decode again."""
+    if content_type:
+        body = trace.loads_message(body, content_type, content_encoding, accept=trace._localized[1])
+    return body, None, None
+
+
+def success(task: Any, task_id: Any, following: Any) -> dict[str, Any]:
+    """The stored success of a step, or nothing. One that has sent another next step is that of an earlier call."""
+    meta = stored(task, task_id)
+    next_id = None if not following or following.get("subtask_type") else following.get("options", {}).get("task_id")
+    is_same_call = not next_id or not meta.get("children") or str(next_id) in repr(meta["children"])
+    return meta if meta.get("status") == states.SUCCESS and is_same_call else {}
+
+
+def continue_once(name: str, task_id: Any, request: dict[str, Any], embed: dict[str, Any]) -> Any:
+    """Returns the tracer's outcome for a step that has succeeded before. Others do not send the next one twice."""
+    task, chain = task_of(name), embed.get("chain")
+    if not (chain or AGAIN in request) or embed.get("chord") or task.ignore_result or not is_random(task_id):
+        return None
+    if meta := success(task, task_id, chain[-1] if chain else None):
+        trace.logger.info("Task %s[%s] has succeeded before, so it does not run again", name, task_id)
+        return 0, saferepr(meta.get("result"), task.resultrepr_maxsize), 0.0
+    if chain and (task.acks_late or AGAIN in request):
+        step = chain[-1] = maybe_signature(chain[-1], app=task.app)
+        send = step.apply_async
+
+        def send_once(*args: Any, **options: Any) -> Any:
+            if not step.subtask_type:
+                options["headers"] = {**(step.options.get("headers") or {}), AGAIN: True}
+            return None if success(task, task_id, step) else send(*args, **options)
+
+        step.apply_async = send_once
+    return None

@@ -1,0 +1,68 @@
+"""Fails a task whose whole worker has died, in the main process of another (`crates/worker/src/recovery.rs`)."""
+
+from __future__ import annotations
+
+from contextlib import nullcontext
+from typing import Any
+
+from celery import states
+from celery.app.task import Context
+from celery.exceptions import WorkerLostError
+from celery.utils.log import get_logger
+from kombu.exceptions import KombuError
+
+from . import lost
+from .guards import chords, outage
+
+#: The action that says that the task has failed now.
+FAILED = ("ack",)
+
+
+def carry_out(worker: Any, name: str, task_id: str, call: tuple[Any, ...], reason: str) -> list[Any]:
+    """Returns the events to send. After an exception, the messenger tries again."""
+    actions, task = lost.Actions(), worker.app.tasks.get(name)
+    backend = (task or worker.app).backend
+    try:
+        if not fail(worker, actions, task, task_id, call, WorkerLostError(reason)):
+            return []
+    except Exception as error:
+        if outage.is_unreachable(error):
+            outage.can_read(backend)  # which replaces a broken connection
+            raise
+        is_stored = not outage.can_be_asked(backend) or backend.get_state(task_id) in states.READY_STATES
+        if not (is_stored or call[0].get("ignore_result") or getattr(task, "ignore_result", False)):
+            raise
+        # It comes from an errback, and would again.
+        get_logger("celery.worker").exception("Cannot follow up the failure of %s[%s]", name, task_id)
+    return [*(action for action in actions.wanted if action[0] == "event"), FAILED]
+
+
+def fail(worker: Any, actions: Any, task: Any, task_id: str, call: tuple[Any, ...], error: Exception) -> bool:
+    """Returns false for a task that had ended."""
+    backend = (task or worker.app).backend
+    chords.install(backend)
+    meta = backend.get_task_meta(task_id, cache=False) if outage.can_be_asked(backend) else {}
+    context, is_readable = context_of(worker.app, call)
+    # This failure itself is repeated: the worker that stored it may have died before it called the errbacks.
+    if meta.get("status") in states.READY_STATES and repr(meta["result"]) != repr(error):
+        if context.chord and getattr(backend, "_chord_zset", False):
+            backend.on_chord_part_return(context, meta["status"], meta["result"])
+        return False
+    if task and is_readable:
+        request = lost.request_of(worker, actions, task.name, *call)
+        with lost.last_delivery(task) if task.acks_late else nullcontext():
+            lost.failed(request, error)
+    else:  # another version of the app had the task
+        backend.mark_as_failure(task_id, error, request=context, store_result=not context.ignore_result)
+        actions.send("task-failed", uuid=task_id, exception=repr(error))
+    return True
+
+
+def context_of(app: Any, call: tuple[Any, ...]) -> tuple[Any, bool]:
+    """The task's request, and whether its body was accepted. Otherwise it has no errbacks and no workflow."""
+    message = lost.Delivered(app, None, *call)
+    try:
+        args, kwargs, embed = message.payload
+    except (KombuError, TypeError, ValueError):
+        return Context(call[0]), False
+    return Context({**call[0], **(embed or {})}, args=args, kwargs=kwargs), True

@@ -1,0 +1,127 @@
+"""Tasks that outlive, or take down, their workers. They note what they do in files, and wait for others."""
+
+import os
+import signal
+import time
+from pathlib import Path
+
+from celery import Celery, chain, chord
+from celery._state import _set_task_join_will_block
+from celery.signals import before_task_publish
+
+app = Celery("proj")
+app.conf.update(broker_connection_retry_on_startup=True, task_track_started=True, celeriac_keep_failed=True)
+app.conf.result_backend_transport_options = {"retry_policy": {"max_retries": 1, "interval_start": 0}}
+
+
+def note(name, text=""):
+    with open(name + ".notes", "a") as file:
+        file.write(f"{text}\n")
+
+
+def wait_for(name):
+    while not Path(name).exists():
+        time.sleep(0.02)
+
+
+def hold(name, _padding=""):
+    """Runs until the file NAME exists."""
+    note(name, "began")
+    wait_for(name)
+    note(name, "ended")
+    return name
+
+
+early = app.task(name="early")(hold)
+late = app.task(name="late", acks_late=True)(hold)
+quiet = app.task(name="quiet", ignore_result=True)(hold)
+limited = app.task(name="limited", time_limit=4, soft_time_limit=3)(hold)
+
+
+@app.task(name="echo")
+def echo(value=None):
+    return value
+
+
+@app.task(name="errback")
+def errback(request, error, traceback, name):
+    note(name, type(error).__name__)
+
+
+@app.task(name="poison", acks_late=True)
+def poison():
+    note("poison", time.time())
+    os.killpg(0, signal.SIGKILL)
+
+
+@app.task(name="neighbour", acks_late=True)
+def neighbour():
+    """Ends only if it runs without the poison, which starts within this time."""
+    note("neighbour")
+    time.sleep(2)
+
+
+@app.task(name="step", acks_late=True)
+def step(number):
+    note("steps", number)
+    return number + 1
+
+
+@app.task(name="doomed_step", acks_late=True, bind=True)
+def doomed_step(self, number, moment):
+    """Its worker dies once after the next step is sent: before or after the result is stored."""
+    if not Path("died").exists():
+        Path("died").touch()
+        method = {"before": "store_result", "after": "process_cleanup"}[moment]
+        setattr(self.backend, method, lambda *_, **__: os.killpg(0, signal.SIGKILL))
+    return number + 1
+
+
+@app.task(name="part", acks_late=True)
+def part(name):
+    hold(name)
+    return os.urandom(4).hex()
+
+
+@app.task(name="fail_large")
+def fail_large():
+    data = b"x" * (50 << 20)
+    try:
+        raise KeyError(len(data))
+    except KeyError as error:
+        raise ValueError from error
+
+
+@app.task(name="resident")
+def resident():
+    return int(Path("/proc/self/statm").read_text().split()[1]) * os.sysconf("SC_PAGE_SIZE") >> 20
+
+
+def send_workflows():
+    """Three early tasks: alone with large arguments, in a chain, and in a chord."""
+    early.apply_async(("alone", "x" * (2 << 20)), task_id="alone", link_error=errback.s("alone"))
+    chain(early.s("chain").set(task_id="first"), echo.s().set(task_id="chain")).delay()
+    chord([echo.s(1), early.s("chord")], echo.s().set(task_id="chord").on_error(errback.s("chord"))).delay()
+
+
+def send_twice(signature):
+    """Sends a chord, and its first part a second time."""
+    sent = []
+    before_task_publish.connect(lambda body, headers, **_: sent.append((body, headers)), weak=False)
+    result = signature.delay()
+    body, headers = sent[0]
+    with app.producer_pool.acquire(block=True) as producer:
+        producer.publish(body, headers=headers, routing_key="celery", serializer="json")
+    return result
+
+
+def send_without_store(task, name):
+    _set_task_join_will_block(True)  # or this client would subscribe to the result
+    app.send_task(task, [name], task_id=name)
+
+
+def outcome(task_id):
+    result = app.AsyncResult(task_id)
+    while not result.ready():
+        time.sleep(0.05)
+    return f"{result.state} {type(result.result).__name__}"

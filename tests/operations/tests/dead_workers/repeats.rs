@@ -1,0 +1,82 @@
+//! What is delivered again does not run more often than it has to.
+
+use celeriac_testkit::{Process, RabbitMq, Signal, eventually, redis};
+
+use super::{APP, wait_for_records};
+use crate::project::{DEADLINE, Program, Project, stop};
+
+#[test]
+fn a_task_that_outlasts_the_consumer_timeout_runs_once() {
+    let rabbitmq = RabbitMq::start_configured("consumer_timeout = 4000\n");
+    rabbitmq.ctl(&["eval", "application:set_env(rabbit, channel_tick_interval, 500)."]);
+    let project = Project::at(APP, rabbitmq.url(), redis().fresh_url());
+    let options = ["-c", "1", "-l", "debug", "--without-gossip", "--without-mingle"];
+    let first = project.worker(Program::Celeriac, &options);
+    project.in_app("late.delay('task')");
+    wait_for_records(&first, 1);
+    let second = project.worker(Program::Celeriac, &options);
+    // The first one then cannot get the message again.
+    first.signal(Signal::TERM);
+    second.wait_for_line("it waits while another worker may run it", DEADLINE);
+    project.release("task");
+    second.wait_for_line("it has run on another worker", DEADLINE);
+    stop(&second);
+    assert_eq!(project.notes("task"), ["began", "ended"]);
+}
+
+#[test]
+fn a_chain_goes_on_once_after_a_kill_between_its_steps() {
+    for moment in ["before", "after"] {
+        let project = Project::on_rabbitmq(APP);
+        let steps = format!("chain(doomed_step.s(0, {moment:?}), *[step.s() for _ in range(20)])");
+        let last = project.in_app(&format!("print({steps}.delay().id)"));
+        Process::start(&project.line(Program::Celeriac, "worker -c 1 --without-mingle")).wait(DEADLINE);
+        let worker = project.twin("1");
+        assert_eq!(project.outcome(&last), "SUCCESS int");
+        worker.wait_for_line("has succeeded before", DEADLINE);
+        stop(&worker);
+        assert_eq!(project.notes("steps").len(), 20, "{moment}");
+    }
+}
+
+#[test]
+fn a_step_in_rust_that_has_succeeded_does_not_continue_its_chain_again() {
+    let project = Project::on_rabbitmq(APP);
+    let start = || project.worker(Program::Hello, &["-c", "1", "--without-mingle", "task_acks_late=true"]);
+    let killed = start();
+    let send = "print((app.signature('tasks.sleep', [600]) | app.signature('tasks.echo')).delay().parent.id)";
+    let first = project.in_app(send);
+    killed.wait_for_line("received", DEADLINE);
+    killed.kill();
+    project.in_app(&format!("app.backend.mark_as_done({first:?}, 1)"));
+    let next = start();
+    next.wait_for_line("has succeeded before", DEADLINE);
+    stop(&next);
+    assert!(!next.log().contains("tasks.echo["), "{}", next.log());
+}
+
+#[test]
+fn a_part_that_ends_twice_does_not_stand_in_for_another() {
+    let project = Project::on_rabbitmq(APP);
+    let worker = project.twin("3");
+    project.release("twice");
+    let body = project.in_app("print(send_twice(chord([part.s('twice'), part.s('slow')], echo.s())).id)");
+    eventually(DEADLINE, "both", || (worker.log().matches("succeeded in").count() >= 2).then_some(()));
+    assert_eq!(project.in_app(&format!("print(app.AsyncResult({body:?}).state)")), "PENDING");
+    project.release("slow");
+    assert_eq!(project.in_app(&format!("print(len(app.AsyncResult({body:?}).get(timeout=100)))")), "2");
+}
+
+#[test]
+fn a_revoke_outlasts_all_workers() {
+    for (program, task) in [(Program::Celeriac, "echo"), (Program::Hello, "tasks.echo")] {
+        let project = Project::on_rabbitmq(APP);
+        let id = project.in_app(&format!(
+            "id = app.send_task({task:?}, [1], countdown=1).id; app.backend.mark_as_revoked(id); print(id)"
+        ));
+        let worker = project.worker(program, &["-c", "1", "--without-mingle"]);
+        worker.wait_for_line("Discarding revoked task", DEADLINE);
+        stop(&worker);
+        assert_eq!(project.outcome(&id), "REVOKED TaskRevokedError");
+    }
+}

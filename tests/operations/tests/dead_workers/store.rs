@@ -1,0 +1,54 @@
+//! An outage of the result store, and the memory of failed tasks.
+
+use celeriac_testkit::Redis;
+
+use super::{APP, watch_for};
+use crate::health::monitored::{Language, Monitored};
+use crate::project::{Project, stop};
+
+#[test]
+fn tasks_wait_for_the_store_beyond_their_time_limits() {
+    let store = Redis::start();
+    let mut project = Project::on_rabbitmq(APP);
+    project.backend = store.url(0);
+    let worker = Monitored::start(&project, Language::Python, &["-c", "2"]);
+    project.in_app("early.apply_async(['running'], task_id='running')");
+    project.wait_for_notes("running", 1);
+    store.kill();
+    ["running", "0", "1", "2"].into_iter().for_each(|name| project.release(name));
+    project.in_app("for name in '012': send_without_store('limited', name)");
+    worker.wait_for("/readyz", 503, "the result store is unreachable");
+    watch_for(6);
+    assert_eq!(project.notes("0"), [""; 0]);
+    store.restart();
+    assert_eq!(project.in_app("print({outcome(id) for id in ['running', *'012']})"), "{'SUCCESS str'}");
+    worker.wait_for("/readyz", 200, "ok");
+    stop(&worker.process);
+    assert_eq!(project.notes("running"), ["began", "ended"]);
+}
+
+#[test]
+fn a_worker_in_rust_is_not_ready_while_results_wait() {
+    let store = Redis::start();
+    let mut project = Project::on_rabbitmq(APP);
+    project.backend = store.url(0);
+    let worker = Monitored::start(&project, Language::Rust, &[]);
+    store.kill();
+    project.in_app("send_without_store('tasks.echo', 'task')");
+    worker.wait_for("/readyz", 503, "the result store is unreachable");
+    store.restart();
+    assert_eq!(project.outcome("task"), "SUCCESS str");
+    worker.wait_for("/readyz", 200, "ok");
+}
+
+#[test]
+fn failed_tasks_release_their_variables() {
+    let project = Project::on_rabbitmq(APP);
+    let _worker = project.twin("1");
+    let growth = project.in_app(
+        "before = resident.delay().get(timeout=100)\n\
+         for _ in range(4): fail_large.delay()\n\
+         print(resident.delay().get(timeout=100) - before)",
+    );
+    assert!(growth.parse::<i64>().unwrap() < 25, "{growth} MiB");
+}
