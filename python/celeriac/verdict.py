@@ -9,7 +9,7 @@ from celery import states
 from celery.app.task import Context
 from celery.exceptions import WorkerLostError
 from celery.utils.log import get_logger
-from kombu.exceptions import KombuError
+from kombu.exceptions import KombuError, OperationalError
 
 from . import lost
 from .guards import chords, outage
@@ -26,12 +26,14 @@ def carry_out(worker: Any, name: str, task_id: str, call: tuple[Any, ...], reaso
         if not fail(worker, actions, task, task_id, call, WorkerLostError(reason)):
             return []
     except Exception as error:
-        if outage.is_unreachable(error):
-            outage.can_read(backend)  # which replaces a broken connection
+        if isinstance(error, OperationalError):  # the broker
             raise
-        is_stored = not outage.can_be_asked(backend) or backend.get_state(task_id) in states.READY_STATES
-        if not (is_stored or call[0].get("ignore_result") or getattr(task, "ignore_result", False)):
-            raise
+        if outage.can_be_asked(backend):
+            stores = not (call[0].get("ignore_result") or getattr(task, "ignore_result", False))
+            if not outage.can_read(backend) or (
+                stores and stored(backend, task_id)["status"] not in states.READY_STATES
+            ):
+                raise
         # It comes from an errback, and would again.
         get_logger("celery.worker").exception("Cannot follow up the failure of %s[%s]", name, task_id)
     return [*(action for action in actions.wanted if action[0] == "event"), FAILED]
@@ -41,7 +43,7 @@ def fail(worker: Any, actions: Any, task: Any, task_id: str, call: tuple[Any, ..
     """Returns false for a task that had ended."""
     backend = (task or worker.app).backend
     chords.install(backend)
-    meta = backend.get_task_meta(task_id, cache=False) if outage.can_be_asked(backend) else {}
+    meta = stored(backend, task_id) if outage.can_be_asked(backend) else {}
     context, is_readable = context_of(worker.app, call)
     # This failure itself is repeated: the worker that stored it may have died before it called the errbacks.
     if meta.get("status") in states.READY_STATES and repr(meta["result"]) != repr(error):
@@ -56,6 +58,13 @@ def fail(worker: Any, actions: Any, task: Any, task_id: str, call: tuple[Any, ..
         backend.mark_as_failure(task_id, error, request=context, store_result=not context.ignore_result)
         actions.send("task-failed", uuid=task_id, exception=repr(error))
     return True
+
+
+def stored(backend: Any, task_id: str) -> Any:
+    try:
+        return backend.get_task_meta(task_id, cache=False)
+    except ValueError as error:  # the task has stored a failure that is no exception
+        return {"status": states.FAILURE, "result": error}
 
 
 def context_of(app: Any, call: tuple[Any, ...]) -> tuple[Any, bool]:

@@ -1,7 +1,9 @@
-"""Keeps Celery before 5.7 from calling the body of a chord on Redis with results missing (`celery/backends/redis.py`).
+"""Has a part of a chord count once, although it ends twice.
 
-That takes a part which ends twice. With another result it counts twice, and stands in for a part that still runs.
-Beside the last part, it reads the results after that one has deleted them.
+On Redis, Celery before 5.7 would call the body with results missing (`celery/backends/redis.py`). With another result
+the part stands in for one that still runs. Beside the last part, it reads the results after that one has deleted them.
+
+A store with a counter would reach its end too early, when a worker returns after another has failed its task.
 """
 
 from __future__ import annotations
@@ -9,11 +11,14 @@ from __future__ import annotations
 import sys
 from typing import Any
 
+from celery._state import _task_stack
 from celery.canvas import maybe_signature
+from celery.exceptions import WorkerLostError
 from kombu.utils.encoding import str_to_bytes
 
 from .. import versions
 from ..fast.path import replace
+from .repeats import is_random
 
 _is_installed = False
 
@@ -21,10 +26,40 @@ _is_installed = False
 def install(backend: Any) -> None:
     global _is_installed
     redis = sys.modules.get("celery.backends.redis")
-    if _is_installed or versions.IS_5_7 or not redis or not isinstance(backend, redis.RedisBackend):
+    if _is_installed:
         return
     _is_installed = True
+    if redis and isinstance(backend, redis.RedisBackend):
+        if not versions.IS_5_7:
+            guard_redis(redis.RedisBackend)
+    elif getattr(backend, "implements_incr", False) or hasattr(backend, "TaskModel"):
+        for name, position in (("mark_as_done", 2), ("mark_as_failure", 3)):
+            guard_counter(type(backend), name, position)
 
+
+def guard_counter(cls: type, name: str, position: int) -> None:
+    """`position` is that of the request among the arguments."""
+
+    def method(backend: Any, *args: Any, **kwargs: Any) -> Any:
+        request = args[position] if len(args) > position else kwargs.get("request")
+        if _task_stack.top is not None and getattr(request, "chord", None) and is_lost(backend, request.id):
+            request.chord = None
+        return original(backend, *args, **kwargs)
+
+    method.__name__ = name
+    original = replace(cls, method)
+
+
+def is_lost(backend: Any, task_id: str) -> bool:
+    try:
+        return is_random(task_id) and isinstance(
+            backend.get_task_meta(task_id, cache=False).get("result"), WorkerLostError
+        )
+    except Exception:  # storing the outcome meets it too
+        return False
+
+
+def guard_redis(cls: type) -> None:
     def on_chord_part_return(self: Any, request: Any, state: str, result: Any, *args: Any, **kwargs: Any) -> Any:
         if not (request.id and request.group) or (self._chord_zset and not completes(self, request, state, result)):
             return None
@@ -39,7 +74,7 @@ def install(backend: Any) -> None:
             del body.delay
             request.chord = chord
 
-    original = replace(redis.RedisBackend, on_chord_part_return)
+    original = replace(cls, on_chord_part_return)
 
 
 def completes(backend: Any, request: Any, state: str, result: Any) -> bool:

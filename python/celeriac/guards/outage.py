@@ -13,6 +13,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from functools import partial
 from typing import Any
+from uuid import UUID
 
 from celery._state import _task_stack
 from celery.utils.log import get_logger
@@ -53,7 +54,8 @@ class Outage:
         try:
             return call()
         except Exception as error:
-            if not is_unreachable(error):
+            # A transaction has ended with its connection, and only the task can leave it.
+            if not is_unreachable(error) or getattr(django_connection(backend), "in_atomic_block", False):
                 raise
             reason = repr(error)
         with self.waiting_for(reason):
@@ -123,18 +125,24 @@ def can_be_asked(backend: Any) -> bool:
 
 
 def is_unreachable(error: BaseException) -> bool:
-    names = {cls.__name__ for cls in type(error).__mro__}
+    """Celery wraps the error when its own retries are over."""
+    names = {cls.__name__ for one in (error, error.__cause__) for cls in type(one).__mro__}
     return not UNREACHABLE.isdisjoint(names) and "AuthenticationError" not in names
+
+
+def django_connection(backend: Any) -> Any:
+    """That of django-celery-results, or `None` for another backend."""
+    if not (hasattr(backend, "TaskModel") and "django.db" in sys.modules):
+        return None
+    return sys.modules["django.db"].connections[backend.TaskModel._default_manager.db]
 
 
 def can_read(backend: Any) -> bool:
     try:
-        if hasattr(backend, "TaskModel") and "django.db" in sys.modules:
-            # Django replaces a broken connection only between tasks.
-            connection = sys.modules["django.db"].connections[backend.TaskModel._default_manager.db]
-            if not connection.in_atomic_block:
-                connection.close_if_unusable_or_obsolete()
-        backend.get_task_meta("celeriac-probe", cache=False)
+        # Django replaces a broken connection only between tasks.
+        if connection := django_connection(backend):
+            connection.close_if_unusable_or_obsolete()
+        backend.get_task_meta(str(UUID(int=0)), cache=False)
     except Exception as error:
         return not is_unreachable(error)
     return True

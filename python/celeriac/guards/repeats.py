@@ -67,11 +67,16 @@ def decoded(body: Any, content_type: str | None, content_encoding: str | None) -
 
 
 def success(task: Any, task_id: Any, following: Any) -> dict[str, Any]:
-    """The stored success of a step, or nothing. One that has sent another next step is that of an earlier call."""
+    """The stored success of a step that has sent the following one, or nothing.
+
+    Any other is that of an earlier call with this id, or the task has stored it by `update_state`.
+    """
     meta = stored(task, task_id)
-    next_id = None if not following or following.get("subtask_type") else following.get("options", {}).get("task_id")
-    is_same_call = not next_id or not meta.get("children") or str(next_id) in repr(meta["children"])
-    return meta if meta.get("status") == states.SUCCESS and is_same_call else {}
+    if following:
+        next_id = None if following.get("subtask_type") else following.get("options", {}).get("task_id")
+        if not meta.get("children") or str(next_id or "") not in repr(meta["children"]):
+            return {}
+    return meta if meta.get("status") == states.SUCCESS else {}
 
 
 def continue_once(name: str, task_id: Any, request: dict[str, Any], embed: dict[str, Any]) -> Any:

@@ -35,13 +35,14 @@ pub(super) fn may_be_repeated(info: &RequestInfo, embed: &Embed) -> bool {
         && !info.policy.ignore_result
 }
 
-/// A success that has sent another next step is that of an earlier call with this id.
+/// A success that has not sent the next step is that of an earlier call with this id.
 pub(super) async fn has_succeeded(tracer: &Tracer, info: &RequestInfo, embed: &Embed) -> bool {
     let next = embed.chain.last().filter(|next| next.subtask_type.is_none());
     let next = next.and_then(|next| next.options.get("task_id")?.as_str());
     stored(tracer, info).await.is_some_and(|TaskMeta { state, children, .. }| {
-        state == State::Success
-            && (children.is_empty() || next.is_none_or(|id| repr::value(&children.into()).contains(id)))
+        let has_sent =
+            !children.is_empty() && repr::value(&children.into()).contains(next.unwrap_or_default());
+        state == State::Success && (has_sent || embed.chain.is_empty())
     })
 }
 

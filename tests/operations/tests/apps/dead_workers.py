@@ -7,6 +7,7 @@ from pathlib import Path
 
 from celery import Celery, chain, chord
 from celery._state import _set_task_join_will_block
+from celery.app.task import Context
 from celery.signals import before_task_publish
 
 app = Celery("proj")
@@ -77,6 +78,12 @@ def doomed_step(self, number, moment):
     return number + 1
 
 
+@app.task(name="boastful", acks_late=True, bind=True)
+def boastful(self, name):
+    self.update_state(state="SUCCESS")
+    return hold(name)
+
+
 @app.task(name="part", acks_late=True)
 def part(name):
     hold(name)
@@ -113,6 +120,10 @@ def send_twice(signature):
     with app.producer_pool.acquire(block=True) as producer:
         producer.publish(body, headers=headers, routing_key="celery", serializer="json")
     return result
+
+
+def store_as_sent(step, following):
+    app.backend.mark_as_done(step, 1, Context(id=step, _children=[app.AsyncResult(following)]))
 
 
 def send_without_store(task, name):

@@ -44,15 +44,29 @@ fn a_step_in_rust_that_has_succeeded_does_not_continue_its_chain_again() {
     let project = Project::on_rabbitmq(APP);
     let start = || project.worker(Program::Hello, &["-c", "1", "--without-mingle", "task_acks_late=true"]);
     let killed = start();
-    let send = "print((app.signature('tasks.sleep', [600]) | app.signature('tasks.echo')).delay().parent.id)";
-    let first = project.in_app(send);
+    let ids = project.in_app(
+        "last = (app.signature('tasks.sleep', [600]) | app.signature('tasks.echo')).delay()\n\
+         print((last.parent.id, last.id))",
+    );
     killed.wait_for_line("received", DEADLINE);
     killed.kill();
-    project.in_app(&format!("app.backend.mark_as_done({first:?}, 1)"));
+    project.in_app(&format!("store_as_sent{ids}"));
     let next = start();
     next.wait_for_line("has succeeded before", DEADLINE);
     stop(&next);
     assert!(!next.log().contains("tasks.echo["), "{}", next.log());
+}
+
+#[test]
+fn a_redelivered_step_that_stores_its_own_success_goes_on() {
+    let project = Project::on_rabbitmq(APP);
+    let last = project.in_app("print(chain(boastful.s('step'), echo.s()).delay().id)");
+    let killed = project.twin("1");
+    project.wait_for_notes("step", 1);
+    killed.kill();
+    project.release("step");
+    let _next = project.twin("1");
+    assert_eq!(project.outcome(&last), "SUCCESS str");
 }
 
 #[test]
