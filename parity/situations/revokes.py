@@ -58,6 +58,7 @@ SITUATIONS = [
         returns,
         calls=[{"countdown": 20}],
         reach="received",
+        intended="celeriac finds the revoke in the result backend.",
     ),
     Situation(
         "the worker starts again before its ETA, --statedb",

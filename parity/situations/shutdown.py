@@ -10,7 +10,7 @@ from parity.situation import Situation, Step, Worker
 from parity.steps import ends, is_killed, is_told_to_shut_down, lets_tasks_end, logs, sends, starts
 
 LATE = {"acks_late": True}
-COLD = "Nothing retries the task: only its state says RETRY."
+COLD = "Nothing retries a cancelled task, so the next worker of celeriac fails it."
 #: Long enough for a task that ends when it may.
 SOFT = {"worker_soft_shutdown_timeout": 3}
 ON_IDLE = {**SOFT, "worker_enable_soft_shutdown_on_idle": True}
@@ -21,7 +21,7 @@ def worker(name: str, *steps: Step, **fields: Any) -> Worker:
     return Worker(name, concurrency=2, steps=[*steps, starts], **fields)
 
 
-def around(how: str, setting: str, worker: Worker, intended: str = "") -> Iterator[Situation]:
+def around(how: str, setting: str, worker: Worker, intended: str = "", is_cold: bool = False) -> Iterator[Situation]:
     """What a worker has when it is told to end: `how` says how."""
     yield from (
         Situation(
@@ -33,9 +33,8 @@ def around(how: str, setting: str, worker: Worker, intended: str = "") -> Iterat
             [call],
             reach=reach,
             end="settled" if reach == "running" else "ended",
-            intended=intended if reach == "running" else "",
+            intended=COLD if is_cold and title == "a task runs" else intended if reach == "running" else "",
             shows=["exit code"] if title == "a task runs" else [],
-            note=COLD if title == "a task runs" and setting in ("SIGQUIT", "REMAP_SIGTERM") else "",
         )
         for title, body, options, call, reach in (
             ("a task runs", waits, {}, {}, "running"),
@@ -56,16 +55,18 @@ SITUATIONS = [
         "control",
         worker("told to shut down", is_told_to_shut_down, logs("Got shutdown from remote"), lets_tasks_end, ends),
     ),
-    *around("cold shutdown (SIGQUIT)", "SIGQUIT", worker("cold", sends("SIGQUIT"), ends, lets_tasks_end)),
+    *around("cold shutdown (SIGQUIT)", "SIGQUIT", worker("cold", sends("SIGQUIT"), ends, lets_tasks_end), is_cold=True),
     *around(
         "cold after warm shutdown (SIGTERM, SIGQUIT)",
         "SIGQUIT",
         worker("warm and cold", sends("SIGTERM"), WARM, sends("SIGQUIT"), ends, lets_tasks_end),
+        is_cold=True,
     ),
     *around(
         "SIGTERM with REMAP_SIGTERM=SIGQUIT",
         "REMAP_SIGTERM",
         worker("remapped", sends("SIGTERM"), ends, lets_tasks_end, environment={"REMAP_SIGTERM": "SIGQUIT"}),
+        is_cold=True,
     ),
     *around(
         "soft shutdown, tasks end in time",
@@ -77,6 +78,7 @@ SITUATIONS = [
         "soft shutdown, tasks do not end in time",
         "worker_soft_shutdown_timeout",
         worker("soft too late", sends("SIGQUIT"), ends, lets_tasks_end, settings=SOFT),
+        is_cold=True,
     ),
     Situation(
         "soft shutdown of an idle worker: a task waits for its ETA",

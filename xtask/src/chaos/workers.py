@@ -59,21 +59,29 @@ def send(tasks: int) -> None:
         note("workflows", task.name, *ids[2:])
 
 
-def count() -> dict[str, int]:
+def count() -> dict[str, Any]:
     """A workflow is excused if a worker was killed within the first second of one of its early tasks."""
     kills = {name: float(moment) for name, moment in read("kills")}
     starts = read("starts")
-    unnoticed = {id for id, worker, moment in starts if abs(kills.get(worker, 0) - float(moment)) < UNNOTICED}
+    # For each task: who ran it, and the seconds from its start to that worker's kill.
+    lives: dict[str, list[tuple[str, float | None]]] = {}
+    for id, worker, moment in starts:
+        lives.setdefault(id, []).append((worker, kills[worker] - float(moment) if worker in kills else None))
+    unnoticed = {id for id, runs in lives.items() if any(age is not None and age < UNNOTICED for _, age in runs)}
+    unfinished = []
     started = [id for id, *_ in starts]
     tally = dict.fromkeys(("open", "excused", "late failed", "early twice"), 0)
     for kind, *ids in read("workflows"):
         results = [app.AsyncResult(id) for id in ids]
         if not all(result.ready() for result in results):
-            tally["excused" if kind == "early" and unnoticed.intersection(ids) else "open"] += 1
+            is_excused = kind == "early" and unnoticed.intersection(ids)
+            tally["excused" if is_excused else "open"] += 1
+            if not is_excused:
+                unfinished.append([kind, *((result.state, lives.get(result.id)) for result in results)])
         tally["late failed"] += kind == "late" and any(result.failed() for result in results)
         tally["early twice"] += kind == "early" and any(started.count(id) > 1 for id in set(ids) - unnoticed)
     verdicts = {id for id, error in read("errors") if error == "WorkerLostError"}
-    return {**tally, "starts": len(starts), "verdicts": len(verdicts)}
+    return {**tally, "starts": len(starts), "verdicts": len(verdicts), "unfinished": unfinished[:10]}
 
 
 if __name__ == "__main__":

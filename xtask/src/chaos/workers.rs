@@ -106,7 +106,7 @@ fn round(plan: Plan<'_>, name: &str, kills: bool) -> Result<(Vec<String>, bool)>
     };
     let title = format!("{name}, {} {}", plan.times, if kills { "kills" } else { "faults of the broker" });
     let row: Vec<_> = [title].into_iter().chain(COUNTS.map(|name| count(name).to_string())).collect();
-    println!("{}", row.join("  "));
+    println!("{}  {}", row.join("  "), tally["unfinished"]);
     Ok((row, is_good))
 }
 
