@@ -6,7 +6,7 @@ import select
 import socket
 import threading
 from contextlib import suppress
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 from urllib.parse import urlsplit
 
 from parity.bodies import Body, raises, returns
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from parity.site import Site
 
 SETTING = "result_backend"
-LATE = {"acks_late": True}
+LATE: dict[str, Any] = {"acks_late": True}
 WAITS = "celeriac waits until the backend is back; Celery gives up, and the result is lost."
 
 

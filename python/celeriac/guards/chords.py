@@ -41,7 +41,7 @@ def guard_counter(cls: type, name: str, position: int) -> None:
     """`position` is that of the request among the arguments."""
 
     def method(backend: Any, *args: Any, **kwargs: Any) -> Any:
-        request = args[position] if len(args) > position else kwargs.get("request")
+        request: Any = args[position] if len(args) > position else kwargs.get("request")
         if _task_stack.top is not None and getattr(request, "chord", None) and is_lost(backend, request.id):
             request.chord = None
         return original(backend, *args, **kwargs)
