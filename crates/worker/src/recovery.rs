@@ -1,4 +1,4 @@
-//! Ends or recovers the tasks of workers that have died. `docs/internals/recovery.md` has the states and the failures.
+//! Ends or recovers the tasks of workers that have died. `docs/internals/recovery.md` explains the design.
 //!
 //! ```text
 //!  any worker                          the app's log                      the judge: one of the workers
@@ -7,6 +7,28 @@
 //!    ▲                                                                      │
 //!    └───────────────────────────── answer ─────────────────────────────────┘
 //! ```
+//!
+//! | entry | written |
+//! |---|---|
+//! | record | when a task has run for 0.6 s, and again every 5 minutes and after a reconnect. That of an early task has its message. |
+//! | heartbeat | every 2 s while a worker has records, and when a task ends. It closes the records that it does not list. |
+//! | question | before a redelivered late task starts. It is that task's record too. |
+//! | tick | by the judge to itself, while a worker is overdue or a question is open |
+//!
+//! | record | its worker is | an early task | a question about a late task |
+//! |---|---|---|---|
+//! | open | heard | runs | waits |
+//! | open | gone, or silent | fails after `celeriac_lost_after`, or sooner if gone | counts a death after 5 s |
+//! | abandoned | without its main process, or for an early task shutting down cold | fails | counts a death |
+//! | finished after the broker took the message back | | | is only acknowledged |
+//!
+//! | fault | why it fails no task |
+//! |---|---|
+//! | The broker is away, blocked or behind, or the judge pauses. | Silence grows only when a tick returns, by at most 4 s. |
+//! | The judge dies or reconnects. | The next one counts from zero. |
+//! | A worker reconnects or drains. | It writes by its publishing connection. |
+//! | The broker loses a heartbeat. | The next one lists all open records. |
+//! | Nobody answers a question in 10 s. | The task runs, unless it ran elsewhere within 2 minutes. None is asked about for a minute. |
 //!
 //! | file | job |
 //! |---|---|

@@ -7,6 +7,10 @@ use crate::project::{DEADLINE, Program, Project, stop};
 
 #[test]
 fn a_task_that_outlasts_the_consumer_timeout_runs_once() {
+    // Since RabbitMQ 4.3 only quorum queues have one, which `command_line/python/prefetch.rs` tests.
+    if std::env::var("CELERIAC_TEST_RABBITMQ").as_deref() == Ok("4") {
+        return;
+    }
     let rabbitmq = RabbitMq::start_configured("consumer_timeout = 4000\n");
     rabbitmq.ctl(&["eval", "application:set_env(rabbit, channel_tick_interval, 500)."]);
     let project = Project::at(APP, rabbitmq.url(), redis().fresh_url());
