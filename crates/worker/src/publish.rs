@@ -8,6 +8,7 @@ mod producer;
 mod retry;
 mod sent_event;
 mod settings;
+mod testing;
 
 pub use self::call::{Call, CallOptions, Expires};
 pub use self::producer::Producer;

@@ -6,11 +6,13 @@
 //! | `driver` | follows the children, and kills them when the process has ended |
 //! | `messages` | the form of each request |
 //! | `calls` | answers what the main process asks |
+//! | `recode` | has the app's own serializers decode, encode, check and decompress messages |
 //! | `serializer` | talks to the process that runs the app's own serializers |
 
 mod calls;
 mod driver;
 mod messages;
+mod recode;
 mod serializer;
 
 use std::fs::File;
@@ -21,7 +23,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use async_trait::async_trait;
-use celeriac_protocol::{EncodedBody, Map, Value};
+use celeriac_protocol::{Map, Value};
 use celeriac_worker::ChildProcesses;
 use rustix::process::Signal;
 use tokio::net::UnixStream;
@@ -223,48 +225,6 @@ impl MainProcess {
     /// As [`lost`](Self::lost).
     pub async fn control(&self, name: &str, arguments: &Map) -> Result<Value, HostError> {
         self.ask(|seq| messages::named("control", seq, name, arguments)).await
-    }
-
-    /// Decodes a message with the app's serializers, and returns it as JSON.
-    ///
-    /// # Errors
-    /// As [`lost`](Self::lost).
-    pub async fn decode(&self, body: &EncodedBody) -> Result<EncodedBody, HostError> {
-        self.0.serializer.recode(messages::decode(body)).await
-    }
-
-    /// Encodes a control message, which is JSON, with the app's `task_serializer`.
-    ///
-    /// # Errors
-    /// As [`lost`](Self::lost).
-    pub async fn encode(&self, json: &EncodedBody) -> Result<EncodedBody, HostError> {
-        self.encode_by("task_serializer", json).await
-    }
-
-    /// Decodes the body of a task, which checks its signature. For protocol 1, it returns the headers as JSON and the
-    /// body of protocol 2.
-    pub(crate) async fn check_task(
-        &self,
-        body: &EncodedBody,
-        is_protocol_1: bool,
-    ) -> Result<Option<[EncodedBody; 2]>, HostError> {
-        let answer = self.0.serializer.ask(messages::check_task(body, is_protocol_1)).await?;
-        let Some([headers, body]) = answer.as_list() else { return Ok(None) };
-        Ok(messages::encoded(headers).zip(messages::encoded(body)).map(Into::into))
-    }
-
-    /// Decompresses a body by a method that the app has registered with kombu.
-    pub(crate) async fn decompress(&self, body: &EncodedBody) -> Result<EncodedBody, HostError> {
-        self.0.serializer.recode(messages::decompress(body)).await
-    }
-
-    /// Encodes a JSON body with the serializer that a setting names.
-    pub(crate) async fn encode_by(
-        &self,
-        setting: &str,
-        json: &EncodedBody,
-    ) -> Result<EncodedBody, HostError> {
-        self.0.serializer.recode(messages::encode(&json.data, setting)).await
     }
 
     /// Asks the app's credential provider with this name. The answer has `user`, `password` and `renew_after`.

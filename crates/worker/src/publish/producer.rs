@@ -1,6 +1,6 @@
 //! Sending tasks.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use celeriac_broker::{
@@ -9,14 +9,13 @@ use celeriac_broker::{
 use celeriac_protocol::codec::{Compression, Serializer};
 use celeriac_protocol::{LamportClock, Map, Message, TaskMessage};
 use chrono::{DateTime, Utc};
-use tokio::time::Instant;
 
 use super::call::{Call, CallOptions, Expires};
 use super::delay::{Delayed, Delays};
 use super::sent_event;
 use super::settings::ProducerSettings;
+use super::testing::Testing;
 use crate::base::backoff::Backoff;
-use crate::base::lock::lock;
 use crate::error::SendError;
 use crate::failed::{FailedStore, Keeper};
 use crate::observe::spans::OptionalSpan;
@@ -41,17 +40,6 @@ pub struct Producer {
     pub(crate) recovery: Option<RecoverySettings>,
     testing: Option<Testing>,
 }
-
-/// What a producer does for a program's tests.
-struct Testing {
-    /// The same moment by the wall clock and by tokio's clock, which a test can pause and advance.
-    epoch: (DateTime<Utc>, Instant),
-    record: Box<Record>,
-    /// What the program has revoked. The worker of a test may start later.
-    revoked: Mutex<Vec<String>>,
-}
-
-type Record = dyn Fn(&TaskMessage, &Address, DateTime<Utc>) + Send + Sync;
 
 impl Producer {
     /// A producer that uses this connection.
@@ -127,28 +115,19 @@ impl Producer {
         mut self,
         record: impl Fn(&TaskMessage, &Address, DateTime<Utc>) + Send + Sync + 'static,
     ) -> Self {
-        self.testing = Some(Testing {
-            epoch: (Utc::now(), Instant::now()),
-            record: Box::new(record),
-            revoked: Mutex::default(),
-        });
+        self.testing = Some(Testing::new(Box::new(record)));
         self
     }
 
     /// In a test, keeps revoked ids for workers that have not started. Returns all of them.
     #[doc(hidden)]
     pub fn revoked_in_test(&self, more: &[String]) -> Vec<String> {
-        let Some(testing) = &self.testing else { return Vec::new() };
-        let mut revoked = lock(&testing.revoked);
-        revoked.extend_from_slice(more);
-        revoked.clone()
+        self.testing.as_ref().map(|testing| testing.revoke(more)).unwrap_or_default()
     }
 
     /// The time by which ETAs and expiry times are set and checked.
     pub(crate) fn now(&self) -> DateTime<Utc> {
-        self.testing
-            .as_ref()
-            .map_or_else(Utc::now, |Testing { epoch: (wall, start), .. }| *wall + start.elapsed())
+        self.testing.as_ref().map_or_else(Utc::now, Testing::now)
     }
 
     /// Whether workers with this producer keep their failed tasks.
@@ -295,7 +274,7 @@ impl Producer {
 
     async fn deliver(&self, route: Route, mut task: TaskMessage) -> Result<(), SendError> {
         if let Some(testing) = &self.testing {
-            (testing.record)(&task, &route.address, self.now());
+            testing.record(&task, &route.address);
         }
         let event = self.sent_event(&task, &route.address);
         let span = OptionalSpan::sending(&mut task, &route.address);

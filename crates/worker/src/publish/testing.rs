@@ -1,0 +1,41 @@
+//! What a producer does for a program's tests: it follows tokio's clock, and keeps what is sent and revoked.
+
+use std::sync::Mutex;
+
+use celeriac_broker::Address;
+use celeriac_protocol::TaskMessage;
+use chrono::{DateTime, Utc};
+use tokio::time::Instant;
+
+use crate::base::lock::lock;
+
+type Record = dyn Fn(&TaskMessage, &Address, DateTime<Utc>) + Send + Sync;
+
+pub(super) struct Testing {
+    /// The same moment by the wall clock and by tokio's clock, which a test can pause and advance.
+    epoch: (DateTime<Utc>, Instant),
+    record: Box<Record>,
+    /// What the program has revoked. The worker of a test may start later.
+    revoked: Mutex<Vec<String>>,
+}
+
+impl Testing {
+    pub(super) fn new(record: Box<Record>) -> Self {
+        Testing { epoch: (Utc::now(), Instant::now()), record, revoked: Mutex::default() }
+    }
+
+    pub(super) fn now(&self) -> DateTime<Utc> {
+        self.epoch.0 + self.epoch.1.elapsed()
+    }
+
+    pub(super) fn record(&self, task: &TaskMessage, address: &Address) {
+        (self.record)(task, address, self.now());
+    }
+
+    /// Adds revoked ids, and returns all of them.
+    pub(super) fn revoke(&self, more: &[String]) -> Vec<String> {
+        let mut revoked = lock(&self.revoked);
+        revoked.extend_from_slice(more);
+        revoked.clone()
+    }
+}
