@@ -34,8 +34,8 @@ const MAX_VERDICTS: usize = 16;
 #[derive(Default)]
 pub(super) struct Judge {
     workers: HashMap<String, Worker>,
-    /// The records whose workers wait for an answer.
-    questions: Vec<RecordId>,
+    /// The records whose workers wait for an answer, each with the queue for it. A reconnect may replace the record.
+    questions: Vec<(RecordId, String)>,
     bytes: usize,
     verdicts: usize,
     /// The tags of the entries that can be acknowledged, in this order.
@@ -107,8 +107,8 @@ impl Judge {
         }
         self.remove(&id);
         self.bytes += size(&record);
-        if matches!(&record.task, Task::Late(late) if late.reply_to.is_some()) {
-            self.questions.push(id.clone());
+        if let Task::Late(Late { reply_to: Some(queue), .. }) = &record.task {
+            self.questions.push((id.clone(), queue.clone()));
         }
         let held = Held { tag, record, verdict: Verdict::NotBefore(now), attempts: 0 };
         self.workers.entry(id.0).and_modify(|worker| drop(worker.records.insert(id.1, held)));
@@ -159,16 +159,10 @@ impl Judge {
                 }
             }
         }
-        for (asker, serial) in std::mem::take(&mut self.questions) {
+        for ((asker, serial), queue) in std::mem::take(&mut self.questions) {
             let held = self.workers.get(&asker).and_then(|worker| worker.records.get(&serial));
-            if let Some(Task::Late(late @ Late { reply_to: Some(queue), .. })) =
-                held.map(|held| &held.record.task)
-            {
-                decisions.push(Decision::Answer {
-                    queue: queue.clone(),
-                    serial,
-                    answer: self.answer(&asker, late),
-                });
+            if let Some(Task::Late(late)) = held.map(|held| &held.record.task) {
+                decisions.push(Decision::Answer { queue, serial, answer: self.answer(&asker, late) });
             }
         }
         decisions

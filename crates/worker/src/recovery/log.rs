@@ -160,7 +160,8 @@ impl RecoveryLog {
             let mut message = self.encode(entry).await?;
             message.properties.delivery_mode = Some(2);
             let address = Address::queue(queue).mandatory();
-            if self.publisher.publish_to(&topology, &address, message.clone()).await? == Published::Returned {
+            let publish = || self.publisher.publish_to(&topology, &address, message.clone());
+            if again_if_lost(publish).await? == Published::Returned {
                 // Somebody has deleted the queue, or the broker has lost it.
                 self.publisher.connection().await?.declare(&topology).await?;
                 self.publisher.publish(&address, message).await?;
@@ -176,7 +177,9 @@ impl RecoveryLog {
     /// Sends an answer. Its worker asks again, or starts the task, if that fails.
     pub(super) async fn reply(&self, queue: &str, entry: &Entry) {
         if let Ok(message) = self.encode(entry).await {
-            let _ = timeout(WRITE_TIMEOUT, self.publisher.publish(&Address::queue(queue), message)).await;
+            let address = Address::queue(queue);
+            let publish = || self.publisher.publish(&address, message.clone());
+            let _ = timeout(WRITE_TIMEOUT, again_if_lost(publish)).await;
         }
     }
 
@@ -188,6 +191,16 @@ impl RecoveryLog {
     /// Reads an entry, if `accept_content` allows it and its signature is valid.
     pub(super) async fn read(&self, message: &Message) -> Result<Entry, String> {
         from_value(self.format.decode_value(message).await?).map_err(|error| error.to_string())
+    }
+}
+
+/// The publisher notices only at its next message that its connection is lost. An entry that arrives twice does no harm.
+async fn again_if_lost<F: Future<Output = Result<Published, Error>>>(
+    publish: impl Fn() -> F,
+) -> Result<Published, Error> {
+    match publish().await {
+        Err(Error::Lost(_)) => publish().await,
+        published => published,
     }
 }
 

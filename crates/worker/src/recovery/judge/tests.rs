@@ -44,12 +44,7 @@ impl Court {
     }
 
     fn ask(&mut self, serial: u64) -> Answer {
-        let mut question = late("asker", 1, State::Open);
-        question.serial = serial;
-        if let Task::Late(late) = &mut question.task {
-            late.reply_to = Some("answers".into());
-        }
-        self.record(question);
+        self.record(question(serial));
         match &self.tick()[..] {
             [Decision::Answer { answer, serial: answered, .. }] if *answered == serial => *answer,
             other => panic!("{other:?}"),
@@ -76,6 +71,25 @@ fn late(worker: &str, deaths: u32, state: State) -> Record {
     let late =
         Late { call: "call".into(), message: Some("message".into()), deaths, is_last: false, reply_to: None };
     Record { task: Task::Late(late), state, ..early(worker, 1) }
+}
+
+fn question(serial: u64) -> Record {
+    let mut question = Record { serial, ..late("asker", 1, State::Open) };
+    if let Task::Late(late) = &mut question.task {
+        late.reply_to = Some("answers".into());
+    }
+    question
+}
+
+#[test]
+fn a_question_is_answered_although_its_record_is_written_again() {
+    let mut court = Court::new();
+    court.record(question(1));
+    court.record(late("asker", 1, State::Open));
+    assert_eq!(
+        court.tick(),
+        [Decision::Answer { queue: "answers".into(), serial: 1, answer: Answer::Deaths(0) }]
+    );
 }
 
 #[test]
