@@ -36,7 +36,7 @@ const LINGER: Duration = Duration::from_secs(10);
 /// Looks at the log from time to time, and whenever its judge may have gone. Never returns.
 pub(crate) async fn judge_when_needed(consumer: &Arc<Consumer>, log: &Arc<RecoveryLog>) -> Infallible {
     // Gossip says when to look, so the timer may be slower.
-    let idle = log.settings.lost_after.unwrap_or(IDLE_PAUSE) * if consumer.settings.gossip { 2 } else { 1 };
+    let idle = log.settings.lost_after.unwrap_or(IDLE_PAUSE) * if consumer.settings.gossip { 3 } else { 1 };
     let mut declared = None;
     while log.broker.current().is_err() {
         sleep(STEP).await;

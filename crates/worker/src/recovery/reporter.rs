@@ -76,10 +76,10 @@ struct Reporter<'a> {
 
 impl Reporter<'_> {
     async fn turn(&mut self) {
-        let begun = Instant::now();
         self.open_records();
-        // A look takes long among a million tasks that wait for their ETA.
-        let next = Instant::now() + PAUSE.max(begun.elapsed() * 50);
+        // A look takes long among a million tasks that wait for their ETA. Its duration would also count the time that a
+        // busy machine gives to other programs.
+        let next = Instant::now() + PAUSE.max(Duration::from_micros(2 * self.consumer.requests.len() as u64));
         loop {
             if !self.write().await {
                 return sleep(PAUSE * 5).await;

@@ -110,6 +110,10 @@ impl HeldRequests {
         lock(&self.held).iter().filter(|entry| is_unsettled(&entry.0.progress)).count()
     }
 
+    pub(crate) fn len(&self) -> usize {
+        lock(&self.held).len()
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         lock(&self.held).is_empty() && lock(&self.replaced).is_empty()
     }
