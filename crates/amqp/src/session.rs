@@ -3,7 +3,7 @@
 //! RabbitMQ applies a prefetch limit to each consumer (`basic.qos` with `global` off). RabbitMQ 4.3 also
 //! treats a limit for the whole channel as one for each consumer that starts later. A session therefore has
 //! no limit for all its queues together, and changes the limit of a queue by starting and cancelling
-//! consumers: `consumers` decides which ones.
+//! consumers: `consumers` decides which ones. For an exact limit, `exact` decides that before and after each settlement.
 //!
 //! ```text
 //!  broker ─▶ client library ─▶ deliveries (one task for each consumer) ─▶ inbox
@@ -14,16 +14,17 @@ mod consumed_queues;
 mod consumers;
 mod consuming_channel;
 mod deliveries;
+mod exact;
 
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use celeriac_broker::{Error, Event, Inbox, Prefetch, Session, Settlement, Subscription};
+use celeriac_broker::{Error, Event, ExactPrefetch, Inbox, Prefetch, Session, Settlement, Subscription};
 use tokio::sync::mpsc;
 
 use self::callbacks::Callbacks;
 use self::consumed_queues::ConsumedQueues;
-use self::consuming_channel::ConsumingChannel;
+use self::consuming_channel::{ConsumingChannel, as_loss};
 use self::deliveries::LastTag;
 use crate::io;
 use crate::link::Link;
@@ -103,6 +104,20 @@ impl Session for AmqpSession {
 
     async fn settle(&self, settlements: &[Settlement]) -> Result<(), Error> {
         self.0.settle(settlements).await
+    }
+
+    fn can_be_exact(&self) -> bool {
+        true
+    }
+
+    async fn settle_exactly(&self, settlements: &[Settlement], limit: &ExactPrefetch) -> Result<(), Error> {
+        let (channel, settlements, limit) = (self.0.clone(), settlements.to_vec(), limit.clone());
+        io::run(async move { channel.settle_exactly(&settlements, limit).await.map_err(as_loss) }).await
+    }
+
+    async fn has_other_consumers(&self, queue: &str) -> Result<bool, Error> {
+        let (channel, queue) = (self.0.clone(), queue.to_owned());
+        io::run(async move { Ok(channel.count(&queue).await.map_err(as_loss)?.consumers > 0) }).await
     }
 
     async fn close(&self) {

@@ -14,7 +14,7 @@
 /// | `streams` | declaring one, and subscribing at an [`Offset`](crate::Offset), is [`Error::Unsupported`](crate::Error::Unsupported); gossip does not use them |
 /// | `durable` | queues and messages end with the process |
 /// | `fanout_queues` | events use a fanout exchange whose binding keys are patterns |
-/// | `kept_places` | `worker_disable_prefetch` has no effect |
+/// | `kept_places` | the prefetch count is fixed, and `worker_disable_prefetch` has no effect; RabbitMQ and SQLite have other means |
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Capabilities {
     /// Queues can order messages by priority, as AMQP defines it: the highest number first.

@@ -52,7 +52,7 @@ pub use error::Error;
 pub use io_runtime::IoRuntime;
 pub use memory::MemoryTransport;
 pub use old_names::*;
-pub use prefetch::Prefetch;
+pub use prefetch::{ExactPrefetch, Prefetch};
 pub use publisher_connection::PublisherConnection;
 pub use session::Session;
 pub use subscription::{Offset, Subscription};

@@ -1,5 +1,7 @@
 //! How many deliveries a session may hold.
 
+use std::sync::Arc;
+
 /// The limit of unsettled deliveries. A delivery takes one slot until it is settled.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Prefetch {
@@ -27,5 +29,28 @@ impl Prefetch {
             Prefetch::Queue(limit) => usize::from(limit).saturating_sub(held_of_queue),
             Prefetch::Nothing => 0,
         }
+    }
+}
+
+/// A limit that holds for all queues of a session together, and may be zero. It is given in two ways, and a transport uses
+/// the one that suits it.
+#[doc(hidden)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ExactPrefetch {
+    /// The most unsettled deliveries, without those that are exempt.
+    pub unsettled: u16,
+    /// The tag of the last delivery for which there is room.
+    pub last_tag: u64,
+    /// The queues that may be without a consumer for a while.
+    pub pausable: Arc<[String]>,
+    /// The limit of each other queue, where only that would keep the exact one.
+    pub for_others: u16,
+}
+
+impl ExactPrefetch {
+    /// For a transport that counts the deliveries of a session together.
+    pub fn prefetch(&self) -> Prefetch {
+        if self.unsettled == 0 { Prefetch::Nothing } else { Prefetch::Session(self.unsettled) }
     }
 }

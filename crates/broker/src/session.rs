@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 
-use crate::{Error, Prefetch, Settlement, Subscription};
+use crate::{Error, ExactPrefetch, Prefetch, Settlement, Subscription};
 
 /// A consumer of one or more queues.
 ///
@@ -67,6 +67,33 @@ pub trait Session: Send + Sync {
     /// [`Error::Lost`]: deliveries whose settlement did not reach the broker are delivered again, to any
     /// consumer.
     async fn settle(&self, settlements: &[Settlement]) -> Result<(), Error>;
+
+    /// Whether [`settle_exactly`](Self::settle_exactly) works although the transport has no
+    /// [`kept_places`](crate::Capabilities::kept_places).
+    #[doc(hidden)]
+    fn can_be_exact(&self) -> bool {
+        false
+    }
+
+    /// Settles deliveries without making more room than this limit allows. It holds until the next call or
+    /// [`set_prefetch`](Self::set_prefetch). Where limits apply to each queue, call it after deliveries too.
+    ///
+    /// # Errors
+    /// Those of [`set_prefetch`](Self::set_prefetch) and [`settle`](Self::settle).
+    #[doc(hidden)]
+    async fn settle_exactly(&self, settlements: &[Settlement], limit: &ExactPrefetch) -> Result<(), Error> {
+        self.set_prefetch(limit.prefetch()).await?;
+        if settlements.is_empty() { Ok(()) } else { self.settle(settlements).await }
+    }
+
+    /// Whether a queue that this session has paused has consumers, or may have.
+    ///
+    /// # Errors
+    /// [`Error::Lost`].
+    #[doc(hidden)]
+    async fn has_other_consumers(&self, _queue: &str) -> Result<bool, Error> {
+        Ok(true)
+    }
 
     /// Stops consuming. Unsettled deliveries return to their queues. Closing it again has no effect.
     async fn close(&self);

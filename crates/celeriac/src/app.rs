@@ -210,7 +210,9 @@ impl App {
         let Inner { transport, store, producer, registry, fitting, .. } = &*self.0;
         let mut registry = registry.clone();
         registry.add_state(self.clone());
-        fitting(Worker::new(transport.clone(), store.clone(), producer.clone(), registry, settings))
+        let by_time = settings.prefetch_multiplier == Settings::default().prefetch_multiplier;
+        let worker = Worker::new(transport.clone(), store.clone(), producer.clone(), registry, settings);
+        fitting(worker.prefetch_by_time(by_time))
     }
 
     /// Makes what this handle sends a child of a task, as in Celery. Monitors draw workflows by that.

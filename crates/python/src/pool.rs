@@ -75,7 +75,7 @@ pub struct PoolSettings {
     pub proc_alive_timeout: Duration,
     /// `worker_max_tasks_per_child`, for `inspect stats`. The children count by themselves.
     pub max_tasks_per_child: Option<u64>,
-    /// Whether more may be prefetched while tasks are short, because the app does not set `worker_prefetch_multiplier`.
+    /// Whether the prefetch count follows the durations of tasks, because the app does not set `worker_prefetch_multiplier`.
     pub stocks: bool,
     /// Whether the parent may decode JSON for the children, as kombu does.
     pub reads_json: bool,
@@ -92,6 +92,7 @@ pub struct PoolSettings {
 pub struct Pool {
     kind: Kind,
     max_tasks_per_child: Option<u64>,
+    prefetches_by_time: bool,
     state: Arc<SharedState>,
     driver: Arc<Driver>,
     interrupts: Arc<Interrupts>,
@@ -133,8 +134,6 @@ impl Pool {
             },
             interrupts: interrupts.clone(),
             notes: parts.acknowledged.clone(),
-            may_boost_prefetch: settings.stocks,
-            prefetch_boost: watch::Sender::new(0),
             earlier: Notify::new(),
         });
         main.set_pool(View(kind, Arc::downgrade(&state)));
@@ -147,6 +146,7 @@ impl Pool {
             executor: Arc::new(Pool {
                 kind,
                 max_tasks_per_child,
+                prefetches_by_time: settings.stocks,
                 state,
                 driver,
                 interrupts,
@@ -184,8 +184,8 @@ impl Executor for Pool {
         false
     }
 
-    fn prefetch_boost(&self) -> watch::Receiver<usize> {
-        self.driver.prefetch_boost.subscribe()
+    fn prefetches_by_time(&self) -> bool {
+        self.prefetches_by_time
     }
 
     fn load(&self) -> usize {

@@ -79,7 +79,7 @@ impl Rig {
             kind: Kind::from_name(pool).unwrap(),
             proc_alive_timeout: PATIENCE,
             max_tasks_per_child: None,
-            stocks: true,
+            stocks: false,
             reads_json: true,
             floats: FloatLimits::default(),
             spares_running: false,

@@ -3,8 +3,8 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use celeriac_broker::ledger::{Ledger, Purpose, Rows, polled};
 use celeriac_broker::{
-    Address, Binding, Connection, Error, Inbox, Prefetch, Published, Session, Settlement, Subscription,
-    Topology,
+    Address, Binding, Connection, Error, ExactPrefetch, Inbox, Prefetch, Published, Session, Settlement,
+    Subscription, Topology,
 };
 use celeriac_protocol::Message;
 use tokio::sync::mpsc;
@@ -125,6 +125,17 @@ impl Session for SqliteSession {
     async fn settle(&self, settlements: &[Settlement]) -> Result<(), Error> {
         let (id, settlements) = (self.id, settlements.to_vec());
         self.engine.run(move |tx| tx.settle(id, &settlements)).await
+    }
+
+    fn can_be_exact(&self) -> bool {
+        true
+    }
+
+    async fn settle_exactly(&self, settlements: &[Settlement], limit: &ExactPrefetch) -> Result<(), Error> {
+        let (id, settlements, prefetch) = (self.id, settlements.to_vec(), limit.prefetch());
+        self.engine
+            .run(move |tx| tx.set_prefetch(id, prefetch).and_then(|()| tx.settle(id, &settlements)))
+            .await
     }
 
     async fn close(&self) {

@@ -6,7 +6,7 @@
 //!               │     │               └────────▶ eta.rs ──▶ submit.rs
 //!               │     │                          waits for the ETA
 //!               │     └── remote control: queues, limits, size of the pool
-//!               └── prefetch.rs computes how many deliveries the broker may send
+//!               └── window.rs keeps the prefetch limit up to date
 //! ```
 //!
 //! # Why does a worker not get messages?
@@ -14,13 +14,13 @@
 //! says what a worker does that is not consuming.
 //! - `watchdog.rs` notices queues that have messages while none are delivered. It logs each observation, and
 //!   reconnects once.
-//! - `prefetch.rs` has everything that the prefetch limit depends on.
+//! - `prefetch.rs` has everything that the prefetch limit depends on. While `pace.rs` finds that tasks are long, it is
+//!   the number of free slots, and `returns.rs` gives back what waits.
 //! - `submit.rs` holds tasks back for their rate limit, and they fill the limit.
 //! - `gate.rs` holds all tasks back while it asks about a redelivered one, and while one runs alone.
 //! - `subscribe.rs` ends the consumption of queues that the broker refuses or remote control cancels.
 //! - `receive.rs` waits for the app's signal receivers, and rejects unregistered tasks once their failure is
 //!   stored.
-//! - `rotate_queues.rs` consumes several queues in turns while tasks are long.
 //! - `orphans.rs` counts tasks that still run after their connection was lost and keep their slots.
 
 mod backlog;
@@ -30,18 +30,19 @@ mod eta;
 mod gate;
 mod give_back;
 mod orphans;
+mod pace;
 mod prefetch;
-mod queue_turns;
 mod rate_limiter;
 mod receive;
-mod rotate_queues;
+mod returns;
 mod schedule;
 mod sessions;
 mod step;
 mod submit;
 mod subscribe;
 mod watchdog;
+mod window;
 
 pub(crate) use self::delayed_delivery::DelayedDelivery;
-pub(crate) use self::prefetch::{Inputs, reported_limit};
+pub(crate) use self::prefetch::usual_count;
 pub(crate) use self::step::ConsumeTasks;

@@ -13,6 +13,7 @@
 //! | record | when a task has run for 0.6 s, and again every 5 minutes and after a reconnect. That of an early task has its message. |
 //! | heartbeat | every 2 s while a worker has records, and when a task ends. It closes the records that it does not list. |
 //! | question | before a redelivered late task starts. It is that task's record too. |
+//! | return | when late tasks go back to their queues before their start. Their redelivery is then no death. |
 //! | tick | by the judge to itself, while a worker is overdue or a question is open |
 //!
 //! | record | its worker is | an early task | a question about a late task |

@@ -6,6 +6,7 @@
 
 mod deaths;
 mod delivery;
+mod ends;
 mod held;
 mod info;
 mod invalid;

@@ -80,6 +80,7 @@ impl Worker {
             executor: None,
             observer: None,
             tasks_apart: false,
+            prefetches_by_time: false,
             measures_tasks: false,
         };
         Worker {
@@ -123,6 +124,14 @@ impl Worker {
         create: impl FnOnce(ExecutorContext) -> HostedExecutor + Send + 'static,
     ) -> Self {
         self.assembly.executor = Some(Box::new(create));
+        self
+    }
+
+    /// Has the prefetch count of native tasks follow their durations, instead of `worker_prefetch_multiplier`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn prefetch_by_time(mut self, by_time: bool) -> Self {
+        self.assembly.prefetches_by_time = by_time;
         self
     }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use celeriac_broker::{Address, Queue, QueueKind, Topology, Transport};
+use celeriac_broker::{Address, Prefetch, Queue, QueueKind, Subscription, Topology, Transport};
 use celeriac_protocol::codec::Serializer;
 use celeriac_protocol::{Body, State, TaskHeaders, TaskMessage, Value};
 use celeriac_worker::{Call, NativeTask, Shutdown, TaskOptions};
@@ -130,7 +130,7 @@ async fn long_tasks_of_other_queues_go_to_a_free_worker() {
     for queue in ["celery", "other"] {
         send_late(&rig, queue, queue).await;
     }
-    eventually("both", || async { (first.counters.received.value() == 2).then_some(()) }).await;
+    until(&started, 1).await;
     rig.settings.hostname = "celery@second".to_owned();
     let second = rig.start();
     until(&started, 2).await;
@@ -143,6 +143,7 @@ async fn long_tasks_of_other_queues_go_to_a_free_worker() {
     }
     tokio::time::sleep(Duration::from_secs(60)).await;
     assert_eq!((rig.len("celery").await, rig.len("other").await), (2, 2));
+    assert_eq!([first.counters.received.value(), second.counters.received.value()], [1, 1]);
     go.send_replace(true);
     for id in ["celery", "other", "0", "1", "2", "3"] {
         assert_eq!(rig.result(id).await.state, State::Success);
@@ -156,36 +157,51 @@ async fn long_tasks_of_other_queues_go_to_a_free_worker() {
 /// RabbitMQ drops a message that returns to a quorum queue too often. A queue may be one by the default of
 /// its virtual host: its messages then have a header with the number of deliveries.
 #[tokio::test(start_paused = true)]
-async fn no_task_goes_back_to_a_queue_that_counts_deliveries() {
+async fn a_task_returns_only_once_to_a_queue_that_counts_deliveries() {
+    // Runtimes are measured from the virtual clock to the real one, which must not be ahead.
+    tokio::time::sleep(Duration::from_secs(3600)).await;
     let (started, go, late) = late();
-    let nap = task("nap", TaskOptions { acks_late: Some(true), ..TaskOptions::default() }, |_, _| async {
-        tokio::time::sleep(Duration::from_secs(5)).await;
-        Ok(Value::Null)
-    });
-    let mut rig = rig().with(late).with(nap);
-    rig.transport = rig.transport.counting_by_queue();
-    rig.settings.queues.known.push(Queue::new("other").into());
-    (rig.settings.concurrency, rig.settings.prefetch_multiplier) = (1, 1);
-    let worker = rig.start();
-    let received = async |count| {
-        eventually("a task", || async { (worker.counters.received.value() == count).then_some(()) }).await;
-    };
-    rig.send("nap", Call::new("nap", Vec::new())).await;
-    received(1).await;
-    let mut headers = TaskHeaders::new("late", "late");
-    headers.other.insert("x-delivery-count", 1);
-    let message = TaskMessage::new(headers, &Body::default(), Serializer::Json, None).unwrap();
+    let mut rig = rig().with(late);
+    rig.settings.concurrency = 1;
+    let worker = rig.start_as(Arc::new(rig.transport.clone()), |worker| worker.prefetch_by_time(true));
     let connection = rig.connection().await;
-    connection.publish(&Address::queue("other"), message.into_message()).await.unwrap();
-    // It goes back once, because the other task is long.
-    received(3).await;
+    let send_counted = async |id: &str| {
+        let mut headers = TaskHeaders::new("late", id);
+        headers.other.insert("x-delivery-count", 1);
+        let message = TaskMessage::new(headers, &Body::default(), Serializer::Json, None).unwrap();
+        connection.publish(&Address::queue("celery"), message.into_message()).await.unwrap();
+    };
+    let warm_up = async |round: u32| {
+        for number in 0..100 {
+            send(&rig, &format!("{round}-{number}"), "celery").await;
+        }
+        rig.result(&format!("{round}-99")).await;
+    };
+    warm_up(0).await;
+    for id in ["runs", "returns"] {
+        send_counted(id).await;
+    }
     until(&started, 1).await;
-    send(&rig, "kept", "celery").await;
-    received(4).await;
     tokio::time::sleep(Duration::from_secs(60)).await;
-    assert_eq!((worker.counters.received.value(), rig.len("celery").await), (4, 0));
+    assert_eq!((worker.counters.received.value(), rig.len("celery").await), (102, 1));
     go.send_replace(true);
-    assert_eq!(rig.result("kept").await.state, State::Success);
+    rig.result("returns").await;
+
+    // Another consumer gets one of the next two, and gives it back.
+    go.send_replace(false);
+    let (session, mut inbox) = connection.open_session(Prefetch::Unlimited).await.unwrap();
+    warm_up(1).await;
+    send_counted("blocks").await;
+    until(&started, 3).await;
+    session.subscribe(&Subscription::new("celery")).await.unwrap();
+    for id in ["first", "second"] {
+        send_counted(id).await;
+    }
+    inbox.recv().await.unwrap();
+    session.close().await;
+    tokio::time::sleep(Duration::from_secs(60)).await;
+    assert_eq!((worker.counters.received.value(), rig.len("celery").await), (206, 0));
+    go.send_replace(true);
     worker.end(Shutdown::Warm).await.unwrap();
 }
 

@@ -1,3 +1,5 @@
+mod exactly;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -6,12 +8,12 @@ use amqprs::channel::{
     BasicAckArguments, BasicCancelArguments, BasicConsumeArguments, BasicNackArguments, BasicQosArguments,
     BasicRejectArguments, Channel,
 };
-use celeriac_broker::{Error, Event, Settlement, Subscription};
+use celeriac_broker::{Error, Event, ExactPrefetch, Settlement, Subscription};
 use tokio::sync::{Mutex, mpsc, oneshot};
 
 use super::consumed_queues::ConsumedQueues;
 use super::consumers::{Consumer, Consumers, Step};
-use super::deliveries::{LastTag, forward};
+use super::deliveries::{LastTag, Unsettled, forward};
 use crate::close_reason::lost;
 use crate::convert;
 use crate::io::{self, OnIo};
@@ -44,6 +46,10 @@ struct Limits {
     /// The limit that the next consumer gets, once it is set on the channel. Until then, the server's
     /// `default_consumer_prefetch` applies.
     next: Option<u16>,
+    /// Replaces `wanted` for the queues that it names.
+    exact: Option<ExactPrefetch>,
+    /// The queue that has delivered last under an exact limit. The others come first.
+    served: String,
 }
 
 impl ConsumingChannel {
@@ -62,7 +68,7 @@ impl ConsumingChannel {
             events: std::sync::Mutex::new(Some(events)),
             queues,
             single_active,
-            limits: Mutex::new(Limits { wanted: limit, next: None }),
+            limits: Mutex::new(Limits { wanted: limit, next: None, exact: None, served: String::new() }),
             next_consumer: AtomicU64::new(1),
             last_tag,
         }
@@ -93,14 +99,20 @@ impl ConsumingChannel {
         loop {
             let step = self.queues.lock().get(queue).and_then(|consumers| consumers.next_step(limits.wanted));
             match step {
-                Some(Step::Start(limit)) => self.start(limits, queue, limit).await?,
+                Some(Step::Start(limit)) => self.start(limits, queue, limit, None).await?,
                 Some(Step::Cancel(tag)) => self.cancel(queue, &tag).await?,
                 None => return Ok(()),
             }
         }
     }
 
-    async fn start(&self, limits: &mut Limits, queue: &str, limit: u16) -> Result<(), Error> {
+    async fn start(
+        &self,
+        limits: &mut Limits,
+        queue: &str,
+        limit: u16,
+        unsettled: Option<Arc<Unsettled>>,
+    ) -> Result<(), Error> {
         let Some((subscription, sorter)) = self.queues.lock().get(queue).map(Consumers::starting) else {
             return Ok(());
         };
@@ -119,11 +131,12 @@ impl ConsumingChannel {
             self.ask("basic.consume", async |channel| channel.basic_consume_rx(arguments).await).await?;
         let (draining, drained) = oneshot::channel();
         let name: Arc<str> = queue.into();
-        let consumer = Consumer { tag, queue: name.clone(), limit, exempt: 0, drained };
+        let consumer =
+            Consumer { tag, queue: name.clone(), limit, exempt: 0, unsettled: unsettled.clone(), drained };
         if let Some(consumers) = self.queues.lock().get_mut(queue) {
             consumers.started(consumer);
         }
-        io::spawn(forward(deliveries, name, sorter, self.last_tag.clone(), events, draining));
+        io::spawn(forward(deliveries, name, sorter, self.last_tag.clone(), unsettled, events, draining));
         Ok(())
     }
 
@@ -159,7 +172,10 @@ impl ConsumingChannel {
                 return Ok(());
             }
         }
-        let started = self.adapt(&mut limits, &queue).await;
+        let started = match limits.exact.as_ref().is_some_and(|exact| exact.pausable.contains(&queue)) {
+            true => self.subscribe_exactly(&mut limits, &queue).await,
+            false => self.adapt(&mut limits, &queue).await,
+        };
         if started.is_err() {
             self.queues.lock().remove(&queue);
         }
@@ -177,12 +193,17 @@ impl ConsumingChannel {
 
     pub async fn set_limit(&self, wanted: u16) -> Result<(), Error> {
         let mut limits = self.limits.lock().await;
+        if limits.exact.take().is_some() {
+            self.pause_exactly(&[]).await?;
+        }
+        self.adapt_all(&mut limits, wanted).await.map_err(as_loss)
+    }
+
+    async fn adapt_all(&self, limits: &mut Limits, wanted: u16) -> Result<(), Error> {
         limits.wanted = wanted;
         let queues: Vec<String> = self.queues.lock().keys().cloned().collect();
         for queue in queues {
-            // The queue was consumed a moment ago. Whatever is wrong with it now, the caller has to connect
-            // again.
-            self.adapt(&mut limits, &queue).await.map_err(|error| Error::Lost(error.to_string()))?;
+            self.adapt(limits, &queue).await?;
         }
         Ok(())
     }
@@ -199,7 +220,7 @@ impl ConsumingChannel {
             }
         }
         for queue in changed {
-            self.adapt(&mut limits, queue).await.map_err(|error| Error::Lost(error.to_string()))?;
+            self.adapt(&mut limits, queue).await.map_err(as_loss)?;
         }
         Ok(())
     }
@@ -273,6 +294,11 @@ async fn settle(channel: &Channel, settlements: &[Settlement]) -> Answer<()> {
         }?;
     }
     Ok(())
+}
+
+/// The queue was consumed a moment ago. Whatever is wrong with it now, the caller has to connect again.
+pub(super) fn as_loss(error: Error) -> Error {
+    if matches!(error, Error::Lost(_)) { error } else { Error::Lost(error.to_string()) }
 }
 
 fn closed() -> Error {

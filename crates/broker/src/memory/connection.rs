@@ -10,8 +10,8 @@ use super::session_state::{SessionState, session_closed};
 use super::state::State;
 use crate::ledger::{Ledger, Purpose, Rows, polled};
 use crate::{
-    Address, Binding, Connection, Error, Inbox, Prefetch, Published, Session, Settlement, Subscription,
-    Topology,
+    Address, Binding, Connection, Error, ExactPrefetch, Inbox, Prefetch, Published, Session, Settlement,
+    Subscription, Topology,
 };
 
 /// A connection; dropping it closes it.
@@ -144,7 +144,15 @@ impl Session for MemorySession {
     }
 
     async fn set_prefetch(&self, prefetch: Prefetch) -> Result<(), Error> {
-        self.broker.lock().set_prefetch(self.id, prefetch)
+        let mut broker = self.broker.lock();
+        let prefetch = broker.effective_prefetch(prefetch);
+        broker.set_prefetch(self.id, prefetch)
+    }
+
+    async fn settle_exactly(&self, settlements: &[Settlement], limit: &ExactPrefetch) -> Result<(), Error> {
+        let mut broker = self.broker.lock();
+        broker.set_prefetch(self.id, limit.prefetch())?;
+        broker.settle(self.id, settlements)
     }
 
     fn counts_by_queue(&self) -> bool {

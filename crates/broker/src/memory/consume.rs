@@ -104,7 +104,6 @@ impl State {
     }
 
     pub fn set_prefetch(&mut self, id: u64, prefetch: Prefetch) -> Result<(), Error> {
-        let prefetch = self.effective_prefetch(prefetch);
         self.sessions.get_mut(&id).ok_or_else(session_closed)?.prefetch = prefetch;
         self.dispatch_to(id);
         Ok(())

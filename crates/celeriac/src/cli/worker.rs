@@ -45,7 +45,10 @@ pub(super) fn run(
     start_log(level(options), Format::default(), file("logfile")?, no_color.then_some(false))?;
 
     let console = Console::new(no_color, quiet);
-    let progress = runtime::on_one_thread(|| serve(&app, settings, options, console))??;
+    let sets_multiplier =
+        options.value::<u16>("prefetch-multiplier").is_some_and(|multiplier| multiplier > 0)
+            || arguments.iter().any(|argument| argument.to_lowercase().contains("prefetch_multiplier="));
+    let progress = runtime::on_one_thread(|| serve(&app, settings, options, sets_multiplier, console))??;
     if progress.restart {
         say("Restarting worker");
         drop(pidfile);
@@ -59,6 +62,7 @@ async fn serve(
     app: &App,
     settings: Settings,
     options: &Given,
+    sets_multiplier: bool,
     console: Console,
 ) -> Result<ShutdownProgress, Error> {
     let signals = Signals::listen()?;
@@ -80,7 +84,8 @@ async fn serve(
     for note in unsupported::notes(options) {
         tracing::warn!("{note}");
     }
-    let worker = health.attach(app.worker_with(settings).tasks_apart());
+    let worker = app.worker_with(settings).tasks_apart();
+    let worker = health.attach(if sets_multiplier { worker.prefetch_by_time(false) } else { worker });
     let (shutdown, counters) = (worker.shutdown_handle(), worker.counters());
     let beat = options.flag("beat").then(|| app.beat());
     if let Some(beat) = &beat {

@@ -4,7 +4,7 @@ use std::fs::File;
 use std::sync::Arc;
 use std::time::Instant;
 
-use tokio::sync::{Notify, oneshot, watch};
+use tokio::sync::{Notify, oneshot};
 
 use super::child_tracker::ChildTracker;
 use super::interrupt::Interrupts;
@@ -25,10 +25,6 @@ pub struct Driver {
     pub interrupts: Arc<Interrupts>,
     /// With a statedb, the file in which children note the early-acknowledged tasks that they begin.
     pub notes: Option<Arc<File>>,
-    /// Whether more may be prefetched than the prefetch count says.
-    pub may_boost_prefetch: bool,
-    /// How many deliveries should be at hand, where that is more than the prefetch count.
-    pub prefetch_boost: watch::Sender<usize>,
     /// Wakes the timer loop when its next timer is due earlier than it knows.
     pub earlier: Notify,
 }
@@ -56,8 +52,6 @@ impl Driver {
                 self.perform(&mut state, action);
             }
         }
-        let wanted = if self.may_boost_prefetch { state.scheduler.prefetch_boost() } else { 0 };
-        self.prefetch_boost.send_if_modified(|boost| std::mem::replace(boost, wanted) != wanted);
         let next = state.scheduler.next(Instant::now());
         if next.is_some() && state.wakes_at.is_none_or(|wakes_at| next < Some(wakes_at)) {
             self.earlier.notify_one();

@@ -16,8 +16,6 @@ pub struct Job {
     pub soft_limit: Option<Duration>,
     /// Its hard time limit.
     pub hard_limit: Option<Duration>,
-    /// Whether more of its kind may be prefetched than the prefetch count says, if they are short.
-    pub is_light: bool,
 }
 
 /// Why a running job is interrupted. `interrupt.rs` does it.

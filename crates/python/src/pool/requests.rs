@@ -10,9 +10,6 @@ use tokio::sync::watch;
 use super::job::{Job, Token};
 use super::settle;
 
-/// The prefetch count is not exceeded for larger bodies.
-const MAX_LIGHT_BODY: usize = 64 << 10;
-
 /// Requests that wait or run, by the tokens of their jobs.
 pub struct Requests {
     parts: Arc<ExecutorContext>,
@@ -62,12 +59,10 @@ impl Requests {
     pub fn insert(&mut self, mut held: HeldRequest) -> (Token, Job) {
         held.is_started = false;
         let info = &held.request.info;
-        let has_rate = !self.parts.settings.disable_rate_limits && info.task.rate().is_some();
         let job = Job {
             name: info.task.name.as_str().into(),
             soft_limit: info.policy.soft_time_limit,
             hard_limit: info.policy.time_limit,
-            is_light: !info.policy.acks_late && !has_rate && info.body.data.len() <= MAX_LIGHT_BODY,
         };
         self.last += 1;
         self.held.insert(self.last, held);

@@ -15,13 +15,11 @@
 //! | `child_queue` | the jobs that one child has, and how far it is |
 //! | `startup` | how long a child may take to start, and when the next one may be started |
 //! | `task_durations` | how long tasks take |
-//! | `prefetch_boost` | whether more is prefetched than the prefetch count says |
 
 mod action;
 mod child_queue;
 mod children;
 mod jobs;
-mod prefetch_boost;
 mod startup;
 mod task_durations;
 #[cfg(test)]
@@ -35,7 +33,6 @@ pub use self::action::{Action, Ended};
 use self::child_queue::LOOKAHEAD;
 use self::children::Children;
 use self::jobs::Jobs;
-use self::prefetch_boost::PrefetchBoost;
 use self::task_durations::TaskDurations;
 use self::timers::{Timer, Timers};
 use super::job::{ChildId, Interrupt, Job, Token};
@@ -52,7 +49,6 @@ pub struct Scheduler {
     pub children: Children,
     timers: Timers,
     durations: TaskDurations,
-    boost: PrefetchBoost,
 }
 
 impl Scheduler {
@@ -64,7 +60,6 @@ impl Scheduler {
             children: Children::new(kind, limit, startup_timeout, now),
             timers: Timers::new(),
             durations: TaskDurations::default(),
-            boost: PrefetchBoost::new(now),
         }
     }
 
@@ -73,19 +68,7 @@ impl Scheduler {
         if !self.kind.ends_tasks() {
             (job.soft_limit, job.hard_limit) = (None, None);
         }
-        if !job.is_light {
-            self.boost.disable();
-        }
         self.jobs.submit(token, job);
-    }
-
-    /// How many jobs should be at hand, where that is more than the prefetch count; 0 while jobs may be long.
-    pub fn prefetch_boost(&self) -> usize {
-        if self.boost.is_active() {
-            self.children.limit() * prefetch_boost::JOBS_PER_CHILD as usize
-        } else {
-            0
-        }
     }
 
     /// The main process has forked a child.
@@ -119,9 +102,6 @@ impl Scheduler {
             child.answered(token, now);
             child.schedule_check(id, &mut self.timers);
             self.durations.record(&job.name, run);
-            if job.is_light && !self.kind.is_shared() {
-                self.boost.update(self.durations.average(), now);
-            }
         }
         true
     }
@@ -234,7 +214,6 @@ impl Scheduler {
         }
         self.children.balance(now, &mut actions);
         self.assign(now, &mut actions);
-        self.boost.watch(self.children.queues(), &mut self.timers, now);
         actions
     }
 
@@ -243,10 +222,6 @@ impl Scheduler {
             Timer::CheckProgress(id) => {
                 let child = self.children.get_mut(id)?;
                 child.is_check_due(id, &mut self.timers, now).then_some(Action::CheckProgress(id))
-            }
-            Timer::CheckBoost => {
-                self.boost.timer_is_due();
-                None
             }
             Timer::Interrupt(token, interrupt) => {
                 Some(Action::Interrupt(self.jobs.child_of(token)?, token, interrupt))

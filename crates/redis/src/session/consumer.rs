@@ -85,8 +85,11 @@ impl Consumer {
     }
 
     pub fn set_prefetch(&mut self, prefetch: Prefetch) {
-        self.held.prefetch = prefetch;
-        self.polling.is_due = true;
+        let before = std::mem::replace(&mut self.held.prefetch, prefetch);
+        self.polling.is_due |= match (before, prefetch) {
+            (Prefetch::Session(1..), Prefetch::Session(1..)) => prefetch.room(0, 0) > before.room(0, 0),
+            _ => prefetch != Prefetch::Nothing,
+        };
     }
 
     /// Leaves more or fewer deliveries of these queues out of the prefetch count.

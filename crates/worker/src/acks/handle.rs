@@ -9,7 +9,7 @@ use super::tags::DeliveryTags;
 pub(crate) struct AckHandle {
     acks: Option<Arc<SessionAcks>>,
     tag: u64,
-    /// Whether it is acknowledged and only still counts for the prefetch limit.
+    /// Whether it is acknowledged, and counts as running.
     is_done: bool,
 }
 
@@ -29,11 +29,14 @@ impl AckHandle {
 
     /// Acknowledges the delivery.
     pub(crate) fn ack(&mut self) {
-        let Some(acks) = self.acks.as_ref().filter(|acks| acks.keeps_slots()) else {
+        let Some(acks) = self.acks.as_ref().filter(|acks| acks.counts_running()) else {
             return self.settle(|tags, tag| tags.ack(tag));
         };
         if !std::mem::replace(&mut self.is_done, true) {
-            acks.with_tags(|tags| tags.keep(self.tag));
+            acks.with_tags(|tags| {
+                tags.ack(self.tag);
+                tags.running += 1;
+            });
         }
     }
 
@@ -67,7 +70,7 @@ impl AckHandle {
 impl Drop for AckHandle {
     fn drop(&mut self) {
         match self.is_done {
-            true => self.settle(|tags, tag| tags.ack(tag)),
+            true => self.settle(|tags, _| tags.running -= 1),
             false => self.refuse(true),
         }
     }
@@ -75,13 +78,14 @@ impl Drop for AckHandle {
 
 #[cfg(test)]
 mod tests {
-    use celeriac_broker::Settlement;
+    use celeriac_broker::{Prefetch, Settlement};
 
     use super::*;
+    use crate::acks::Limit;
 
     #[test]
     fn a_dropped_handle_requeues_the_delivery() {
-        let acks = SessionAcks::new(1);
+        let acks = SessionAcks::new(Limit::Count(Prefetch::Session(1), 1), None);
         drop(acks.deliver(1));
         let mut second = acks.deliver(2);
         second.ack();

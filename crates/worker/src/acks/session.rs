@@ -4,9 +4,10 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use celeriac_broker::Session;
-use tokio::sync::Notify;
+use celeriac_broker::{Error, ExactPrefetch, Session};
+use tokio::sync::{Notify, watch};
 
+use super::limit::Limit;
 use super::tags::DeliveryTags;
 use crate::base::lock::lock;
 
@@ -21,37 +22,31 @@ pub(crate) struct SessionAcks {
     /// Sends them within [`LINGER`].
     soon: Notify,
     end: Notify,
-    /// Notified after settlements were sent.
-    pub(crate) sent: Notify,
     /// The number of settlements that are sent without waiting for others.
     batch: AtomicUsize,
-    /// If set, an acknowledged delivery counts for the prefetch limit until its handle is dropped. Notified
-    /// when a slot frees after the session closed.
+    limit: watch::Sender<WantedLimit>,
+    /// If set, tasks that run after their acknowledgement are counted. Notified when a slot frees after the session closed.
     slots: Option<Arc<Notify>>,
     /// The session is lost: the broker delivers every message again.
     void: AtomicBool,
 }
 
+#[derive(Clone)]
+struct WantedLimit {
+    limit: Limit,
+    is_applied: bool,
+}
+
 impl SessionAcks {
-    /// For a session with at most this many unsettled deliveries (0: no limit).
-    pub(crate) fn new(prefetch: usize) -> Arc<Self> {
-        Self::with(batch(prefetch), None)
-    }
-
-    /// For a session in which running tasks count for the prefetch limit. Settlements are sent at once,
-    /// because each one frees a slot. `freed` is notified when a slot frees after the session closed.
-    pub(crate) fn keeping_slots(freed: Arc<Notify>) -> Arc<Self> {
-        Self::with(1, Some(freed))
-    }
-
-    fn with(batch: usize, slots: Option<Arc<Notify>>) -> Arc<Self> {
+    /// For a session that has this limit. With `slots`, it counts running tasks.
+    pub(crate) fn new(limit: Limit, slots: Option<Arc<Notify>>) -> Arc<Self> {
         Arc::new(SessionAcks {
             tags: Mutex::new(DeliveryTags::new()),
             flush: Notify::new(),
             soon: Notify::new(),
             end: Notify::new(),
-            sent: Notify::new(),
-            batch: AtomicUsize::new(batch),
+            batch: AtomicUsize::new(limit.batch()),
+            limit: watch::Sender::new(WantedLimit { limit, is_applied: true }),
             slots,
             void: AtomicBool::new(false),
         })
@@ -71,8 +66,8 @@ impl SessionAcks {
         self.void.load(Ordering::Relaxed)
     }
 
-    /// Whether running tasks count for the prefetch limit until they end.
-    pub(crate) fn keeps_slots(&self) -> bool {
+    /// Whether tasks that run after their acknowledgement are counted.
+    pub(crate) fn counts_running(&self) -> bool {
         self.slots.is_some()
     }
 
@@ -81,11 +76,18 @@ impl SessionAcks {
         self.slots.as_deref().filter(|_| self.is_void())
     }
 
-    /// Sets the number of unsettled deliveries that the session may have now (0: no limit).
-    pub(crate) fn resize(&self, prefetch: usize) {
-        if !self.keeps_slots() {
-            self.batch.store(batch(prefetch), Ordering::Relaxed);
+    /// Has the session get this limit before the next settlements.
+    pub(crate) fn set_limit(&self, limit: Limit) {
+        if self.limit.borrow().limit != limit {
+            self.batch.store(limit.batch(), Ordering::Relaxed);
+            self.limit.send_replace(WantedLimit { limit, is_applied: false });
+            self.flush_now();
         }
+    }
+
+    /// Waits until the session has the last limit.
+    pub(crate) async fn limit_is_applied(&self) {
+        let _ = self.limit.subscribe().wait_for(|wanted| wanted.is_applied).await;
     }
 
     /// The number of deliveries that nobody has settled yet.
@@ -93,9 +95,17 @@ impl SessionAcks {
         self.tags().held()
     }
 
-    /// The number of acknowledgements so far.
-    pub(crate) fn acked(&self) -> u64 {
-        self.tags().acked()
+    /// The number of tasks that are acknowledged and have not ended, if they are counted.
+    pub(crate) fn running(&self) -> usize {
+        self.tags().running
+    }
+
+    /// Sends what `settle` settles together: a broker keeps the order of requeued messages only then.
+    pub(crate) fn gather(&self, settle: impl FnOnce()) {
+        self.tags().is_gathering = true;
+        settle();
+        self.tags().is_gathering = false;
+        self.flush_now();
     }
 
     /// Changes the tags, and has their settlements sent.
@@ -105,20 +115,26 @@ impl SessionAcks {
             change(&mut tags);
             tags.pending()
         };
-        self.changed(pending);
-    }
-
-    /// Sends everything now, without waiting for further settlements.
-    pub(super) fn flush_now(&self) {
-        self.flush.notify_one();
-    }
-
-    fn changed(&self, pending: usize) {
-        if pending >= self.batch.load(Ordering::Relaxed) {
+        // Under an exact limit, the end of a task makes room without a settlement.
+        if pending.max(1) >= self.batch.load(Ordering::Relaxed) {
             self.flush.notify_one();
         } else if pending == 1 {
             self.soon.notify_one();
         }
+    }
+
+    /// Sends everything now, without waiting for further settlements.
+    pub(crate) fn flush_now(&self) {
+        self.flush.notify_one();
+    }
+
+    /// Gives a session its exact limit, if it has one, before it subscribes.
+    ///
+    /// # Errors
+    /// When the session is lost.
+    pub(crate) async fn begin(&self, session: &dyn Session) -> Result<(), Error> {
+        self.flush_now();
+        self.send(session, 0, &mut None).await
     }
 
     /// Sends settlements until [`end`](Self::end) is called. It must not be dropped before: settlements that
@@ -126,18 +142,19 @@ impl SessionAcks {
     ///
     /// # Errors
     /// When the session is lost.
-    pub(crate) async fn run(&self, session: &dyn Session) -> Result<(), celeriac_broker::Error> {
+    pub(crate) async fn run(&self, session: &dyn Session) -> Result<(), Error> {
+        let mut sent = None;
         loop {
             let lingered = tokio::select! {
                 biased;
-                () = self.end.notified() => return self.send(session, 0).await,
+                () = self.end.notified() => return self.send(session, 0, &mut sent).await,
                 () = self.flush.notified() => false,
                 () = self.soon.notified() => {
                     tokio::time::timeout(LINGER, self.flush.notified()).await.is_err()
                 }
             };
             let scattered = if lingered { 0 } else { self.batch.load(Ordering::Relaxed).div_ceil(2) };
-            self.send(session, scattered).await?;
+            self.send(session, scattered, &mut sent).await?;
             if self.tags().pending() > 0 {
                 self.soon.notify_one();
             }
@@ -149,21 +166,40 @@ impl SessionAcks {
         self.end.notify_one();
     }
 
-    async fn send(&self, session: &dyn Session, scattered: usize) -> Result<(), celeriac_broker::Error> {
-        let settlements = self.tags().flush(scattered);
-        if settlements.is_empty() {
-            return Ok(());
+    /// `sent` is the last exact limit, with the number of deliveries at that time.
+    async fn send(
+        &self,
+        session: &dyn Session,
+        scattered: usize,
+        sent: &mut Option<(ExactPrefetch, u64)>,
+    ) -> Result<(), Error> {
+        let WantedLimit { limit, is_applied } = self.limit.borrow().clone();
+        match &limit {
+            Limit::Count(prefetch, _) => {
+                if !is_applied {
+                    session.set_prefetch(*prefetch).await?;
+                    *sent = None;
+                }
+                let settlements = self.tags().flush(scattered);
+                if !settlements.is_empty() {
+                    session.settle(&settlements).await?;
+                }
+            }
+            Limit::Exact(places) => {
+                let (settlements, now) = {
+                    let mut tags = self.tags();
+                    (tags.flush(0), (places.left_by(&tags), tags.delivered()))
+                };
+                if !settlements.is_empty() || sent.as_ref() != Some(&now) {
+                    session.settle_exactly(&settlements, &sent.insert(now).0).await?;
+                }
+            }
         }
-        session.settle(&settlements).await?;
-        self.sent.notify_one();
+        if !is_applied {
+            self.limit.send_modify(|wanted| wanted.is_applied = wanted.limit == limit);
+        }
         Ok(())
     }
-}
-
-/// An eighth of the prefetch window, or half of a small one: the broker answers each batch with as many
-/// deliveries.
-fn batch(prefetch: usize) -> usize {
-    if prefetch == 0 { 128 } else { (prefetch / 8).max(prefetch.min(8) / 2).clamp(1, 128) }
 }
 
 #[cfg(test)]
@@ -206,7 +242,7 @@ mod tests {
     #[tokio::test]
     async fn the_end_waits_for_the_current_batch_and_sends_the_rest() {
         let session = Arc::new(Slow { settled: Mutex::default(), entered: Notify::new(), go: Notify::new() });
-        let acks = SessionAcks::new(1);
+        let acks = SessionAcks::new(Limit::Count(celeriac_broker::Prefetch::Session(1), 1), None);
         let mut handles: Vec<_> = (1..=4).map(|tag| acks.deliver(tag)).collect();
         let flusher = tokio::spawn({
             let (acks, session) = (acks.clone(), session.clone());

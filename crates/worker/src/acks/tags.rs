@@ -18,12 +18,12 @@ pub(super) struct DeliveryTags {
     held: BTreeSet<u64>,
     /// Tags to acknowledge with the next flush.
     done: BTreeSet<u64>,
-    /// Held tags to acknowledge with the next flush while they still count for the prefetch limit.
-    kept: Vec<u64>,
     /// Rejections and requeues for the next flush.
     refused: Vec<Settlement>,
-    /// The number of acknowledgements so far.
-    acked: u64,
+    /// The number of tasks that are acknowledged and have not ended, if they are counted.
+    pub running: usize,
+    /// While this is set, nothing is flushed.
+    pub is_gathering: bool,
 }
 
 impl DeliveryTags {
@@ -45,15 +45,7 @@ impl DeliveryTags {
 
     pub(super) fn ack(&mut self, tag: u64) {
         if self.held.remove(&tag) {
-            self.kept.retain(|kept| *kept != tag);
             self.done.insert(tag);
-            self.acked += 1;
-        }
-    }
-
-    pub(super) fn keep(&mut self, tag: u64) {
-        if self.held.contains(&tag) {
-            self.kept.push(tag);
         }
     }
 
@@ -68,21 +60,23 @@ impl DeliveryTags {
         self.held.len()
     }
 
-    /// The number of acknowledgements so far.
-    pub(super) fn acked(&self) -> u64 {
-        self.acked
+    /// The number of deliveries so far.
+    pub(super) fn delivered(&self) -> u64 {
+        self.seen_below - 1 + self.seen_above.len() as u64
     }
 
     /// The number of settlements that wait for the next flush.
     pub(super) fn pending(&self) -> usize {
-        self.done.len() + self.kept.len() + self.refused.len()
+        self.done.len() + self.refused.len()
     }
 
     /// Takes the settlements to send now. Tags above a held one need a frame each: fewer than `scattered` of
     /// them wait for the next flush, since the held one may be settled by then.
     pub(super) fn flush(&mut self, scattered: usize) -> Vec<Settlement> {
+        if self.is_gathering {
+            return Vec::new();
+        }
         let mut settlements = std::mem::take(&mut self.refused);
-        settlements.extend(self.kept.drain(..).map(Settlement::Keep));
         let limit = self.held.first().map_or(self.seen_below, |held| self.seen_below.min(*held));
         let later = self.done.split_off(&limit);
         settlements.extend(self.done.last().map(|last| Settlement::AckThrough(*last)));

@@ -1,29 +1,27 @@
-//! The loop that receives the deliveries of the task queues and keeps the prefetch limit up to date.
+//! The loop that receives the deliveries of the task queues.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use celeriac_broker::{Capabilities, Error, Event, Inbox, Session};
+use celeriac_broker::{Error, Event, Inbox, Session};
 use chrono::{DateTime, Utc};
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
 use super::backlog::{self, Backlog};
 use super::eta::EtaTasks;
-use super::orphans::OrphanedTasks;
-use super::prefetch::{Inputs, Plan};
-use super::queue_turns::Held;
+use super::gate::Gate;
 use super::receive::{Received, Receiver};
-use super::rotate_queues::QueueRotation;
+use super::returns;
 use super::sessions::{self, Sessions};
 use super::submit::Submitter;
-use super::subscribe::{Subscriber, can_be_boosted};
+use super::subscribe::Subscriber;
 use super::watchdog::{self, Watchdog};
-use crate::acks::SessionAcks;
+use super::window::{Waiting, Window};
+use crate::acks::{Limit, SessionAcks};
 use crate::broker::connection::DisconnectReporter;
-use crate::execute::Pool;
-use crate::request::{self, HeldRequests, RequestInfo, Stage};
-use crate::worker::consumer::{Change, Prefetching};
+use crate::request::{self, RequestInfo, Stage};
+use crate::worker::consumer::{Change, Consumer};
 
 /// The most events that are taken from the inbox at once.
 const BATCH: usize = 256;
@@ -31,6 +29,17 @@ const BATCH: usize = 256;
 const WAKE: Duration = Duration::from_millis(5);
 /// The longest wait for an ETA before the wall clock is read again: it may be set.
 const CLOCK_CHECK: Duration = Duration::from_secs(60);
+/// The time between two uses of queues that may have no consumer.
+const KEEP_ALIVE: Duration = Duration::from_secs(10);
+
+/// Why tasks return to their queues when the session has its lower limit.
+#[derive(Clone, Copy, PartialEq)]
+enum Return {
+    /// A boost has ended.
+    Surplus,
+    /// They will not start soon.
+    Stall,
+}
 
 /// What the loop consists of.
 pub(super) struct Parts {
@@ -38,10 +47,7 @@ pub(super) struct Parts {
     pub(super) receiver: Receiver,
     pub(super) submitter: Submitter,
     pub(super) watchdog: Watchdog,
-    pub(super) orphans: Arc<OrphanedTasks>,
-    pub(super) requests: Arc<HeldRequests>,
-    pub(super) pool: Pool,
-    pub(super) capabilities: Capabilities,
+    pub(super) consumer: Arc<Consumer>,
     pub(super) reporter: DisconnectReporter,
 }
 
@@ -55,12 +61,10 @@ pub(super) struct DeliveryLoop {
     eta: EtaTasks,
     /// The number of short tasks that the executor wants prefetched.
     boost: watch::Receiver<usize>,
-    /// The current prefetch limit.
-    plan: Plan,
-    rotation: QueueRotation,
-    /// Whether a queue counts its deliveries and may drop a message for that, as quorum queues do. A queue
-    /// without a type may turn out to be one, by the default of its virtual host.
-    counts_deliveries: bool,
+    window: Window,
+    returning: Option<Return>,
+    /// When paused queues are used next.
+    keep_alive_at: Instant,
     /// Whether the broker exempts tasks that wait for their ETA from the prefetch limit.
     exempts_eta: bool,
     backlog: Backlog,
@@ -74,18 +78,18 @@ impl DeliveryLoop {
         sessions: Arc<Sessions>,
         session: Arc<dyn Session>,
         acks: Arc<SessionAcks>,
-        plan: Plan,
+        window: Window,
     ) -> Self {
         DeliveryLoop {
-            rotation: QueueRotation::new(&parts.subscriber, &*session, false),
-            boost: parts.pool.executor.prefetch_boost(),
+            boost: parts.consumer.pool.executor.prefetch_boost(),
             parts,
             sessions,
             session,
             acks,
             eta: EtaTasks::new(),
-            plan,
-            counts_deliveries: false,
+            window,
+            returning: None,
+            keep_alive_at: Instant::now() + KEEP_ALIVE,
             exempts_eta: false,
             backlog: Backlog::default(),
             has_surplus: false,
@@ -98,7 +102,6 @@ impl DeliveryLoop {
         mut changes: mpsc::UnboundedReceiver<Change>,
         mut quiet: watch::Receiver<bool>,
     ) {
-        self.report_prefetching(self.prefetch_inputs());
         let mut events = Vec::with_capacity(BATCH);
         let mut idle_since = Instant::now();
         let mut boost = self.boost.clone();
@@ -112,9 +115,9 @@ impl DeliveryLoop {
                 }
                 Some(change) = changes.recv() => self.change(change).await,
                 () = self.next_due() => Ok(()),
-                () = self.parts.orphans.freed.notified() => Ok(()),
+                () = self.window.orphans.freed.notified() => Ok(()),
                 Ok(()) = boost.changed() => Ok(()),
-                () = self.rotation.next_check(&self.acks) => Ok(()),
+                () = self.acks.limit_is_applied(), if self.returning.is_some() => self.return_waiting(&mut inbox).await,
                 () = tokio::time::sleep(WAKE), if more => Ok(()),
                 () = tokio::time::sleep(backlog::IDLE), if self.backlog.is_noticed() => {
                     self.backlog.end();
@@ -126,13 +129,13 @@ impl DeliveryLoop {
                 }
             };
             let outcome = match outcome {
-                Ok(()) => match self.adapt(&mut inbox).await {
+                Ok(()) => match self.adapt().await {
                     Ok(()) => self.replace_session(&mut inbox).await,
                     error => error,
                 },
                 error => error,
             };
-            more = self.parts.pool.executor.wake();
+            more = self.parts.consumer.pool.executor.wake();
             self.parts.receiver.reap();
             if let Err(error) = outcome {
                 self.sessions.void();
@@ -145,7 +148,7 @@ impl DeliveryLoop {
     /// Stops consuming, and returns tasks that have not started to their queues.
     async fn quiet(mut self, mut inbox: Inbox) {
         self.parts.subscriber.unsubscribe_all(&*self.session).await;
-        let returned = &self.parts.requests.returned;
+        let returned = &self.parts.consumer.requests.returned;
         returned.add_unnamed(self.eta.parked());
         while let Ok(event) = inbox.try_recv() {
             if let Event::Lost(_) = event {
@@ -162,13 +165,14 @@ impl DeliveryLoop {
         self.parts.receiver.finish().await;
     }
 
-    /// Waits until a task can start, by its ETA or its rate limit.
+    /// Waits until a task can start, by its ETA or its rate limit, or the prefetch limit may change.
     async fn next_due(&self) {
         let wait = |due: DateTime<Utc>| {
             (due - self.parts.receiver.now()).to_std().unwrap_or_default().min(CLOCK_CHECK)
         };
         let eta = self.eta.next_due().map(|due| Instant::now() + wait(due));
-        match eta.into_iter().chain(self.parts.submitter.next_due()).min() {
+        let update = self.window.next_update(&self.sessions, self.eta.len());
+        match [eta, self.parts.submitter.next_due(), update].into_iter().flatten().min() {
             Some(due) => tokio::time::sleep_until(due).await,
             None => std::future::pending().await,
         }
@@ -176,9 +180,10 @@ impl DeliveryLoop {
 
     /// Submits the tasks that are due, and adapts the prefetch limit to the held tasks. Tasks that wait for
     /// their rate limit count for it, as in Celery: a worker must not collect them.
-    async fn adapt(&mut self, inbox: &mut Inbox) -> Result<(), Error> {
+    async fn adapt(&mut self) -> Result<(), Error> {
         while let Some(request) = self.eta.pop_due(self.parts.receiver.now()) {
             request.info.progress.set_stage(Stage::Reserved);
+            self.window.note(&request.info);
             self.parts.submitter.submit(request);
         }
         let limit = self.parts.subscriber.settings.eta_task_limit;
@@ -191,61 +196,56 @@ impl DeliveryLoop {
         if !changes.is_empty() {
             self.exempts_eta = self.session.exempt_from_prefetch(&changes).await?;
         }
-        let inputs = self.prefetch_inputs();
-        let plan = inputs.plan();
-        self.report_prefetching(inputs);
-        let before = std::mem::replace(&mut self.plan, plan);
-        if plan != before {
-            self.acks.resize(plan.window.into());
-        }
-        if plan.prefetch != before.prefetch && !self.rotation.is_active() {
-            tracing::debug!("prefetch count: {:?}", plan.prefetch);
-            self.session.set_prefetch(plan.prefetch).await?;
-        }
-        if !before.is_boosted && plan.is_boosted {
-            self.has_surplus = false;
-        }
-        if before.is_boosted && !plan.is_boosted {
-            // After the limit has changed: the returned tasks must not be delivered again at once. What was
-            // sent before that is returned as well.
-            self.take_rest(inbox).await?;
-            if self.has_surplus {
-                self.parts.pool.executor.discard_waiting();
-            }
-        }
-        self.rotate_queues().await
-    }
-
-    /// Shows remote control what the prefetch limit depends on.
-    fn report_prefetching(&self, inputs: Inputs) {
-        let plan = Inputs { pending_eta: 0, ..inputs }.plan();
-        self.parts.subscriber.queues.set_prefetching(Prefetching {
-            limit: plan.limit(),
-            boosted_window: if plan.is_boosted { plan.window } else { 0 },
-            scheduled: self.eta.len(),
-            rate_limited: inputs.rate_limited,
-            orphaned: inputs.orphaned,
-        });
-    }
-
-    async fn rotate_queues(&mut self) -> Result<(), Error> {
-        let (sessions, waiting) = (&self.sessions, self.eta.len());
-        let window = usize::from(self.plan.window);
-        let held =
-            || Held { ready: sessions.held().saturating_sub(waiting), window, settled: sessions.acked() };
-        let Parts { subscriber, submitter, .. } = &self.parts;
-        self.rotation.advance(held, self.plan.prefetch, &*self.session, subscriber, submitter).await
-    }
-
-    /// Ends the rotation of the queues, and starts a new one: the queues have changed.
-    async fn restart_rotation(&mut self) -> Result<(), Error> {
-        self.rotation.end(self.plan.prefetch, &*self.session, &self.parts.subscriber).await?;
-        self.rotation = self.new_rotation();
+        self.update_limit();
         Ok(())
     }
 
-    fn new_rotation(&self) -> QueueRotation {
-        QueueRotation::new(&self.parts.subscriber, &*self.session, self.counts_deliveries)
+    fn update_limit(&mut self) {
+        let Parts { submitter, subscriber, .. } = &self.parts;
+        let waiting = Waiting {
+            scheduled: self.eta.len(),
+            are_exempt: self.exempts_eta,
+            rate_limited: submitter.submit_due(),
+            elsewhere: submitter.gate.as_ref().map_or(0, Gate::aside),
+        };
+        let boost = if self.backlog.is_noticed() { backlog::PREFETCH } else { 0 }.max(*self.boost.borrow());
+        let was_boosted = self.window.plan.is_boosted;
+        let (limit, is_stalled) =
+            self.window.update(&self.sessions, waiting, boost, self.session.counts_deliveries());
+        self.acks.set_limit(limit);
+        match (was_boosted, self.window.plan.is_boosted) {
+            (false, true) => self.has_surplus = false,
+            (true, false) => self.returning = Some(Return::Surplus),
+            (false, false) if is_stalled => self.returning = Some(Return::Stall),
+            _ => {}
+        }
+        if self.window.may_pause() {
+            // A delivery may have used up the credit of a consumer.
+            self.acks.flush_now();
+            if Instant::now() >= self.keep_alive_at
+                && self.sessions.held() + self.sessions.running() > waiting.scheduled
+            {
+                self.keep_alive_at = Instant::now() + KEEP_ALIVE;
+                subscriber.keep_alive();
+            }
+        }
+    }
+
+    /// Call it when the session has its lower limit, so that nothing is delivered again at once. What was sent before that
+    /// returns as well.
+    async fn return_waiting(&mut self, inbox: &mut Inbox) -> Result<(), Error> {
+        self.take_rest(inbox).await?;
+        let Parts { consumer, submitter, .. } = &self.parts;
+        let is_wanted = match self.returning.take() {
+            Some(Return::Stall) => {
+                returns::are_harmless(consumer, &*self.session, self.window.counts_deliveries).await?
+            }
+            _ => self.has_surplus,
+        };
+        if is_wanted {
+            returns::give_back(consumer, submitter, &self.acks);
+        }
+        Ok(())
     }
 
     /// Opens another session for further deliveries when the current one has too many unsettled ones.
@@ -254,16 +254,20 @@ impl DeliveryLoop {
             return Ok(());
         }
         let Parts { subscriber, reporter, .. } = &self.parts;
-        let (session, next) = subscriber.connection.open_session(self.plan.prefetch).await?;
+        let (session, next) = subscriber.connection.open_session(self.window.opening()).await?;
+        let slots = self.window.counts_running().then(|| self.window.orphans.freed.clone());
+        let acks = SessionAcks::new(Limit::Count(self.window.opening(), self.window.plan.window), slots);
+        self.sessions.add(session.clone(), acks.clone(), reporter.clone());
+        acks.set_limit(self.window.limit(&self.sessions, if self.exempts_eta { self.eta.len() } else { 0 }));
+        acks.begin(&*session).await?;
         subscriber.move_all(&*self.session, &*session).await?;
         let reporter = reporter.clone();
         let replaced = std::mem::replace(&mut self.session, session);
         self.take_rest(inbox).await?;
-        let acks = std::mem::replace(&mut self.acks, SessionAcks::new(self.plan.window.into()));
-        sessions::watch(std::mem::replace(inbox, next), replaced, acks, reporter.clone());
-        self.sessions.add(self.session.clone(), self.acks.clone(), reporter);
+        let acks = std::mem::replace(&mut self.acks, acks);
+        sessions::watch(std::mem::replace(inbox, next), replaced, acks, reporter);
         self.sessions.close_settled();
-        self.rotation = self.new_rotation();
+        self.update_limit();
         Ok(())
     }
 
@@ -271,36 +275,6 @@ impl DeliveryLoop {
     async fn take_rest(&mut self, inbox: &mut Inbox) -> Result<(), Error> {
         let mut events: Vec<_> = std::iter::from_fn(|| inbox.try_recv().ok()).collect();
         self.take(&mut events).await
-    }
-
-    /// Submits the tasks whose rate limit allows it, and returns what the prefetch limit depends on.
-    fn prefetch_inputs(&self) -> Inputs {
-        let Parts { subscriber, submitter, pool, capabilities, .. } = &self.parts;
-        let (were_limited, rate_limited) = submitter.submit_due();
-        let boost = if self.backlog.is_noticed() { backlog::PREFETCH } else { 0 }.max(*self.boost.borrow());
-        let can_boost = || {
-            were_limited == 0
-                && !self.counts_deliveries
-                && !self.session.counts_deliveries()
-                && subscriber.queues.lock().iter().all(can_be_boosted)
-        };
-        Inputs {
-            boost: if boost > 0 && can_boost() { boost } else { 0 },
-            pending_eta: if self.exempts_eta { 0 } else { self.eta.len() },
-            rate_limited,
-            orphaned: if self.acks.keeps_slots() { self.orphaned() } else { 0 },
-            fixed: subscriber.queues.fixed_prefetch(),
-            ..Inputs::new(&subscriber.settings, *capabilities, pool.max_concurrency())
-        }
-    }
-
-    /// The number of orphaned tasks, without those whose messages were delivered again: these count by their
-    /// new deliveries.
-    fn orphaned(&self) -> usize {
-        match self.parts.orphans.count() {
-            0 => 0,
-            count => count.saturating_sub(self.parts.requests.redelivered()),
-        }
     }
 
     /// Returns all tasks that have not started to their queues.
@@ -314,12 +288,12 @@ impl DeliveryLoop {
         match change {
             Change::AddQueue(queue) => {
                 self.parts.subscriber.add(&*self.session, &queue).await?;
-                self.restart_rotation().await?;
+                self.window.read_queues();
             }
             Change::CancelQueue(queue) => {
                 self.session.unsubscribe(&queue).await?;
                 tracing::debug!("Canceled queue {queue}");
-                self.restart_rotation().await?;
+                self.window.read_queues();
             }
             // The prefetch limit is computed again after every event.
             Change::Concurrency => {}
@@ -336,7 +310,7 @@ impl DeliveryLoop {
             match event {
                 Event::Delivery(delivery) => {
                     let ack = self.acks.deliver(delivery.tag);
-                    self.counts_deliveries |=
+                    self.window.counts_deliveries |=
                         delivery.redelivered && delivery.message.headers.get("x-delivery-count").is_some();
                     let received = self.parts.receiver.receive(delivery, ack).await;
                     self.accept(received);
@@ -344,9 +318,6 @@ impl DeliveryLoop {
                 Event::Cancelled { queue } => self.subscribe_again(&queue).await?,
                 Event::Lost(error) => return Err(error),
             }
-        }
-        if self.counts_deliveries && self.rotation.is_possible() {
-            self.restart_rotation().await?;
         }
         Ok(())
     }
@@ -356,6 +327,7 @@ impl DeliveryLoop {
         match received {
             Received::Ready(request) => {
                 self.has_surplus = true;
+                self.window.note(&request.info);
                 self.parts.submitter.submit(request);
             }
             Received::Scheduled(eta, request) => self.eta.insert(eta, request),
@@ -373,7 +345,7 @@ impl DeliveryLoop {
         if self.parts.subscriber.connection.queue_len(name).await.is_ok() {
             // Only after a lost connection is a delivery recognized as that of a task which still runs.
             let is_taken = |info: &Arc<RequestInfo>| *info.origin.queue == *name && !info.is_settled();
-            if self.parts.requests.at(Stage::Active).iter().any(is_taken) {
+            if self.parts.consumer.requests.at(Stage::Active).iter().any(is_taken) {
                 return Err(Error::Lost(format!("the broker has taken back the running tasks of {name}")));
             }
             self.give_back();
@@ -390,7 +362,7 @@ impl DeliveryLoop {
     async fn check_queues(&mut self) -> Result<(), Error> {
         let (held, waiting) = (self.sessions.held(), self.eta.len());
         let is_full = !self.exempts_eta && held >= usize::from(u16::MAX);
-        if held > waiting || is_full || self.parts.orphans.count() > 0 {
+        if held + self.sessions.running() > waiting || is_full || self.window.orphans.count() != (0, 0) {
             return Ok(());
         }
         self.parts.watchdog.check(&self.parts.subscriber.queue_lengths().await, waiting == 0)

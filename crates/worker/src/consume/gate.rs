@@ -82,6 +82,16 @@ impl Gate {
         None
     }
 
+    /// The number of requests whose task runs on another worker.
+    pub(super) fn aside(&self) -> usize {
+        lock(&self.line.waiting).aside.len()
+    }
+
+    /// Returns the other requests to their queues.
+    pub(super) fn clear_line(&self) {
+        lock(&self.line.waiting).in_turn.clear();
+    }
+
     /// Returns all requests to their queues.
     pub(super) fn clear(&self) {
         *lock(&self.line.waiting) = Waiting::default();

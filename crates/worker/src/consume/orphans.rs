@@ -18,15 +18,15 @@ pub(super) struct OrphanedTasks {
 impl OrphanedTasks {
     /// Adds a lost session.
     pub(super) fn add(&self, acks: Arc<SessionAcks>) {
-        if acks.keeps_slots() {
+        if acks.counts_running() {
             lock(&self.sessions).push(acks);
         }
     }
 
-    /// The number of tasks that still run.
-    pub(super) fn count(&self) -> usize {
+    /// The numbers of tasks that still run: those that are acknowledged, and those that are not.
+    pub(super) fn count(&self) -> (usize, usize) {
         let mut sessions = lock(&self.sessions);
-        sessions.retain(|acks| acks.held() > 0);
-        sessions.iter().map(|acks| acks.held()).sum()
+        sessions.retain(|acks| acks.held() + acks.running() > 0);
+        sessions.iter().fold((0, 0), |(running, late), acks| (running + acks.running(), late + acks.held()))
     }
 }

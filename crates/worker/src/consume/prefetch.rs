@@ -1,54 +1,68 @@
 //! Computes the prefetch limit: how many unsettled deliveries a worker may have. Everything that affects it
 //! is in [`Inputs`].
 
-use celeriac_broker::{Capabilities, Prefetch};
+use celeriac_broker::Prefetch;
 
-use crate::settings::Settings;
+use crate::worker::consumer::Consumer;
 
 /// What the prefetch limit depends on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(crate) struct Inputs {
+pub(super) struct Inputs {
     /// The number of tasks that can run at once; with `--autoscale`, the maximum.
     pub concurrency: usize,
     /// `worker_prefetch_multiplier`; 0 is no limit.
     pub multiplier: u16,
     /// The count that a step has set. It replaces the multiplier and the boost.
     pub fixed: Option<u16>,
-    /// `worker_disable_prefetch`, if the broker supports it: a message is only fetched when its task can run
-    /// at once.
+    /// `worker_disable_prefetch`, if the broker supports it.
     pub is_disabled: bool,
+    /// Whether `ahead` replaces the multiplier.
+    pub by_time: bool,
+    /// Whether the broker applies the count to each of several queues.
+    pub counts_by_queue: bool,
+    /// The number of tasks that can start soon.
+    pub ahead: usize,
+    /// Whether short tasks have the usual count too: they are large or have a rate limit, or cannot be returned freely.
+    pub keeps_usual: bool,
+    /// Whether running tasks may hold their deliveries.
+    pub acks_late: bool,
     /// `worker_eta_task_limit`.
     pub eta_task_limit: usize,
-    /// The number of short tasks that the executor wants prefetched; 0 for the usual limit.
+    /// The count that the executor or a backlog asks for; 0 for none.
     pub boost: usize,
     /// The tasks that wait for their ETA, unless the broker exempts them from the limit.
     pub pending_eta: usize,
-    /// The tasks that wait for their rate limit.
-    pub rate_limited: usize,
+    /// The tasks that wait for their rate limit, or for their end on another worker.
+    pub held_back: usize,
     /// The tasks of earlier connections that still run and keep their slots.
     pub orphaned: usize,
 }
 
 /// The prefetch limit, and how it came about.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Plan {
-    /// The most unsettled deliveries, without those that wait for their ETA; 0 is no limit.
+pub(super) struct Plan {
+    /// The most unsettled deliveries of tasks that can run; 0 is no limit.
     pub window: u16,
-    /// Whether the limit is raised for short tasks.
     pub is_boosted: bool,
     /// The limit for the broker.
     pub prefetch: Prefetch,
+    pub counts: Counts,
 }
 
-/// Whether a message is fetched only when its task can run at once.
-pub(super) fn is_disabled(settings: &Settings, capabilities: Capabilities) -> bool {
-    settings.disable_prefetch && capabilities.kept_places
+/// What a limit counts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Counts {
+    /// Unsettled deliveries, in the way that is cheapest for the broker.
+    Roughly,
+    /// The unsettled deliveries of all queues together.
+    Deliveries,
+    /// These, and the tasks that run after their acknowledgement.
+    Slots,
 }
 
-/// The limit as `inspect stats` shows it, without tasks that wait; 0 is no limit. `boosted_window` is the
-/// window while the limit is raised for short tasks, else 0.
-pub(crate) fn reported_limit(inputs: Inputs, boosted_window: u16) -> u16 {
-    Inputs { is_disabled: false, ..inputs }.plan().window.max(boosted_window)
+/// The prefetch count by Celery's rule; 0 is no limit.
+pub(crate) fn usual_count(consumer: &Consumer) -> u16 {
+    Inputs::usual(consumer).plan().window
 }
 
 impl Plan {
@@ -63,38 +77,46 @@ impl Plan {
 }
 
 impl Inputs {
-    /// The inputs that do not depend on the held deliveries.
-    pub(crate) fn new(settings: &Settings, capabilities: Capabilities, concurrency: usize) -> Self {
+    /// The inputs of Celery's rule.
+    pub(super) fn usual(consumer: &Consumer) -> Self {
         Inputs {
-            concurrency,
-            multiplier: settings.prefetch_multiplier,
-            is_disabled: is_disabled(settings, capabilities),
-            eta_task_limit: settings.eta_task_limit,
+            concurrency: consumer.pool.max_concurrency(),
+            multiplier: consumer.settings.prefetch_multiplier,
+            fixed: consumer.queues.fixed_prefetch(),
+            eta_task_limit: consumer.settings.eta_task_limit,
             ..Inputs::default()
         }
     }
 
     pub(super) fn plan(&self) -> Plan {
         let slots = self.concurrency.max(1);
-        let prefetched = self.fixed.map_or(slots.saturating_mul(self.multiplier.into()), usize::from);
-        let is_boosted = self.boost > 0 && prefetched > 0 && !self.is_disabled && self.fixed.is_none();
-        let (window, beside) = if self.is_disabled {
-            // Tasks that wait for their rate limit take no slots from others, up to the usual number of
-            // prefetched tasks.
-            let most = if prefetched == 0 { usize::MAX } else { prefetched.saturating_sub(slots) };
-            (slots, self.rate_limited.min(most))
+        let usual = self.fixed.map_or(slots.saturating_mul(self.multiplier.into()), usize::from);
+        let is_open = usual > 0 && !self.is_disabled && self.fixed.is_none();
+        let (is_boosted, by_time) = (is_open && self.boost > 0, is_open && self.by_time);
+        let are_long = usual > 0 && self.ahead == 0 && !is_boosted;
+        let counts = match are_long {
+            _ if self.is_disabled => Counts::Slots,
+            true if by_time => Counts::Slots,
+            true if self.counts_by_queue => Counts::Deliveries,
+            _ => Counts::Roughly,
+        };
+        let (window, beside, orphaned) = if counts == Counts::Slots {
+            // Tasks that are held back take no slots from others, up to the usual number of prefetched tasks.
+            let most = if usual == 0 { usize::MAX } else { usual.saturating_sub(slots) };
+            (slots, self.held_back.min(most), self.orphaned)
         } else {
+            let timed = self.ahead + if self.acks_late { slots } else { 0 };
+            let count = if by_time && !self.keeps_usual { timed } else { usual };
             // The limit never leaves a slot of the pool empty.
-            let most = self.eta_task_limit.max(slots);
-            (prefetched.max(if is_boosted { self.boost } else { 0 }).min(most), 0)
+            (count.max(if is_boosted { self.boost } else { 0 }).min(self.eta_task_limit.max(slots)), 0, 0)
         };
         let count = clamp(window.saturating_add(beside).saturating_add(self.pending_eta));
-        let prefetch = match usize::from(count).saturating_sub(self.orphaned) {
+        let prefetch = match usize::from(count).saturating_sub(orphaned) {
             _ if window == 0 => Prefetch::Unlimited,
             0 => Prefetch::Nothing,
             free => Prefetch::Session(clamp(free)),
         };
-        Plan { window: clamp(window), is_boosted, prefetch }
+        Plan { window: clamp(window), is_boosted, prefetch, counts }
     }
 }
 
@@ -112,10 +134,15 @@ mod tests {
         multiplier: 4,
         fixed: None,
         is_disabled: false,
+        by_time: false,
+        counts_by_queue: false,
+        ahead: 0,
+        keeps_usual: false,
+        acks_late: false,
         eta_task_limit: 50_000,
         boost: 0,
         pending_eta: 0,
-        rate_limited: 0,
+        held_back: 0,
         orphaned: 0,
     };
 
@@ -134,7 +161,7 @@ mod tests {
             (Inputs { concurrency: 50_000, ..WORKER }, Session(50_000)),
             (Inputs { concurrency: 50_000, eta_task_limit: 100_000, ..WORKER }, Session(u16::MAX)),
             (Inputs { pending_eta: 60, ..WORKER }, Session(68)),
-            (Inputs { rate_limited: 3, ..WORKER }, Session(8)),
+            (Inputs { held_back: 3, ..WORKER }, Session(8)),
             (Inputs { boost: 32, ..WORKER }, Session(32)),
             (Inputs { boost: 32, multiplier: 0, ..WORKER }, Unlimited),
             (Inputs { eta_task_limit: 5, ..WORKER }, Session(5)),
@@ -142,13 +169,33 @@ mod tests {
             (Inputs { eta_task_limit: 0, ..WORKER }, Session(2)),
             (disabled, Session(2)),
             (Inputs { boost: 32, ..disabled }, Session(2)),
-            (Inputs { rate_limited: 3, pending_eta: 4, ..disabled }, Session(9)),
-            (Inputs { rate_limited: 30, ..disabled }, Session(8)),
-            (Inputs { rate_limited: 30, multiplier: 0, ..disabled }, Session(32)),
+            (Inputs { held_back: 3, pending_eta: 4, ..disabled }, Session(9)),
+            (Inputs { held_back: 30, ..disabled }, Session(8)),
+            (Inputs { held_back: 30, multiplier: 0, ..disabled }, Session(32)),
             (Inputs { orphaned: 1, ..disabled }, Session(1)),
             (Inputs { orphaned: 2, ..disabled }, Nothing),
         ] {
             assert_eq!(prefetch(inputs), expected, "{inputs:?}");
+        }
+    }
+
+    #[test]
+    fn long_tasks_fill_only_the_slots_and_short_ones_what_can_start_soon() {
+        let timed = Inputs { by_time: true, ..WORKER };
+        for (inputs, window, counts) in [
+            (timed, 2, Counts::Slots),
+            (Inputs { keeps_usual: true, ..timed }, 2, Counts::Slots),
+            (Inputs { ahead: 32, ..timed }, 32, Counts::Roughly),
+            (Inputs { ahead: 32, acks_late: true, ..timed }, 34, Counts::Roughly),
+            (Inputs { ahead: 32, keeps_usual: true, ..timed }, 8, Counts::Roughly),
+            (Inputs { boost: 250, ..timed }, 250, Counts::Roughly),
+            (Inputs { fixed: Some(3), ..timed }, 3, Counts::Roughly),
+            (Inputs { ahead: 32, is_disabled: true, ..timed }, 2, Counts::Slots),
+            (Inputs { counts_by_queue: true, ..WORKER }, 8, Counts::Deliveries),
+            (Inputs { counts_by_queue: true, ahead: 32, ..WORKER }, 8, Counts::Roughly),
+        ] {
+            let plan = inputs.plan();
+            assert_eq!((plan.window, plan.counts), (window, counts), "{inputs:?}");
         }
     }
 
@@ -170,8 +217,8 @@ mod tests {
                 eta_task_limit: random(3) * random(400),
                 boost: random(2) * random(5_000),
                 pending_eta: random(2) * random(20_000),
-                rate_limited: random(2) * random(100),
-                orphaned: 0,
+                held_back: random(2) * random(100),
+                ..WORKER
             };
             let plan = inputs.plan();
             let slots = inputs.concurrency.max(1);

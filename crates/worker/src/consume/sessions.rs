@@ -53,9 +53,15 @@ impl Sessions {
         lock(&self.0).iter().map(|open| open.acks.held()).sum()
     }
 
-    /// The number of deliveries that were acknowledged by the open sessions.
-    pub(super) fn acked(&self) -> u64 {
-        lock(&self.0).iter().map(|open| open.acks.acked()).sum()
+    /// The number of tasks that run after their acknowledgement, if they are counted.
+    pub(super) fn running(&self) -> usize {
+        lock(&self.0).iter().map(|open| open.acks.running()).sum()
+    }
+
+    /// The places that the sessions before the last one take.
+    pub(super) fn taken_by_earlier(&self, includes_running: bool) -> usize {
+        let taken = |open: &Open| open.acks.held() + if includes_running { open.acks.running() } else { 0 };
+        lock(&self.0).iter().rev().skip(1).map(taken).sum()
     }
 
     /// Marks all sessions as lost: the broker delivers their messages again.
@@ -67,7 +73,7 @@ impl Sessions {
     pub(super) fn close_settled(&self) {
         let mut sessions = lock(&self.0);
         let earlier = sessions.len().saturating_sub(1);
-        for open in sessions.extract_if(..earlier, |open| open.acks.held() == 0) {
+        for open in sessions.extract_if(..earlier, |open| open.acks.held() + open.acks.running() == 0) {
             tokio::spawn(async move { open.end().await.0.close().await });
         }
     }

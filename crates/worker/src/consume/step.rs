@@ -13,13 +13,14 @@ use super::delayed_delivery::DelayedBindings;
 use super::delivery_loop::{DeliveryLoop, Parts};
 use super::gate::Gate;
 use super::orphans::OrphanedTasks;
-use super::prefetch::{self, Inputs};
+use super::prefetch::Inputs;
 use super::receive::Receiver;
 use super::sessions::Sessions;
 use super::submit::{LimitedRequests, Submitter};
 use super::subscribe::Subscriber;
 use super::watchdog::Watchdog;
-use crate::acks::SessionAcks;
+use super::window::{Waiting, Window};
+use crate::acks::{Limit, SessionAcks};
 use crate::base::lock::lock;
 use crate::worker::consumer::Consumer;
 use crate::worker::step::Step;
@@ -55,21 +56,18 @@ impl Step for ConsumeTasks {
         // Before the queues are read, so that no change is missed.
         let changes = consumer.queues.receive_changes();
         let queues = consumer.queues.all();
-        let transport = &consumer.broker.transport;
-        let capabilities = transport.capabilities();
-        let is_prefetch_disabled = prefetch::is_disabled(&consumer.settings, capabilities);
-        if consumer.settings.disable_prefetch && !is_prefetch_disabled {
-            let name = transport.name();
+        let usual = Inputs::usual(consumer).plan();
+        let (session, inbox) = connection.open_session(usual.prefetch).await?;
+        let mut window = Window::new(consumer, self.orphans.clone(), &*session);
+        if consumer.settings.disable_prefetch && !window.is_disabled() {
+            let name = consumer.broker.transport.name();
             tracing::warn!("worker_disable_prefetch is ignored: the {name} transport does not support it");
         }
-        let inputs = Inputs::new(&consumer.settings, capabilities, consumer.pool.max_concurrency());
-        let fixed = consumer.queues.fixed_prefetch();
-        let plan = Inputs { fixed, orphaned: self.orphans.count(), ..inputs }.plan();
-        let (session, inbox) = connection.open_session(plan.prefetch).await?;
-        let acks = match is_prefetch_disabled {
-            true => SessionAcks::keeping_slots(self.orphans.freed.clone()),
-            false => SessionAcks::new(plan.window.into()),
-        };
+        let sessions = Arc::<Sessions>::default();
+        let slots = window.counts_running().then(|| self.orphans.freed.clone());
+        let acks = SessionAcks::new(Limit::Count(usual.prefetch, usual.window), slots);
+        acks.set_limit(window.update(&sessions, Waiting::default(), 0, false).0);
+        acks.begin(&*session).await?;
         let subscriber = Subscriber {
             connection,
             queues: consumer.queues.clone(),
@@ -79,9 +77,11 @@ impl Step for ConsumeTasks {
         for queue in &queues {
             subscriber.subscribe_or_forget(&*session, queue).await?;
         }
+        if window.may_be_paced() && (consumer.pool.prefetches_by_time || window.may_pause()) {
+            window.set_round_trip(subscriber.round_trip().await);
+        }
 
         let (quiet, is_quiet) = watch::channel(false);
-        let sessions = Arc::<Sessions>::default();
         sessions.add(session.clone(), acks.clone(), consumer.broker.reporter());
         let parts = Parts {
             subscriber,
@@ -94,13 +94,10 @@ impl Step for ConsumeTasks {
                 disable_rate_limits: consumer.settings.disable_rate_limits,
             },
             watchdog: Watchdog::new(consumer.lifecycle.clone(), self.has_reconnected.clone()),
-            orphans: self.orphans.clone(),
-            requests: consumer.requests.clone(),
-            pool: consumer.pool.clone(),
-            capabilities,
+            consumer: consumer.clone(),
             reporter: consumer.broker.reporter(),
         };
-        let delivery_loop = DeliveryLoop::new(parts, sessions.clone(), session, acks, plan);
+        let delivery_loop = DeliveryLoop::new(parts, sessions.clone(), session, acks, window);
         let delivery_loop = Some(tokio::spawn(delivery_loop.run(inbox, changes, is_quiet)));
         self.running = Some(Running { sessions, quiet, delivery_loop });
         Ok(())

@@ -45,15 +45,13 @@ impl Submitter {
         }
     }
 
-    /// Submits the requests whose rate limit allows it now. Returns how many have waited, and how many still
-    /// wait.
-    pub(super) fn submit_due(&self) -> (usize, usize) {
+    /// Submits the requests whose rate limit allows it now. Returns how many still wait.
+    pub(super) fn submit_due(&self) -> usize {
         let mut limited = lock(&self.limited);
-        let waited = limited.len();
         while let Some(request) = limited.pop(Instant::now()) {
             self.pass(request);
         }
-        (waited, limited.len())
+        limited.len()
     }
 
     /// When the rate limit of the next request allows it.
@@ -71,6 +69,12 @@ impl Submitter {
                 }
             }
         }
+    }
+
+    /// Returns the requests that only wait for a slot to their queues.
+    pub(super) fn discard_ready(&self) {
+        self.gate.iter().for_each(Gate::clear_line);
+        self.executor.discard_waiting();
     }
 
     /// Returns all requests that have not started to their queues.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use celeriac_broker::{Connection, Error, QueueKind, Session, Subscription};
+use tokio::time::Instant;
 
 use super::delayed_delivery::DelayedBindings;
 use crate::broker::topology::TaskQueue;
@@ -108,6 +109,28 @@ impl Subscriber {
         lengths
     }
 
+    /// The time of a request to the broker. The first one may have to open a channel or load a script.
+    pub(super) async fn round_trip(&self) -> Duration {
+        let Some(queue) = self.queues.all().pop() else { return Duration::ZERO };
+        let mut shortest = Duration::MAX;
+        for _ in 0..3 {
+            let begun = Instant::now();
+            let _ = self.connection.queue_len(queue.name()).await;
+            shortest = shortest.min(begun.elapsed());
+        }
+        shortest
+    }
+
+    /// Declares the paused queues again, because a policy may let an unused queue expire.
+    pub(super) fn keep_alive(&self) {
+        let (connection, queues) = (self.connection.clone(), self.queues.all());
+        tokio::spawn(async move {
+            for queue in queues.iter().filter(|queue| can_be_paused(queue)) {
+                let _ = connection.declare(&queue.topology()).await; // the session reports a lost connection
+            }
+        });
+    }
+
     /// Whether the worker was started to consume this queue: it cannot run without it.
     fn is_configured(&self, queue: &TaskQueue) -> bool {
         self.settings.consumed().iter().any(|name| name == queue.name())
@@ -133,8 +156,12 @@ pub(super) fn can_be_boosted(queue: &TaskQueue) -> bool {
     queue.queue.kind == QueueKind::Classic && !queue.queue.has_single_active_consumer()
 }
 
-/// Whether the worker may stop consuming a queue for a while. One that is deleted with its last consumer must
-/// be consumed.
-pub(super) fn can_be_paused(queue: &TaskQueue) -> bool {
-    can_be_boosted(queue) && !queue.no_declare && !queue.queue.auto_delete
+/// Whether the worker may stop consuming a queue for a while. The broker would delete some, and pass others on.
+pub(super) fn can_be_paused(task_queue: &TaskQueue) -> bool {
+    let queue = &task_queue.queue;
+    let may_go = queue.auto_delete || queue.expires.is_some() || queue.arguments.get("x-expires").is_some();
+    !task_queue.no_declare
+        && !may_go
+        && queue.kind != QueueKind::Stream
+        && !queue.has_single_active_consumer()
 }

@@ -10,7 +10,7 @@ use celeriac_protocol::{Map, Value};
 use super::arguments::Arguments;
 use super::error::CommandError;
 use super::tasks::seconds;
-use crate::consume::{Inputs, reported_limit};
+use crate::consume::usual_count;
 use crate::worker::consumer::{Consumer, Prefetching};
 
 /// The size of a disk block in the system's statistics.
@@ -76,11 +76,13 @@ fn prefetching(consumer: &Consumer) -> Map {
     [("limit", limit.map(i32::from).into())].into_iter().chain(counts).collect()
 }
 
+/// Celery's count, unless more short tasks are prefetched; 0 is no limit.
 fn prefetch_limit(consumer: &Consumer) -> u16 {
-    let capabilities = consumer.broker.transport.capabilities();
-    let inputs = Inputs::new(&consumer.settings, capabilities, consumer.pool.max_concurrency());
-    let inputs = Inputs { fixed: consumer.queues.fixed_prefetch(), ..inputs };
-    reported_limit(inputs, consumer.queues.prefetching().boosted_window)
+    match usual_count(consumer) {
+        0 => 0,
+        usual if consumer.queues.fixed_prefetch().is_some() => usual,
+        usual => usual.max(consumer.queues.prefetching().window),
+    }
 }
 
 fn pool(consumer: &Consumer) -> Map {

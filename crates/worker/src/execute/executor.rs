@@ -49,6 +49,12 @@ pub trait Executor: Send + Sync {
         watch::channel(0).1
     }
 
+    /// Whether the prefetch count may follow the durations of its tasks, because nobody has set a multiplier.
+    #[doc(hidden)]
+    fn prefetches_by_time(&self) -> bool {
+        false
+    }
+
     /// The number of requests that wait or run.
     fn load(&self) -> usize;
 

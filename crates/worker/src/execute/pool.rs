@@ -14,6 +14,8 @@ pub(crate) struct Pool {
     pub(crate) autoscaler: Option<Arc<Autoscaler>>,
     /// Stores the state of tasks that the executor does not run.
     pub(crate) backend: Arc<dyn Backend>,
+    /// Whether the prefetch count may follow the durations of the tasks.
+    pub(crate) prefetches_by_time: bool,
 }
 
 impl Pool {

@@ -54,6 +54,8 @@ pub(super) enum State {
 pub(super) enum Task {
     Early(Early),
     Late(Late),
+    /// The [calls](Late::call) that a worker has returned to their queues. Their next delivery is no sign of a death.
+    Returned(Vec<String>),
 }
 
 /// A task that was acknowledged early, so only this record can end it.

@@ -194,7 +194,11 @@ impl Judge {
 
     /// It changes nothing, because the next judge answers the same questions again.
     fn answer(&self, asker: &str, asked: &Late) -> Answer {
-        let (mut deaths, mut is_running) = (0, false);
+        let (mut deaths, mut is_running, mut first_deaths) = (0, false, 0);
+        let is_returned =
+            self.workers.values().flat_map(|worker| worker.records.values()).any(
+                |held| matches!(&held.record.task, Task::Returned(calls) if calls.contains(&asked.call)),
+            );
         for (_, worker) in self.workers.iter().filter(|(name, _)| *name != asker) {
             for Held { record, .. } in worker.records.values() {
                 let Task::Late(late) = &record.task else { continue };
@@ -205,11 +209,13 @@ impl Judge {
                     }
                     State::Finished => {}
                     State::Open if !worker.is_gone && worker.silence < patience(record) => is_running = true,
+                    // These workers have taken the return for a death.
+                    State::Open | State::Abandoned if is_returned && late.deaths <= 1 => first_deaths += 1,
                     State::Open | State::Abandoned => deaths = deaths.max(late.deaths.saturating_add(1)),
                 }
             }
         }
-        if is_running { Answer::Running } else { Answer::Deaths(deaths) }
+        if is_running { Answer::Running } else { Answer::Deaths(deaths.max(first_deaths)) }
     }
 
     fn has_room(&self) -> bool {
@@ -286,5 +292,11 @@ fn patience(record: &Record) -> Duration {
 }
 
 fn size(record: &Record) -> usize {
-    OVERHEAD + if let Task::Early(task) = &record.task { task.envelope.len() } else { 0 }
+    match &record.task {
+        Task::Early(task) => OVERHEAD + task.envelope.len(),
+        Task::Late(_) => OVERHEAD,
+        Task::Returned(calls) => {
+            OVERHEAD + calls.iter().map(|call| size_of::<String>() + call.len()).sum::<usize>()
+        }
+    }
 }

@@ -25,6 +25,8 @@ use crate::settings::Settings;
 
 /// The largest body that a record has with its arguments.
 const MAX_BODY: usize = 1 << 20;
+/// The most returned tasks that an entry names.
+const MAX_RETURNED: usize = 4096;
 /// How long an entry may take. A later one may still arrive, and must not wait behind it.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a worker does without the log after the broker has denied it. The broker logs each attempt.
@@ -140,8 +142,24 @@ impl RecoveryLog {
             true => Task::Late(late(info, self.worker_settings.max_deliveries, reply_to)),
             false => Task::Early(early(info, &self.worker_settings.accept)?),
         };
+        Some(self.entry(serial, state, task))
+    }
+
+    /// Writes that these tasks were returned before their start. If that fails, they count as having died once.
+    pub(crate) fn note_returned(self: &Arc<Self>, returned: &[Arc<RequestInfo>]) {
+        let late = returned.iter().filter(|info| info.policy.acks_late && !info.origin.redelivered);
+        let calls: Vec<String> = late.take(MAX_RETURNED).map(|info| call(info)).collect();
+        if calls.is_empty() || self.is_denied() {
+            return;
+        }
+        let serial = self.records().serial();
+        let (log, entry) = (self.clone(), self.entry(serial, State::Finished, Task::Returned(calls)));
+        tokio::spawn(async move { log.write(&entry).await });
+    }
+
+    fn entry(&self, serial: u64, state: State, task: Task) -> Entry {
         let presence = self.presence.get_or_init(|| Presence::claim(&self.worker));
-        Some(Entry::Record(Box::new(Record {
+        Entry::Record(Box::new(Record {
             worker: self.worker.clone(),
             serial,
             hostname: self.worker_settings.hostname.clone(),
@@ -150,7 +168,7 @@ impl RecoveryLog {
             written: wall::now() as u64,
             state,
             task,
-        })))
+        }))
     }
 
     /// Appends an entry, and returns when the broker has it.
@@ -204,13 +222,17 @@ async fn again_if_lost<F: Future<Output = Result<Published, Error>>>(
     }
 }
 
-fn late(info: &RequestInfo, max_deliveries: Option<u32>, reply_to: Option<&str>) -> Late {
+fn call(info: &RequestInfo) -> String {
     let mut call = Xxh3::new();
     for part in [info.headers.id.as_bytes(), &info.headers.retries.to_le_bytes(), &info.body.data] {
         call.update(part);
     }
+    format!("{:032x}", call.digest128())
+}
+
+fn late(info: &RequestInfo, max_deliveries: Option<u32>, reply_to: Option<&str>) -> Late {
     Late {
-        call: format!("{:032x}", call.digest128()),
+        call: call(info),
         message: info.key.map(|key| key.to_string()),
         // A task that kills its worker within a second leaves no record at its first delivery.
         deaths: info.fatal_deliveries().max(info.origin.redelivered.into()),

@@ -37,6 +37,12 @@ impl Records {
         self.newest
     }
 
+    /// The serial number of a record that is never open.
+    pub(super) fn serial(&mut self) -> u64 {
+        self.newest += 1;
+        self.newest
+    }
+
     pub(super) fn close(&mut self, serial: u64) {
         if let Some(own) = self.by_serial.remove(&serial) {
             own.info.progress.set_recorded(false);

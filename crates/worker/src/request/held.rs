@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 
 use tokio::sync::mpsc;
 
+use super::ends::Ends;
 use super::info::RequestInfo;
 use super::progress::{End, Progress, Stage};
 use super::returned::ReturnedTasks;
@@ -33,6 +34,7 @@ pub(crate) struct HeldRequests {
     /// The messages that were acknowledged last.
     pub(crate) acknowledged: AckHistory,
     pub(crate) returned: ReturnedTasks,
+    pub(crate) ended: Ends,
     ends: OnceLock<mpsc::UnboundedSender<Arc<RequestInfo>>>,
 }
 
@@ -43,6 +45,7 @@ impl HeldRequests {
             replaced: Mutex::default(),
             acknowledged,
             returned: ReturnedTasks::default(),
+            ended: Ends::default(),
             ends: OnceLock::new(),
         })
     }
@@ -166,10 +169,11 @@ impl Listing {
 
 impl Drop for Listing {
     fn drop(&mut self) {
-        if !self.info.is_settled() {
-            self.returned();
-        }
         let progress = &self.info.progress;
+        match self.info.is_settled() {
+            true => self.requests.ended.add(progress.duration()),
+            false => self.returned(),
+        }
         progress.dropped();
         if (progress.is_recorded() || progress.end() != Some(End::Orderly))
             && let Some(ends) = self.requests.ends.get()

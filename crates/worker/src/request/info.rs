@@ -101,6 +101,7 @@ impl RequestInfo {
     /// Records the run time that its process has measured, before its end is counted. Without that, metrics
     /// take the time since [`Progress::started`].
     pub fn record_runtime(&self, seconds: f64) {
+        self.progress.set_runtime(seconds);
         if let Some(measurement) = &self.measurement {
             measurement.record_runtime(seconds);
         }

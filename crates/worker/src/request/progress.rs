@@ -23,6 +23,8 @@ pub struct Progress {
     started: AtomicU64,
     /// The process that runs it; zero before the start.
     pid: AtomicU32,
+    /// The seconds that its process has measured, as the bits of a float; zero if it has not.
+    runtime: AtomicU32,
     pub(crate) acknowledged: AtomicBool,
     /// [`RESULT`], [`ABANDONED`], or 0 for any other.
     outcome: AtomicU8,
@@ -82,6 +84,18 @@ impl Progress {
         self.pid.store(pid, Ordering::Relaxed);
         self.started.store(now.to_bits(), Ordering::Relaxed);
         self.set_stage(Stage::Active);
+    }
+
+    pub(super) fn set_runtime(&self, seconds: f64) {
+        self.runtime.store((seconds as f32).to_bits(), Ordering::Relaxed);
+    }
+
+    /// The seconds for which it has had a slot.
+    pub(super) fn duration(&self) -> f64 {
+        match f32::from_bits(self.runtime.load(Ordering::Relaxed)) {
+            runtime if runtime > 0.0 => runtime.into(),
+            _ => self.started().map_or(0.0, |started| crate::base::wall::now() - started),
+        }
     }
 
     /// Says that it gets no outcome here, so that another worker takes it for lost.

@@ -43,6 +43,8 @@ pub(super) struct Assembly {
     pub(super) observer: Option<Arc<dyn Observer>>,
     /// Whether native tasks run on separate threads.
     pub(super) tasks_apart: bool,
+    /// Whether the prefetch count of native tasks follows their durations.
+    pub(super) prefetches_by_time: bool,
     /// Whether tasks have metrics.
     pub(super) measures_tasks: bool,
 }
@@ -158,6 +160,7 @@ impl Assembly {
 
     /// Starts the program's executor or the one for native tasks.
     fn pool(&mut self, shared: &Shared, acknowledged: &AckHistory) -> Pool {
+        let by_time = self.prefetches_by_time && self.executor.is_none();
         let HostedExecutor { executor, backend } = match self.executor.take() {
             Some(create) => create(ExecutorContext {
                 settings: self.settings.clone(),
@@ -174,12 +177,18 @@ impl Assembly {
                 self.native_executor(shared)
             }
         };
+        let prefetches_by_time = by_time || executor.prefetches_by_time();
         match shared.settings.autoscale {
             Some(bounds) => {
                 let autoscaler = Autoscaler::new(executor, bounds);
-                Pool { executor: autoscaler.clone(), autoscaler: Some(autoscaler), backend }
+                Pool {
+                    executor: autoscaler.clone(),
+                    autoscaler: Some(autoscaler),
+                    backend,
+                    prefetches_by_time,
+                }
             }
-            None => Pool { executor, autoscaler: None, backend },
+            None => Pool { executor, autoscaler: None, backend, prefetches_by_time },
         }
     }
 

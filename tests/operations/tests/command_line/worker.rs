@@ -84,6 +84,7 @@ fn queues_are_chosen_and_purged_at_the_start() {
 fn as_many_run_at_once_as_there_is_to_do() {
     let hello = Project::on_sqlite("");
     let args = ["worker", "-l", "info", "-n", "w1@box", "--autoscale", "1,3", "task_track_started=1"];
+    let args = [&args[..], &["--prefetch-multiplier", "4"]].concat();
     let worker = Process::start(hello.command(Program::Hello, &args).env("AUTOSCALE_KEEPALIVE", "0.5"));
     worker.wait_for_line(" ready.", DEADLINE);
     assert!(worker.stdout().contains(".> concurrency: {min=1, max=3} (tokio)\n"), "{}", worker.log());
@@ -105,6 +106,20 @@ fn as_many_run_at_once_as_there_is_to_do() {
     worker.wait_for_line("Scaling down ", DEADLINE);
     eventually(DEADLINE, "the smallest size", || (current()["current"] == 1).then_some(()));
     assert_eq!(end(&worker, &[Signal::TERM]), Some(0), "{}", worker.log());
+}
+
+#[test]
+fn long_tasks_stay_in_their_queue_until_a_slot_is_free() {
+    for hello in [Project::on_rabbitmq(""), Project::on_redis(""), Project::on_sqlite("")] {
+        let start = |name| {
+            hello.worker(Program::Hello, &["-c", "1", "-n", name, "--without-mingle", "task_track_started=1"])
+        };
+        let _first = start("first@h");
+        let ids = [(); 2].map(|()| hello.call("tasks.sleep", "[600]"));
+        hello.wait_for(&ids[0], &State::Started);
+        let _second = start("second@h");
+        hello.wait_for(&ids[1], &State::Started);
+    }
 }
 
 #[test]

@@ -11,9 +11,9 @@ def shrink():
         channel.tx_select()
         producer = app.amqp.Producer(channel)
         for number in range(600):
-            step.apply_async((number, number == 0), producer=producer)
+            step.apply_async((number, number == 300), producer=producer)
         channel.tx_commit()
-    await_(lambda: prefetch() == 4)
+    await_(lambda: len(ran()) > 300 and prefetch() == 4)
     open("go", "w").close()
     await_(lambda: len(ran()) >= 600 and depth() == 0)
     numbers = sorted(int(number) for number, _ in ran())

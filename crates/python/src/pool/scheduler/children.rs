@@ -121,10 +121,6 @@ impl Children {
         self.by_id.get_mut(&id)
     }
 
-    pub(super) fn queues(&self) -> impl Iterator<Item = &ChildQueue> + Clone {
-        self.by_id.values()
-    }
-
     /// The child that should get the next job: an idle one if there is one.
     pub(super) fn least_loaded(&mut self, expected: Option<Duration>) -> Option<(ChildId, &mut ChildQueue)> {
         let open = self.by_id.iter_mut().filter(|(_, child)| child.has_room(expected, self.limit));

@@ -8,21 +8,11 @@ use std::time::Duration;
 const SHORT: Duration = Duration::from_millis(2);
 /// A run of this length makes a task long at once. A short task that waits for a processor stays below it.
 const LONG_RUN: Duration = Duration::from_millis(20);
-/// The average of all tasks before any was measured.
-const INITIAL_AVERAGE: Duration = Duration::from_millis(5);
-/// A single run counts as this at most in the average of all tasks, so that one long run is soon forgotten.
-const LONGEST: Duration = Duration::from_secs(1);
 
-/// Averages by task name, over about the last ten runs, and of all tasks, over the last few hundred runs.
+/// Averages by task name, over about the last ten runs.
+#[derive(Default)]
 pub struct TaskDurations {
     by_name: HashMap<Arc<str>, Duration>,
-    all: Duration,
-}
-
-impl Default for TaskDurations {
-    fn default() -> Self {
-        TaskDurations { by_name: HashMap::new(), all: INITIAL_AVERAGE }
-    }
 }
 
 impl TaskDurations {
@@ -31,14 +21,8 @@ impl TaskDurations {
         self.by_name.get(name).copied().filter(|average| *average < SHORT)
     }
 
-    /// How long tasks take on average, whatever their names.
-    pub fn average(&self) -> Duration {
-        self.all
-    }
-
     /// Records a run. One long run makes a task long at once; only several short ones make it short again.
     pub fn record(&mut self, name: &Arc<str>, run: Duration) {
-        self.all = self.all - self.all / 256 + run.min(LONGEST) / 256;
         let average = self.by_name.entry(name.clone()).or_insert(run);
         *average = if run >= LONG_RUN.max(*average) { run } else { *average - *average / 8 + run / 8 };
     }

@@ -1,13 +1,10 @@
 use super::child_queue::FIRST_CHECK;
-use super::prefetch_boost::{JOBS_PER_CHILD, PAUSE as BOOST_PAUSE, STUCK};
 use super::startup::{FIRST_TIMEOUT, PAUSE};
 use super::*;
 
 mod back_off;
 
 const NONE: [Token; 0] = [];
-/// The boost of two children.
-const TWO: usize = 2 * JOBS_PER_CHILD as usize;
 
 /// A turn of a scheduler whose main process forks at once.
 fn turn_and_fork(scheduler: &mut Scheduler, now: Instant) -> Vec<Action> {
@@ -57,10 +54,7 @@ impl Rig {
         let tokens: Vec<Token> = (self.last + 1..=self.last + count).collect();
         self.last += count;
         for token in &tokens {
-            self.scheduler.submit(
-                *token,
-                Job { name: name.into(), soft_limit: None, hard_limit: None, is_light: true },
-            );
+            self.scheduler.submit(*token, Job { name: name.into(), soft_limit: None, hard_limit: None });
         }
         tokens
     }
@@ -356,7 +350,7 @@ fn the_time_to_start_begins_when_a_busy_main_process_has_forked() {
 #[test]
 fn time_limits_are_due_in_time_and_removed_with_their_job() {
     let mut rig = Rig::new(1);
-    let limits = |soft_limit, hard_limit| Job { name: "long".into(), soft_limit, hard_limit, is_light: true };
+    let limits = |soft_limit, hard_limit| Job { name: "long".into(), soft_limit, hard_limit };
     rig.scheduler.submit(1, limits(Some(Duration::from_secs(1)), Some(Duration::from_secs(2))));
     rig.turn();
     rig.progress(1, 1, 1);
@@ -372,8 +366,7 @@ fn time_limits_are_due_in_time_and_removed_with_their_job() {
 fn threads_have_no_time_limits() {
     let mut rig = Rig::of(Kind::Threads, 1);
     let second = Some(Duration::from_secs(1));
-    rig.scheduler
-        .submit(1, Job { name: "long".into(), soft_limit: second, hard_limit: second, is_light: true });
+    rig.scheduler.submit(1, Job { name: "long".into(), soft_limit: second, hard_limit: second });
     rig.turn();
     assert_eq!(rig.later(Duration::from_secs(9)), []);
 }
@@ -465,104 +458,4 @@ fn solo_cannot_be_resized() {
     let mut rig = Rig::of(Kind::Solo, 1);
     rig.scheduler.children.resize(4);
     assert_eq!((rig.turn(), rig.scheduler.children.limit()), (vec![], 1));
-}
-
-/// Runs short tasks, one after the other.
-fn run_short(rig: &mut Rig, count: u32) {
-    for _ in 0..count {
-        let token = rig.submit("short", 1)[0];
-        let id = sent(&rig.turn())[0].0;
-        rig.answer(id, token, Duration::from_micros(100));
-    }
-}
-
-/// Runs a task that is not short.
-fn run_long(rig: &mut Rig, run: Duration) {
-    let token = rig.submit("long", 1)[0];
-    let id = sent(&rig.turn())[0].0;
-    rig.answer(id, token, run);
-}
-
-#[test]
-fn more_is_prefetched_while_tasks_are_short() {
-    let mut rig = Rig::with_short_tasks(2);
-    run_short(&mut rig, 256);
-    assert_eq!(rig.scheduler.prefetch_boost(), 0);
-    run_short(&mut rig, 1_024);
-    assert_eq!(rig.scheduler.prefetch_boost(), TWO);
-    rig.later(Duration::from_secs(5));
-    assert_eq!(rig.scheduler.next(rig.now), None, "no timer is set while nothing runs");
-    run_long(&mut rig, Duration::from_millis(20));
-    assert_eq!(rig.scheduler.prefetch_boost(), TWO, "one long run does not change the average much");
-    run_long(&mut rig, Duration::from_secs(3_600));
-    assert_eq!(rig.scheduler.prefetch_boost(), 0);
-    run_short(&mut rig, 1_024);
-    assert_eq!(rig.scheduler.prefetch_boost(), 0, "the boost pauses");
-    rig.now += BOOST_PAUSE;
-    run_short(&mut rig, 1);
-    assert_eq!(rig.scheduler.prefetch_boost(), TWO, "an hour counts as a second");
-}
-
-#[test]
-fn no_more_is_prefetched_of_late_acknowledged_or_large_tasks() {
-    let mut rig = Rig::with_short_tasks(1);
-    run_short(&mut rig, 2_048);
-    assert_eq!(rig.scheduler.prefetch_boost(), JOBS_PER_CHILD as usize);
-    for _ in 0..2_048 {
-        rig.last += 1;
-        let heavy = Job { name: "short".into(), soft_limit: None, hard_limit: None, is_light: false };
-        rig.scheduler.submit(rig.last, heavy);
-        rig.turn();
-        rig.now += Duration::from_secs(9);
-        rig.answer(1, rig.last, Duration::from_micros(100));
-        run_short(&mut rig, 1);
-        assert_eq!(rig.scheduler.prefetch_boost(), 0);
-    }
-    rig.now += BOOST_PAUSE;
-    run_short(&mut rig, 1);
-    assert_eq!(rig.scheduler.prefetch_boost(), JOBS_PER_CHILD as usize);
-}
-
-#[test]
-fn a_shared_child_has_no_prefetch_boost() {
-    let mut rig = Rig::of(Kind::Threads, 4);
-    run_short(&mut rig, 2_048);
-    assert_eq!(rig.scheduler.prefetch_boost(), 0);
-}
-
-#[test]
-fn the_boost_ends_when_no_child_answers() {
-    for names in [["short", "short"], ["long", "long"], ["short", "long"], ["long", "short"]] {
-        let mut rig = Rig::with_short_tasks(2);
-        run_short(&mut rig, 2_048);
-        for name in [names, ["long", "short"]].concat() {
-            rig.submit(name, 1);
-        }
-        rig.turn();
-        let end = rig.now + STUCK;
-        while rig.now < end {
-            assert_eq!(rig.scheduler.prefetch_boost(), TWO, "{names:?}");
-            rig.now = rig.scheduler.next(rig.now).unwrap();
-            rig.turn();
-        }
-        assert_eq!((rig.now, rig.scheduler.prefetch_boost()), (end, 0), "{names:?}");
-    }
-}
-
-#[test]
-fn an_idle_child_keeps_the_boost_and_missing_children_end_it() {
-    let mut rig = Rig::with_short_tasks(2);
-    run_short(&mut rig, 2_048);
-    rig.submit("long", 1);
-    rig.turn();
-    rig.later(Duration::from_secs(1));
-    assert_eq!(rig.scheduler.prefetch_boost(), TWO);
-    rig.scheduler.children.can_start(false, rig.now);
-    for id in [1, 2] {
-        rig.scheduler.ended(id, &[], 0, rig.now);
-    }
-    rig.turn();
-    assert_eq!(rig.scheduler.prefetch_boost(), TWO, "new children may start in a moment");
-    rig.later(STUCK);
-    assert_eq!(rig.scheduler.prefetch_boost(), 0);
 }

@@ -13,8 +13,6 @@ pub type Timers = BTreeSet<(Instant, Timer)>;
 pub enum Timer {
     /// Check what this child has started.
     CheckProgress(ChildId),
-    /// Check whether all children are still busy with long jobs.
-    CheckBoost,
     /// Interrupt this job.
     Interrupt(Token, Interrupt),
     /// Kill this child, which has not exited by itself.

@@ -186,6 +186,20 @@ fn deaths_add_to_those_that_the_dead_worker_knew() {
 }
 
 #[test]
+fn a_return_is_no_death() {
+    let mut court = Court::new();
+    court.record(Record {
+        task: Task::Returned(vec!["call".into()]),
+        state: State::Finished,
+        ..early("busy", 1)
+    });
+    court.record(late("a", 1, State::Abandoned));
+    assert_eq!(court.ask(1), Answer::Deaths(1));
+    court.record(late("b", 1, State::Abandoned));
+    assert_eq!(court.ask(2), Answer::Deaths(2));
+}
+
+#[test]
 fn a_last_attempt_gets_the_whole_limit() {
     let (mut court, mut record) = (Court::new(), late("a", 2, State::Open));
     if let Task::Late(late) = &mut record.task {

@@ -22,8 +22,8 @@ pub(crate) struct ConsumedQueues {
 pub(crate) struct Prefetching {
     /// The most unsettled deliveries, without those that wait for their ETA; none if there is no limit.
     pub(crate) limit: Option<u16>,
-    /// The prefetch window while it is boosted for short tasks, else 0.
-    pub(crate) boosted_window: u16,
+    /// The part of the limit that is for tasks which can run.
+    pub(crate) window: u16,
     /// The deliveries that wait for their ETA.
     pub(crate) scheduled: usize,
     /// The deliveries that wait for their rate limit.

@@ -20,7 +20,7 @@ def grown():
     return prefetch() == 64
 ";
 
-/// The first of many tasks turns out to be long. The surplus of prefetched messages goes back to the queue,
+/// One of many tasks turns out to be long. The surplus of prefetched messages goes back to the queue,
 /// unless the broker is so slow that there is none yet.
 const SHRINK: &str = include_str!("../../scripts/python_prefetch_shrink.py");
 

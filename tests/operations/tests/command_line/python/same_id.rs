@@ -48,7 +48,7 @@ impl Shop {
     /// Starts a worker that holds `release` and does not run it, because `stay` takes its only process.
     fn worker_that_holds_release(&self) -> Process {
         self.client(&format!("stay.delay()\nrelease.apply_async(task_id='{ORDER}')"));
-        let worker = self.worker("old@test", &["-c", "1"]);
+        let worker = self.worker("old@test", &["-c", "1", "--prefetch-multiplier", "4"]);
         worker.wait_for_line(&format!("proj.release[{ORDER}] received"), DEADLINE);
         eventually(DEADLINE, "the start of stay", || (self.read("stays") == "yes").then_some(()));
         worker

@@ -13,6 +13,8 @@ const CLIENT: &str = include_str!("../../scripts/python_signals_client.py");
 
 fn start(project: &Project, broker: &str) -> Process {
     let args = ["-A", "proj", "worker", "-l", "info", "-c", "1", "-n", "w1@box", "--heartbeat-interval", "1"];
+    // RabbitMQ drops an expired message unless it can deliver it at once.
+    let args = [&args[..], &["--prefetch-multiplier", "4"]].concat();
     let worker = Process::start(project.command(Program::Celeriac, &args).env("BROKER", broker));
     worker.wait_for_line(" ready.", DEADLINE);
     worker

@@ -1,0 +1,111 @@
+//! Carries out an exact limit. `../exact.rs` explains it.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use amqprs::channel::QueueDeclareArguments;
+use celeriac_broker::{Error, ExactPrefetch, Settlement};
+
+use super::super::deliveries::Unsettled;
+use super::super::exact;
+use super::{ConsumingChannel, Limits};
+
+/// How long a queue with messages may take to deliver them before the next queue gets the room.
+const HEAD_START: Duration = Duration::from_millis(50);
+
+/// What the broker says of a queue.
+pub(in crate::session) struct Counts {
+    pub messages: u32,
+    pub consumers: u32,
+}
+
+impl ConsumingChannel {
+    pub async fn settle_exactly(
+        self: &Arc<Self>,
+        settlements: &[Settlement],
+        limit: ExactPrefetch,
+    ) -> Result<(), Error> {
+        let mut limits = self.limits.lock().await;
+        let (pausable, for_others) = (limit.pausable.clone(), limit.for_others);
+        let before = limits.exact.replace(limit);
+        if before.is_none_or(|before| before.pausable != pausable || before.for_others != for_others) {
+            self.pause_exactly(&pausable).await?;
+            self.adapt_all(&mut limits, for_others).await?;
+        }
+        exact::settle(&self.queues.lock(), settlements);
+        loop {
+            let surplus = exact::surplus(&self.queues.lock(), self.room(&limits));
+            let Some((queue, tag)) = surplus else { break };
+            self.cancel(&queue, &tag).await?;
+        }
+        if !settlements.is_empty() {
+            self.settle(settlements).await?;
+        }
+        self.fill(&mut limits).await
+    }
+
+    /// Has the exact limit apply to these queues, and to no others. A queue for which that changes loses its consumers.
+    pub(super) async fn pause_exactly(&self, pausable: &[String]) -> Result<(), Error> {
+        let mut ending = Vec::new();
+        for (queue, consumers) in self.queues.lock().iter_mut() {
+            if std::mem::replace(&mut consumers.is_exact, pausable.contains(queue)) != consumers.is_exact {
+                ending
+                    .extend(consumers.running().iter().map(|consumer| (queue.clone(), consumer.tag.clone())));
+            }
+        }
+        for (queue, tag) in ending {
+            self.cancel(&queue, &tag).await?;
+        }
+        Ok(())
+    }
+
+    /// Takes one message at most, so that the caller also learns whether the broker refuses its other queues.
+    pub(super) async fn subscribe_exactly(&self, limits: &mut Limits, queue: &str) -> Result<(), Error> {
+        if let Some(consumers) = self.queues.lock().get_mut(queue) {
+            consumers.is_exact = true;
+        }
+        if self.room(limits) == 0 {
+            return Ok(());
+        }
+        self.start(limits, queue, 1, Some(Arc::default())).await
+    }
+
+    pub async fn count(&self, queue: &str) -> Result<Counts, Error> {
+        let mut arguments = QueueDeclareArguments::new(queue);
+        arguments.passive(true);
+        let found = self.ask("queue.declare", async |channel| channel.queue_declare(arguments).await).await?;
+        let (_, messages, consumers) = found.unwrap_or_default();
+        Ok(Counts { messages, consumers })
+    }
+
+    /// Starts consumers while there is room: first for the queues that have messages, in turn, and then for the others.
+    async fn fill(&self, limits: &mut Limits) -> Result<(), Error> {
+        let (paused, queues) = exact::paused(&self.queues.lock(), &limits.served);
+        let mut empty = Vec::new();
+        for queue in paused {
+            let limit = exact::limit(self.room(limits), queues);
+            let messages = if limit > 0 && queues > 1 { self.count(&queue).await?.messages } else { 0 };
+            if messages == 0 {
+                empty.push(queue);
+                continue;
+            }
+            let (limit, unsettled) =
+                (limit.min(messages.try_into().unwrap_or(limit)), Arc::<Unsettled>::default());
+            self.start(limits, &queue, limit, Some(unsettled.clone())).await?;
+            let _ = tokio::time::timeout(HEAD_START, unsettled.reaches(limit.into())).await;
+            limits.served = queue;
+        }
+        for queue in empty {
+            if let limit @ 1.. = exact::limit(self.room(limits), queues) {
+                self.start(limits, &queue, limit, Some(Arc::default())).await?;
+            }
+        }
+        Ok(())
+    }
+
+    fn room(&self, limits: &Limits) -> u64 {
+        let last_tag = limits.exact.as_ref().map_or(0, |exact| exact.last_tag);
+        last_tag.saturating_sub(self.last_tag.load(Ordering::Relaxed))
+    }
+}
