@@ -1,6 +1,7 @@
 """What a child says about a job that has ended, in the words of Celery's events."""
 
 from time import monotonic_ns
+from typing import Any
 
 from billiard.einfo import ExceptionWithTraceback
 from celery.exceptions import Ignore, Reject, Retry
@@ -33,6 +34,16 @@ def answer(token, returned, value, since, rss, exit_state="exit"):
         state = exit_state if isinstance(error, (SystemExit, KeyboardInterrupt)) else "internal"
         first, second = safe_repr(error), safe_str(value.traceback)
     return token, state, runtime, cut(first), cut(second), rss
+
+
+def sent(answer: tuple[Any, ...]) -> tuple[Any, ...]:
+    """The same answer for a job whose result is not confirmed yet (`fast/deferred.py`)."""
+    return (*answer[:4], "sent", answer[5]) if answer[1] == "ok" else answer
+
+
+def stored(token: int) -> tuple[Any, ...]:
+    """The second answer for such a job, unless that fails after all."""
+    return token, "ok", 0.0, "", "stored", 0
 
 
 def failure(info):

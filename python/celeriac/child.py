@@ -70,13 +70,24 @@ class Jobs:
         self.since = 0
         self.begun = 0
         self.exit_state = exit_state
+        self.deferred = None
 
     def next(self):
         """The next job, as billiard frames it; ends the loop when there will be none."""
-        while not (job := self.take()):
+        while True:
+            self.confirm()
+            if job := self.take():
+                return TASK, (job[0], None, guards.trace_job, job[1:NOTE], {})
             self.flush()
-            self.waiting = self.received()
-        return TASK, (job[0], None, guards.trace_job, job[1:NOTE], {})
+            try:
+                self.waiting = self.received(wait=not (self.deferred and self.deferred.is_due()))
+            except BlockingIOError:
+                self.deferred.wait(self.packets.socket.fileno())
+
+    def confirm(self, wait: bool = False) -> None:
+        """Adds the answers for results that the store has confirmed or refused."""
+        for answer in self.deferred.outcomes(wait) if self.deferred else ():
+            self.answers.append(answer)
 
     def take(self):
         """The next of the jobs that have been received, unless it is recalled."""
@@ -135,7 +146,8 @@ class Jobs:
     def end(self, token, returned, value):
         page = self.page
         page[limits.RUNNING] = 0
-        self.answers.append(answers.answer(token, returned, value, page[limits.SINCE], self.rss(), self.exit_state))
+        answer = answers.answer(token, returned, value, page[limits.SINCE], self.rss(), self.exit_state)
+        self.answers.append(answers.sent(answer) if self.deferred and self.deferred.token == token else answer)
 
     def flush(self, *_):
         """Sends what has ended. It handles a signal, too, which may come at any time: each answer is taken once."""
@@ -151,7 +163,7 @@ class Jobs:
 
     def disown(self):
         """In what a task has forked: it must neither run jobs nor write to the page."""
-        self.waiting = []
+        self.waiting, self.deferred = [], None
         self.packets.close()
         self.page = memoryview(bytearray(PAGE)).cast("Q")
 
@@ -189,7 +201,8 @@ class Worker(billiard_pool.Worker):
 
     def on_loop_start(self, pid):
         guards.install(self.app, self.jobs.packets, self.jobs.page)
-        fast.install(self.app, self.jobs.packets)
+        paths = fast.install(self.app, self.jobs.packets)
+        self.jobs.deferred = fast.defer_results(self.app, paths, self.jobs.page)
         self.jobs.packets.send(("up", pid))
 
     def _do_exit(self, pid, exitcode, exc=None):
@@ -212,6 +225,9 @@ class Worker(billiard_pool.Worker):
             jobs.end(running, False, ExceptionInfo())
         try:
             jobs.flush()
+            if not terminated:
+                jobs.confirm(wait=True)
+                jobs.flush()
             if not terminated and exc is None:
                 jobs.packets.send(("bye", "limit" if exitcode == billiard_pool.EX_RECYCLE else "exit"))
         except OSError:

@@ -1,4 +1,7 @@
-"""Fails a task whose whole worker has died, in the main process of another (`crates/worker/src/recovery.rs`)."""
+"""Decides by the result store how a task has ended whose own process cannot say it.
+
+Its whole worker has died (`crates/worker/src/recovery.rs`), or its child has sent a result and gone on (`fast/deferred.py`).
+"""
 
 from __future__ import annotations
 
@@ -57,6 +60,21 @@ def fail(worker: Any, actions: Any, task: Any, task_id: str, call: tuple[Any, ..
     else:  # another version of the app had the task
         backend.mark_as_failure(task_id, error, request=context, store_result=not context.ignore_result)
         actions.send("task-failed", uuid=task_id, exception=repr(error))
+    return True
+
+
+def confirm(worker: Any, name: str, task_id: str, call: tuple[Any, ...]) -> bool:
+    """Whether the success that a child has sent is stored. If so, does what the child would do next."""
+    from .fast import redis_results  # other apps need not have redis-py
+
+    backend = worker.app.tasks[name].backend
+    meta = stored(backend, task_id)
+    if meta["status"] != states.SUCCESS:
+        return False
+    context, _ = context_of(worker.app, call)
+    if context.chord:
+        chords.install(backend)
+        redis_results.complete_chord(backend, context, meta["result"])
     return True
 
 

@@ -18,6 +18,7 @@
 //! | `job_sender` | sends jobs, after a last check for revokes |
 //! | `child_tracker` | follows what the children start, answer and lose |
 //! | `state` | what all of these share: the scheduler, `requests` and `processes` |
+//! | `unconfirmed` | holds tasks whose results are on their way to the store |
 //! | `settle` | acknowledges, counts and sends events |
 //! | `main_settler` | has the main process store what no child could (`unfinished`), and limits `fatal_delivery`s |
 //! | `backend` | stores what the worker itself decides about a task |
@@ -38,6 +39,7 @@ mod requests;
 mod scheduler;
 pub(crate) mod settle;
 mod state;
+mod unconfirmed;
 mod unfinished;
 
 use std::sync::atomic::Ordering;

@@ -6,7 +6,6 @@ import os
 import sys
 import sysconfig
 import traceback
-import weakref
 from collections.abc import Callable
 from functools import partial
 from types import SimpleNamespace
@@ -22,6 +21,7 @@ from .. import application, fast
 from ..messenger import link
 from ..plain import plain
 from ..pools.runner import needs_celery_pool
+from ..receivers import has_receivers_of_app
 from ..report import report
 from ..report.credentials import ask_provider
 from ..start import command
@@ -118,11 +118,6 @@ def serve(worker: Any) -> NoReturn:
             answer = False, describe(error)
         messenger.send(("answer", number, *answer))
     os._exit(0)
-
-
-def has_receivers_of_app(signal: Any) -> bool:
-    receivers = (one() if isinstance(one, weakref.ReferenceType) else one for _, one in signal.receivers)
-    return any(one and not str(getattr(one, "__module__", "")).startswith("celery.") for one in receivers)
 
 
 def fast_paths(worker: Any, timeout: float) -> dict[str, str]:

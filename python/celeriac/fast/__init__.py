@@ -9,7 +9,7 @@ import sys
 from collections.abc import Callable
 from contextlib import suppress
 from importlib import import_module
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import celery
 from celery.utils.serialization import strtobool
@@ -19,6 +19,9 @@ from ..own_settings import own_setting
 from . import log_line, lookups, publishing, reprs
 from .path import FastPath, Unavailable
 
+if TYPE_CHECKING:
+    from .deferred import Deferred
+
 #: The newest Celery whose source the paths were compared with.
 NEWEST = (5, 7)
 
@@ -27,11 +30,11 @@ def import_before_fork(app: Any) -> None:
     """Imports what every child would import for its first result, so that they share the memory."""
     if str(app.conf.result_backend).startswith(("redis://", "rediss://")):
         with suppress(ImportError):  # the first task reports it
-            for name in (f"{__name__}.redis_results", "encodings.idna", "secrets"):
+            for name in (f"{__name__}.deferred", "encodings.idna", "secrets"):
                 import_module(name)
 
 
-def install(app: Any, messenger: wire.Packets) -> None:
+def install(app: Any, messenger: wire.Packets) -> dict[str, FastPath]:
     """Installs those that apply. The messenger gets the state of each one, now and after every change."""
     paths: dict[str, FastPath] = {}
 
@@ -49,6 +52,17 @@ def install(app: Any, messenger: wire.Packets) -> None:
         except Exception as error:  # a fork of Celery, or a result backend that cannot be created
             path.state = f"off: {error!r}"
     on_change()
+    return paths
+
+
+def defer_results(app: Any, paths: dict[str, FastPath], page: Any) -> Deferred | None:
+    """In a process that runs one task after the other, and has this page."""
+    if paths["redis_results"].state == "on":
+        from .deferred import Deferred
+
+        with suppress(Unavailable):
+            return Deferred(app.backend, paths["redis_results"], page)
+    return None
 
 
 def require_allowed(app: Any) -> None:

@@ -13,11 +13,13 @@ from celery.app import trace
 from celery.utils.log import ColorFormatter
 
 from ..logs import is_celerys
+from . import sentry
 from .path import FastPath, Unavailable, require_stock
 
 #: The fields of a record that a format may have. Apart from the first two, they are the same for all lines.
 FIELDS = frozenset(("asctime", "message", "levelname", "levelno", "name", "process", "processName"))
 OWN_LOGGING = "the app configures logging"
+RECORDED = "Sentry records log lines"
 
 
 def install(app: Any, path: FastPath) -> None:
@@ -33,6 +35,8 @@ def install(app: Any, path: FastPath) -> None:
         path.bypasses(handler, "emit")
     path.bypasses(logging.Formatter, "format")
     path.bypasses(ColorFormatter, "format", "formatMessage", "formatTime")
+    if path.is_watched and sentry.is_sending():
+        raise Unavailable(RECORDED)
     original = trace.info
 
     def info(fmt: str, context: dict[str, Any]) -> None:
@@ -40,6 +44,8 @@ def install(app: Any, path: FastPath) -> None:
             return
         if not line.is_the_only_effect():
             path.switch_off(OWN_LOGGING)
+        elif path.is_watched and sentry.is_sending():
+            path.switch_off(RECORDED)
         if path.runs():
             line.write(fmt, context)
         else:

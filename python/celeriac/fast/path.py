@@ -8,6 +8,8 @@ from operator import is_
 from types import BuiltinFunctionType, FunctionType, ModuleType
 from typing import Any
 
+from . import sentry
+
 #: The packages whose functions are no patch. `contextlib` wraps some of the others'.
 STOCK = frozenset(("amqp", "celeriac", "celery", "contextlib", "kombu", "logging", "redis"))
 #: The packages whose frames a traceback does not show.
@@ -27,6 +29,8 @@ class FastPath:
         self.owners: list[Any] = []
         self.names: list[str] = []
         self.members: list[Any] = []
+        #: Whether Sentry has wrapped something that it bypasses.
+        self.is_watched = False
 
     def switch_off(self, reason: str) -> None:
         if self.state == "on":
@@ -39,6 +43,7 @@ class FastPath:
         self.owners += [owner] * len(names)
         self.names += names
         self.members += [getattr(owner, name) for name in names]
+        self.is_watched = any(package_of(member) == sentry.PACKAGE for member in self.members)
 
     def runs(self) -> bool:
         """Asked at each call. It compares identities, because wrapt's wrappers are equal to what they wrap."""
@@ -86,11 +91,17 @@ def is_patch(member: Any) -> bool:
     kind = type(member)
     if not callable(member) or kind is BuiltinFunctionType or issubclass(kind, type):
         return False
-    # Unlike `__module__`, `functools.wraps` does not copy the globals.
-    module = member.__globals__.get("__name__", "") if kind is FunctionType else kind.__module__
-    if module == __name__:  # `replace` has put this around the app's function, or around Celery's
+    if kind is FunctionType and member.__globals__ is globals():  # `replace` has put it around another function
         return is_patch(member.__wrapped__)
-    return module.partition(".")[0] not in STOCK
+    if kind is FunctionType and package_of(member) == sentry.PACKAGE:  # it calls what it has replaced
+        return any(is_patch(cell.cell_contents) for cell in member.__closure__ or () if cell.cell_contents is not member)
+    return package_of(member) not in STOCK
+
+
+def package_of(member: Any) -> str:
+    # Unlike `__module__`, `functools.wraps` does not copy the globals.
+    module: str = member.__globals__.get("__name__", "") if type(member) is FunctionType else type(member).__module__
+    return module.partition(".")[0]
 
 
 def patched(owner: Any, name: str) -> str:

@@ -17,6 +17,7 @@ from kombu.exceptions import EncodeError
 from kombu.utils.encoding import bytes_to_str, str_to_bytes
 
 from .. import versions
+from . import sentry
 from .path import FastPath, Unavailable, replace, require_stock
 from .redis_script import Script, Unanswered
 
@@ -25,7 +26,7 @@ LARGE = 1 << 20
 
 #: The first key has the result. The arguments are its value, its lifetime, and whether it replaces an older value.
 #: A part of a chord adds the keys of the parts, of their added number and of the size, and the part with its index.
-#: The last part is not counted here: Celery does that, and sends the chord's body.
+#: The last part is not counted here: Celery does that, and sends the chord's body. A fifth key is set if that is due.
 #: The right to `STRLEN` is optional. Asking first keeps a denial out of the server's log.
 STORE = Script(f"""
     local may = ARGV[3] == '0' and (not redis.acl_check_cmd or redis.acl_check_cmd('STRLEN', KEYS[1]))
@@ -37,13 +38,18 @@ STORE = Script(f"""
     redis.call('PUBLISH', KEYS[1], ARGV[1])
     if not KEYS[2] then return KEYS[1] .. 's' end
     local size, added = tonumber(redis.call('GET', KEYS[4])), tonumber(redis.call('GET', KEYS[3])) or 0
-    if size and redis.call('ZCOUNT', KEYS[2], '-inf', '+inf') + 1 >= size + added then return KEYS[1] .. 's' end
+    if size and redis.call('ZCOUNT', KEYS[2], '-inf', '+inf') + 1 >= size + added then
+        if KEYS[5] then redis.call('SETEX', KEYS[5], 86400, '') end
+        return KEYS[1] .. 's'
+    end
     redis.call('ZADD', KEYS[2], ARGV[5], ARGV[4])
     if ARGV[2] ~= '0' then for index = 2, 4 do redis.call('EXPIRE', KEYS[index], ARGV[2]) end end
     return KEYS[1] .. 'c'
 """)
 #: The first byte of its reply.
-OLDER, OLDER_IS_LARGE, COUNTED = b"o", b"l", b"c"
+OLDER, OLDER_IS_LARGE, STORED, COUNTED = b"o", b"l", b"s", b"c"
+#: The id under which this process has stored a state last.
+LAST_WRITTEN: list[Any] = [None]
 
 #: What Redis says when it cannot write at the moment. Any other error means that it does not run the script.
 TRANSIENT = re.compile("maxmemory|read.?only|busy|misconf|noreplicas|masterdown|wrongtype", re.IGNORECASE)
@@ -75,6 +81,7 @@ def install(backend: Any, path: FastPath) -> None:
     def _store_result(
         self: Any, task_id: Any, result: Any, state: str, traceback: Any = None, request: Any = None, **kwargs: Any
     ) -> Any:
+        LAST_WRITTEN[0] = task_id
         # A failure may have a lifetime of its own.
         if state != states.FAILURE and applies(self, path):
             outcome = store(self, path, task_id, (result, state, traceback, request))
@@ -96,7 +103,14 @@ def install(backend: Any, path: FastPath) -> None:
 
 
 def applies(backend: Any, path: FastPath) -> bool:
-    """Whether this is Celery's backend, and has connected. A task may have a backend of its own."""
+    """Whether the script can run now. Sentry would attach the commands of Celery to a later error of the task."""
+    if not is_stock(backend, path) or (path.is_watched and sentry.is_sending()):
+        return False
+    return bool(getattr(backend.client.connection_pool, "_available_connections", None))
+
+
+def is_stock(backend: Any, path: FastPath) -> bool:
+    """Whether this is Celery's backend. A task may have a backend of its own."""
     if type(backend) is not RedisBackend or not path.runs():
         return False
     client = backend.client
@@ -111,7 +125,7 @@ def applies(backend: Any, path: FastPath) -> bool:
     elif type(backend.expires or 0) is not int:
         path.switch_off("result_expires is not an integer")
     else:
-        return bool(getattr(client.connection_pool, "_available_connections", None))
+        return True
     return False
 
 
@@ -121,31 +135,67 @@ def records_metrics() -> bool:
     return providers is not None and bool(providers.get_observability_instance().is_enabled())
 
 
-def finish_part(backend: Any, path: FastPath, task_id: Any, result: Any, request: Any) -> bool:
-    """Stores and counts a part of a chord. Returns false if Celery has to do both."""
+def part_of(backend: Any, request: Any, value: Any) -> tuple[tuple[bytes, ...], tuple[bytes, bytes]] | None:
+    """The script's further keys and arguments for a part of a chord, or `None` if Celery has to count it."""
     is_usual = request.id and request.group and type(request.group_index) is int and not request.ignore_result
     # A part that runs again may be the last one, and counted already.
     is_repeated = (request.delivery_info or {}).get("redelivered")
     if not is_usual or is_repeated or not backend._chord_zset or not COUNTING.isdisjoint(vars(backend)):
-        return False
-    value = backend.encode_result(result, states.SUCCESS)
+        return None
     try:
         part = str_to_bytes(backend.encode([1, request.id, states.SUCCESS, value]))
     except EncodeError:
-        return False
-    if len(part) > LARGE:
-        return False
+        return None
     keys = tuple(backend.get_key_for_group(request.group, suffix) for suffix in (".j", ".t", ".s"))
-    index = b"%d" % request.group_index
-    outcome = store(backend, path, task_id, (value, states.SUCCESS, None, request), keys, (part, index))
+    return (keys, (part, b"%d" % request.group_index)) if len(part) <= LARGE else None
+
+
+def finish_part(backend: Any, path: FastPath, task_id: Any, result: Any, request: Any) -> bool:
+    """Stores and counts a part of a chord. Returns false if Celery has to do both."""
+    value = backend.encode_result(result, states.SUCCESS)
+    if (part := part_of(backend, request, value)) is None:
+        return False
+    outcome = store(backend, path, task_id, (value, states.SUCCESS, None, request), *part)
     if outcome is Outcome.UNKNOWN:
-        backend.store_result(task_id, result, states.SUCCESS, request=request)
-        # Counted again beside the last part, it would send the body a second time.
-        if backend.client.zscore(keys[0], part) is not None:
-            return True
-    if outcome in (Outcome.UNKNOWN, Outcome.STORED):
+        finish_unanswered_part(backend, request, result)
+    elif outcome is Outcome.STORED:
         backend.on_chord_part_return(request, states.SUCCESS, result)
     return outcome is not Outcome.NOT_STORED
+
+
+def finish_unanswered_part(backend: Any, request: Any, result: Any) -> None:
+    backend.store_result(request.id, result, states.SUCCESS, request=request)
+    part = part_of(backend, request, backend.encode_result(result, states.SUCCESS))
+    # Counted again beside the last part, it would send the body a second time.
+    if part is None or backend.client.zscore(part[0][0], part[1][0]) is None:
+        backend.on_chord_part_return(request, states.SUCCESS, result)
+
+
+def last_part_key(backend: Any, request: Any) -> bytes:
+    """The key that exists while a deferred last part is stored and not counted."""
+    key: bytes = backend.get_key_for_group(request.group, f".last.{request.id}")
+    return key
+
+
+def complete_chord(backend: Any, request: Any, result: Any) -> None:
+    """Counts a deferred part if it is the last one. Child and main process may both try, and the first one does it."""
+    try:
+        is_due = backend.client.delete(last_part_key(backend, request))
+    except (redis.ConnectionError, redis.TimeoutError):  # it may be deleted, and a second body is better than none
+        is_due = True
+    if is_due:
+        backend.on_chord_part_return(request, states.SUCCESS, result)
+
+
+def encoded(backend: Any, task_id: Any, facts: tuple[Any, str, Any, Any]) -> bytes | None:
+    """The stored value. `facts` are the result, its state, the traceback and the request."""
+    meta = backend._get_result_meta(*facts)
+    meta["task_id"] = bytes_to_str(task_id)
+    try:
+        value: bytes = str_to_bytes(backend.encode(meta))
+    except EncodeError:  # Celery raises it only if no success is stored
+        return None
+    return value if len(value) <= backend._MAX_STR_VALUE_SIZE else None
 
 
 def store(
@@ -156,18 +206,12 @@ def store(
     chord_keys: tuple[bytes, ...] = (),
     part: tuple[bytes, ...] = (),
 ) -> Outcome:
-    """`facts` are the result, its state, the traceback and the request. As in Celery, a stored success stays."""
-    meta = backend._get_result_meta(*facts)
-    meta["task_id"] = bytes_to_str(task_id)
-    try:
-        value = str_to_bytes(backend.encode(meta))
-    except EncodeError:  # Celery raises it only if no success is stored
-        return Outcome.NOT_STORED
-    if len(value) > backend._MAX_STR_VALUE_SIZE:
+    """As in Celery, a stored success stays."""
+    if (value := encoded(backend, task_id, facts)) is None:
         return Outcome.NOT_STORED
     if len(value) > LARGE:
         # A part has not passed `store_result`, which retries.
-        return Outcome.NOT_STORED if part else store_large(backend, task_id, value, meta["status"])
+        return Outcome.NOT_STORED if part else store_large(backend, task_id, value, facts[1])
     pool, keys = backend.client.connection_pool, [backend.get_key_for_task(task_id), *chord_keys]
     lifetime = b"%d" % (backend.expires or 0)
     try:

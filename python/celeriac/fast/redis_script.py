@@ -21,13 +21,15 @@ class Script:
     def __init__(self, source: str) -> None:
         self.head = bulks([b"EVAL", " ".join(source.split()).encode()])
 
+    def command(self, keys: list[bytes], arguments: list[bytes]) -> bytes:
+        words = [b"%d" % len(keys), *keys, *arguments]
+        return b"*%d\r\n%b%b" % (2 + len(words), self.head, bulks(words))
+
     def run(self, pool: Any, keys: list[bytes], arguments: list[bytes]) -> bytes | None:
         """The rest of the reply, or `None` if no connection is idle. Raises `Unanswered` and `redis.ResponseError`."""
         if pool.pid != os.getpid():  # the connections are those of the process that has forked this one
             return None
-        words = [b"%d" % len(keys), *keys, *arguments]
-        command = b"*%d\r\n%b%b" % (2 + len(words), self.head, bulks(words))
-        idle = pool._available_connections
+        command, idle = self.command(keys, arguments), pool._available_connections
         try:
             connection = idle.pop()
         except IndexError:

@@ -153,6 +153,9 @@ class Requests:
     def on_verdict(self, reason: str, name: str, task_id: str, *call: Any) -> Any:
         return verdict.carry_out(self.worker, name, task_id, call, reason)
 
+    def on_confirm(self, name: str, task_id: str, *call: Any) -> bool:
+        return verdict.confirm(self.worker, name, task_id, call)
+
     def on_control(self, name: str, arguments: dict[str, Any]) -> Any:
         worker = self.worker
         panel = AttributeDict(app=worker.app, hostname=worker.hostname, consumer=worker.consumer, tset=set)

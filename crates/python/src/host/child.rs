@@ -223,6 +223,11 @@ impl Child {
         Ok(self.page.recall(token)?)
     }
 
+    /// Lets it answer twice for a job whose result is on its way to the store (`python/celeriac/fast/deferred.py`).
+    pub(crate) fn allow_deferring(&self) {
+        let _ = self.page.allow_deferring(); // otherwise it waits for the store
+    }
+
     /// Sends a signal for one job. The handlers in `python/celeriac/limits.py` ignore it while another job runs: `USR1` is the
     /// soft time limit, `TERM`, `QUIT` and `HUP` unwind the job and end the child, `USR2` kills the child.
     ///

@@ -219,6 +219,11 @@ impl MainProcess {
         messages::actions(&actions).ok_or_else(|| unexpected(&actions))
     }
 
+    /// Whether the store has the success of a task whose child has not confirmed it. Its chord goes on then.
+    pub(crate) async fn confirm(&self, call: &Call<'_>) -> Result<bool, HostError> {
+        Ok(self.ask(|seq| messages::confirm(seq, call)).await?.is_true())
+    }
+
     /// Runs a remote control command and returns its reply.
     ///
     /// # Errors

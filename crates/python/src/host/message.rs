@@ -98,6 +98,16 @@ impl Message {
 }
 
 impl Answer {
+    /// Whether its result is on its way to the store, so that another answer follows.
+    pub(crate) fn is_unconfirmed(&self) -> bool {
+        self.state == AnswerState::Ok && self.traceback == "sent"
+    }
+
+    /// Whether it only says that the result has arrived.
+    pub(crate) fn is_confirmation(&self) -> bool {
+        self.state == AnswerState::Ok && self.traceback == "stored"
+    }
+
     fn read(answer: &Value) -> Option<Self> {
         let [token, state, runtime, text, second, rss] = answer.as_list()? else { return None };
         let second = second.as_str()?;

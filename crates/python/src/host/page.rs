@@ -20,6 +20,8 @@ const HELD_LENGTH: u64 = 40;
 const HELD_START: u64 = 64;
 /// The number of the signal that the job is meant to get. Written by the parent.
 const SIGNAL: u64 = 48;
+/// Whether the child may answer before a result is confirmed. Written by the parent.
+const MAY_DEFER: u64 = 56;
 
 /// The job that a child runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -68,6 +70,10 @@ impl Page {
     /// Asks the child to give back this job and those behind it.
     pub fn recall(&self, token: u64) -> io::Result<()> {
         self.write(RECALLED, token)
+    }
+
+    pub fn allow_deferring(&self) -> io::Result<()> {
+        self.write(MAY_DEFER, 1)
     }
 
     fn write(&self, field: u64, token: u64) -> io::Result<()> {

@@ -10,6 +10,7 @@ use super::interrupt::cancel::Cancellation;
 use super::job::{ChildId, Token};
 use super::kind::Kind;
 use super::main_settler::MainSettler;
+use super::requests::HeldRequest;
 use super::scheduler::Ended;
 use super::state::State;
 use super::unfinished::Unfinished;
@@ -98,6 +99,12 @@ impl ChildTracker {
     }
 
     fn answered(&self, state: &mut State, id: ChildId, answer: Answer) {
+        if state.unconfirmed.contains(answer.token) || answer.is_confirmation() {
+            if let Some((held, answer)) = state.unconfirmed.answered(answer) {
+                self.settle(held, answer);
+            }
+            return;
+        }
         let run = Duration::try_from_secs_f64(answer.runtime).unwrap_or_default();
         let token = answer.token;
         state.processes.answered(id, token);
@@ -112,7 +119,15 @@ impl ChildTracker {
             return;
         }
         // An interrupted request may have been settled already.
-        let Some(mut held) = state.requests.remove(token) else { return };
+        let Some(held) = state.requests.remove(token) else { return };
+        match answer.is_unconfirmed() {
+            true => state.unconfirmed.insert(id, held, answer),
+            false => self.settle(held, answer),
+        }
+    }
+
+    /// Settles a request by the last answer of its child.
+    pub fn settle(&self, mut held: HeldRequest, answer: Answer) {
         match self.interrupts.interrupted(&held, &answer).or_else(|| Unfinished::of(&answer)) {
             Some(why) => {
                 if let Unfinished::Revoked(revocation) = &why {

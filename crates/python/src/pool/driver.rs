@@ -13,6 +13,7 @@ use super::job_sender::JobSender;
 use super::kind::Kind;
 use super::scheduler::Action;
 use super::state::{SharedState, State};
+use super::unconfirmed;
 use crate::host::{Child, Event, Events, HostError, MainProcess, Message, Signal};
 
 /// Connects the scheduler with the processes.
@@ -51,6 +52,9 @@ impl Driver {
             for action in actions {
                 self.perform(&mut state, action);
             }
+        }
+        if state.unconfirmed.needs_watcher() {
+            tokio::spawn(unconfirmed::look_up_overdue(self.clone()));
         }
         let next = state.scheduler.next(Instant::now());
         if next.is_some() && state.wakes_at.is_none_or(|wakes_at| next < Some(wakes_at)) {
@@ -141,6 +145,7 @@ impl Driver {
         match self.main.fork_noting(slot, self.notes.clone()).await {
             Ok(child) => {
                 let child = Arc::new(child);
+                child.allow_deferring();
                 let exited = self.register(id, child.clone());
                 self.turn();
                 self.follow(id, child, exited).await;

@@ -12,6 +12,7 @@ use super::kind::Kind;
 use super::processes::Processes;
 use super::requests::{HeldRequest, Requests};
 use super::scheduler::Scheduler;
+use super::unconfirmed::Unconfirmed;
 use crate::host::Child;
 
 /// The state, shared by all parts of the pool. The lock is never held while something is awaited.
@@ -28,6 +29,7 @@ pub struct State {
     pub wakes_at: Option<Instant>,
     /// Requests that wait until the receivers of `task_received` have run.
     pub announced: Announced,
+    pub unconfirmed: Unconfirmed,
 }
 
 impl SharedState {
@@ -39,6 +41,7 @@ impl SharedState {
             is_closed: false,
             wakes_at: None,
             announced: Announced::default(),
+            unconfirmed: Unconfirmed::default(),
         }))
     }
 

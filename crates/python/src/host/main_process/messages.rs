@@ -240,6 +240,13 @@ pub fn verdict(seq: u64, call: &Call<'_>, reason: &str) -> Writer {
     writer
 }
 
+pub fn confirm(seq: u64, call: &Call<'_>) -> Writer {
+    let mut writer = Writer::new();
+    writer.tuple(8).str("confirm").uint(seq).str(call.name).str(call.id);
+    call.write_message(&mut writer);
+    writer
+}
+
 /// The answer to `decode` and `encode`: content type, content encoding and body.
 pub fn encoded(answer: &Value) -> Option<EncodedBody> {
     let [Value::String(content_type), Value::String(content_encoding), Value::Bytes(data)] =

@@ -85,6 +85,7 @@ impl Cancellation {
             }
             tokio::time::sleep(CHECK_INTERVAL).await;
         }
+        shared.lock().unconfirmed.abandon();
         let rest = shared.lock().requests.remove_all();
         self.settler.cancelled_at_shutdown(rest.filter(|held| held.is_started)).await;
     }

@@ -1,0 +1,86 @@
+"""Sends commands on a connection of redis-py's pool, and reads their replies later."""
+
+from __future__ import annotations
+
+import os
+import threading
+from collections import deque
+from collections.abc import Callable
+from contextlib import suppress
+from time import monotonic
+from typing import Any, Generic, TypeVar
+
+import redis
+
+T = TypeVar("T")
+
+
+class Pipeline(Generic[T]):
+    """It has the pool's last idle connection while replies are due. Any other use of the pool waits for them first.
+
+    `on_reply` gets each command's subject, and the reply: bytes, Redis's error, or `None` after a failed connection.
+    """
+
+    def __init__(self, pool: Any, on_reply: Callable[[T, Any], None]) -> None:
+        self.pool, self.on_reply = pool, on_reply
+        self.forget()
+        os.register_at_fork(after_in_child=self.forget)
+
+        def get_connection(*args: Any, **kwargs: Any) -> Any:
+            self.read(len(self.unanswered))
+            return type(pool).get_connection(pool, *args, **kwargs)
+
+        pool.get_connection = get_connection
+
+    def forget(self) -> None:
+        self.connection: Any = None
+        #: The subjects of the commands, and when they were sent.
+        self.unanswered: deque[tuple[T, float]] = deque()
+        self.lock = threading.RLock()
+
+    def send(self, command: bytes, subject: T) -> bool:
+        """Returns false if the command has not left this process."""
+        with self.lock:
+            idle = self.pool._available_connections
+            if self.connection is None:
+                if not idle or idle[-1]._sock is None or self.pool.pid != os.getpid():
+                    return False
+                self.connection = idle.pop()
+            try:
+                self.connection.send_packed_command([command], check_health=False)
+                self.unanswered.append((subject, monotonic()))
+            except BaseException as error:
+                self.fail(error)
+                return False
+            return True
+
+    def read(self, at_least: int = 0) -> None:
+        """Waits for so many replies, and reads those that have arrived."""
+        with self.lock:
+            try:
+                while self.unanswered and (at_least > 0 or self.connection.can_read(0)):
+                    try:
+                        reply = self.connection.read_response(disable_decoding=True)
+                    except redis.ResponseError as error:
+                        reply = error
+                    self.on_reply(self.unanswered.popleft()[0], reply)
+                    at_least -= 1
+            except BaseException as error:
+                self.fail(error)
+            if not self.unanswered:
+                self.release()
+
+    def fail(self, error: BaseException) -> None:
+        """A time limit ends the connection too, because the next command must not get another's reply."""
+        with suppress(Exception):
+            self.connection.disconnect()
+        while self.unanswered:
+            self.on_reply(self.unanswered.popleft()[0], None)
+        self.release()
+        if not isinstance(error, (redis.RedisError, OSError)):
+            raise error
+
+    def release(self) -> None:
+        connection, self.connection = self.connection, None
+        if connection is not None:
+            self.pool._available_connections.append(connection)
