@@ -1,12 +1,12 @@
-//! The network in front of a server, which can break, stall and lose answers.
+//! The network in front of a server, which can be slow, break, stall and lose answers.
 
 use std::fmt;
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, Shutdown, TcpListener, TcpStream};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// Time between two looks whether bytes may pass again.
 const LOOK: Duration = Duration::from_millis(10);
@@ -25,6 +25,8 @@ struct Network {
     sockets: Mutex<Vec<TcpStream>>,
     edit: Mutex<Option<Box<Edit>>>,
     is_stalled: AtomicBool,
+    /// How long answers are on their way.
+    delay: Duration,
 }
 
 impl Network {
@@ -39,23 +41,44 @@ impl Network {
     /// Passes on what one side says, until either side ends.
     fn pass(&self, mut from: TcpStream, mut to: TcpStream, is_answer: bool) {
         let mut buffer = vec![0; 64 << 10];
+        let late =
+            (is_answer && !self.delay.is_zero()).then(|| to.try_clone().ok().map(send_later)).flatten();
         while let Ok(count @ 1..) = from.read(&mut buffer) {
             while self.is_stalled.load(Ordering::Relaxed) {
                 thread::sleep(LOOK);
             }
             let bytes = buffer.get(..count).unwrap_or_default();
             let edited = self.edit().as_mut().filter(|_| is_answer).map(|edit| edit(bytes));
-            let is_passed = match edited {
-                None => to.write_all(bytes).is_ok(),
-                Some(edited) => edited.is_some_and(|bytes| to.write_all(&bytes).is_ok()),
+            let bytes = match &edited {
+                None => bytes,
+                Some(Some(edited)) => edited,
+                Some(None) => break,
             };
-            if !is_passed {
-                break;
+            match &late {
+                Some(late) => drop(late.send((Instant::now() + self.delay, bytes.to_vec()))),
+                None if to.write_all(bytes).is_err() => break,
+                None => {}
             }
         }
         let _ = from.shutdown(Shutdown::Both);
-        let _ = to.shutdown(Shutdown::Both);
+        // As on a network, a server gets all that a client has sent before its end.
+        if late.is_none() {
+            let _ = to.shutdown(if self.delay.is_zero() { Shutdown::Both } else { Shutdown::Write });
+        }
     }
+}
+
+/// Writes bytes when they are due, and closes the socket after the last ones.
+fn send_later(mut to: TcpStream) -> mpsc::Sender<(Instant, Vec<u8>)> {
+    let (sender, queue) = mpsc::channel::<(Instant, Vec<u8>)>();
+    thread::spawn(move || {
+        for (due, bytes) in queue {
+            thread::sleep(due.saturating_duration_since(Instant::now()));
+            let _ = to.write_all(&bytes);
+        }
+        to.shutdown(Shutdown::Both)
+    });
+    sender
 }
 
 impl Proxy {
@@ -72,8 +95,20 @@ impl Proxy {
     /// # Panics
     /// When it cannot listen.
     pub fn start_on(port: u16, target: u16) -> Self {
+        Self::listen(port, target, Network::default())
+    }
+
+    /// In front of a port, and adds this time to each round trip.
+    ///
+    /// # Panics
+    /// When it cannot listen.
+    pub fn with_delay(target: u16, delay: Duration) -> Self {
+        Self::listen(0, target, Network { delay, ..Network::default() })
+    }
+
+    fn listen(port: u16, target: u16, network: Network) -> Self {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).expect("a free port");
-        let (port, network) = (listener.local_addr().expect("its address").port(), Arc::<Network>::default());
+        let (port, network) = (listener.local_addr().expect("its address").port(), Arc::new(network));
         let accepting = network.clone();
         thread::spawn(move || {
             for near in listener.incoming().flatten() {

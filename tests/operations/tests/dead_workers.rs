@@ -5,7 +5,6 @@ mod repeats;
 mod store;
 mod verdicts;
 
-use std::fs;
 use std::time::Duration;
 
 use celeriac_testkit::{Process, Proxy, eventually};
@@ -34,21 +33,6 @@ fn on_each(projects: impl IntoIterator<Item = Project>, test: impl Fn(Project) +
 }
 
 impl Project {
-    /// The lines that tasks have noted under this name.
-    fn notes(&self, name: &str) -> Vec<String> {
-        let notes = fs::read_to_string(self.dir.path().join(format!("{name}.notes"))).unwrap_or_default();
-        notes.lines().map(str::to_owned).collect()
-    }
-
-    fn wait_for_notes(&self, name: &str, count: usize) -> Vec<String> {
-        eventually(DEADLINE, name, || Some(self.notes(name)).filter(|notes| notes.len() >= count))
-    }
-
-    /// Lets the task with this name end.
-    fn release(&self, name: &str) {
-        self.dir.write(name, "");
-    }
-
     fn outcome(&self, id: &str) -> String {
         self.in_app(&format!("print(outcome({id:?}))"))
     }

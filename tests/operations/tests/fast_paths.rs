@@ -114,6 +114,17 @@ print(app.AsyncResult('same').result == large, app.backend.client.info()['used_m
 }
 
 #[test]
+fn sentry_ends_only_what_it_would_notice() {
+    let recorded = ALL_ON.replace("'log_line': 'on'", "'log_line': 'off: Sentry records log lines'");
+    for (sentry, states, is_scripted) in [("silent", ALL_ON, true), ("sending", &recorded, false)] {
+        let (project, store) = project();
+        let _worker = worker(&project, Program::Celeriac, "prefork", &[("SENTRY", sentry)]);
+        assert_eq!(run(&project, "run(echo, 1); run(echo, 2); print(paths())"), states);
+        assert_eq!(calls(&store, "eval") > 0, is_scripted, "a hook follows these results");
+    }
+}
+
+#[test]
 fn a_later_patch_is_called() {
     let (project, _store) = project();
     let _worker = worker(&project, Program::Celeriac, "prefork", &[]);

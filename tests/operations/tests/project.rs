@@ -6,7 +6,9 @@ use std::path::PathBuf;
 use std::process::{Command, Output};
 use std::time::Duration;
 
-use celeriac_testkit::{Process, Python, Signal, TempDir, Vhost, cargo_bin, example_bin, rabbitmq, redis};
+use celeriac_testkit::{
+    Process, Proxy, Python, Signal, TempDir, Vhost, cargo_bin, eventually, example_bin, rabbitmq, redis,
+};
 
 /// How long a test waits for anything.
 pub const DEADLINE: Duration = Duration::from_secs(120);
@@ -74,6 +76,29 @@ impl Project {
     pub fn with(mut self, name: &'static str, value: impl Into<String>) -> Self {
         self.variables.insert(name, value.into());
         self
+    }
+
+    /// The URL of its result store behind a network that adds this time to each round trip.
+    pub fn distant_backend(&self, delay: Duration) -> (String, Proxy) {
+        let port = self.backend.rsplit(':').next().unwrap().split('/').next().unwrap();
+        let proxy = Proxy::with_delay(port.parse().unwrap(), delay);
+        (self.backend.replace(&format!(":{port}/"), &format!(":{}/", proxy.port())), proxy)
+    }
+
+    /// The lines that tasks have noted under this name.
+    pub fn notes(&self, name: &str) -> Vec<String> {
+        let notes =
+            std::fs::read_to_string(self.dir.path().join(format!("{name}.notes"))).unwrap_or_default();
+        notes.lines().map(str::to_owned).collect()
+    }
+
+    pub fn wait_for_notes(&self, name: &str, count: usize) -> Vec<String> {
+        eventually(DEADLINE, name, || Some(self.notes(name)).filter(|notes| notes.len() >= count))
+    }
+
+    /// Lets the task with this name end.
+    pub fn release(&self, name: &str) {
+        self.dir.write(name, "");
     }
 
     pub fn vhost(&self) -> &Vhost {

@@ -21,6 +21,18 @@ class OwnBackend(RedisBackend):
     pass
 
 
+if os.environ.get("SENTRY"):
+    import sentry_sdk
+    from sentry_sdk.integrations.logging import LoggingIntegration
+    from sentry_sdk.transport import Transport
+
+    class Nowhere(Transport):
+        def capture_envelope(self, envelope):
+            pass
+
+    transport = Nowhere() if os.environ["SENTRY"] == "sending" else None
+    sentry_sdk.init(dsn="", spotlight=False, transport=transport, integrations=[LoggingIntegration()])
+
 serialization.register("own", lambda value: json.dumps(value), json.loads, "application/x-own")
 app = Celery("proj")
 app.conf.update(json.loads(os.environ.get("SETTINGS", "{}")))

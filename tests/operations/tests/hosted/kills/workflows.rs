@@ -1,11 +1,13 @@
 //! SIGKILL of a whole worker while it stores results and sends the next tasks of chains and chords.
 
+use std::time::Duration;
+
 use celeriac_testkit::eventually;
 
 use super::on_redis;
 use super::{Dice, rounds};
 use crate::hosted::hosted;
-use crate::project::{DEADLINE, NO_BACKOFF, Program, Project, redis_cli, stop};
+use crate::project::{self, DEADLINE, NO_BACKOFF, Program, Project, redis_cli, stop};
 
 /// Sets of nine tasks for each kill: more than a worker runs before it.
 const SETS: u64 = 40;
@@ -20,11 +22,12 @@ fn kill_again_and_again(project: &Project) {
         let ending = if function == "send" { "; print(0)" } else { "" };
         project.json(&["-c", &format!("import steady, workflows; {call}{ending}")])
     };
+    // Results are on their way at each kill.
+    let (backend, _network) = project.distant_backend(Duration::from_millis(1));
     let start = || {
-        project.worker(
-            Program::Celeriac,
-            &["-I", "workflows", "-c", &PROCESSES.to_string(), "--without-mingle", NO_BACKOFF],
-        )
+        let mut worker = project.line(Program::Celeriac, "worker -l info -I workflows --without-mingle");
+        worker.args(["-c", &PROCESSES.to_string(), NO_BACKOFF]);
+        project::start(worker.env("BACKEND", &backend).env("CELERY_RESULT_BACKEND", &backend), " ready.")
     };
     let stored = || redis_cli(&project.backend, &["DBSIZE"]).trim().parse::<u64>().unwrap();
     client("send");
