@@ -6,6 +6,11 @@ from typing import Any
 from celery import Celery
 from tally import count
 
+if "SENTRY" in os.environ:
+    import sentry_sdk
+
+    sentry_sdk.init(dsn="", spotlight=False)
+
 app = Celery("celery_app", broker=os.environ["BROKER"], backend=os.environ.get("BACKEND"))
 app.conf.update(task_acks_late="ACKS_LATE" in os.environ, broker_connection_retry_on_startup=True)
 

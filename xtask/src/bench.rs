@@ -11,6 +11,7 @@ pub mod cpu;
 mod drain;
 mod driver;
 mod fill;
+mod fleet;
 mod green;
 mod idle;
 mod latency;
@@ -34,9 +35,12 @@ use self::options::Options;
 type Benchmark = (&'static str, &'static str, fn(&Options) -> Result<()>, &'static str);
 
 #[rustfmt::skip]
-const BENCHMARKS: [Benchmark; 17] = [
-    ("workloads", "--count 6000 --rounds 3", workloads::workloads,
-        "Python apps with results, logs, events, Django and workflows; on Redis also Taskiq and Dramatiq"),
+const BENCHMARKS: [Benchmark; 18] = [
+    ("workloads", "--count 6000 --rounds 3 --delay 0", workloads::workloads,
+        "Python apps with results, logs, events, Django and workflows; on Redis also Taskiq and Dramatiq. \
+         `--delay` adds microseconds to each round trip"),
+    ("fleet", "--rounds 1", fleet::fleet,
+        "how long tasks of 0.1 s and 12 s wait among four workers, and how soon new workers help"),
     ("hosted", "--count 40000 --rounds 3 --seconds 60", noop::hosted,
         "a Python app on RabbitMQ: speed, latency when idle and at 100 tasks/s, start, memory"),
     ("throughput", "--count 40000 --rounds 3", noop::throughput,

@@ -22,7 +22,7 @@ use crate::setup::setup;
 use crate::test::build;
 
 const USAGE: &str = "usage: cargo xtask chaos [--minutes N] [--tasks N] [--times N] [--seed N] [--only FAULT,...] \
-                     [--broker rabbitmq|rabbitmq-cluster|redis|pubsub|sqs] [--again SECONDS]";
+                     [--broker rabbitmq|rabbitmq-cluster|redis|pubsub|sqs] [--again SECONDS] [--delay MICROSECONDS]";
 const HEAD: [&str; 9] = [
     "",
     "faults",
@@ -43,6 +43,8 @@ struct Plan {
     seed: u64,
     /// So soon after each fault, the worker is to run new tasks.
     again: Duration,
+    /// What the network adds to each round trip of the worker.
+    delay: Duration,
     faults: Vec<Fault>,
     node_faults: Vec<cluster::Fault>,
     brokers: Vec<&'static str>,
@@ -58,6 +60,7 @@ impl Plan {
             times: 10,
             seed: now.subsec_nanos().into(),
             again: Duration::from_secs(2),
+            delay: Duration::from_millis(1),
             faults,
             node_faults: cluster::Fault::ALL.to_vec(),
             brokers,
@@ -68,6 +71,7 @@ impl Plan {
                 ["--tasks", value] => plan.tasks = value.parse().context("--tasks")?,
                 ["--times", value] => plan.times = value.parse().context("--times")?,
                 ["--again", value] => plan.again = Duration::from_secs(value.parse().context("--again")?),
+                ["--delay", value] => plan.delay = Duration::from_micros(value.parse().context("--delay")?),
                 ["--seed", value] => plan.seed = value.parse().context("--seed")?,
                 // A name that is not known leaves none, which is told below.
                 ["--only", names] => {
@@ -147,6 +151,7 @@ fn play(plan: &Plan, python: &Path, deadline: Instant) -> Result<bool> {
                 times: plan.times,
                 seed: plan.seed,
                 limit: plan.again,
+                delay: plan.delay,
             };
             let outcome = round.play(&broker, python)?;
             let row = row(title, &outcome);

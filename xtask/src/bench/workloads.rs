@@ -4,6 +4,8 @@ mod catalog;
 mod programs;
 mod site;
 
+use std::time::Duration;
+
 use anyhow::Result;
 use celeriac_testkit::RabbitMq;
 
@@ -14,12 +16,12 @@ use super::driver::{Figures, Row, run};
 use super::options::Options;
 
 pub fn workloads(options: &Options) -> Result<()> {
-    let count = options.get("--count")?;
+    let (count, delay) = (options.get("--count")?, Duration::from_micros(options.get("--delay")?));
     let (programs, rabbitmq) = (&Programs::install()?, &RabbitMq::start_plain());
     let row = |name: &str, workload: &'static Workload, measure: fn(&Site<'_>, u32) -> Result<Figures>| {
         let contenders = workload.contenders.iter().map(|contender| (format!("{contender:?}"), *contender));
         Row::new(name, contenders, move |contender: &Contender| {
-            measure(&Site::new(workload, *contender, programs, rabbitmq), count)
+            measure(&Site::new(workload, *contender, programs, rabbitmq, delay), count)
         })
     };
     let drained =

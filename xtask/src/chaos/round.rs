@@ -28,6 +28,7 @@ pub struct Round {
     pub seed: u64,
     /// How soon the worker is to run new tasks after a fault.
     pub limit: Duration,
+    pub delay: Duration,
 }
 
 /// What a round has shown.
@@ -68,7 +69,7 @@ impl Round {
     /// When the worker does not start, or leaves tasks.
     pub fn play(&self, broker: &Broker, python: &Path) -> Result<Outcome> {
         let share = self.tasks / (self.times as usize + 1);
-        let mut site = Site::start(broker, python.to_owned(), self.tasks, share)?;
+        let mut site = Site::start(broker, python.to_owned(), self.tasks, share, self.delay)?;
         let (mut dice, mut again, mut memory) = (Dice(self.seed), Vec::new(), Vec::new());
         for number in 0..self.times {
             let more = dice.below(share.saturating_sub(AHEAD).max(1));

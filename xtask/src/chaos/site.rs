@@ -40,6 +40,8 @@ pub struct Site<'a> {
     refill: usize,
     /// The result store, which no fault reaches. Tasks on emulators have none: kombu does not wait for what they send.
     store: Option<Redis>,
+    /// The worker's way to it.
+    store_proxy: Option<Proxy>,
     python: PathBuf,
     files: TempDir,
     worker: Process,
@@ -50,15 +52,33 @@ impl<'a> Site<'a> {
     ///
     /// # Errors
     /// When the tasks cannot be sent.
-    pub fn start(broker: &'a Broker, python: PathBuf, tasks: usize, refill: usize) -> Result<Self> {
-        let (files, proxy) = (TempDir::new(), Proxy::start(broker.port()));
+    pub fn start(
+        broker: &'a Broker,
+        python: PathBuf,
+        tasks: usize,
+        refill: usize,
+        delay: Duration,
+    ) -> Result<Self> {
+        let (files, proxy) = (TempDir::new(), Proxy::with_delay(broker.port(), delay));
         write_app(&files);
         files.write("clock", "+0");
         let runs = Runs(files.path().join("runs"));
         let worker = Process::start(&Command::new("true"));
         let store = (!matches!(broker, Broker::Cloud(_))).then(Redis::start);
-        let mut site =
-            Site { broker, proxy, runs, owed: 0..0, expected: 0, refill, store, python, files, worker };
+        let store_proxy = store.as_ref().map(|store| Proxy::with_delay(store.port(), delay));
+        let mut site = Site {
+            broker,
+            proxy,
+            runs,
+            owed: 0..0,
+            expected: 0,
+            refill,
+            store,
+            store_proxy,
+            python,
+            files,
+            worker,
+        };
         site.send(tasks)?;
         site.start_worker()?;
         Ok(site)
@@ -114,7 +134,12 @@ impl<'a> Site<'a> {
         worker.arg("--python").arg(&self.python).args(["-A", "app", "worker", "-c", "2", "-l", "info"]);
         worker.arg("--statedb").arg(self.files.path().join("state")).current_dir(self.files.path());
         worker.env("BROKER", self.broker.url(self.proxy.port())).env("FILES", self.files.path());
-        worker.env(MARK, self.mark()).envs(self.broker.env(self.proxy.port())).envs(self.backend());
+        worker.env(MARK, self.mark()).envs(self.broker.env(self.proxy.port()));
+        worker.envs(
+            self.store_proxy
+                .as_ref()
+                .map(|proxy| ("BACKEND", format!("redis://127.0.0.1:{}/0", proxy.port()))),
+        );
         worker.env("LD_PRELOAD", FAKETIME).env("FAKETIME_DONT_FAKE_MONOTONIC", "1");
         worker
             .env("FAKETIME_TIMESTAMP_FILE", self.files.path().join("clock"))

@@ -47,7 +47,7 @@ pub const RESULTS: Workload = Workload {
 
 pub const BARE: Workload = Workload { name: "bare", store: Store::None, ..RESULTS };
 
-pub const WORKLOADS: [Workload; 11] = [
+pub const WORKLOADS: [Workload; 12] = [
     BARE,
     Workload { name: "logged", store: Store::None, level: "info", ..RESULTS },
     RESULTS,
@@ -58,6 +58,7 @@ pub const WORKLOADS: [Workload; 11] = [
         options: &["-c", "2", "-E"],
         ..RESULTS
     },
+    Workload { name: "sentry", variables: &[("SENTRY", "1")], level: "info", ..RESULTS },
     Workload { name: "chains", shape: "chain", level: "info", ..RESULTS },
     Workload { name: "chords", shape: "chord", level: "info", ..RESULTS },
     Workload { name: "fan-out", shape: "fan-out", level: "info", ..RESULTS },

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use std::{fs, thread};
 
 use anyhow::{Result, ensure};
-use celeriac_testkit::{Process, RabbitMq, Redis, TempDir, Vhost, workspace_root};
+use celeriac_testkit::{Process, Proxy, RabbitMq, Redis, TempDir, Vhost, workspace_root};
 
 use super::catalog::{Contender, Store, Workload};
 use super::programs::Programs;
@@ -24,6 +24,8 @@ pub struct Site<'a> {
     rabbitmq: &'a RabbitMq,
     vhost: Vhost,
     redis: Redis,
+    /// The ports of the servers, each with the network between it and the worker.
+    network: Vec<(u16, Proxy)>,
     /// Each task appends a byte to this file.
     tally: PathBuf,
     _files: TempDir,
@@ -35,9 +37,12 @@ impl<'a> Site<'a> {
         contender: Contender,
         programs: &'a Programs,
         rabbitmq: &'a RabbitMq,
+        delay: Duration,
     ) -> Self {
         let (files, vhost, redis) = (TempDir::new(), rabbitmq.vhost(), Redis::start());
+        let ports = [rabbitmq.port(), redis.port()].into_iter().filter(|_| !delay.is_zero());
         Site {
+            network: ports.map(|port| (port, Proxy::with_delay(port, delay))).collect(),
             workload,
             contender,
             programs,
@@ -100,7 +105,15 @@ impl<'a> Site<'a> {
     }
 
     fn worker(&self, options: &[&str]) -> Process {
-        Process::start(self.here(self.programs.worker(self.contender, self.workload).args(options)))
+        let mut worker = self.programs.worker(self.contender, self.workload);
+        self.here(worker.args(options));
+        for (name, url) in self.urls() {
+            let through = |url: String, (port, proxy): &(u16, Proxy)| {
+                url.replace(&format!(":{port}/"), &format!(":{}/", proxy.port()))
+            };
+            worker.env(name, self.network.iter().fold(url, through));
+        }
+        Process::start(&worker)
     }
 
     fn ask(&self, arguments: &[&str]) -> Result<f64> {
@@ -121,15 +134,19 @@ impl<'a> Site<'a> {
         }
     }
 
-    fn here<'c>(&self, command: &'c mut Command) -> &'c mut Command {
+    fn urls(&self) -> impl Iterator<Item = (&'static str, String)> {
         let broker = if self.workload.is_on_redis { self.redis.url(0) } else { self.vhost.url() };
         let backend = match self.workload.store {
             Store::None => None,
             Store::Redis => Some(self.redis.url(1)),
             Store::Rpc => Some("rpc://".to_owned()),
         };
+        [("BROKER", broker)].into_iter().chain(backend.map(|url| ("BACKEND", url)))
+    }
+
+    fn here<'c>(&self, command: &'c mut Command) -> &'c mut Command {
         command.current_dir(workspace_root().join("benches/workloads"));
-        command.env("BROKER", broker).env("TALLY", &self.tally).env("C_FORCE_ROOT", "1");
-        command.envs(backend.map(|url| ("BACKEND", url))).envs(self.workload.variables.iter().copied())
+        command.env("TALLY", &self.tally).env("C_FORCE_ROOT", "1");
+        command.envs(self.urls()).envs(self.workload.variables.iter().copied())
     }
 }
