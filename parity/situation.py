@@ -17,6 +17,8 @@ if TYPE_CHECKING:
 Step = Callable[["Site"], None]
 #: The options of `apply_async`, or a function that computes them when the task is sent.
 Options = Union[Mapping[str, Any], Callable[[], Mapping[str, Any]]]
+#: With this setting, celeriac too holds tasks that wait for a process.
+HOLDING = {"worker_prefetch_multiplier": 4}
 
 
 @dataclass(frozen=True)

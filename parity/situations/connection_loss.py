@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from parity.bodies import returns, takes, waits
-from parity.situation import Situation, Step, Worker
+from parity.situation import HOLDING, Situation, Step, Worker
 from parity.steps import (
     cuts,
     deletes,
@@ -30,7 +30,7 @@ SOON = (cuts, passes(2))
 
 
 def worker(name: str, *steps: Step, concurrency: int = 4, **settings: Any) -> Worker:
-    return Worker(name, settings=settings, concurrency=concurrency, steps=steps)
+    return Worker(name, settings={**HOLDING, **settings}, concurrency=concurrency, steps=steps)
 
 
 def around(how: str, setting: str, worker: Worker, countdown: int = 8, late: str = RUNS) -> Iterator[Situation]:

@@ -7,13 +7,14 @@ from datetime import datetime, timedelta, timezone
 from typing import Any
 
 from parity.bodies import returns, takes, waits
-from parity.situation import Message, Situation, Worker
+from parity.situation import HOLDING, Message, Situation, Worker
 from parity.steps import lets_tasks_end, passes
 
-PLAIN = Worker("expiries")
+PLAIN = Worker("expiries", settings=HOLDING)
 #: One process, which is busy until the tasks behind it have expired.
-BUSY = Worker("busy", concurrency=1, steps=[passes(2), lets_tasks_end])
-BERLIN = Worker("expiries in Berlin", settings={"timezone": "Europe/Berlin"})
+BUSY = Worker("busy", settings=HOLDING, concurrency=1, steps=[passes(2), lets_tasks_end])
+FULL = Worker("full", concurrency=1, steps=[passes(2), lets_tasks_end])
+BERLIN = Worker("expiries in Berlin", settings={**HOLDING, "timezone": "Europe/Berlin"})
 E = "expires"
 
 
@@ -92,6 +93,16 @@ SITUATIONS = [
         {"acks_late": True},
         calls=[{E: 1}],
         reach="received",
+    ),
+    Situation("no multiplier is set, and the process is busy", E, FULL, waits, reach="running"),
+    Situation(
+        "no multiplier is set, expires behind a busy process",
+        E,
+        FULL,
+        returns,
+        calls=[{E: 1}],
+        reach="sent",
+        intended="The task stays in its queue, where RabbitMQ drops it, as it does behind Celery's prefetched tasks.",
     ),
     Situation("does not expire behind a busy process", E, BUSY, returns, calls=[{E: 60}], reach="received"),
     Situation("expires in 5 s, and the app's time zone is another", "timezone", BERLIN, returns, calls=[{E: 5}]),

@@ -10,6 +10,7 @@ from parity.steps import lets_tasks_end
 
 M = "worker_prefetch_multiplier"
 LATE = {"acks_late": True}
+BY_TIME = "celeriac takes a long task only for a free process."
 MANY: Sequence[Options] = ({},) * 20
 
 
@@ -18,28 +19,31 @@ def busy(name: str, *options: str, **settings: object) -> Worker:
     return Worker(name, options, settings, concurrency=2, steps=[lets_tasks_end])
 
 
-def taken(title: str, setting: str, worker: Worker, least: int, note: str = "") -> Situation:
+def taken(title: str, setting: str, worker: Worker, least: int, intended: str = "") -> Situation:
     """Twenty tasks that all wait."""
     task = LATE if "late" in title else {}
-    return Situation(title, setting, worker, waits, task, MANY, reach=f"taken {least}", shows=["taken"], note=note)
+    return Situation(
+        title, setting, worker, waits, task, MANY, reach=f"taken {least}", shows=["taken"], intended=intended
+    )
 
 
 SITUATIONS = [
-    taken("2 processes, 20 long tasks", M, busy("four each"), 10),
-    taken("2 processes, 20 long tasks, acks_late", M, busy("four each late"), 8),
+    taken("2 processes, 20 long tasks", M, busy("four each"), 2, BY_TIME),
+    taken("2 processes, 20 long tasks, acks_late", M, busy("four each late"), 2, BY_TIME),
+    taken("worker_prefetch_multiplier=4", M, busy("four set", worker_prefetch_multiplier=4), 10),
     taken("worker_prefetch_multiplier=1", M, busy("one each", worker_prefetch_multiplier=1), 4),
     taken("worker_prefetch_multiplier=1, acks_late", M, busy("one each late", worker_prefetch_multiplier=1), 2),
     taken("worker_prefetch_multiplier=0, acks_late", M, busy("no limit", worker_prefetch_multiplier=0), 20),
     taken(
         "--prefetch-multiplier=2, acks_late", "--prefetch-multiplier", busy("option", "--prefetch-multiplier", "2"), 4
     ),
-    taken("--autoscale=4,2, acks_late", "--autoscale", busy("scaled", "--autoscale", "4,2"), 8),
+    taken("--autoscale=4,2, acks_late", "--autoscale", busy("scaled", "--autoscale", "4,2"), 4, BY_TIME),
     taken(
         "worker_disable_prefetch, acks_late",
         "worker_disable_prefetch",
         busy("disabled", worker_disable_prefetch=True),
-        8,
-        "Both workers ignore it on RabbitMQ.",
+        2,
+        "Celery ignores it on RabbitMQ.",
     ),
     Situation(
         "a long task, and short ones that are sent after it",

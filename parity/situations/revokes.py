@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from parity.bodies import returns, waits
-from parity.situation import Situation, Worker
+from parity.situation import HOLDING, Situation, Worker
 from parity.steps import ends, lets_tasks_end, revokes, sends, starts
 
 LATE = {"acks_late": True}
@@ -26,7 +26,12 @@ PLAIN = Worker(
         lets_tasks_end,
     ],
 )
-BUSY = Worker("busy revokes", concurrency=1, steps=[revokes("revoked_while_it_waits_for_a_process"), lets_tasks_end])
+BUSY = Worker(
+    "busy revokes",
+    settings=HOLDING,
+    concurrency=1,
+    steps=[revokes("revoked_while_it_waits_for_a_process"), lets_tasks_end],
+)
 ENDED = [revokes(), sends("SIGTERM"), ends, starts]
 FORGETS = Worker("forgets", steps=ENDED)
 REMEMBERS = Worker("remembers", options=["--statedb", "revoked"], steps=ENDED)

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from parity.bodies import returns, waits
-from parity.situation import Situation, Step, Worker
+from parity.situation import HOLDING, Situation, Step, Worker
 from parity.steps import ends, is_killed, is_told_to_shut_down, lets_tasks_end, logs, sends, starts
 
 LATE = {"acks_late": True}
@@ -18,6 +18,7 @@ ON_IDLE = {**SOFT, "worker_enable_soft_shutdown_on_idle": True}
 
 def worker(name: str, *steps: Step, **fields: Any) -> Worker:
     """Two processes with a task each, and others behind them."""
+    fields["settings"] = {**HOLDING, **fields.get("settings", {})}
     return Worker(name, concurrency=2, steps=[*steps, starts], **fields)
 
 

@@ -86,7 +86,7 @@ class Jobs:
 
     def confirm(self, wait: bool = False) -> None:
         """Adds the answers for results that the store has confirmed or refused."""
-        for answer in self.deferred.outcomes(wait) if self.deferred else ():
+        for answer in self.deferred.outcomes(self.flush, wait) if self.deferred else ():
             self.answers.append(answer)
 
     def take(self):

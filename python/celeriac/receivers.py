@@ -8,4 +8,6 @@ from typing import Any
 
 def has_receivers_of_app(signal: Any) -> bool:
     receivers = (one() if isinstance(one, weakref.ReferenceType) else one for _, one in signal.receivers)
-    return any(one and not str(getattr(one, "__module__", "")).startswith("celery.") for one in receivers)
+    # Celery's dispatcher wraps a receiver that is connected with `retry=True`.
+    modules = (str(getattr(one, "__module__", "")) for one in receivers if one)
+    return any(not module.startswith("celery.") or module.startswith("celery.utils.") for module in modules)

@@ -1,6 +1,7 @@
 """Decides by the result store how a task has ended whose own process cannot say it.
 
-Its whole worker has died (`crates/worker/src/recovery.rs`), or its child has sent a result and gone on (`fast/deferred.py`).
+Its whole worker has died (`crates/worker/src/recovery.rs`), or its child has sent a result and gone on
+(`fast/deferred.py`).
 """
 
 from __future__ import annotations
@@ -65,16 +66,19 @@ def fail(worker: Any, actions: Any, task: Any, task_id: str, call: tuple[Any, ..
 
 def confirm(worker: Any, name: str, task_id: str, call: tuple[Any, ...]) -> bool:
     """Whether the success that a child has sent is stored. If so, does what the child would do next."""
-    from .fast import redis_results  # other apps need not have redis-py
+    from .fast import deferred, redis_results  # other apps need not have redis-py
 
-    backend = worker.app.tasks[name].backend
-    meta = stored(backend, task_id)
+    task = worker.app.tasks[name]
+    meta = stored(task.backend, task_id)
     if meta["status"] != states.SUCCESS:
         return False
     context, _ = context_of(worker.app, call)
     if context.chord:
-        chords.install(backend)
-        redis_results.complete_chord(backend, context, meta["result"])
+        chords.install(task.backend)
+        context.called_directly = False
+        with deferred.as_current(task, context):
+            if not redis_results.complete_chord(task.backend, context, meta["result"]):
+                raise BlockingIOError("the child is counting this part")
     return True
 
 

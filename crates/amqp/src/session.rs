@@ -115,9 +115,10 @@ impl Session for AmqpSession {
         io::run(async move { channel.settle_exactly(&settlements, limit).await.map_err(as_loss) }).await
     }
 
-    async fn has_other_consumers(&self, queue: &str) -> Result<bool, Error> {
+    async fn consumers(&self, queue: &str) -> Result<Option<usize>, Error> {
         let (channel, queue) = (self.0.clone(), queue.to_owned());
-        io::run(async move { Ok(channel.count(&queue).await.map_err(as_loss)?.consumers > 0) }).await
+        io::run(async move { Ok(Some(channel.count(&queue).await.map_err(as_loss)?.consumers as usize)) })
+            .await
     }
 
     async fn close(&self) {

@@ -86,13 +86,13 @@ pub trait Session: Send + Sync {
         if settlements.is_empty() { Ok(()) } else { self.settle(settlements).await }
     }
 
-    /// Whether a queue that this session has paused has consumers, or may have.
+    /// The number of consumers of a queue that this session consumes, if the broker tells it.
     ///
     /// # Errors
     /// [`Error::Lost`].
     #[doc(hidden)]
-    async fn has_other_consumers(&self, _queue: &str) -> Result<bool, Error> {
-        Ok(true)
+    async fn consumers(&self, _queue: &str) -> Result<Option<usize>, Error> {
+        Ok(None)
     }
 
     /// Stops consuming. Unsettled deliveries return to their queues. Closing it again has no effect.

@@ -205,6 +205,25 @@ async fn a_task_returns_only_once_to_a_queue_that_counts_deliveries() {
     worker.end(Shutdown::Warm).await.unwrap();
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_task_keeps_the_turn_that_its_rate_limit_has_given_it() {
+    let (started, go, late) = late();
+    let options = TaskOptions { rate_limit: Some("1/m".parse().unwrap()), ..TaskOptions::default() };
+    let mut rig = rig().with(late).with(task("rare", options, |_, _| async { Ok(Value::Null) }));
+    rig.settings.concurrency = 1;
+    let worker = rig.start_as(Arc::new(rig.transport.clone()), |worker| worker.prefetch_by_time(true));
+    for (id, name) in [("first", "rare"), ("second", "rare"), ("blocks", "late")] {
+        rig.send(id, Call::new(name, Vec::new())).await;
+    }
+    until(&started, 1).await;
+    tokio::time::sleep(Duration::from_secs(100)).await;
+    assert_eq!(rig.len("celery").await, 0);
+    go.send_replace(true);
+    rig.result("second").await;
+    assert_eq!(worker.counters.received.value(), 3);
+    worker.end(Shutdown::Warm).await.unwrap();
+}
+
 /// RabbitMQ 4.3 does so when a delivery is not settled within the `consumer_timeout` of its queue.
 #[tokio::test]
 async fn a_task_that_the_broker_takes_back_runs_once() {

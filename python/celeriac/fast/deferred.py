@@ -1,15 +1,17 @@
 """Lets a child begin its next task while Redis has not yet confirmed the result of a short one.
 
-The result is in the socket before the task ends. The child answers `sent`, and later `stored` or a failure. The messenger
-acknowledges a late task and sends its event only then. While the next task runs for long, or after it has crashed, the
-main process looks the result up instead (`crates/python/src/pool/unconfirmed.rs`).
+The result is in the socket before the task ends. The child answers `sent`, and later `stored` or a failure. Only then
+does the messenger acknowledge a late task and send its event. While the next task runs for long, or after it has
+crashed, the main process looks the result up instead (`crates/python/src/pool/unconfirmed.rs`).
 """
 
 from __future__ import annotations
 
 import sys
 from collections import deque
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from functools import partial
 from time import monotonic, monotonic_ns
 from typing import Any, NamedTuple
 
@@ -21,6 +23,7 @@ from celery.app import trace
 from celery.backends.redis import RedisBackend
 
 from .. import answers, limits, versions, wire
+from ..guards.outage import OUTAGE
 from ..receivers import has_receivers_of_app
 from . import redis_results as results
 from . import sentry
@@ -31,6 +34,8 @@ from .redis_pipeline import Pipeline
 SHORT = 20_000_000
 #: For so many seconds a reply shows that the connection works, and a child goes on without one.
 TRUST = 0.25
+#: For so many seconds nothing is deferred after Redis has not taken a result.
+PAUSE = 60
 #: The most results that are not confirmed, and the most bytes of each.
 MAX_WRITES, MAX_SIZE = 64, 16 << 10
 #: The seconds between two looks for replies while jobs wait.
@@ -56,9 +61,10 @@ class Deferred:
         self.replied: deque[tuple[Write, Any]] = deque()
         #: The job whose result was sent last.
         self.token = 0
-        self.heard = self.looked = 0.0
+        self.heard = self.looked = self.paused_until = 0.0
         self.receivers: Any = None
         self.has_receivers = True
+        self.skips_duplicates = backend.app.conf.worker_deduplicate_successful_tasks
         self.has_hooks: dict[Any, bool] = {}
 
         def mark_as_done(backend: Any, task_id: Any, result: Any, *args: Any, **kwargs: Any) -> Any:
@@ -69,26 +75,26 @@ class Deferred:
                 if args[1]:
                     self.pipeline.read(len(self.pipeline.unanswered))
                 self.mark_as_done(backend, task_id, result, *args, **kwargs)
-                self.heard = monotonic() if args[1] else self.heard
+                self.heard = monotonic() if args[1] and not args[0].ignore_result else self.heard
             return None
 
         self.mark_as_done = replace(RedisBackend, mark_as_done)
 
     def defer(self, result: Any, request: Any, is_stored: bool) -> bool:
-        backend, task, page = self.backend, _task_stack.top, self.page
-        if not (is_stored and monotonic() - self.heard < TRUST and 0 <= monotonic_ns() - page[limits.SINCE] < SHORT):
+        backend, task, page, now = self.backend, _task_stack.top, self.page, monotonic()
+        if not (is_stored and page[limits.MAY_DEFER] and self.paused_until < now < self.heard + TRUST):
             return False
-        if not (page[limits.MAY_DEFER] and is_first_write(request)):
+        if not (0 <= monotonic_ns() - page[limits.SINCE] < SHORT and is_usual(request)):
             return False
-        if not (self.is_unobserved(task, request) and results.is_stock(backend, self.path)):
+        if not (self.is_unobserved(task) and results.is_stock(backend, self.path)):
             return False
         value = backend.encode_result(result, states.SUCCESS)
         data = results.encoded(backend, request.id, (value, states.SUCCESS, None, request))
         if data is None or len(data) > MAX_SIZE:
             return False
-        keys, arguments = [backend.get_key_for_task(request.id)], [data, b"%d" % (backend.expires or 0), b"0"]
+        keys, arguments = [backend.get_key_for_task(request.id)], [data, b"%d" % (backend.expires or 0), b"2"]
         if request.chord:
-            part = None if versions.IS_5_7 or request.id[14:15] != "4" else results.part_of(backend, request, value)
+            part = results.part_of(backend, request, value) if self.may_defer_part(request) else None
             if part is None:
                 return False
             keys += *part[0], results.last_part_key(backend, request)
@@ -99,7 +105,7 @@ class Deferred:
         self.token = write.token
         return True
 
-    def is_unobserved(self, task: Any, request: Any) -> bool:
+    def is_unobserved(self, task: Any) -> bool:
         """Whether no code of the app runs between the result and the end of the task."""
         if (receivers := (signals.task_success.receivers, signals.task_postrun.receivers)) != self.receivers:
             self.receivers = tuple(map(list, receivers))
@@ -107,25 +113,44 @@ class Deferred:
         if (has_hooks := self.has_hooks.get(task.__trace__)) is None:
             has_hooks = any(trace.task_has_custom(task, name) for name in ("on_success", "after_return"))
             self.has_hooks[task.__trace__] = has_hooks
-        # The body of a chord would be sent outside of the task's trace.
-        is_traced = self.path.is_watched and sentry.is_sending() and (request.chord or sentry.is_sampled())
+        is_traced = self.path.is_watched and sentry.is_sending() and sentry.is_sampled()
         return not (self.has_receivers or has_hooks or is_traced)
 
-    def on_reply(self, write: Write, reply: Any) -> None:
-        self.replied.append((write, reply))
-        self.heard = monotonic() if type(reply) is bytes else 0.0
+    def may_defer_part(self, request: Any) -> bool:
+        """The chord's body is sent after the task's end, where its trace and the app's context are gone."""
+        is_observed = has_receivers_of_app(signals.before_task_publish) or (
+            self.path.is_watched and sentry.is_sending()
+        )
+        # An id that is not random may have an older success. A duplicate that Celery skips would not be counted.
+        return not (versions.IS_5_7 or is_observed or request.id[14:15] != "4" or self.skips_duplicates)
 
-    def outcomes(self, wait: bool = False) -> Iterator[tuple[Any, ...]]:
-        """The answers for the writes that have ended. Call it between jobs."""
+    def on_reply(self, write: Write, sent: float, reply: Any) -> None:
+        outcome = reply[len(write.key) :] if type(reply) is bytes and reply.startswith(write.key) else reply
+        self.replied.append((write, outcome))
+        self.heard = 0.0 if reply is None else sent
+        if outcome not in (results.STORED, results.COUNTED, None):
+            self.paused_until = monotonic() + PAUSE
+        if isinstance(reply, redis.ResponseError):
+            results.notice_refusal(self.path, reply)
+
+    def outcomes(self, flush: Callable[[], None], wait: bool) -> Iterator[tuple[Any, ...]]:
+        """The answers for the writes that have ended. Call it between jobs. It calls `flush` before it may block."""
         pipeline, now = self.pipeline, monotonic()
-        if count := len(pipeline.unanswered):
-            if wait or now - pipeline.unanswered[0][1] > TRUST:
-                pipeline.read(count)
-            elif count >= MAX_WRITES or now - self.looked > LOOK:
-                self.looked = now
-                pipeline.read(count - MAX_WRITES + 1)
+        with pipeline.lock:
+            if count := len(pipeline.unanswered):
+                due = count if wait or now - pipeline.unanswered[0][1] > TRUST else count - MAX_WRITES + 1
+                if due > 0:
+                    flush()
+                if due > 0 or now - self.looked > LOOK:
+                    self.looked = now
+                    pipeline.read(due)
         while self.replied:
-            yield self.finish(*self.replied.popleft())
+            write, outcome = self.replied.popleft()
+            if outcome == (results.COUNTED if write.request.chord else results.STORED):
+                yield answers.stored(write.token)
+            else:
+                flush()
+                yield self.finish(write, outcome)
 
     def is_due(self) -> bool:
         return bool(self.pipeline.unanswered or self.replied)
@@ -141,36 +166,45 @@ class Deferred:
                 poll.poll(TRUST * 1000)
                 self.looked = 0.0
 
-    def finish(self, write: Write, reply: Any) -> tuple[Any, ...]:
-        token, task, request, result, key = write
-        outcome = reply[len(key) :] if type(reply) is bytes and reply.startswith(key) else None
-        if outcome == (results.COUNTED if request.chord else results.STORED):
-            return answers.stored(token)
-        _task_stack.push(task)
-        task.request_stack.push(request)
+    def finish(self, write: Write, outcome: Any) -> Any:
+        """Does what the script has left undone, in Celery's way."""
+        token, task, request, result, _ = write
         try:
-            try:
-                if outcome == results.STORED:
-                    results.complete_chord(self.backend, request, result)
-                elif request.chord and outcome is None and not isinstance(reply, redis.ResponseError):
-                    results.finish_unanswered_part(self.backend, request, result)
-                else:
-                    self.mark_as_done(self.backend, request.id, result, request, True)
-            except Exception as error:
-                return answers.answer(token, True, (1, failed(task, request, error), None), monotonic_ns(), 0)
+            with as_current(task, request):
+                try:
+                    if outcome == results.STORED:
+                        OUTAGE.insist(self.backend, partial(self.complete_chord, request, result))
+                    elif request.chord and outcome is None:
+                        results.finish_unanswered_part(self.backend, request, result)
+                    else:
+                        self.mark_as_done(self.backend, request.id, result, request, True)
+                except Exception as error:
+                    return answers.answer(token, True, (1, failed(task, request, error), None), monotonic_ns(), 0)
         except Exception:
             return answers.answer(token, False, ExceptionInfo(), monotonic_ns(), 0)
-        finally:
-            task.request_stack.pop()
-            _task_stack.pop()
         return answers.stored(token)
 
+    def complete_chord(self, request: Any, result: Any) -> None:
+        while not results.complete_chord(self.backend, request, result):
+            wire.sleep(0.01)
 
-def is_first_write(request: Any) -> bool:
-    """Whether the store has nothing under this id, as far as one can tell. Replacing a value takes a second step."""
-    is_repeated = request.retries or (request.delivery_info or {}).get("redelivered")
-    is_usual = type(request.id) is str and not request.is_eager and not request.ignore_result
-    return is_usual and not is_repeated and results.LAST_WRITTEN[0] != request.id
+
+@contextmanager
+def as_current(task: Any, request: Any) -> Iterator[None]:
+    """A chord's body gets its parent, root and priority from the current task."""
+    _task_stack.push(task)
+    task.request_stack.push(request)
+    try:
+        yield
+    finally:
+        task.request_stack.pop()
+        _task_stack.pop()
+
+
+def is_usual(request: Any) -> bool:
+    """A task that has stored a state would wait for the store again at the start of the next one."""
+    is_plain = type(request.id) is str and not request.is_eager and not request.ignore_result
+    return is_plain and not (request.delivery_info or {}).get("redelivered") and results.LAST_WRITTEN[0] != request.id
 
 
 def failed(task: Any, request: Any, error: Exception) -> Any:

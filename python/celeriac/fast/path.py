@@ -94,7 +94,9 @@ def is_patch(member: Any) -> bool:
     if kind is FunctionType and member.__globals__ is globals():  # `replace` has put it around another function
         return is_patch(member.__wrapped__)
     if kind is FunctionType and package_of(member) == sentry.PACKAGE:  # it calls what it has replaced
-        return any(is_patch(cell.cell_contents) for cell in member.__closure__ or () if cell.cell_contents is not member)
+        return any(
+            is_patch(cell.cell_contents) for cell in member.__closure__ or () if cell.cell_contents is not member
+        )
     return package_of(member) not in STOCK
 
 

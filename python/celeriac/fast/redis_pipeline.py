@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import fcntl
 import os
 import threading
 from collections import deque
@@ -13,15 +14,16 @@ from typing import Any, Generic, TypeVar
 import redis
 
 T = TypeVar("T")
+SIOCOUTQNSD = 0x894B
 
 
 class Pipeline(Generic[T]):
     """It has the pool's last idle connection while replies are due. Any other use of the pool waits for them first.
 
-    `on_reply` gets each command's subject, and the reply: bytes, Redis's error, or `None` after a failed connection.
+    `on_reply` gets a command's subject, its time, and the reply: bytes, Redis's error, or `None` if it is lost.
     """
 
-    def __init__(self, pool: Any, on_reply: Callable[[T, Any], None]) -> None:
+    def __init__(self, pool: Any, on_reply: Callable[[T, float, Any], None]) -> None:
         self.pool, self.on_reply = pool, on_reply
         self.forget()
         os.register_at_fork(after_in_child=self.forget)
@@ -52,6 +54,9 @@ class Pipeline(Generic[T]):
             except BaseException as error:
                 self.fail(error)
                 return False
+            # The kernel drops what it has not sent if this process dies with unread replies.
+            if has_unsent_bytes(self.connection._sock):
+                self.read(len(self.unanswered))
             return True
 
     def read(self, at_least: int = 0) -> None:
@@ -63,7 +68,7 @@ class Pipeline(Generic[T]):
                         reply = self.connection.read_response(disable_decoding=True)
                     except redis.ResponseError as error:
                         reply = error
-                    self.on_reply(self.unanswered.popleft()[0], reply)
+                    self.on_reply(*self.unanswered.popleft(), reply)
                     at_least -= 1
             except BaseException as error:
                 self.fail(error)
@@ -75,7 +80,7 @@ class Pipeline(Generic[T]):
         with suppress(Exception):
             self.connection.disconnect()
         while self.unanswered:
-            self.on_reply(self.unanswered.popleft()[0], None)
+            self.on_reply(*self.unanswered.popleft(), None)
         self.release()
         if not isinstance(error, (redis.RedisError, OSError)):
             raise error
@@ -84,3 +89,10 @@ class Pipeline(Generic[T]):
         connection, self.connection = self.connection, None
         if connection is not None:
             self.pool._available_connections.append(connection)
+
+
+def has_unsent_bytes(socket: Any) -> bool:
+    try:
+        return any(fcntl.ioctl(socket.fileno(), SIOCOUTQNSD, bytes(4)))
+    except OSError:  # a Unix socket, whose bytes are with the server at once
+        return False

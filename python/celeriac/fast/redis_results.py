@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import re
 import sys
+from contextlib import suppress
 from enum import Enum, auto
 from typing import Any
 
@@ -24,15 +25,18 @@ from .redis_script import Script, Unanswered
 #: A value of more bytes stays out of Lua. Redis would copy it beyond `maxmemory`, and serve nobody else meanwhile.
 LARGE = 1 << 20
 
-#: The first key has the result. The arguments are its value, its lifetime, and whether it replaces an older value.
+#: The first key has the result. The arguments are its value, its lifetime, and whether it replaces an older value:
+#: 0 for none, 1 for any, 2 for one that is plainly no success.
 #: A part of a chord adds the keys of the parts, of their added number and of the size, and the part with its index.
 #: The last part is not counted here: Celery does that, and sends the chord's body. A fifth key is set if that is due.
 #: The right to `STRLEN` is optional. Asking first keeps a denial out of the server's log.
 STORE = Script(f"""
-    local may = ARGV[3] == '0' and (not redis.acl_check_cmd or redis.acl_check_cmd('STRLEN', KEYS[1]))
+    local may = ARGV[3] ~= '1' and (not redis.acl_check_cmd or redis.acl_check_cmd('STRLEN', KEYS[1]))
     local length = may and tonumber(redis.pcall('STRLEN', KEYS[1]))
     if length and length > {LARGE} then return KEYS[1] .. 'l' end
-    local old = ARGV[3] == '0' and length ~= 0 and redis.call('GET', KEYS[1])
+    local old = ARGV[3] ~= '1' and length ~= 0 and redis.call('GET', KEYS[1])
+    local is_plain = old and ARGV[3] == '2' and string.find(ARGV[1], 'SUCCESS', 1, true)
+    if is_plain and not string.find(old, 'SUCCESS', 1, true) then old = false end
     if old and old ~= '' then return KEYS[1] .. 'o' .. old end
     if ARGV[2] == '0' then redis.call('SET', KEYS[1], ARGV[1]) else redis.call('SETEX', KEYS[1], ARGV[2], ARGV[1]) end
     redis.call('PUBLISH', KEYS[1], ARGV[1])
@@ -48,6 +52,8 @@ STORE = Script(f"""
 """)
 #: The first byte of its reply.
 OLDER, OLDER_IS_LARGE, STORED, COUNTED = b"o", b"l", b"s", b"c"
+#: How long a process may take to count a last part before another one tries.
+CLAIM_SECONDS = 10
 #: The id under which this process has stored a state last.
 LAST_WRITTEN: list[Any] = [None]
 
@@ -106,7 +112,12 @@ def applies(backend: Any, path: FastPath) -> bool:
     """Whether the script can run now. Sentry would attach the commands of Celery to a later error of the task."""
     if not is_stock(backend, path) or (path.is_watched and sentry.is_sending()):
         return False
-    return bool(getattr(backend.client.connection_pool, "_available_connections", None))
+    pool = backend.client.connection_pool
+    if getattr(pool, "_available_connections", None) == []:
+        # Celery reads and then writes, so the RETRY of a fresh process could replace the success of the next attempt.
+        with suppress(redis.RedisError):
+            pool.release(pool.get_connection() if redis.VERSION >= (5, 3) else pool.get_connection("EVAL"))
+    return bool(getattr(pool, "_available_connections", None))
 
 
 def is_stock(backend: Any, path: FastPath) -> bool:
@@ -177,14 +188,22 @@ def last_part_key(backend: Any, request: Any) -> bytes:
     return key
 
 
-def complete_chord(backend: Any, request: Any, result: Any) -> None:
-    """Counts a deferred part if it is the last one. Child and main process may both try, and the first one does it."""
-    try:
-        is_due = backend.client.delete(last_part_key(backend, request))
-    except (redis.ConnectionError, redis.TimeoutError):  # it may be deleted, and a second body is better than none
-        is_due = True
-    if is_due:
-        backend.on_chord_part_return(request, states.SUCCESS, result)
+def complete_chord(backend: Any, request: Any, result: Any) -> bool:
+    """Counts a deferred part if it is the last one. Returns false while the child or the main process is doing that."""
+    due = last_part_key(backend, request)
+    claim = due + b".claim"
+    with backend.client.pipeline() as pipeline:
+        is_claimed, is_due = pipeline.set(claim, "", nx=True, ex=CLAIM_SECONDS).exists(due).execute()
+    if is_claimed:
+        if is_due:
+            backend.on_chord_part_return(request, states.SUCCESS, result)
+        backend.client.delete(due, claim)
+    return bool(is_claimed or not is_due)
+
+
+def notice_refusal(path: FastPath, error: Exception) -> None:
+    if not TRANSIENT.search(f"{type(error).__name__} {error}"):
+        path.switch_off(f"Redis refuses the script: {error}")
 
 
 def encoded(backend: Any, task_id: Any, facts: tuple[Any, str, Any, Any]) -> bytes | None:
@@ -221,8 +240,7 @@ def store(
     except Unanswered:
         return Outcome.UNKNOWN
     except redis.ResponseError as error:
-        if not TRANSIENT.search(f"{type(error).__name__} {error}"):
-            path.switch_off(f"Redis refuses the script: {error}")
+        notice_refusal(path, error)
         return Outcome.NOT_STORED
     if reply in (None, OLDER_IS_LARGE):
         return Outcome.NOT_STORED

@@ -111,3 +111,21 @@ fn results_and_parts_count_once_although_replies_are_lost() {
     );
     assert_eq!(project.in_app(&script), "True True", "{}", worker.log());
 }
+
+#[test]
+fn a_result_replaces_the_state_that_its_sender_has_stored_before_the_next_task_starts() {
+    let project = project(false);
+    let ids = project.in_app(
+        "signals.after_task_publish.connect(mark_as_sent)
+print([quick.delay(number).id for number in range(5)])
+long.delay('a')",
+    );
+    let (worker, _network) = worker(&project, SLOW, |_| {});
+    project.wait_for_notes("long", 1);
+    assert_eq!(
+        project.in_app(&format!("print([app.AsyncResult(id).result for id in {ids}])")),
+        "[0, 1, 2, 3, 4]"
+    );
+    project.release("long");
+    stop(&worker);
+}

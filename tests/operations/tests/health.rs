@@ -96,7 +96,8 @@ fn a_worker_is_live_while_it_starts_and_keeps_its_port_over_a_restart() {
 fn a_long_task_and_a_shutdown_do_not_fail_liveness() {
     for language in LANGUAGES {
         let project = Project::on_rabbitmq(APP);
-        let worker = Monitored::start(&project, language, &WITH_FILE);
+        let worker =
+            Monitored::start(&project, language, &[&WITH_FILE[..], &["--prefetch-multiplier", "4"]].concat());
         let id = call(&project, &["tasks.block", "-a", "[600]"]);
         worker.wait_for_sample("celeriac_tasks_running 1");
         // A task with the same id must not hide the one that runs.

@@ -162,7 +162,7 @@ fn a_signal_counts_once_whichever_processes_get_it() {
 fn the_death_of_either_process_ends_the_worker_and_loses_no_task() {
     for (pool, is_main) in [("prefork", true), ("prefork", false), ("threads", true), ("threads", false)] {
         let project = project();
-        let options = [&OPTIONS[..], &["-P", pool]].concat();
+        let options = [&OPTIONS[..], &["-P", pool, "--prefetch-multiplier", "4"]].concat();
         let worker = project.worker(Program::Celeriac, &options);
         run(
             &project,

@@ -85,7 +85,21 @@ fn several_queues_take_turns_for_each_free_process() {
     stop(&busy);
 }
 
-/// Sends long tasks behind short ones until a worker with one process has prefetched some of them.
+#[test]
+fn a_queue_that_cannot_be_paused_leaves_room_for_the_others() {
+    let project = Project::on_rabbitmq(&format!(
+        "{APP}\nfrom kombu import Queue\napp.conf.task_queues = [Queue('a', expires=600), Queue('b')]"
+    ));
+    project.in_app("for name in 'a' * 8 + 'b': long.apply_async([name], queue=name)");
+    let worker = worker(&project, "busy", &["-c", "1"]);
+    eventually(DEADLINE, "the task of b", || (project.vhost().queue("b")?.depth == 0).then_some(()));
+    project.release("long");
+    let notes = project.wait_for_notes("long", 9);
+    assert!(!notes[8].starts_with('b'), "{notes:?}");
+    stop(&worker);
+}
+
+/// Starts a worker with one process, which prefetches long tasks behind short ones.
 fn stall(project: &Project) -> Process {
     project.in_app("for number in range(300): quick.delay(number)\nfor name in 'abcd': long.delay(name)");
     let first = worker(project, "first", &["-c", "1"]);
@@ -112,6 +126,7 @@ fn tasks_that_were_prefetched_behind_a_long_one_go_to_a_free_worker() {
 fn a_single_worker_keeps_the_order_of_tasks_that_it_returns() {
     on_each_queue("", |project, kind| {
         let first = stall(project);
+        project.in_app("for name in 'efgh': long.delay(name)");
         // A quorum queue gets them back only for another consumer.
         if kind != "quorum" {
             let idle =
@@ -119,8 +134,8 @@ fn a_single_worker_keeps_the_order_of_tasks_that_it_returns() {
             eventually(DEADLINE, "their return", || idle().contains(r#""first@h": []"#).then_some(()));
         }
         project.release("long");
-        let names: String = project.wait_for_notes("long", 4).iter().map(|note| &note[..1]).collect();
-        assert_eq!(names, "abcd", "{kind}");
+        let names: String = project.wait_for_notes("long", 8).iter().map(|note| &note[..1]).collect();
+        assert_eq!(names, "abcdefgh", "{kind}");
         stop(&first);
     });
 }

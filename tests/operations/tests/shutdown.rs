@@ -52,7 +52,11 @@ fn the_log_names_exactly_the_tasks_that_a_remapped_sigterm_returns() {
         LANGUAGES.into_iter().flat_map(|language| [(language, true), (language, false)])
     {
         let project = Project::on_redis(APP);
-        let settings = ["worker_soft_shutdown_timeout=0.2", &format!("task_acks_late={is_late}")];
+        let settings = [
+            "worker_soft_shutdown_timeout=0.2",
+            "--prefetch-multiplier=4",
+            &format!("task_acks_late={is_late}"),
+        ];
         let mut command = worker_command(&project, language, &settings);
         command.env("REMAP_SIGTERM", "SIGQUIT");
         let worker = Monitored::run(command);

@@ -1,8 +1,9 @@
 mod exactly;
 
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use amqprs::channel::{
     BasicAckArguments, BasicCancelArguments, BasicConsumeArguments, BasicNackArguments, BasicQosArguments,
@@ -50,6 +51,8 @@ struct Limits {
     exact: Option<ExactPrefetch>,
     /// The queue that has delivered last under an exact limit. The others come first.
     served: String,
+    /// When queues were found empty.
+    empty: HashMap<String, Instant>,
 }
 
 impl ConsumingChannel {
@@ -68,7 +71,13 @@ impl ConsumingChannel {
             events: std::sync::Mutex::new(Some(events)),
             queues,
             single_active,
-            limits: Mutex::new(Limits { wanted: limit, next: None, exact: None, served: String::new() }),
+            limits: Mutex::new(Limits {
+                wanted: limit,
+                next: None,
+                exact: None,
+                served: String::new(),
+                empty: HashMap::new(),
+            }),
             next_consumer: AtomicU64::new(1),
             last_tag,
         }

@@ -4,7 +4,10 @@
 //! |---|---|
 //! | is idle, or runs short jobs | its second answer |
 //! | runs a long job | the main process finds the result in the store, or else the second answer after that job |
-//! | has died | the main process finds the result, or else the task is lost with its process |
+//! | has died | the main process finds the result |
+//!
+//! If the result of a dead child is missing, a late task runs again and a part of a group is lost with its process. Any
+//! other task counts as succeeded: its caller has far more likely forgotten the result than the store lost it at that moment.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -122,10 +125,16 @@ fn conclude(
     match is_stored {
         _ if task.is_final => driver.tracker.settle(held, task.answer),
         Ok(true) => driver.tracker.settle(held, task.answer),
-        Ok(false) if has_died && task.attempts >= ATTEMPTS && info.policy.acks_late => state.submit(held),
         Ok(false) if has_died && task.attempts >= ATTEMPTS => {
-            let text = "Worker exited prematurely: the result has not reached the store.".to_owned();
-            driver.tracker.settler.settle_soon(held, Unfinished::Lost(text));
+            let text = "Worker exited prematurely: the result has not reached the store.";
+            tracing::warn!("The process of {} has died, and its result is lost or forgotten", info.label());
+            match (info.policy.acks_late, &info.headers.group) {
+                (true, _) => state.submit(held),
+                (false, Some(_)) => {
+                    driver.tracker.settler.settle_soon(held, Unfinished::Lost(text.to_owned()))
+                }
+                (false, None) => driver.tracker.settle(held, task.answer),
+            }
         }
         Ok(false) | Err(HostError::Refused(_)) => {
             task.attempts += 1;

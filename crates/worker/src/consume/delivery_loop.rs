@@ -171,7 +171,7 @@ impl DeliveryLoop {
             (due - self.parts.receiver.now()).to_std().unwrap_or_default().min(CLOCK_CHECK)
         };
         let eta = self.eta.next_due().map(|due| Instant::now() + wait(due));
-        let update = self.window.next_update(&self.sessions, self.eta.len());
+        let update = self.window.next_update();
         match [eta, self.parts.submitter.next_due(), update].into_iter().flatten().min() {
             Some(due) => tokio::time::sleep_until(due).await,
             None => std::future::pending().await,
@@ -222,9 +222,7 @@ impl DeliveryLoop {
         if self.window.may_pause() {
             // A delivery may have used up the credit of a consumer.
             self.acks.flush_now();
-            if Instant::now() >= self.keep_alive_at
-                && self.sessions.held() + self.sessions.running() > waiting.scheduled
-            {
+            if self.window.is_busy && Instant::now() >= self.keep_alive_at {
                 self.keep_alive_at = Instant::now() + KEEP_ALIVE;
                 subscriber.keep_alive();
             }

@@ -20,6 +20,8 @@ pub(super) struct Inputs {
     pub by_time: bool,
     /// Whether the broker applies the count to each of several queues.
     pub counts_by_queue: bool,
+    /// Whether a queue that cannot be paused delivers tasks. Under an exact limit it would take all the room.
+    pub is_crowded: bool,
     /// The number of tasks that can start soon.
     pub ahead: usize,
     /// Whether short tasks have the usual count too: they are large or have a rate limit, or cannot be returned freely.
@@ -103,7 +105,7 @@ impl Inputs {
         let (window, beside, orphaned) = if counts == Counts::Slots {
             // Tasks that are held back take no slots from others, up to the usual number of prefetched tasks.
             let most = if usual == 0 { usize::MAX } else { usual.saturating_sub(slots) };
-            (slots, self.held_back.min(most), self.orphaned)
+            (slots, self.held_back.min(most), if self.is_crowded { 0 } else { self.orphaned })
         } else {
             let timed = self.ahead + if self.acks_late { slots } else { 0 };
             let count = if by_time && !self.keeps_usual { timed } else { usual };
@@ -116,6 +118,7 @@ impl Inputs {
             0 => Prefetch::Nothing,
             free => Prefetch::Session(clamp(free)),
         };
+        let counts = if self.is_crowded { Counts::Roughly } else { counts };
         Plan { window: clamp(window), is_boosted, prefetch, counts }
     }
 }
@@ -136,6 +139,7 @@ mod tests {
         is_disabled: false,
         by_time: false,
         counts_by_queue: false,
+        is_crowded: false,
         ahead: 0,
         keeps_usual: false,
         acks_late: false,
@@ -188,6 +192,7 @@ mod tests {
             (Inputs { ahead: 32, ..timed }, 32, Counts::Roughly),
             (Inputs { ahead: 32, acks_late: true, ..timed }, 34, Counts::Roughly),
             (Inputs { ahead: 32, keeps_usual: true, ..timed }, 8, Counts::Roughly),
+            (Inputs { is_crowded: true, ..timed }, 2, Counts::Roughly),
             (Inputs { boost: 250, ..timed }, 250, Counts::Roughly),
             (Inputs { fixed: Some(3), ..timed }, 3, Counts::Roughly),
             (Inputs { ahead: 32, is_disabled: true, ..timed }, 2, Counts::Slots),

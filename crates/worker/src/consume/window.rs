@@ -16,9 +16,10 @@ use crate::broker::topology::TaskQueue;
 use crate::request::RequestInfo;
 use crate::worker::consumer::{Consumer, Prefetching};
 
-/// With a larger body or a rate limit, a task keeps the count at the usual one for a while.
+/// With a larger body or a rate limit, a task keeps the count at the usual one.
 const MAX_LIGHT_BODY: usize = 64 << 10;
-const HEAVY: Duration = Duration::from_secs(10);
+/// For how long a task has such an effect.
+const EFFECT: Duration = Duration::from_secs(10);
 
 /// The deliveries whose tasks wait for something else than a slot.
 #[derive(Clone, Copy, Default)]
@@ -46,6 +47,9 @@ pub(super) struct Window {
     pub counts_deliveries: bool,
     acks_late: bool,
     heavy_until: Option<Instant>,
+    crowded_until: Option<Instant>,
+    /// Whether the last plan has counted tasks that may end without waking the loop.
+    pub is_busy: bool,
 }
 
 /// What the consumed queues allow.
@@ -71,6 +75,8 @@ impl Window {
             counts_deliveries: false,
             acks_late: false,
             heavy_until: None,
+            crowded_until: None,
+            is_busy: false,
         };
         window.read_queues();
         window
@@ -111,14 +117,18 @@ impl Window {
         self.acks_late |= info.policy.acks_late;
         let has_rate = !self.consumer.settings.disable_rate_limits && info.task.rate().is_some();
         if has_rate || info.body.data.len() > MAX_LIGHT_BODY {
-            self.heavy_until = Some(Instant::now() + HEAVY);
+            self.heavy_until = Some(Instant::now() + EFFECT);
+        }
+        let Queues { pausable, count, .. } = &self.queues;
+        let are_mixed = self.counts_by_queue && (1..*count).contains(&pausable.len());
+        if are_mixed && pausable.iter().all(|name| **name != *info.origin.queue) {
+            self.crowded_until = Some(Instant::now() + EFFECT);
         }
     }
 
     /// When [`update`](Self::update) has to be called at the latest. An idle worker has no timer.
-    pub(super) fn next_update(&self, sessions: &Sessions, scheduled: usize) -> Option<Instant> {
-        let is_busy = || self.pace.ahead() > 0 || sessions.held() + sessions.running() > scheduled;
-        (self.may_be_paced() && is_busy()).then(|| self.pace.period_end())
+    pub(super) fn next_update(&self) -> Option<Instant> {
+        (self.may_be_paced() && (self.is_busy || self.pace.ahead() > 0)).then(|| self.pace.period_end())
     }
 
     /// Plans again. Returns the limit for the last session, and whether tasks wait that will not start soon.
@@ -130,6 +140,7 @@ impl Window {
         is_counted: bool,
     ) -> (Limit, bool) {
         let (now, ended) = (Instant::now(), &self.consumer.requests.ended);
+        self.is_busy = sessions.held() + sessions.running() > waiting.scheduled;
         let inputs = self.inputs(waiting, boost, is_counted, now);
         let exempt = if waiting.are_exempt { waiting.scheduled } else { 0 };
         let work = Work { slots: inputs.concurrency.max(1), ended: ended.count(), mean: ended.mean() };
@@ -201,6 +212,7 @@ impl Window {
             counts_by_queue: is_paced && self.counts_by_queue && self.queues.count > 1,
             keeps_usual: !can_boost || self.heavy_until.is_some_and(|until| now < until),
             acks_late: self.acks_late,
+            is_crowded: self.crowded_until.is_some_and(|until| now < until),
             boost: if can_boost { boost } else { 0 },
             pending_eta: if waiting.are_exempt { 0 } else { waiting.scheduled },
             held_back: waiting.rate_limited + waiting.elsewhere,

@@ -110,7 +110,7 @@ settings! {
         worker_concurrency: Option<usize> = None, Options;
         /// How many deliveries a worker holds for each task that can run at once; 0 means no limit.
         worker_prefetch_multiplier: u16 = 4 => prefetch_multiplier, Options "see [prefetching](prefetching.md)";
-        /// Fetch a message only when a slot is free to run it. Redis, SQS, Pub/Sub and the memory broker support this.
+        /// Fetch a message only when a slot is free to run it.
         worker_disable_prefetch: bool = false => disable_prefetch, Celeriac;
         /// How long running tasks may continue before a cold shutdown cancels them, in seconds.
         worker_soft_shutdown_timeout: Duration = Duration::ZERO => soft_shutdown_timeout, Celeriac;

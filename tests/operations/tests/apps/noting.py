@@ -5,7 +5,7 @@ import os
 import signal
 import time
 
-from celery import Celery, Task, chord  # noqa: F401
+from celery import Celery, Task, chord, signals  # noqa: F401
 
 app = Celery("proj")
 app.conf.update(json.loads(os.environ.get("SETTINGS", "{}")))
@@ -43,6 +43,10 @@ class Reading(Task):
 def reading(self, value):
     note("quick", self.request.id)
     return value
+
+
+def mark_as_sent(headers, **_):
+    app.backend.store_result(headers["id"], None, "SENT")
 
 
 def bodies():

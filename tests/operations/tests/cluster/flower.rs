@@ -22,7 +22,7 @@ fn says(flower: &Flower, path: &str, parameters: &[(&str, &str)]) {
 fn shows_it_and_its_buttons_work() {
     let vhost = rabbitmq().vhost();
     let flower = Flower::start(&vhost.url());
-    let process = ours(&vhost, "w1", &["-E"]);
+    let process = ours(&vhost, "w1", &["-E", "--prefetch-multiplier", "4"]);
 
     let stats = eventually(DEADLINE, "the worker in Flower", || {
         let worker = worker(&flower)?;

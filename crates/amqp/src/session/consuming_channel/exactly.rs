@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use amqprs::channel::QueueDeclareArguments;
 use celeriac_broker::{Error, ExactPrefetch, Settlement};
@@ -13,6 +13,8 @@ use super::{ConsumingChannel, Limits};
 
 /// How long a queue with messages may take to deliver them before the next queue gets the room.
 const HEAD_START: Duration = Duration::from_millis(50);
+/// For so long an empty queue is not counted again, or each short task would cost a request for every queue.
+const STAYS_EMPTY: Duration = Duration::from_millis(250);
 
 /// What the broker says of a queue.
 pub(in crate::session) struct Counts {
@@ -85,7 +87,7 @@ impl ConsumingChannel {
         let mut empty = Vec::new();
         for queue in paused {
             let limit = exact::limit(self.room(limits), queues);
-            let messages = if limit > 0 && queues > 1 { self.count(&queue).await?.messages } else { 0 };
+            let messages = if limit > 0 && queues > 1 { self.messages(limits, &queue).await? } else { 0 };
             if messages == 0 {
                 empty.push(queue);
                 continue;
@@ -98,10 +100,22 @@ impl ConsumingChannel {
         }
         for queue in empty {
             if let limit @ 1.. = exact::limit(self.room(limits), queues) {
+                // A quorum queue takes back what is on its way to a consumer that ends, and counts that as a delivery.
+                let limit = if queues > 1 { 1 } else { limit };
                 self.start(limits, &queue, limit, Some(Arc::default())).await?;
             }
         }
         Ok(())
+    }
+
+    async fn messages(&self, limits: &mut Limits, queue: &str) -> Result<u32, Error> {
+        limits.empty.retain(|_, since| since.elapsed() < STAYS_EMPTY);
+        let messages =
+            if limits.empty.contains_key(queue) { return Ok(0) } else { self.count(queue).await?.messages };
+        if messages == 0 {
+            limits.empty.insert(queue.to_owned(), Instant::now());
+        }
+        Ok(messages)
     }
 
     fn room(&self, limits: &Limits) -> u64 {
