@@ -18,7 +18,7 @@
 //! | `job_sender` | sends jobs, after a last check for revokes |
 //! | `child_tracker` | follows what the children start, answer and lose |
 //! | `state` | what all of these share: the scheduler, `requests` and `processes` |
-//! | `unconfirmed` | holds tasks whose results are on their way to the store |
+//! | `unconfirmed` | holds tasks whose results are on their way to the store; `look_up` asks for overdue ones |
 //! | `settle` | acknowledges, counts and sends events |
 //! | `main_settler` | has the main process store what no child could (`unfinished`), and limits `fatal_delivery`s |
 //! | `backend` | stores what the worker itself decides about a task |
@@ -33,6 +33,7 @@ mod interrupt;
 mod job;
 mod job_sender;
 mod kind;
+mod look_up;
 mod main_settler;
 mod processes;
 mod requests;

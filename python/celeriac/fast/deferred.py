@@ -2,7 +2,7 @@
 
 The result is in the socket before the task ends. The child answers `sent`, and later `stored` or a failure. Only then
 does the messenger acknowledge a late task and send its event. While the next task runs for long, or after it has
-crashed, the main process looks the result up instead (`crates/python/src/pool/unconfirmed.rs`).
+crashed, the main process looks the result up instead (`crates/python/src/pool/look_up.rs`).
 """
 
 from __future__ import annotations

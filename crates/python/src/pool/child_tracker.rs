@@ -18,6 +18,7 @@ use super::{exit_status, settle};
 use crate::host::{Answer, AnswerState, Child, Message};
 
 /// Updates the state by what a child says, shows on its page, and leaves behind.
+#[derive(Clone)]
 pub struct ChildTracker {
     pub kind: Kind,
     pub parts: Arc<ExecutorContext>,

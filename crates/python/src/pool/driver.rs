@@ -11,9 +11,9 @@ use super::interrupt::Interrupts;
 use super::job::ChildId;
 use super::job_sender::JobSender;
 use super::kind::Kind;
+use super::look_up::look_up_overdue;
 use super::scheduler::Action;
 use super::state::{SharedState, State};
-use super::unconfirmed;
 use crate::host::{Child, Event, Events, HostError, MainProcess, Message, Signal};
 
 /// Connects the scheduler with the processes.
@@ -54,7 +54,10 @@ impl Driver {
             }
         }
         if state.unconfirmed.needs_watcher() {
-            tokio::spawn(unconfirmed::look_up_overdue(self.clone()));
+            let (driver, tracker) = (self.clone(), self.tracker.clone());
+            tokio::spawn(look_up_overdue(self.state.clone(), self.main.clone(), tracker, move || {
+                driver.turn()
+            }));
         }
         let next = state.scheduler.next(Instant::now());
         if next.is_some() && state.wakes_at.is_none_or(|wakes_at| next < Some(wakes_at)) {
