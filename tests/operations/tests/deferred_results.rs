@@ -42,13 +42,19 @@ fn hold_answers(task: &str) -> (Arc<Project>, bool, Vec<String>) {
     project.in_app(&format!("for number in range(30): {task}.delay(number)"));
     let (has_gone_on, too_early) = (Arc::<AtomicBool>::default(), Arc::<Mutex<Vec<String>>>::default());
     let (watched, went_on, early) = (project.clone(), has_gone_on.clone(), too_early.clone());
+    // The main process may have read a result before its child does.
+    let mut passed = String::new();
     let hold = move |bytes: &[u8]| {
         if let ids @ [.., last] = &answered(bytes)[..] {
             std::thread::sleep(SLOW);
             went_on.fetch_or(watched.notes("quick").last() != Some(last), Ordering::Relaxed);
             let leases = leases(&watched);
-            early.lock().unwrap().extend(ids.iter().filter(|id| !leases.contains(*id)).cloned());
+            early
+                .lock()
+                .unwrap()
+                .extend(ids.iter().filter(|id| !leases.contains(*id) && !passed.contains(*id)).cloned());
         }
+        passed += &String::from_utf8_lossy(bytes);
         Some(bytes.to_vec())
     };
     let (worker, _network) = worker(&project, Duration::ZERO, |network| network.edit_answers(hold));

@@ -10,13 +10,18 @@ use crate::project::{Program, Project, stop};
 /// The results of all checks, the events and the log lines of a worker.
 fn run(program: Program) -> Value {
     let project = hosted("", "features");
-    // A worker with two queues returns what exceeds its prefetch count for a second, and receives it again.
+    // With fixed counts that nothing exceeds, no task returns to its queue and is received twice.
     let words = ["-E", "-c", "4", "--prefetch-multiplier", "100", "-n", "w1@test", "-Q", "celery,ranked"];
     let first = project.worker(program, &words);
     let limits = ["--max-tasks-per-child", "2", "--soft-time-limit", "1", "--time-limit", "2.5"];
     // No heartbeat can be late, however busy the machine is: only the first worker watches, and the second has an hour.
     let gossip = ["--without-gossip", "--heartbeat-interval", "3600"];
-    let words = [&["-E", "-c", "1", "-n", "w2@test", "-Q", "limited"][..], &limits, &gossip].concat();
+    let words = [
+        &["-E", "-c", "1", "--prefetch-multiplier", "4", "-n", "w2@test", "-Q", "limited"][..],
+        &limits,
+        &gossip,
+    ]
+    .concat();
     let second = project.worker(program, &words);
     let mut told = project.json(&["-m", "features.client"]);
     stop(&first);
