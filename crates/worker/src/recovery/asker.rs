@@ -54,7 +54,7 @@ impl Asker {
         }
         let serial = self.log.records().open(info.clone(), true);
         let answer = match timeout(TIMEOUT, self.exchange(serial, info)).await {
-            Ok(Ok(answer)) => Some(answer),
+            Ok(Ok(answer)) => answer,
             Ok(Err(error)) => {
                 self.log.notice(&error);
                 None
@@ -64,7 +64,7 @@ impl Asker {
                 None
             }
         };
-        if answer.is_none() {
+        if answer.is_none() && info.progress.end().is_none() {
             (self.answers, self.unanswered) = (None, Some(Instant::now()));
         }
         if !answer.is_some_and(runs) {
@@ -73,7 +73,8 @@ impl Asker {
         answer
     }
 
-    async fn exchange(&mut self, serial: u64, info: &RequestInfo) -> Result<Answer, Error> {
+    /// `None` if the task has returned to its queue meanwhile. That closes its record, so no answer may come.
+    async fn exchange(&mut self, serial: u64, info: &RequestInfo) -> Result<Option<Answer>, Error> {
         let (log, lost) = (&*self.log, || Error::Lost("the queue for answers is gone".to_owned()));
         let answers = match self.answers.take().filter(|answers| answers.inbox.is_empty()) {
             Some(answers) => answers,
@@ -82,20 +83,21 @@ impl Asker {
         let answers = self.answers.insert(answers);
         let question = log.record(serial, State::Open, info, Some(&answers.queue)).ok_or_else(lost)?;
         log.write(&question).await?;
-        loop {
+        while info.progress.end().is_none() {
             log.wanted.notify_one();
             match timeout(CHECK, answers.inbox.recv()).await {
                 Ok(Some(Event::Delivery(delivery))) => {
                     if let Ok(Entry::Answer { serial: asked, answer }) = log.read(&delivery.message).await
                         && asked == serial
                     {
-                        return Ok(answer);
+                        return Ok(Some(answer));
                     }
                 }
                 Ok(_) => return Err(lost()),
                 Err(_) => {}
             }
         }
+        Ok(None)
     }
 }
 
