@@ -56,9 +56,10 @@ fn the_body_runs_once(is_counted: bool) {
         (worker.shutdown_handle(), runtime.spawn(worker.run()))
     };
     let wait_for = |what, holds: &dyn Fn() -> bool| eventually(DEADLINE, what, || holds().then_some(()));
-    let number = |words: &[&str]| server.cli(words).trim().parse::<u32>().unwrap();
     let held = || held_tasks(&server.cli(&["HVALS", "unacked"]));
-    let is_idle = || number(&["EXISTS", "celery"]) == 0 && held() == 0;
+    // In one step, because a lease may return to the queue between two.
+    let all = "return {redis.call('LRANGE', 'celery', 0, -1), redis.call('HVALS', 'unacked')}";
+    let is_idle = || held_tasks(&server.cli(&["EVAL", all, "0"])) == 0;
 
     let workflow = chord([1, 2, 3].map(|number| part::new(number, number == 3)), body::s());
     let id = runtime.block_on(app(server.port()).start(workflow)).unwrap().id().to_owned();
