@@ -30,8 +30,8 @@
 //! For callers a connection has ended as soon as it is closing, closed or lost. No state has a timeout of its own:
 //! each answer of Redis may take as long as `socket_timeout`, after which the connection is lost.
 
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 
 use celeriac_broker::Error;
 use tokio::runtime::Handle;
@@ -56,7 +56,7 @@ pub(crate) struct ConnectionState {
     /// What the tasks of this connection run on.
     pub runtime: &'static Handle,
     /// Shared by all connections of the transport.
-    pub lost_owners: Arc<Mutex<Vec<String>>>,
+    pub lost_owners: watch::Sender<Vec<String>>,
     phase: watch::Sender<Phase>,
     /// Held while this connection registers as an owner.
     registration: tokio::sync::Mutex<()>,
@@ -152,7 +152,7 @@ impl ConnectionState {
     pub fn lose(&self, error: Error) {
         let Some(last) = self.end(Phase::Lost(error.clone())) else { return };
         if matches!(last, Phase::Registered) {
-            lock(&self.lost_owners).push(self.owner.clone());
+            self.note_lost();
         }
         self.stop_owner_tasks();
         for session in self.sessions.take_all() {
@@ -179,7 +179,9 @@ impl ConnectionState {
         while ended.recv().await.is_some() {}
         if matches!(last, Phase::Registered) {
             self.stop_owner_tasks();
-            if !self.has_abandoned_leases.load(Ordering::Relaxed) {
+            if self.has_abandoned_leases.load(Ordering::Relaxed) {
+                self.note_lost();
+            } else {
                 self.leave().await;
             }
         }
@@ -197,7 +199,12 @@ impl ConnectionState {
         let client = &self.client;
         if let Err(error) = client.call(&client.scripts.leave, |call| call.arg(&self.owner)).await {
             tracing::debug!("could not take leave of Redis: others will notice: {error}");
+            self.note_lost();
         }
+    }
+
+    fn note_lost(&self) {
+        self.lost_owners.send_modify(|lost| lost.push(self.owner.clone()));
     }
 
     /// Moves on from Open or Registered, and returns which of them it was; `None` when the connection has ended

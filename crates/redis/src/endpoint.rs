@@ -1,7 +1,8 @@
+use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Mutex};
 
 use celeriac_redis_client::Target;
+use tokio::sync::watch;
 
 use crate::keys::Keys;
 
@@ -12,6 +13,6 @@ pub(crate) struct Endpoint {
     pub keys: Arc<Keys>,
     /// Whether the log has said that this server does not notify of changed lists.
     pub is_polling_logged: Arc<AtomicBool>,
-    /// The owner names of lost connections. The next connection requeues what they held.
-    pub lost_owners: Arc<Mutex<Vec<String>>>,
+    /// The owner names of connections that could not take leave. Any other one requeues what they held.
+    pub lost_owners: watch::Sender<Vec<String>>,
 }

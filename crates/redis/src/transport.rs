@@ -40,7 +40,7 @@ impl RedisTransport {
         let target = Target::read(urls, Dialect::Kombu, Some(&options.global_keyprefix))?;
         target.prefix().clone_into(&mut options.global_keyprefix);
         let keys = Arc::new(Keys::new(options, target.database(), target.is_sentinel()));
-        let (is_polling_logged, lost_owners) = (Arc::default(), Arc::default());
+        let (is_polling_logged, lost_owners) = (Arc::default(), tokio::sync::watch::Sender::default());
         Ok(RedisTransport { endpoint: Endpoint { target, keys, is_polling_logged, lost_owners } })
     }
 

@@ -315,3 +315,21 @@ async fn the_next_connection_requeues_what_a_lost_one_held() {
     let delivery = next(&mut inbox).await;
     assert_eq!((body(&delivery).as_str(), delivery.redelivered), ("m", true));
 }
+
+#[tokio::test]
+async fn an_open_connection_requeues_what_another_one_of_its_transport_held() {
+    let server = celeriac_testkit::redis();
+    let url = server.fresh_url();
+    let transport = transport(&url);
+    let (lost, open) = (transport.connect().await.unwrap(), transport.connect().await.unwrap());
+    declare(&lost, "q").await;
+    send(&lost, "q", "m").await;
+    let (_session, mut inbox) = consume(&lost, Prefetch::Session(1), &["q"]).await;
+    next(&mut inbox).await;
+    ask(server, database(&url), &["SET", "celeriac.burial", "taken"]);
+    let owner = ask(server, database(&url), &["ZRANGE", "celeriac.owners", "0", "0"]);
+    let (_session, mut inbox) = consume(&open, Prefetch::Session(1), &["q"]).await;
+    // The next heartbeat ends the connection.
+    ask(server, database(&url), &["ZADD", "celeriac.owners", "0", owner.trim()]);
+    assert_eq!(body(&next(&mut inbox).await), "m");
+}

@@ -19,23 +19,21 @@ use super::sweeper::{self, Sweeper};
 use crate::connection_state::ConnectionState;
 use crate::error::is_temporary;
 use crate::leases::{leases_of, requeue};
-use crate::lock::lock;
 
 /// How long one owner may reap others alone.
 const REAP_LOCK_EXPIRES: Duration = Duration::from_secs(10);
 /// How long an owner leaves a dead one to others after Redis has denied it a key.
 const DENIED_PAUSE: Duration = Duration::from_secs(60);
 
-/// Runs for as long as the connection exists. First reaps lost connections of this process, then the owners that the
+/// Runs for as long as the connection exists. It reaps lost connections of this process, and the owners that the
 /// heartbeat reports as dead.
 pub(super) async fn run(connection: Weak<ConnectionState>, mut reports: mpsc::Receiver<SilentOwners>) {
     let mut sweeps = interval_at(Instant::now() + sweeper::DELAY, sweeper::INTERVAL);
     sweeps.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    if let Some(connection) = connection.upgrade()
-        && let Err(error) = reap_lost_connections(&connection).await
-    {
-        tracing::debug!("what a lost connection held comes back when its silence is noticed: {error}");
-    }
+    let Some(mut lost) = connection.upgrade().map(|connection| connection.lost_owners.subscribe()) else {
+        return;
+    };
+    lost.mark_changed();
     let (mut sweeper, mut denied) = (Sweeper::new(), HashMap::new());
     loop {
         let dead = tokio::select! {
@@ -43,6 +41,11 @@ pub(super) async fn run(connection: Weak<ConnectionState>, mut reports: mpsc::Re
                 Some(dead) => dead,
                 None => return,
             },
+            Ok(()) = lost.changed() => {
+                let Some(connection) = connection.upgrade() else { return };
+                reap_lost_connections(&connection).await;
+                continue;
+            }
             _ = sweeps.tick() => SilentOwners::new(),
         };
         let Some(connection) = connection.upgrade() else { return };
@@ -69,17 +72,29 @@ fn warn_of_temporary(error: &Error) {
 }
 
 /// Reaps the lost connections of this process at once: other workers would wait for their heartbeats first.
-async fn reap_lost_connections(connection: &ConnectionState) -> Result<(), Error> {
-    let client = &connection.client;
-    let lost = std::mem::take(&mut *lock(&connection.lost_owners));
+async fn reap_lost_connections(connection: &ConnectionState) {
+    let lost = connection.lost_owners.borrow().clone();
     for owner in lost {
-        let mut score = Cmd::new();
-        score.arg("ZSCORE").arg(client.keys.own("owners")).arg(&owner);
-        let last_seen: Option<String> =
-            redis::from_redis_value(client.query(&score).await?).unwrap_or_default();
-        if let Some(last_seen) = last_seen {
-            reap_without_lock(connection, &owner, &last_seen).await?;
+        if let Err(error) = reap_lost(connection, &owner).await {
+            tracing::debug!("what a lost connection held comes back later: {error}");
+            // This connection is lost too, so the next one tries again.
+            if matches!(error, Error::Lost(_)) {
+                return;
+            }
         }
+        connection.lost_owners.send_if_modified(|lost| {
+            lost.retain(|other| *other != owner);
+            false
+        });
+    }
+}
+
+async fn reap_lost(connection: &ConnectionState, owner: &str) -> Result<(), Error> {
+    let (client, mut score) = (&connection.client, Cmd::new());
+    score.arg("ZSCORE").arg(client.keys.own("owners")).arg(owner);
+    let last_seen: Option<String> = redis::from_redis_value(client.query(&score).await?).unwrap_or_default();
+    if let Some(last_seen) = last_seen {
+        reap_without_lock(connection, owner, &last_seen).await?;
     }
     Ok(())
 }
