@@ -100,6 +100,15 @@ fn celery_and_celeriac_share_a_queue() {
 }
 
 #[test]
+fn short_tasks_raise_the_prefetch_count() {
+    let site = OnSqs::new("conf.task_ignore_result = True");
+    site.project.in_app("for x in range(300): add.delay(x, 0)");
+    let worker = start(&site.command(Program::Celeriac, "-A proj worker -l debug -c 1"), " ready.");
+    site.runs(300);
+    assert!(worker.log().contains("prefetch count: Session(16)"), "{}", worker.log());
+}
+
+#[test]
 fn check_counts_messages_and_neither_receives_nor_creates() {
     let site = OnSqs::new("");
     site.project.in_app("add.delay(1, 2)");

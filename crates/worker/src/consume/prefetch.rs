@@ -18,6 +18,8 @@ pub(super) struct Inputs {
     pub is_disabled: bool,
     /// Whether `ahead` replaces the multiplier.
     pub by_time: bool,
+    /// Whether `ahead` replaces it only where it is more.
+    pub only_grows: bool,
     /// Whether the broker applies the count to each of several queues.
     pub counts_by_queue: bool,
     /// Whether a queue that cannot be paused delivers tasks. Under an exact limit it would take all the room.
@@ -94,7 +96,9 @@ impl Inputs {
         let slots = self.concurrency.max(1);
         let usual = self.fixed.map_or(slots.saturating_mul(self.multiplier.into()), usize::from);
         let is_open = usual > 0 && !self.is_disabled && self.fixed.is_none();
-        let (is_boosted, by_time) = (is_open && self.boost > 0, is_open && self.by_time);
+        let has_grown = self.only_grows && !self.keeps_usual && self.ahead > usual;
+        let boost = self.boost.max(if has_grown { self.ahead } else { 0 });
+        let (is_boosted, by_time) = (is_open && boost > 0, is_open && self.by_time);
         let are_long = usual > 0 && self.ahead == 0 && !is_boosted;
         let counts = match are_long {
             _ if self.is_disabled => Counts::Slots,
@@ -110,7 +114,7 @@ impl Inputs {
             let timed = self.ahead + if self.acks_late { slots } else { 0 };
             let count = if by_time && !self.keeps_usual { timed } else { usual };
             // The limit never leaves a slot of the pool empty.
-            (count.max(if is_boosted { self.boost } else { 0 }).min(self.eta_task_limit.max(slots)), 0, 0)
+            (count.max(if is_boosted { boost } else { 0 }).min(self.eta_task_limit.max(slots)), 0, 0)
         };
         let count = clamp(window.saturating_add(beside).saturating_add(self.pending_eta));
         let prefetch = match usize::from(count).saturating_sub(orphaned) {
@@ -138,6 +142,7 @@ mod tests {
         fixed: None,
         is_disabled: false,
         by_time: false,
+        only_grows: false,
         counts_by_queue: false,
         is_crowded: false,
         ahead: 0,
@@ -196,6 +201,9 @@ mod tests {
             (Inputs { boost: 250, ..timed }, 250, Counts::Roughly),
             (Inputs { fixed: Some(3), ..timed }, 3, Counts::Roughly),
             (Inputs { ahead: 32, is_disabled: true, ..timed }, 2, Counts::Slots),
+            (Inputs { only_grows: true, ahead: 2, ..WORKER }, 8, Counts::Roughly),
+            (Inputs { only_grows: true, ahead: 32, ..WORKER }, 32, Counts::Roughly),
+            (Inputs { only_grows: true, ahead: 32, keeps_usual: true, ..WORKER }, 8, Counts::Roughly),
             (Inputs { counts_by_queue: true, ..WORKER }, 8, Counts::Deliveries),
             (Inputs { counts_by_queue: true, ahead: 32, ..WORKER }, 8, Counts::Roughly),
         ] {

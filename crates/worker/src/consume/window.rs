@@ -102,9 +102,14 @@ impl Window {
         self.consumer.settings.disable_prefetch && self.can_be_exact
     }
 
-    /// Whether the limit may depend on the durations of tasks. The queues of clouds neither keep their order nor answer fast.
+    /// Whether long tasks may lower the limit. The queues of clouds neither keep their order nor answer fast, so there only
+    /// short tasks raise it.
     pub(super) fn may_be_paced(&self) -> bool {
         self.can_be_exact && self.consumer.broker.transport.supports(StandardFeature::Order)
+    }
+
+    fn needs_pace(&self) -> bool {
+        self.may_be_paced() || self.consumer.pool.prefetches_by_time
     }
 
     /// Whether the limit may have to count running tasks.
@@ -128,7 +133,7 @@ impl Window {
 
     /// When [`update`](Self::update) has to be called at the latest. An idle worker has no timer.
     pub(super) fn next_update(&self) -> Option<Instant> {
-        (self.may_be_paced() && (self.is_busy || self.pace.ahead() > 0)).then(|| self.pace.period_end())
+        (self.needs_pace() && (self.is_busy || self.pace.ahead() > 0)).then(|| self.pace.period_end())
     }
 
     /// Plans again. Returns the limit for the last session, and whether tasks wait that will not start soon.
@@ -144,7 +149,7 @@ impl Window {
         let inputs = self.inputs(waiting, boost, is_counted, now);
         let exempt = if waiting.are_exempt { waiting.scheduled } else { 0 };
         let work = Work { slots: inputs.concurrency.max(1), ended: ended.count(), mean: ended.mean() };
-        let is_stalled = self.may_be_paced() && now >= self.pace.period_end() && {
+        let is_stalled = self.needs_pace() && now >= self.pace.period_end() && {
             let slow = Inputs { ahead: 0, boost: 0, ..inputs }.plan();
             let taken = match slow.counts {
                 Counts::Roughly => 0,
@@ -209,6 +214,7 @@ impl Window {
         Inputs {
             is_disabled: self.is_disabled(),
             by_time: is_paced && self.consumer.pool.prefetches_by_time,
+            only_grows: !self.may_be_paced() && self.consumer.pool.prefetches_by_time,
             counts_by_queue: is_paced && self.counts_by_queue && self.queues.count > 1,
             keeps_usual: !can_boost || self.heavy_until.is_some_and(|until| now < until),
             acks_late: self.acks_late,
