@@ -13,12 +13,13 @@ import amqp
 from celeriac.fast import amqp_properties, log_line, lookups, reprs
 from celeriac.fast.path import FastPath, Unavailable
 from celery import Celery
-from celery.app import base, trace
+from celery.app import trace
 from celery.app.task import Context
 from celery.app.utils import Settings
 from celery.exceptions import SoftTimeLimitExceeded
 from celery.utils.log import ColorFormatter
 from celery.utils.saferepr import saferepr
+from kombu.utils.objects import cached_property
 
 TEXTS = ["", "a b", "it's", 'a "b"', "\\", "\n", "é😀", "\ud800", "%s{}", "x" * 30, "word " * 60]
 SCALARS = [*TEXTS, None, True, False, 0, -1, 2**31 - 1, 2**31, -(2**31), 1.5, float("nan"), b"b", Decimal(1)]
@@ -70,21 +71,26 @@ class Values(unittest.TestCase):
             self.assertEqual(data, amqp.Message(**properties)._serialize_properties())
         self.assertGreater(plain, 200)
 
-    def test_headers_and_times_are_celerys(self):
+    def test_headers_times_settings_and_cached_values_are_celerys(self):
         app = Celery(set_as_current=False, config_source={"timezone": "Asia/Kolkata"})
         requests = [{"id": "1", "lang": "py"}, {"z": 1, "task": "t", "a": 2, "get": 3, "compression": "zlib"}]
 
         def seen():
             headers = [Context(request, args=()).headers for request in requests]
-            return repr(headers), app.now().tzinfo, type(app.now())
+            settings = []
+            for app.conf.result_extended in (True, False):
+                settings += app.conf.find_value_for_key("extended", "result"), app.conf.find_value_for_key("timezone")
+            fresh = Celery(set_as_current=False)
+            cached = fresh.amqp is fresh.amqp, type(fresh.amqp), type(Celery.amqp)
+            return repr(headers), app.now().tzinfo, type(app.now()), settings, cached
 
         before, expected = app.now(), seen()
-        with mock.patch.object(Context, "_get_custom_headers", Context._get_custom_headers):
-            with mock.patch.object(base.Celery, "now", base.Celery.now):
-                lookups.install(app, new_path())
-                self.assertEqual(seen(), expected)
-                now = app.now()
-            self.assertTrue(before <= now <= datetime.now(now.tzinfo))
+        replaced = {Context: "_get_custom_headers", Celery: "now", Settings: "find_value_for_key"}
+        for owner, name in {**replaced, cached_property: "__get__"}.items():
+            self.addCleanup(setattr, owner, name, getattr(owner, name))
+        lookups.install(app, new_path())
+        self.assertEqual(seen(), expected)
+        self.assertTrue(before <= app.now() <= datetime.now(before.tzinfo))
 
 
 class Patches(unittest.TestCase):

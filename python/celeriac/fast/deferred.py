@@ -39,7 +39,7 @@ PAUSE = 60
 #: The most results that are not confirmed, and the most bytes of each.
 MAX_WRITES, MAX_SIZE = 64, 16 << 10
 #: The seconds between two looks for replies while jobs wait.
-LOOK = 0.001
+LOOK = 0.003
 
 
 class Write(NamedTuple):

@@ -1,12 +1,15 @@
-"""Two lookups that Celery does for every task: the request's own headers, and the time of its result."""
+"""What Celery looks up for every task: the request's own headers, the time, the name of a setting, cached values."""
 
 from __future__ import annotations
 
 from datetime import datetime
+from functools import lru_cache
 from typing import Any
 
-from celery.app import base
+from celery.app import base, defaults
 from celery.app.task import Context
+from celery.app.utils import Settings
+from kombu.utils.objects import cached_property
 
 from .path import FastPath, Unavailable, replace, require_stock
 
@@ -17,6 +20,8 @@ HEADERS = frozenset(("lang", "task", "argsrepr", "kwargsrepr", "compression"))
 def install(app: Any, path: FastPath) -> None:
     require_stock(Context, "_get_custom_headers")
     require_stock(base.Celery, "now")
+    require_stock(Settings, "find_option", "find_value_for_key", "get_by_parts")
+    require_stock(cached_property, "__get__")
     if base.datetime is not datetime or datetime.__module__ != "datetime":
         raise Unavailable("the clock is patched")
     path.bypasses(base, "datetime", "to_utc")
@@ -32,4 +37,23 @@ def install(app: Any, path: FastPath) -> None:
     def now(self: Any) -> Any:
         return datetime.now(self.timezone) if path.runs() else original_now(self)
 
+    def find_value_for_key(self: Any, name: str, namespace: str = "celery") -> Any:
+        is_stock = type(self) is Settings and path.state == "on"
+        return self[setting_of(name, namespace)] if is_stock else original_find(self, name, namespace)
+
+    def __get__(self: Any, instance: Any, owner: Any = None) -> Any:
+        """kombu takes a lock even to read a value that exists."""
+        try:
+            return instance.__dict__[self.attrname]
+        except (AttributeError, KeyError):
+            pass
+        return original_get(self, instance, owner)
+
     original_headers, original_now = replace(Context, _get_custom_headers), replace(base.Celery, now)
+    original_find, original_get = replace(Settings, find_value_for_key), cached_property.__get__
+    cached_property.__get__ = __get__
+
+
+@lru_cache(maxsize=64)
+def setting_of(name: str, namespace: str) -> str:
+    return "_".join(filter(None, defaults.find(name, namespace)[:-1]))

@@ -127,7 +127,7 @@ def is_stock(backend: Any, path: FastPath) -> bool:
     client = backend.client
     if type(client) is not redis.Redis or type(client.connection_pool) is not redis.ConnectionPool:
         path.switch_off("the result backend has a custom Redis client")
-    elif not (STORING.isdisjoint(vars(backend)) and CLIENT.isdisjoint(vars(client))):
+    elif not (vars(backend).keys().isdisjoint(STORING) and vars(client).keys().isdisjoint(CLIENT)):
         path.switch_off("an instance of the result backend is patched")
     elif "encoding" in client.connection_pool.connection_kwargs:
         path.switch_off("the URL of the result backend has an encoding")
@@ -151,7 +151,7 @@ def part_of(backend: Any, request: Any, value: Any) -> tuple[tuple[bytes, ...], 
     is_usual = request.id and request.group and type(request.group_index) is int and not request.ignore_result
     # A part that runs again may be the last one, and counted already.
     is_repeated = (request.delivery_info or {}).get("redelivered")
-    if not is_usual or is_repeated or not backend._chord_zset or not COUNTING.isdisjoint(vars(backend)):
+    if not is_usual or is_repeated or not backend._chord_zset or vars(backend).keys() & COUNTING:
         return None
     try:
         part = str_to_bytes(backend.encode([1, request.id, states.SUCCESS, value]))
