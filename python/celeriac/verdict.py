@@ -76,6 +76,10 @@ def confirm(worker: Any, name: str, task_id: str, call: tuple[Any, ...]) -> bool
     if context.chord:
         chords.install(task.backend)
         context.called_directly = False
+        if task.backend.client.exists(redis_results.last_part_key(task.backend, context)):
+            # The child may have a connection that this process cannot open now, and Celery would fail the chord.
+            with worker.app.producer_or_acquire() as producer:
+                producer.connection.default_channel  # noqa: B018
         with deferred.as_current(task, context):
             if not redis_results.complete_chord(task.backend, context, meta["result"]):
                 raise BlockingIOError("the child is counting this part")

@@ -5,6 +5,7 @@ Celery's backend makes the keys and the values. Whatever fails here, it does aga
 
 from __future__ import annotations
 
+import os
 import re
 import sys
 from contextlib import suppress
@@ -193,12 +194,22 @@ def complete_chord(backend: Any, request: Any, result: Any) -> bool:
     due = last_part_key(backend, request)
     claim = due + b".claim"
     with backend.client.pipeline() as pipeline:
-        is_claimed, is_due = pipeline.set(claim, "", nx=True, ex=CLAIM_SECONDS).exists(due).execute()
+        holder, is_due = pipeline.set(claim, os.getpid(), nx=True, ex=CLAIM_SECONDS).get(claim).exists(due).execute()[1:]
+    # Only a child and its main process claim a part. The task would keep its slot until a dead child's claim expires.
+    is_claimed = holder is not None and not is_other_process(int(holder))
     if is_claimed:
         if is_due:
             backend.on_chord_part_return(request, states.SUCCESS, result)
         backend.client.delete(due, claim)
-    return bool(is_claimed or not is_due)
+    return is_claimed or not is_due
+
+
+def is_other_process(pid: int) -> bool:
+    try:
+        os.kill(pid, 0)
+    except OSError as error:
+        return not isinstance(error, ProcessLookupError)
+    return pid != os.getpid()
 
 
 def notice_refusal(path: FastPath, error: Exception) -> None:

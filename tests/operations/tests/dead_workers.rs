@@ -47,9 +47,7 @@ impl Project {
 
     /// Starts a worker that reaches the broker through a proxy.
     fn twin_behind_proxy(&mut self, concurrency: &str) -> (Process, Proxy) {
-        let port = self.broker.rsplit(':').next().unwrap().split('/').next().unwrap().to_owned();
-        let proxy = Proxy::start(port.parse().unwrap());
-        let through = self.broker.replace(&format!(":{port}/"), &format!(":{}/", proxy.port()));
+        let (through, proxy) = crate::project::behind_proxy(&self.broker, std::time::Duration::ZERO);
         let direct = std::mem::replace(&mut self.broker, through);
         let worker = self.twin(concurrency);
         self.broker = direct;

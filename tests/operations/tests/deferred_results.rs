@@ -78,6 +78,35 @@ fn a_task_with_a_hook_waits_for_its_result() {
 }
 
 #[test]
+fn a_chord_does_not_fail_because_the_main_process_cannot_reach_the_broker() {
+    let project = project(true);
+    project.in_app("send_chord(long.s('a'))");
+    let project = project.with("REFUSE_PRODUCER", "1");
+    let (worker, _network) = worker(&project, SLOW, |_| {});
+    project.wait_for_notes("refused", 1);
+    project.release("broker");
+    eventually(DEADLINE, "the body", || {
+        (redis_cli(&project.broker, &["LLEN", "bodies"]).trim() == "1").then_some(())
+    });
+    project.release("long");
+    stop(&worker);
+    assert!(!worker.log().contains("Chord callback"), "{}", worker.log());
+}
+
+#[test]
+fn the_main_process_takes_over_a_chord_from_a_child_that_died_with_its_claim() {
+    let project = project(true);
+    project.in_app("send_chord(quick.s(4))");
+    let project = project.with("CRASH_PRODUCER", "1");
+    let (worker, _network) = worker(&project, SLOW, |_| {});
+    eventually(DEADLINE, "the body", || {
+        (redis_cli(&project.broker, &["LLEN", "bodies"]).trim() == "1").then_some(())
+    });
+    stop(&worker);
+    assert_eq!(project.notes("claimed"), ["True"]);
+}
+
+#[test]
 fn a_chord_goes_on_although_the_task_behind_its_last_part_is_long_or_crashes() {
     for (then, late) in [("long.s('a')", true), ("crashing.s()", false), ("crashing.s()", true)] {
         let project = project(late);

@@ -80,9 +80,7 @@ impl Project {
 
     /// The URL of its result store behind a network that adds this time to each round trip.
     pub fn distant_backend(&self, delay: Duration) -> (String, Proxy) {
-        let port = self.backend.rsplit(':').next().unwrap().split('/').next().unwrap();
-        let proxy = Proxy::with_delay(port.parse().unwrap(), delay);
-        (self.backend.replace(&format!(":{port}/"), &format!(":{}/", proxy.port())), proxy)
+        behind_proxy(&self.backend, delay)
     }
 
     /// The lines that tasks have noted under this name.
@@ -226,4 +224,11 @@ pub fn held_tasks(leases: &str) -> usize {
 pub fn redis_cli(url: &str, words: &[&str]) -> String {
     let database = url.rsplit('/').next().unwrap_or_default();
     redis().cli(&[&["-n", database], words].concat()).trim().to_owned()
+}
+
+/// The URL of the same server behind a network that adds this time to each round trip.
+pub fn behind_proxy(url: &str, delay: Duration) -> (String, Proxy) {
+    let port = url.rsplit(':').next().unwrap().split('/').next().unwrap();
+    let proxy = Proxy::with_delay(port.parse().unwrap(), delay);
+    (url.replace(&format!(":{port}/"), &format!(":{}/", proxy.port())), proxy)
 }

@@ -6,6 +6,8 @@ import signal
 import time
 
 from celery import Celery, Task, chord, signals  # noqa: F401
+from kombu import Connection
+from kombu.exceptions import OperationalError
 
 app = Celery("proj")
 app.conf.update(json.loads(os.environ.get("SETTINGS", "{}")))
@@ -43,6 +45,34 @@ class Reading(Task):
 def reading(self, value):
     note("quick", self.request.id)
     return value
+
+
+@signals.worker_ready.connect
+def refuse_producer(**_):
+    """With REFUSE_PRODUCER, the main process cannot connect until the file `broker` exists."""
+    connect = Connection._establish_connection
+
+    def establish(connection):
+        if not os.path.exists("broker"):
+            note("refused")
+            raise OperationalError("timed out")
+        return connect(connection)
+
+    if "REFUSE_PRODUCER" in os.environ:
+        Connection._establish_connection = establish
+
+
+@signals.worker_process_init.connect
+def crash_producer(**_):
+    """With CRASH_PRODUCER, a child dies when it sends a task, and what it has claimed never expires."""
+
+    def establish(_):
+        for claim in app.backend.client.keys("*.claim"):
+            note("claimed", app.backend.client.persist(claim))
+        crashing()
+
+    if "CRASH_PRODUCER" in os.environ:
+        Connection._establish_connection = establish
 
 
 def mark_as_sent(headers, **_):
