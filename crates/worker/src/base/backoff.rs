@@ -7,7 +7,7 @@ use celeriac_broker::Transport;
 use tokio::time::Instant;
 
 /// The longest time between two checks whether a broker is reachable.
-const CHECK: Duration = Duration::from_millis(500);
+const CHECK: Duration = Duration::from_millis(250);
 /// Workers that lost the same broker reconnect at random moments within this time.
 const SPREAD: Duration = Duration::from_secs(1);
 
