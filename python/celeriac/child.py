@@ -16,6 +16,8 @@ from billiard.einfo import ExceptionInfo
 from celery.concurrency import prefork
 
 from . import answers, fast, guards, limits, process, wire
+from .growth import Growth
+from .live_stacks import REPORTER
 from .notes import NOTE, Notes
 from .request import complete
 
@@ -26,7 +28,7 @@ HOLD = 5_000_000
 
 PAGE = 4096
 #: Where the copy of the held answers starts on the page.
-HELD_START = 64
+HELD_START = 72
 
 
 def page_of(fd):
@@ -71,6 +73,9 @@ class Jobs:
         self.begun = 0
         self.exit_state = exit_state
         self.deferred = None
+        self.growth = Growth(packets)
+        #: The name of the last task, if its growth is measured.
+        self.measured = None
 
     def next(self):
         """The next job, as billiard frames it; ends the loop when there will be none."""
@@ -97,6 +102,7 @@ class Jobs:
             return self.give_back()
         job = self.waiting.pop()
         self.notes.begins(job)
+        self.measured = job[1] if self.page[limits.MEASURES] else None
         return job
 
     def give_back(self):
@@ -128,6 +134,8 @@ class Jobs:
         elif now - self.since > HOLD or not self.copy_to_page():
             self.flush()
             self.since = now
+        if self.measured:
+            self.growth.begin(now)
         self.begun += 1
         page[limits.SINCE] = now
         page[limits.RUNNING] = token
@@ -146,6 +154,8 @@ class Jobs:
     def end(self, token, returned, value):
         page = self.page
         page[limits.RUNNING] = 0
+        if self.measured:
+            self.growth.end(token, self.measured, monotonic_ns())
         answer = answers.answer(token, returned, value, page[limits.SINCE], self.rss(), self.exit_state)
         self.answers.append(answers.sent(answer) if self.deferred and self.deferred.token == token else answer)
 
@@ -163,7 +173,7 @@ class Jobs:
 
     def disown(self):
         """In what a task has forked: it must neither run jobs nor write to the page."""
-        self.waiting, self.deferred = [], None
+        self.waiting, self.deferred, self.measured = [], None, None
         self.packets.close()
         self.page = memoryview(bytearray(PAGE)).cast("Q")
 
@@ -203,6 +213,7 @@ class Worker(billiard_pool.Worker):
         guards.install(self.app, self.jobs.packets, self.jobs.page)
         paths = fast.install(self.app, self.jobs.packets)
         self.jobs.deferred = fast.defer_results(self.app, paths, self.jobs.page)
+        REPORTER.start()
         self.jobs.packets.send(("up", pid))
 
     def _do_exit(self, pid, exitcode, exc=None):

@@ -7,6 +7,7 @@ from contextlib import suppress
 from types import SimpleNamespace
 
 from . import application, child, process, wire
+from .live_stacks import REPORTER
 from .plain import plain
 
 MFD_CLOEXEC = 1
@@ -36,6 +37,7 @@ def known(worker, given, index, number):
         "index": index,
         "number": number,
         "parent": os.getpid(),
+        "stacks": REPORTER.address,
     }
     os.write(fd, wire.dumps(facts))
     return fd
@@ -69,6 +71,7 @@ def main(sock, fd, *fds):
     process.show_stacks_when_asked()
     facts = marshal.loads(wire.body_of(fd, os.fstat(fd).st_size))
     sys.path[:] = facts["given"].get("path", sys.path)
+    REPORTER.address = facts["stacks"]
     app = application.of(facts["given"])
     app.conf.update(facts["changes"])
     target = child.Worker(SimpleNamespace(app=app, **facts), (sock, *fds), facts["parent"])

@@ -1,5 +1,7 @@
 """Prints the stacks of all threads at a signal, even while C code runs."""
 
+from __future__ import annotations
+
 import faulthandler
 import sys
 from contextlib import suppress
@@ -8,9 +10,9 @@ from contextlib import suppress
 NO_STACK = bytes(8) + (2).to_bytes(4, sys.byteorder) + bytes(12)
 
 
-def print_at(signum: int, chain: bool = False) -> None:
+def print_at(signum: int, chain: bool = False, file: int | None = None) -> None:
     """Raises what `faulthandler.register` raises without a standard error."""
-    faulthandler.register(signum, file=sys.__stderr__, chain=chain)  # type: ignore[arg-type]
+    faulthandler.register(signum, file=sys.__stderr__ if file is None else file, chain=chain)  # type: ignore[arg-type]
     if faulthandler.is_enabled() or sys.maxsize < 2**32:
         return
     # faulthandler installs a small signal stack, which all of Python's handlers then use. Six signals that are pending

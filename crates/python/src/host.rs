@@ -18,6 +18,7 @@ mod message;
 mod package;
 mod page;
 pub(crate) mod process;
+pub(crate) mod stacks;
 mod start;
 pub(crate) mod stream;
 

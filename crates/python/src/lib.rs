@@ -20,4 +20,6 @@ pub mod host;
 pub mod pool;
 pub mod report;
 pub mod signals;
+#[doc(hidden)]
+pub mod stacks;
 mod task_call;

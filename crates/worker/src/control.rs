@@ -16,6 +16,7 @@ mod pool;
 mod queues;
 mod revoke;
 mod signal;
+mod stacks;
 mod stats;
 mod step;
 mod tasks;

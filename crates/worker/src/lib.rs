@@ -63,7 +63,7 @@ pub use observe::counters::{Counters, TaskState};
 pub use observe::events::{Dispatcher, Observer};
 pub use observe::health::{ChildProcesses, Health, Monitor, NotHealthy, Probe};
 #[doc(hidden)]
-pub use observe::metrics::Exposition;
+pub use observe::metrics::{Exposition, send_time};
 pub use observe::spans;
 pub use old_names::*;
 #[doc(hidden)]

@@ -12,6 +12,7 @@ from celery import signals
 from celery.utils.log import worker_logger
 
 from .. import process
+from ..live_stacks import REPORTER
 from ..messenger import link
 from ..report import report
 from . import process_signals, state
@@ -26,6 +27,7 @@ class Loop:
         self.worker = worker
         self.link = link.current()
         self.requests = Requests(worker, self.link)
+        REPORTER.address = self.link.options.get("stacks")
 
     def run(self) -> None:
         """Returns when the worker has ended, with its `exitcode` set. A restart does not return."""
@@ -34,6 +36,7 @@ class Loop:
         finally:
             self.worker.runner.close()
             self.requests.processes.kill_all()
+            REPORTER.stop()
             state.detach()
             self.link.end()
             process_signals.restore()

@@ -13,6 +13,7 @@ from contextlib import suppress
 from functools import partial
 from typing import Any
 
+from celery import signals
 from celery.exceptions import Ignore, InvalidTaskError, Reject, Retry
 from celery.utils.log import get_logger
 from celery.worker import components, state
@@ -21,10 +22,15 @@ from kombu.exceptions import ContentDisallowed, DecodeError
 from kombu.utils.encoding import safe_repr
 
 from .. import answers, lost, messenger
+from ..live_stacks import REPORTER
 from .processes import Processes
 from .runner import Runner, has_own_strategy
 
 logger = get_logger("celery.worker.consumer.consumer")
+
+
+def report_stacks(**_: Any) -> None:
+    REPORTER.start()
 
 
 class CeleryPool(Runner):
@@ -47,6 +53,10 @@ class CeleryPool(Runner):
 
     def start(self, processes: Processes) -> None:
         celery_request.__optimize__()  # it notes the log level at its import, which Celery's worker does later
+        if "celery.concurrency.prefork." in str(self.worker.pool_cls.__mro__):
+            signals.worker_process_init.connect(report_stacks)
+        else:
+            REPORTER.start()
         self.pool.start()
         self.is_running = True
         self.pool.register_with_event_loop(self.worker.hub)

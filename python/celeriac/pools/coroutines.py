@@ -18,6 +18,7 @@ from celery._state import _task_stack
 from celery.utils.threads import get_ident  # the current greenlet, if that package is installed
 
 from .. import limits, wire
+from ..live_stacks import Frames, awaited_by
 from .processes import Processes
 from .threads import Job, Threads
 
@@ -79,6 +80,10 @@ class Coroutines(Threads):
         if asyncio.iscoroutine(coroutine):
             coroutine.close()
         raise asyncio.CancelledError
+
+    def frames_of_task(self, frames: Frames) -> Frames:
+        jobs = [frame.f_locals["job"] for frame in frames if frame.f_code is Coroutines.wait.__code__]
+        return (jobs and awaited_by(jobs[-1].task)) or frames
 
     def submit(self, job: Job) -> None:
         self.running[job[0]] = RunningJob()

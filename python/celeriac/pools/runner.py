@@ -13,6 +13,7 @@ from celery.utils.imports import symbol_by_name
 from celery.worker.request import Request
 
 from .. import fast, guards, versions, wire
+from ..live_stacks import REPORTER, Frames
 from ..notes import Notes
 from ..steps import proxies
 from .processes import Processes
@@ -77,12 +78,17 @@ class InMainProcess(Runner):
         guards.install(self.app, packets)
         fast.install(self.app, packets)
         self.take_jobs(packets, page)
+        REPORTER.start(self.frames_of_task)
         packets.send(("up", os.getpid()))
         return os.getpid()
 
     def take_jobs(self, packets: wire.Packets, page: int) -> None:
         """Arranges that jobs are read and run from now on."""
         raise NotImplementedError
+
+    def frames_of_task(self, frames: Frames) -> Frames:
+        """Where a task is whose tracer has called these frames."""
+        return frames
 
     def send_process_init(self) -> None:
         signals.worker_process_init.send(sender=self.worker.hostname if versions.IS_5_7 else None)

@@ -53,6 +53,8 @@ def prepare(program: str, *words: str) -> Callable[[], None]:
         raise
     # Celery 5.3 lists the known commands during the next import.
     inspect_command(name="cluster", help="Show the leader, the watchers and the members.")(lambda _: None)
+    stacks = {"variadic": "ids", "signature": "[id1 [id2 [... [idN]]]]", "help": "Show where the running tasks are."}
+    inspect_command(name="stacks", **stacks)(lambda _: None)
     from celery.bin import celery
 
     celery.CLIContext = partial(create_context, celery.CLIContext, fallback)

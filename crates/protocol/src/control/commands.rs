@@ -1,5 +1,5 @@
 //! The commands of remote control: those of Celery (`celery/worker/control.py`, the same in 5.6 and 5.7), and
-//! one that only celeriac has.
+//! two that only celeriac has.
 //!
 //! # How to add a command
 //!
@@ -130,6 +130,12 @@ pub const COMMANDS: &[Command] = &[
     Command {
         alias: Some("dump_schedule"),
         ..inspect("scheduled", "Show the tasks that are waiting for their ETA.")
+    },
+    Command {
+        own: true,
+        variadic: Some("ids"),
+        signature: "[id1 [id2 [... [idN]]]]",
+        ..inspect("stacks", "Show where the running tasks are, and what their processes use.")
     },
     inspect("stats", "Show the workers' statistics."),
     Command {

@@ -55,7 +55,9 @@ impl Stats {
         if self.uses_celery_pool {
             states.insert("all", "off: the app's own classes run its tasks");
         }
-        for (name, state) in self.main.children().into_iter().flat_map(|(_, child)| child.fast_paths()) {
+        for (name, state) in
+            self.main.children().into_iter().flat_map(|(_, child)| child.reported().fast_paths.clone())
+        {
             if states.get(&name).is_none_or(|known| known.as_str() == Some("on")) {
                 states.insert(name, state);
             }

@@ -1,19 +1,20 @@
 //! A child: a process that runs tasks. The parent talks to it by packets, signals and the page.
 
 mod packets;
+mod reported;
 
 use std::fs::File;
 use std::io::{self, Write};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use celeriac_protocol::{Map, Value};
+use celeriac_protocol::Value;
 use rustix::fs::{MemfdFlags, memfd_create};
 use rustix::io::Errno;
 use rustix::process::{Pid, Signal, getpgid, kill_process_group};
 
 use self::packets::{MAX_FDS, PACKET, Packets};
+use self::reported::Reported;
 use super::call::Job;
 use super::error::HostError;
 use super::marshal::{Writer, loads};
@@ -49,8 +50,7 @@ pub struct Child {
     is_main_process: bool,
     packets: Packets,
     page: Page,
-    fast_paths: Mutex<Map>,
-    has_outage: AtomicBool,
+    reported: Mutex<Reported>,
 }
 
 /// What a child needs before the main process forks it.
@@ -72,15 +72,7 @@ impl PendingChild {
     /// The main process has forked the child.
     pub fn forked(self, index: u32, process: Arc<Process>, is_main_process: bool) -> Child {
         let PendingChild { packets, page } = self;
-        Child {
-            index,
-            process,
-            is_main_process,
-            packets,
-            page,
-            fast_paths: Mutex::default(),
-            has_outage: AtomicBool::new(false),
-        }
+        Child { index, process, is_main_process, packets, page, reported: Mutex::default() }
     }
 }
 
@@ -145,29 +137,21 @@ impl Child {
         Ok(None)
     }
 
-    /// Keeps the states of the fast paths and of the result store, which are no [`Message`].
+    /// Keeps the reports, which are no [`Message`].
     fn read(&self, packet: &[u8]) -> Result<Option<Message>, HostError> {
         let message = loads(packet)?;
-        match parts(&message) {
-            Some(("paths", [Value::Map(states)])) => {
-                self.fast_paths.lock().unwrap_or_else(PoisonError::into_inner).clone_from(states);
-            }
-            Some(("outage", [Value::Bool(has_outage)])) => {
-                self.has_outage.store(*has_outage, Ordering::Relaxed)
-            }
-            _ => return Message::read(&message).map(Some),
+        if self.reported().take_in(&message) { Ok(None) } else { Message::read(&message).map(Some) }
+    }
+
+    pub(crate) fn reported(&self) -> MutexGuard<'_, Reported> {
+        self.reported.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Has it report how its next jobs change its size, or no longer.
+    pub(crate) fn set_measuring(&self, is_on: bool) {
+        if std::mem::replace(&mut self.reported().is_measuring, is_on) != is_on {
+            let _ = self.page.set_measuring(is_on); // the events then lack the figure
         }
-        Ok(None)
-    }
-
-    /// Whether one of its tasks waits for the result store (`python/celeriac/guards/outage.py`).
-    pub(crate) fn has_outage(&self) -> bool {
-        self.has_outage.load(Ordering::Relaxed)
-    }
-
-    /// For each fast path `on`, or `off` with the reason (`python/celeriac/fast`).
-    pub(crate) fn fast_paths(&self) -> Map {
-        self.fast_paths.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Takes back the jobs that the child has not read, and returns their tokens in order. All other jobs run, or have run,

@@ -42,6 +42,7 @@ use super::link::{self, Link, Pending};
 use super::marshal::Writer;
 use super::message::unexpected;
 use super::process::{Owned, Process};
+use super::stacks::Stacks;
 use super::stream::{Receiver, Sender};
 
 /// A handle of the main process. When the last one is dropped, the process is killed with its children.
@@ -65,6 +66,7 @@ pub(super) struct Connection {
     pub calls: UnixStream,
     /// The kernel kills the main process when this is closed (`python/celeriac/messenger/link.py`).
     pub lifeline: PipeWriter,
+    pub stacks: Stacks,
 }
 
 /// What the pool tells the health checks.
@@ -92,12 +94,13 @@ struct Shared {
     is_starting: AtomicBool,
     has_task_receivers: AtomicBool,
     keeps_unknown_tasks: AtomicBool,
+    stacks: Stacks,
     _lifeline: PipeWriter,
 }
 
 impl MainProcess {
     pub(super) fn connected(connection: Connection, report: &Value) -> (Self, Events) {
-        let Connection { process, child, sender, receiver, calls, lifeline } = connection;
+        let Connection { process, child, sender, receiver, calls, lifeline, stacks } = connection;
         let (link, process) = (Arc::new(Link::new(sender)), Arc::new(process));
         let handlers = Arc::<Handlers>::default();
         let (reporter, events) = mpsc::unbounded_channel();
@@ -120,9 +123,14 @@ impl MainProcess {
             is_starting: false.into(),
             has_task_receivers: false.into(),
             keeps_unknown_tasks: false.into(),
+            stacks,
             _lifeline: lifeline,
         };
         (MainProcess(Arc::new(shared)), Events(events))
+    }
+
+    pub(crate) fn stacks(&self) -> &Stacks {
+        &self.0.stacks
     }
 
     /// Its process id.

@@ -25,7 +25,7 @@ macro_rules! files {
 const FILES: &[(&str, &[u8])] = files! {
     "__init__.py" "__main__.py" "amqp_fields.py" "answers.py" "application.py" "bootstrap.py" "carried.py" "child.py" "limits.py"
     "logs.py" "lost.py" "notes.py" "options.py" "plain.py" "process.py" "request.py" "serializer.py" "spawn.py" "statedb.py"
-    "module_path.py" "own_settings.py" "receivers.py" "stacks.py" "verdict.py" "versions.py" "wire.py"
+    "growth.py" "live_stacks.py" "module_path.py" "own_settings.py" "receivers.py" "stacks.py" "verdict.py" "versions.py" "wire.py"
     "beat/__init__.py" "beat/command.py" "beat/embedded.py" "beat/entries.py" "beat/leased.py"
     "beat/producer.py" "beat/schedule_file.py" "beat/service.py" "beat/shared.py" "beat/start.py"
     "check/__init__.py" "check/main.py" "check/prerequisites.py" "check/redis_rights.py" "check/store.py"

@@ -17,11 +17,13 @@ const SIGNALLED: u64 = 24;
 const RECALLED: u64 = 32;
 /// The length of the copy of the answers that the child holds back, and where that copy starts. Written by the child.
 const HELD_LENGTH: u64 = 40;
-const HELD_START: u64 = 64;
+const HELD_START: u64 = 72;
 /// The number of the signal that the job is meant to get. Written by the parent.
 const SIGNAL: u64 = 48;
 /// Whether the child may answer before a result is confirmed. Written by the parent.
 const MAY_DEFER: u64 = 56;
+/// Whether the child measures the growth of its memory. Written by the parent.
+const MEASURES: u64 = 64;
 
 /// The job that a child runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -74,6 +76,10 @@ impl Page {
 
     pub fn allow_deferring(&self) -> io::Result<()> {
         self.write(MAY_DEFER, 1)
+    }
+
+    pub fn set_measuring(&self, is_on: bool) -> io::Result<()> {
+        self.write(MEASURES, is_on.into())
     }
 
     fn write(&self, field: u64, token: u64) -> io::Result<()> {

@@ -19,6 +19,7 @@ use super::marshal::Writer;
 use super::message::{parts, unexpected};
 use super::package::{BOOTSTRAP, package};
 use super::process::{Owned, Process};
+use super::stacks::Stacks;
 use super::stream::{Receiver, split};
 
 /// A main process that has set up its worker.
@@ -124,6 +125,8 @@ async fn greet(
     let (sender, mut receiver) = split(link);
     options.insert("version", env!("CARGO_PKG_VERSION"));
     options.insert("messenger", std::process::id());
+    let (stacks, address) = Stacks::listen();
+    options.insert("stacks", address);
     let mut message = Writer::new();
     message.tuple(2).str("start").map(&options);
     let fds: [BorrowedFd<'_>; 2] = [their_calls.as_fd(), their_lifeline.as_fd()];
@@ -134,7 +137,7 @@ async fn greet(
     let answer = next_message(&mut receiver, &process).await?;
     let text = match answer.as_ref().map(|answer| (answer, parts(answer))) {
         Some((_, Some(("ready", [report])))) => {
-            let connection = Connection { process, child, sender, receiver, calls, lifeline };
+            let connection = Connection { process, child, sender, receiver, calls, lifeline, stacks };
             let (zygote, events) = MainProcess::connected(connection, report);
             return Ok(Started { zygote, events, report: report.clone() });
         }

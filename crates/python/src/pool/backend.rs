@@ -89,6 +89,6 @@ impl<R: HoldsRequests> Backend for AppBackend<R> {
     }
 
     fn has_outage(&self) -> bool {
-        self.main.children().iter().any(|(_, child)| child.has_outage())
+        self.main.children().iter().any(|(_, child)| child.reported().has_outage)
     }
 }

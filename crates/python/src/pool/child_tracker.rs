@@ -120,7 +120,10 @@ impl ChildTracker {
             return;
         }
         // An interrupted request may have been settled already.
-        let Some(held) = state.requests.remove(token) else { return };
+        let Some(mut held) = state.requests.remove(token) else { return };
+        if let Some(bytes) = state.processes.get(id).and_then(|child| child.reported().take_growth(token)) {
+            held.findings.insert("growth", bytes);
+        }
         match answer.is_unconfirmed() {
             true => state.unconfirmed.insert(id, held, answer),
             false => self.settle(held, answer),
@@ -142,10 +145,10 @@ impl ChildTracker {
                     // All of it moves here, so that a shutdown waits for it.
                     let mut held = held;
                     parts.keep_failed(&held.request.info, &answer.text, &answer.traceback).await;
-                    settle::answered(&parts, &mut held.request, answer);
+                    settle::answered(&parts, &mut held.request, answer, held.findings);
                 });
             }
-            None => settle::answered(&self.parts, &mut held.request, answer),
+            None => settle::answered(&self.parts, &mut held.request, answer, held.findings),
         }
     }
 

@@ -4,11 +4,12 @@ use std::fs::File;
 use std::sync::Arc;
 use std::time::Instant;
 
+use celeriac_worker::RequestInfo;
 use tokio::sync::{Notify, oneshot};
 
 use super::child_tracker::ChildTracker;
 use super::interrupt::Interrupts;
-use super::job::ChildId;
+use super::job::{ChildId, Token};
 use super::job_sender::JobSender;
 use super::kind::Kind;
 use super::look_up::look_up_overdue;
@@ -97,7 +98,9 @@ impl Driver {
             Action::Send(id, tokens) => self.sender.send(state, id, tokens),
             Action::CheckProgress(id) => self.tracker.check_progress(state, id),
             Action::Interrupt(id, token, interrupt) => {
-                self.interrupts.carry_out(state, id, token, interrupt);
+                if let Some(info) = self.interrupts.carry_out(state, id, token, interrupt) {
+                    tokio::spawn(self.clone().locate(token, info));
+                }
             }
             Action::Exit(id) => state.ask_to_exit(id),
             Action::Kill(id) => state.processes.kill(id),
@@ -116,6 +119,13 @@ impl Driver {
                 pause.as_secs()
             ),
         }
+    }
+
+    async fn locate(self: Arc<Self>, token: Token, info: Arc<RequestInfo>) {
+        let (pid, id) = (info.progress.pid().unwrap_or(0), &info.headers.id);
+        let found = self.main.stacks().ask(pid, Some(id)).await;
+        Interrupts::located(&mut self.state.lock(), token, found.of(id).0);
+        self.turn();
     }
 
     /// Calls [`turn`](Self::turn) when a timer is due, until the pool has ended.

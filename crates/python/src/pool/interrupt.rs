@@ -30,7 +30,7 @@
 //!   │                  │                    │                                           │ SoftTimeLimitExceeded
 //!   │                  │                    │◀───────────────────── answer of the task ─┤
 //!   │                  │                    │                                           │
-//!   │                  │                    │ hard limit                                │
+//!   │                  │                    │ hard limit, after asking for the stack    │
 //!   │                  │                    ├─ page: for this job ── SIGTERM ──────────▶│ terminate(): unwinds the
 //!   │◀──────── kill_at ┼────────────────────┤ Python stores the failure                 │ task, the process exits
 //!   ├─ Kill ──────────▶├─ after 100 ms ─────┼─────────────────────── SIGKILL ──────────▶│
@@ -74,7 +74,7 @@ mod delivery;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use celeriac_protocol::repr;
+use celeriac_protocol::{Value, repr};
 use celeriac_worker::{ExecutorContext, RequestInfo, TaskState};
 use rustix::time::{ClockId, clock_gettime};
 
@@ -91,6 +91,8 @@ use crate::report::FloatLimits;
 const RETRY: Duration = Duration::from_millis(5);
 /// The start of a job that waits for the result store (`python/celeriac/guards/outage.py`).
 const PAUSED: u64 = 1 << 63;
+/// The finding that says where a job was.
+const STACK: &str = "stack";
 
 /// Interrupts one job at a time, for its time limits or a revoke.
 pub struct Interrupts {
@@ -118,11 +120,17 @@ impl Interrupts {
     }
 
     /// Interrupts a job of a child. If it has not begun, or has not run for long enough, the scheduler asks again later.
-    pub fn carry_out(&self, state: &mut State, id: ChildId, token: Token, interrupt: Interrupt) {
-        let Some(info) = state.requests.info(token) else { return };
-        if state.processes.get(id).is_none() {
-            return;
-        }
+    ///
+    /// Returns a request that is at its hard limit. The caller finds out where it is, and calls [`located`](Self::located).
+    pub fn carry_out(
+        &self,
+        state: &mut State,
+        id: ChildId,
+        token: Token,
+        interrupt: Interrupt,
+    ) -> Option<Arc<RequestInfo>> {
+        let info = state.requests.info(token)?;
+        state.processes.get(id)?;
         let now = Instant::now();
         let limit = match interrupt {
             Interrupt::SoftLimit => info.policy.soft_time_limit,
@@ -138,13 +146,27 @@ impl Interrupts {
             if running.is_none() && matches!(interrupt, Interrupt::Terminate(_)) {
                 state.take_back(id); // the job is found to be revoked when it is sent again
             }
-            return state.scheduler.interrupt_at(token, interrupt, now + wait);
+            state.scheduler.interrupt_at(token, interrupt, now + wait);
+            return None;
         }
         state.started(id, token, true);
         match interrupt {
             Interrupt::SoftLimit => self.soft_time_limit(state, id, token, &info),
+            Interrupt::HardLimit if state.requests.get(token)?.findings.get(STACK).is_none() => {
+                return Some(info);
+            }
             Interrupt::HardLimit => self.hard_time_limit(state, id, token, &info),
             Interrupt::Terminate(signal) => self.terminate(state, id, token, &info, signal),
+        }
+        None
+    }
+
+    /// Notes where a job is at its hard limit, and has it ended.
+    pub fn located(state: &mut State, token: Token, stack: &[String]) {
+        if let Some(held) = state.requests.get_mut(token) {
+            held.findings
+                .insert(STACK, stack.iter().map(|frame| frame.as_str().into()).collect::<Vec<Value>>());
+            state.scheduler.interrupt_at(token, Interrupt::HardLimit, Instant::now());
         }
     }
 
@@ -171,6 +193,11 @@ impl Interrupts {
             return;
         }
         tracing::error!("Hard time limit ({}s) exceeded for {}", repr::value(&limit), info.label());
+        let stack = state.requests.get(token).and_then(|held| held.findings.get(STACK)?.as_list());
+        if let Some(stack @ [_, ..]) = stack {
+            let frames: Vec<_> = stack.iter().filter_map(Value::as_str).collect();
+            tracing::warn!("{} was at:\n  {}", info.label(), frames.join("\n  "));
+        }
         if !self.kind.is_shared() {
             delivery::end_job(state, id, token);
             self.settle(state, token, Unfinished::TimedOut(limit));

@@ -32,6 +32,7 @@ impl JobSender {
         let notes: Vec<_> = calls.iter().map(|(_, (_, note))| note.as_deref()).collect();
         let Some(child) = state.processes.get(id).cloned() else { return };
         let now = Instant::now();
+        child.set_measuring(self.parts.events.wants_tasks());
         let sent = child.send_noting(&jobs, &notes);
         let count = sent.as_ref().map_or(0, |count| *count).min(jobs.len());
         let rest: Vec<Token> = jobs.iter().skip(count).map(|job| job.token).collect();

@@ -57,8 +57,11 @@ pub async fn look_up_overdue(
 /// A child that runs no job waits for the store itself, and the main process would only wait with it.
 fn next_overdue(state: &mut State) -> Option<(Token, HeldRequest)> {
     let (State { unconfirmed, processes, .. }, now) = (state, Instant::now());
-    let cannot_answer =
-        |id| processes.get(id).is_none_or(|child| !child.has_outage() && !processes.running(id).is_empty());
+    let cannot_answer = |id| {
+        processes
+            .get(id)
+            .is_none_or(|child| !child.reported().has_outage && !processes.running(id).is_empty())
+    };
     let overdue =
         unconfirmed.tasks.iter_mut().filter(|(_, task)| task.due <= now && cannot_answer(task.child));
     let (token, task) = overdue.min_by_key(|(token, task)| (task.due, **token))?;

@@ -49,7 +49,12 @@ impl MainSettler {
                 return settle::reject(parts, request, false);
             }
         };
-        let stored = self.store(&call, &why, is_last).await;
+        let mut stored = self.store(&call, &why, is_last).await;
+        for action in stored.iter_mut().flatten() {
+            if let Action::Event { fields, .. } = action {
+                settle::add_findings(fields, held.findings.clone());
+            }
+        }
         if let Some((exception, traceback)) =
             stored.as_deref().ok().and_then(|actions| final_failure(&request.info, &why, actions))
         {

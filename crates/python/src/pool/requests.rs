@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use celeriac_protocol::Value;
+use celeriac_protocol::{Map, Value};
 use celeriac_worker::{ExecutorContext, Request, RequestInfo, Stage};
 use tokio::sync::watch;
 
@@ -27,6 +27,8 @@ pub struct HeldRequest {
     pub revoked_by: Option<i32>,
     /// It runs as a coroutine and was interrupted at this hard time limit, as Python shows it.
     pub timed_out: Option<Box<Value>>,
+    /// What the event of its end has under `celeriac`: its `growth` of memory, and its `stack` at the hard limit.
+    pub findings: Map,
     _load: LoadGuard,
 }
 
@@ -46,6 +48,7 @@ impl Requests {
             is_started: false,
             revoked_by: None,
             timed_out: None,
+            findings: Map::new(),
             _load: LoadGuard(self.load.clone()),
         }
     }
@@ -57,7 +60,7 @@ impl Requests {
 
     /// Adds a request and makes a job of it.
     pub fn insert(&mut self, mut held: HeldRequest) -> (Token, Job) {
-        held.is_started = false;
+        (held.is_started, held.findings) = (false, Map::new());
         let info = &held.request.info;
         let job = Job {
             name: info.task.name.as_str().into(),

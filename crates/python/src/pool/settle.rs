@@ -1,7 +1,7 @@
 //! Settles requests: acknowledges or rejects their messages, counts them and sends their events
 //! (`celery/worker/request.py`).
 
-use celeriac_protocol::Value;
+use celeriac_protocol::{Map, Value};
 use celeriac_worker::{ExecutorContext, Request, RequestInfo, TaskState};
 
 use crate::host::{Action, Answer, AnswerState};
@@ -21,7 +21,7 @@ pub fn start(parts: &ExecutorContext, request: &mut Request, pid: u32, at_once: 
 }
 
 /// Settles a request by its child's answer. The tracer in the child has stored and logged the result.
-pub fn answered(parts: &ExecutorContext, request: &mut Request, answer: Answer) {
+pub fn answered(parts: &ExecutorContext, request: &mut Request, answer: Answer, findings: Map) {
     let info = request.info.clone();
     let policy = &info.policy;
     info.record_runtime(answer.runtime);
@@ -34,6 +34,7 @@ pub fn answered(parts: &ExecutorContext, request: &mut Request, answer: Answer) 
             parts.events.task("task-succeeded", &info, |fields| {
                 fields.insert("result", answer.text);
                 fields.insert("runtime", answer.runtime);
+                add_findings(fields, findings);
             });
         }
         AnswerState::Retry => {
@@ -41,7 +42,7 @@ pub fn answered(parts: &ExecutorContext, request: &mut Request, answer: Answer) 
             if policy.acks_late {
                 request.ack();
             }
-            raised(parts, &info, "task-retried", answer);
+            raised(parts, &info, "task-retried", answer, findings);
         }
         AnswerState::Failure => {
             info.count(TaskState::Failed, &parts.counters);
@@ -50,7 +51,7 @@ pub fn answered(parts: &ExecutorContext, request: &mut Request, answer: Answer) 
                 (true, false) => reject(parts, request, false),
                 (false, _) => {}
             }
-            raised(parts, &info, "task-failed", answer);
+            raised(parts, &info, "task-failed", answer, findings);
         }
         AnswerState::Ignore => {
             info.count(TaskState::Rejected, &parts.counters);
@@ -93,9 +94,17 @@ pub fn invalid(parts: &ExecutorContext, request: &mut Request, error: &dyn std::
     reject(parts, request, false);
 }
 
-fn raised(parts: &ExecutorContext, info: &RequestInfo, kind: &'static str, answer: Answer) {
+fn raised(parts: &ExecutorContext, info: &RequestInfo, kind: &'static str, answer: Answer, findings: Map) {
     parts.events.task(kind, info, |fields| {
         fields.insert("exception", answer.text);
         fields.insert("traceback", Value::from(answer.traceback));
+        add_findings(fields, findings);
     });
+}
+
+/// Python sets each field as an attribute of its task object, so those of celeriac are in one dict.
+pub fn add_findings(fields: &mut Map, findings: Map) {
+    if !findings.is_empty() {
+        fields.insert("celeriac", findings);
+    }
 }

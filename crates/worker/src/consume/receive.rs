@@ -144,8 +144,7 @@ impl Receiver {
             return Received::Discarded;
         };
         let (connection, metrics) = (self.requests.acknowledged.connection(), self.metrics.as_deref());
-        let keeps =
-            self.producer.keeper.as_ref().is_some_and(|keeper| keeper.accepts(message.body.data.len()));
+        let keeps = self.producer.keeper.as_ref().map(|keeper| keeper.accepts(message.body.data.len()));
         let info = RequestInfo::new(message, origin, key, connection, task, &self.settings, metrics);
         info.count(TaskState::Received, &self.counters);
         let listing = self.requests.list(&info);
@@ -254,8 +253,8 @@ fn log_received(info: &RequestInfo) {
 }
 
 /// Adds the fields of `task-received` (`celery/worker/strategy.py`). `keeps` says whether the message is kept if the task
-/// fails, which spares a monitor from reading the store.
-fn add_received_fields(info: &RequestInfo, app: Option<&str>, keeps: bool, fields: &mut Map) {
+/// fails, which spares a monitor from reading the store. It is false for one that is too large.
+fn add_received_fields(info: &RequestInfo, app: Option<&str>, keeps: Option<bool>, fields: &mut Map) {
     let headers = &*info.headers;
     let time = |time: Option<DateTime<Utc>>| time.map(time::iso);
     fields.insert("name", headers.name());
@@ -270,7 +269,8 @@ fn add_received_fields(info: &RequestInfo, app: Option<&str>, keeps: bool, field
     let own = [
         ("queue", Some(Value::from(&*info.origin.queue))),
         ("app", app.map(Value::from)),
-        ("keeps", keeps.then(|| true.into())),
+        ("keeps", keeps.map(Value::from)),
+        ("deaths", Some(info.fatal_deliveries()).filter(|deaths| *deaths > 0).map(Value::from)),
         ("group", headers.group.as_deref().map(Value::from)),
         ("retry_of", headers.other.get(RETRY_OF).cloned()),
         ("sent", send_time(headers, &info.properties, crate::base::wall::now()).map(Value::from)),

@@ -15,7 +15,7 @@ use self::Call::{Async, Memory, Sync};
 use super::arguments::{Arguments, cut};
 use super::error::{CommandError, ok};
 use super::memory::MemorySamples;
-use super::{cluster, conf, events, inspect, memory, pool, queues, revoke, stats, tasks};
+use super::{cluster, conf, events, inspect, memory, pool, queues, revoke, stacks, stats, tasks};
 use crate::worker::consumer::Consumer;
 
 /// A built-in command.
@@ -110,6 +110,7 @@ const BUILTINS: &[Builtin] = &[
     open("reserved", &[], Sync(inspect::reserved)),
     open("revoked", &[], Sync(revoke::revoked)),
     open("scheduled", &[], Sync(inspect::scheduled)),
+    open("stacks", &[], Async(|consumer, arguments| stacks::stacks(consumer, arguments).boxed())),
     open("stats", &[], Sync(stats::stats)),
     open(
         "add_consumer",

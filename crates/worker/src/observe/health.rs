@@ -27,6 +27,7 @@ use std::time::Duration;
 use self::broker_check::BrokerCheck;
 pub use self::pool_check::ChildProcesses;
 use self::pool_check::PoolCheck;
+pub(crate) use self::procfs::ProcessStat;
 use self::queue_lengths::QueueLengths;
 use super::metrics::Exposition;
 use crate::worker::consumer::Consumer;

@@ -5,4 +5,5 @@ mod histogram;
 mod tasks;
 
 pub use self::exposition::Exposition;
-pub(crate) use self::tasks::{Measurement, TaskMetrics, send_time};
+pub use self::tasks::send_time;
+pub(crate) use self::tasks::{Measurement, TaskMetrics};

@@ -17,6 +17,11 @@ pub fn add_commands(mut worker: Worker, report: &Report, main: &Arc<MainProcess>
             let reporter = reporter.clone();
             async move { reporter.control("report", &Map::new()).await.map(with_version).map_err(failed) }
         });
+    let shared = main.clone();
+    worker = worker.control_command("stacks", move |consumer: Arc<Consumer>, arguments: Arguments| {
+        let main = shared.clone();
+        async move { celeriac_python::stacks::inspect(&main, &consumer, arguments.rest()).await }
+    });
     // A task of the pool `solo` blocks the main process, and clients wait for a second.
     let patience = Duration::from_millis(if report.worker.pool == "solo" { 500 } else { 5000 });
     worker = with_app_settings(worker, main, patience);

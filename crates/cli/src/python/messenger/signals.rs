@@ -188,6 +188,7 @@ async fn show_stacks(main: Arc<MainProcess>) {
         let _ = child.show_stacks(); // the child may have ended
         sleep(STACKS_PAUSE).await;
     }
+    celeriac_python::stacks::print_those_of_main_process(&main).await;
 }
 
 #[cfg(test)]

@@ -4,16 +4,16 @@ use std::fmt::Display;
 
 use rustix::param::{clock_ticks_per_second, page_size};
 
-pub(super) struct ProcessStat {
+pub(crate) struct ProcessStat {
     /// Stopped by a signal. A process that a debugger holds does not count.
-    pub(super) is_stopped: bool,
-    pub(super) cpu_seconds: f64,
-    pub(super) resident_bytes: u64,
+    pub(crate) is_stopped: bool,
+    pub(crate) cpu_seconds: f64,
+    pub(crate) resident_bytes: u64,
 }
 
 impl ProcessStat {
     /// Reads the process with this id, or `self`. `None` if it has ended.
-    pub(super) fn read(process: impl Display) -> Option<Self> {
+    pub(crate) fn read(process: impl Display) -> Option<Self> {
         let stat = std::fs::read(format!("/proc/{process}/stat")).ok()?;
         let stat = String::from_utf8_lossy(&stat);
         // The command name ends at the last parenthesis. The next field is number 3 in proc(5).

@@ -99,7 +99,7 @@ fn due(message: &TaskMessage, now: f64) -> f64 {
 }
 
 /// When a message was sent, if it says so.
-pub(crate) fn send_time(headers: &TaskHeaders, properties: &Properties, now: f64) -> Option<f64> {
+pub fn send_time(headers: &TaskHeaders, properties: &Properties, now: f64) -> Option<f64> {
     let header = headers.other.get("timestamp_in_ms").and_then(Value::as_f64).map(|ms| ms / 1e3);
     let sent = header.or(properties.timestamp.map(|seconds| seconds as f64));
     sent.filter(|sent| (now - MAX_AGE..now).contains(sent))

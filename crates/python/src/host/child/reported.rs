@@ -1,0 +1,42 @@
+//! What a child reports besides its jobs.
+
+use std::collections::VecDeque;
+
+use celeriac_protocol::{Map, Value};
+
+use crate::host::message::{parts, unsigned};
+
+/// The most jobs whose growth waits for their answers.
+const MAX_GROWN: usize = 256;
+
+#[derive(Debug, Default)]
+pub struct Reported {
+    /// For each fast path `on`, or `off` with the reason (`python/celeriac/fast`).
+    pub fast_paths: Map,
+    /// Whether one of its tasks waits for the result store (`python/celeriac/guards/outage.py`).
+    pub has_outage: bool,
+    /// Whether it was told to measure, and the bytes by which jobs have changed its size (`python/celeriac/growth.py`).
+    pub is_measuring: bool,
+    grown: VecDeque<(u64, i64)>,
+}
+
+impl Reported {
+    /// Returns whether the message is one of these reports.
+    pub fn take_in(&mut self, message: &Value) -> bool {
+        match parts(message) {
+            Some(("paths", [Value::Map(states)])) => self.fast_paths.clone_from(states),
+            Some(("outage", [Value::Bool(has_outage)])) => self.has_outage = *has_outage,
+            Some(("grew", [token, Value::Int(bytes)])) => {
+                self.grown.truncate(MAX_GROWN - 1);
+                self.grown.push_front((unsigned(token).unwrap_or(0), *bytes));
+            }
+            _ => return false,
+        }
+        true
+    }
+
+    pub fn take_growth(&mut self, token: u64) -> Option<i64> {
+        let place = self.grown.iter().rposition(|(grown, _)| *grown == token)?;
+        self.grown.remove(place).map(|(_, bytes)| bytes)
+    }
+}

@@ -1,0 +1,144 @@
+"""Tells the messenger where the tasks of this process are (`crates/python/src/host/stacks.rs`).
+
+A thread answers, because a signal would interrupt a system call of the task. It waits in `recv` and costs nothing
+until then. While C code holds the GIL, the messenger has `faulthandler` answer in that same thread.
+"""
+
+from __future__ import annotations
+
+import faulthandler
+import json
+import linecache
+import os
+import signal
+import sys
+from _socket import AF_UNIX, SHUT_RDWR, SOCK_STREAM, socket
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from types import FrameType
+from typing import Any
+
+from celery._state import _task_stack
+
+from . import stacks, wire
+
+Frames = list[FrameType]
+
+#: The innermost frames that are shown, and the characters of each.
+MAX_FRAMES, MAX_LENGTH = 64, 300
+
+
+class Reporter:
+    """The thread of one process. Forked processes inherit the address, and start their own."""
+
+    #: The messenger's `name` for an abstract socket, and the `signal` for `faulthandler`.
+    address: dict[str, Any] | None = None
+    socket: Any = None
+
+    def start(self, follow: Callable[[Frames], Frames] = lambda frames: frames) -> None:
+        """`follow` gets the frames of a tracer, and returns those of its task if that runs elsewhere."""
+        if self.socket or not self.address:
+            return
+        signum = self.address["signal"]
+        # The thread inherits the mask, and must not get the signals of the task.
+        mask = signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())
+        with suppress(OSError, RuntimeError, ValueError):  # in a sandbox, or at a limit; the messenger says so
+            self.socket = socket(AF_UNIX, SOCK_STREAM)
+            self.socket.settimeout(1)
+            self.socket.connect("\0" + self.address["name"])
+            self.socket.settimeout(None)
+            stacks.print_at(signum, file=self.socket.fileno())
+            wire.start_new_thread(answer_all, (self.socket, signum, follow))
+        signal.pthread_sigmask(signal.SIG_SETMASK, mask)
+
+    def stop(self) -> None:
+        if self.socket:
+            with suppress(OSError):  # the messenger has ended
+                self.socket.shutdown(SHUT_RDWR)
+        self.forget()
+
+    def forget(self) -> None:
+        if self.socket and self.address:
+            faulthandler.unregister(self.address["signal"])
+            self.socket.close()
+            self.socket = None
+
+
+REPORTER = Reporter()
+os.register_at_fork(after_in_child=REPORTER.forget)
+
+
+def answer_all(messenger: socket, signum: int, follow: Callable[[Frames], Frames]) -> None:
+    """Each question is a line with a number and an id, or `null` for all tasks."""
+    signal.pthread_sigmask(signal.SIG_UNBLOCK, [signum])
+    with suppress(OSError):  # the worker has ended
+        messenger.sendall(b"%d %d\n" % (os.getpid(), wire.get_native_id()))
+        unread = b""
+        while data := messenger.recv(4096):
+            *questions, unread = (unread + data).split(b"\n")
+            for number, wanted in map(json.loads, questions):
+                found = {}
+                with suppress(Exception):  # a debugger or a profiler has changed what is read here
+                    found = stacks_of(wanted, follow)
+                messenger.sendall(b"\n%b\n" % json.dumps([number, found]).encode())
+
+
+def stacks_of(wanted: str | None, follow: Callable[[Frames], Frames]) -> dict[str, list[str]]:
+    found = {}
+    for frames in map(outermost_first, innermost_frames()):
+        tracer = next((index for index, frame in enumerate(frames) if is_tracer(frame)), None)
+        if tracer is not None and wanted in (None, task_id := str(frames[tracer].f_locals.get("uuid"))):
+            shown = [frame for frame in follow(frames[tracer + 1 :]) if not is_wrapper(frame)] or [frames[-1]]
+            found[task_id] = describe(shown)
+    return found
+
+
+def innermost_frames() -> Iterator[FrameType]:
+    """Of each thread, and of each greenlet that waits in a task. Celery keeps its current tasks by greenlet."""
+    yield from sys._current_frames().values()
+    for owner in list(getattr(getattr(_task_stack, "_local", None), "__storage__", ())):
+        if frame := getattr(owner, "gr_frame", None):
+            yield frame
+
+
+def outermost_first(frame: FrameType | None) -> Frames:
+    frames = []
+    while frame:
+        frames.append(frame)
+        frame = frame.f_back
+    return frames[::-1]
+
+
+def awaited_by(task: Any) -> Frames:
+    """The frames of a task of asyncio, whether it runs or waits. They go on in a task that it awaits."""
+    frames: Frames = []
+    while hasattr(task, "get_coro") and len(frames) < 10 * MAX_FRAMES:
+        waiting = task.get_coro()
+        if getattr(waiting, "cr_running", False):
+            for running in map(outermost_first, sys._current_frames().values()):
+                if waiting.cr_frame in running:
+                    return frames + running[running.index(waiting.cr_frame) :]
+        while frame := getattr(waiting, "cr_frame", None) or getattr(waiting, "gi_frame", None):
+            frames.append(frame)
+            waiting = getattr(waiting, "cr_await", None) or getattr(waiting, "gi_yieldfrom", None)
+        task = getattr(task, "_fut_waiter", None)
+    return frames
+
+
+def is_tracer(frame: FrameType) -> bool:
+    return frame.f_code.co_name == "trace_task" and frame.f_globals.get("__name__") == "celery.app.trace"
+
+
+def is_wrapper(frame: FrameType) -> bool:
+    module = str(frame.f_globals.get("__name__"))
+    return module == "celery.app.trace" or module.startswith("celeriac.")
+
+
+def describe(frames: Frames) -> list[str]:
+    places = [(frame.f_code, frame.f_lineno or 0) for frame in frames[-MAX_FRAMES:]]
+    lines = [f"({len(frames) - MAX_FRAMES} more frames)"] if len(frames) > MAX_FRAMES else []
+    for code, number in places:
+        source = linecache.getline(code.co_filename, number).strip()
+        line = f"{code.co_filename}:{number} in {code.co_name}{source and ': '}{source}"
+        lines.append(line[:MAX_LENGTH].encode(errors="backslashreplace").decode())
+    return lines
