@@ -76,6 +76,15 @@ pub trait Connection: Send + Sync {
     /// [`StandardFeature::QueueLengths`](crate::StandardFeature::QueueLengths).
     async fn queue_len(&self, queue: &str) -> Result<u64, Error>;
 
+    /// The next messages of a queue in the order of their delivery: at most `limit`, and fewer if they are large. It changes
+    /// neither the queue nor a count of deliveries.
+    ///
+    /// # Errors
+    /// [`Error::Unsupported`] where the broker cannot do that, which is the default; [`Error::NotFound`], [`Error::Lost`].
+    async fn browse(&self, _queue: &str, _limit: usize) -> Result<Vec<Message>, Error> {
+        Err(Error::Unsupported { transport: "broker's", what: "show messages without delivering them" })
+    }
+
     /// Deletes the messages that wait in a queue, and returns their number.
     ///
     /// # Errors

@@ -1,4 +1,4 @@
-//! `monitor` and `failed`. With an app, Python loads it and starts `celeriac monitor-messenger FD`, which runs the command.
+//! `monitor`, `failed` and `show`. With an app, Python loads it and starts `celeriac monitor-messenger FD`, which runs the command.
 
 mod command;
 pub mod messenger;

@@ -25,6 +25,7 @@ pub enum Action {
         tasks: Vec<i64>,
         terminate: bool,
     },
+    Dismiss(Vec<i64>),
     Pause(String),
     Resume(String),
     Purge(String),
@@ -48,6 +49,7 @@ impl Action {
                     counted(tasks.len() as u64, "task")
                 )
             }
+            Action::Dismiss(tasks) => format!("dismiss {}", counted(tasks.len() as u64, "failure")),
             Action::Pause(queue) => format!("pause the queue {queue:?}"),
             Action::Resume(queue) => format!("resume the queue {queue:?}"),
             Action::Purge(queue) => format!("purge the queue {queue:?}"),
@@ -65,6 +67,10 @@ impl Action {
         match self {
             Action::Retry(tasks) => retry::retry(monitor, tasks).await,
             Action::Revoke { tasks, terminate } => revoke(monitor, &tasks, terminate).await,
+            Action::Dismiss(seqs) => {
+                let count = monitor.history.write(move |writer| tasks::dismiss(&writer.db, &seqs)).await?;
+                Ok(format!("Dismissed {}.", counted(count as u64, "failure")))
+            }
             Action::Pause(queue) => queues::pause(monitor, &queue).await,
             Action::Resume(queue) => queues::resume(monitor, &queue).await,
             Action::Purge(queue) => queues::purge(monitor, &queue).await,

@@ -46,6 +46,8 @@ pub struct Worker {
     pub silent_since: Option<f64>,
     /// When it was last asked for its queues and statistics.
     pub asked: Option<f64>,
+    /// Whether the history has its tasks: it has started since the monitor listens, or it was asked for them.
+    pub are_tasks_known: bool,
     /// When any page last showed it, and when its own page did.
     pub shown: f64,
     pub opened: f64,
@@ -86,6 +88,12 @@ impl Worker {
         (self.has_events_on, self.silent_since, self.reported.processed) = (true, None, None);
     }
 
+    /// Whether the monitor hears of each task that it takes, and from which queue.
+    pub fn reports_queues(&self) -> bool {
+        let names_them = self.is_celeriac() || self.queues.as_ref().is_some_and(|queues| queues.len() == 1);
+        names_them && self.interval().is_some() && self.silent_since.is_none()
+    }
+
     pub fn consumes(&self, queue: &str) -> bool {
         self.is_online() && self.queues.iter().flatten().any(|own| own == queue)
     }
@@ -95,8 +103,9 @@ impl Worker {
 #[derive(Debug, Default)]
 pub struct News {
     pub changes: Vec<Change>,
-    /// Workers that no longer have the tasks that they received before a time by their own clocks.
-    pub gone: Vec<(String, f64)>,
+    /// Workers that no longer have the tasks that they received before a time by their own clocks, and whether they
+    /// have died.
+    pub gone: Vec<(String, f64, bool)>,
 }
 
 #[derive(Debug, Default)]
@@ -125,6 +134,15 @@ impl Cluster {
 
     pub fn online(&self) -> impl Iterator<Item = (&String, &Worker)> {
         self.workers.iter().filter(|(_, worker)| worker.is_online())
+    }
+
+    /// How many workers consume each queue.
+    pub fn consumers(&self) -> BTreeMap<&String, usize> {
+        let mut consumers = BTreeMap::new();
+        self.online()
+            .flat_map(|(_, worker)| worker.queues.iter().flatten())
+            .for_each(|name| *consumers.entry(name).or_default() += 1);
+        consumers
     }
 
     /// Heartbeats per second.
@@ -158,6 +176,7 @@ impl Cluster {
             self.remove(&event.hostname, Change::LOST, event.timestamp, now);
         }
         let Some(worker) = self.join(&event.hostname, process, now) else { return };
+        worker.are_tasks_known |= event.subject() == "online";
         let (freq, processed) = (worker.reported.freq, worker.reported.processed);
         (worker.process, worker.reported.celeriac) = (process, None);
         // Only the last one counts here, also after this machine's clock was set back.
@@ -307,7 +326,7 @@ impl Cluster {
             kind: status.to_owned(),
             process: worker.process,
         });
-        self.news.gone.push((name.to_owned(), by_its_clock));
+        self.news.gone.push((name.to_owned(), by_its_clock, status == Change::LOST));
         self.watchers.retain(|watcher| watcher != name);
         self.leader.take_if(|leader| leader == name);
     }
@@ -322,74 +341,4 @@ fn masked_stats(stats: &Value) -> Value {
 }
 
 #[cfg(test)]
-mod tests {
-    use celeriac_protocol::Map;
-
-    use super::*;
-
-    fn event(kind: &'static str, pid: i64, timestamp: f64, processed: i64) -> Event {
-        let fields = Map::from_iter([
-            ("freq", Value::from(2.0)),
-            ("active", 0.into()),
-            ("processed", processed.into()),
-        ]);
-        Event {
-            kind: kind.into(),
-            hostname: "w".into(),
-            pid: Some(pid),
-            timestamp,
-            fields,
-            ..Event::default()
-        }
-    }
-
-    fn kinds(cluster: &mut Cluster) -> Vec<String> {
-        std::mem::take(&mut cluster.news).changes.into_iter().map(|change| change.kind).collect()
-    }
-
-    #[test]
-    fn a_silent_worker_is_lost_and_then_forgotten() {
-        let mut cluster = Cluster::default();
-        cluster.on_worker_event(&event("worker-heartbeat", 1, 9000.0, 0), 100.0);
-        cluster.sweep(106.0, 60.0);
-        assert_eq!(kinds(&mut cluster), ["joined"]);
-        cluster.sweep(108.0, 60.0);
-        assert_eq!((cluster.news.gone.len(), kinds(&mut cluster)), (1, vec!["lost".to_owned()]));
-        cluster.sweep(169.0, 60.0);
-        assert!(cluster.workers.is_empty());
-    }
-
-    #[test]
-    fn a_gap_loses_nobody() {
-        let mut cluster = Cluster::default();
-        cluster.on_worker_event(&event("worker-online", 1, 100.0, 0), 100.0);
-        cluster.after_gap(500.0);
-        cluster.sweep(501.0, 60.0);
-        assert_eq!(kinds(&mut cluster), ["joined"]);
-    }
-
-    #[test]
-    fn late_events_do_not_bring_a_worker_back_and_a_new_process_does() {
-        let mut cluster = Cluster::default();
-        cluster.on_worker_event(&event("worker-online", 1, 100.0, 0), 100.0);
-        cluster.on_worker_event(&event("worker-offline", 1, 102.0, 0), 102.0);
-        cluster.on_worker_event(&event("worker-heartbeat", 1, 101.9, 0), 102.0);
-        cluster.on_task_event(&mut event("task-succeeded", 1, 102.5, 0), 103.0);
-        assert_eq!(kinds(&mut cluster), ["joined", "left"]);
-        cluster.on_worker_event(&event("worker-online", 2, 104.0, 0), 104.0);
-        cluster.on_worker_event(&event("worker-online", 3, 105.0, 0), 105.0);
-        cluster.on_worker_event(&event("worker-offline", 2, 105.5, 0), 105.5);
-        assert_eq!(kinds(&mut cluster), ["joined", "lost", "joined"]);
-    }
-
-    #[test]
-    fn a_worker_that_runs_tasks_without_events_is_noticed() {
-        let mut cluster = Cluster::default();
-        cluster.on_worker_event(&event("worker-heartbeat", 1, 100.0, 5), 100.0);
-        assert_eq!(cluster.workers["w"].silent_since, None);
-        cluster.on_worker_event(&event("worker-heartbeat", 1, 102.0, 6), 102.0);
-        assert_eq!(cluster.workers["w"].silent_since, Some(102.0));
-        cluster.on_task_event(&mut event("task-started", 1, 103.0, 0), 103.0);
-        assert_eq!(cluster.workers["w"].silent_since, None);
-    }
-}
+mod tests;

@@ -4,12 +4,14 @@
 //! |---|---|
 //! | `events`, `event_queue` | tasks and workers, from their events |
 //! | `workers` | the queues and statistics of workers, and who leads |
+//! | `earlier` | the tasks that workers had before the monitor started |
 //! | `depths` | how many messages wait |
 //! | `kept` | which failed tasks the broker keeps |
 //! | `unfinished` | how tasks have ended whose last event is missing |
 //! | `schedule` | the periodic tasks |
 
 pub mod depths;
+mod earlier;
 mod event_queue;
 mod events;
 mod kept;
@@ -30,6 +32,7 @@ pub fn start(monitor: &Arc<Monitor>) -> JoinSet<()> {
     let mut loops = JoinSet::new();
     loops.spawn(events::follow(monitor.clone()));
     loops.spawn(workers::follow(monitor.clone()));
+    loops.spawn(earlier::follow(monitor.clone()));
     loops.spawn(depths::follow(monitor.clone()));
     loops.spawn(kept::follow(monitor.clone()));
     loops.spawn(unfinished::follow(monitor.clone()));

@@ -14,10 +14,11 @@ use celeriac_worker::failed::Reader;
 use clap::{ArgGroup, Args, Parser, Subcommand};
 use uuid::Uuid;
 
-use self::output::{printable, summary};
+use self::output::summary;
 use self::selection::{Filter, Selection};
 use crate::app::Client;
 use crate::error::Error;
+use crate::terminal::{json, printable};
 use crate::text::counted;
 
 /// After this long, the command says what it waits for.
@@ -174,7 +175,7 @@ async fn list(
 ) -> Result<(), Error> {
     let tasks = summaries(reader, selection).await?;
     match selection.why_empty() {
-        _ if is_json => output::json(&tasks, out),
+        _ if is_json => json(&tasks, out),
         Some(reason) => Ok(writeln!(out, "{reason}")?),
         None => output::table(&tasks, out),
     }

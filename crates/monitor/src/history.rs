@@ -2,15 +2,21 @@
 //!
 //! | file | purpose |
 //! |---|---|
-//! | `state`, `task` | one task, and how events change it; no I/O |
+//! | `state`, `attempt`, `task`, `apply` | one task, and how events change it; no I/O |
 //! | `filter` | the language of the filter field |
 //! | `file`, `schema` | opens the file, and runs reads and writes on threads |
-//! | `tasks` | reads tasks |
+//! | `tasks`, `unfinished` | read tasks |
 //! | `writer` | changes and deletes tasks |
 //! | `timeline` | totals per minute, gaps, changes of the cluster, paused queues |
+//! | `timing`, `histogram` | counts and durations by name and queue |
+//! | `backlog` | the depths of queues |
 
+mod apply;
+mod attempt;
+pub mod backlog;
 mod file;
 mod filter;
+pub mod histogram;
 mod schema;
 mod state;
 mod task;
@@ -18,10 +24,14 @@ pub mod tasks;
 #[cfg(test)]
 mod tests;
 pub mod timeline;
+pub mod timing;
+pub mod unfinished;
 mod writer;
 
+pub use self::attempt::Attempt;
 pub use self::file::History;
 pub use self::filter::{Filter, Term, quoted};
+pub use self::schema::open_to_read;
 pub use self::state::State;
-pub use self::task::{Attempt, ONLY_QUEUE, Step, Task};
+pub use self::task::{ONLY_QUEUE, Step, Task, Unkept};
 pub use self::writer::{Limits, Writer};

@@ -1,4 +1,4 @@
-//! `celeriac monitor` and `celeriac failed`.
+//! `celeriac monitor`, `celeriac failed` and `celeriac show`.
 //!
 //! ```text
 //!  broker ─ events ─▶ collect ─▶ history (SQLite), cluster, queues, metrics ─▶ web ─▶ browser, scripts
@@ -15,12 +15,14 @@
 //! | `history` | tasks, totals and changes of the cluster, in SQLite |
 //! | `cluster`, `queues`, `absence`, `metrics` | what is only true now, in memory |
 //! | `monitor` | the state that all parts share |
+//! | `answers` | what a task does, what waits, and what is slow |
 //! | `actions` | what an operator can do |
 //! | `web` | access rules, pages and Flower's API |
-//! | `failed` | the command `failed` |
+//! | `failed`, `show`, `terminal` | the two commands, and their output |
 
 mod absence;
 mod actions;
+mod answers;
 mod app;
 mod cluster;
 mod collect;
@@ -33,6 +35,8 @@ mod monitor;
 mod options;
 mod queues;
 mod server;
+mod show;
+mod terminal;
 mod text;
 mod web;
 
@@ -41,3 +45,4 @@ pub use error::Error;
 pub use failed::FailedCommand;
 pub use options::Options;
 pub use server::Server;
+pub use show::ShowCommand;

@@ -6,11 +6,11 @@ use celeriac_protocol::Event;
 use celeriac_worker::Exposition;
 
 use crate::cluster::Cluster;
+use crate::history::timing::{OTHER, entry};
 use crate::history::{State, Step, Task};
 
 /// The most pairs of worker and task. Further tasks of a worker share the name [`OTHER`].
 const MAX_SERIES: usize = 5000;
-const OTHER: &str = "__other__";
 /// The most types of events for one task.
 const MAX_TYPES: usize = 16;
 /// The default buckets of Prometheus's client for Python.
@@ -118,12 +118,4 @@ impl Metrics {
             .iter()
             .for_each(|(name, worker)| out.sample(&[("worker", name)], worker.reported.active.unwrap_or(0)));
     }
-}
-
-/// Allocates the key only if it is new.
-fn entry<'a, T: Default>(map: &'a mut BTreeMap<String, T>, key: &str) -> &'a mut T {
-    if !map.contains_key(key) {
-        return map.entry(key.to_owned()).or_default();
-    }
-    map.get_mut(key).unwrap_or_else(|| unreachable!("the key was just found"))
 }

@@ -14,6 +14,7 @@ use crate::cluster::Cluster;
 use crate::error::Error;
 use crate::history::History;
 use crate::history::timeline::Paused;
+use crate::history::timing::Timings;
 use crate::metrics::Metrics;
 use crate::options::Options;
 use crate::queues::Queues;
@@ -42,6 +43,8 @@ pub struct Live {
     pub queues: Queues,
     pub paused: Paused,
     pub metrics: Metrics,
+    /// Those of all tasks since the monitor's start.
+    pub timings: Timings,
     pub schedule: Schedule,
     /// Why no events arrive.
     pub disconnected: Option<String>,
@@ -62,8 +65,25 @@ pub struct Live {
 pub struct Schedule {
     pub is_read: bool,
     pub entries: Vec<Listed>,
+    /// The schedulers of other classes.
+    pub foreign: Vec<Foreign>,
     /// Why entries are missing.
     pub notes: Vec<String>,
+}
+
+/// A scheduler that keeps its entries itself, such as that of django-celery-beat.
+#[derive(Clone)]
+pub struct Foreign {
+    pub app: String,
+    pub class: String,
+    /// When it last showed its life. Those of 0.2.0 never do.
+    pub seen: Option<f64>,
+}
+
+impl Foreign {
+    pub fn has_stopped(&self) -> bool {
+        self.seen.is_some_and(|seen| now() - seen > 90.0)
+    }
 }
 
 impl Monitor {
@@ -117,7 +137,7 @@ impl Monitor {
     }
 
     /// A question to all takes its whole timeout, because nobody knows how many will answer.
-    fn asking(&self, workers: &[String]) -> Control {
+    pub fn asking(&self, workers: &[String]) -> Control {
         let timeout = if workers.is_empty() { REPLY_TIMEOUT / 3 } else { REPLY_TIMEOUT };
         self.client.control().destination(workers).reply().timeout(timeout)
     }

@@ -13,6 +13,7 @@ use crate::error::Error;
 use crate::text::duration;
 
 const PORT: u16 = 5555;
+pub(crate) const DEFAULT_DB: &str = "celeriac-monitor.db";
 /// Flower's options that protect it. Without them the monitor would be more open than its operator thinks.
 const PROTECTING: [&str; 4] = ["auth", "certfile", "keyfile", "unix-socket"];
 /// Flower's other options that have no effect here.
@@ -70,7 +71,7 @@ pub struct Options {
     #[arg(num_args = 0..=1, default_missing_value = "true", default_value = "false", value_parser = BoolishValueParser::new())]
     pub(crate) enable_events: bool,
     /// The SQLite file of the history.
-    #[arg(long, env = "FLOWER_DB", value_name = "FILE", default_value = "celeriac-monitor.db")]
+    #[arg(long, env = "FLOWER_DB", value_name = "FILE", default_value = DEFAULT_DB)]
     pub(crate) db: PathBuf,
     /// The maximum number of tasks in the history.
     #[arg(long, env = "FLOWER_MAX_TASKS", value_name = "COUNT", default_value_t = 1_000_000)]

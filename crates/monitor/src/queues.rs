@@ -11,6 +11,8 @@ const MAX_QUEUES: usize = 500;
 const WINDOW: f64 = 65.0;
 /// Seconds after which an empty queue is forgotten that no worker, task or setting has named.
 const UNUSED: f64 = 86_400.0;
+/// Of more marks, every second one is dropped.
+const MAX_MARKS: usize = 512;
 
 #[derive(Debug, Clone, Copy, Default)]
 struct Sample {
@@ -28,6 +30,9 @@ pub struct Queue {
     named: f64,
     current: Sample,
     samples: VecDeque<Sample>,
+    /// How many messages have left it. Each mark has a time, and that number once all have left that waited then.
+    departed: u64,
+    marks: VecDeque<(f64, u64)>,
 }
 
 /// Tasks per second.
@@ -45,6 +50,36 @@ impl Queue {
     /// The messages that no worker has taken, if the broker counts them.
     pub fn depth(&self) -> Option<u64> {
         self.current.depth
+    }
+
+    /// A time at which its oldest message waited already: fewer have left since than were there. It needs no send times.
+    pub fn waiting_since(&self) -> Option<f64> {
+        self.marks.front().map(|(time, _)| *time)
+    }
+
+    /// The seconds from then to the last sample.
+    pub fn least_age(&self) -> Option<f64> {
+        self.waiting_since().map(|since| self.samples.back().map_or(0.0, |last| last.at - since))
+    }
+
+    /// Starts that count anew, because messages may leave without an event.
+    pub fn lose_count(&mut self) {
+        self.marks.clear();
+    }
+
+    fn mark(&mut self) {
+        let (last, Sample { at, depth, received, .. }) =
+            (self.samples.back().copied().unwrap_or_default(), self.current);
+        let Some(depth) = depth else { return self.lose_count() };
+        self.departed += (received - last.received).max(last.depth.unwrap_or(0).saturating_sub(depth));
+        let (departed, mut index, is_full) = (self.departed, 0, self.marks.len() >= MAX_MARKS);
+        self.marks.retain(|(_, all)| {
+            index += 1;
+            *all > departed && depth > 0 && !(is_full && index % 2 == 0)
+        });
+        if self.marks.back().map_or(departed, |(_, all)| *all) < departed + depth {
+            self.marks.push_back((at, departed + depth));
+        }
     }
 
     pub fn rates(&self) -> Option<Rates> {
@@ -100,6 +135,7 @@ impl Queues {
     pub fn sample(&mut self, name: &str, depth: Option<u64>, now: f64) {
         let Some(queue) = self.0.get_mut(name) else { return };
         (queue.current.at, queue.current.depth) = (now, depth);
+        queue.mark();
         queue.samples.retain(|sample| now - sample.at <= WINDOW);
         queue.samples.push_back(queue.current);
         if depth.unwrap_or(0) == 0 && now - queue.named > UNUSED {
@@ -111,6 +147,20 @@ impl Queues {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_oldest_message_has_waited_since_more_were_there_than_have_left() {
+        let mut queues = Queues::default();
+        queues.name("q", 0.0);
+        // Ten arrive and five leave between two samples, and a purge ends that.
+        let ages =
+            [(0.0, 10), (10.0, 15), (20.0, 20), (30.0, 25), (40.0, 30), (50.0, 0)].map(|(now, depth)| {
+                queues.sample("q", Some(depth), now);
+                (0..5).for_each(|_| queues.count("q", Step::Received, now));
+                queues.0["q"].least_age()
+            });
+        assert_eq!(ages, [Some(0.0), Some(10.0), Some(10.0), Some(20.0), Some(20.0), None]);
+    }
 
     #[test]
     fn the_time_to_drain_follows_from_the_decline() {

@@ -6,6 +6,8 @@ use celeriac_broker::url::sanitize;
 use celeriac_protocol::Value;
 use chrono::DateTime;
 
+/// What stands for a value that is not known.
+pub const NONE: &str = "–";
 const MASK: &str = "********";
 /// Settings whose names contain one of these are secret.
 const SECRET: [&str; 11] =
@@ -51,6 +53,21 @@ pub fn seconds(seconds: f64) -> String {
         time @ ..172_800.0 => format!("{:.0} h", time / 3600.0),
         time => format!("{:.0} days", (time / 86_400.0).min(1e6)),
     }
+}
+
+/// `512 kB`, `1,024 MB`.
+pub fn bytes(bytes: u64) -> String {
+    if bytes < 1_000_000 {
+        format!("{} kB", bytes / 1000)
+    } else {
+        format!("{} MB", count(bytes / 1_000_000))
+    }
+}
+
+/// The reprs of a task's arguments in one short line, without those that are empty.
+pub fn arguments(args: Option<&str>, kwargs: Option<&str>) -> String {
+    let texts = [args, kwargs].into_iter().flatten().filter(|text| !matches!(*text, "()" | "[]" | "{}"));
+    cut(&texts.map(|text| cut(text, 160)).collect::<Vec<_>>().join(" "), 160)
 }
 
 /// Seconds since 1970, in ISO 8601.

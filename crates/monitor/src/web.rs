@@ -5,12 +5,14 @@
 //! | `access` | who may send which request |
 //! | `request` | the parameters of a request, and answers that are errors |
 //! | `site` | the state of the server: actions that wait for a confirmation, and their outcomes |
+//! | `looks` | what pages ask of workers, the broker and the result store |
 //! | `pages`, `act` | the pages, and what their buttons do; `templates/` and `static/` have the rest |
 //! | `api` | Flower's API and metrics |
 
 mod access;
 mod act;
 mod api;
+mod looks;
 mod pages;
 mod request;
 mod site;
@@ -86,6 +88,8 @@ fn router(site: Arc<Site>) -> Router {
         .route("/task/{*id}", get(pages::task::show))
         .route("/failures", get(pages::failures::show))
         .route("/queues", get(pages::queues::show))
+        .route("/queue/{*name}", get(pages::queue::show))
+        .route("/timing", get(pages::timing::show))
         .route("/cluster", get(pages::cluster::show))
         .route("/worker/{*name}", get(pages::worker::show))
         .route("/schedule", get(pages::schedule::show))

@@ -1,6 +1,7 @@
 //! The connection as the worker and clients use it.
 
 mod bindings;
+mod browse;
 mod candidate;
 mod declare;
 pub(crate) mod open;
@@ -91,6 +92,11 @@ impl Connection for RedisConnection {
         }
         let len = self.queue("len", queue).await?;
         len.ok_or_else(|| Error::NotFound(format!("queue {queue}")))
+    }
+
+    async fn browse(&self, queue: &str, limit: usize) -> Result<Vec<Message>, Error> {
+        self.state.check()?;
+        browse::browse(&self.state.client, queue, limit).await
     }
 
     async fn purge(&self, queue: &str) -> Result<u64, Error> {

@@ -3,8 +3,8 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use celeriac_broker::ledger::{Ledger, Purpose, Rows, polled};
 use celeriac_broker::{
-    Address, Binding, Connection, Error, ExactPrefetch, Inbox, Prefetch, Published, Session, Settlement,
-    Subscription, Topology,
+    Address, Binding, Connection, Envelope, Error, ExactPrefetch, Inbox, Prefetch, Published, Session,
+    Settlement, Subscription, Topology,
 };
 use celeriac_protocol::Message;
 use tokio::sync::mpsc;
@@ -55,6 +55,13 @@ impl Connection for SqliteConnection {
     async fn queue_len(&self, queue: &str) -> Result<u64, Error> {
         let queue = queue.to_owned();
         self.engine.run(move |tx| tx.queue_len(&queue)).await
+    }
+
+    async fn browse(&self, queue: &str, limit: usize) -> Result<Vec<Message>, Error> {
+        let queue = queue.to_owned();
+        let payloads = self.engine.run(move |tx| tx.browse(&queue, limit)).await?;
+        let envelopes = payloads.into_iter().filter_map(|payload| Envelope::decode(payload.into()).ok());
+        Ok(envelopes.map(|envelope| envelope.message).collect())
     }
 
     async fn purge(&self, queue: &str) -> Result<u64, Error> {

@@ -56,7 +56,7 @@ def warn_of_plugin(command: str) -> None:
 
 
 def run_client(app: Any, words: list[str]) -> None:
-    """Runs `schedule`, `monitor` or `failed`."""
+    """Runs `schedule`, `monitor`, `failed` or `show`."""
     if words[0] == "schedule":
         run_schedule(app, words)
     else:

@@ -20,6 +20,19 @@ def deployment_facts(app: Any) -> dict[str, Any]:
     return {"own_queues": sorted(queues), "names_queues": bool(app.conf.task_routes) or queues != {default}}
 
 
+def routed_queues(app: Any) -> list[str]:
+    """The queues that tasks are sent to. Routes may name tasks that only another app has."""
+    calls = [*({"task": name} for name in app.tasks if not name.startswith("celery.")), *app.conf.beat_schedule.values()]
+    named = {place for call in calls for place in places_of(app, call)[:1]}
+    with suppress(Exception):
+        for router in app.amqp.routes:
+            for route in (*getattr(router, "map", {}).values(), *getattr(router, "patterns", {}).values()):
+                queue = route.get("queue") if isinstance(route, Mapping) else route
+                named.add(getattr(queue, "name", queue))
+    broadcasts = {queue.alias for queue in app.conf.task_queues or () if isinstance(queue, Broadcast)}
+    return sorted(name for name in named - broadcasts if isinstance(name, str) and not name.startswith("bcast."))
+
+
 def queue_of(app: Any, entry: Mapping[str, Any]) -> str | None:
     """What a periodic task states as its queue. Celery's own ones belong to every stage."""
     places = [] if str(entry["task"]).startswith("celery.") else places_of(app, entry)

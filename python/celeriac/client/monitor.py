@@ -1,4 +1,4 @@
-"""`celeriac monitor` and `celeriac failed`. The messenger does the work (`crates/cli/src/monitor`)."""
+"""`celeriac monitor`, `failed` and `show`. The messenger does the work (`crates/cli/src/monitor`)."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from ..report.queues import queue_facts
 from ..report.settings import setting_facts
 from ..report.worker import own_content_type, reads_json
 from .answers import Answers
-from .deployment import deployment_facts
+from .deployment import deployment_facts, routed_queues
 from .link import Link
 
 
@@ -53,7 +53,8 @@ def facts(app: Any, words: list[str], beat_name: Any) -> Any:
         "event_content_type": own_content_type(app.conf.event_serializer),
         "replaces_json": not reads_json(),
         "tasks": list(app.tasks),
-        "has_results": words[0] == "monitor" and has_results(app),
+        "has_results": words[0] != "failed" and has_results(app),
+        "routed_queues": routed_queues(app),
         **deployment_facts(app),
     })  # fmt: skip
 

@@ -41,6 +41,7 @@ def add_to(group: Any) -> None:
         Check("check-worker", hidden=True),
         client("failed", "List, show, retry or delete failed tasks."),
         client("monitor", "Show the cluster in a browser."),
+        client("show", "Show what a task does, what waits, and what is slow."),
         client("schedule", "List, pause, resume or run periodic tasks."),
     ):
         group.commands.setdefault(command.name, command)

@@ -49,6 +49,7 @@ fn prepare(link: &Arc<AppLink>, start: Value) -> Result<(Command, Client)> {
         schedule_id,
         app_id,
         own_queues,
+        routed_queues,
         names_queues,
         tasks,
         has_results,
@@ -62,5 +63,5 @@ fn prepare(link: &Arc<AppLink>, start: Value) -> Result<(Command, Client)> {
     }
     let app = Arc::new(PythonApp { link: link.clone(), tasks, has_results, replaces_json });
     let client = Client::new(settings, producer, app.clone(), app, schedule_id);
-    Ok((Command::parse(&words)?, client.confined(app_id, own_queues, names_queues)))
+    Ok((Command::parse(&words)?, client.confined(app_id, own_queues, names_queues).routing_to(routed_queues)))
 }

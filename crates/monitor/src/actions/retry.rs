@@ -9,17 +9,15 @@ use uuid::Uuid;
 use super::scope::{FOREIGN, Scope};
 use crate::app::Resend;
 use crate::error::Error;
-use crate::history::{State, Task, tasks};
+use crate::history::{State, Task, Unkept, tasks};
 use crate::monitor::Monitor;
 use crate::text::counted;
 
 /// Why a task cannot be retried.
-const NO_SOURCE: &str = "its exact arguments are not stored, and events hold only a shortened form. \
-     Set celeriac_keep_failed to make future failures retryable";
+const NO_SOURCE: &str = "its exact arguments are not stored, and events hold only a shortened form";
 const GONE: &str =
     "its kept message no longer exists: it was retried or deleted, has expired, or was refused by the broker";
-const CHANGED: &str = "the arguments in its result differ from those that it was sent with. \
-     Set celeriac_keep_failed to make future failures retryable";
+const CHANGED: &str = "the arguments in its result differ from those that it was sent with";
 
 /// How long the broker may take to confirm a task. Meanwhile nobody else can read or delete kept tasks.
 const CONFIRMATION: Duration = Duration::from_secs(30);
@@ -32,18 +30,31 @@ pub fn is_candidate(task: &Task) -> bool {
     task.state() == State::Failed && task.retried_as.is_none()
 }
 
+/// Adds why the task's message is not kept.
+fn and_not_kept(reason: &str, task: &Task) -> String {
+    let cause = match task.unkept {
+        Some(Unkept::Celery) => "It has run on a worker of Celery, and only celeriac's workers keep messages",
+        Some(Unkept::Large) => "Its message is not kept, because it is larger than celeriac_failed_max_size",
+        Some(Unkept::Off) => "Set celeriac_keep_failed on its worker to make future failures retryable",
+        None => "No event says that its worker keeps its message",
+    };
+    format!("{reason}. {cause}")
+}
+
 /// The queue to which a task can be sent with the arguments in its result, or why it cannot.
 pub async fn queue_by_result(monitor: &Monitor, task: &Task, patience: Duration) -> Result<String, String> {
     if task.was_kept || !monitor.client.app.has_results() {
-        return Err(if task.was_kept { GONE } else { NO_SOURCE }.to_owned());
+        return Err(if task.was_kept { GONE.to_owned() } else { and_not_kept(NO_SOURCE, task) });
     }
     let stored = tokio::time::timeout(patience, monitor.client.app.result(&task.id)).await;
     let stored = stored.unwrap_or_else(|_| Err("no answer in time".to_owned()));
     let stored = stored.map_err(|reason| format!("its result cannot be read: {reason}"))?;
     // Celery stores the arguments as the task has left them, by another serializer.
-    let mut pairs = [&task.args, &task.kwargs].into_iter().zip(stored.arguments.ok_or(NO_SOURCE)?);
+    let mut pairs = [&task.args, &task.kwargs]
+        .into_iter()
+        .zip(stored.arguments.ok_or_else(|| and_not_kept(NO_SOURCE, task))?);
     if !pairs.all(|(sent, stored)| sent.as_ref().is_none_or(|sent| look_alike(sent, &stored))) {
-        return Err(CHANGED.to_owned());
+        return Err(and_not_kept(CHANGED, task));
     }
     let by_key = stored.routing_key.filter(|key| monitor.live().queues.0.contains_key(key));
     let queue =

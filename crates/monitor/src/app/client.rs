@@ -18,6 +18,7 @@ pub struct Client {
     pub(crate) schedule_id: Option<String>,
     /// What may be changed. Without it, that is everything on the broker.
     pub(crate) deployment: Option<Deployment>,
+    routed_queues: Arc<[String]>,
 }
 
 impl Client {
@@ -30,7 +31,13 @@ impl Client {
         schedule_id: String,
     ) -> Self {
         let parts = ClientParts { settings, producer: Arc::new(producer), codec: Some(codec) };
-        Client { parts: Arc::new(parts), app, schedule_id: Some(schedule_id), deployment: None }
+        Client {
+            parts: Arc::new(parts),
+            app,
+            schedule_id: Some(schedule_id),
+            deployment: None,
+            routed_queues: Arc::default(),
+        }
     }
 
     /// Leaves the tasks, queues and workers of other apps alone.
@@ -39,6 +46,21 @@ impl Client {
     pub fn confined(self, id: String, queues: Vec<String>, names_queues: bool) -> Self {
         let deployment = Deployment { id, queues: queues.into_iter().collect(), names_queues };
         Client { deployment: Some(deployment), ..self }
+    }
+
+    /// Has these queues shown, even if no worker consumes them.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn routing_to(self, queues: Vec<String>) -> Self {
+        Client { routed_queues: queues.into(), ..self }
+    }
+
+    /// The queues that the app defines, or routes tasks to.
+    pub(crate) fn queues(&self) -> impl Iterator<Item = &str> {
+        let settings = &self.producer().settings().queues;
+        let default = settings.known.is_empty().then_some(&*settings.default);
+        let known = settings.known.iter().map(|queue| queue.name()).chain(default);
+        known.chain(self.routed_queues.iter().map(String::as_str))
     }
 
     pub(crate) fn producer(&self) -> &Producer {
@@ -54,6 +76,12 @@ impl From<celeriac::App> for Client {
     fn from(app: celeriac::App) -> Self {
         let parts =
             ClientParts { settings: app.settings().clone(), producer: app.producer().clone(), codec: None };
-        Client { parts: Arc::new(parts), app: Arc::new(RustApp(app)), schedule_id: None, deployment: None }
+        Client {
+            parts: Arc::new(parts),
+            app: Arc::new(RustApp(app)),
+            schedule_id: None,
+            deployment: None,
+            routed_queues: Arc::default(),
+        }
     }
 }

@@ -7,14 +7,19 @@ use std::time::{Duration, Instant};
 use celeriac_broker::Error;
 use celeriac_worker::wall::now;
 
-use crate::monitor::Monitor;
+use crate::app::Client;
+use crate::history::backlog;
+use crate::monitor::{Live, Monitor};
 
 pub(super) async fn follow(monitor: Arc<Monitor>) {
     let mut next_search = Instant::now();
     loop {
         if monitor.is_watched() && Instant::now() >= next_search {
             let start = Instant::now();
-            let _ = tokio::time::timeout(Duration::from_secs(10), search(&monitor)).await;
+            let searching = search(&monitor.client, |name| monitor.live().queues.0.contains_key(name));
+            if let Ok(Ok(names)) = tokio::time::timeout(Duration::from_secs(10), searching).await {
+                names.iter().for_each(|name| _ = monitor.live().queues.name(name, now()));
+            }
             // On Redis it reads the names of all keys.
             next_search = start + (start.elapsed() * 100).max(Duration::from_secs(30));
         }
@@ -26,39 +31,69 @@ pub(super) async fn follow(monitor: Arc<Monitor>) {
                 .and_then(|depth| depth.inspect_err(|error| tracing::debug!("{name}: {error}")).ok());
             monitor.live().queues.sample(&name, depth, now());
         }
+        store(&monitor).await;
         // Many queues take at most a fifth of the time.
         tokio::time::sleep((start.elapsed() * 4).min(Duration::from_secs(20))).await;
         monitor.pause(2, 20).await;
     }
 }
 
+async fn store(monitor: &Monitor) {
+    let backlogs: Vec<_> = {
+        let live = &mut *monitor.live();
+        let uncounted: Vec<_> =
+            live.queues.0.keys().filter(|name| !is_counted(live, name)).cloned().collect();
+        uncounted
+            .iter()
+            .for_each(|name| live.queues.0.get_mut(name).into_iter().for_each(|queue| queue.lose_count()));
+        let all = live.queues.0.iter();
+        all.filter_map(|(name, queue)| {
+            Some((name.clone(), queue.depth().filter(|depth| *depth > 0)?, queue.waiting_since()))
+        })
+        .collect()
+    };
+    if !backlogs.is_empty() {
+        let note = move |writer: &mut crate::history::Writer| {
+            backlogs
+                .iter()
+                .try_for_each(|(name, depth, since)| backlog::note(&writer.db, name, *depth, *since, now()))
+        };
+        let _ = monitor.history.write(note).await; // the loop of events reports a history that fails
+    }
+}
+
+/// Whether each message that leaves a queue with a backlog causes an event.
+fn is_counted(live: &Live, queue: &str) -> bool {
+    let mut consumers =
+        live.cluster.online().filter(|(_, worker)| worker.queues.is_none() || worker.consumes(queue));
+    let has_backlog = live.queues.0.get(queue).is_some_and(|queue| queue.depth() > Some(0));
+    has_backlog && now() - live.caught_up < 5.0 && consumers.all(|(_, worker)| worker.reports_queues())
+}
+
 /// Finds queues with messages that nobody has named. RabbitMQ does not list its queues.
-async fn search(monitor: &Monitor) -> Result<(), Error> {
-    let bindings = monitor.client.producer().publisher().connection().await?.bindings().await?;
-    let events = &monitor.client.parts.settings.events.queue.name;
+pub async fn search(client: &Client, is_known: impl Fn(&str) -> bool) -> Result<Vec<String>, Error> {
+    let bindings = client.producer().publisher().connection().await?.bindings().await?;
+    let events = &client.parts.settings.events.queue.name;
     let is_internal =
         |name: &str| name.ends_with(".pidbox") || name.starts_with(events) || name.starts_with("celeriac.");
+    let mut found = Vec::new();
     for name in BTreeSet::from_iter(bindings.into_iter().map(|binding| binding.queue)) {
-        let is_new = !is_internal(&name) && !monitor.live().queues.0.contains_key(&name);
+        let is_new = !is_internal(&name) && !is_known(&name);
         // The queue of a client's results has a UUID as its name.
-        if is_new && name.parse::<uuid::Uuid>().is_err() && depth(monitor, &name).await? > 0 {
-            monitor.live().queues.name(&name, now());
+        if is_new && name.parse::<uuid::Uuid>().is_err() && depth(client, &name).await? > 0 {
+            found.push(name);
         }
     }
-    Ok(())
+    Ok(found)
 }
 
 /// The queues of the app, of the workers and of recent tasks.
 fn names(monitor: &Monitor) -> Vec<String> {
-    let (live, settings) = (&mut *monitor.live(), &monitor.client.producer().settings().queues);
+    let live = &mut *monitor.live();
     let consumed: BTreeSet<_> =
         live.cluster.online().flat_map(|(_, worker)| worker.queues.iter().flatten()).collect();
-    let of_app = settings
-        .known
-        .iter()
-        .map(|queue| queue.name())
-        .chain(settings.known.is_empty().then_some(&*settings.default));
-    for name in of_app.chain(live.paused.keys().chain(consumed).map(String::as_str)) {
+    let others = live.paused.keys().chain(consumed).chain(&monitor.options.own_queues);
+    for name in monitor.client.queues().chain(others.map(String::as_str)) {
         live.queues.name(name, now());
     }
     live.queues.0.keys().cloned().collect()
@@ -74,7 +109,7 @@ async fn sample(monitor: &Monitor, name: &str) -> Result<u64, Error> {
     if is_missing {
         return Ok(0);
     }
-    let length = length(monitor, name).await?;
+    let length = length(&monitor.client, name).await?;
     let is_amqp = monitor.client.producer().publisher().transport().name() == "amqp";
     if let Some(queue) = monitor.live().queues.0.get_mut(name) {
         queue.absence.note(is_amqp && length.is_none(), now());
@@ -83,12 +118,12 @@ async fn sample(monitor: &Monitor, name: &str) -> Result<u64, Error> {
 }
 
 /// A queue that does not exist is empty.
-pub async fn depth(monitor: &Monitor, queue: &str) -> Result<u64, Error> {
-    Ok(length(monitor, queue).await?.unwrap_or(0))
+pub async fn depth(client: &Client, queue: &str) -> Result<u64, Error> {
+    Ok(length(client, queue).await?.unwrap_or(0))
 }
 
-async fn length(monitor: &Monitor, queue: &str) -> Result<Option<u64>, Error> {
-    let publisher = monitor.client.producer().publisher();
+async fn length(client: &Client, queue: &str) -> Result<Option<u64>, Error> {
+    let publisher = client.producer().publisher();
     let connection = publisher.connection().await?;
     match connection.queue_len(queue).await {
         Err(Error::NotFound(_)) => Ok(None),

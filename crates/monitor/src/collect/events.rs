@@ -18,6 +18,7 @@ use tokio::time::{Instant, timeout_at};
 use super::event_queue;
 use crate::history::{State, Step, Task, timeline};
 use crate::monitor::Monitor;
+use crate::queues::Queue;
 
 /// The most messages that are not stored yet.
 const PREFETCH: u16 = 1000;
@@ -194,11 +195,12 @@ async fn record(monitor: &Arc<Monitor>, events: Vec<Event>) -> bool {
         writer.record(&events, now, |event, task, step| {
             let mut live = shared.live();
             live.metrics.observe(event, task, step, now);
+            live.timings.add(task, step);
             live.failures += u64::from(matches!(step, Step::Ended { state: State::Failed, .. }));
             task.queue.iter().for_each(|queue| live.queues.count(queue, step, now));
         })?;
         news.changes.iter().try_for_each(|change| timeline::add_change(&writer.db, change))?;
-        news.gone.iter().try_for_each(|(worker, before)| writer.abandon(worker, *before))
+        news.gone.iter().try_for_each(|(worker, before, has_died)| writer.abandon(worker, *before, *has_died))
     });
     let error = stored.await.err().map(|error| error.to_string());
     let known = std::mem::replace(&mut monitor.live().unwritable, error.clone());
@@ -215,6 +217,7 @@ async fn catch_up(monitor: &Arc<Monitor>, tolerance: f64) {
         let live = &mut *monitor.live();
         if now - std::mem::replace(&mut live.caught_up, now) > tolerance.min(3.0) {
             live.cluster.after_gap(now);
+            live.queues.0.values_mut().for_each(Queue::lose_count);
         }
         live.cluster.sweep(now, keep);
         live.metrics.sweep(&live.cluster, now, keep);
@@ -223,9 +226,13 @@ async fn catch_up(monitor: &Arc<Monitor>, tolerance: f64) {
     if has_news {
         record(monitor, Vec::new()).await;
     }
-    let noted = monitor.history.write(move |writer| match timeline::complete(&writer.db, now, tolerance)? {
-        true => writer.check_waiting(now + TOLERANCE),
-        false => Ok(()),
+    let noted = monitor.history.write(move |writer| {
+        writer.store_timings(now)?;
+        if timeline::complete(&writer.db, now, tolerance)? {
+            writer.check_waiting(now + TOLERANCE)
+        } else {
+            Ok(())
+        }
     });
     if let Err(error) = noted.await {
         monitor.live().unwritable = Some(error.to_string());

@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use celeriac::cli::parts::ledger_broker;
 use celeriac_beat::operations;
+use celeriac_beat::time::seconds;
 use celeriac_broker::Connection;
 
 use crate::error::Error;
-use crate::monitor::{Monitor, Schedule};
+use crate::monitor::{Foreign, Monitor, Schedule};
 
 /// How long the broker may take. A scheduler that has died blocks it for up to 6 s.
 const TIMEOUT: Duration = Duration::from_secs(15);
@@ -32,7 +33,8 @@ pub async fn refresh(monitor: &Monitor) {
             match class {
                 _ if own.as_ref().is_some_and(|own| *own != app) => {}
                 Some(class) => {
-                    schedule.notes.push(format!("{class} keeps the entries of {app}. Use its own tools."))
+                    let seen = operations::last_seen(&*connection).await?.get(&app).copied().map(seconds);
+                    schedule.foreign.push(Foreign { app, class, seen });
                 }
                 None => schedule.entries.extend(operations::list(&*connection, &app).await?),
             }

@@ -49,9 +49,17 @@ async fn check(monitor: &Monitor) -> Result<(), Error> {
     }
     let update = move |writer: &mut crate::history::Writer| {
         findings.iter().try_for_each(|(seen, is_held, stored, asks_again)| {
+            // `replace` sends tasks, and then ends without an event and without a result.
+            let is_replaced = *is_held == Some(false)
+                && seen.state() == State::Started
+                && !tasks::children(&writer.db, &seen.id, 1)?.is_empty();
+            let is_replaced = is_replaced && !asks_again;
             writer.update(&seen.id, |task| {
                 if task.attempts == seen.attempts {
                     settle(task, *is_held, stored.as_ref(), *asks_again);
+                    let last =
+                        task.attempts.last_mut().filter(|last| is_replaced && last.state == State::Unknown);
+                    last.into_iter().for_each(|attempt| attempt.note_replaced());
                 }
             })
         })
@@ -95,7 +103,7 @@ fn settle(task: &mut Task, is_held: Option<bool>, stored: Option<&StoredResult>,
         task.is_from_store = true;
     } else if is_held == Some(false) {
         let worker = task.worker().unwrap_or_default().to_owned();
-        task.abandon(&worker, f64::MAX);
+        task.abandon(&worker, f64::MAX, false);
     }
     let is_open = asks_again || matches!(task.state(), State::Received | State::Started);
     task.check_at = is_open.then(|| now() + (now() - task.at).clamp(10.0, 600.0));

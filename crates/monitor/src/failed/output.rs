@@ -7,23 +7,15 @@ use celeriac_protocol::{Map, Value};
 use celeriac_worker::failed::FailedTask;
 
 use crate::error::Error;
-use crate::text::{cut, iso};
+use crate::terminal::{self, json, printable};
+use crate::text::iso;
 
 /// Writes summaries.
 pub(super) fn table(tasks: &[Map], out: &mut Vec<u8>) -> Result<(), Error> {
     let head = ["failed", "id", "name", "queue", "exception"];
-    let cell = |task: &Map, column| {
-        printable(&cut(task.get(column).and_then(Value::as_str).unwrap_or_default(), 100), false)
-    };
-    let rows = tasks.iter().map(|task| head.map(|column| cell(task, column)));
-    let rows: Vec<_> = [head.map(str::to_owned)].into_iter().chain(rows).collect();
-    let widths =
-        [0, 1, 2, 3, 4].map(|column| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0));
-    for row in rows {
-        let cells: Vec<_> = row.iter().zip(widths).map(|(cell, width)| format!("{cell:width$}")).collect();
-        writeln!(out, "{}", cells.join("  ").trim_end())?;
-    }
-    Ok(())
+    let cell = |task: &Map, column| task.get(column).and_then(Value::as_str).unwrap_or_default().to_owned();
+    let rows = tasks.iter().map(|task| head.map(|column| cell(task, column)).into());
+    terminal::table([head.map(str::to_owned).into()].into_iter().chain(rows).collect(), out)
 }
 
 pub(super) fn details(task: FailedTask, is_json: bool, out: &mut Vec<u8>) -> Result<(), Error> {
@@ -67,17 +59,4 @@ pub(super) fn summary(task: &FailedTask) -> Map {
         ("retries", task.message.headers.retries.into()),
         ("exception", task.exception.as_str().into()),
     ])
-}
-
-pub(super) fn json(value: &impl serde::Serialize, out: &mut Vec<u8>) -> Result<(), Error> {
-    serde_json::to_writer(&mut *out, value).map_err(std::io::Error::from)?;
-    Ok(writeln!(out)?)
-}
-
-/// Keeps text from tasks from controlling the terminal.
-pub(super) fn printable(text: &str, has_lines: bool) -> String {
-    let is_plain = |character: char| !character.is_control() || has_lines && character == '\n';
-    text.chars()
-        .map(|one| if is_plain(one) { one.to_string() } else { one.escape_default().to_string() })
-        .collect()
 }

@@ -7,9 +7,9 @@ use celeriac_worker::failed::FailedTask;
 use celeriac_worker::wall::now;
 use clap::Args;
 
-use super::output::printable;
 use crate::deployment::Deployment;
 use crate::error::Error;
+use crate::terminal::printable;
 use crate::text::{counted, cut, duration};
 
 /// Conditions, all of which a task meets.

@@ -7,8 +7,7 @@ use crate::text::duration;
 
 const MAX_LENGTH: usize = 2048;
 const MAX_TERMS: usize = 32;
-const KEYS: &str =
-    "state, name, queue, worker, exception, since, until, id, parent, retried, args, kwargs and result";
+const KEYS: &str = "state, name, queue, worker, exception, since, until, id, parent, retried, dismissed, args, kwargs and result";
 /// What a word without a key is looked for in.
 const ALL_TEXT: &str = "(id LIKE ?# ESCAPE '\\' OR args LIKE ?# ESCAPE '\\' OR kwargs LIKE ?# ESCAPE '\\' \
                         OR result LIKE ?# ESCAPE '\\' OR exception LIKE ?# ESCAPE '\\')";
@@ -30,6 +29,9 @@ pub enum Term {
     Id(&'static str, String),
     /// Whether an operator has retried it.
     Retried(bool),
+    Dismissed(bool),
+    /// It waits for an ETA after this time.
+    Scheduled(f64),
     /// A part of a column, or of the name or any text.
     Text(Option<&'static str>, String),
 }
@@ -83,7 +85,11 @@ impl Filter {
                 Term::Id(column, id) => {
                     format!("seq IN (SELECT seq FROM detail WHERE {column} = {})", add(id.clone().into()))
                 }
-                Term::Retried(is_retried) => format!("+retried = {}", u8::from(*is_retried)),
+                Term::Retried(is_retried) => format!("(retried = 1) = {is_retried}"),
+                Term::Dismissed(is_dismissed) => format!("(retried = 2) = {is_dismissed}"),
+                Term::Scheduled(now) => {
+                    format!("seq IN (SELECT seq FROM scheduled WHERE eta > {})", add((*now).into()))
+                }
                 Term::Text(..) => return None,
             })
         });
@@ -161,9 +167,11 @@ fn term(Word { key, value, is_quoted }: Word, now: f64) -> Result<Term, String> 
     };
     let state = |name: &str| {
         let states = State::ALL.map(|(_, name, _)| name).join(", ");
-        State::from_name(name).ok_or_else(|| format!("{name:?} is not a state. The states are {states}."))
+        State::from_name(name)
+            .ok_or_else(|| format!("{name:?} is not a state. The states are {states}; or scheduled alone."))
     };
     Ok(match &*key {
+        "state" if value.eq_ignore_ascii_case("scheduled") => Term::Scheduled(now),
         "state" => Term::State(value.split(',').map(state).collect::<Result<_, _>>()?),
         "name" => label("name"),
         "queue" => label("queue"),
@@ -174,7 +182,8 @@ fn term(Word { key, value, is_quoted }: Word, now: f64) -> Result<Term, String> 
         "id" => Term::Id("id", value),
         "parent" => Term::Id("parent", value),
         "retried" if value == "yes" || value == "no" => Term::Retried(value == "yes"),
-        "retried" => return Err("retried: takes yes or no.".to_owned()),
+        "dismissed" if value == "yes" || value == "no" => Term::Dismissed(value == "yes"),
+        "retried" | "dismissed" => return Err(format!("{key}: takes yes or no.")),
         "args" => Term::Text(Some("args"), value),
         "kwargs" => Term::Text(Some("kwargs"), value),
         "result" => Term::Text(Some("result"), value),

@@ -2,7 +2,9 @@
 
 use std::path::Path;
 
-use rusqlite::Connection;
+use rusqlite::{Connection, OpenFlags};
+
+use crate::error::Error;
 
 /// `celm`: tells the file from those of other programs.
 const APPLICATION: i32 = 0x6365_6c6d;
@@ -33,6 +35,41 @@ CREATE TABLE change (at REAL NOT NULL, worker TEXT NOT NULL, kind TEXT NOT NULL,
 CREATE TABLE paused (queue TEXT NOT NULL, worker TEXT NOT NULL, PRIMARY KEY (queue, worker));
 CREATE TABLE monitor (id TEXT NOT NULL, complete_until REAL);
 ";
+
+/// What 0.2.0 lacks. It opens a file with these too, so the version stays.
+const ADDITIONS: &str = "
+CREATE INDEX IF NOT EXISTS task_unfinished ON task (state, queue) WHERE state <= 2;
+CREATE TABLE IF NOT EXISTS scheduled (seq INTEGER PRIMARY KEY, queue INTEGER NOT NULL, eta REAL NOT NULL, deaths INTEGER NOT NULL);
+CREATE INDEX IF NOT EXISTS scheduled_queue ON scheduled (queue, eta);
+CREATE INDEX IF NOT EXISTS scheduled_held ON scheduled (eta) WHERE deaths > 0;
+CREATE TABLE IF NOT EXISTS backlog (
+    queue TEXT NOT NULL, minute INTEGER NOT NULL, depth INTEGER NOT NULL, since REAL, at REAL NOT NULL,
+    PRIMARY KEY (queue, minute)
+) WITHOUT ROWID;
+CREATE TABLE IF NOT EXISTS timing (
+    seconds INTEGER NOT NULL, start INTEGER NOT NULL, name TEXT NOT NULL, queue TEXT NOT NULL, json TEXT NOT NULL,
+    UNIQUE (seconds, start, name, queue)
+);
+CREATE INDEX IF NOT EXISTS timing_name ON timing (name, seconds, start);
+";
+
+/// Opens the history of a monitor that may be running.
+pub fn open_to_read(path: &Path) -> Result<Connection, Error> {
+    let open = || -> Result<Connection, Box<dyn std::error::Error>> {
+        std::fs::File::open(path)
+            .map_err(|error| format!("{error}; name the file of a monitor with --db"))?;
+        let connection =
+            Connection::open_with_flags(std::path::absolute(path)?, OpenFlags::SQLITE_OPEN_READ_ONLY)?;
+        let number = |sql| connection.query_row(sql, [], |row| row.get::<_, i32>(0));
+        let additions = number("SELECT count(*) FROM sqlite_schema WHERE name = 'timing_name'")?;
+        match (number("PRAGMA application_id")?, number("PRAGMA user_version")?, additions) {
+            (APPLICATION, VERSION, 1) => Ok(connection),
+            (APPLICATION, ..) => Err("a monitor of another version of celeriac has this history")?,
+            _ => Err("this file is not a celeriac monitor history")?,
+        }
+    };
+    open().map_err(|error| Error::Open { path: path.display().to_string(), reason: error.to_string() })
+}
 
 /// Opens the file for writing, and creates the tables in an empty one. Any other file stays as it is.
 pub(super) fn open(path: &Path) -> Result<Connection, Box<dyn std::error::Error>> {
@@ -65,5 +102,6 @@ pub(super) fn open(path: &Path) -> Result<Connection, Box<dyn std::error::Error>
         ))?;
         transaction.commit()?;
     }
+    connection.execute_batch(&format!("BEGIN; {ADDITIONS} COMMIT;"))?;
     Ok(connection)
 }

@@ -1,56 +1,21 @@
-//! A task, as its events tell it.
-//!
-//! Events of one worker arrive in order, those of several do not. An event may be missing, or arrive twice after the
-//! monitor was killed. So each event is matched to an attempt, and the state follows from the last attempt.
+//! A task, as the history keeps it.
 
 use celeriac_protocol::{Event, Map, Value, repr, time};
-use celeriac_worker::failed::true_exception;
 use serde::{Deserialize, Serialize};
 
+use super::attempt::{Attempt, is_default};
 use super::state::State;
 use crate::text::{cut, tail};
 
 /// The most bytes of a name or an id, of arguments or a result, and of a traceback.
-const MAX_NAME: usize = 255;
-const MAX_TEXT: usize = 4096;
-const MAX_TRACEBACK: usize = 16_384;
-/// Of more attempts, the first and the last ones are kept.
-const MAX_ATTEMPTS: usize = 30;
+pub(super) const MAX_NAME: usize = 255;
+pub(super) const MAX_TEXT: usize = 4096;
+pub(super) const MAX_TRACEBACK: usize = 16_384;
+/// Seconds after its last event at which an unfinished task is first checked.
+const FIRST_CHECK: f64 = 10.0;
+pub(super) const WORKER_LOST: &str = "WorkerLostError";
 /// The field that the monitor adds to `task-received` of a worker with one queue.
 pub const ONLY_QUEUE: &str = "only_queue";
-
-/// One delivery of a task to a worker. Times are seconds since 1970 by that worker's clock.
-#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct Attempt {
-    pub worker: String,
-    /// The number of retries before it.
-    #[serde(skip_serializing_if = "is_default")]
-    pub retries: u32,
-    #[serde(skip_serializing_if = "is_default")]
-    pub received: Option<f64>,
-    #[serde(skip_serializing_if = "is_default")]
-    pub started: Option<f64>,
-    #[serde(skip_serializing_if = "is_default")]
-    pub ended: Option<f64>,
-    /// When it was over at the latest, if that is known from no event.
-    #[serde(skip_serializing_if = "is_default")]
-    pub ended_by: Option<f64>,
-    pub state: State,
-    #[serde(skip_serializing_if = "is_default")]
-    pub exception: Option<String>,
-}
-
-impl Attempt {
-    /// The time of its first event.
-    pub fn begin(&self) -> f64 {
-        self.received.or(self.started).or(self.ended).or(self.ended_by).unwrap_or_default()
-    }
-
-    fn is_open(&self) -> bool {
-        matches!(self.state, State::Received | State::Started)
-    }
-}
 
 /// A task. The fields that serde skips have columns; the others are stored as JSON.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -81,6 +46,9 @@ pub struct Task {
     /// Whether the broker keeps its message.
     #[serde(skip)]
     pub is_kept: bool,
+    /// Whether an operator has taken its failure off the list.
+    #[serde(skip)]
+    pub is_dismissed: bool,
     /// When to look for an end that no event has reported.
     #[serde(skip)]
     pub check_at: Option<f64>,
@@ -128,10 +96,29 @@ pub struct Task {
     /// Whether its queue is only known as the single one of its worker.
     #[serde(skip_serializing_if = "is_default")]
     pub is_queue_inferred: bool,
+    /// Why its worker does not keep its message.
+    #[serde(skip_serializing_if = "is_default")]
+    pub unkept: Option<Unkept>,
+    /// How often a worker or a process has died with it, as its message says.
+    #[serde(skip_serializing_if = "is_default")]
+    pub deaths: u32,
+    /// The fields of its last event of the app's own kind, while it runs.
+    #[serde(skip_serializing_if = "is_default")]
+    pub progress: Option<Value>,
+    /// Where it was at its hard time limit.
+    #[serde(skip_serializing_if = "is_default")]
+    pub stack: Vec<String>,
 }
 
-fn is_default<T: Default + PartialEq>(value: &T) -> bool {
-    *value == T::default()
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Unkept {
+    /// The worker is Celery's.
+    Celery,
+    /// It exceeds `celeriac_failed_max_size`.
+    Large,
+    /// The worker lacks `celeriac_keep_failed`.
+    Off,
 }
 
 /// What an event has added to a task.
@@ -142,15 +129,18 @@ pub enum Step {
     /// `task-sent`, or an event of the app's own.
     Other,
     Received,
-    /// With the seconds since it was due, and since the worker received it.
+    /// A late `task-sent`, with the seconds that the task has waited.
+    Waited(f64),
+    /// With the seconds since it was due if that is known, and since the worker received it.
     Started {
         waited: Option<f64>,
         prefetched: Option<f64>,
     },
-    /// With the seconds that it ran, if it has started.
+    /// With the seconds that it ran, if it has started, and the bytes by which it has changed its process.
     Ended {
         state: State,
         ran: Option<f64>,
+        growth: Option<i64>,
     },
 }
 
@@ -183,34 +173,44 @@ impl Task {
         Some(time::parse(self.eta.as_deref()?)?.timestamp_micros() as f64 / 1e6)
     }
 
-    pub fn apply(&mut self, event: &Event) -> Step {
-        let step = match event.subject() {
-            "sent" => self.on_sent(event),
-            "received" => self.on_received(event),
-            "started" => self.on_started(event),
-            "succeeded" => self.on_ended(event, State::Succeeded),
-            "failed" => self.on_ended(event, State::Failed),
-            "retried" | "cancelled" => self.on_ended(event, State::Retrying),
-            "revoked" => self.on_ended(event, State::Revoked),
-            "rejected" => self.on_ended(event, State::Rejected),
-            _ => Step::Other,
+    /// The ETA for which it waits.
+    pub fn scheduled_for(&self, now: f64) -> Option<f64> {
+        let is_waiting = matches!(self.label_of_attempt(), "pending" | "received");
+        self.eta_time().filter(|eta| is_waiting && *eta > now)
+    }
+
+    /// Its state, or a more exact word for it.
+    pub fn label(&self, now: f64) -> &'static str {
+        match self.scheduled_for(now) {
+            Some(_) if self.deaths > 0 => "held back",
+            Some(_) => "scheduled",
+            None => self.label_of_attempt(),
+        }
+    }
+
+    fn label_of_attempt(&self) -> &'static str {
+        self.attempts.last().map_or(State::Pending.name(), Attempt::label)
+    }
+
+    /// Whether it has failed because its worker or its process has died.
+    pub fn has_failed_as_lost(&self) -> bool {
+        self.state() == State::Failed && self.exception_type().is_some_and(|class| class == WORKER_LOST)
+    }
+
+    /// Sets when to look for an end that no event has reported.
+    pub fn plan_check(&mut self, now: f64) {
+        self.check_at = match self.state() {
+            State::Received => Some(self.eta_time().map_or(now, |eta| eta.max(now)) + FIRST_CHECK),
+            State::Started => Some(now + FIRST_CHECK),
+            _ => None,
         };
-        self.attempts.sort_by(|one, other| {
-            (one.retries.cmp(&other.retries)).then(one.begin().total_cmp(&other.begin()))
-        });
-        if self.attempts.len() > MAX_ATTEMPTS {
-            self.attempts.remove(1);
-        }
-        if event.timestamp >= self.at {
-            (self.at, self.clock) = (event.timestamp, event.clock.or(self.clock));
-        }
-        step
     }
 
     /// Marks the attempts that a worker had begun before a time, and has not ended.
-    pub fn abandon(&mut self, worker: &str, before: f64) {
+    pub fn abandon(&mut self, worker: &str, before: f64, has_died: bool) {
         for attempt in self.attempts.iter_mut().filter(|attempt| attempt.is_open()) {
             if attempt.worker == worker && attempt.begin() < before {
+                attempt.is_lost = has_died && attempt.state == State::Started;
                 attempt.state = State::Unknown;
             }
         }
@@ -230,7 +230,7 @@ impl Task {
 
     /// Takes the fields that `task-sent` and `task-received` have.
     pub fn describe(&mut self, fields: &Map) {
-        let own = fields.get("celeriac").and_then(Value::as_map);
+        let (own, parent) = (fields.get("celeriac").and_then(Value::as_map), self.parent_id.clone());
         let get = |name| own.and_then(|own| own.get(name)).or_else(|| fields.get(name));
         for (name, field, limit) in [
             ("name", &mut self.name, MAX_NAME),
@@ -249,6 +249,10 @@ impl Task {
         ] {
             *field = text(get(name), limit).or(field.take());
         }
+        // A retry and a replacement name their own id.
+        if self.parent_id.as_ref() == Some(&self.id) {
+            self.parent_id = parent;
+        }
         self.queue.take_if(|queue| queue.is_empty());
         self.is_queue_inferred &= get("queue").is_none();
         if self.queue.is_none() {
@@ -257,120 +261,9 @@ impl Task {
         }
         self.sent = own.and_then(|own| number(own.get("sent"))).or(self.sent);
     }
-
-    fn on_sent(&mut self, event: &Event) -> Step {
-        if self.sent.replace(event.timestamp) == Some(event.timestamp) {
-            return Step::Repeated;
-        }
-        self.describe(&event.fields);
-        self.client = Some(event.hostname.clone());
-        Step::Other
-    }
-
-    fn on_received(&mut self, event: &Event) -> Step {
-        let received = Some(event.timestamp);
-        if self
-            .attempts
-            .iter()
-            .any(|attempt| attempt.worker == event.hostname && attempt.received == received)
-        {
-            return Step::Repeated;
-        }
-        self.describe(&event.fields);
-        let keeps = event.fields.get("celeriac").and_then(|own| own.as_map()?.get("keeps"));
-        self.is_kept_on_failure = keeps == Some(&Value::Bool(true));
-        let retries =
-            event.fields.get("retries").and_then(Value::as_i64).and_then(|count| count.try_into().ok());
-        // A worker whose pool has threads may send this event after the next one.
-        let attempt = self.attempt(event, |attempt| {
-            (attempt.received.is_none() && attempt.begin() >= event.timestamp).then_some(0)
-        });
-        (attempt.received, attempt.retries) = (received, retries.unwrap_or(0));
-        Step::Received
-    }
-
-    fn on_started(&mut self, event: &Event) -> Step {
-        let (started, sent, eta) = (Some(event.timestamp), self.sent, self.eta_time());
-        if self.attempts.iter().any(|attempt| attempt.worker == event.hostname && attempt.started == started)
-        {
-            return Step::Repeated;
-        }
-        let attempt = self.attempt(event, |attempt| {
-            (attempt.started.is_none() && attempt.ended.is_none_or(|ended| ended >= event.timestamp))
-                .then_some(0)
-        });
-        attempt.started = started;
-        if attempt.ended.is_none() {
-            attempt.state = State::Started;
-        }
-        let since = |time: f64| (event.timestamp - time).max(0.0);
-        // A retry has the send time of the first attempt, unless its worker has sent `task-sent`.
-        let due = sent.filter(|_| attempt.retries == 0).or(attempt.received);
-        let waited = due.map(|due| since(eta.map_or(due, |eta| eta.max(due))));
-        Step::Started { waited, prefetched: attempt.received.map(since) }
-    }
-
-    fn on_ended(&mut self, event: &Event, state: State) -> Step {
-        let ended = Some(event.timestamp);
-        let is_same = |attempt: &Attempt| {
-            attempt.worker == event.hostname && (attempt.ended, attempt.state) == (ended, state)
-        };
-        if self.attempts.iter().any(is_same) {
-            return Step::Repeated;
-        }
-        // The next attempt may have started before this one reports its retry.
-        let oldest = self
-            .attempts
-            .iter()
-            .find(|attempt| attempt.worker == event.hostname && attempt.state == State::Started);
-        let retried = oldest.filter(|_| state == State::Retrying).and_then(|attempt| attempt.started);
-        let newest = self.attempts.last().map_or(0, |attempt| attempt.retries);
-        let attempt = self.attempt(event, |attempt| match attempt.state {
-            State::Started => Some(if attempt.started == retried { 4 } else { 3 }),
-            _ if attempt.ended.is_none() => Some(if attempt.started.is_some() { 2 } else { 1 }),
-            // Celery reports a failure after a rejection, and a revoked thread runs on.
-            State::Rejected | State::Revoked => Some(0),
-            _ => None,
-        });
-        let traceback = event.fields.get("traceback").and_then(Value::as_str);
-        let exception = event.fields.get("exception").and_then(Value::as_str);
-        let exception =
-            exception.map(|text| cut(true_exception(text, traceback.unwrap_or_default()), MAX_TEXT));
-        (attempt.ended, attempt.state) = (ended, state);
-        attempt.exception = exception.as_deref().map(|exception| cut(exception, MAX_NAME));
-        let runtime = number(event.fields.get("runtime"));
-        let ran = runtime.or(attempt.started.map(|started| (event.timestamp - started).max(0.0)));
-        if attempt.retries >= newest || self.exception.is_none() {
-            self.exception = exception.or(self.exception.take());
-            self.traceback = traceback.map(|text| tail(text, MAX_TRACEBACK)).or(self.traceback.take());
-        }
-        if state == State::Succeeded {
-            (self.result, self.runtime) = (text(event.fields.get("result"), MAX_TEXT), runtime);
-        }
-        // If the store was read before this event, it knows better.
-        if state == State::Failed && self.is_kept_on_failure && !self.was_kept {
-            (self.is_kept, self.was_kept) = (true, true);
-        }
-        self.is_from_store &= !state.is_final();
-        Step::Ended { state, ran }
-    }
-
-    /// The last attempt of the event's worker with the highest rank, or a new one.
-    fn attempt(&mut self, event: &Event, rank: impl Fn(&Attempt) -> Option<u8>) -> &mut Attempt {
-        let of_worker =
-            self.attempts.iter().enumerate().filter(|(_, attempt)| attempt.worker == event.hostname);
-        let best = of_worker.filter_map(|(index, attempt)| Some((rank(attempt)?, index))).max();
-        let index = best.map_or(self.attempts.len(), |(_, index)| index);
-        if best.is_none() {
-            let retries = self.attempts.last().map_or(0, |attempt| attempt.retries);
-            let worker = event.hostname.clone();
-            self.attempts.push(Attempt { worker, retries, state: State::Received, ..Attempt::default() });
-        }
-        &mut self.attempts[index]
-    }
 }
 
-fn text(value: Option<&Value>, limit: usize) -> Option<String> {
+pub(super) fn text(value: Option<&Value>, limit: usize) -> Option<String> {
     match value? {
         Value::Null => None,
         Value::String(text) | Value::DateTime(text) => Some(cut(text, limit)),
@@ -378,6 +271,6 @@ fn text(value: Option<&Value>, limit: usize) -> Option<String> {
     }
 }
 
-fn number(value: Option<&Value>) -> Option<f64> {
+pub(super) fn number(value: Option<&Value>) -> Option<f64> {
     value?.as_f64().filter(|number| (0.0..1e12).contains(number))
 }

@@ -10,7 +10,8 @@ use super::task::Task;
 
 const SELECT: &str = "
 SELECT seq, id, json, (SELECT nullif(text, '') FROM label WHERE label.id = name),
-    (SELECT nullif(text, '') FROM label WHERE label.id = queue), parent, args, kwargs, result, exception, at, kept, check_at
+    (SELECT nullif(text, '') FROM label WHERE label.id = queue), parent, args, kwargs, result, exception, at, kept, check_at,
+    retried = 2
 FROM detail JOIN task USING (seq)";
 /// The most groups of failures.
 const MAX_GROUPS: u32 = 200;
@@ -29,6 +30,7 @@ fn task(row: &Row<'_>) -> Result<Task> {
         at: row.get(10)?,
         is_kept: row.get(11)?,
         check_at: row.get(12)?,
+        is_dismissed: row.get(13)?,
         ..serde_json::from_str(row.get_ref(2)?.as_str()?).unwrap_or_default()
     })
 }
@@ -154,7 +156,7 @@ pub fn list(db: &Connection, listing: &Listing) -> Result<Vec<i64>> {
     db.prepare(&sql)?.query_map(params_from_iter(values), |row| row.get(0))?.collect()
 }
 
-/// The failures of one task with one type of exception that nobody has retried.
+/// The failures of one task with one type of exception that nobody has retried or dismissed.
 pub struct FailureGroup {
     pub name: String,
     pub exception_type: String,
@@ -188,6 +190,19 @@ pub fn failure_groups(db: &Connection) -> Result<Vec<FailureGroup>> {
         })
     };
     db.prepare_cached(sql)?.query_map([MAX_GROUPS], group)?.collect()
+}
+
+/// The number of those failures since a time.
+pub fn count_failures(db: &Connection, since: f64) -> Result<u64> {
+    let sql = "SELECT count(*) FROM task INDEXED BY task_failed WHERE state = 5 AND retried = 0 AND at >= ?1";
+    db.prepare_cached(sql)?.query_row([since], |row| row.get(0)).map(i64::unsigned_abs)
+}
+
+/// Takes failures off that list, and returns their number.
+pub fn dismiss(db: &Connection, seqs: &[i64]) -> Result<usize> {
+    let mut update =
+        db.prepare("UPDATE task SET retried = 2 WHERE seq = ?1 AND state = 5 AND retried = 0")?;
+    seqs.iter().map(|seq| update.execute([seq])).sum()
 }
 
 /// How many of these tasks have a kept message. `seqs` is sorted.

@@ -46,7 +46,8 @@ impl Totals {
     pub(super) fn add(&mut self, step: Step) {
         match step {
             Step::Started { waited, .. } => self.wait.add(waited),
-            Step::Ended { state, ran } => {
+            Step::Waited(waited) => self.wait.add(Some(waited)),
+            Step::Ended { state, ran, .. } => {
                 self.succeeded += i64::from(state == State::Succeeded);
                 self.failed += i64::from(state == State::Failed);
                 self.retried += i64::from(state == State::Retrying);
@@ -173,7 +174,9 @@ pub fn resume(db: &Connection, queue: &str) -> Result<()> {
 }
 
 pub(super) fn prune(db: &Connection, now: f64) -> Result<()> {
-    db.execute("DELETE FROM minute WHERE minute * 60 < ?1", [now - RETENTION])?;
+    for table in ["minute", "backlog"] {
+        db.execute(&format!("DELETE FROM {table} WHERE minute * 60 < ?1"), [now - RETENTION])?;
+    }
     for (table, time) in [("gap", "end"), ("change", "at")] {
         let sql = format!(
             "DELETE FROM {table} WHERE {time} < ?1 OR rowid <= (SELECT max(rowid) FROM {table}) - ?2"

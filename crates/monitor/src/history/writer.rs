@@ -10,9 +10,10 @@ use super::state::State;
 use super::task::{Step, Task};
 use super::tasks;
 use super::timeline::{self, Totals};
+use super::timing::{self, PERIOD, Timings};
 
-/// Seconds after its last event at which an unfinished task is first checked.
-const FIRST_CHECK: f64 = 10.0;
+/// Seconds for which timings stay in memory at most. A kill loses these.
+const UNSTORED: f64 = 2.0;
 /// The most tasks that one statement deletes, and that are checked after a gap.
 const AT_ONCE: i64 = 10_000;
 /// The most labels in memory. Beyond this number, unused ones are deleted from the file.
@@ -33,17 +34,27 @@ pub struct Writer {
     limits: Limits,
     labels: HashMap<String, i64>,
     pub(super) counts: Counts,
+    /// The timings that are not stored yet, by the starts of their periods, and when the last ones were.
+    timings: HashMap<i64, Timings>,
+    timings_stored: f64,
 }
 
 impl Writer {
     pub(super) fn new(db: Connection, limits: Limits) -> Result<Self> {
-        db.set_prepared_statement_cache_capacity(32);
+        db.set_prepared_statement_cache_capacity(48);
         let mut counts = Counts::default();
         for row in db.prepare("SELECT state, count(*) FROM task GROUP BY state")?.query_map([], pair)? {
             let (state, count) = row?;
             counts.get_mut(state as usize).into_iter().for_each(|slot| *slot = count.unsigned_abs());
         }
-        Ok(Writer { db, limits, labels: HashMap::new(), counts })
+        Ok(Writer {
+            db,
+            limits,
+            labels: HashMap::new(),
+            counts,
+            timings: HashMap::new(),
+            timings_stored: 0.0,
+        })
     }
 
     pub(super) fn transaction<T>(&mut self, change: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
@@ -76,17 +87,15 @@ impl Writer {
             let step = task.apply(event);
             if step != Step::Repeated {
                 totals.entry((event.timestamp.min(now) / 60.0) as i64).or_default().add(step);
+                let start = event.timestamp.min(now) as i64 / PERIOD * PERIOD;
+                self.timings.entry(start).or_default().add(task, step);
                 observe(event, task, step);
             }
         }
         for (task, was) in &mut changed {
             // A clock that is far ahead must not keep a task for ever.
             task.at = task.at.min(now + 60.0);
-            task.check_at = match task.state() {
-                State::Received => Some(task.eta_time().map_or(now, |eta| eta.max(now)) + FIRST_CHECK),
-                State::Started => Some(now + FIRST_CHECK),
-                _ => None,
-            };
+            task.plan_check(now);
             self.save(task, *was)?;
         }
         for (task, _) in &changed {
@@ -95,7 +104,15 @@ impl Writer {
             }
         }
         totals.iter().try_for_each(|(minute, totals)| timeline::add_totals(&self.db, *minute, totals))?;
+        if (now - self.timings_stored).abs() >= UNSTORED {
+            self.store_timings(now)?;
+        }
         self.enforce_size()
+    }
+
+    pub fn store_timings(&mut self, now: f64) -> Result<()> {
+        self.timings_stored = now;
+        self.timings.drain().try_for_each(|(start, timings)| timing::store(&self.db, start, &timings))
     }
 
     /// Changes a task, if the history has it.
@@ -115,14 +132,14 @@ impl Writer {
     }
 
     /// Marks the tasks that a worker has held since before a time as unknown. The result store may know more.
-    pub fn abandon(&mut self, worker: &str, before: f64) -> Result<()> {
+    pub fn abandon(&mut self, worker: &str, before: f64, has_died: bool) -> Result<()> {
         let sql = "SELECT seq FROM task WHERE check_at IS NOT NULL AND worker = (SELECT id FROM label WHERE text = ?1)";
         let seqs: Vec<i64> =
             self.db.prepare_cached(sql)?.query_map([worker], |row| row.get(0))?.collect::<Result<_>>()?;
         for seqs in seqs.chunks(100) {
             for mut task in tasks::by_seq(&self.db, seqs)? {
                 let was = task.state();
-                task.abandon(worker, before);
+                task.abandon(worker, before, has_died);
                 if task.state() != was {
                     task.check_at = Some(0.0);
                     self.save(&mut task, Some(was))?;
@@ -142,6 +159,9 @@ impl Writer {
     pub fn enforce_age(&mut self, now: f64) -> Result<bool> {
         let deleted = self.delete("AND at < ?2", &[&AT_ONCE, &(now - self.limits.seconds)])?;
         timeline::prune(&self.db, now)?;
+        timing::prune(&self.db, now)?;
+        let oldest = "SELECT coalesce(min(seq), 1e18) FROM task WHERE kept = 0";
+        self.db.execute(&format!("DELETE FROM scheduled WHERE eta < ?1 OR seq < ({oldest})"), [now])?;
         if self.db.query_row("SELECT count(*) FROM label", [], |row| row.get::<_, i64>(0))?
             > MAX_LABELS as i64
         {
@@ -199,7 +219,8 @@ impl Writer {
     fn save(&mut self, task: &mut Task, was: Option<State>) -> Result<()> {
         let (name, queue) = (self.label(task.name.as_deref())?, self.label(task.queue.as_deref())?);
         let (worker, error) = (self.label(task.worker())?, self.label(task.exception_type().as_deref())?);
-        let (state, is_retried, seq) = (task.state(), task.retried_as.is_some(), was.map(|_| task.seq));
+        let retried = if task.retried_as.is_some() { 1 } else { 2 * u8::from(task.is_dismissed) };
+        let (state, seq) = (task.state(), was.map(|_| task.seq));
         self.db
             .prepare_cached("INSERT OR REPLACE INTO task VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10)")?
             .execute(params![
@@ -211,10 +232,17 @@ impl Writer {
                 error,
                 task.at,
                 task.is_kept,
-                is_retried,
+                retried,
                 task.check_at
             ])?;
         task.seq = self.db.last_insert_rowid();
+        if let Some(eta) = task.scheduled_for(0.0) {
+            let mut insert =
+                self.db.prepare_cached("INSERT OR REPLACE INTO scheduled VALUES (?1, ?2, ?3, ?4)")?;
+            insert.execute(params![task.seq, queue, eta, task.deaths])?;
+        } else if task.eta.is_some() {
+            self.db.prepare_cached("DELETE FROM scheduled WHERE seq = ?1")?.execute([task.seq])?;
+        }
         // An update leaves the large index of ids alone.
         let sql = match was {
             None => "INSERT INTO detail VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10)",

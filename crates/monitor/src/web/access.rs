@@ -99,7 +99,10 @@ fn admit(
         return Err(Refusal::new(StatusCode::UNAUTHORIZED, "A login is required"));
     }
     match is_action {
-        true if is_cross_site(headers) => forbidden("Cross-site request forbidden"),
+        true if is_cross_site(headers) => forbidden(
+            "Cross-site request forbidden. Behind a proxy, have it pass on the Host header and its port, \
+             in nginx by `proxy_set_header Host $http_host;`, and add that name to --allowed-hosts.",
+        ),
         true if options.read_only => forbidden("Read only mode is enabled"),
         _ => Ok(user),
     }

@@ -35,7 +35,7 @@ pub async fn start(
     let target = || form.required("target").map(str::to_owned);
     let refuse = |text| Ok(go_back(&site, &back, &site.notices.add(Notice { text, is_error: true })));
     let action = match form.required("do")? {
-        verb @ ("retry" | "retry-all" | "revoke" | "revoke-all") => {
+        verb @ ("retry" | "retry-all" | "revoke" | "revoke-all" | "dismiss" | "dismiss-all") => {
             return match about_tasks(&site.monitor, verb, &form, back.clone()).await? {
                 Ok(question) => Ok(pose(&site, question)),
                 Err(text) => refuse(text),
@@ -46,7 +46,7 @@ pub async fn start(
             if let Err(error) = check_queue(&site.monitor, &queue) {
                 return refuse(format!("Cannot purge {queue}: {error}."));
             }
-            let messages = depth(&site.monitor, &queue)
+            let messages = depth(&site.monitor.client, &queue)
                 .await
                 .map_or("all messages".to_owned(), |depth| counted(depth, "message"));
             let details = vec![
@@ -75,7 +75,17 @@ pub async fn start(
         "enable-events" => Action::EnableEvents,
         "pause-entry" => Action::Schedule(Operation::Pause, target()?),
         "resume-entry" => Action::Schedule(Operation::Resume, target()?),
-        "run-entry" => Action::Schedule(Operation::Run, target()?),
+        "run-entry" => {
+            let id = target()?;
+            let entry = site.monitor.live().schedule.entries.iter().find(|entry| entry.id == id).cloned();
+            let Some(record) = entry.map(|entry| entry.record) else {
+                return refuse("Cannot run the entry: it is no longer in the schedule.".to_owned());
+            };
+            let details = vec![format!("This sends {} once. Its next run stays as it is.", record.task)];
+            let (title, button) = (format!("Run {} now?", record.name), "Run now".to_owned());
+            let action = Action::Schedule(Operation::Run, id);
+            return Ok(pose(&site, Question { action, title, details, button, back }));
+        }
         _ => return Err(Refusal::new(StatusCode::BAD_REQUEST, "There is no such action")),
     };
     Ok(run(site, caller, action, &back).await)
@@ -126,7 +136,7 @@ async fn about_tasks(
     form: &Parameters,
     back: String,
 ) -> Result<Result<Question, String>, Refusal> {
-    let is_retry = verb.starts_with("retry");
+    let (is_retry, is_dismissal) = (verb.starts_with("retry"), verb.starts_with("dismiss"));
     let filters = match verb.ends_with("-all") {
         true => Filter::parse(form.get("q").unwrap_or_default(), now()).map(|filter| vec![filter]),
         false => Ok(form.all("id").map(|id| Filter(vec![Term::Id("id", id.to_owned())])).collect()),
@@ -134,9 +144,13 @@ async fn about_tasks(
     let filters = filters.map_err(|reason| Refusal(StatusCode::BAD_REQUEST, reason))?;
     let states = TaskState::ALL.map(|(state, ..)| state).into_iter();
     let states =
-        states.filter(|state| if is_retry { *state == TaskState::Failed } else { !state.is_final() });
-    let fitting = [Term::State(states.collect()), Term::Retried(false)];
-    let scope = monitor.client.deployment.as_ref().map(|_| Scope::of(monitor));
+        states.filter(
+            |state| if is_retry || is_dismissal { *state == TaskState::Failed } else { !state.is_final() },
+        );
+    let mut fitting = vec![Term::State(states.collect()), Term::Retried(false)];
+    fitting.extend(is_dismissal.then_some(Term::Dismissed(false)));
+    // A dismissal changes only this history.
+    let scope = monitor.client.deployment.as_ref().filter(|_| !is_dismissal).map(|_| Scope::of(monitor));
     let find = move |db: &rusqlite::Connection| {
         let (mut seqs, mut is_partial) = (Vec::new(), false);
         for mut filter in filters {
@@ -169,6 +183,13 @@ async fn about_tasks(
     details.extend((foreign > 0).then(|| left_out.clone()));
     let (action, verb) = match (is_retry, total) {
         (_, 0) if foreign > 0 => return Ok(Err(left_out)),
+        (_, 0) if is_dismissal => {
+            return Ok(Err("Nothing to dismiss: choose tasks that have failed.".to_owned()));
+        }
+        _ if is_dismissal => {
+            details.push("They leave the failures and the overview. The tasks stay in the history, and can still be retried.".to_owned());
+            (Action::Dismiss(seqs), "Dismiss")
+        }
         (true, 0) => {
             return Ok(Err(
                 "Nothing to retry: choose tasks that have failed and were not retried yet.".to_owned()

@@ -4,7 +4,10 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use super::looks::Looks;
 use crate::actions::Action;
+use crate::answers::running::{Process, Progress};
+use crate::answers::waiting::Browsed;
 use crate::monitor::Monitor;
 
 /// The most questions and notices that are kept, and for how long.
@@ -17,11 +20,23 @@ pub struct Site {
     pub is_public: bool,
     pub questions: Recent<Question>,
     pub notices: Recent<Notice>,
+    /// By the ids of tasks, and by the names of queues.
+    pub processes: Looks<Process>,
+    pub progress: Looks<Option<Progress>>,
+    pub next_tasks: Looks<Browsed>,
 }
 
 impl Site {
     pub fn new(monitor: Arc<Monitor>, is_public: bool) -> Self {
-        Site { monitor, is_public, questions: Recent(Mutex::default()), notices: Recent(Mutex::default()) }
+        Site {
+            monitor,
+            is_public,
+            questions: Recent(Mutex::default()),
+            notices: Recent(Mutex::default()),
+            processes: Looks::default(),
+            progress: Looks::default(),
+            next_tasks: Looks::default(),
+        }
     }
 }
 

@@ -30,6 +30,8 @@ pub struct MonitorStart {
     pub app_id: String,
     /// The queues that it defines, or routes its tasks to.
     pub own_queues: Vec<String>,
+    /// The queues that its routes name.
+    pub routed_queues: Vec<String>,
     /// Whether it has routes, or other queues than its default one.
     pub names_queues: bool,
     /// The names of its tasks.
@@ -86,6 +88,7 @@ impl MonitorStart {
             schedule_id,
             app_id,
             own_queues: start.texts("own_queues"),
+            routed_queues: start.texts("routed_queues"),
             names_queues: start.truth("names_queues"),
             tasks: start.texts("tasks").into_iter().collect(),
             has_results: start.truth("has_results"),

@@ -91,13 +91,13 @@ impl Transaction<'_> {
         let mut rows = Vec::new();
         let mut bytes = 0;
         if source.priorities {
-            self.select(BY_PRIORITY, source, limit, &mut bytes, &mut rows)?;
+            self.select(BY_PRIORITY, source.queue_id, limit, &mut bytes, &mut rows)?;
             self.lease(source, &rows)?;
         }
         // All messages with a priority are taken by now, or there are no free slots.
         let urgent = rows.len();
         if bytes < MAX_BYTES {
-            self.select(BY_AGE, source, limit - urgent, &mut bytes, &mut rows)?;
+            self.select(BY_AGE, source.queue_id, limit - urgent, &mut bytes, &mut rows)?;
             self.lease(source, rows.get(urgent..).unwrap_or_default())?;
         }
         let message = |row: Row| FetchedMessage {
@@ -108,10 +108,21 @@ impl Transaction<'_> {
         Ok(rows.into_iter().map(message).collect())
     }
 
+    /// The payloads of the messages that [`take`](Self::take) would take.
+    pub fn browse(&mut self, queue: &str, limit: usize) -> Result<Vec<Vec<u8>>, TransactionError> {
+        self.expire_messages()?;
+        let (id, mut rows) = (self.queue_id(queue)?, Vec::new());
+        for sql in [BY_PRIORITY, BY_AGE] {
+            self.select(sql, id, limit, &mut 0, &mut rows)?;
+        }
+        let mut seen = std::collections::HashSet::new();
+        Ok(rows.into_iter().filter(|row| seen.insert(row.id)).take(limit).map(|row| row.payload).collect())
+    }
+
     fn select(
         &self,
         sql: &str,
-        source: &Source,
+        queue_id: i64,
         limit: usize,
         bytes: &mut usize,
         rows: &mut Vec<Row>,
@@ -120,7 +131,7 @@ impl Transaction<'_> {
             return Ok(());
         }
         let mut statement = self.db.prepare_cached(sql)?;
-        let mut found = statement.query(params![source.queue_id, limit as i64])?;
+        let mut found = statement.query(params![queue_id, limit as i64])?;
         while let Some(row) = found.next()? {
             let payload = row.get_ref(1)?.as_bytes_or_null().ok().flatten().unwrap_or_default().to_vec();
             *bytes += payload.len();

@@ -5,13 +5,38 @@ use celeriac_worker::Exposition;
 use celeriac_worker::wall::now;
 
 use super::answer::Shared;
+use crate::answers::running::overdue;
+use crate::history::histogram::{Histogram, MILLISECOND, PER_DOUBLING, bound};
+use crate::history::timing::{Timing, Timings};
+
+/// The buckets of durations double so many times from a millisecond, to 70 minutes.
+const DOUBLINGS: u8 = 22;
 
 pub async fn metrics(State(site): Shared) -> impl IntoResponse {
+    let overdue = site.monitor.history.read(|db| Ok(overdue(db, now())?.len())).await;
     let (live, mut out) = (site.monitor.live(), Exposition::default());
     live.metrics.write(&live.cluster, &mut out);
     out.gauge("celeriac_monitor_queue_depth", "Messages waiting in a queue.");
     for (name, queue) in &live.queues.0 {
         queue.depth().iter().for_each(|depth| out.sample(&[("queue", name)], depth));
+    }
+    out.gauge(
+        "celeriac_monitor_queue_oldest_seconds",
+        "Time that the oldest message of a queue has waited at least.",
+    );
+    for (name, queue) in &live.queues.0 {
+        let age = if queue.depth() == Some(0) { Some(0.0) } else { queue.least_age() };
+        age.iter().for_each(|age| out.sample(&[("queue", name)], age.round()));
+    }
+    out.gauge("celeriac_monitor_queue_consumers", "Workers that consume a queue.");
+    let consumers = live.cluster.consumers();
+    for name in live.queues.0.keys() {
+        out.sample(&[("queue", name)], consumers.get(name).unwrap_or(&0));
+    }
+    write_timings(&live.timings, &mut out);
+    if let Ok(count) = overdue {
+        out.gauge("celeriac_monitor_overdue_tasks", "Tasks that run far longer than usual for their names.")
+            .value(count);
     }
     out.counter("celeriac_monitor_events_total", "Valid events that have arrived.").value(live.events);
     out.counter("celeriac_monitor_skipped_events_total", "Events that were invalid or not accepted.")
@@ -23,4 +48,42 @@ pub async fn metrics(State(site): Shared) -> impl IntoResponse {
     out.gauge("celeriac_monitor_lag_seconds", "Time since all events were handled.")
         .value(format!("{:.3}", now() - live.caught_up));
     ([(CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], out.finish())
+}
+
+fn write_timings(timings: &Timings, out: &mut Exposition) {
+    let all = || timings.iter().map(|(task, queue, timing)| (("task", task), ("queue", queue), timing));
+    out.counter("celeriac_monitor_runs_total", "Runs of tasks, by how they have ended.");
+    for (task, queue, timing) in all() {
+        for (state, count) in
+            [("succeeded", timing.succeeded), ("failed", timing.failed), ("retried", timing.retried)]
+        {
+            out.sample(&[task, queue, ("state", state)], count);
+        }
+    }
+    let mut histogram = |name, help, part: fn(&Timing) -> &Histogram| {
+        out.histogram(name, help);
+        for (task, queue, timing) in all().filter(|(.., timing)| part(timing).count() > 0) {
+            let durations = part(timing);
+            for bucket in (0..=DOUBLINGS).map(|doubling| MILLISECOND + doubling * PER_DOUBLING) {
+                let le = format!("{:.3}", bound(bucket.into()));
+                out.suffixed("_bucket", &[task, queue, ("le", &le)], durations.count_through(bucket));
+            }
+            out.suffixed("_bucket", &[task, queue, ("le", "+Inf")], durations.count());
+            out.suffixed("_count", &[task, queue], durations.count());
+            out.suffixed("_sum", &[task, queue], durations.sum);
+        }
+    };
+    histogram(
+        "celeriac_monitor_wait_seconds",
+        "Time from sending to starting, where it is known.",
+        |timing| &timing.wait,
+    );
+    histogram("celeriac_monitor_run_seconds", "Run time, whatever the outcome.", |timing| &timing.run);
+    out.gauge(
+        "celeriac_monitor_memory_growth_bytes",
+        "Memory that the runs of a task have added to their processes.",
+    );
+    all().for_each(|(task, queue, timing)| {
+        timing.growth.iter().for_each(|bytes| out.sample(&[task, queue], bytes))
+    });
 }

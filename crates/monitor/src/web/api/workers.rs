@@ -80,7 +80,7 @@ pub async fn queue_lengths(State(site): Shared) -> Answer {
     for name in names {
         let consumers =
             site.monitor.live().cluster.online().filter(|(_, worker)| worker.consumes(&name)).count();
-        let messages = depth(&site.monitor, &name).await?;
+        let messages = depth(&site.monitor.client, &name).await?;
         queues.push(
             json!({ "name": name, "messages": messages, "messages_ready": messages, "consumers": consumers }),
         );

@@ -1,14 +1,19 @@
 //! What needs an operator's attention, in words.
 
-use super::show::{filter, tasks_path};
+use super::show::{path_of, tasks_path};
+use crate::answers::running::Overdue;
+use crate::answers::timing::{Column, Row};
+use crate::history::Task;
 use crate::history::timeline::Change;
-use crate::monitor::Live;
+use crate::monitor::{Foreign, Live};
 use crate::text::{count, counted, rate, seconds};
 
 /// The most findings of one kind.
-const OF_A_KIND: usize = 5;
+pub const OF_A_KIND: usize = 5;
 /// A queue with fewer messages may grow without notice.
 const BACKLOG: u64 = 100;
+/// Seconds for which a task may wait in its queue without notice.
+const LONG_WAIT: f64 = 300.0;
 
 pub struct Finding {
     /// `error`, `warning` or `info`.
@@ -26,6 +31,9 @@ pub struct Recent {
     pub unknown: u64,
     pub gaps: Vec<(f64, f64)>,
     pub has_tasks: bool,
+    pub overdue: Vec<Overdue>,
+    pub held_back: Vec<Task>,
+    pub timing: Vec<Row>,
 }
 
 fn finding(level: &'static str, [before, name, after]: [&str; 3], path: &str) -> Finding {
@@ -41,6 +49,7 @@ pub fn findings(live: &Live, recent: &Recent) -> Vec<Finding> {
     let mut all = Vec::new();
     if live.disconnected.is_none() {
         all.extend(of_workers(live, recent));
+        all.extend(of_tasks(recent));
         all.extend(of_queues(live).take(OF_A_KIND));
     }
     for entry in live
@@ -60,7 +69,8 @@ pub fn findings(live: &Live, recent: &Recent) -> Vec<Finding> {
     if let Some(note) = celeriac_beat::operations::disagreement(records) {
         all.push(finding("warning", [&note, "", ""], "/schedule"));
     }
-    if live.schedule.entries.iter().any(|entry| entry.state() == "stopped") {
+    let has_stopped = live.schedule.foreign.iter().any(Foreign::has_stopped);
+    if has_stopped || live.schedule.entries.iter().any(|entry| entry.state() == "stopped") {
         all.push(finding("warning", ["No scheduler is sending the periodic tasks.", "", ""], "/schedule"));
     }
     if recent.failed > 0 {
@@ -93,6 +103,32 @@ pub fn findings(live: &Live, recent: &Recent) -> Vec<Finding> {
         ["error", "warning"].iter().position(|level| *level == finding.level).unwrap_or(2)
     });
     all
+}
+
+fn of_tasks(recent: &Recent) -> impl Iterator<Item = Finding> {
+    let about = |task: &Task, rest: String| {
+        finding(
+            "warning",
+            ["The task ", task.name.as_deref().unwrap_or(&task.id), &rest],
+            &path_of("task", &task.id),
+        )
+    };
+    let overdue = recent.overdue.iter().take(OF_A_KIND).map(move |Overdue { task, seconds: time, usual }| {
+        let usual = usual.map(|usual| format!("; it usually takes under {}", seconds(usual)));
+        about(task, format!(" has run for {}{}.", seconds(*time), usual.unwrap_or_default()))
+    });
+    let more = recent.overdue.len().checked_sub(OF_A_KIND).filter(|more| *more > 0).map(|more| {
+        let text = format!("{} more run far longer than usual.", count(more as u64));
+        finding("warning", [&text, "", ""], &tasks_path("state:started"))
+    });
+    let held_back = recent.held_back.iter().map(move |task| {
+        about(task, format!(" is held back: {} died with it.", counted(task.deaths.into(), "worker")))
+    });
+    let leaks = recent.timing.iter().filter(|row| row.leaks).take(OF_A_KIND).map(|row| {
+        let text = format!(" makes its processes grow: {} in the last hour.", row.text(Column::Growth));
+        finding("warning", ["The task ", &row.name, &text], "/timing?sort=growth")
+    });
+    overdue.chain(more).chain(held_back).chain(leaks)
 }
 
 fn of_workers(live: &Live, recent: &Recent) -> Vec<Finding> {
@@ -152,17 +188,20 @@ fn of_queues(live: &Live) -> impl Iterator<Item = Finding> {
         let depth = queue.depth().unwrap_or(0);
         let waiting = format!("{} {}", counted(depth, "message"), if depth == 1 { "waits" } else { "wait" });
         let growth = queue.rates().and_then(|rates| rates.growth).filter(|growth| *growth > 0.0);
+        let path = &path_of("queue", name);
         if live.paused.contains_key(name) {
-            Some(finding("info", ["The queue ", name, &format!(" is paused; {waiting}.")], "/queues"))
+            Some(finding("info", ["The queue ", name, &format!(" is paused; {waiting}.")], path))
         } else if depth > 0
             && are_all_known
             && !live.cluster.online().any(|(_, worker)| worker.consumes(name))
         {
-            Some(finding("error", ["No worker consumes ", name, &format!("; {waiting}.")], "/queues"))
+            Some(finding("error", ["No worker consumes ", name, &format!("; {waiting}.")], path))
         } else {
-            let growth = growth.filter(|_| depth >= BACKLOG && queue.time_to_drain().is_none())?;
-            let text = format!(" grows by {} a second; {waiting}.", rate(growth));
-            Some(finding("warning", ["The queue ", name, &text], &tasks_path(&filter([("queue", name)]))))
+            let growth = growth.filter(|_| depth >= BACKLOG && queue.time_to_drain().is_none());
+            let grows = growth.map(|growth| format!(" grows by {} a second; {waiting}.", rate(growth)));
+            let age = queue.least_age().filter(|age| *age >= LONG_WAIT);
+            let is_behind = age.map(|age| format!(" is at least {} behind; {waiting}.", seconds(age)));
+            Some(finding("warning", ["The queue ", name, &grows.or(is_behind)?], path))
         }
     })
 }

@@ -2,12 +2,14 @@
 
 use askama::Template;
 
+use crate::history::timing::Window;
 use crate::text::iso;
 
 /// The time that charts show.
 #[derive(Debug, Clone, Copy)]
 pub struct Range {
     pub name: &'static str,
+    pub window: Window,
     /// The minutes of one bar, and the number of bars.
     pub minutes: i64,
     pub bars: usize,
@@ -16,9 +18,15 @@ pub struct Range {
 }
 
 pub const RANGES: [Range; 3] = [
-    Range { name: "hour", minutes: 1, bars: 60, ticks: ["1 h ago", "30 min ago"] },
-    Range { name: "day", minutes: 15, bars: 96, ticks: ["24 h ago", "12 h ago"] },
-    Range { name: "week", minutes: 120, bars: 84, ticks: ["7 days ago", "3.5 days ago"] },
+    Range { name: "hour", window: Window::Hour, minutes: 1, bars: 60, ticks: ["1 h ago", "30 min ago"] },
+    Range { name: "day", window: Window::Day, minutes: 15, bars: 96, ticks: ["24 h ago", "12 h ago"] },
+    Range {
+        name: "week",
+        window: Window::Week,
+        minutes: 120,
+        bars: 84,
+        ticks: ["7 days ago", "3.5 days ago"],
+    },
 ];
 
 impl Range {

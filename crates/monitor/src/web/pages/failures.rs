@@ -36,7 +36,7 @@ pub async fn show(State(site): State<Arc<Site>>, frame: Frame) -> Page {
         (site.monitor.history.read(tasks::failure_groups).await?, site.monitor.client.app.has_results());
     let total = groups.iter().map(|group| group.count).sum();
     let summary = format!(
-        "{} in {}, excluding those that were retried",
+        "{} in {}, excluding those that were retried or dismissed",
         counted(total, "task"),
         counted(groups.len() as u64, "group")
     );
@@ -44,6 +44,7 @@ pub async fn show(State(site): State<Arc<Site>>, frame: Frame) -> Page {
         let filter = filter([
             ("state", "failed"),
             ("retried", "no"),
+            ("dismissed", "no"),
             ("name", &group.name),
             ("exception", &group.exception_type),
         ]);

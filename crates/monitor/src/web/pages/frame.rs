@@ -17,11 +17,12 @@ use crate::web::site::{Notice, Site};
 pub type Page = Result<Response, Refusal>;
 
 /// The path and the name of each section.
-pub const SECTIONS: [(&str, &str); 6] = [
+pub const SECTIONS: [(&str, &str); 7] = [
     ("/", "Overview"),
     ("/tasks", "Tasks"),
     ("/failures", "Failures"),
     ("/queues", "Queues"),
+    ("/timing", "Timing"),
     ("/cluster", "Cluster"),
     ("/schedule", "Schedule"),
 ];
@@ -46,6 +47,11 @@ pub struct Frame {
 impl Frame {
     pub fn titled(self, title: &str, section: &'static str) -> Self {
         Frame { title: title.to_owned(), section, ..self }
+    }
+
+    /// The path of this page without its query.
+    pub fn path(&self) -> &str {
+        self.here.split('?').next().unwrap_or_default()
     }
 
     pub fn still(self) -> Self {

@@ -5,12 +5,15 @@ use askama::Template;
 use axum::extract::State;
 use celeriac_worker::wall::now;
 
-use super::attention::{Finding, Recent, findings};
+use super::attention::{Finding, OF_A_KIND, Recent, findings};
 use super::chart::{Axis, Chart, RANGES, Range};
 use super::frame::{Frame, Page, render};
 use super::show::{number, seconds, tasks_path};
+use crate::answers::running::overdue;
+use crate::answers::timing::{self, Column};
 use crate::history::timeline::{self, Times, Totals};
-use crate::history::{Filter, State as TaskState, Term, tasks};
+use crate::history::timing::Window;
+use crate::history::{Filter, State as TaskState, Term, tasks, unfinished};
 use crate::text;
 use crate::web::request::Parameters;
 use crate::web::site::Site;
@@ -40,16 +43,16 @@ pub async fn show(State(site): State<Arc<Site>>, frame: Frame, query: Parameters
         let first = range.first_minute(now);
         let unknown = Filter(vec![Term::State(vec![TaskState::Unknown]), Term::Since(now - 3600.0)]);
         let recent = Recent {
-            failed: timeline::totals(db, now as i64 / 60 - 59, 60, 1)?
-                .iter()
-                .map(|hour| hour.failed.unsigned_abs())
-                .sum(),
+            failed: tasks::count_failures(db, now - 3600.0)?,
             unknown: match counts[TaskState::Unknown as usize] {
                 0 => 0,
                 all => tasks::find(db, &unknown, i64::MAX, all as usize, Duration::ZERO)?.seqs.len() as u64,
             },
             gaps: timeline::gaps(db, now - 3600.0)?,
             has_tasks: counts[1..].iter().any(|count| *count > 0),
+            overdue: overdue(db, now)?,
+            held_back: unfinished::held_back(db, now, OF_A_KIND as u32)?,
+            timing: timing::table(db, Window::Hour, None, Column::Growth, now)?,
         };
         Ok((
             timeline::totals(db, first, range.minutes, range.bars)?,
@@ -68,10 +71,16 @@ pub async fn show(State(site): State<Arc<Site>>, frame: Frame, query: Parameters
             max: all.max.max(one.max),
         };
         let all = periods.iter().map(part).fold(Times::default(), add);
-        (
-            seconds(all.mean()),
-            all.mean().map_or("no task yet".to_owned(), |_| format!("longest {}", text::seconds(all.max))),
-        )
+        let longest = format!("longest {}", text::seconds(all.max));
+        match (all.mean(), sum(|totals| totals.run.count)) {
+            (None, 0) => (seconds(None), "no task yet".to_owned()),
+            (None, _) => ("unknown".to_owned(), "no send times".to_owned()),
+            (mean, runs) if all.count * 10 < runs * 9 => (
+                seconds(mean),
+                format!("known of only {:.0} % of tasks", (all.count as f64 * 100.0 / runs as f64).ceil()),
+            ),
+            (mean, _) => (seconds(mean), longest),
+        }
     };
     let (waiting, running) = (
         live.queues.0.values().filter_map(|queue| queue.depth()).sum::<u64>(),
@@ -89,8 +98,12 @@ pub async fn show(State(site): State<Arc<Site>>, frame: Frame, query: Parameters
             &tasks_path(&format!("state:succeeded {since}")),
         ),
         tile("Failed", (number(Some(failed)), share), "/failures"),
-        tile("Mean wait", overall(|totals| totals.wait), "/queues"),
-        tile("Mean run time", overall(|totals| totals.run), "/tasks"),
+        tile(
+            "Mean wait",
+            overall(|totals| totals.wait),
+            &format!("/timing?range={}&sort=wait-p95", range.name),
+        ),
+        tile("Mean run time", overall(|totals| totals.run), &format!("/timing?range={}", range.name)),
         tile(
             "Queued now",
             (text::count(waiting), format!("in {}", text::counted(live.queues.0.len() as u64, "queue"))),

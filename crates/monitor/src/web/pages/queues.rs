@@ -1,4 +1,3 @@
-use std::collections::HashMap;
 use std::sync::Arc;
 
 use askama::Template;
@@ -6,7 +5,8 @@ use axum::extract::State;
 
 use super::chart::sparkline;
 use super::frame::{Frame, Page, render};
-use super::show::{NONE, filter, number, seconds, tasks_path};
+use super::show::{NONE, number, path_of, seconds};
+use crate::monitor::Live;
 use crate::queues::{Queue, Rates};
 use crate::text::rate;
 use crate::web::site::Site;
@@ -18,32 +18,26 @@ struct Queues {
     rows: Vec<Row>,
 }
 
-struct Row {
-    name: String,
-    path: String,
-    depth: String,
-    trend: String,
+pub struct Row {
+    pub name: String,
+    pub path: String,
+    pub depth: String,
+    pub trend: String,
     /// Arriving, succeeding and failing tasks per second.
-    rates: [String; 3],
-    consumers: usize,
-    drain: String,
-    is_paused: bool,
+    pub rates: [String; 3],
+    pub consumers: usize,
+    pub drain: String,
+    pub is_paused: bool,
 }
 
-pub async fn show(State(site): State<Arc<Site>>, frame: Frame) -> Page {
-    let live = site.monitor.live();
-    let mut consumers = HashMap::<&String, usize>::new();
-    live.cluster
-        .online()
-        .flat_map(|(_, worker)| worker.queues.iter().flatten())
-        .for_each(|name| *consumers.entry(name).or_default() += 1);
-    let row = |(name, queue): (&String, &Queue)| {
+impl Row {
+    pub fn new(name: &str, queue: &Queue, consumers: usize, live: &Live) -> Self {
         let shown = |part: fn(Rates) -> f64| {
             queue.rates().map_or(NONE.to_owned(), |rates| rate(part(rates).max(0.0)))
         };
         Row {
-            name: name.clone(),
-            path: tasks_path(&filter([("queue", name)])),
+            name: name.to_owned(),
+            path: path_of("queue", name),
             depth: number(queue.depth()),
             trend: sparkline(&queue.depths().collect::<Vec<_>>()),
             rates: [
@@ -51,7 +45,7 @@ pub async fn show(State(site): State<Arc<Site>>, frame: Frame) -> Page {
                 shown(|rates| rates.succeeded),
                 shown(|rates| rates.failed),
             ],
-            consumers: consumers.get(name).copied().unwrap_or(0),
+            consumers,
             drain: match (queue.depth(), queue.time_to_drain()) {
                 (Some(0), _) => "empty".to_owned(),
                 (Some(_), None) => "not shrinking".to_owned(),
@@ -59,6 +53,14 @@ pub async fn show(State(site): State<Arc<Site>>, frame: Frame) -> Page {
             },
             is_paused: live.paused.contains_key(name),
         }
+    }
+}
+
+pub async fn show(State(site): State<Arc<Site>>, frame: Frame) -> Page {
+    let live = site.monitor.live();
+    let consumers = live.cluster.consumers();
+    let row = |(name, queue): (&String, &Queue)| {
+        Row::new(name, queue, consumers.get(name).copied().unwrap_or(0), &live)
     };
     render(&Queues {
         frame: frame.titled("Queues", "/queues"),

@@ -7,6 +7,7 @@ use celeriac_beat::time::seconds;
 
 use super::frame::{Frame, Page, render};
 use super::show::{When, filter, tasks_path};
+use crate::monitor::Foreign;
 use crate::text::{count, counted};
 use crate::web::request::Parameters;
 use crate::web::site::Site;
@@ -21,6 +22,9 @@ struct Schedule {
     summary: String,
     rows: Vec<Row>,
     notes: Vec<String>,
+    foreign: Vec<Foreign>,
+    /// Whether celeriac's own scheduler runs, if it has entries.
+    is_served: Option<bool>,
     is_read: bool,
     has_several_apps: bool,
 }
@@ -55,6 +59,8 @@ pub async fn show(State(site): State<Arc<Site>>, frame: Frame, query: Parameters
         summary: if found > ROWS { format!("The first {ROWS} of {all}") } else { all },
         rows: schedule.entries.iter().filter(matches).take(ROWS).map(row).collect(),
         notes: schedule.notes.clone(),
+        foreign: schedule.foreign.clone(),
+        is_served: schedule.entries.iter().map(|entry| entry.is_served).min(),
         is_read: schedule.is_read,
         has_several_apps: schedule.entries.windows(2).any(|pair| pair[0].app != pair[1].app),
     })

@@ -6,9 +6,7 @@ use celeriac_worker::wall::now;
 
 use crate::history::quoted;
 use crate::text;
-
-/// What stands for a value that is not known.
-pub const NONE: &str = "–";
+pub use crate::text::NONE;
 
 /// A time as its distance from now. The browser shows the exact one on hover.
 #[derive(Debug, Clone, Copy)]
@@ -39,7 +37,7 @@ pub fn number(number: Option<impl TryInto<u64>>) -> String {
 }
 
 pub fn megabytes(bytes: Option<u64>) -> String {
-    bytes.map_or(NONE.to_owned(), |bytes| format!("{} MB", text::count(bytes / 1_000_000)))
+    bytes.map_or(NONE.to_owned(), text::bytes)
 }
 
 /// A filter for the tasks with exactly these values.
@@ -50,4 +48,12 @@ pub fn filter<const N: usize>(terms: [(&str, &str); N]) -> String {
 /// The path of the tasks that match a filter.
 pub fn tasks_path(filter: &str) -> String {
     format!("/tasks?{}", form_urlencoded::Serializer::new(String::new()).append_pair("q", filter).finish())
+}
+
+/// The path of the page of a `task` or a `queue`.
+pub fn path_of(kind: &str, name: &str) -> String {
+    format!(
+        "/{kind}/{}",
+        form_urlencoded::byte_serialize(name.as_bytes()).collect::<String>().replace('+', "%20")
+    )
 }

@@ -9,9 +9,10 @@ use celeriac_worker::wall::now;
 use rusqlite::Connection;
 
 use super::frame::{Frame, Page, message, render};
-use super::show::{When, filter, seconds, tasks_path};
+use super::show::{When, filter, megabytes, number, seconds, tasks_path};
 use super::tasks::Row;
 use crate::actions::retry::{is_candidate, queue_by_result};
+use crate::answers::running::{Process, Progress};
 use crate::history::{Attempt, State as TaskState, Task, tasks};
 use crate::web::site::Site;
 
@@ -30,6 +31,9 @@ struct TaskPage {
     task: Task,
     /// For a failed task: what a retry sends, or why there can be none.
     retry: Option<Result<String, String>>,
+    /// For a running task.
+    process: Option<Process>,
+    progress: Option<Progress>,
     attempts: Vec<Line>,
     /// The length of the timeline.
     span: String,
@@ -71,16 +75,57 @@ pub async fn show(State(site): State<Arc<Site>>, Path(id): Path<String>, frame: 
             Err(reason) => Err(format!("This task cannot be retried: {reason}.")),
         }),
     };
+    let (process, stored) = tokio::join!(process(&site, &task), stored_progress(&site, &task));
+    let progress = stored.or_else(|| Progress::of_event(&task));
     let (row, (attempts, span)) = (Row::from(&task), timeline(&task));
     render(&TaskPage {
         frame: frame.titled(&row.name, "/tasks"),
         row,
         task,
         retry,
+        process,
+        progress,
         attempts,
         span: seconds(Some(span)),
         tree,
     })
+}
+
+impl TaskPage {
+    /// The id of the task's process, its share of a core, and its memory.
+    fn usage(&self) -> Option<String> {
+        let process = self.process.as_ref()?;
+        let (cpu, memory) = (number(process.cpu_percent), megabytes(process.memory_bytes));
+        Some(format!("process {} · CPU {cpu} % · memory {memory}", process.pid?))
+    }
+}
+
+async fn process(site: &Site, task: &Task) -> Option<Process> {
+    let name = task.worker().filter(|_| task.state() == TaskState::Started)?;
+    let is_celerys = site
+        .monitor
+        .live()
+        .cluster
+        .workers
+        .get(name)
+        .is_some_and(|worker| worker.interval().is_some() && !worker.is_celeriac());
+    // Celery's worker would log an error for each question.
+    if is_celerys {
+        return Some(Process::unknown(Process::OF_CELERY));
+    }
+    let (control, id) = (site.monitor.asking(&[name.to_owned()]), task.id.clone());
+    let found = site.processes.get(&task.id, async move { Process::ask(control, &id).await }).await;
+    Some(found.unwrap_or_else(|| Process::unknown("Asking its worker…")))
+}
+
+async fn stored_progress(site: &Site, task: &Task) -> Option<Progress> {
+    let (client, id) = (site.monitor.client.clone(), task.id.clone());
+    let is_open = matches!(task.state(), TaskState::Started | TaskState::Unknown);
+    if is_open {
+        site.progress.get(&task.id, async move { Progress::stored(&client, &id).await }).await?
+    } else {
+        None
+    }
 }
 
 fn timeline(task: &Task) -> (Vec<Line>, f64) {

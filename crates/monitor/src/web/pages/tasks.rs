@@ -7,8 +7,8 @@ use celeriac_worker::wall::now;
 
 use super::frame::{Frame, Page, render};
 use super::show::{When, seconds, tasks_path};
-use crate::history::{Filter, State as TaskState, Task, Term, tasks};
-use crate::text::{count, counted, cut};
+use crate::history::{Filter, State as TaskState, Task, Term, tasks, unfinished};
+use crate::text::{arguments, count, counted, cut};
 use crate::web::request::Parameters;
 use crate::web::site::Site;
 
@@ -55,7 +55,9 @@ pub struct Row {
     pub runtime: String,
     pub at: When,
     pub attempts: usize,
-    pub is_retried: bool,
+    /// Its ETA, while it waits for that.
+    pub due: Option<When>,
+    pub tags: Vec<&'static str>,
 }
 
 impl From<&Task> for Row {
@@ -65,15 +67,16 @@ impl From<&Task> for Row {
             TaskState::Started => Some(now() - attempt.started?),
             _ => task.runtime.or_else(|| Some(attempt.ended? - attempt.started?)),
         });
-        let texts = [&task.args, &task.kwargs]
-            .into_iter()
-            .flatten()
-            .filter(|text| !matches!(&***text, "()" | "[]" | "{}"));
+        let tags = [
+            (task.has_failed_as_lost(), "lost"),
+            (task.retried_as.is_some(), "retried"),
+            (task.is_dismissed, "dismissed"),
+        ];
         Row {
             id: task.id.clone(),
             name: task.name.clone().unwrap_or_else(|| "(name not known)".to_owned()),
-            state: state.name(),
-            arguments: cut(&texts.map(String::as_str).collect::<Vec<_>>().join(" "), 160),
+            state: task.label(now()),
+            arguments: arguments(task.args.as_deref(), task.kwargs.as_deref()),
             exception: task
                 .exception
                 .as_deref()
@@ -84,7 +87,8 @@ impl From<&Task> for Row {
             runtime: seconds(ran),
             at: When(task.at),
             attempts: task.attempts.len(),
-            is_retried: task.retried_as.is_some(),
+            due: task.scheduled_for(now()).map(When),
+            tags: tags.into_iter().filter(|(applies, _)| *applies).map(|(_, tag)| tag).collect(),
         }
     }
 }
@@ -130,7 +134,8 @@ pub async fn show(State(site): State<Arc<Site>>, frame: Frame, query: Parameters
             tasks::by_seq(db, &found.seqs[..found.seqs.len().min(ROWS)])?,
         ))
     };
-    let (found, is_partial, tasks) = history.read(read).await?;
+    let ((found, is_partial, tasks), scheduled) =
+        tokio::try_join!(history.read(read), history.read(|db| unfinished::count_scheduled(db, now())))?;
     let summary = match exact {
         Some(exact) => counted(exact, "task"),
         None if found > COUNTED => format!("Over {}", counted(COUNTED as u64, "task")),
@@ -143,7 +148,7 @@ pub async fn show(State(site): State<Arc<Site>>, frame: Frame, query: Parameters
         frame: if is_thorough { frame.still() } else { frame },
         filter: text.to_owned(),
         error,
-        states: state_links(text, chosen.as_deref(), counts),
+        states: state_links(text, chosen.as_deref(), counts, scheduled),
         summary,
         rows: tasks.iter().map(Row::from).collect(),
         newest: before.map(|_| path.clone()),
@@ -158,13 +163,20 @@ fn state_links(
     filter: &str,
     chosen: Option<&[TaskState]>,
     counts: [u64; TaskState::ALL.len()],
+    scheduled: u64,
 ) -> Vec<StateLink> {
     let rest = filter.split(' ').filter(|word| !word.starts_with("state:")).collect::<Vec<_>>().join(" ");
+    let scheduled = StateLink {
+        name: "scheduled",
+        count: count(scheduled),
+        path: tasks_path(format!("state:scheduled {rest}").trim()),
+        is_current: filter.split(' ').any(|word| word == "state:scheduled"),
+    };
     let all = StateLink {
         name: "all",
         count: count(counts.iter().sum()),
         path: tasks_path(&rest),
-        is_current: chosen.is_none(),
+        is_current: chosen.is_none() && !scheduled.is_current,
     };
     let link = |(state, name, _): (TaskState, &'static str, &str)| StateLink {
         name,
@@ -172,5 +184,5 @@ fn state_links(
         path: tasks_path(format!("state:{name} {rest}").trim()),
         is_current: chosen.is_some_and(|chosen| chosen.contains(&state)),
     };
-    [all].into_iter().chain(TaskState::ALL.map(link)).collect()
+    [all, scheduled].into_iter().chain(TaskState::ALL.map(link)).collect()
 }

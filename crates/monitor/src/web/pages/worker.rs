@@ -1,6 +1,5 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use askama::Template;
 use axum::extract::{Path, State};
@@ -10,10 +9,10 @@ use celeriac_worker::wall::now;
 use super::frame::{Frame, Page, message, render};
 use super::show::{filter, tasks_path};
 use super::{cluster, tasks};
-use crate::history::{self, Filter, State as TaskState, Term};
+use crate::history::unfinished;
 use crate::web::site::Site;
 
-const ROWS: usize = 20;
+const ROWS: u32 = 50;
 
 #[derive(Template)]
 #[template(path = "worker.html")]
@@ -54,14 +53,9 @@ pub async fn show(State(site): State<Arc<Site>>, Path(name): Path<String>, frame
             "No worker with this name has been seen recently.",
         );
     };
-    let held = Filter(vec![
-        Term::State(vec![TaskState::Received, TaskState::Started]),
-        Term::exactly("worker", &name),
-    ]);
-    let read = move |db: &rusqlite::Connection| {
-        history::tasks::by_seq(db, &history::tasks::find(db, &held, i64::MAX, ROWS, Duration::ZERO)?.seqs)
-    };
-    let rows = site.monitor.history.read(read).await?.iter().map(tasks::Row::from).collect();
+    let worker_name = name.clone();
+    let held = site.monitor.history.read(move |db| unfinished::of_worker(db, &worker_name, ROWS)).await?;
+    let rows = held.iter().map(tasks::Row::from).collect();
     let all_tasks = tasks_path(&filter([("worker", &name)]));
     render(&WorkerPage {
         frame: frame.titled(&name, "/cluster"),

@@ -1,0 +1,11 @@
+//! What an operator asks, for the pages and for the command `show`. The structs are that command's JSON.
+//!
+//! | file | question |
+//! |---|---|
+//! | `running` | What is this task doing? Which ones run for too long? |
+//! | `waiting` | What waits in this queue, and since when? |
+//! | `timing` | Which tasks are slow, fail or leak? |
+
+pub mod running;
+pub mod timing;
+pub mod waiting;

@@ -1,0 +1,161 @@
+//! What a running task is doing.
+
+use std::collections::HashMap;
+use std::collections::hash_map::Entry;
+
+use celeriac::control::Control;
+use celeriac_protocol::{Map, Value, from_value, repr};
+use rusqlite::Connection;
+use serde::{Deserialize, Serialize};
+
+use crate::app::Client;
+use crate::history::{Task, timing, unfinished};
+use crate::text::cut;
+
+/// A task is overdue after so many times the 95th percentile of its name, plus these seconds.
+const OVERDUE: (f64, f64) = (3.0, 15.0);
+/// With fewer runs nothing is usual, and a task is overdue after these seconds, or after that multiple.
+const FEW: (u64, f64) = (5, 1800.0);
+/// The most running tasks that are examined.
+const EXAMINED: u32 = 500;
+
+/// A worker's answer to `stacks`.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Process {
+    pub pid: Option<u32>,
+    pub cpu_percent: Option<u32>,
+    pub memory_bytes: Option<u64>,
+    /// The outermost frame first.
+    pub stack: Vec<String>,
+    pub note: Option<String>,
+}
+
+impl Process {
+    pub const OF_CELERY: &str = "Its worker is Celery's or an older celeriac, which shows no stacks.";
+
+    /// Only a sentence about why nothing is known.
+    pub fn unknown(note: &str) -> Self {
+        Process { note: Some(note.to_owned()), ..Process::default() }
+    }
+
+    /// `control` asks the task's worker.
+    pub async fn ask(control: Control, id: &str) -> Self {
+        let replies =
+            control.broadcast("stacks", Map::from_iter([("ids", Value::List(vec![id.into()]))])).await;
+        let replies = match replies {
+            Ok(replies) => replies,
+            Err(error) => return Process::unknown(&format!("Cannot ask its worker: {error}")),
+        };
+        let Some(tasks) = replies.first().and_then(|reply| reply.value.as_map()) else {
+            return Process::unknown("Its worker does not answer.");
+        };
+        let found = match tasks.get(id).map(|task| from_value::<Process>(task.clone())) {
+            Some(Ok(found)) => found,
+            None if tasks.is_empty() => return Process::unknown("Its worker no longer runs it."),
+            _ => return Process::unknown(Process::OF_CELERY),
+        };
+        let stack: Vec<_> = found.stack.iter().take(200).map(|frame| cut(frame, 1000)).collect();
+        let of_rust = stack.is_empty().then(|| "A task in Rust has no stack to show.".to_owned());
+        Process { stack, note: found.note.map(|note| cut(&note, 1000)).or(of_rust), ..found }
+    }
+}
+
+/// What a task has said about itself, by `update_state` or an event.
+#[derive(Debug, Clone, PartialEq, Serialize)]
+pub struct Progress {
+    pub state: Option<String>,
+    /// The repr of its metadata.
+    pub meta: String,
+    pub percent: Option<f64>,
+}
+
+impl Progress {
+    /// From the result store, if that can be read and has more than Celery's own states.
+    pub async fn stored(client: &Client, id: &str) -> Option<Self> {
+        let stored = if client.app.has_results() { client.app.result(id).await.ok()? } else { return None };
+        let is_celerys = match (&*stored.state, stored.value.as_map()) {
+            ("STARTED", meta) => {
+                meta.is_none_or(|meta| meta.iter().all(|(key, _)| ["pid", "hostname"].contains(&key)))
+            }
+            (state, _) => ["PENDING", "RETRY", "SUCCESS", "FAILURE", "REVOKED"].contains(&state),
+        };
+        let meta = if stored.value.is_null() { String::new() } else { cut(&stored.repr, 4096) };
+        let state = Some(cut(&stored.state, 100)).filter(|state| state != "None");
+        (!is_celerys).then(|| Progress { state, meta, percent: percent(&stored.value) })
+    }
+
+    /// From its last event of the app's own kind.
+    pub fn of_event(task: &Task) -> Option<Self> {
+        let fields = task.progress.as_ref()?;
+        Some(Progress { state: None, meta: repr::value(fields), percent: percent(fields) })
+    }
+}
+
+/// Reads the usual spellings: a part and a total, or a percentage.
+fn percent(meta: &Value) -> Option<f64> {
+    let first = |names: &[&str]| names.iter().find_map(|name| meta.as_map()?.get(name)?.as_f64());
+    let part = first(&["current", "done", "completed", "processed", "progress", "step", "count", "n"]);
+    let share = part.zip(first(&["total", "max", "steps"]).filter(|total| *total > 0.0));
+    let given = || match meta.as_map().and_then(|meta| meta.get("progress")).unwrap_or(meta) {
+        Value::Float(share) if *share <= 1.0 => Some(share * 100.0),
+        other => other.as_f64(),
+    };
+    let percent = share.map(|(part, total)| part / total * 100.0);
+    percent
+        .or_else(|| first(&["percent", "percentage", "pct"]))
+        .or_else(given)
+        .filter(|percent| (0.0..=100.0).contains(percent))
+}
+
+/// A task that runs far longer than those of its name.
+pub struct Overdue {
+    pub task: Task,
+    pub seconds: f64,
+    /// The 95th percentile of the last week, if there are enough runs.
+    pub usual: Option<f64>,
+}
+
+pub fn overdue(db: &Connection, now: f64) -> rusqlite::Result<Vec<Overdue>> {
+    let (mut runs, mut found) = (HashMap::new(), Vec::new());
+    for task in unfinished::started(db, EXAMINED)? {
+        let seconds = task.last(|attempt| attempt.started).map_or(0.0, |started| now - started);
+        if seconds <= OVERDUE.1 {
+            continue;
+        }
+        let runs = match runs.entry(task.name.clone().unwrap_or_default()) {
+            Entry::Occupied(known) => known.into_mut(),
+            Entry::Vacant(place) => {
+                let runs = timing::runs_of(db, place.key(), now)?;
+                place.insert(runs)
+            }
+        };
+        let (usual, are_few) = (runs.percentile(0.95), runs.count() < FEW.0);
+        let limit = (OVERDUE.0 * usual.unwrap_or(0.0) + OVERDUE.1).max(if are_few { FEW.1 } else { 0.0 });
+        if seconds > limit {
+            found.push(Overdue { task, seconds, usual: usual.filter(|_| !are_few) });
+        }
+    }
+    Ok(found)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_usual_spellings_of_progress_give_a_percentage() {
+        for (meta, expected) in [
+            (r#"{"current": 3, "total": 12}"#, Some(25.0)),
+            (r#"{"progress": 1, "total": 2}"#, Some(50.0)),
+            (r#"{"percent": 7.5, "total": 0}"#, Some(7.5)),
+            (r#"{"progress": 0.5}"#, Some(50.0)),
+            (r#"{"progress": 1}"#, Some(1.0)),
+            ("40", Some(40.0)),
+            (r#"{"done": 5, "total": 2}"#, None),
+            (r#"{"step": "uploading", "total": 3}"#, None),
+        ] {
+            assert_eq!(percent(&serde_json::from_str(meta).unwrap()), expected, "{meta}");
+        }
+    }
+}

@@ -1,0 +1,148 @@
+//! What waits in a queue.
+
+use celeriac_broker::Error;
+use celeriac_protocol::codec::Accept;
+use celeriac_protocol::{Message, TaskHeaders, TaskMessage};
+use celeriac_worker::send_time;
+use celeriac_worker::wall::now;
+use rusqlite::Connection;
+use serde::Serialize;
+
+use crate::app::Client;
+use crate::history::{Task, tasks, unfinished};
+use crate::text::{arguments, cut, seconds};
+
+/// How many tasks are listed.
+pub const LISTED: usize = 20;
+/// In a deeper queue, the events are not searched for its oldest task.
+const MAX_PENDING: u64 = 200_000;
+
+/// A task that waits. Times are seconds since 1970.
+#[derive(Debug, Clone, Serialize)]
+pub struct Next {
+    pub id: String,
+    pub name: String,
+    pub arguments: String,
+    pub sent: Option<f64>,
+    pub eta: Option<f64>,
+    pub priority: Option<u8>,
+    /// Whether the history has it.
+    #[serde(skip)]
+    pub is_known: bool,
+}
+
+impl From<&Task> for Next {
+    fn from(task: &Task) -> Self {
+        Next {
+            id: task.id.clone(),
+            name: task.name.clone().unwrap_or_default(),
+            arguments: arguments(task.args.as_deref(), task.kwargs.as_deref()),
+            sent: task.sent,
+            eta: task.eta_time(),
+            priority: None,
+            is_known: true,
+        }
+    }
+}
+
+impl From<Message> for Next {
+    /// The body is not read, because it may be pickled, and its sender may have hidden arguments by `argsrepr`.
+    fn from(message: Message) -> Self {
+        let properties = message.properties.clone();
+        let of_protocol_1 =
+            || TaskMessage::decode(message.clone(), &Accept::default()).map(|task| task.headers);
+        let headers = TaskHeaders::from_map(message.headers.clone()).or_else(|_| of_protocol_1());
+        let headers = headers.unwrap_or_else(|_| TaskHeaders::new("(not a task)", ""));
+        Next {
+            id: cut(&headers.id, 255),
+            name: cut(headers.name(), 255),
+            arguments: arguments(headers.argsrepr.as_deref(), headers.kwargsrepr.as_deref()),
+            sent: send_time(&headers, &properties, now()),
+            eta: headers.eta.map(|eta| eta.timestamp_micros() as f64 / 1e6),
+            priority: properties.priority.filter(|priority| *priority > 0),
+            is_known: false,
+        }
+    }
+}
+
+/// The next tasks as the broker has them, or a sentence about why it does not show them.
+pub type Browsed = Result<Vec<Next>, String>;
+
+pub async fn browse(client: &Client, queue: &str) -> Browsed {
+    let publisher = client.producer().publisher();
+    let messages = async {
+        let connection = publisher.connection().await?;
+        let messages = connection.browse(queue, LISTED).await;
+        publisher.notice(&connection, &messages).await;
+        messages
+    };
+    match messages.await {
+        Ok(messages) => Ok(messages.into_iter().map(Next::from).collect()),
+        Err(Error::NotFound(_)) => Ok(Vec::new()),
+        Err(Error::Unsupported { .. }) => Err(
+            "This broker cannot show a message without delivering it. The list has what events tell, and needs \
+             task_send_sent_event in the clients."
+                .to_owned(),
+        ),
+        Err(error) => Err(format!("Cannot read the queue, so the list has what events tell: {error}")),
+    }
+}
+
+#[derive(Debug, Default, Serialize)]
+pub struct Waiting {
+    pub depth: Option<u64>,
+    /// The age of the oldest task. If `is_oldest_exact` is false, it is at least that old.
+    pub oldest_seconds: Option<f64>,
+    pub is_oldest_exact: bool,
+    pub next: Vec<Next>,
+    /// Why `next` comes from events.
+    pub note: Option<String>,
+    /// The tasks that workers hold until their ETA.
+    pub scheduled: Vec<Next>,
+}
+
+impl Waiting {
+    /// Adds what the history knows to what the broker shows. `least_age` follows from the depths so far.
+    pub fn of(
+        db: Option<&Connection>,
+        queue: &str,
+        (depth, least_age): (Option<u64>, Option<f64>),
+        browsed: Browsed,
+    ) -> rusqlite::Result<Self> {
+        let (mut is_head, note) = (browsed.is_ok(), browsed.as_ref().err().cloned());
+        let (mut next, mut scheduled, now) = (browsed.unwrap_or_default(), Vec::new(), now());
+        if let Some(db) = db {
+            for one in &mut next {
+                let known = tasks::by_id(db, &one.id)?;
+                (one.is_known, one.sent) = (known.is_some(), known.and_then(|task| task.sent).or(one.sent));
+            }
+            if !is_head {
+                let limit = depth.map_or(LISTED as u64, |depth| depth.min(MAX_PENDING));
+                let pending = unfinished::pending(db, queue, limit as u32)?;
+                is_head = depth == Some(pending.len() as u64);
+                let oldest: Vec<_> = pending.into_iter().rev().take(LISTED).collect();
+                next = tasks::by_seq(db, &oldest)?.iter().map(Next::from).collect();
+            }
+            scheduled =
+                unfinished::scheduled(db, queue, now, LISTED as u32)?.iter().map(Next::from).collect();
+        }
+        let by_sending = next.iter().filter_map(|one| Some((now - one.sent?).max(0.0))).reduce(f64::max);
+        // With priorities, older tasks may wait behind these.
+        let is_in_order = depth == Some(next.len() as u64) || next.iter().all(|one| one.priority.is_none());
+        let is_oldest_exact =
+            is_head && is_in_order && by_sending.is_some() && next.iter().all(|one| one.sent.is_some());
+        let least = by_sending.into_iter().chain(least_age.filter(|_| !is_oldest_exact)).reduce(f64::max);
+        let oldest_seconds = least.filter(|_| depth != Some(0));
+        Ok(Waiting { depth, oldest_seconds, is_oldest_exact, next, note, scheduled })
+    }
+
+    /// The age of the oldest task in words.
+    pub fn oldest(&self) -> String {
+        match self.oldest_seconds {
+            _ if self.depth == Some(0) => "none".to_owned(),
+            Some(age) if self.is_oldest_exact => seconds(age),
+            Some(age @ 1.0..) => format!("at least {}", seconds(age)),
+            _ => "unknown".to_owned(),
+        }
+    }
+}

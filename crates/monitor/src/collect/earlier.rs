@@ -1,0 +1,108 @@
+//! Adds the tasks that workers had started or scheduled before the monitor heard of them.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use celeriac_protocol::{Map, Value};
+use celeriac_worker::wall::now;
+use tokio::time::sleep;
+
+use crate::error::Error;
+use crate::history::{Attempt, ONLY_QUEUE, State, Task, Writer};
+use crate::monitor::Monitor;
+
+/// The most workers in one question, because an answer may list thousands of tasks, and the most that are taken of each.
+const AT_ONCE: usize = 10;
+const MAX_TASKS: usize = 10_000;
+/// Within this time, the events that were on their way have arrived.
+const PAUSE: Duration = Duration::from_secs(1);
+/// A task that has run for fewer seconds is about to end.
+const YOUNG: f64 = 1.0;
+
+pub(super) async fn follow(monitor: Arc<Monitor>) {
+    loop {
+        sleep(PAUSE).await;
+        loop {
+            let names = unasked(&monitor);
+            if names.is_empty() {
+                break;
+            }
+            for command in ["active", "scheduled"] {
+                if let Err(error) = adopt(&monitor, &names, command).await {
+                    tracing::warn!("Cannot ask the workers for their earlier tasks: {error}");
+                }
+            }
+        }
+    }
+}
+
+fn unasked(monitor: &Monitor) -> Vec<String> {
+    let mut live = monitor.live();
+    let is_current = live.disconnected.is_none() && now() - live.caught_up < 3.0;
+    let workers = live.cluster.workers.iter_mut();
+    let due = workers.filter(|(_, worker)| {
+        is_current && worker.is_online() && worker.queues.is_some() && !worker.are_tasks_known
+    });
+    let names = due.take(AT_ONCE).map(|(name, worker)| {
+        worker.are_tasks_known = true;
+        name.clone()
+    });
+    names.collect()
+}
+
+async fn adopt(monitor: &Monitor, workers: &[String], command: &str) -> Result<(), Error> {
+    let arguments = Map::from_iter((command == "active").then(|| ("safe", true.into())));
+    let mut found = Vec::new();
+    for reply in monitor.ask(workers, command, arguments).await? {
+        let queues = monitor.live().cluster.workers.get(&reply.node).and_then(|worker| worker.queues.clone());
+        let entries = reply.value.as_list().unwrap_or_default().iter().take(MAX_TASKS);
+        found.extend(entries.filter_map(|entry| read(entry, &reply.node, queues.as_deref()?)));
+    }
+    if !found.is_empty() {
+        sleep(PAUSE).await;
+    }
+    while !found.is_empty() {
+        let some = found.split_off(found.len().saturating_sub(500));
+        let store = |writer: &mut Writer| {
+            some.into_iter()
+                .try_for_each(|(id, fields, attempt)| writer.upsert(&id, |task| add(task, &fields, attempt)))
+        };
+        monitor.history.write(store).await?;
+    }
+    Ok(())
+}
+
+/// The id of a task in an answer, the fields that its `task-received` had, and its attempt.
+fn read(entry: &Value, worker: &str, queues: &[String]) -> Option<(String, Map, Attempt)> {
+    let entry = entry.as_map()?;
+    let request = entry.get("request").and_then(Value::as_map).unwrap_or(entry);
+    let id = request.get("id")?.as_str().filter(|id| (1..256).contains(&id.len()))?;
+    let (eta, started) = (entry.get("eta"), request.get("time_start").and_then(Value::as_f64));
+    let key = request.get("delivery_info").and_then(|info| info.as_map()?.get("routing_key")?.as_str());
+    let queue = queues.iter().find(|queue| queues.len() == 1 || Some(queue.as_str()) == key);
+    let mut fields =
+        Map::from_iter([("eta", eta.cloned().into()), (ONLY_QUEUE, Value::from(queue.map(String::as_str)))]);
+    // `scheduled` has the true arguments, also those that their sender has hidden from events.
+    for name in ["name", "args", "kwargs"].into_iter().take(if eta.is_some() { 1 } else { 3 }) {
+        fields.insert(name, request.get(name).cloned());
+    }
+    let attempt = match eta {
+        Some(_) => Attempt { received: Some(now()), state: State::Received, ..Attempt::default() },
+        None => {
+            let started = Some(started.filter(|started| (1e9..now() - YOUNG).contains(started))?);
+            Attempt { started, state: State::Started, ..Attempt::default() }
+        }
+    };
+    Some((id.to_owned(), fields, Attempt { worker: worker.to_owned(), ..attempt }))
+}
+
+fn add(task: &mut Task, fields: &Map, attempt: Attempt) {
+    if task.name.is_none() {
+        task.describe(fields);
+    }
+    if task.attempts.is_empty() {
+        task.at = attempt.begin();
+        task.attempts.push(attempt);
+        task.plan_check(now());
+    }
+}

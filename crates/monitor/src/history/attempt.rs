@@ -1,0 +1,61 @@
+use serde::{Deserialize, Serialize};
+
+use super::state::State;
+
+/// One delivery of a task to a worker. Times are seconds since 1970 by that worker's clock.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Attempt {
+    pub worker: String,
+    /// The number of retries before it.
+    #[serde(skip_serializing_if = "is_default")]
+    pub retries: u32,
+    #[serde(skip_serializing_if = "is_default")]
+    pub received: Option<f64>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub started: Option<f64>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub ended: Option<f64>,
+    /// When it was over at the latest, if that is known from no event.
+    #[serde(skip_serializing_if = "is_default")]
+    pub ended_by: Option<f64>,
+    pub state: State,
+    #[serde(skip_serializing_if = "is_default")]
+    pub exception: Option<String>,
+    /// Whether its worker has died while it ran.
+    #[serde(skip_serializing_if = "is_default")]
+    pub is_lost: bool,
+    /// Whether another task has taken over its id by `replace`, and whether it is that task. The id is pending meanwhile.
+    #[serde(skip_serializing_if = "is_default")]
+    pub is_replaced: bool,
+    #[serde(skip_serializing_if = "is_default")]
+    pub replaces: bool,
+}
+
+impl Attempt {
+    /// The time of its first event.
+    pub fn begin(&self) -> f64 {
+        self.received.or(self.started).or(self.ended).or(self.ended_by).unwrap_or_default()
+    }
+
+    /// Its state, or a more exact word for it.
+    pub fn label(&self) -> &'static str {
+        match self.state {
+            State::Unknown if self.is_lost => "lost",
+            State::Pending if self.is_replaced => "replaced",
+            state => state.name(),
+        }
+    }
+
+    pub fn note_replaced(&mut self) {
+        (self.state, self.is_replaced) = (State::Pending, true);
+    }
+
+    pub(super) fn is_open(&self) -> bool {
+        matches!(self.state, State::Received | State::Started)
+    }
+}
+
+pub(super) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}

@@ -1,0 +1,204 @@
+//! The command `show`: the answers of the monitor's pages, from the broker, the workers and a monitor's history.
+
+mod text;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{ErrorKind, Write};
+use std::path::PathBuf;
+use std::time::Duration;
+
+use celeriac_protocol::{Map, Value};
+use celeriac_worker::wall::now;
+use clap::{Parser, Subcommand};
+use rusqlite::Connection;
+use serde::Serialize;
+
+use crate::answers::running::{Process, Progress};
+use crate::answers::timing::{self, Column};
+use crate::answers::waiting::{Waiting, browse};
+use crate::app::Client;
+use crate::collect::depths;
+use crate::error::Error;
+use crate::history::timing::Window;
+use crate::history::{self, State, backlog, tasks};
+use crate::options::DEFAULT_DB;
+use crate::terminal::json;
+
+/// How long the workers may take to answer, and how long the whole command may.
+const REPLIES: Duration = Duration::from_millis(1500);
+const TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Show what a task does, what waits, and what is slow.
+#[derive(Debug, Parser)]
+#[command(name = "show")]
+pub struct ShowCommand {
+    #[command(subcommand)]
+    command: Command,
+    /// The history of a monitor, which may be running [default: celeriac-monitor.db].
+    #[arg(long, global = true, env = "FLOWER_DB", value_name = "FILE")]
+    db: Option<PathBuf>,
+    /// Print JSON.
+    #[arg(short, long, global = true)]
+    json: bool,
+}
+
+#[derive(Debug, Subcommand)]
+enum Command {
+    /// Show the state of a task, and the progress and the stack of one that runs.
+    Task {
+        /// The task's id.
+        id: String,
+    },
+    /// Show the depth of each queue, and the age of its oldest task.
+    Queues,
+    /// Show the next and the scheduled tasks of a queue. That changes nothing.
+    Queue {
+        /// The queue's name.
+        name: String,
+    },
+    /// Show counts, waiting and run times, and growth of memory by task name. It needs a monitor's history.
+    Timing {
+        /// Only the tasks of this queue.
+        #[arg(long, value_name = "NAME")]
+        queue: Option<String>,
+        /// The time up to now.
+        #[arg(long, value_enum, default_value = "hour")]
+        range: Window,
+        /// The column to sort by.
+        #[arg(long, value_enum, default_value = "share", value_name = "COLUMN")]
+        sort: Column,
+    },
+}
+
+#[derive(Default, Serialize)]
+struct TaskAnswer {
+    id: String,
+    name: Option<String>,
+    state: String,
+    worker: Option<String>,
+    progress: Option<Progress>,
+    process: Option<Process>,
+    stack_at_time_limit: Vec<String>,
+}
+
+#[derive(Serialize)]
+struct QueueAnswer {
+    #[serde(flatten)]
+    waiting: Waiting,
+    /// For each minute of the last hour, the oldest first.
+    depths: Option<Vec<u64>>,
+}
+
+impl ShowCommand {
+    /// Carries out the command, and writes its output. It ends at `stop`.
+    ///
+    /// # Errors
+    /// When the broker fails, the history cannot be read, or nobody knows the task.
+    pub async fn run(
+        &self,
+        client: &Client,
+        out: &mut dyn Write,
+        stop: impl Future<Output = ()>,
+    ) -> Result<(), Error> {
+        let mut output = Vec::new();
+        tokio::select! {
+            done = tokio::time::timeout(TIMEOUT, self.answer(client, &mut output)) => {
+                done.map_err(|_| Error::Refused(format!("the broker has not answered in {TIMEOUT:?}")))??;
+            }
+            () = stop => return Err(Error::Refused("interrupted".to_owned())),
+        }
+        client.producer().close().await;
+        out.write_all(&output)
+            .or_else(|error| if error.kind() == ErrorKind::BrokenPipe { Ok(()) } else { Err(error.into()) })
+    }
+
+    async fn answer(&self, client: &Client, out: &mut Vec<u8>) -> Result<(), Error> {
+        let path = self.db.clone().unwrap_or_else(|| DEFAULT_DB.into());
+        if let Command::Timing { queue, range, sort } = &self.command {
+            let rows = timing::table(&history::open_to_read(&path)?, *range, queue.as_deref(), *sort, now())?;
+            return if self.json { json(&rows, out) } else { text::timing(&rows, out) };
+        }
+        let db = (self.db.is_some() || path.exists()).then(|| history::open_to_read(&path)).transpose()?;
+        match &self.command {
+            Command::Task { id } => {
+                let task = task(client, db.as_ref(), id).await?;
+                if self.json { json(&task, out) } else { text::task(&task, out) }
+            }
+            Command::Queue { name } => {
+                let queue = queue(client, db.as_ref(), name).await?;
+                if self.json { json(&queue, out) } else { text::queue(&queue.waiting, out) }
+            }
+            _ => {
+                let mut all = BTreeMap::new();
+                for name in queue_names(client).await? {
+                    all.insert(name.clone(), queue(client, db.as_ref(), &name).await?);
+                }
+                if self.json { json(&all, out) } else { text::queues(&all, out) }
+            }
+        }
+    }
+}
+
+async fn task(client: &Client, db: Option<&Connection>, id: &str) -> Result<TaskAnswer, Error> {
+    let mut answer = TaskAnswer { id: id.to_owned(), ..TaskAnswer::default() };
+    if let Some(task) = db.map(|db| tasks::by_id(db, id)).transpose()?.flatten() {
+        (answer.state, answer.worker) = (task.label(now()).to_owned(), task.worker().map(str::to_owned));
+        (answer.progress, answer.stack_at_time_limit) = (Progress::of_event(&task), task.stack.clone());
+        answer.name.clone_from(&task.name);
+        if task.state().is_final() {
+            return Ok(answer);
+        }
+    }
+    let control = client.control().reply().timeout(REPLIES);
+    let replies =
+        control.broadcast("query_task", Map::from_iter([("ids", Value::List(vec![id.into()]))])).await?;
+    for reply in &replies {
+        let Some([stage, request]) = reply.value.as_map().and_then(|tasks| tasks.get(id)?.as_list()) else {
+            continue;
+        };
+        answer.name = request.as_map().and_then(|request| Some(request.get("name")?.as_str()?.to_owned()));
+        answer.worker = Some(reply.node.clone());
+        answer.state = match stage.as_str() {
+            Some("active") => State::Started.name(),
+            Some("scheduled") => "scheduled",
+            _ => State::Received.name(),
+        }
+        .to_owned();
+        if answer.state == State::Started.name() {
+            answer.process = Some(Process::ask(control.clone().destination([&reply.node]), id).await);
+            break;
+        }
+    }
+    answer.progress = Progress::stored(client, id).await.or(answer.progress);
+    if answer.state.is_empty() {
+        let stored = if client.app.has_results() { client.app.result(id).await.ok() } else { None };
+        let state = stored.map(|stored| stored.state).filter(|state| state != State::Pending.in_celery());
+        let state = state
+            .ok_or_else(|| Error::Refused(format!("no worker, result or history knows the task {id:?}")))?;
+        answer.state = State::from_name(&state).map_or(state, |known| known.name().to_owned());
+    }
+    Ok(answer)
+}
+
+async fn queue(client: &Client, db: Option<&Connection>, name: &str) -> Result<QueueAnswer, Error> {
+    let depth = match depths::depth(client, name).await {
+        Err(celeriac_broker::Error::Unsupported { .. }) => None,
+        depth => Some(depth?),
+    };
+    let least_age = db.map(|db| backlog::least_age(db, name, now())).transpose()?.flatten();
+    let waiting = Waiting::of(db, name, (depth, least_age), browse(client, name).await)?;
+    let depths = db.map(|db| backlog::depths(db, name, now() as i64 / 60 - 59, 1, 60)).transpose()?;
+    Ok(QueueAnswer { waiting, depths })
+}
+
+/// Those of the app, of the workers, and those that the broker lists.
+async fn queue_names(client: &Client) -> Result<BTreeSet<String>, Error> {
+    let mut names: BTreeSet<_> = client.queues().map(str::to_owned).collect();
+    let replies = client.control().reply().timeout(REPLIES).broadcast("active_queues", Map::new()).await;
+    for reply in replies.unwrap_or_default() {
+        let queues = reply.value.as_list().unwrap_or_default().iter();
+        names.extend(queues.filter_map(|queue| Some(queue.as_map()?.get("name")?.as_str()?.to_owned())));
+    }
+    let others = depths::search(client, |name| names.contains(name)).await.unwrap_or_default();
+    Ok(names.into_iter().chain(others).collect())
+}

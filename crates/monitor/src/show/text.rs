@@ -1,0 +1,92 @@
+//! The answers of `show` for people.
+
+use std::collections::BTreeMap;
+use std::io::Write;
+
+use clap::ValueEnum;
+
+use super::{QueueAnswer, TaskAnswer};
+use crate::answers::timing::{Column, Row};
+use crate::answers::waiting::{Next, Waiting};
+use crate::error::Error;
+use crate::terminal::{printable, table};
+use crate::text::{NONE, bytes, count, iso};
+
+pub(super) fn timing(rows: &[Row], out: &mut Vec<u8>) -> Result<(), Error> {
+    let line = |cell: &dyn Fn(Column) -> String| {
+        Column::value_variants().iter().map(|column| cell(*column)).collect()
+    };
+    let rows = rows.iter().map(|row| line(&|column| row.text(column)));
+    table([line(&Column::key)].into_iter().chain(rows).collect(), out)
+}
+
+pub(super) fn queues(all: &BTreeMap<String, QueueAnswer>, out: &mut Vec<u8>) -> Result<(), Error> {
+    let rows =
+        all.iter().map(|(name, queue)| vec![name.clone(), depth(&queue.waiting), queue.waiting.oldest()]);
+    table([["queue", "waiting", "oldest"].map(str::to_owned).into()].into_iter().chain(rows).collect(), out)
+}
+
+pub(super) fn queue(waiting: &Waiting, out: &mut Vec<u8>) -> Result<(), Error> {
+    writeln!(out, "waiting  {}\noldest   {}", depth(waiting), waiting.oldest())?;
+    waiting.note.iter().try_for_each(|note| writeln!(out, "\n{}", printable(note, false)))?;
+    list(&waiting.next, "sent", |task| task.sent, out)?;
+    list(&waiting.scheduled, "scheduled", |task| task.eta, out)
+}
+
+fn depth(waiting: &Waiting) -> String {
+    waiting.depth.map_or("unknown".to_owned(), count)
+}
+
+fn list(tasks: &[Next], title: &str, time: fn(&Next) -> Option<f64>, out: &mut Vec<u8>) -> Result<(), Error> {
+    if tasks.is_empty() {
+        return Ok(());
+    }
+    let row = |task: &Next| {
+        vec![
+            time(task).map_or("unknown".to_owned(), iso),
+            task.id.clone(),
+            task.name.clone(),
+            task.arguments.clone(),
+        ]
+    };
+    writeln!(out)?;
+    table(
+        [[title, "id", "name", "arguments"].map(str::to_owned).into()]
+            .into_iter()
+            .chain(tasks.iter().map(row))
+            .collect(),
+        out,
+    )
+}
+
+pub(super) fn task(task: &TaskAnswer, out: &mut Vec<u8>) -> Result<(), Error> {
+    let process = task.process.clone().unwrap_or_default();
+    let progress = task.progress.as_ref().map(|progress| {
+        let percent = progress.percent.map(|percent| format!("{percent:.0} %"));
+        [percent, progress.state.clone(), Some(progress.meta.clone())]
+            .into_iter()
+            .flatten()
+            .collect::<Vec<_>>()
+            .join(" ")
+    });
+    for (name, value) in [
+        ("name", Some(task.name.clone().unwrap_or_else(|| NONE.to_owned()))),
+        ("state", Some(task.state.clone())),
+        ("worker", task.worker.clone()),
+        ("progress", progress),
+        ("process", process.pid.map(|pid| pid.to_string())),
+        ("cpu", process.cpu_percent.map(|percent| format!("{percent} %"))),
+        ("memory", process.memory_bytes.map(bytes)),
+        ("note", process.note),
+    ] {
+        value.iter().try_for_each(|value| writeln!(out, "{name:10}{}", printable(value, false)))?;
+    }
+    for (title, stack) in
+        [("It is at:", &process.stack), ("At its time limit, it was at:", &task.stack_at_time_limit)]
+    {
+        if !stack.is_empty() {
+            writeln!(out, "\n{title}\n  {}", printable(&stack.join("\n  "), true))?;
+        }
+    }
+    Ok(())
+}

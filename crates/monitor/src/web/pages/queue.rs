@@ -1,0 +1,79 @@
+use std::sync::Arc;
+
+use askama::Template;
+use axum::extract::{Path, State};
+use axum::http::StatusCode;
+use celeriac_worker::wall::now;
+
+use super::chart::{Axis, Chart, RANGES, Range};
+use super::frame::{Frame, Page, message, render};
+use super::queues::Row;
+use super::show::{When, filter, tasks_path};
+use super::timing::Table;
+use crate::answers::waiting::{Waiting, browse};
+use crate::history::{backlog, timeline};
+use crate::text::count;
+use crate::web::request::Parameters;
+use crate::web::site::Site;
+
+#[derive(Template)]
+#[template(path = "queue.html")]
+struct QueuePage {
+    frame: Frame,
+    range: Range,
+    row: Row,
+    waiting: Waiting,
+    chart: Chart,
+    table: Table,
+    all_tasks: String,
+    all_scheduled: String,
+}
+
+pub async fn show(
+    State(site): State<Arc<Site>>,
+    Path(name): Path<String>,
+    frame: Frame,
+    query: Parameters,
+) -> Page {
+    let (monitor, range, now) = (&site.monitor, Range::named(query.get("range")), now());
+    let found = {
+        let live = monitor.live();
+        let consumers = live.cluster.online().filter(|(_, worker)| worker.consumes(&name)).count();
+        let queue = live.queues.0.get(&name);
+        queue.map(|queue| (Row::new(&name, queue, consumers, &live), (queue.depth(), queue.least_age())))
+    };
+    let Some((row, known)) = found else {
+        return message(
+            frame,
+            StatusCode::NOT_FOUND,
+            "No such queue",
+            "No setting, worker or task has named this queue.",
+        );
+    };
+    let (client, queue) = (monitor.client.clone(), name.clone());
+    let browsing = site.next_tasks.get(&name, async move { browse(&client, &queue).await });
+    let (browsed, table) = tokio::join!(browsing, Table::read(&monitor.history, Some(name.clone()), &query));
+    let browsed = browsed.unwrap_or_else(|| Err("The broker has not shown the queue yet.".to_owned()));
+    let (queue, first) = (name.clone(), range.first_minute(now));
+    let read = move |db: &rusqlite::Connection| {
+        Ok((
+            Waiting::of(Some(db), &queue, known, browsed)?,
+            backlog::depths(db, &queue, first, range.minutes, range.bars)?,
+            timeline::gaps(db, first as f64 * 60.0)?,
+        ))
+    };
+    let (waiting, depths, gaps) = monitor.history.read(read).await?;
+    let depths = depths.into_iter().map(|depth| [depth as f64]);
+    let chart =
+        Axis { range, now, gaps }.chart("Depth", [("received", "most")], depths, |depth| count(depth as u64));
+    render(&QueuePage {
+        frame: frame.titled(&name, "/queues"),
+        range,
+        row,
+        waiting,
+        chart,
+        table: table?,
+        all_tasks: tasks_path(&filter([("queue", &name)])),
+        all_scheduled: tasks_path(&filter([("state", "scheduled"), ("queue", &name)])),
+    })
+}

@@ -1,0 +1,64 @@
+use std::sync::Arc;
+
+use askama::Template;
+use axum::extract::State;
+use celeriac_worker::wall::now;
+use clap::ValueEnum;
+
+use super::chart::{RANGES, Range};
+use super::frame::{Frame, Page, render};
+use super::show::{filter, tasks_path};
+use crate::answers::timing::{self, Column, Row};
+use crate::history::History;
+use crate::text::counted;
+use crate::web::request::{Parameters, Refusal};
+use crate::web::site::Site;
+
+const ROWS: usize = 200;
+
+#[derive(Template)]
+#[template(path = "timing.html")]
+struct TimingPage {
+    frame: Frame,
+    range: Range,
+    table: Table,
+}
+
+/// The table of task names, on the page of the cluster or of a queue.
+pub struct Table {
+    pub by: Column,
+    pub rows: Vec<Row>,
+    pub summary: String,
+    queue: Option<String>,
+}
+
+impl Table {
+    pub async fn read(history: &History, queue: Option<String>, query: &Parameters) -> Result<Self, Refusal> {
+        let by = query.get("sort").and_then(|key| Column::from_str(key, true).ok()).unwrap_or_default();
+        let (window, name) = (Range::named(query.get("range")).window, queue.clone());
+        let mut rows = history.read(move |db| timing::table(db, window, name.as_deref(), by, now())).await?;
+        let all = counted(rows.len() as u64, "name");
+        let summary = if rows.len() > ROWS { format!("The first {ROWS} of {all}") } else { all };
+        rows.truncate(ROWS);
+        Ok(Table { by, rows, summary, queue })
+    }
+
+    pub fn columns(&self) -> impl Iterator<Item = Column> {
+        Column::value_variants().iter().copied()
+    }
+
+    /// The path of the tasks of a row.
+    pub fn path(&self, row: &Row) -> String {
+        let queue = self.queue.as_ref().map(|queue| format!(" {}", filter([("queue", queue)])));
+        tasks_path(&(filter([("name", &row.name)]) + &queue.unwrap_or_default()))
+    }
+}
+
+pub async fn show(State(site): State<Arc<Site>>, frame: Frame, query: Parameters) -> Page {
+    let table = Table::read(&site.monitor.history, None, &query).await?;
+    render(&TimingPage {
+        frame: frame.titled("Timing", "/timing"),
+        range: Range::named(query.get("range")),
+        table,
+    })
+}
