@@ -42,6 +42,7 @@ FILTERS = [
 ]
 PAGES = [
     *("", "?range=week", "failures", "queues", "cluster", "worker/w7@host", "schedule"),
+    *("timing", "timing?range=week", "queue/celery"),
     *(f"tasks?q={urllib.parse.quote(text)}" for text in FILTERS),
 ]
 opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))

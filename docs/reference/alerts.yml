@@ -10,16 +10,17 @@ groups:
         annotations:
           summary: The monitor is down, disconnected or behind, so its other alerts may stay silent.
 
-      # A paused queue has no consumer either.
       - alert: CeleriacQueueWithoutConsumer
-        expr: celeriac_monitor_queue_depth > 0 and celeriac_monitor_queue_consumers == 0
+        expr: |
+          celeriac_monitor_queue_depth > 0 and celeriac_monitor_queue_consumers == 0
+          unless celeriac_monitor_queue_paused == 1
         for: 5m
         labels: {severity: critical}
         annotations:
           summary: Tasks wait in {{ $labels.queue }}, and no worker consumes it.
 
       - alert: CeleriacQueueBehind
-        expr: celeriac_monitor_queue_oldest_seconds > 300
+        expr: celeriac_monitor_queue_oldest_seconds > 300 unless celeriac_monitor_queue_paused == 1
         for: 5m
         labels: {severity: warning}
         annotations:

@@ -1,4 +1,4 @@
-//! The monitor's pages in headless Chromium.
+//! The monitor's pages in headless Chromium, and the manual's examples for nginx and Prometheus.
 
 use std::fs;
 use std::path::Path;
@@ -22,13 +22,18 @@ const DEMO: Duration = Duration::from_secs(1800);
 /// Runs the test. With `--screenshots`, it saves a picture of every page, and replaces those of the manual.
 ///
 /// # Errors
-/// When Chromium or axe-core cannot be installed.
+/// When one of these programs cannot be installed.
 pub fn browser(args: &[&str]) -> Result<ExitCode> {
     let (root, wants_pictures) = match args {
         [] | ["--screenshots"] => (workspace_root(), !args.is_empty()),
         _ => bail!("the only option is --screenshots"),
     };
-    need(&[("chromium", "chromium"), ("npm", "npm")])?;
+    need(&[
+        ("chromium", "chromium"),
+        ("npm", "npm"),
+        ("nginx-light", "/usr/sbin/nginx"),
+        ("prometheus", "promtool"),
+    ])?;
     if wants_pictures {
         need(&[("fonts-inter", "/usr/share/fonts/opentype/inter/Inter-Regular.otf")])?;
     }

@@ -24,7 +24,7 @@ Rust program the same commands for its own tasks.
 const OTHERS: &str = "\
 | `run`, `demo`, `redis` | See below |
 
-Only `celeriac` has [`check`](../guides/check.md), [`multi`](../guides/multi.md), [`monitor`](../guides/monitor.md), [`failed`](../guides/failed-tasks.md), `run`, `demo` and `redis`. For a
+Only `celeriac` has [`check`](../guides/check.md), [`multi`](../guides/multi.md), [`monitor`](../guides/monitor.md), [`failed`](../guides/failed-tasks.md), `show`, `run`, `demo` and `redis`. For a
 Python app, [`beat`](../guides/periodic-tasks.md) also takes all of Celery's options.
 
 With `-A APP`, the app's own Celery runs all other commands, such as `shell` and `flower`; `amqp`, `graph`,

@@ -194,7 +194,9 @@ def complete_chord(backend: Any, request: Any, result: Any) -> bool:
     due = last_part_key(backend, request)
     claim = due + b".claim"
     with backend.client.pipeline() as pipeline:
-        holder, is_due = pipeline.set(claim, os.getpid(), nx=True, ex=CLAIM_SECONDS).get(claim).exists(due).execute()[1:]
+        holder, is_due = (
+            pipeline.set(claim, os.getpid(), nx=True, ex=CLAIM_SECONDS).get(claim).exists(due).execute()[1:]
+        )
     # Only a child and its main process claim a part. The task would keep its slot until a dead child's claim expires.
     is_claimed = holder is not None and not is_other_process(int(holder))
     if is_claimed:

@@ -39,6 +39,7 @@ mod shutdown;
 mod signing;
 mod spellings;
 mod sqs;
+mod stacks;
 mod start_commands;
 mod titles;
 mod tls;

@@ -1,17 +1,19 @@
-//! `monitor` and `failed`. `checks.py` and `shared.py` in `apps/monitor` have the scenarios.
+//! `monitor` and `failed`. The scripts in `apps/monitor` have the scenarios.
 
 use std::time::Duration;
 
-use celeriac_testkit::{Moto, Process, RabbitMq, Redis, cargo_bin, example_bin, rabbitmq};
+use celeriac_testkit::{Moto, Process, RabbitMq, Redis, cargo_bin, example_bin, rabbitmq, workspace_root};
 use serde_json::json;
 
 use crate::project::Project;
 
 const APP: &str = include_str!("apps/monitor/proj.py");
-const SCRIPTS: [(&str, &str); 4] = [
+const SCRIPTS: [(&str, &str); 6] = [
     ("rig.py", include_str!("apps/monitor/rig.py")),
     ("checks.py", include_str!("apps/monitor/checks.py")),
     ("shared.py", include_str!("apps/monitor/shared.py")),
+    ("answers.py", include_str!("apps/monitor/answers.py")),
+    ("examples.py", include_str!("apps/monitor/examples.py")),
     ("browser.py", include_str!("apps/monitor/browser.py")),
 ];
 const KEEP: &str = r#""celeriac_keep_failed": true"#;
@@ -48,6 +50,44 @@ fn check(project: Project, scenario: &str, settings: &str) {
 
 fn check_shared(project: &Project, scenario: &str, settings: &str) {
     run(project, &["shared.py", scenario], settings, &[]);
+}
+
+fn check_answers(project: &Project, scenario: &str, settings: &str) {
+    run(project, &["answers.py", scenario], settings, &[]);
+}
+
+#[test]
+fn a_running_task_shows_its_stack_and_progress_although_it_began_before_the_monitor() {
+    check_answers(&on_redis(), "running", "");
+}
+
+#[test]
+fn a_look_at_a_queue_lists_its_next_tasks_and_changes_nothing() {
+    for project in [on_redis(), on_sqlite()] {
+        check_answers(&project, "browsed_queue", r#""task_routes": {"mail.*": {"queue": "mail"}}"#);
+    }
+    check_answers(&on_rabbitmq(), "queue_by_events", r#""task_send_sent_event": true"#);
+}
+
+#[test]
+fn a_scheduled_task_is_shown_with_its_time_and_revoked() {
+    check_answers(&on_rabbitmq(), "scheduled", "");
+}
+
+#[test]
+fn the_table_of_names_has_failures_times_leaks_and_unknown_waits() {
+    check_answers(&on_redis(), "timing", "");
+}
+
+#[test]
+fn dismissed_replaced_lost_and_poisonous_tasks_are_shown_as_such() {
+    check_answers(&on_rabbitmq(), "dismissed_and_replaced", r#""task_send_sent_event": true"#);
+    check_answers(&on_rabbitmq(), "lost_and_held_back", r#""task_acks_late": true"#);
+}
+
+#[test]
+fn the_schedule_says_whether_a_scheduler_of_the_app_is_alive() {
+    check_answers(&on_redis(), "own_scheduler", "");
 }
 
 #[test]
@@ -229,4 +269,13 @@ fn the_demo_keeps_its_cluster_running_behind_the_page() {
 fn a_browser_uses_each_filter_and_button() {
     let settings = r#""task_send_sent_event": true, "result_extended": true"#;
     run(&on_rabbitmq(), &["browser.py"], &format!("{KEEP}, {settings}"), &[]);
+}
+
+#[test]
+#[ignore = "needs nginx and promtool: cargo xtask browser"]
+fn a_browser_gets_through_the_nginx_of_the_manual_and_its_alerts_fire() {
+    let root = [("ROOT", workspace_root().display().to_string())];
+    for scenario in ["nginx", "alerts"] {
+        run(&on_redis(), &["examples.py", scenario], r#""task_send_sent_event": true"#, &root);
+    }
 }

@@ -52,7 +52,8 @@ async fn check(monitor: &Monitor) -> Result<(), Error> {
             // `replace` sends tasks, and then ends without an event and without a result.
             let is_replaced = *is_held == Some(false)
                 && seen.state() == State::Started
-                && !tasks::children(&writer.db, &seen.id, 1)?.is_empty();
+                && (seen.replaced_at > seen.last(|attempt| attempt.started)
+                    || !tasks::children(&writer.db, &seen.id, 1)?.is_empty());
             let is_replaced = is_replaced && !asks_again;
             writer.update(&seen.id, |task| {
                 if task.attempts == seen.attempts {

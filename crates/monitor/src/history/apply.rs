@@ -57,6 +57,9 @@ impl Task {
         }
         self.describe(&event.fields);
         self.client = Some(event.hostname.clone());
+        if retries(event) == 0 && event.fields.get("parent_id").and_then(Value::as_str) == Some(&self.id) {
+            self.replaced_at = self.sent;
+        }
         // A client sends this event after the task, so a worker may have been faster.
         let started = self.attempts.first().and_then(|attempt| attempt.started);
         let is_first =

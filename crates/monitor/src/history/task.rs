@@ -102,6 +102,9 @@ pub struct Task {
     /// How often a worker or a process has died with it, as its message says.
     #[serde(skip_serializing_if = "is_default")]
     pub deaths: u32,
+    /// When it has last sent another task with its own id, as `replace` does.
+    #[serde(skip_serializing_if = "is_default")]
+    pub replaced_at: Option<f64>,
     /// The fields of its last event of the app's own kind, while it runs.
     #[serde(skip_serializing_if = "is_default")]
     pub progress: Option<Value>,
@@ -250,7 +253,7 @@ impl Task {
             *field = text(get(name), limit).or(field.take());
         }
         // A retry and a replacement name their own id.
-        if self.parent_id.as_ref() == Some(&self.id) {
+        if parent.is_some() && self.parent_id.as_ref() == Some(&self.id) {
             self.parent_id = parent;
         }
         self.queue.take_if(|queue| queue.is_empty());

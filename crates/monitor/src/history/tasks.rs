@@ -57,7 +57,7 @@ pub fn by_seq(db: &Connection, seqs: &[i64]) -> Result<Vec<Task>> {
 
 /// The first tasks that a task has sent.
 pub fn children(db: &Connection, id: &str, limit: u32) -> Result<Vec<Task>> {
-    select(db, "parent = ?1 ORDER BY seq LIMIT ?2", &[&id, &limit])
+    select(db, "parent = ?1 AND id != ?1 ORDER BY seq LIMIT ?2", &[&id, &limit])
 }
 
 /// The unfinished tasks whose check is due.

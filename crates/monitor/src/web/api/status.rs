@@ -33,6 +33,10 @@ pub async fn metrics(State(site): Shared) -> impl IntoResponse {
     for name in live.queues.0.keys() {
         out.sample(&[("queue", name)], consumers.get(name).unwrap_or(&0));
     }
+    out.gauge("celeriac_monitor_queue_paused", "Whether an operator has paused a queue.");
+    for name in live.queues.0.keys() {
+        out.sample(&[("queue", name)], u8::from(live.paused.contains_key(name)));
+    }
     write_timings(&live.timings, &mut out);
     if let Ok(count) = overdue {
         out.gauge("celeriac_monitor_overdue_tasks", "Tasks that run far longer than usual for their names.")

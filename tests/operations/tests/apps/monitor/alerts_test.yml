@@ -41,6 +41,9 @@ tests:
       - {series: 'celeriac_monitor_queue_consumers{queue="empty"}', values: 0x10}
       - {series: 'celeriac_monitor_queue_depth{queue="busy"}', values: 900x10}
       - {series: 'celeriac_monitor_queue_consumers{queue="busy"}', values: 2x10}
+      - {series: 'celeriac_monitor_queue_depth{queue="paused"}', values: 5x10}
+      - {series: 'celeriac_monitor_queue_consumers{queue="paused"}', values: 0x10}
+      - {series: 'celeriac_monitor_queue_paused{queue="paused"}', values: 1x10}
     alert_rule_test:
       - {alertname: CeleriacQueueWithoutConsumer, eval_time: 4m, exp_alerts: []}
       - alertname: CeleriacQueueWithoutConsumer

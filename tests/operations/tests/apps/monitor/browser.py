@@ -14,11 +14,11 @@ from pathlib import Path
 
 from celery import chain, chord, uuid
 from playwright.sync_api import expect, sync_playwright
-from proj import add, app, flaky, hold, mail, ran, report, total
+from proj import add, app, export, flaky, hold, leak, mail, ran, render, report, total, transfer
 from rig import CELERIAC, CELERY, DEADLINE, Monitor, Process, celeriac, depth, event, publish_event, until, worker
 
 QUIET = ["--disable-background-networking", "--disable-component-update", "--disable-sync", "--disable-quic"]
-SECTIONS = ["", "tasks", "failures", "queues", "cluster", "schedule"]
+SECTIONS = ["", "tasks", "failures", "queues", "queue/celery", "timing", "cluster", "schedule"]
 DESKTOP, PHONE = {"width": 1360, "height": 860}, {"width": 375, "height": 740}
 expect.set_options(timeout=DEADLINE * 1000)
 
@@ -35,6 +35,11 @@ def toggle(name):
 def follow(name, within="main"):
     with page.expect_navigation():
         page.locator(within).get_by_role("link", name=name).click()
+
+
+def show(finding):
+    go("")
+    follow("Show", f".findings li:has-text('{finding}')")
 
 
 def confirm(question, button):
@@ -94,7 +99,7 @@ def audit(name):
 def empty_pages():
     for section in SECTIONS:
         go(section)
-        audit(f"empty-{section or 'overview'}")
+        audit(f"empty-{section.split('/')[0] or 'overview'}")
 
 
 def enable_events():
@@ -229,6 +234,7 @@ def schedule():
     notice("Paused nightly-report")
     assert is_paused()
     press("Run now nightly-report")
+    confirm("Run nightly-report now?", "Run now")
     until(lambda: ["nightly"] in ran("report"))
     press("Resume nightly-report")
     notice("Resumed nightly-report")
@@ -266,6 +272,43 @@ def publish_past_hour():
             ]
         publish_event(events)
     until(lambda: monitor.state(events[-1]["uuid"]))
+
+
+def causes():
+    """A deadlock, a backlog and a leak: each cause is at most three clicks from the overview."""
+    night = worker("night@web-3", "-Q", "night")
+    for _ in range(5):
+        monitor.wait_for_state(transfer.apply_async([1], queue="night").id, "SUCCESS")
+    transfer.apply_async([2], queue="night")
+    for _ in range(20):
+        leak.apply_async(queue="night")
+    for number in range(60):
+        add.apply_async([number, 1], queue="night")
+        render.apply_async([3], queue="night")
+        report.apply_async([f"customer-{number}"], queue="night")
+    report.apply_async(["tomorrow"], countdown=86400)
+
+    show("cache.warm makes its processes grow")
+    expect(page.locator("#timing tbody tr").first).to_contain_text("cache.warm leaks")
+    show("stock.transfer has run for")
+    expect(page.locator("#live-stack li").last).to_contain_text("in transfer: lock.acquire()")
+    audit("deadlock")
+    go("")
+    follow("Queues", "header")
+    follow("night")
+    expect(page.locator("#timing tbody tr").first).to_contain_text("invoices.render")
+    expect(page.locator("#next tbody tr")).to_have_count(20)
+    audit("backlog")
+    follow("Runs", "#timing thead")
+    expect(page.locator("#timing tbody tr").first).to_contain_text("cache.warm")
+
+    exporting = export.delay("orders.csv")
+    monitor.wait_for_state(exporting.id, "STARTED")
+    go(f"task/{exporting.id}")
+    expect(page.locator("#progress progress")).to_have_attribute("value", "25.0")
+    audit("progress")
+    Path("orders.csv").touch()
+    night.kill()
 
 
 def full_pages():
@@ -348,6 +391,7 @@ with sync_playwright() as playwright:
     queues_and_revokes()
     schedule()
     pools()
+    causes()
     full_pages()
     leaving(workers)
     frame()

@@ -4,6 +4,7 @@ import json
 import os
 import signal
 import sys
+import threading
 import time
 from functools import partial
 from pathlib import Path
@@ -21,6 +22,7 @@ app.conf.beat_schedule = {
     "nightly-report": {"task": "reports.build", "schedule": 86400, "args": ["nightly"]},
     "hourly-report": {"task": "reports.build", "schedule": 3600, "args": ["hourly"]},
 }
+LEAKED = []
 
 
 class OwnRequest(Request):
@@ -97,3 +99,32 @@ def consume(items):
 @app.task(name="crash", send_events=False)
 def crash():
     os.kill(os.getpid(), signal.SIGKILL)
+
+
+@app.task(name="orders.export", bind=True)
+def export(self, name):
+    self.update_state(state="PROGRESS", meta={"current": 3, "total": 12})
+    hold(name)
+
+
+@app.task(name="orders.split", bind=True)
+def split(self):
+    return self.replace(add.s(1, 2).set(queue="nobody"))
+
+
+@app.task(name="invoices.render")
+def render(seconds):
+    time.sleep(seconds)
+
+
+@app.task(name="cache.warm")
+def leak():
+    LEAKED.append(b"x" * 8_000_000)
+
+
+@app.task(name="stock.transfer")
+def transfer(locks):
+    """With two locks, it waits for one that it has itself."""
+    lock = threading.Lock()
+    for _ in range(locks):
+        lock.acquire()

@@ -1,0 +1,192 @@
+"""What runs, what waits and what is slow. `python answers.py NAME` runs one scenario."""
+
+import html
+import json
+import re
+import sys
+import time
+from pathlib import Path
+
+import redis
+from proj import add, app, export, hold, leak, mail, ran, render, report, split, transfer
+from rig import CELERIAC, CELERY, Monitor, Process, celeriac, depth, event, publish_event, until, worker
+
+
+def show(*words):
+    return json.loads(celeriac("-A", "proj", "show", *words, "--json"))
+
+
+def text(monitor, path):
+    return " ".join(html.unescape(re.sub("<[^>]*>", " ", monitor.page(path))).split())
+
+
+def label(monitor, task_id):
+    found = re.search('<h1>.*?<span class="state ([^"]*)', monitor.page(f"task/{task_id}"))
+    return found and found[1]
+
+
+def running():
+    worker("one@h", "-c", "3")
+    worker("py@h", "-Q", "py", program=CELERY)
+    ours, theirs = export.delay("end").id, hold.apply_async(["end"], queue="py").id
+    until(lambda: len(ran("hold")) == 2)
+    answer = show("task", ours)
+    assert (answer["state"], answer["worker"], answer["progress"]["percent"]) == ("started", "one@h", 25), answer
+    assert "in export: hold(name)" in answer["process"]["stack"][0], answer
+    assert "in export: hold(name)" in celeriac("-A", "proj", "show", "task", ours)
+    assert "knows the task" in celeriac("-A", "proj", "show", "task", "nothing", code=1)
+
+    monitor = Monitor()
+    for task_id in (ours, theirs):
+        monitor.wait_for_state(task_id, "STARTED")
+    until(lambda: re.search("PROGRESS 25 %.*in export: hold.*in hold", text(monitor, f"task/{ours}")))
+    until(lambda: "shows no stacks" in text(monitor, f"task/{theirs}"))
+    limited = hold.apply_async(["never"], time_limit=1).id
+    until(lambda: re.search("at its time limit .* in hold", text(monitor, f"task/{limited}")))
+    assert "in hold" in show("task", limited)["stack_at_time_limit"][0]
+
+    for _ in range(5):
+        monitor.wait_for_state(transfer.delay(1).id, "SUCCESS")
+    transfer.delay(2)
+    until(lambda: re.search("The task stock.transfer has run for .*; it usually takes under", text(monitor, "")))
+    assert "orders.export has run" not in text(monitor, "")
+    until(lambda: monitor.metric("celeriac_monitor_overdue_tasks") == 1)
+
+
+def browsed_queue():
+    """Only `task_routes` names the queue, and no event tells of its tasks."""
+    ids = [mail.apply_async([f"<b>{number}"]).id for number in range(25)]
+    monitor = Monitor()
+    until(lambda: monitor.metric('celeriac_monitor_queue_depth{queue="mail"}') == 25)
+    until(lambda: re.findall("<b>(\\d+)", text(monitor, "queue/mail")) == [str(number) for number in range(20)])
+    answer = show("queue", "mail")
+    assert (answer["depth"], [task["id"] for task in answer["next"]], answer["note"]) == (25, ids[:20], None), answer
+    assert show("queues")["mail"]["depth"] == 25
+    until(lambda: re.search("Oldest task at least", text(monitor, "queue/mail")))
+    until(lambda: monitor.metric('celeriac_monitor_queue_oldest_seconds{queue="mail"}'))
+    assert_untouched(ids, "mail")
+
+
+def assert_untouched(ids, queue):
+    with app.connection() as connection:
+        messages = [connection.default_channel.basic_get(queue, no_ack=True) for _ in ids]
+    assert [message.headers["id"] for message in messages] == ids
+    assert not any(message.delivery_info.get("redelivered") for message in messages)
+
+
+def queue_by_events():
+    monitor = Monitor()
+    until(lambda: publish_event(event("task-succeeded", uuid="first")) or monitor.state("first"))
+    start = time.time()
+    ids = [report.delay(number).id for number in range(25)]
+    monitor.wait_for_state(ids[-1], "PENDING")
+    until(lambda: re.search(f"cannot show a message.*{ids[0]}.*{ids[19]}", text(monitor, "queue/celery")))
+    answer = show("queue", "celery")
+    assert [task["id"] for task in answer["next"]] == ids[:20] and answer["is_oldest_exact"], answer
+    assert 0 < answer["oldest_seconds"] < time.time() - start, answer
+    assert_untouched(ids, "celery")
+
+
+def scheduled():
+    process = worker("one@h")
+    earlier = report.apply_async(["earlier"], countdown=3600).id
+    process.wait_for(f"{earlier}\\] received")
+    monitor = Monitor()
+    until(lambda: label(monitor, earlier) == "scheduled")
+    later, due = report.apply_async(["later"], countdown=7200).id, add.delay(1, 2).id
+    monitor.wait_for_state(due, "SUCCESS")
+    until(lambda: [task["id"] for task in show("queue", "celery")["scheduled"]] == [earlier, later])
+    listed = monitor.page("tasks?q=state:scheduled")
+    assert earlier in listed and later in listed and due not in listed
+    assert "It is due" in text(monitor, f"task/{later}") and later in monitor.page("queue/celery")
+    assert "1 task" in monitor.act("revoke", id=later)
+    until(lambda: label(monitor, later) == "revoked")
+    until(lambda: [task["id"] for task in show("queue", "celery")["scheduled"]] == [earlier])
+
+
+def timing():
+    def rows(*options):
+        return {row["name"]: row for row in show("timing", *options)}
+
+    monitor = Monitor()
+    assert "No task has run" in monitor.page("timing")
+    worker("one@h", "-c", "1", "-Q", "celery,mail")
+    until(lambda: monitor.api("workers"))
+    for _ in range(20):
+        leak.delay()
+        add.delay(1, 2)
+    for arguments in [(1, None)] * 5:
+        add.delay(*arguments)
+    for _ in range(3):
+        render.apply_async([1], queue="mail", timestamp=int(time.time()) - 660)
+    until(lambda: sum(row["count"] for row in rows().values()) == 48)
+    table = rows()
+    slow, leaking, failing = (table[name] for name in ("invoices.render", "cache.warm", "math.add"))
+    assert slow["run_p50"] >= 0.9 and slow["wait_p95"] >= 600 and not slow["leaks"], slow
+    assert abs(sum(row["share_of_time"] for row in table.values()) - 1) < 1e-6, table
+    assert leaking["leaks"] and 140e6 < leaking["memory_growth_bytes"] < 170e6, leaking
+    assert (failing["failure_rate"], failing["wait_p50"], failing["leaks"]) == (0.2, None, False), failing
+    assert list(rows("--queue", "mail")) == ["invoices.render"]
+    for column, first in [("growth", "cache.warm"), ("failures", "math.add"), ("wait-p95", "invoices.render")]:
+        assert next(iter(rows("--sort", column))) == first
+        assert re.search('data-key="name:([^"]*)', monitor.page(f"timing?sort={column}"))[1] == first
+    assert re.search("math.add +25 +20.0 % +unknown", celeriac("show", "timing"))
+    until(lambda: "cache.warm makes its processes grow" in text(monitor, ""))
+    growth = 'celeriac_monitor_memory_growth_bytes{task="cache.warm"'
+    assert growth in monitor.page("metrics"), monitor.page("metrics")
+    monitor.popen.terminate()
+    monitor.popen.wait(60)
+    assert rows() == table
+
+
+def dismissed_and_replaced():
+    monitor = Monitor()
+    worker("one@h")
+    until(lambda: monitor.api("workers"))
+    failed = [mail.delay("x").id for _ in range(3)]
+    for task_id in failed:
+        monitor.wait_for_state(task_id, "FAILURE")
+    assert "Set celeriac_keep_failed" in text(monitor, f"task/{failed[0]}")
+    assert "1 " in monitor.act("dismiss", id=failed[0])
+    until(lambda: "2 tasks failed in the last hour" in text(monitor, ""))
+    assert "2 " in monitor.act("dismiss-all", q="state:failed dismissed:no")
+    until(lambda: "No failures" in monitor.page("failures") and "failed in the last hour" not in text(monitor, ""))
+    assert all(task_id in monitor.page("tasks?q=state:failed") for task_id in failed)
+
+    replaced = split.delay().id
+    until(lambda: depth("nobody") == 1)
+    until(lambda: label(monitor, replaced) == "replaced")
+    worker("other@h", "-Q", "nobody")
+    until(lambda: label(monitor, replaced) == "succeeded")
+
+
+def lost_and_held_back():
+    monitor, first = Monitor(), worker("first@h")
+    until(lambda: monitor.api("workers"))
+    poison = hold.delay("never").id
+    monitor.wait_for_state(poison, "STARTED")
+    first.kill()
+    until(lambda: label(monitor, poison) == "lost")
+    second = worker("second@h")
+    until(lambda: len(ran("hold")) == 2)
+    second.kill()
+    worker("third@h")
+    until(lambda: label(monitor, poison) == "held back")
+    until(lambda: "video.encode is held back: 2 workers died with it" in text(monitor, ""))
+
+
+def own_scheduler():
+    Path("own.py").write_text("from celery.beat import Scheduler\nclass Own(Scheduler): pass\n")
+    beat, monitor = Process([*CELERIAC, "-A", "proj", "beat", "-S", "own:Own"]), Monitor()
+    until(lambda: re.search("a scheduler is alive It was last seen .*Own", text(monitor, "schedule")))
+    beat.popen.terminate()
+    beat.popen.wait(60)
+    server = redis.Redis.from_url(app.conf.broker_url)
+    [ledger] = server.keys("*beat.seen.rows")
+    [(name, microseconds)] = server.hgetall(ledger).items()
+    server.hset(ledger, name, int(microseconds) - 90_000_000)
+    until(lambda: "no scheduler is alive" in text(monitor, "schedule"))
+
+
+if __name__ == "__main__":
+    globals()[sys.argv[1]]()
