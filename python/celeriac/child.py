@@ -134,8 +134,6 @@ class Jobs:
         elif now - self.since > HOLD or not self.copy_to_page():
             self.flush()
             self.since = now
-        if self.measured:
-            self.growth.begin(now)
         self.begun += 1
         page[limits.SINCE] = now
         page[limits.RUNNING] = token
@@ -155,7 +153,7 @@ class Jobs:
         page = self.page
         page[limits.RUNNING] = 0
         if self.measured:
-            self.growth.end(token, self.measured, monotonic_ns())
+            self.growth.end(token, self.measured)
         answer = answers.answer(token, returned, value, page[limits.SINCE], self.rss(), self.exit_state)
         self.answers.append(answers.sent(answer) if self.deferred and self.deferred.token == token else answer)
 

@@ -1,4 +1,7 @@
-"""Measures by how much each task leaves its process larger or smaller. The messenger adds that to the task's event."""
+"""Measures by how much each task leaves its process larger than ever. The messenger adds that to the task's event.
+
+Any other change would count garbage for the task that makes it, and its collection for another one.
+"""
 
 from __future__ import annotations
 
@@ -8,9 +11,6 @@ from contextlib import suppress
 
 from . import wire
 
-#: For so many nanoseconds, the size at the end of a job counts as that at the start of the next.
-FRESH = 100_000
-
 
 class Growth:
     def __init__(self, messenger: wire.Packets) -> None:
@@ -18,19 +18,15 @@ class Growth:
         self.statm: int | None = None
         #: The tasks that have run here. A first run imports modules and fills caches.
         self.seen: set[str] = set()
-        self.size = self.measured = 0
+        self.largest = 0
 
-    def begin(self, now: int) -> None:
-        if now - self.measured > FRESH:
-            self.size = self.measure()
-
-    def end(self, token: int, name: str, now: int) -> None:
-        before, self.size, self.measured = self.size, self.measure(), now
+    def end(self, token: int, name: str) -> None:
+        before, self.largest = self.largest, max(self.largest, self.measure())
         if name not in self.seen:
             self.seen.add(name)
-        elif before != self.size and before and self.size:
+        elif 0 < before < self.largest:
             with suppress(OSError):  # the worker has ended
-                self.messenger.send(("grew", token, (self.size - before) * mmap.PAGESIZE))
+                self.messenger.send(("grew", token, (self.largest - before) * mmap.PAGESIZE))
 
     def measure(self) -> int:
         """The resident pages that belong to no file, or 0."""

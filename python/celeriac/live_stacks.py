@@ -7,6 +7,7 @@ until then. While C code holds the GIL, the messenger has `faulthandler` answer 
 from __future__ import annotations
 
 import faulthandler
+import gc
 import json
 import linecache
 import os
@@ -15,6 +16,7 @@ import sys
 from _socket import AF_UNIX, SHUT_RDWR, SOCK_STREAM, socket
 from collections.abc import Callable, Iterator
 from contextlib import suppress
+from operator import methodcaller
 from types import FrameType
 from typing import Any
 
@@ -48,7 +50,11 @@ class Reporter:
             self.socket.connect("\0" + self.address["name"])
             self.socket.settimeout(None)
             stacks.print_at(signum, file=self.socket.fileno())
-            wire.start_new_thread(answer_all, (self.socket, signum, follow))
+            greeting = wire.allocate_lock()
+            greeting.acquire()
+            wire.start_new_thread(answer_all, (self.socket, signum, follow, greeting))
+            # The first task may keep the GIL from its first moment.
+            greeting.acquire(timeout=1)
         signal.pthread_sigmask(signal.SIG_SETMASK, mask)
 
     def stop(self) -> None:
@@ -68,11 +74,12 @@ REPORTER = Reporter()
 os.register_at_fork(after_in_child=REPORTER.forget)
 
 
-def answer_all(messenger: socket, signum: int, follow: Callable[[Frames], Frames]) -> None:
+def answer_all(messenger: socket, signum: int, follow: Callable[[Frames], Frames], greeting: Any) -> None:
     """Each question is a line with a number and an id, or `null` for all tasks."""
     signal.pthread_sigmask(signal.SIG_UNBLOCK, [signum])
     with suppress(OSError):  # the worker has ended
         messenger.sendall(b"%d %d\n" % (os.getpid(), wire.get_native_id()))
+        greeting.release()
         unread = b""
         while data := messenger.recv(4096):
             *questions, unread = (unread + data).split(b"\n")
@@ -95,10 +102,16 @@ def stacks_of(wanted: str | None, follow: Callable[[Frames], Frames]) -> dict[st
 
 def innermost_frames() -> Iterator[FrameType]:
     """Of each thread, and of each greenlet that waits in a task. Celery keeps its current tasks by greenlet."""
-    yield from sys._current_frames().values()
+    yield from frames_of_threads()
     for owner in list(getattr(getattr(_task_stack, "_local", None), "__storage__", ())):
         if frame := getattr(owner, "gr_frame", None):
             yield frame
+
+
+def frames_of_threads() -> list[FrameType]:
+    """In Python 3.11, a collection during this call can deadlock. No task runs between the three calls of `map`."""
+    calls = (gc.disable, sys._current_frames, gc.enable if gc.isenabled() else gc.disable)
+    return list(list(map(methodcaller("__call__"), calls))[1].values())
 
 
 def outermost_first(frame: FrameType | None) -> Frames:
@@ -115,7 +128,7 @@ def awaited_by(task: Any) -> Frames:
     while hasattr(task, "get_coro") and len(frames) < 10 * MAX_FRAMES:
         waiting = task.get_coro()
         if getattr(waiting, "cr_running", False):
-            for running in map(outermost_first, sys._current_frames().values()):
+            for running in map(outermost_first, frames_of_threads()):
                 if waiting.cr_frame in running:
                     return frames + running[running.index(waiting.cr_frame) :]
         while frame := getattr(waiting, "cr_frame", None) or getattr(waiting, "gi_frame", None):

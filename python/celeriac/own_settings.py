@@ -20,7 +20,7 @@ OWN = (
     "celeriac_recovery_backoff",
 )
 BEAT = ("celeriac_beat_catch_up", "celeriac_beat_name", "celeriac_beat_separate", "celeriac_beat_standalone")
-ALL = (*OWN, *BEAT, "celeriac_fast_paths")
+ALL = (*OWN, *BEAT, "celeriac_fast_paths", "celeriac_live_stacks")
 
 
 def with_type(argument: str) -> str:

@@ -12,7 +12,7 @@ use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep};
 
 use crate::entry::ledger_name;
-use crate::operations::{register, show_life};
+use crate::operations::{record_heartbeat, register};
 use crate::standby;
 use crate::status::{Role, Status};
 use crate::term::{Term, store};
@@ -28,8 +28,8 @@ const REFUSED: Duration = Duration::from_secs(5);
 const ALONE: Duration = Duration::from_secs(60);
 /// The first and the longest pause before a leader looks at the list of apps again.
 const RELISTING: (Duration, Duration) = (Duration::from_secs(15), Duration::from_secs(120));
-/// The pause between two signs of life.
-const LIFE: Duration = Duration::from_secs(30);
+/// The pause between two heartbeats.
+const HEARTBEAT: Duration = Duration::from_secs(30);
 
 /// Whether the instance should stop.
 #[derive(Clone)]
@@ -223,19 +223,19 @@ impl Instance {
         let ended = tokio::select! {
             ended = duty.perform(&term, stop) => ended,
             never = self.stay_listed(&**connection, class) => match never {},
-            never = self.stay_seen(&**connection), if !class.is_empty() => match never {},
+            never = self.send_heartbeats(&**connection), if !class.is_empty() => match never {},
         };
         term.seat.release().await;
         ended
     }
 
-    /// Tells monitors that a scheduler of another class lives. celeriac's own one says so in its schedule.
-    async fn stay_seen(&self, connection: &dyn Connection) -> Infallible {
+    /// Tells monitors that a scheduler of another class is alive. celeriac's own one says so in its schedule.
+    async fn send_heartbeats(&self, connection: &dyn Connection) -> Infallible {
         loop {
-            if let Err(error) = show_life(connection, &self.app).await {
+            if let Err(error) = record_heartbeat(connection, &self.app).await {
                 tracing::debug!("beat: Cannot tell monitors that {} has a scheduler: {error}", self.app);
             }
-            sleep(LIFE).await;
+            sleep(HEARTBEAT).await;
         }
     }
 

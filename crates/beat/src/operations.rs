@@ -12,7 +12,7 @@ use crate::time::{SECOND, Time, now};
 
 /// The ledger with a row for each app: the class of its scheduler, or nothing for celeriac's own.
 const APPS: &str = "beat.apps";
-/// The ledger with a row for each app whose scheduler is of another class: when its leader last lived.
+/// The ledger with a row for each app whose scheduler is of another class: its leader's last heartbeat.
 const SEEN: &str = "beat.seen";
 
 /// A run that is later than this has no working scheduler.
@@ -123,16 +123,17 @@ pub(crate) async fn register(connection: &dyn Connection, app: &str, class: &str
     stored
 }
 
-/// When the leader of each app last showed its life, for the schedulers of other classes. It does so every 30 s.
+/// The last heartbeat of each app's leader, for the schedulers of other classes. They come every 30 s.
 ///
 /// # Errors
 /// Those of the broker.
+#[doc(hidden)]
 pub async fn last_seen(connection: &dyn Connection) -> Result<BTreeMap<String, Time>, Error> {
     let rows = read(connection, SEEN).await?;
     Ok(rows.into_iter().filter_map(|(app, time)| Some((app, time.parse().ok()?))).collect())
 }
 
-pub(crate) async fn show_life(connection: &dyn Connection, app: &str) -> Result<(), Error> {
+pub(crate) async fn record_heartbeat(connection: &dyn Connection, app: &str) -> Result<(), Error> {
     let (ledger, _) = connection.hold(SEEN, Purpose::Storage).await?;
     let stored = store(&*ledger, vec![Change::new(app, Some(now().to_string()))]).await;
     ledger.release().await;

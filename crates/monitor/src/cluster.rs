@@ -48,6 +48,8 @@ pub struct Worker {
     pub asked: Option<f64>,
     /// Whether the history has its tasks: it has started since the monitor listens, or it was asked for them.
     pub are_tasks_known: bool,
+    /// Whether it has refused the command `stacks`.
+    pub lacks_stacks: bool,
     /// When any page last showed it, and when its own page did.
     pub shown: f64,
     pub opened: f64,
@@ -177,6 +179,7 @@ impl Cluster {
         }
         let Some(worker) = self.join(&event.hostname, process, now) else { return };
         worker.are_tasks_known |= event.subject() == "online";
+        worker.lacks_stacks &= worker.process == process;
         let (freq, processed) = (worker.reported.freq, worker.reported.processed);
         (worker.process, worker.reported.celeriac) = (process, None);
         // Only the last one counts here, also after this machine's clock was set back.

@@ -13,7 +13,7 @@ use clap::{Parser, Subcommand};
 use rusqlite::Connection;
 use serde::Serialize;
 
-use crate::answers::running::{Process, Progress};
+use crate::answers::running::{Overdue, Process, Progress, overdue};
 use crate::answers::timing::{self, Column};
 use crate::answers::waiting::{Waiting, browse};
 use crate::app::Client;
@@ -49,6 +49,8 @@ enum Command {
         /// The task's id.
         id: String,
     },
+    /// Show the tasks that run far longer than usual for their names. It needs a monitor's history.
+    Overdue,
     /// Show the depth of each queue, and the age of its oldest task.
     Queues,
     /// Show the next and the scheduled tasks of a queue. That changes nothing.
@@ -79,6 +81,22 @@ struct TaskAnswer {
     progress: Option<Progress>,
     process: Option<Process>,
     stack_at_time_limit: Vec<String>,
+}
+
+#[derive(Serialize)]
+struct OverdueAnswer {
+    id: String,
+    name: Option<String>,
+    worker: Option<String>,
+    seconds: f64,
+    usual_seconds: Option<f64>,
+}
+
+impl From<Overdue> for OverdueAnswer {
+    fn from(Overdue { task, seconds, usual }: Overdue) -> Self {
+        let worker = task.worker().map(str::to_owned);
+        OverdueAnswer { id: task.id, name: task.name, worker, seconds, usual_seconds: usual }
+    }
 }
 
 #[derive(Serialize)]
@@ -117,6 +135,11 @@ impl ShowCommand {
         if let Command::Timing { queue, range, sort } = &self.command {
             let rows = timing::table(&history::open_to_read(&path)?, *range, queue.as_deref(), *sort, now())?;
             return if self.json { json(&rows, out) } else { text::timing(&rows, out) };
+        }
+        if let Command::Overdue = self.command {
+            let tasks: Vec<_> =
+                overdue(&history::open_to_read(&path)?, now())?.into_iter().map(Into::into).collect();
+            return if self.json { json(&tasks, out) } else { text::overdue(&tasks, out) };
         }
         let db = (self.db.is_some() || path.exists()).then(|| history::open_to_read(&path)).transpose()?;
         match &self.command {
@@ -186,7 +209,12 @@ async fn queue(client: &Client, db: Option<&Connection>, name: &str) -> Result<Q
         depth => Some(depth?),
     };
     let least_age = db.map(|db| backlog::least_age(db, name, now())).transpose()?.flatten();
-    let waiting = Waiting::of(db, name, (depth, least_age), browse(client, name).await)?;
+    let mut waiting = Waiting::of(db, name, (depth, least_age), browse(client, name).await)?;
+    if db.is_none() {
+        let note = waiting.note.take().map(|note| note + " ").unwrap_or_default();
+        waiting.note =
+            Some(note + "Scheduled tasks and events are in a monitor's history: name it with --db.");
+    }
     let depths = db.map(|db| backlog::depths(db, name, now() as i64 / 60 - 59, 1, 60)).transpose()?;
     Ok(QueueAnswer { waiting, depths })
 }

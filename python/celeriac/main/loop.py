@@ -10,10 +10,12 @@ from typing import Any
 
 from celery import signals
 from celery.utils.log import worker_logger
+from celery.utils.serialization import strtobool
 
 from .. import process
 from ..live_stacks import REPORTER
 from ..messenger import link
+from ..own_settings import own_setting
 from ..report import report
 from . import process_signals, state
 from .requests import Exit, Requests
@@ -27,7 +29,8 @@ class Loop:
         self.worker = worker
         self.link = link.current()
         self.requests = Requests(worker, self.link)
-        REPORTER.address = self.link.options.get("stacks")
+        setting = own_setting(worker.app, "celeriac_live_stacks")
+        REPORTER.address = self.link.options.get("stacks") if setting is None or strtobool(setting) else None
 
     def run(self) -> None:
         """Returns when the worker has ended, with its `exitcode` set. A restart does not return."""

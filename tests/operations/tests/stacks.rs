@@ -75,7 +75,7 @@ fn each_task_in_the_main_process_has_its_own_stack() {
 
 #[test]
 fn a_system_call_goes_on_whether_it_holds_the_gil_or_not() {
-    for (pool, keeps_gil) in [("prefork", "False"), ("prefork", "True"), ("threads", "True")] {
+    for (pool, keeps_gil) in [("prefork", "False"), ("prefork", "True"), ("spawn", "True")] {
         let project = Project::on_redis(APP);
         let worker = worker(&project, pool);
         project.in_app(&format!("in_c.apply_async([{keeps_gil}], task_id='c')"));
@@ -92,6 +92,40 @@ fn a_system_call_goes_on_whether_it_holds_the_gil_or_not() {
         File::create(project.dir.path().join("pipe")).unwrap();
         assert_eq!(project.wait_for_notes("opened", 1), ["True"]);
         stop(&worker);
+    }
+}
+
+#[test]
+fn threads_that_compete_for_the_gil_are_not_dumped() {
+    let project = Project::on_redis(APP);
+    let worker = worker(&project, "prefork");
+    start(&project, &["compete"]);
+    for _ in 0..10 {
+        let answer =
+            project::output(&project.line(Program::Celeriac, "inspect -d one@h -t 60 --json stacks"));
+        assert!(answer.contains("compete") && !answer.contains("This is what its process runs"), "{answer}");
+    }
+    project.release("stuck");
+    worker.wait_for_line("compete[compete] succeeded", DEADLINE);
+}
+
+#[test]
+fn a_question_starts_no_collection_that_deadlocks_the_task() {
+    let project = Project::on_redis(APP);
+    let worker = worker(&project, "prefork");
+    start(&project, &["litter"]);
+    project.in_app("for _ in range(3): app.control.broadcast('stacks', reply=True, limit=1, timeout=60)");
+    project.release("stuck");
+    worker.wait_for_line("litter[litter] succeeded", DEADLINE);
+}
+
+#[test]
+fn a_setting_leaves_a_child_with_one_thread() {
+    for (setting, threads) in [("true", "2"), ("false", "1")] {
+        let project = Project::on_redis(APP).with("CELERIAC_LIVE_STACKS", setting);
+        let _worker = worker(&project, "prefork");
+        project.in_app("count_threads.delay()");
+        assert_eq!(project.wait_for_notes("threads", 1), [threads]);
     }
 }
 

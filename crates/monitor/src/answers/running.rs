@@ -48,7 +48,7 @@ impl Process {
             Err(error) => return Process::unknown(&format!("Cannot ask its worker: {error}")),
         };
         let Some(tasks) = replies.first().and_then(|reply| reply.value.as_map()) else {
-            return Process::unknown("Its worker does not answer.");
+            return Process::unknown("Its worker does not answer. Celery's workers are not asked.");
         };
         let found = match tasks.get(id).map(|task| from_value::<Process>(task.clone())) {
             Some(Ok(found)) => found,
@@ -102,8 +102,8 @@ fn percent(meta: &Value) -> Option<f64> {
         other => other.as_f64(),
     };
     let percent = share.map(|(part, total)| part / total * 100.0);
-    percent
-        .or_else(|| first(&["percent", "percentage", "pct"]))
+    first(&["percent", "percentage", "pct"])
+        .or(percent)
         .or_else(given)
         .filter(|percent| (0.0..=100.0).contains(percent))
 }
@@ -151,6 +151,7 @@ mod tests {
             (r#"{"percent": 7.5, "total": 0}"#, Some(7.5)),
             (r#"{"progress": 0.5}"#, Some(50.0)),
             (r#"{"progress": 1}"#, Some(1.0)),
+            (r#"{"step": 2, "total": 1000, "percent": 80}"#, Some(80.0)),
             ("40", Some(40.0)),
             (r#"{"done": 5, "total": 2}"#, None),
             (r#"{"step": "uploading", "total": 3}"#, None),

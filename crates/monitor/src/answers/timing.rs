@@ -7,8 +7,8 @@ use serde::Serialize;
 use crate::history::timing::{self, Window};
 use crate::text::{NONE, bytes, count, seconds};
 
-/// A name leaks if it has added so many bytes in so many runs.
-const LEAK: (i64, u64) = (100_000_000, 10);
+/// A name leaks if it has added so many bytes in so many runs, and in one of so many. Many processes that warm up do not.
+const LEAK: (i64, u64, u64) = (100_000_000, 10, 20);
 
 /// A column. The table has the largest value first, and names in their order.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
@@ -87,9 +87,7 @@ impl Row {
             (Column::Count, _) => count(self.count),
             (Column::Failures | Column::Share, Some(0.0)) => "0 %".to_owned(),
             (Column::Failures | Column::Share, Some(share)) => format!("{:.1} %", share * 100.0),
-            (Column::Growth, Some(size)) => {
-                format!("{}{}", if size < 0.0 { '−' } else { '+' }, bytes(size.abs() as u64))
-            }
+            (Column::Growth, Some(size)) => format!("+{}", bytes(size as u64)),
             (_, Some(time)) => seconds(time),
         }
     }
@@ -111,14 +109,14 @@ pub fn table(
             name,
             count: timing.succeeded + timing.failed + timing.retried,
             failure_rate: share(timing.failed as f64, (timing.succeeded + timing.failed) as f64),
-            wait_p50: timing.wait.percentile(0.5),
-            wait_p95: timing.wait.percentile(0.95),
+            wait_p50: timing.wait_percentile(0.5),
+            wait_p95: timing.wait_percentile(0.95),
             known_waits: timing.wait.count(),
             run_p50: timing.run.percentile(0.5),
             run_p95: timing.run.percentile(0.95),
             share_of_time: share(timing.run.sum, total),
             memory_growth_bytes: timing.growth,
-            leaks: timing.growth >= Some(LEAK.0) && timing.growing >= LEAK.1,
+            leaks: timing.growth >= Some(LEAK.0) && timing.growing >= LEAK.1.max(timing.run.count() / LEAK.2),
         })
         .collect();
     let key = |row: &Row| row.number(by).unwrap_or(f64::MIN);

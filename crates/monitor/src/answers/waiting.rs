@@ -95,7 +95,7 @@ pub struct Waiting {
     pub oldest_seconds: Option<f64>,
     pub is_oldest_exact: bool,
     pub next: Vec<Next>,
-    /// Why `next` comes from events.
+    /// Why `next` comes from events, or what is missing.
     pub note: Option<String>,
     /// The tasks that workers hold until their ETA.
     pub scheduled: Vec<Next>,

@@ -49,12 +49,11 @@ async fn check(monitor: &Monitor) -> Result<(), Error> {
     }
     let update = move |writer: &mut crate::history::Writer| {
         findings.iter().try_for_each(|(seen, is_held, stored, asks_again)| {
-            // `replace` sends tasks, and then ends without an event and without a result.
+            // `replace` sends a task with the same id, and then ends without an event and without a result.
             let is_replaced = *is_held == Some(false)
                 && seen.state() == State::Started
-                && (seen.replaced_at > seen.last(|attempt| attempt.started)
-                    || !tasks::children(&writer.db, &seen.id, 1)?.is_empty());
-            let is_replaced = is_replaced && !asks_again;
+                && seen.replaced_at > seen.last(|attempt| attempt.started)
+                && !asks_again;
             writer.update(&seen.id, |task| {
                 if task.attempts == seen.attempts {
                     settle(task, *is_held, stored.as_ref(), *asks_again);

@@ -147,6 +147,7 @@ impl Task {
         let since = |time: f64| (event.timestamp - time).max(0.0);
         // A retry has the send time of the first attempt, unless its worker has sent `task-sent`.
         let sent = sent.filter(|sent| earlier.map_or(attempt.retries == 0, |earlier| *sent >= earlier));
+        let eta = eta.filter(|eta| earlier.is_none_or(|earlier| *eta >= earlier));
         // Without either, nobody knows for how long it was in its queue.
         let waited = sent.into_iter().chain(eta).reduce(f64::max).map(since);
         Step::Started { waited, prefetched: attempt.received.map(since) }

@@ -11,6 +11,7 @@ const APPLICATION: i32 = 0x6365_6c6d;
 const VERSION: i32 = 1;
 
 /// `task` has only numbers, so that any filter is one quick scan. They stand for the texts in `label`.
+/// `retried` is 1 after a retry, and 2 for a failure that is dismissed.
 const TABLES: &str = "
 CREATE TABLE label (id INTEGER PRIMARY KEY, text TEXT NOT NULL UNIQUE);
 CREATE TABLE task (
@@ -38,7 +39,7 @@ CREATE TABLE monitor (id TEXT NOT NULL, complete_until REAL);
 
 /// What 0.2.0 lacks. It opens a file with these too, so the version stays.
 const ADDITIONS: &str = "
-CREATE INDEX IF NOT EXISTS task_unfinished ON task (state, queue) WHERE state <= 2;
+CREATE INDEX IF NOT EXISTS task_unfinished ON task (state, queue, worker) WHERE state <= 2;
 CREATE TABLE IF NOT EXISTS scheduled (seq INTEGER PRIMARY KEY, queue INTEGER NOT NULL, eta REAL NOT NULL, deaths INTEGER NOT NULL);
 CREATE INDEX IF NOT EXISTS scheduled_queue ON scheduled (queue, eta);
 CREATE INDEX IF NOT EXISTS scheduled_held ON scheduled (eta) WHERE deaths > 0;

@@ -46,7 +46,7 @@ pub struct Timing {
     /// Only of the tasks whose wait is known.
     pub wait: Histogram,
     pub run: Histogram,
-    /// The bytes by which the runs have changed their processes, and how many have made them larger.
+    /// The bytes by which the runs have made their processes larger, and how many have done so.
     pub growth: Option<i64>,
     pub growing: u64,
 }
@@ -59,6 +59,11 @@ impl Timing {
         self.wait.merge(&other.wait);
         self.run.merge(&other.run);
         self.grow(other.growth, other.growing);
+    }
+
+    /// `None` if most waits are unknown: the few tasks with an ETA say nothing about the others.
+    pub fn wait_percentile(&self, share: f64) -> Option<f64> {
+        self.wait.percentile(share).filter(|_| 2 * self.wait.count() >= self.run.count())
     }
 
     fn grow(&mut self, bytes: Option<i64>, growing: u64) {

@@ -28,8 +28,7 @@ pub fn of_worker(db: &Connection, worker: &str, limit: u32) -> Result<Vec<Task>>
 
 /// The tasks that were sent to a queue and not received, the newest first. Older ones may have been purged.
 pub fn pending(db: &Connection, queue: &str, limit: u32) -> Result<Vec<i64>> {
-    let sql =
-        format!("{UNFINISHED} AND queue = {LABEL} AND worker IN (SELECT id FROM label WHERE text = '')");
+    let sql = format!("{UNFINISHED} AND queue = {LABEL} AND worker = (SELECT id FROM label WHERE text = '')");
     seqs(db, &(sql + " ORDER BY seq DESC LIMIT ?3"), &[&(State::Pending as u8), &queue, &limit])
 }
 

@@ -5,12 +5,12 @@ use std::io::Write;
 
 use clap::ValueEnum;
 
-use super::{QueueAnswer, TaskAnswer};
+use super::{OverdueAnswer, QueueAnswer, TaskAnswer};
 use crate::answers::timing::{Column, Row};
 use crate::answers::waiting::{Next, Waiting};
 use crate::error::Error;
 use crate::terminal::{printable, table};
-use crate::text::{NONE, bytes, count, iso};
+use crate::text::{NONE, bytes, count, iso, seconds};
 
 pub(super) fn timing(rows: &[Row], out: &mut Vec<u8>) -> Result<(), Error> {
     let line = |cell: &dyn Fn(Column) -> String| {
@@ -18,6 +18,21 @@ pub(super) fn timing(rows: &[Row], out: &mut Vec<u8>) -> Result<(), Error> {
     };
     let rows = rows.iter().map(|row| line(&|column| row.text(column)));
     table([line(&Column::key)].into_iter().chain(rows).collect(), out)
+}
+
+pub(super) fn overdue(tasks: &[OverdueAnswer], out: &mut Vec<u8>) -> Result<(), Error> {
+    let rows = tasks.iter().map(|task| {
+        let times = [Some(task.seconds), task.usual_seconds].map(|time| time.map(seconds));
+        let cells = [Some(task.id.clone()), task.name.clone(), task.worker.clone()].into_iter().chain(times);
+        cells.map(|cell| cell.unwrap_or_else(|| NONE.to_owned())).collect()
+    });
+    table(
+        [["id", "name", "worker", "running", "usual"].map(str::to_owned).into()]
+            .into_iter()
+            .chain(rows)
+            .collect(),
+        out,
+    )
 }
 
 pub(super) fn queues(all: &BTreeMap<String, QueueAnswer>, out: &mut Vec<u8>) -> Result<(), Error> {

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::io;
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixListener as StdListener};
+use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
@@ -19,13 +20,31 @@ use tokio::time::{sleep, timeout};
 
 /// Nothing else uses this signal.
 const DUMP: Signal = Signal::STKFLT;
-/// How long a process may take to answer. After that, nobody releases its GIL.
-const PATIENCE: Duration = Duration::from_millis(250);
-/// `faulthandler` has ended when it writes nothing for this long.
-const SILENCE: Duration = Duration::from_millis(50);
+/// How long a process may take to answer before its threads are watched.
+const PROMPT: Duration = Duration::from_millis(20);
+/// How long `faulthandler` may take to begin. It has ended when it writes nothing for [`SILENCE`].
+const FIRST_LINE: Duration = Duration::from_millis(100);
+const SILENCE: Duration = Duration::from_millis(20);
 /// The most bytes of an answer, and the most lines of `faulthandler` that are kept.
 const MAX_ANSWER: u64 = 16 << 20;
 const MAX_LINES: usize = 200;
+
+/// How long a question may take.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Patience {
+    /// C code holds the GIL if no thread has paused for this long.
+    standstill: Duration,
+    total: Duration,
+}
+
+impl Patience {
+    /// With the sample of the CPU, it stays below the second for which `inspect` waits.
+    pub(crate) const USUAL: Self =
+        Patience { standstill: Duration::from_millis(250), total: Duration::from_millis(700) };
+    /// The process is killed next, and a task that ends meanwhile has exceeded its time limit.
+    pub(crate) const BEFORE_KILL: Self =
+        Patience { standstill: Duration::from_millis(20), total: Duration::from_millis(300) };
+}
 
 /// Where the tasks of a process are. Each stack has the outermost frame first.
 #[derive(Debug, Clone, PartialEq)]
@@ -34,6 +53,8 @@ pub(crate) enum Found {
     Tasks(BTreeMap<String, Vec<String>>),
     /// C code holds the GIL, so nobody knows which thread has which task.
     Threads(Vec<String>),
+    /// Its threads compete for the GIL.
+    Busy,
     Nothing,
 }
 
@@ -46,7 +67,8 @@ impl Found {
                 None => (&[], Some("Its process is just starting or ending it.")),
             },
             Found::Threads(lines) => (lines, Some("C code holds the GIL. This is what its process runs.")),
-            Found::Nothing => (&[], Some("Its process does not answer.")),
+            Found::Busy => (&[], Some("Its process is too busy to answer, or C code holds the GIL.")),
+            Found::Nothing => (&[], Some("Its process does not answer, or celeriac_live_stacks is false.")),
         }
     }
 }
@@ -85,11 +107,11 @@ impl Stacks {
         (Stacks { reporters, accepting: Some(accepting) }, address.into())
     }
 
-    /// Asks a process about one task or all. It takes at most twice [`PATIENCE`].
-    pub(crate) async fn ask(&self, pid: u32, id: Option<&str>) -> Found {
+    /// Asks a process about one task or all.
+    pub(crate) async fn ask(&self, pid: u32, id: Option<&str>, patience: Patience) -> Found {
         let Some(reporter) = self.reporters.lock().get(&pid).cloned() else { return Found::Nothing };
-        let asking = async { reporter.lock().await.ask(id).await };
-        timeout(2 * PATIENCE, asking).await.ok().and_then(Result::ok).unwrap_or(Found::Nothing)
+        let asking = async { reporter.lock().await.ask(id, patience.standstill).await };
+        timeout(patience.total, asking).await.map_or(Found::Busy, |found| found.unwrap_or(Found::Nothing))
     }
 }
 
@@ -147,21 +169,25 @@ impl Reporter {
         !matches!(rustix::net::recv(self.socket.get_ref(), &mut [0; 1], flags), Ok((0, _)))
     }
 
-    async fn ask(&mut self, id: Option<&str>) -> io::Result<Found> {
-        // One question at a time, so that they do not pile up behind the GIL.
-        let answering = async {
-            if self.is_behind {
-                self.answer().await?;
-            }
-            (self.number, self.is_behind) = (self.number + 1, true);
-            let question = serde_json::to_string(&(self.number, id))? + "\n";
-            self.socket.write_all(question.as_bytes()).await?;
-            self.answer().await
-        };
-        match timeout(PATIENCE, answering).await {
-            Ok(tasks) => tasks.map(Found::Tasks),
-            Err(_) => self.dump().await,
+    async fn ask(&mut self, id: Option<&str>, standstill: Duration) -> io::Result<Found> {
+        let thread = self.thread;
+        tokio::select! {
+            biased;
+            tasks = self.exchange(id) => return tasks.map(Found::Tasks),
+            () = gil_is_held(thread, standstill) => {}
         }
+        self.dump().await
+    }
+
+    /// One question at a time, so that they do not pile up behind the GIL.
+    async fn exchange(&mut self, id: Option<&str>) -> io::Result<BTreeMap<String, Vec<String>>> {
+        if self.is_behind {
+            self.answer().await?;
+        }
+        (self.number, self.is_behind) = (self.number + 1, true);
+        let question = serde_json::to_string(&(self.number, id))? + "\n";
+        self.socket.write_all(question.as_bytes()).await?;
+        self.answer().await
     }
 
     async fn answer(&mut self) -> io::Result<BTreeMap<String, Vec<String>>> {
@@ -178,16 +204,13 @@ impl Reporter {
         Some(tasks).filter(|_| !self.is_behind)
     }
 
-    /// `faulthandler` reads frames without the GIL, which is safe only while none of them changes.
     async fn dump(&mut self) -> io::Result<Found> {
-        let Some(thread) = Pid::from_raw(self.thread).filter(|_| is_waiting_with_handler(self.thread)) else {
-            return Ok(Found::Nothing);
-        };
+        let Some(thread) = Pid::from_raw(self.thread) else { return Ok(Found::Nothing) };
         // Linux prefers the thread with this id.
         kill_process(thread, DUMP)?;
         let mut lines = Vec::new();
         while let Ok(line) =
-            timeout(if lines.is_empty() { PATIENCE } else { SILENCE }, self.read_line()).await
+            timeout(if lines.is_empty() { FIRST_LINE } else { SILENCE }, self.read_line()).await
         {
             let line = line?;
             if self.take_answer(&line).is_none() {
@@ -207,13 +230,39 @@ impl Reporter {
     }
 }
 
-/// Whether a thread sleeps, and catches [`DUMP`]. One that is ready to run is only slow, and so is its process.
-fn is_waiting_with_handler(thread: i32) -> bool {
-    let status = std::fs::read(format!("/proc/{thread}/status")).unwrap_or_default();
-    let status = String::from_utf8_lossy(&status);
-    let field = |name| status.lines().find_map(|line| line.strip_prefix(name)).unwrap_or_default().trim();
-    let caught = u128::from_str_radix(field("SigCgt:"), 16).unwrap_or(0);
-    field("State:").starts_with('S') && caught >> (DUMP.as_raw() - 1) & 1 == 1
+/// Returns when `faulthandler` may run in this thread. It reads frames without the GIL, and crashes if they change.
+///
+/// A thread pauses whenever it waits for the GIL or hands it over. So if no other thread has paused, one has the GIL and
+/// nobody else wants it. When its C code returns, Python makes it wait until this thread has taken the GIL.
+async fn gil_is_held(thread: i32, standstill: Duration) {
+    sleep(PROMPT).await;
+    loop {
+        let before = pauses_of_others(thread);
+        sleep(standstill).await;
+        let own = status(Path::new(&format!("/proc/{thread}")));
+        let caught = u128::from_str_radix(field(&own, "SigCgt:"), 16).unwrap_or(0);
+        // A thread that is ready to run is only slow, and so is its process.
+        let is_ready_for_signal =
+            field(&own, "State:").starts_with('S') && caught >> (DUMP.as_raw() - 1) & 1 == 1;
+        if is_ready_for_signal && before.is_some() && before == pauses_of_others(thread) {
+            return;
+        }
+    }
+}
+
+/// How often each other thread of the process has paused.
+fn pauses_of_others(thread: i32) -> Option<Vec<u64>> {
+    let folders = std::fs::read_dir(format!("/proc/{thread}/task")).ok()?.flatten();
+    let others = folders.filter(|folder| folder.file_name() != *thread.to_string());
+    others.map(|folder| field(&status(&folder.path()), "voluntary_ctxt_switches:").parse().ok()).collect()
+}
+
+fn status(folder: &Path) -> String {
+    String::from_utf8_lossy(&std::fs::read(folder.join("status")).unwrap_or_default()).into_owned()
+}
+
+fn field<'a>(status: &'a str, name: &str) -> &'a str {
+    status.lines().find_map(|line| line.strip_prefix(name)).unwrap_or_default().trim()
 }
 
 /// The frames of the threads in the output of `faulthandler`. Threads that do not run the app's code are left out.

@@ -35,9 +35,11 @@ In a Rust program, celeriac honours every setting of the first two tables. In a 
 |---|---|---|---|---|
 ";
 
-/// Only the Python processes read this setting, so no struct declares it.
-const FAST_PATHS: &str = "| `celeriac_fast_paths` | true | true or false | Replace slow functions of Celery in the processes \
-                          that run tasks. | celeriac: see [fast paths](fast-paths.md) |\n";
+/// Only the Python processes read these settings, so no struct declares them.
+const OF_PYTHON: &str = "| `celeriac_fast_paths` | true | true or false | Replace slow functions of Celery in the processes \
+                          that run tasks. | celeriac: see [fast paths](fast-paths.md) |\n\
+                          | `celeriac_live_stacks` | true | true or false | Start a thread in each process that runs tasks, \
+                          which reports their stacks. | celeriac: see [stuck tasks](../guides/troubleshooting.md#a-task-is-stuck) |\n";
 
 /// The whole page.
 fn page() -> String {
@@ -51,7 +53,7 @@ fn page() -> String {
     page += "| setting | default | values | meaning | honoured by |\n|---|---|---|---|---|\n";
     let is_own = |setting: &&Declared| ExtraConfig::DECLARED.iter().all(|extra| extra.name != setting.name);
     page += &rows(PythonConfig::DECLARED.iter().filter(is_own), &PythonConfig::default().table());
-    page += FAST_PATHS;
+    page += OF_PYTHON;
     page +=
         "\n## Celery's other settings\n\nThey belong to Python apps; a Rust program does not have them.\n\n";
     page += "| settings | honoured by |\n|---|---|\n";

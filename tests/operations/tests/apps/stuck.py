@@ -2,8 +2,11 @@
 
 import asyncio
 import ctypes
+import gc
 import os
+import threading
 import time
+from types import SimpleNamespace
 
 from celery import Celery
 from celery.worker.request import Request
@@ -66,3 +69,41 @@ def in_c(keeps_gil):
     note("started")
     descriptor = libc.open(b"pipe", os.O_RDONLY)
     note("opened", descriptor >= 0)
+
+
+def count_down(depth):
+    return depth and count_down(depth - 1) + sum(number for number in range(3))
+
+
+@app.task
+def compete():
+    """Its threads take turns with the GIL, and change their frames all the time."""
+
+    def spin():
+        while not is_released.is_set():
+            count_down(200)
+
+    is_released = threading.Event()
+    for _ in range(64):
+        threading.Thread(target=spin).start()
+    wait_for_lock()
+    is_released.set()
+
+
+@app.task
+def count_threads():
+    note("threads", len(os.listdir("/proc/self/task")))
+
+
+@app.task
+def litter():
+    """Each collection frees a `threading.local`, which takes the lock that `sys._current_frames` holds."""
+
+    def leave_garbage(*_):
+        cycle = SimpleNamespace(local=threading.local())
+        cycle.itself, cycle.local.value = cycle, 1
+
+    gc.callbacks.append(leave_garbage)
+    gc.set_threshold(1)
+    wait_for_lock()
+    gc.set_threshold(700)

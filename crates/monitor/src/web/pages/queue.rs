@@ -64,8 +64,8 @@ pub async fn show(
     };
     let (waiting, depths, gaps) = monitor.history.read(read).await?;
     let depths = depths.into_iter().map(|depth| [depth as f64]);
-    let chart =
-        Axis { range, now, gaps }.chart("Depth", [("received", "most")], depths, |depth| count(depth as u64));
+    let chart = Axis { range, now, gaps }
+        .chart("Depth", [("received", "largest")], depths, |depth| count(depth as u64));
     render(&QueuePage {
         frame: frame.titled(&name, "/queues"),
         range,

@@ -102,19 +102,20 @@ impl TaskPage {
 
 async fn process(site: &Site, task: &Task) -> Option<Process> {
     let name = task.worker().filter(|_| task.state() == TaskState::Started)?;
-    let is_celerys = site
-        .monitor
-        .live()
-        .cluster
-        .workers
-        .get(name)
-        .is_some_and(|worker| worker.interval().is_some() && !worker.is_celeriac());
-    // Celery's worker would log an error for each question.
-    if is_celerys {
+    let lacks_stacks =
+        site.monitor.live().cluster.workers.get(name).is_some_and(|worker| {
+            worker.lacks_stacks || worker.interval().is_some() && !worker.is_celeriac()
+        });
+    // Such a worker would log an error for each question.
+    if lacks_stacks {
         return Some(Process::unknown(Process::OF_CELERY));
     }
     let (control, id) = (site.monitor.asking(&[name.to_owned()]), task.id.clone());
     let found = site.processes.get(&task.id, async move { Process::ask(control, &id).await }).await;
+    if let Some(worker) = site.monitor.live().cluster.workers.get_mut(name) {
+        worker.lacks_stacks =
+            found.as_ref().and_then(|found| found.note.as_deref()) == Some(Process::OF_CELERY);
+    }
     Some(found.unwrap_or_else(|| Process::unknown("Asking its worker…")))
 }
 

@@ -8,7 +8,7 @@ import time
 from pathlib import Path
 
 import redis
-from proj import add, app, export, hold, leak, mail, ran, render, report, split, transfer
+from proj import add, app, export, hold, leak, litter, mail, ran, render, report, split, transfer
 from rig import CELERIAC, CELERY, Monitor, Process, celeriac, depth, event, publish_event, until, worker
 
 
@@ -49,6 +49,7 @@ def running():
         monitor.wait_for_state(transfer.delay(1).id, "SUCCESS")
     transfer.delay(2)
     until(lambda: re.search("The task stock.transfer has run for .*; it usually takes under", text(monitor, "")))
+    assert [task["name"] for task in show("overdue")] == ["stock.transfer"]
     assert "orders.export has run" not in text(monitor, "")
     until(lambda: monitor.metric("celeriac_monitor_overdue_tasks") == 1)
 
@@ -134,6 +135,11 @@ def timing():
     until(lambda: "cache.warm makes its processes grow" in text(monitor, ""))
     growth = 'celeriac_monitor_memory_growth_bytes{task="cache.warm"'
     assert growth in monitor.page("metrics"), monitor.page("metrics")
+    for number in range(40):
+        litter.delay(number % 2)
+    until(lambda: rows().get("garbage", {}).get("count") == 40)
+    table = rows()
+    assert (table["garbage"]["memory_growth_bytes"] or 0) < 50e6, table
     monitor.popen.terminate()
     monitor.popen.wait(60)
     assert rows() == table

@@ -22,7 +22,7 @@ app.conf.beat_schedule = {
     "nightly-report": {"task": "reports.build", "schedule": 86400, "args": ["nightly"]},
     "hourly-report": {"task": "reports.build", "schedule": 3600, "args": ["hourly"]},
 }
-LEAKED = []
+LEAKED, GARBAGE = [], []
 
 
 class OwnRequest(Request):
@@ -120,6 +120,12 @@ def render(seconds):
 @app.task(name="cache.warm")
 def leak():
     LEAKED.append(b"x" * 8_000_000)
+
+
+@app.task(name="garbage")
+def litter(count):
+    """The next run frees what this one leaves."""
+    GARBAGE[:] = [b"x" * 40_000_000 * count]
 
 
 @app.task(name="stock.transfer")
