@@ -1,5 +1,6 @@
 //! The command `show`: the answers of the monitor's pages, from the broker, the workers and a monitor's history.
 
+mod json;
 mod text;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,9 +12,9 @@ use celeriac_protocol::{Map, Value};
 use celeriac_worker::wall::now;
 use clap::{Parser, Subcommand};
 use rusqlite::Connection;
-use serde::Serialize;
 
-use crate::answers::running::{Overdue, Process, Progress, overdue};
+use self::json::{OverdueAnswer, QueueAnswer, TaskAnswer};
+use crate::answers::running::{Process, Progress, overdue};
 use crate::answers::timing::{self, Column};
 use crate::answers::waiting::{Waiting, browse};
 use crate::app::Client;
@@ -72,41 +73,6 @@ enum Command {
     },
 }
 
-#[derive(Default, Serialize)]
-struct TaskAnswer {
-    id: String,
-    name: Option<String>,
-    state: String,
-    worker: Option<String>,
-    progress: Option<Progress>,
-    process: Option<Process>,
-    stack_at_time_limit: Vec<String>,
-}
-
-#[derive(Serialize)]
-struct OverdueAnswer {
-    id: String,
-    name: Option<String>,
-    worker: Option<String>,
-    seconds: f64,
-    usual_seconds: Option<f64>,
-}
-
-impl From<Overdue> for OverdueAnswer {
-    fn from(Overdue { task, seconds, usual }: Overdue) -> Self {
-        let worker = task.worker().map(str::to_owned);
-        OverdueAnswer { id: task.id, name: task.name, worker, seconds, usual_seconds: usual }
-    }
-}
-
-#[derive(Serialize)]
-struct QueueAnswer {
-    #[serde(flatten)]
-    waiting: Waiting,
-    /// For each minute of the last hour, the oldest first.
-    depths: Option<Vec<u64>>,
-}
-
 impl ShowCommand {
     /// Carries out the command, and writes its output. It ends at `stop`.
     ///
@@ -137,7 +103,7 @@ impl ShowCommand {
             return if self.json { json(&rows, out) } else { text::timing(&rows, out) };
         }
         if let Command::Overdue = self.command {
-            let tasks: Vec<_> =
+            let tasks: Vec<OverdueAnswer> =
                 overdue(&history::open_to_read(&path)?, now())?.into_iter().map(Into::into).collect();
             return if self.json { json(&tasks, out) } else { text::overdue(&tasks, out) };
         }

@@ -22,8 +22,11 @@ def deployment_facts(app: Any) -> dict[str, Any]:
 
 def routed_queues(app: Any) -> list[str]:
     """The queues that tasks are sent to. Routes may name tasks that only another app has."""
-    calls = [*({"task": name} for name in app.tasks if not name.startswith("celery.")), *app.conf.beat_schedule.values()]
-    named = {place for call in calls for place in places_of(app, call)[:1]}
+    calls = [
+        *({"task": name} for name in app.tasks if not name.startswith("celery.")),
+        *app.conf.beat_schedule.values(),
+    ]
+    named: set[Any] = {place for call in calls for place in places_of(app, call)[:1]}
     with suppress(Exception):
         for router in app.amqp.routes:
             for route in (*getattr(router, "map", {}).values(), *getattr(router, "patterns", {}).values()):

@@ -5,7 +5,7 @@ use std::io::Write;
 
 use clap::ValueEnum;
 
-use super::{OverdueAnswer, QueueAnswer, TaskAnswer};
+use super::json::{OverdueAnswer, QueueAnswer, TaskAnswer};
 use crate::answers::timing::{Column, Row};
 use crate::answers::waiting::{Next, Waiting};
 use crate::error::Error;
