@@ -20,6 +20,8 @@ use crate::worker::consumer::{Consumer, Prefetching};
 const MAX_LIGHT_BODY: usize = 64 << 10;
 /// For how long a task has such an effect.
 const EFFECT: Duration = Duration::from_secs(10);
+/// What a fetch from the queue of a cloud is taken to cost. No request measures it, because each one is billed.
+const CLOUD_ROUND_TRIP: Duration = Duration::from_millis(50);
 
 /// The deliveries whose tasks wait for something else than a slot.
 #[derive(Clone, Copy, Default)]
@@ -79,6 +81,9 @@ impl Window {
             is_busy: false,
         };
         window.read_queues();
+        if !window.may_be_paced() {
+            window.set_round_trip(CLOUD_ROUND_TRIP);
+        }
         window
     }
 
