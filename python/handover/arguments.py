@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import re
 
-OWN_COMMANDS = ("check", "check-worker", "demo", "failed", "monitor", "probe", "redis", "schedule")
+OWN_COMMANDS = ("check", "check-worker", "demo", "failed", "monitor", "probe", "redis", "schedule", "show")
 #: Options that a task does not depend on, and whether they take a value. Celery runs without them.
 OWN_OPTIONS = {
     "--gossip": True,

@@ -37,11 +37,18 @@ fn settings(control_url: &str) -> Map<String, Value> {
         "celeriac_gossip_beat": 1.5,
         "celeriac_gossip_watchers": 3,
         "celeriac_keep_failed": true,
+        "celeriac_live_stacks": false,
         "celeriac_lost_after": 90.5,
         "celeriac_max_deliveries": 4,
         "celeriac_recovery_backoff": 2.5,
     });
     serde_json::from_value(settings).unwrap()
+}
+
+fn catches_stkflt(pid: u32) -> bool {
+    let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
+    let caught = status.lines().find_map(|line| line.strip_prefix("SigCgt:")).unwrap();
+    u128::from_str_radix(caught.trim(), 16).unwrap() >> 15 & 1 == 1
 }
 
 #[test]
@@ -91,6 +98,7 @@ fn every_spelling_applies() {
                     let stats = inspect("stats");
                     Some((!stats["celeriac"]["fast_paths"]["repr"].as_str()?.contains(&name)).into())
                 }),
+                "celeriac_live_stacks" => catches_stkflt(worker.id()).into(),
                 name if name.starts_with("celeriac_beat_") => scheduler[name].clone(),
                 name => conf[name].clone(),
             };

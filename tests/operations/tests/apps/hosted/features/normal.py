@@ -48,6 +48,7 @@ OWN = [
     # Ours ask the lead, when there is one by then.
     "sync with ",
     "WARNING/MainProcess] Returning ",
+    "] was at:",
     "Received and deleted unknown message",
     "Received invalid task message",
     "Can't decode message body",
