@@ -9,7 +9,7 @@ use tokio::time::Instant;
 /// The longest time between two checks whether a broker is reachable.
 const CHECK: Duration = Duration::from_millis(250);
 /// Workers that lost the same broker reconnect at random moments within this time.
-const SPREAD: Duration = Duration::from_secs(1);
+const SPREAD: Duration = Duration::from_millis(500);
 
 /// Pauses that double up to a limit. Each is a random part between half and the whole, so that a thousand
 /// workers do not retry at the same moment.
