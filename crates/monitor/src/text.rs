@@ -78,9 +78,9 @@ pub fn iso(time: f64) -> String {
 
 /// The first `limit` bytes at most.
 pub fn cut(text: &str, limit: usize) -> String {
-    match (0..=limit).rfind(|at| text.is_char_boundary(*at)).filter(|_| text.len() > limit) {
-        Some(end) => format!("{}…", &text[..end]),
-        None => text.to_owned(),
+    match (0..=limit.min(text.len())).rfind(|at| text.is_char_boundary(*at)) {
+        Some(end) if end < text.len() => format!("{}…", &text[..end]),
+        _ => text.to_owned(),
     }
 }
 
