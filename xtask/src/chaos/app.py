@@ -12,6 +12,7 @@ import time
 import workflows
 from celery import Celery
 from kombu.utils import functional
+from redis.exceptions import OutOfMemoryError
 
 app = Celery("app", broker=os.environ["BROKER"], backend=os.environ.get("BACKEND"))
 app.conf.update(broker_connection_retry_on_startup=True, task_ignore_result=True, broker_heartbeat=4)
@@ -19,6 +20,8 @@ app.conf.update(broker_connection_retry_on_startup=True, task_ignore_result=True
 app.conf.celeriac_recovery_backoff = 0
 # A task that gives up sending the next one ends its chain, whatever the worker does.
 app.conf.task_publish_retry_policy = {"max_retries": None, "interval_start": 0.1, "interval_max": 0.2}
+# kombu gives up at the second refusal of a full Redis, whatever `max_retries` is.
+app.conf.task_publish_retry_policy["retry_errors"] = (OutOfMemoryError,)
 # What RabbitMQ has not confirmed may be lost with it, whatever the worker does.
 app.conf.broker_transport_options = {"confirm_publish": True}
 if os.environ["BROKER"].startswith("gcpubsub"):
