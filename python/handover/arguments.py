@@ -5,7 +5,9 @@ from __future__ import annotations
 import os
 import re
 
-OWN_COMMANDS = ("check", "check-worker", "demo", "failed", "monitor", "probe", "redis", "schedule", "show")
+OWN_COMMANDS = (
+    "check", "check-worker", "demo", "export-config", "failed", "monitor", "probe", "redis", "schedule", "show",
+)  # fmt: skip
 #: Options that a task does not depend on, and whether they take a value. Celery runs without them.
 OWN_OPTIONS = {
     "--gossip": True,

@@ -122,6 +122,12 @@ impl fmt::Debug for BrokerUrl {
 /// Hides the passwords in one URL or several separated by semicolons: each one becomes `mask`, before the
 /// host or in the parameters. Text that is not a URL is returned unchanged.
 pub fn sanitize(urls: &str, mask: &str) -> String {
+    split(urls).iter().map(|url| sanitize_one(url, mask)).collect::<Vec<_>>().join(";")
+}
+
+/// The URLs of a list with semicolons between them.
+#[doc(hidden)]
+pub fn split(urls: &str) -> Vec<String> {
     let mut list: Vec<String> = Vec::new();
     for piece in urls.split(';') {
         match list.last_mut() {
@@ -133,7 +139,7 @@ pub fn sanitize(urls: &str, mask: &str) -> String {
             _ => list.push(piece.to_owned()),
         }
     }
-    list.iter().map(|url| sanitize_one(url, mask)).collect::<Vec<_>>().join(";")
+    list
 }
 
 fn sanitize_one(url: &str, mask: &str) -> String {

@@ -13,6 +13,7 @@ use uuid::Uuid;
 use crate::cluster::Cluster;
 use crate::control::Control;
 use crate::events::Receiver;
+use crate::exported::{Exported, NO_ROUTE};
 use crate::group_result::GroupResult;
 use crate::schedule::{Declared, Periodic};
 use crate::{AsyncResult, Config, ExtraConfig, ResultError, TaskCall};
@@ -51,6 +52,7 @@ struct Inner {
     name: String,
     config: Config,
     extra: ExtraConfig,
+    exported: Option<Arc<Exported>>,
     registry: Registry,
     schedule: Declared,
     periodic: Vec<Periodic>,
@@ -208,6 +210,9 @@ impl App {
     /// example.
     pub fn worker_with(&self, settings: Settings) -> Worker {
         let Inner { transport, store, producer, registry, fitting, .. } = &*self.0;
+        if self.0.exported.is_some() && settings.consumed().is_empty() {
+            tracing::warn!("The worker consumes no queue: {NO_ROUTE}");
+        }
         let mut registry = registry.clone();
         registry.add_state(self.clone());
         let by_time = settings.prefetch_multiplier == Settings::default().prefetch_multiplier;

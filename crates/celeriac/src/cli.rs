@@ -104,7 +104,7 @@ use celeriac_protocol::control::commands::Kind;
 use self::args::{Command, Parsed};
 use self::console::Console;
 use self::error::Error;
-use crate::App;
+use crate::{App, AppBuilder};
 
 /// Runs the command that the program was started with.
 pub fn main(app: App) -> ExitCode {
@@ -149,15 +149,14 @@ fn execute(app: App, parsed: Parsed) -> Result<ExitCode, Error> {
         }
         return Ok(ExitCode::SUCCESS);
     }
-    let (mut config, mut extra) = (app.config().clone(), app.extra_config().clone());
-    overrides::global(&mut config, &mut extra, &global)?;
+    let builder = overrides::global(AppBuilder::from(&app), &global)?;
     if let Command::Worker(worker) = command {
-        return worker::run(&app, config, extra, &global, &options, &worker.settings);
+        return worker::run(builder, &global, &options, &worker.settings);
     }
     if let Command::Beat(beat) = command {
-        return beat::run(&app, config, extra, beat, global.flag("no-color"));
+        return beat::run(builder, beat, global.flag("no-color"));
     }
-    let app = app.with_all_config(config, extra)?;
+    let app = builder.build()?;
     runtime::client()?.block_on(async {
         let done = match command {
             Command::Worker(_) | Command::Beat(_) | Command::Probe(_) => Ok(()),

@@ -10,15 +10,21 @@
 //! | an SQLite file | `sqlite:file` | `sqlite` |
 //! | memory of this process | `memory://name` | |
 //!
+//! Several URLs with semicolons between them are tried in order, as in Celery.
+//!
 //! A program can [register](crate::broker) further brokers. `docs/reference/results.md` lists the result stores with their URLs and features.
+
+mod failover;
 
 use std::sync::Arc;
 
 use celeriac_broker::description::Description;
-use celeriac_broker::url::UrlError;
+use celeriac_broker::url::{UrlError, split};
 use celeriac_broker::{BrokerUrl, MemoryTransport, PublisherConnection, StandardFeature, Transport, memory};
 use celeriac_results::ResultStore;
 
+#[doc(hidden)]
+pub use self::failover::failover;
 use crate::{Config, ConfigError, broker};
 
 type Open = fn(&str) -> Result<Arc<dyn Transport>, ConfigError>;
@@ -71,6 +77,27 @@ pub fn transport(url: &str) -> Result<Arc<dyn Transport>, ConfigError> {
     if let Some(open) = broker::opener(url) {
         return open(url);
     }
+    // Sentinels and the nodes of a cluster are one address together.
+    let scheme = url.split(':').next().unwrap_or_default().to_ascii_lowercase();
+    let is_one = scheme.contains("sentinel") || scheme.contains("cluster");
+    match split(url).as_slice() {
+        [first, others @ ..] if !others.is_empty() && !is_one => {
+            Ok(failover(in_list(first)?, others.iter().map(|url| in_list(url)).collect::<Result<_, _>>()?))
+        }
+        _ => address(url),
+    }
+}
+
+/// In a list, a replica of Redis stands for a server that is not the master now.
+fn in_list(url: &str) -> Result<Arc<dyn Transport>, ConfigError> {
+    #[cfg(feature = "redis")]
+    if celeriac_redis::RedisTransport::serves(url) {
+        return Ok(Arc::new(url.parse::<celeriac_redis::RedisTransport>()?.refuse_replicas()));
+    }
+    address(url)
+}
+
+fn address(url: &str) -> Result<Arc<dyn Transport>, ConfigError> {
     if let Some((_, open)) = BROKERS.iter().find(|(description, _)| description.serves(url)) {
         return open(url);
     }

@@ -84,8 +84,11 @@ mod client_context;
 pub mod cluster;
 pub mod connect;
 pub mod control;
+mod environment;
 mod error;
 pub mod events;
+#[doc(hidden)]
+pub mod exported;
 pub mod extract;
 mod group_result;
 mod input;
@@ -226,7 +229,7 @@ pub use celeriac_worker::Worker;
 /// # }
 /// ```
 pub use celeriac_worker::settings::Config;
-pub use celeriac_worker::settings::{ConfigError, ExtraConfig, PublishRetryPolicy};
+pub use celeriac_worker::settings::{ConfigError, ExtraConfig, PublishRetryPolicy, Route};
 pub use celeriac_worker::{
     ArgumentError, Call, CallOptions, Expires, Failure, GossipMode, NativeTask, Next, Rate, RateError,
     Registry, Replaced, RetryOptions, Run, SendError, Settings, Shutdown, ShutdownHandle, TaskOptions,
@@ -263,6 +266,9 @@ mod pages {
 
     #[doc = include_str!("../../../docs/guides/workflows.md")]
     struct Workflows;
+
+    #[doc = include_str!("../../../docs/guides/move-a-task.md")]
+    struct MoveATask;
 
     #[doc = include_str!("../../../docs/guides/periodic-tasks.md")]
     struct PeriodicTasks;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use celeriac_beat::{Cron, Entry, Schedule as Checked, ScheduleError, Zone};
 use celeriac_protocol::Value;
 use celeriac_protocol::codec::{self, Serializer};
-use celeriac_worker::{Call, Period, Registry, SendError};
+use celeriac_worker::{Call, Period, Registry, Router, SendError};
 
 use crate::{ConfigError, TaskCall};
 
@@ -70,6 +70,7 @@ pub(crate) struct Periodic {
 pub(crate) fn resolve(
     declared: &Declared,
     registry: &Registry,
+    router: &Router,
     default_queue: &str,
     separate: &[String],
 ) -> Result<Vec<Periodic>, ConfigError> {
@@ -87,8 +88,9 @@ pub(crate) fn resolve(
     let periodic = |(name, (schedule, call)): (String, (Schedule, Result<Call, SendError>))| {
         let wrong =
             |reason| ConfigError::Setting { setting: "schedule", reason: format!("{name}: {reason}") };
-        let (schedule, call) =
+        let (schedule, mut call) =
             (schedule.check().map_err(wrong)?, call.map_err(|error| wrong(error.to_string()))?);
+        router.apply(&call.task, &mut call.options);
         let mut entry = Entry::new(name, call.task.clone(), schedule, details(&call));
         entry.destination = (!separate.contains(&entry.name)).then(|| destination(&call, default_queue));
         entry.queue = queue(&call, default_queue).map(str::to_owned);

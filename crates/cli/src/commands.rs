@@ -8,7 +8,7 @@ use celeriac_broker::StandardFeature;
 
 use self::Runner::{AppOrBroker, Client, Local, Own, Python};
 use crate::python::{self, Globals, Stop};
-use crate::{check, monitor};
+use crate::{check, export, monitor};
 
 /// Runs a command line, whose command is at this position.
 type Run = fn(&[String], usize) -> Result<ExitCode, Stop>;
@@ -42,6 +42,7 @@ const COMMANDS: &[(&str, Runner, &str)] = &[
     ("monitor", Python(monitor::run), "Show the cluster in a browser, and retry failed tasks"),
     ("failed", Python(monitor::run), "List, show, retry or delete the failed tasks that workers keep"),
     ("show", Python(monitor::run), "Show what a task does, what waits, and what is slow"),
+    ("export-config", Python(export::run), "Write the settings of an app to a file for Rust programs"),
     ("status", Client, "Show the workers that are online"),
     ("inspect", Client, "Ask workers for information"),
     ("control", Client, "Control workers"),
@@ -61,6 +62,7 @@ const COMMANDS: &[(&str, Runner, &str)] = &[
     ("messenger", Python(python::messenger::run), ""),
     ("beat-messenger", Python(python::beat::run_messenger), ""),
     ("monitor-messenger", Python(monitor::messenger::run), ""),
+    ("export-messenger", Python(export::run_messenger), ""),
     ("amqp", CELERY, ""), ("logtool", CELERY, ""), ("migrate", CELERY, ""),
     ("report", CELERY, ""), ("shell", CELERY, ""), ("upgrade", CELERY, ""),
 ];
@@ -136,7 +138,7 @@ fn fall_back(words: &[String]) -> ExitCode {
 }
 
 fn without_app(args: &[OsString]) -> ExitCode {
-    match App::builder("celeriac").build() {
+    match App::builder("celeriac").without_environment().build() {
         Ok(app) => celeriac::cli::run(app, args),
         Err(error) => {
             eprintln!("Error: {error}");

@@ -1,12 +1,13 @@
 //! The command `celeriac`.
 //!
 //! `commands.rs` has the table of all commands. `python.rs` runs those of a Python app, `check.rs`, `monitor.rs`,
-//! `demo.rs` and `redis.rs` are celeriac's own.
+//! `export.rs`, `demo.rs` and `redis.rs` are celeriac's own.
 //! `help.rs` completes `--help`, and `page.rs` generates `docs/reference/command-line.md`.
 
 mod check;
 mod commands;
 mod demo;
+mod export;
 mod help;
 mod monitor;
 #[cfg(test)]

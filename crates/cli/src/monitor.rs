@@ -28,7 +28,10 @@ pub fn run(words: &[String], at: usize) -> Result<ExitCode, Stop> {
     if globals.has_app {
         return python::beat::run(words, at);
     }
-    let app = parts::configured(App::builder("celeriac").build().map_err(parts::Error::from)?, &words[..at])?;
+    let app = parts::configured(
+        App::builder("celeriac").without_environment().build().map_err(parts::Error::from)?,
+        &words[..at],
+    )?;
     let code = parts::on_one_thread(async || {
         let interrupted = interrupted().context("cannot install signal handlers")?;
         Ok::<_, Stop>(command.run(app.into(), interrupted).await)

@@ -2,7 +2,8 @@
 //! [`commands`].
 
 pub mod commands;
-mod pattern;
+#[doc(hidden)]
+pub mod pattern;
 
 use crate::{Map, Value};
 

@@ -66,9 +66,9 @@ pub use observe::health::{ChildProcesses, Health, Monitor, NotHealthy, Probe};
 pub use observe::metrics::{Exposition, send_time};
 pub use observe::spans;
 pub use old_names::*;
-#[doc(hidden)]
-pub use publish::canvas;
 pub use publish::{Call, CallOptions, Expires, Producer, ProducerSettings};
+#[doc(hidden)]
+pub use publish::{Router, canvas};
 #[doc(hidden)]
 pub use recovery::RecoverySettings;
 pub use request::revokes::{Revocation, Revokes};

@@ -33,6 +33,7 @@ mod host;
 #[cfg(test)]
 mod page;
 mod resolve;
+mod route;
 pub mod text;
 pub mod value;
 mod worker;
@@ -43,4 +44,5 @@ pub use error::{ConfigError, SettingError};
 pub use extra::ExtraConfig;
 pub use gossip::GossipMode;
 pub use host::{host, origin};
+pub use route::Route;
 pub use worker::Settings;

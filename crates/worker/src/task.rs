@@ -6,6 +6,7 @@ mod error;
 mod options;
 mod rate;
 mod registry;
+mod status;
 mod type_map;
 
 pub use code::Run;
@@ -16,4 +17,5 @@ pub use error::{ArgumentError, Failure, Replaced, RetryOptions, TaskError};
 pub use options::TaskOptions;
 pub use rate::{Rate, RateError};
 pub use registry::{NativeTask, Period, Registered, Registry};
+pub(crate) use status::Status;
 pub use type_map::StateType;

@@ -56,9 +56,13 @@ def warn_of_plugin(command: str) -> None:
 
 
 def run_client(app: Any, words: list[str]) -> None:
-    """Runs `schedule`, `monitor`, `failed` or `show`."""
+    """Runs `schedule`, `monitor`, `failed`, `show` or `export-config`."""
     if words[0] == "schedule":
         run_schedule(app, words)
+    elif words[0] == "export-config":
+        from ..client import export
+
+        export.run(app, words)
     else:
         from ..client import monitor
 

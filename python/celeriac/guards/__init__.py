@@ -8,7 +8,7 @@ from typing import Any
 from celery.app import trace
 
 from .. import wire
-from . import chords, memory, outage, repeats
+from . import chords, errbacks, memory, outage, repeats
 
 
 def install(app: Any, messenger: wire.Packets, page: Any = None) -> None:
@@ -26,7 +26,12 @@ def trace_job(name: str, task_id: Any, request: dict[str, Any], *body: Any) -> A
         body = repeats.decoded(*body)
         if outcome := repeats.continue_once(name, task_id, request, body[0][2] or {}):
             return outcome
-    outcome = trace.fast_trace_task(name, task_id, request, *body)
+    if errbacks.HEADER in request:
+        body = repeats.decoded(*body)
+        options = errbacks.tracer_options(name, request, *body[0][:2])
+        outcome = trace.fast_trace_task(name, task_id, request, *body, **options)
+    else:
+        outcome = trace.fast_trace_task(name, task_id, request, *body)
     if outcome[0]:
         memory.release(outcome[1])
     return outcome

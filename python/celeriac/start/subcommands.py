@@ -39,6 +39,7 @@ def add_to(group: Any) -> None:
     for command in (
         Check("check", help="Report whether celeriac's worker would work."),
         Check("check-worker", hidden=True),
+        client("export-config", "Write the settings to a file for Rust programs."),
         client("failed", "List, show, retry or delete failed tasks."),
         client("monitor", "Show the cluster in a browser."),
         client("show", "Show what a task does, what waits, and what is slow."),

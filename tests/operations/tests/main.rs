@@ -19,6 +19,7 @@ mod loggers;
 mod main_process;
 mod metrics;
 mod monitor;
+mod moved_task;
 mod multi;
 mod own_classes;
 mod prefetching;

@@ -1,15 +1,17 @@
 use std::fmt;
+use std::path::Path;
 use std::sync::Arc;
 
 use celeriac_beat::app_id;
 use celeriac_broker::{PublisherConnection, Transport};
 use celeriac_worker::RecoverySettings;
-use celeriac_worker::{NativeTask, Next, Producer, Registry, StateType, Task, TaskError, Worker};
+use celeriac_worker::{NativeTask, Next, Producer, Registry, Router, StateType, Task, TaskError, Worker};
 use tokio::sync::OnceCell;
 
 use super::{App, Fitting, Inner};
+use crate::exported::{Exported, consume_own_queues};
 use crate::schedule::{Declared, Schedule, resolve};
-use crate::{Config, ConfigError, ExtraConfig, TaskCall, Value, connect};
+use crate::{Config, ConfigError, ExtraConfig, Route, TaskCall, Value, connect, environment};
 
 /// Configures an [`App`]. Created by [`App::builder`].
 ///
@@ -35,8 +37,10 @@ use crate::{Config, ConfigError, ExtraConfig, TaskCall, Value, connect};
 #[must_use = "call `build()` to create the app"]
 pub struct AppBuilder {
     name: String,
-    config: Config,
-    extra: ExtraConfig,
+    pub(crate) config: Config,
+    pub(crate) extra: ExtraConfig,
+    exported: Option<Arc<Exported>>,
+    reads_environment: bool,
     registry: Registry,
     schedule: Declared,
     fitting: Fitting,
@@ -49,6 +53,8 @@ impl App {
             name: name.into(),
             config: Config::default(),
             extra: ExtraConfig::default(),
+            exported: None,
+            reads_environment: true,
             registry: Registry::default(),
             schedule: Declared::new(),
             fitting: Arc::new(|worker| worker),
@@ -60,24 +66,21 @@ impl App {
     /// # Errors
     /// Those of [`AppBuilder::build`].
     pub fn with_config(&self, config: Config) -> Result<App, ConfigError> {
-        self.with_all_config(config, self.0.extra.clone())
-    }
-
-    /// Like [`with_config`](Self::with_config), and replaces the [`ExtraConfig`] too.
-    pub(crate) fn with_all_config(&self, config: Config, extra: ExtraConfig) -> Result<App, ConfigError> {
-        AppBuilder { config, extra, ..self.into() }.build()
+        AppBuilder { config, ..self.into() }.build()
     }
 }
 
-/// Starts with the tasks, state and settings of an app.
+/// Starts with the tasks, state and settings of an app. The environment does not change these again.
 impl From<&App> for AppBuilder {
     fn from(app: &App) -> Self {
-        let Inner { name, config, extra, registry, schedule, fitting, .. } = &*app.0;
+        let Inner { name, config, extra, exported, registry, schedule, fitting, .. } = &*app.0;
         let (name, config, extra) = (name.clone(), config.clone(), extra.clone());
         AppBuilder {
             name,
             config,
             extra,
+            exported: exported.clone(),
+            reads_environment: false,
             registry: registry.clone(),
             schedule: schedule.clone(),
             fitting: fitting.clone(),
@@ -185,6 +188,35 @@ impl AppBuilder {
         self
     }
 
+    /// Adds an entry to `task_routes`. It applies to all that the program sends: calls, and the next steps of workflows.
+    ///
+    /// ```
+    /// use celeriac::{App, Route};
+    ///
+    /// let builder = App::builder("hello").route(Route::new("mail.*").queue("mail"));
+    /// ```
+    pub fn route(self, route: Route) -> Self {
+        self.extra_config(|extra| extra.task_routes.push(route))
+    }
+
+    /// Takes the settings, queues and routes of a Python app from the file that `celeriac -A proj export-config` writes.
+    /// The variable `CELERIAC_CONFIG` and the option `--config` do the same.
+    ///
+    /// The file's settings replace earlier ones, and its routes come after the program's own. Workers then consume only the
+    /// queues that the program's tasks are routed to, and never the app's default queue.
+    ///
+    /// # Errors
+    /// When the file cannot be read, or has a setting that this version does not know.
+    pub fn config_file(mut self, path: impl AsRef<Path>) -> Result<Self, ConfigError> {
+        self.exported = Some(Arc::new(Exported::load(path.as_ref(), &mut self.config, &mut self.extra)?));
+        Ok(self)
+    }
+
+    /// Keeps the variables `CELERIAC_*` from changing the settings, for example of a program's second app.
+    pub fn without_environment(self) -> Self {
+        AppBuilder { reads_environment: false, ..self }
+    }
+
     /// Adds steps, remote control commands and handlers to every worker of the app, also to the one that the
     /// command line starts. The module [`worker`](crate::worker) has examples. Further calls add more.
     ///
@@ -201,14 +233,35 @@ impl AppBuilder {
         self
     }
 
-    /// Creates the app.
+    /// Creates the app. Variables such as `CELERIAC_BROKER_URL` take precedence over the program's settings. One with a
+    /// value of the wrong type is logged and skipped.
     ///
     /// # Errors
     /// When a setting or a schedule is invalid, a task takes state that the app lacks, or this build does not support the
     /// broker or the result store.
-    pub fn build(self) -> Result<App, ConfigError> {
+    pub fn build(mut self) -> Result<App, ConfigError> {
+        if self.reads_environment {
+            self = self.read_environment()?;
+        }
+        if let Some(exported) = &self.exported {
+            exported.complete_urls(&mut self.config, &mut self.extra)?;
+        }
         let transport = connect::transport(&self.config.broker_url)?;
         self.build_on(transport, |producer| producer)
+    }
+
+    fn read_environment(mut self) -> Result<Self, ConfigError> {
+        if let Some(file) = environment::variable("CELERIAC_CONFIG") {
+            self = self.config_file(file)?;
+        }
+        // The command line reports these with its own exit code, so they are no error here.
+        for invalid in environment::apply(&mut self.config, &mut self.extra) {
+            tracing::warn!("Skipped the variable {invalid}");
+        }
+        if self.exported.is_some() {
+            environment::apply_urls(&mut self.config);
+        }
+        Ok(self)
     }
 
     /// Creates the app on a broker, whatever its settings name. `fit` changes its producer.
@@ -217,15 +270,22 @@ impl AppBuilder {
         transport: Arc<dyn Transport>,
         fit: impl FnOnce(Producer) -> Producer,
     ) -> Result<App, ConfigError> {
-        let AppBuilder { name, config, extra, registry, schedule, fitting } = self;
+        let AppBuilder { name, config, extra, exported, registry, schedule, fitting, .. } = self;
         check_state(&registry)?;
-        let periodic =
-            resolve(&schedule, &registry, &config.task_default_queue, &extra.celeriac_beat_separate)?;
-        let mut settings = config.worker_settings()?;
+        let routes = [&extra.task_routes[..], exported.as_deref().map_or(&[][..], Exported::routes)].concat();
+        let router = Router::new(&routes, &registry)?;
+        let (default_queue, separate) = (&config.task_default_queue, &extra.celeriac_beat_separate);
+        let periodic = resolve(&schedule, &registry, &router, default_queue, separate)?;
+        let (mut settings, mut sending) = (config.worker_settings()?, config.producer_settings()?);
+        if let Some(exported) = &exported {
+            exported.add_queues(&mut settings.queues);
+            exported.add_queues(&mut sending.queues);
+            consume_own_queues(&mut settings, &router, &registry);
+        }
         // Everything is published by this one connection.
         let publisher = Arc::new(PublisherConnection::new(transport.clone()));
         let store = connect::result_store(&config, &publisher)?;
-        let mut producer = fit(Producer::new(publisher, config.producer_settings()?));
+        let mut producer = fit(Producer::new(publisher, sending).route_by(router));
         if let Some(url) = extra.celeriac_control_url.as_deref().filter(|url| !url.is_empty()) {
             producer = producer.control_broker(connect::control_transport(url)?);
         }
@@ -243,6 +303,7 @@ impl AppBuilder {
                 name,
                 config,
                 extra,
+                exported,
                 registry,
                 schedule,
                 periodic,

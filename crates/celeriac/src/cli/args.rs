@@ -20,6 +20,7 @@ Environment:
   CELERY_WORKER_REVOKES_MAX, CELERY_WORKER_REVOKE_EXPIRES
                          how many revokes a worker remembers, and for how many seconds
   AUTOSCALE_KEEPALIVE    how many seconds a pool that has grown keeps its size, 30 by default
+  CELERIAC_CONFIG        a file of `celeriac export-config`, like --config
   CELERIAC_<SETTING>     any setting, for example CELERIAC_WORKER_CONCURRENCY=4; celeriac's own settings
                          have the prefix once: CELERIAC_GOSSIP=classic
   CELERIAC_HTTP, CELERIAC_LIVENESS_FILE

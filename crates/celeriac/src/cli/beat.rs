@@ -14,7 +14,7 @@ use super::level::Level;
 use super::pidfile::Pidfile;
 use super::process::start_log;
 use super::{runtime, settings};
-use crate::{App, Config, ExtraConfig};
+use crate::{App, AppBuilder};
 
 #[derive(Debug, Args)]
 #[command(args_override_self = true)]
@@ -44,15 +44,9 @@ pub(super) struct Options {
 }
 
 /// Runs the scheduler until a signal ends it.
-pub(super) fn run(
-    app: &App,
-    mut config: Config,
-    mut extra: ExtraConfig,
-    options: Options,
-    no_color: bool,
-) -> Result<ExitCode, Error> {
-    settings::assign_all(&mut config, &mut extra, &options.settings)?;
-    let app = app.with_all_config(config, extra)?;
+pub(super) fn run(mut builder: AppBuilder, options: Options, no_color: bool) -> Result<ExitCode, Error> {
+    settings::assign_all(&mut builder.config, &mut builder.extra, &options.settings)?;
+    let app = builder.build()?;
     let _pidfile = options.pidfile.as_deref().map(Pidfile::acquire).transpose()?;
     start_log(options.loglevel, Format::default(), options.logfile.clone(), no_color.then_some(false))?;
     if options.schedule.is_some() || options.max_interval.is_some() {

@@ -5,51 +5,38 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use celeriac_worker::Autoscale;
-use celeriac_worker::settings::SettingError;
 
 use super::error::Error;
 use super::options::{self, Given};
 use super::{node, settings, values};
-use crate::{App, Config, ExtraConfig, GossipMode, Settings};
+use crate::exported::NO_ROUTE;
+use crate::{App, AppBuilder, Config, ExtraConfig, GossipMode, Settings, environment};
 
 /// The longest interval of heartbeats with which a worker counts as alive.
 const SLOWEST: Duration = Duration::from_secs(86_400);
 
-/// Applies the environment, then the options before the command.
+/// Applies the file of `--config`, the environment, and then the other options before the command.
 ///
 /// # Errors
-/// [`Error::Usage`] when a variable has an invalid value.
-pub(super) fn global(config: &mut Config, extra: &mut ExtraConfig, options: &Given) -> Result<(), Error> {
-    for (name, value) in env::vars_os() {
-        let (Some(name), Some(value)) = (name.to_str(), value.to_str()) else { continue };
-        let Some(setting) = name.strip_prefix("CELERIAC_").map(str::to_lowercase) else { continue };
-        // An empty URL leaves the program's, as with the variables of Celery below.
-        if setting == "control_url" && value.is_empty() {
-            continue;
-        }
-        // The names of celeriac's own settings have the same prefix.
-        let done = match settings::set(config, extra, &setting, value) {
-            Err(SettingError::Unknown(_)) => {
-                settings::set(config, extra, &format!("celeriac_{setting}"), value)
-            }
-            done => done,
-        };
-        match done {
-            // Other programs may use the prefix too.
-            Ok(()) | Err(SettingError::Unknown(_)) => {}
-            Err(error) => return Err(Error::Usage(format!("{name}: {error}"))),
-        }
+/// When the file cannot be loaded, or a variable has an invalid value.
+pub(super) fn global(mut app: AppBuilder, options: &Given) -> Result<AppBuilder, Error> {
+    let given = |option: &str| options.value::<String>(option).filter(|value| !value.is_empty());
+    // Any other name is a module of Python.
+    if let Some(file) = given("config").filter(|name| name.ends_with(".json")) {
+        app = app.config_file(file)?;
     }
-    let given = |option: &str, variable: &str| {
-        options.value::<String>(option).or_else(|| env::var(variable).ok()).filter(|url| !url.is_empty())
-    };
-    if let Some(url) = given("broker", "CELERY_BROKER_URL") {
+    let AppBuilder { config, extra, .. } = &mut app;
+    if let Some(invalid) = environment::apply(config, extra).into_iter().next() {
+        return Err(Error::Usage(invalid));
+    }
+    environment::apply_urls(config);
+    if let Some(url) = given("broker") {
         config.broker_url = url;
     }
-    if let Some(url) = given("result-backend", "CELERY_RESULT_BACKEND") {
+    if let Some(url) = given("result-backend") {
         config.result_backend = url;
     }
-    Ok(())
+    Ok(app)
 }
 
 /// The app as the environment and the options before a command change it.
@@ -66,14 +53,12 @@ pub fn configured(app: App, words: &[String]) -> Result<App, Error> {
     if let Some(folder) = given.value::<std::path::PathBuf>("workdir") {
         env::set_current_dir(&folder).map_err(|error| Error::file(&folder, error))?;
     }
-    let (mut config, mut extra) = (app.config().clone(), app.extra_config().clone());
-    global(&mut config, &mut extra, &given)?;
-    Ok(app.with_all_config(config, extra)?)
+    Ok(global(AppBuilder::from(&app), &given)?.build()?)
 }
 
 /// `celeriac_control_url` from the environment.
 pub fn control_url() -> Option<String> {
-    env::var("CELERIAC_CONTROL_URL").ok().filter(|url| !url.is_empty())
+    environment::variable("CELERIAC_CONTROL_URL")
 }
 
 /// Applies a worker's arguments, `setting=value`, then its options.
@@ -141,13 +126,15 @@ pub(super) fn node(mut settings: Settings, options: &Given) -> Result<Settings, 
         settings.autoscale = Some(Autoscale { max, min, keepalive: autoscale_keepalive()? });
     }
     if let Some(values::List(queues)) = options.value("queues") {
-        settings.consume_from = queues;
+        (settings.consume_from, settings.exclude_queues) = (queues, Vec::new());
     }
     if let Some(values::List(queues)) = options.value("exclude-queues") {
-        settings.exclude_queues = queues;
+        settings.exclude_queues.extend(queues);
     }
     if settings.consumed().is_empty() {
-        return Err(Error::Usage("no queue is left to consume from; check -Q and -X".to_owned()));
+        let has_options = options.has("queues") || options.has("exclude-queues");
+        let reason = if has_options { "no queue is left to consume from; check -Q and -X" } else { NO_ROUTE };
+        return Err(Error::Usage(reason.to_owned()));
     }
     Ok(settings)
 }
@@ -204,8 +191,7 @@ mod tests {
             words.into_iter().chain(["--time-limit", "1.5", "--autoscale", "2,4", "-Q", "a,b", "-X", "b"]);
         let parsed = args::parse(words.chain(["-E", "-n", "w1@here", "task_acks_late=1"])).unwrap();
         let args::Command::Worker(worker) = &parsed.command else { panic!("{:?}", parsed.command) };
-        let (mut config, mut extra) = (Config::default(), ExtraConfig::default());
-        global(&mut config, &mut extra, &parsed.global).unwrap();
+        let AppBuilder { mut config, mut extra, .. } = global(App::builder("hello"), &parsed.global).unwrap();
         super::worker(&mut config, &mut extra, &parsed.options, &worker.settings).unwrap();
         unsupported::refuse(&parsed.options).unwrap();
         assert_eq!(unsupported::notes(&parsed.options), [""; 0]);

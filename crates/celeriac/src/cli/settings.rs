@@ -3,6 +3,7 @@
 use celeriac_worker::settings::SettingError;
 
 use super::error::Error;
+use crate::environment::set;
 use crate::{Config, ExtraConfig};
 
 /// Applies the arguments of a command.
@@ -24,23 +25,6 @@ fn assign(config: &mut Config, extra: &mut ExtraConfig, text: &str) -> Result<()
     let name = name.to_lowercase().replace('.', "_");
     let name = if name.starts_with('_') { format!("worker{name}") } else { name };
     set(config, extra, &name, value)
-}
-
-/// Sets one setting.
-pub(super) fn set(
-    config: &mut Config,
-    extra: &mut ExtraConfig,
-    name: &str,
-    value: &str,
-) -> Result<(), SettingError> {
-    // Celery has no setting of this name, only `global_keyprefix` in `result_backend_transport_options`.
-    if name == "result_global_keyprefix" {
-        return Err(SettingError::Unknown(name.to_owned()));
-    }
-    match config.set(name, value) {
-        Err(SettingError::Unknown(_)) => extra.set(name, value),
-        done => done,
-    }
 }
 
 #[cfg(test)]

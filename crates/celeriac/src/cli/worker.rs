@@ -17,20 +17,18 @@ use super::pidfile::Pidfile;
 use super::process::{Signals, restart, say, start_log};
 use super::signals::ShutdownProgress;
 use super::{node, overrides, runtime, unsupported};
-use crate::{App, Config, ExtraConfig, Settings, Shutdown, control};
+use crate::{App, AppBuilder, Settings, Shutdown, control};
 
 /// Runs a worker until a signal ends it. `arguments` are settings, `name=value`.
 pub(super) fn run(
-    app: &App,
-    mut config: Config,
-    mut extra: ExtraConfig,
+    mut builder: AppBuilder,
     global: &Given,
     options: &Given,
     arguments: &[String],
 ) -> Result<ExitCode, Error> {
     unsupported::refuse(options)?;
-    overrides::worker(&mut config, &mut extra, options, arguments)?;
-    let app = app.with_all_config(config, extra)?;
+    overrides::worker(&mut builder.config, &mut builder.extra, options, arguments)?;
+    let app = builder.build()?;
     let settings = overrides::node(app.settings().clone(), options)?;
 
     if let Some(mask) = options.value("umask") {

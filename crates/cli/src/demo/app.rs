@@ -16,7 +16,10 @@ pub fn app(dir: &Path, is_monitored: bool) -> Result<App> {
         let path = path.to_str().context("the path of the temporary folder is not UTF-8")?;
         Ok(format!("sqlite:///{}", path.replace('%', "%25").replace('?', "%3F")))
     };
-    let builder =
-        App::builder("demo").broker(url("broker.db")?).result_backend(url("results.db")?).task(digest);
+    let builder = App::builder("demo")
+        .without_environment()
+        .broker(url("broker.db")?)
+        .result_backend(url("results.db")?)
+        .task(digest);
     Ok(if is_monitored { shop::add_to(builder) } else { builder }.build()?)
 }

@@ -23,7 +23,7 @@ use super::parse::parse;
 use super::start_message::start_message;
 use super::{celery, plugin, system};
 
-/// Replaces this process by one that loads the app, for `beat`, `schedule`, `monitor` or `failed`. `at` is the position of the command.
+/// Replaces this process by one that loads the app, for `beat` and celeriac's clients. `at` is the position of the command.
 pub fn run(words: &[String], at: usize) -> Result<ExitCode, Stop> {
     let given = parse(&words[..at]).map_err(Stop::Usage)?;
     if given.flag("help") || given.flag("version") {

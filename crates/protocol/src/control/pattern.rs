@@ -7,22 +7,39 @@ const MAX_PATTERN: usize = 4096;
 /// The maximum size of a compiled pattern in bytes. It also limits the time to compile and to match.
 const MAX_COMPILED: usize = 1 << 20;
 
-/// Whether the hostname matches. Look-around and backreferences are invalid, because their time has no limit.
-pub(super) fn matches(matcher: &str, pattern: &str, hostname: &str) -> bool {
-    if pattern.len() > MAX_PATTERN {
-        return false;
+/// A compiled pattern. Look-around and backreferences are invalid, because their time has no limit.
+#[derive(Debug, Clone)]
+pub struct Pattern(Regex);
+
+impl Pattern {
+    /// A shell pattern; `None` if it is too large.
+    pub fn glob(text: &str) -> Option<Self> {
+        (text.len() <= MAX_PATTERN).then(|| compile(&translate(text)))?
     }
-    let regex = match matcher {
-        "glob" => compile(&translate(pattern)),
-        "pcre" => compile(pattern),
-        _ => None,
-    };
-    // If any match starts at 0, the leftmost one does.
-    regex.and_then(|regex| regex.find(hostname)).is_some_and(|found| found.start() == 0)
+
+    /// A regular expression; `None` if it is invalid or too large.
+    pub fn regex(text: &str) -> Option<Self> {
+        (text.len() <= MAX_PATTERN).then(|| compile(text))?
+    }
+
+    /// Whether it matches at the start of a name.
+    pub fn matches(&self, name: &str) -> bool {
+        // If any match starts at 0, the leftmost one does.
+        self.0.find(name).is_some_and(|found| found.start() == 0)
+    }
 }
 
-fn compile(pattern: &str) -> Option<Regex> {
-    RegexBuilder::new(pattern).size_limit(MAX_COMPILED).dfa_size_limit(MAX_COMPILED).build().ok()
+pub(super) fn matches(matcher: &str, pattern: &str, hostname: &str) -> bool {
+    let pattern = match matcher {
+        "glob" => Pattern::glob(pattern),
+        "pcre" => Pattern::regex(pattern),
+        _ => None,
+    };
+    pattern.is_some_and(|pattern| pattern.matches(hostname))
+}
+
+fn compile(regex: &str) -> Option<Pattern> {
+    RegexBuilder::new(regex).size_limit(MAX_COMPILED).dfa_size_limit(MAX_COMPILED).build().ok().map(Pattern)
 }
 
 /// Converts a shell pattern to a regular expression (`fnmatch.translate`).

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use celeriac_protocol::result::{Exception, Extended};
+use celeriac_protocol::result::Exception;
 use celeriac_protocol::{Embed, Signature, State, TaskHeaders, TaskMeta, Value, repr};
 
 use super::repeats;
@@ -14,7 +14,7 @@ use crate::error::SendError;
 use crate::failed::Failed;
 use crate::observe::counters::TaskState;
 use crate::observe::spans::OptionalSpan;
-use crate::publish::canvas::{after_failure, after_success, in_place_of};
+use crate::publish::canvas::{after_success, in_place_of};
 use crate::request::{Policy, Request, RequestInfo};
 use crate::task::{Failure, Task, TaskOptions};
 
@@ -24,7 +24,6 @@ pub(super) struct Running {
     pub(super) info: Arc<RequestInfo>,
     pub(super) request: Box<Request>,
     pub(super) embed: Embed,
-    pub(super) extended: Option<Extended>,
     pub(super) span: OptionalSpan,
     pub(super) started: Instant,
     /// Whether its result could not be stored or counted in its chord. Its message goes back to the queue
@@ -174,7 +173,7 @@ impl Running {
         if self.undone {
             return event;
         }
-        after_failure(&tracer.chords.sender(self.headers()), self.task.id(), errbacks).await;
+        tracer.call_errbacks(self.headers(), &self.info.body, &meta, errbacks).await;
         event
     }
 
@@ -235,7 +234,7 @@ impl Running {
 
     /// Stores a state. Returns false when the task must run again because that failed.
     pub(super) async fn store(&mut self, tracer: &Tracer, mut meta: TaskMeta) -> bool {
-        meta.extended = self.extended.clone();
+        meta.extended = self.task.request().status.extended.as_deref().cloned();
         let settled = self.info.is_settled();
         let stored = tracer.store(meta, self.headers(), &self.info.reply_to(), settled).await || settled;
         self.undone = !stored;

@@ -19,7 +19,7 @@ use crate::observe::counters::TaskState;
 use crate::observe::spans::OptionalSpan;
 use crate::request::Request;
 use crate::request::revokes::Revocation;
-use crate::task::{ArgumentError, Context, Failure, Run, SoftLimit, Task, TaskError};
+use crate::task::{ArgumentError, Context, Failure, Run, SoftLimit, Status, Task, TaskError};
 
 /// Runs a request and settles it.
 pub(super) async fn run(tracer: &Tracer, request: Box<Request>) {
@@ -55,7 +55,10 @@ async fn run_steps(span: OptionalSpan, tracer: &Tracer, request: Box<Request>) {
         running.store_started(tracer).await;
     }
     running.started = code.since().into_std();
-    let outcome = time_limits::run(&running.task, code, blocks, &running.info, soft_limit).await;
+    let outcome = {
+        let run = pin!(time_limits::run(&running.task, code, blocks, &running.info, soft_limit));
+        running.task.request().status.during(run, |outcome| matches!(outcome, Outcome::Returned(_))).await
+    };
     if let Some(steps) = running.replacement(&outcome) {
         return Box::pin(running.replace(tracer, steps)).await;
     }
@@ -91,6 +94,7 @@ fn match_arguments(
         priority: info.properties.priority,
         hostname: tracer.hostname.clone(),
         soft_limit,
+        status: Status::new(tracer.store.clone(), info.properties.reply_to.clone(), extended),
         environment: tracer.environment.clone(),
         additions: Mutex::default(),
     });
@@ -99,8 +103,7 @@ fn match_arguments(
     let code = catch_unwind(AssertUnwindSafe(prepare))
         .unwrap_or_else(|_| Err(ArgumentError::new("reading the arguments panicked")));
     let embed = body.embed;
-    let running =
-        Running { task, info, request, embed, extended, span, started: Instant::now(), undone: false };
+    let running = Running { task, info, request, embed, span, started: Instant::now(), undone: false };
     (running, code, notify)
 }
 

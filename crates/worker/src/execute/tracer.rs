@@ -6,7 +6,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use async_trait::async_trait;
 use celeriac_protocol::codec::Accept;
 use celeriac_protocol::result::{Exception, Extended};
-use celeriac_protocol::{EncodedBody, Map, State, TaskHeaders, TaskMessage, TaskMeta, Value, repr, time};
+use celeriac_protocol::{
+    EncodedBody, Map, Signature, State, TaskHeaders, TaskMessage, TaskMeta, Value, repr, time,
+};
 use celeriac_results::{Error, ReplyTo, ResultStore, Retry};
 use chrono::Utc;
 
@@ -14,7 +16,7 @@ use super::backend::Backend;
 use crate::observe::counters::Counters;
 use crate::observe::events::Dispatcher;
 use crate::publish::Producer;
-use crate::publish::canvas::{Chords, Ended, after_failure};
+use crate::publish::canvas::{Chords, Ended, after_failure, describe_failure, stamped_headers};
 use crate::request::revokes::{Revocation, Revokes};
 use crate::request::{Origin, Request, RequestInfo, log_unregistered, reply_to};
 use crate::task::Environment;
@@ -72,6 +74,19 @@ impl Tracer {
         }
     }
 
+    pub(super) async fn call_errbacks(
+        &self,
+        task: &TaskHeaders,
+        body: &EncodedBody,
+        failure: &TaskMeta,
+        mut errbacks: Vec<Signature>,
+    ) {
+        if !errbacks.is_empty() {
+            describe_failure(&mut errbacks, task, body.decode(&self.accept).ok(), failure);
+            after_failure(&self.chords.sender(task), &task.id, errbacks).await;
+        }
+    }
+
     /// Reports a task that was cancelled because the broker is lost. It runs again
     /// (`celery/worker/request.py`, `_announce_cancelled`).
     pub(super) async fn announce_cancelled(&self, info: &RequestInfo) {
@@ -111,6 +126,10 @@ impl Tracer {
         meta.date_done = meta.state.is_ready().then(|| time::iso(self.producer.now()));
         meta.group_id = headers.group.clone();
         meta.parent_id = headers.parent_id.clone();
+        if meta.extended.is_some() && !headers.stamps.is_empty() {
+            meta.other = headers.stamps.clone();
+            meta.other.insert("stamped_headers", stamped_headers(headers));
+        }
         let stored = if settled {
             self.store.hold(&meta, Some(reply_to)).await
         } else {
@@ -213,7 +232,7 @@ impl Backend for Tracer {
         }
         self.end_workflow(ended, body, &meta).await;
         let errbacks = body.decode(&self.accept).map(|body| body.embed.errbacks).unwrap_or_default();
-        after_failure(&self.chords.sender(headers), &headers.id, errbacks).await;
+        self.call_errbacks(headers, body, &meta, errbacks).await;
         self.events.send("task-failed", Map::from_iter(fields));
         Ok(true)
     }

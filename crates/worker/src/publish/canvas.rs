@@ -6,12 +6,14 @@
 //! | `open` | says which tasks a signature starts with, and what they carry along |
 //! | `send` | sends these tasks |
 //! | `callbacks`, `replace` | what follows a task that succeeds, fails, or is replaced |
+//! | `failure` | tells errbacks what has failed |
 //! | `chord` | counts the parts of chords, calls their bodies, and ends the tasks that never run |
 //! | `accumulate` | Celery's task that turns the results of a group into one result |
 
 mod accumulate;
 mod callbacks;
 mod chord;
+mod failure;
 mod open;
 mod replace;
 mod send;
@@ -22,6 +24,7 @@ pub use self::accumulate::accumulate;
 pub use self::callbacks::copy_for_celery;
 pub(crate) use self::callbacks::{after_failure, after_success};
 pub(crate) use self::chord::{Chords, Ended};
-pub(crate) use self::replace::in_place_of;
+pub(crate) use self::failure::describe as describe_failure;
+pub(crate) use self::replace::{in_place_of, stamped_headers};
 pub use self::send::start;
 pub use self::signatures::{chain, chord, group};

@@ -12,10 +12,12 @@ use chrono::{DateTime, Utc};
 
 use super::call::{Call, CallOptions, Expires};
 use super::delay::{Delayed, Delays};
+use super::router::Router;
 use super::sent_event;
 use super::settings::ProducerSettings;
 use super::testing::Testing;
 use crate::base::backoff::Backoff;
+use crate::broker::topology::TaskQueue;
 use crate::error::SendError;
 use crate::failed::{FailedStore, Keeper};
 use crate::observe::spans::OptionalSpan;
@@ -32,6 +34,7 @@ pub struct Producer {
     settings: ProducerSettings,
     clock: Arc<LamportClock>,
     delays: Delays,
+    router: Router,
     /// Tells `failed` and the monitor to which deployment a worker and its tasks belong.
     pub(crate) app: Option<String>,
     /// Set by `celeriac_keep_failed`.
@@ -49,6 +52,7 @@ impl Producer {
         let settings = ProducerSettings { sent_events, ..settings };
         Producer {
             delays: Delays::new(capabilities),
+            router: Router::default(),
             publisher,
             control: None,
             app: None,
@@ -76,6 +80,14 @@ impl Producer {
     #[must_use]
     pub fn delayed_queue_kind(mut self, kind: QueueKind) -> Self {
         self.delays.kind = kind;
+        self
+    }
+
+    /// Sets what completes each call by the name of its task.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn route_by(mut self, router: Router) -> Self {
+        self.router = router;
         self
     }
 
@@ -226,6 +238,7 @@ impl Producer {
     fn message(&self, id: String, mut call: Call) -> Result<(TaskMessage, Route), SendError> {
         let unknown = |kind: &str, name: &str| SendError::Encode(format!("unknown {kind} {name:?}"));
         let options = &mut call.options;
+        self.router.apply(&call.task, options);
         let serializer = match options.serializer.take() {
             None => self.settings.serializer,
             Some(name) => Serializer::from_name(&name).ok_or_else(|| unknown("serializer", &name))?,
@@ -250,6 +263,7 @@ impl Producer {
         // expiration).
         task.properties.expiration = left.and_then(expiration);
         let queue = route.queue.as_ref().and_then(|topology| topology.queues.first());
+        let queue = queue.filter(|_| route.address.exchange.is_empty());
         route.delayed = queue.and_then(|queue| self.delays.of(queue, &mut task));
         Ok((task, route))
     }
@@ -257,7 +271,10 @@ impl Producer {
     fn route(&self, options: &mut CallOptions) -> Route {
         if let Some(exchange) = options.exchange.take().filter(|exchange| !exchange.is_empty()) {
             let key = options.routing_key.take().unwrap_or_else(|| self.settings.queues.default.clone());
-            return Route { address: Address::exchange(exchange, key), queue: None, delayed: None };
+            let known = &self.settings.queues.known;
+            let queue = known.iter().find(|queue| Some(queue.name()) == options.queue.as_deref());
+            let (address, queue) = (Address::exchange(exchange, key), queue.map(TaskQueue::topology));
+            return Route { address, queue, delayed: None };
         }
         let name = options.queue.take().or_else(|| options.routing_key.take());
         let queue = self.settings.queues.queue(name.as_deref());

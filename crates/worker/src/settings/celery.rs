@@ -75,7 +75,7 @@ pub const OTHERS: &[Row] = &[
                     "task_create_missing_queue_exchange_type", "worker_direct"],
         "direct, topic and fanout exchanges; classic, quorum and stream queues"),
     row(Clients, &["task_always_eager", "task_eager_propagates", "task_store_eager_result",
-                   "task_default_delivery_mode", "task_protocol", "task_routes", "task_repr_maxlevels"], ""),
+                   "task_default_delivery_mode", "task_protocol", "task_repr_maxlevels"], ""),
     row(Celeriac, &["worker_pool_start_method"],
         "with `spawn`, the `prefork` pool runs as the `spawn` pool"),
     row(Celeriac, &["worker_pool", "worker_max_tasks_per_child", "worker_max_memory_per_child",

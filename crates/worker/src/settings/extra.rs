@@ -6,6 +6,7 @@ use celeriac_protocol::{Map, Value};
 
 use super::declare::{Declared, HonouredBy, settings};
 use super::error::SettingError;
+use super::route::Route;
 use super::value::{AppConf, SettingValue};
 use super::worker::Settings;
 
@@ -13,6 +14,8 @@ settings! {
     /// The settings that [`Config`](super::Config) has no field for. Later versions add more.
     #[non_exhaustive]
     pub struct ExtraConfig {
+        /// Where the calls of tasks go, by names and patterns.
+        task_routes: Vec<Route> = Vec::new(), Clients;
         /// URL of a second broker for events, remote control, mingle and gossip; none means the broker of the tasks.
         celeriac_control_url: Option<String> = None, Celeriac
             "see [brokers](../brokers/overview.md#a-second-broker-for-events-and-remote-control)";

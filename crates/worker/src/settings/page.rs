@@ -15,7 +15,8 @@ This page is generated from `crates/worker/src/settings`.
 Settings have the names and defaults of Celery 5.6.2 and 5.7.0. A Python app has them in `app.conf`, a Rust program in
 `celeriac::Config` and `celeriac::ExtraConfig`. Both take them from the worker's command line too, as
 `worker_prefetch_multiplier=1`; a Rust program also from the environment, as `CELERIAC_WORKER_PREFETCH_MULTIPLIER=1`. The
-command line takes precedence over the environment, and that over the program. A Python app reads only celeriac's own
+command line takes precedence over the environment, that over an [exported file](../guides/move-a-task.md), and that over
+the program. A Python app reads only celeriac's own
 settings from the environment, as `CELERIAC_KEEP_FAILED=true`; these variables take precedence over all of `app.conf`.
 
 In a Rust program, `none` is the word `none` or an empty string, and lists are comma-separated. For a Python app Celery

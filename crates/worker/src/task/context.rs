@@ -6,11 +6,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use celeriac_protocol::{Signature, TaskHeaders, Value};
+use celeriac_protocol::{Signature, State, TaskHeaders, TaskMeta, Value, to_value};
+use celeriac_results::Error as StoreError;
 use futures_util::future::BoxFuture;
+use serde::Serialize;
 use tokio::sync::watch;
 
 use super::code::Run;
+use super::status::Status;
 use super::type_map::TypeMap;
 use super::{Failure, Replaced, RetryOptions, TaskError};
 use crate::base::lock::lock;
@@ -37,6 +40,7 @@ pub struct Context {
     pub hostname: Arc<str>,
     /// The soft time limit, if there is one.
     pub(crate) soft_limit: Option<SoftLimit>,
+    pub(crate) status: Status,
     pub(crate) environment: Arc<Environment>,
     pub(crate) additions: Mutex<Additions>,
 }
@@ -227,6 +231,53 @@ impl Task {
     /// Asks to be run again with these options.
     pub fn retry_with(&self, options: RetryOptions) -> TaskError {
         TaskError::Retry(Box::new(options))
+    }
+
+    /// Stores a state of the task's own for its callers: `task.update_state("PROGRESS", &progress).await?`.
+    ///
+    /// It does nothing without a result store, and after the task has ended or was terminated.
+    ///
+    /// # Errors
+    /// When `meta` cannot be serialized, or the store is unavailable.
+    pub async fn update_state(
+        &self,
+        state: &str,
+        meta: &(impl Serialize + ?Sized),
+    ) -> Result<(), StoreError> {
+        let headers = &self.0.headers;
+        let result = to_value(meta)
+            .map_err(|error| StoreError::Encode { id: headers.id.clone(), reason: error.to_string() })?;
+        let (group_id, parent_id) = (headers.group.clone(), headers.parent_id.clone());
+        let meta = TaskMeta {
+            state: State::from_name(state),
+            result,
+            group_id,
+            parent_id,
+            ..TaskMeta::pending(self.id())
+        };
+        self.0.status.store(meta).await
+    }
+
+    /// [`update_state`](Self::update_state) for a task that is not async, and for threads that it starts.
+    ///
+    /// # Errors
+    /// Those of `update_state`.
+    ///
+    /// # Panics
+    /// In async code.
+    pub fn blocking_update_state(
+        &self,
+        state: &str,
+        meta: &(impl Serialize + ?Sized),
+    ) -> Result<(), StoreError> {
+        self.0.status.runtime.block_on(self.update_state(state, meta))
+    }
+
+    /// Whether the worker has ended the task: by remote control, at its hard time limit, or in a cold shutdown.
+    ///
+    /// Blocking code cannot be stopped, so it checks this from time to time and returns. Its outcome is ignored then.
+    pub fn is_terminated(&self) -> bool {
+        self.0.status.is_terminated()
     }
 
     /// Waits until the soft time limit is exceeded; forever if there is none.

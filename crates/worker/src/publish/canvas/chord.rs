@@ -18,6 +18,7 @@ use tokio::time::{sleep, timeout};
 
 use self::join::{Reason, join};
 use super::callbacks;
+use super::failure::describe;
 use super::open::Unreached;
 use super::send::SignatureSender;
 use super::signatures::{is, new_id, signatures, tasks, text};
@@ -250,20 +251,21 @@ impl Chords {
         tracing::error!(target: log_target::CHORD, "Chord {group} raised: {}", reason.text);
         let is_group = is(body, "group");
         let failed = if is_group { tasks(body) } else { vec![body.clone()] };
-        for id in failed.iter().filter_map(|task| text(&task.options, "task_id")) {
-            let errbacks = own_errbacks(body);
-            callbacks::after_failure(&self.sender(&TaskHeaders::new(&body.task, &id)), &id, errbacks).await;
-        }
         let exception = reason.cause.filter(|_| is_group);
         let exception =
             exception.unwrap_or_else(|| Exception::new("ChordError", "celery.exceptions", reason.text));
+        let failure = TaskMeta::failure("", exception, None);
+        for id in failed.iter().filter_map(|task| text(&task.options, "task_id")) {
+            let (task, mut errbacks) = (TaskHeaders::new(&body.task, &id), own_errbacks(body));
+            describe(&mut errbacks, &task, None, &failure);
+            callbacks::after_failure(&self.sender(&task), &id, errbacks).await;
+        }
         let mut steps = vec![body.clone()];
         // Python's clients may wait for the id of a chain or group itself.
         if let Some(id) = text(&body.options, "task_id").filter(|_| body.subtask_type.is_some()) {
             let options = [("task_id", id.into())].into_iter().collect();
             steps.push(Signature { options, ..Signature::new(&body.task, Vec::new()) });
         }
-        let failure = TaskMeta::failure("", exception, None);
         Abandoned { tasks: Unreached::new(steps), failure, stores_errors: true, chord: None }
     }
 

@@ -2,10 +2,10 @@
 
 use celeriac_protocol::{Embed, Signature, TaskHeaders, Value};
 
-use super::signatures::{chain, change_end, list};
+use super::signatures::{chain, change_all, change_end, list};
 
 /// The chain of these steps, with all that follows the task. Its last step takes the task's id and its place in a
-/// group. All steps answer to the task's caller.
+/// group. All steps answer to the task's caller, and carry its stamps.
 pub(crate) fn in_place_of(
     task: &TaskHeaders,
     embed: Embed,
@@ -14,6 +14,14 @@ pub(crate) fn in_place_of(
 ) -> Signature {
     let last = steps.len().saturating_sub(1);
     for (position, step) in steps.iter_mut().enumerate() {
+        if !task.stamps.is_empty() {
+            change_all(step, &|options| {
+                task.stamps
+                    .iter()
+                    .for_each(|(name, stamp)| drop(options.insert(name.to_owned(), stamp.clone())));
+                options.insert("stamped_headers", stamped_headers(task));
+            });
+        }
         if position == last {
             step.options.insert("task_id", task.id.as_str());
         }
@@ -34,4 +42,9 @@ pub(crate) fn in_place_of(
         ("group_index", task.group_index.into()),
     ];
     Signature { options: options.into_iter().collect(), ..chain(steps) }
+}
+
+/// The names of a task's stamps.
+pub(crate) fn stamped_headers(task: &TaskHeaders) -> Value {
+    Value::List(task.stamps.iter().map(|(name, _)| name.into()).collect())
 }

@@ -41,6 +41,21 @@ pub(super) fn link_error(signature: &mut Signature, errbacks: &Value) {
     }
 }
 
+/// Changes the options of each task in a signature.
+pub(super) fn change_all(signature: &mut Signature, change: &dyn Fn(&mut Map)) {
+    if signature.subtask_type.is_none() {
+        return change(&mut signature.options);
+    }
+    for key in ["tasks", "header", "body"] {
+        let Some(inner) = signature.kwargs.remove(key) else { continue };
+        let is_list = inner.as_list().is_some();
+        let mut inner = signatures(Some(inner));
+        inner.iter_mut().for_each(|inner| change_all(inner, change));
+        let changed = if is_list { Some(list(inner)) } else { inner.pop().map(Signature::into_value) };
+        signature.kwargs.insert(key, changed);
+    }
+}
+
 /// Whether a signature is a `chain`, a `group` or a `chord`.
 pub(super) fn is(signature: &Signature, kind: &str) -> bool {
     signature.subtask_type.as_deref() == Some(kind)

@@ -1,0 +1,122 @@
+//! A broker with several addresses.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use async_trait::async_trait;
+use celeriac_broker::description::Description;
+use celeriac_broker::{Capabilities, Connection, Error, StandardFeature, Transport};
+use futures_util::future::BoxFuture;
+
+type Connecting<'a> = BoxFuture<'a, Result<Arc<dyn Connection>, Error>>;
+
+/// Tries the next address when one cannot be reached or is a replica of Redis, and starts again after the last one.
+#[derive(Debug)]
+struct Failover {
+    all: Vec<Arc<dyn Transport>>,
+    current: AtomicUsize,
+}
+
+/// One transport for the addresses of a broker, in their order.
+pub fn failover(first: Arc<dyn Transport>, others: Vec<Arc<dyn Transport>>) -> Arc<dyn Transport> {
+    if others.is_empty() {
+        return first;
+    }
+    Arc::new(Failover { all: [first].into_iter().chain(others).collect(), current: AtomicUsize::new(0) })
+}
+
+impl Failover {
+    fn current(&self) -> &Arc<dyn Transport> {
+        &self.all[self.current.load(Ordering::Relaxed) % self.all.len()]
+    }
+
+    /// The first connection that opens.
+    async fn first(
+        &self,
+        connect: fn(&dyn Transport) -> Connecting<'_>,
+    ) -> Result<Arc<dyn Connection>, Error> {
+        let mut tried = 1;
+        loop {
+            match connect(&**self.current()).await {
+                Err(error) if tried < self.all.len() => {
+                    tracing::warn!("{}: {error}; trying the next", self.display_url());
+                    tried += 1;
+                    self.current.fetch_add(1, Ordering::Relaxed);
+                }
+                // The next call starts with the first address again.
+                Err(error) => {
+                    self.current.fetch_add(1, Ordering::Relaxed);
+                    return Err(error);
+                }
+                connected => return connected,
+            }
+        }
+    }
+}
+
+#[async_trait]
+impl Transport for Failover {
+    fn name(&self) -> &'static str {
+        self.current().name()
+    }
+
+    fn display_url(&self) -> String {
+        self.current().display_url()
+    }
+
+    fn description(&self) -> Option<&'static Description> {
+        self.current().description()
+    }
+
+    fn capabilities(&self) -> Capabilities {
+        self.current().capabilities()
+    }
+
+    fn has_ledgers(&self) -> bool {
+        self.current().has_ledgers()
+    }
+
+    fn limits_queues(&self) -> bool {
+        self.current().limits_queues()
+    }
+
+    fn supports(&self, capability: StandardFeature) -> bool {
+        self.current().supports(capability)
+    }
+
+    async fn connect(&self) -> Result<Arc<dyn Connection>, Error> {
+        self.first(|transport| transport.connect()).await
+    }
+
+    async fn connect_for_ledgers(&self) -> Result<Arc<dyn Connection>, Error> {
+        self.first(|transport| transport.connect_for_ledgers()).await
+    }
+
+    async fn is_reachable(&self) -> bool {
+        for transport in &self.all {
+            if transport.is_reachable().await {
+                return true;
+            }
+        }
+        false
+    }
+}
+
+#[cfg(all(test, feature = "amqp"))]
+mod tests {
+    use celeriac_broker::{BrokerUrl, MemoryTransport};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn the_next_address_is_tried() {
+        let url = BrokerUrl::parse("amqp://127.0.0.1:1//?connection_timeout=100").unwrap();
+        let nobody: Arc<dyn Transport> = Arc::new(celeriac_amqp::AmqpTransport::new(url).unwrap());
+        let somebody: Arc<dyn Transport> = Arc::new(MemoryTransport::new());
+        let both = Failover { all: vec![nobody.clone(), somebody], current: AtomicUsize::new(0) };
+        assert!(both.connect().await.is_ok() && both.name() == "memory");
+        let none = Failover { all: vec![nobody.clone(), nobody], current: AtomicUsize::new(0) };
+        assert!(none.connect().await.is_err());
+        assert_eq!(none.current.load(Ordering::Relaxed), 2);
+    }
+}

@@ -1,0 +1,105 @@
+//! `export-config`. Python loads the app (`python/celeriac/client/export.py`), and starts `celeriac export-messenger FD`,
+//! which writes the file.
+
+mod settings;
+
+use std::io::Write;
+use std::os::unix::net::UnixStream;
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use anyhow::{Context, Result, anyhow};
+use celeriac::Route;
+use celeriac::cli::parts;
+use celeriac::exported::{Exported, Secrets};
+use celeriac_protocol::{Map, Value, from_value};
+use celeriac_python::client::MonitorStart;
+use celeriac_worker::{Registry, Router};
+use clap::Parser;
+use serde::Deserialize;
+
+use crate::python::{self, Stop, inherited, link};
+
+/// Write what a Rust program needs of the app's settings: broker, queues, routes, serializers and result store.
+///
+/// The program loads the file by --config, CELERIAC_CONFIG or `AppBuilder::config_file`. The file contains no passwords: it
+/// names the variables that must have them.
+#[derive(Debug, Parser)]
+#[command(name = "export-config", bin_name = "celeriac -A APP export-config")]
+pub struct Options {
+    /// The file to write; - for standard output.
+    #[arg(short, long, value_name = "FILE", default_value = "celeriac.json")]
+    output: PathBuf,
+}
+
+/// What Python reports beside the facts that a monitor gets.
+#[derive(Deserialize)]
+struct Facts {
+    settings: Map,
+    routes: Vec<Value>,
+    not_exported: Vec<String>,
+}
+
+/// Runs a command line, whose command is at this position.
+pub fn run(words: &[String], at: usize) -> Result<ExitCode, Stop> {
+    // Help and mistakes need no app.
+    if let Err(error) = Options::try_parse_from(&words[at..]) {
+        return python::plugin::run_or_exit(words, at, &error);
+    }
+    let globals = python::Globals::read(&words[..at]);
+    if !globals.has_app && !globals.has_config {
+        return Err(Stop::Usage("export-config needs an app: celeriac -A proj export-config".to_owned()));
+    }
+    python::beat::run(words, at)
+}
+
+pub fn run_messenger(words: &[String], at: usize) -> Result<ExitCode, Stop> {
+    let socket = words.get(at + 1).and_then(|fd| inherited::socket(fd));
+    let socket = socket.ok_or_else(|| anyhow!("this command is internal; use `celeriac export-config`"))?;
+    parts::on_one_thread(|| serve(socket))??;
+    Ok(ExitCode::SUCCESS)
+}
+
+async fn serve(socket: UnixStream) -> Result<(), Stop> {
+    let Some((link, start)) = link::open(socket).await? else { return Ok(()) };
+    let code = export(&start).map_or_else(|error| Stop::from(error).print(), |()| 0);
+    link.finish("exit", i64::from(code).into()).await;
+    Ok(())
+}
+
+fn export(start: &Value) -> Result<()> {
+    let app = MonitorStart::read(start)?;
+    let facts = start.as_map().and_then(|start| start.get("export")).cloned().unwrap_or(Value::Null);
+    let Facts { settings: mut conf, routes, mut not_exported } = from_value(facts)?;
+    let Options { output } = Options::try_parse_from(&app.words)?;
+
+    conf.insert("broker_url", app.broker.urls().collect::<Vec<_>>().join(";"));
+    not_exported.extend(app.broker.unsupported.iter().cloned());
+    let mut secrets = Secrets::default();
+    let settings = settings::changed(&conf, &mut secrets, &mut not_exported);
+    let routes =
+        routes.into_iter().filter_map(|route| checked(route).map_err(|why| not_exported.push(why)).ok());
+    let routes = routes.collect();
+    // A broadcast queue has a random name, and belongs to one worker.
+    let queues = app.producer.queues.known.into_iter().filter(|queue| !queue.name().starts_with("bcast."));
+
+    let exported = Exported::new(settings, routes, queues.collect(), not_exported.clone());
+    let json = serde_json::to_string_pretty(&exported)? + "\n";
+    if output.as_os_str() == "-" {
+        std::io::stdout().write_all(json.as_bytes()).context("cannot write to standard output")?;
+    } else {
+        std::fs::write(&output, json).with_context(|| format!("cannot write {}", output.display()))?;
+        eprintln!("Wrote {}", output.display());
+    }
+    not_exported.iter().for_each(|line| eprintln!("Not exported: {line}"));
+    secrets.variables().for_each(|name| eprintln!("The program needs the variable {name}"));
+    Ok(())
+}
+
+/// A route, if a Rust program accepts it.
+fn checked(route: Value) -> Result<Route, String> {
+    let tasks = route.as_map().and_then(|route| route.get("tasks")?.as_str()).unwrap_or_default().to_owned();
+    let route: Route = from_value(route).map_err(|error| format!("task_routes: {tasks}: {error}"))?;
+    Router::new(std::slice::from_ref(&route), &Registry::default()).map_err(|error| error.to_string())?;
+    Ok(route)
+}

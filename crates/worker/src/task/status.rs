@@ -1,0 +1,91 @@
+//! The state of a running call: what its task stores itself, and whether the worker has ended it.
+
+use std::fmt;
+use std::panic::RefUnwindSafe;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use celeriac_protocol::TaskMeta;
+use celeriac_protocol::result::Extended;
+use celeriac_results::{Error, ReplyTo, ResultStore};
+use tokio::runtime::Handle;
+use tokio::sync::Mutex;
+
+pub(crate) struct Status {
+    store: Arc<dyn ResultStore>,
+    reply_to: Option<String>,
+    pub(super) runtime: Handle,
+    /// The additional fields of results with `result_extended`.
+    pub(crate) extended: Option<Box<Extended>>,
+    is_terminated: AtomicBool,
+    /// False once the worker has stored the outcome, or is about to. It is locked while the task stores a state.
+    may_store: Mutex<bool>,
+}
+
+// A panic leaves nothing of it half changed.
+impl RefUnwindSafe for Status {}
+
+impl Status {
+    pub(crate) fn new(
+        store: Arc<dyn ResultStore>,
+        reply_to: Option<String>,
+        extended: Option<Extended>,
+    ) -> Self {
+        let (extended, is_terminated) = (extended.map(Box::new), AtomicBool::new(false));
+        Status {
+            store,
+            reply_to,
+            runtime: Handle::current(),
+            extended,
+            is_terminated,
+            may_store: Mutex::new(true),
+        }
+    }
+
+    pub(super) async fn store(&self, mut meta: TaskMeta) -> Result<(), Error> {
+        let may_store = self.may_store.lock().await;
+        if !*may_store || self.is_terminated() {
+            return Ok(());
+        }
+        meta.extended = self.extended.as_deref().cloned();
+        let reply_to =
+            ReplyTo { queue: self.reply_to.clone().unwrap_or_default(), correlation_id: meta.id.clone() };
+        match self.store.store(&meta, Some(&reply_to)).await {
+            Err(Error::Disabled) => Ok(()),
+            stored => stored,
+        }
+    }
+
+    pub(super) fn is_terminated(&self) -> bool {
+        self.is_terminated.load(Ordering::Relaxed)
+    }
+
+    /// Awaits the run of the task's code. The task counts as terminated unless it `has_returned` by itself, also if this
+    /// future is dropped. Afterwards no state of the task's own can replace its outcome.
+    pub(crate) async fn during<T>(
+        &self,
+        run: impl Future<Output = T>,
+        has_returned: impl Fn(&T) -> bool,
+    ) -> T {
+        let mut guard = Terminate(Some(&self.is_terminated));
+        let outcome = run.await;
+        guard.0.take_if(|_| has_returned(&outcome));
+        drop(guard);
+        *self.may_store.lock().await = false;
+        outcome
+    }
+}
+
+struct Terminate<'a>(Option<&'a AtomicBool>);
+
+impl Drop for Terminate<'_> {
+    fn drop(&mut self) {
+        self.0.inspect(|flag| flag.store(true, Ordering::Relaxed));
+    }
+}
+
+impl fmt::Debug for Status {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Status").field("is_terminated", &self.is_terminated).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,55 @@
+"""`celeriac export-config`. The messenger checks the settings and writes the file (`crates/cli/src/export.rs`)."""
+
+from __future__ import annotations
+
+import math
+import sys
+from typing import Any
+
+from celery.utils.log import get_logger
+
+from ..plain import plain
+from ..report.connection import connection_facts
+from ..report.settings import setting_facts
+from ..report.values import Notes
+from . import monitor
+from .link import Link
+from .result_url import result_url
+from .routes import routes_of
+
+
+def run(app: Any, words: list[str]) -> None:
+    """`words` are the command and its arguments."""
+    app.loader.import_default_modules()
+    notes: Notes = []
+    # This comes first, because it adds the queues of the routes to the app's.
+    routes = routes_of(app, notes)
+    export = {"routes": routes, "settings": settings_of(app, notes), "not_exported": notes}
+    link = Link("export-messenger", {**monitor.facts(app, words, None), "export": plain(export)}, get_logger(__name__))
+    while link.is_open:
+        link.serve(1)
+    sys.exit(f"Error: {link.heard.get('standalone', 'the messenger has ended')}")
+
+
+def settings_of(app: Any, notes: Notes) -> dict[str, Any]:
+    """The settings by the names that a Rust program has for them."""
+    conf: dict[str, Any] = setting_facts(app, [])["conf"]
+    options = conf["result_backend_transport_options"] or {}
+    conf["result_global_keyprefix"] = options.get("global_keyprefix")
+    conf["result_chord_ordered"] = options.get("result_chord_ordered")
+    conf["result_backend"] = result_url(app, notes)
+    if conf["result_backend_max_retries"] == math.inf:
+        conf["result_backend_max_retries"] = None
+
+    reading, writing = connection_facts(app.connection_for_read, []), connection_facts(app.connection_for_write, [])
+    if reading["url"] != writing["url"]:
+        notes.append("broker_read_url: a Rust program has one broker, and gets that of broker_write_url")
+    if writing["credential_provider"]:
+        notes.append("credential_provider: it is Python code; give the program a URL with a password")
+    if conf["security_key"] or conf["task_serializer"] == "auth":
+        notes.append("security_key: a Rust program neither signs messages nor reads signed ones")
+    if conf["task_protocol"] != 2:
+        notes.append("task_protocol: a Rust program sends version 2")
+    if conf["task_annotations"]:
+        notes.append("task_annotations: Rust tasks have their options in #[celeriac::task]; routing is exported")
+    return conf

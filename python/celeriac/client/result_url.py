@@ -1,0 +1,91 @@
+"""The app's result backend as one URL of a Rust program's store."""
+
+from __future__ import annotations
+
+from typing import Any
+from urllib.parse import quote, urlencode
+
+from celery.backends.base import DisabledBackend
+from celery.backends.rpc import RPCBackend
+
+from ..report.tls import redis_parameters
+from ..report.values import Notes
+
+
+def result_url(app: Any, notes: Notes) -> str:
+    """Empty if a Rust program has no such store."""
+    try:
+        backend = app.backend
+    except Exception as error:
+        notes.append(f"result_backend: it cannot be loaded ({type(error).__name__})")
+        return ""
+    if isinstance(backend, DisabledBackend):
+        return ""
+    if isinstance(backend, RPCBackend):
+        return "rpc://"
+    # The modules of these classes need packages that most apps lack.
+    modules = {kind.__module__ for kind in type(backend).__mro__}
+    url = ""
+    if "celery.backends.redis" in modules:
+        url = redis_url(backend, notes)
+    elif "django_celery_results.backends.database" in modules:
+        url = django_url(backend)
+    elif "celery.backends.database" in modules and backend.url.startswith("postgresql"):
+        url = f"db+{backend.url}"
+        if app.conf.database_table_names or app.conf.database_table_schemas:
+            notes.append("database_table_names, database_table_schemas: a Rust program uses the default tables")
+    if not url:
+        notes.append(
+            f"result_backend: a Rust program has no {type(backend).__name__} on this server, so it stores no results; "
+            "it has Redis, rpc:// and PostgreSQL"
+        )
+    return url
+
+
+def django_url(backend: Any) -> str:
+    from django.db import connections, router
+
+    connection = connections[router.db_for_write(backend.TaskModel)]
+    if connection.vendor != "postgresql":
+        return ""
+    database = connection.settings_dict
+    options = {name: value for name, value in database["OPTIONS"].items() if is_libpq_option(name)}
+    host = database["HOST"] or "/var/run/postgresql"
+    if host.startswith("/"):
+        host, options = "", {"host": host, **options}
+    server = authority(database["USER"], database["PASSWORD"], host, database["PORT"])
+    return f"django-db+postgresql://{server}/{quote(str(database['NAME']), safe='')}{query(options)}"
+
+
+def is_libpq_option(name: str) -> bool:
+    """The others are for Django or psycopg."""
+    return name.startswith("ssl") or name in ("options", "connect_timeout")
+
+
+def redis_url(backend: Any, notes: Notes) -> str:
+    given, transport = backend.connparams, backend.app.conf.result_backend_transport_options or {}
+    if given.get("credential_provider"):
+        notes.append("redis_backend_credential_provider: it is Python code; give the program a URL with a password")
+    tls = {name: value for name, value in given.items() if name.startswith("ssl_")}
+    options = redis_parameters(tls, "redis_backend_use_ssl", {}, []) if tls else {}
+    user, password, database = given.get("username"), given.get("password"), given.get("db") or 0
+    if "path" in given:
+        options.update(virtual_host=database)
+        return f"redis+socket://{authority(user, password, '', None)}{quote(given['path'])}{query(options)}"
+    if "hosts" in given:
+        options.update({f"sentinel_{name}": value for name, value in transport.get("sentinel_kwargs", {}).items()})
+        options.update(master_name=transport.get("master_name"), ssl=bool(tls) or None)
+    scheme = "sentinel" if "hosts" in given else "rediss" if tls else "redis"
+    servers = (authority(user, password, server["host"], server["port"]) for server in given.get("hosts", [given]))
+    return ";".join(f"{scheme}://{server}/{database}{query(options)}" for server in servers)
+
+
+def authority(user: Any, password: Any, host: str, port: Any) -> str:
+    login = quote(user or "", safe="") + (f":{quote(password, safe='')}" if password else "")
+    return (f"{login}@" if login else "") + (f"[{host}]" if ":" in host else host) + (f":{port}" if port else "")
+
+
+def query(options: dict[str, Any]) -> str:
+    given = {name: str(value).lower() if isinstance(value, bool) else value for name, value in options.items()}
+    text = urlencode({name: value for name, value in given.items() if value is not None}, True, quote_via=quote)
+    return f"?{text}" if text else ""

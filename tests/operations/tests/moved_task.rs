@@ -1,0 +1,148 @@
+//! Tasks of a Python app that have moved to a Rust program.
+
+use celeriac::extract::State;
+use celeriac::{App, Task, TaskCall, TaskError, TaskMeta, Value};
+use celeriac_testkit::{Process, example_bin, free_port, redis};
+use serde_json::json;
+use tokio::runtime::{Handle, Runtime};
+
+use crate::project::{Ended, Program, Project, start, stop};
+
+#[celeriac::task(name = "rs.inc")]
+async fn inc(x: i64) -> i64 {
+    x + 1
+}
+
+#[celeriac::task(name = "pinned", queue = "rust")]
+async fn pinned(x: i64) -> i64 {
+    x + 1
+}
+
+#[celeriac::task(name = "rs.sum")]
+async fn sum(terms: Vec<i64>) -> i64 {
+    terms.iter().sum()
+}
+
+#[celeriac::task(name = "rs.fail")]
+async fn fail(_order: i64) -> Result<(), TaskError> {
+    Err(TaskError::new("OutOfStock", "no good"))
+}
+
+#[celeriac::task(name = "rs.replace")]
+async fn replace(task: Task) -> Result<Value, TaskError> {
+    task.replace(TaskCall::new("py.stamps").arg(&0))
+}
+
+#[celeriac::task(name = "rs.spin")]
+fn spin(task: Task, State(app): State<App>) {
+    task.blocking_update_state("PROGRESS", &json!({"done": 1})).unwrap();
+    while !task.is_terminated() {
+        std::thread::sleep(std::time::Duration::from_millis(10));
+    }
+    task.blocking_update_state("PROGRESS", &json!({"done": 2})).unwrap();
+    let note = TaskMeta::success("spin", "terminated");
+    Handle::current().block_on(app.result_store().store(&note, None)).unwrap();
+}
+
+fn export(project: &Project) -> Ended {
+    let ended = project.run(Program::Celeriac, &["-A", "proj", "export-config"]);
+    assert_eq!(ended.code, Some(0), "{ended:?}");
+    ended
+}
+
+#[test]
+fn python_sees_no_difference() {
+    let project = Project::on_rabbitmq(include_str!("apps/with_rust.py"));
+    let told = export(&project).stderr;
+    assert_eq!(told.matches("Not exported").count(), 1, "{told}");
+    assert!(told.contains("Not exported: task_routes: the router by_customer is Python code"), "{told}");
+
+    let app = App::builder("moved").config_file(project.folder.join("celeriac.json")).unwrap();
+    let app =
+        app.broker(&project.broker).task(inc).task(pinned).task(sum).task(fail).task(replace).task(spin);
+    let app = app.build().unwrap();
+    assert_eq!(app.settings().consumed(), ["rust"]);
+    let runtime = Runtime::new().unwrap();
+    runtime.spawn(app.worker().run());
+    let python = project.worker(Program::Celeriac, &["-X", "rust", "--without-mingle"]);
+    for check in ["routes", "errbacks", "stamps", "progress"] {
+        project.in_app(&format!("check_{check}()"));
+    }
+    stop(&python);
+    runtime.shutdown_background();
+}
+
+/// `tasks.add` is a task of the example `hello`.
+const ROUTED: &str = "
+import os
+from celery import Celery
+app = Celery('shop', broker=os.environ['ADDRESSES'], backend=os.environ['STORE'])
+app.conf.broker_transport_options = {'global_keyprefix': 'shop:'}
+app.conf.task_routes = {'tasks.add': os.environ['QUEUE']}
+";
+
+#[test]
+fn a_program_gets_passwords_from_the_environment_and_fails_over() {
+    let (url, user) = (redis().fresh_url(), format!("user{}", free_port()));
+    redis().cli(&["ACL", "SETUSER", &user, "on", ">s3c@ret", "~*", "&*", "+@all"]);
+    let url = url.replace("//", &format!("//{user}:s3c%40ret@"));
+    let addresses = format!("redis://{user}:s3c%40ret@127.0.0.1:{}/0;{url}", free_port());
+    let project = Project::without_servers(ROUTED).with("ADDRESSES", addresses).with("STORE", &url);
+    let project = project.with("QUEUE", "rust");
+    let told = export(&project).stderr;
+    let file = std::fs::read_to_string(project.folder.join("celeriac.json")).unwrap();
+    assert!(!file.contains("s3c") && !told.contains("s3c"), "{file}{told}");
+    assert!(told.contains("The program needs the variable CELERIAC_BROKER_PASSWORD"), "{told}");
+
+    let hello = |words: &[&str]| {
+        let mut command = project.any_command(example_bin("hello"));
+        command
+            .args(words)
+            .env("CELERIAC_BROKER_PASSWORD", "s3c@ret")
+            .env("CELERIAC_RESULT_PASSWORD", "s3c@ret");
+        command
+    };
+    let mut without = hello(&["--config", "celeriac.json", "worker"]);
+    let ended = Ended::from(without.env_remove("CELERIAC_RESULT_PASSWORD").output().unwrap());
+    assert!(
+        ended.code == Some(1) && ended.stderr.contains("CELERIAC_RESULT_PASSWORD is not set"),
+        "{ended:?}"
+    );
+
+    let worker: Process =
+        start(hello(&["worker", "-l", "info"]).env("CELERIAC_CONFIG", "celeriac.json"), " ready.");
+    let call = "app.conf.broker_url = os.environ['STORE']\nprint(app.send_task('tasks.add', [2, 3]).get(timeout=60))";
+    assert_eq!(project.in_app(call), "5");
+    stop(&worker);
+}
+
+#[test]
+fn a_worker_without_a_route_leaves_the_default_queue_alone() {
+    let url = redis().fresh_url();
+    let project = Project::without_servers(ROUTED).with("ADDRESSES", &url).with("STORE", &url);
+    let project = project.with("QUEUE", "celery");
+    export(&project);
+    let mut hello = project.any_command(example_bin("hello"));
+    let ended = Ended::from(hello.args(["--config", "celeriac.json", "worker"]).output().unwrap());
+    assert!(ended.code == Some(2) && ended.stderr.contains("add a route to `task_routes`"), "{ended:?}");
+}
+
+#[test]
+fn what_rust_lacks_is_named() {
+    let app = "from celery import Celery\n\
+               app = Celery(broker='redis://127.0.0.1:1', backend='cache+memory://', task_serializer='pickle')\n\
+               app.conf.update(security_key='key.pem', task_routes={'a': {'queue': 'a', 'mandatory': True}})";
+    let told = export(&Project::without_servers(app)).stderr;
+    for name in
+        ["result_backend", "task_serializer: pickle", "security_key", "task_routes: a: mandatory=True"]
+    {
+        assert!(told.contains(&format!("Not exported: {name}")), "{told}");
+    }
+}
+
+#[test]
+fn a_program_without_the_command_line_reads_the_variables() {
+    let project = Project::without_servers("").with("CELERIAC_TASK_SERIALIZER", "pickle");
+    let ended = Ended::from(project.any_command(example_bin("state")).output().unwrap());
+    assert!(ended.code == Some(1) && ended.stderr.contains("pickle works only in Python apps"), "{ended:?}");
+}
