@@ -6,6 +6,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use celeriac_protocol::{State, Value};
+use celeriac_worker::canvas::within_budget;
 use futures_util::future::{BoxFuture, try_join_all};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, Stream, StreamExt};
@@ -72,7 +73,7 @@ impl<T> GroupResult<T> {
     /// # Errors
     /// When the store cannot be read.
     pub async fn completed(&self) -> Result<usize, ResultError> {
-        let states = try_join_all(self.results.iter().map(AsyncResult::state)).await?;
+        let states = try_join_all(self.results.iter().map(AsyncResult::state).map(within_budget)).await?;
         Ok(states.iter().filter(|state| **state == State::Success).count())
     }
 }
@@ -89,7 +90,7 @@ impl<T: DeserializeOwned> GroupResult<T> {
                 Err(error) => return Err(error),
             }
         }
-        try_join_all(self.results.iter().map(AsyncResult::get)).await
+        try_join_all(self.results.iter().map(AsyncResult::get).map(within_budget)).await
     }
 
     /// The outcomes of the calls as they finish, each with its position in the group.
@@ -107,9 +108,8 @@ impl<T: DeserializeOwned> GroupResult<T> {
         T: 'static,
     {
         let results = self.results.iter().cloned().enumerate();
-        GroupStream(
-            results.map(|(index, result)| async move { (index, result.get().await) }.boxed()).collect(),
-        )
+        let outcomes = results.map(|(index, result)| async move { (index, result.get().await) });
+        GroupStream(outcomes.map(|outcome| within_budget(outcome).boxed()).collect())
     }
 
     /// Like [`join`](Self::join), with a limit for the time.

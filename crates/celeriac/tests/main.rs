@@ -10,6 +10,7 @@ mod errors;
 mod examples;
 mod extending;
 mod extractors;
+mod large_groups;
 mod middleware;
 mod result_store;
 mod tasks;

@@ -9,8 +9,10 @@
 //! | `failure` | tells errbacks what has failed |
 //! | `chord` | counts the parts of chords, calls their bodies, and ends the tasks that never run |
 //! | `accumulate` | Celery's task that turns the results of a group into one result |
+//! | `budget` | keeps the wait for the results of a large group linear |
 
 mod accumulate;
+mod budget;
 mod callbacks;
 mod chord;
 mod failure;
@@ -21,6 +23,7 @@ mod signatures;
 
 pub(crate) use self::accumulate::Accumulate;
 pub use self::accumulate::accumulate;
+pub use self::budget::within_budget;
 pub use self::callbacks::copy_for_celery;
 pub(crate) use self::callbacks::{after_failure, after_success};
 pub(crate) use self::chord::{Chords, Ended};

@@ -6,6 +6,9 @@ use std::time::Duration;
 use celeriac_protocol::result::Exception;
 use celeriac_protocol::{TaskMeta, Value};
 use celeriac_results::{ChordHeader, ResultStore, Saved};
+use futures_util::future::try_join_all;
+
+use crate::publish::canvas::budget::within_budget;
 
 /// Why a body is not called.
 pub(super) struct Reason {
@@ -43,7 +46,7 @@ pub(super) async fn join(
     let absent: Vec<_> = absent.map(str::to_owned).collect();
     if !absent.is_empty() {
         // Parts that did not end by themselves have their results in the store.
-        let wait = futures_util::future::try_join_all(absent.iter().map(|id| store.wait(id)));
+        let wait = try_join_all(absent.iter().map(|id| within_budget(store.wait(id))));
         let found = tokio::time::timeout(timeout, wait).await;
         let found = found.map_err(|_| "Join error: TimeoutError('The operation timed out.')".to_owned())?;
         let found = found.map_err(|error| format!("Join error: {error}"))?;
