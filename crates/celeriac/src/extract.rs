@@ -72,6 +72,11 @@ macro_rules! wrapper {
 wrapper!(State);
 wrapper!(Extension);
 
+impl Probe<Task> {
+    /// Takes precedence over [`NoExtractor::IS_EXTRACTOR`].
+    pub const IS_EXTRACTOR: bool = true;
+}
+
 /// The answer of a [`Probe`] for all other types.
 #[doc(hidden)]
 pub trait NoExtractor {
@@ -84,7 +89,8 @@ impl<T> NoExtractor for Probe<T> {}
 #[doc(hidden)]
 #[diagnostic::on_unimplemented(
     message = "the worker cannot provide a parameter of type `{Self}`",
-    note = "it provides `celeriac::Task`, `celeriac::extract::State<T>` and `celeriac::extract::Extension<T>`, not axum's"
+    note = "it provides `celeriac::Task`, `celeriac::extract::State<T>` and `celeriac::extract::Extension<T>`, not axum's",
+    note = "for an argument of your own type `Task`, write its path instead of `task: Task`"
 )]
 pub trait Extractor: Sized {
     /// The state that the app must have.

@@ -251,7 +251,9 @@ pub mod __private {
 
     pub use crate::binding::{Parameter, Signature, task_name};
     pub use crate::extract::{Argument, Extractor, NoExtractor, is_task, states};
-    pub use crate::outcome::{Fallible, IsConvertible, IsDynamic, IsText, holds, is_caused_by, retry, value};
+    pub use crate::outcome::{
+        Fallible, IsConvertible, IsDynamic, IsText, NoResult, holds, is_caused_by, retry, value,
+    };
     pub use crate::probe::Probe;
 }
 

@@ -5,6 +5,7 @@
 //! lookup takes the first of three traits that applies, from the one with the most references.
 
 use std::any::Any;
+use std::convert::Infallible;
 use std::error::Error;
 use std::fmt::Display;
 use std::ops::Deref;
@@ -15,12 +16,12 @@ use serde::Serialize;
 
 use crate::probe::Probe;
 
-/// A `Result` that a task returns.
+/// What a task returns under a name that ends with `Result`: a `Result`, or a plain value such as a `SearchResult`.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` is not a `Result`, although its name ends in `Result`",
-    note = "return `Result<{Self}, celeriac::TaskError>`"
+    note = "a task that retries its errors returns a `Result`, such as `Result<{Self}, celeriac::TaskError>`"
 )]
-pub trait Fallible {
+pub trait Fallible<const IS_RESULT: bool = true> {
     /// The type of a success.
     type Value;
     /// The type of a failure.
@@ -46,6 +47,31 @@ impl<T, E> Fallible for Result<T, E> {
         value(self.map_err(convert)?)
     }
 }
+
+impl<T> Fallible<false> for T {
+    type Value = T;
+    type Error = Infallible;
+
+    fn outcome(self, _: impl FnOnce(Infallible) -> TaskError) -> Result<Value, TaskError>
+    where
+        T: Serialize + 'static,
+    {
+        value(self)
+    }
+}
+
+impl<T, E> Probe<Result<T, E>> {
+    /// Takes precedence over [`NoResult::IS_RESULT`].
+    pub const IS_RESULT: bool = true;
+}
+
+/// The answer of a [`Probe`] for all other types.
+pub trait NoResult {
+    /// It is a plain value.
+    const IS_RESULT: bool = false;
+}
+
+impl<T> NoResult for Probe<T> {}
 
 /// Converts the return value of a task.
 ///

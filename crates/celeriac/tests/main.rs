@@ -15,4 +15,5 @@ mod middleware;
 mod result_store;
 mod tasks;
 mod testing;
+mod type_names;
 mod workflows;

@@ -3,15 +3,16 @@
 //! The function becomes a type of its name, which implements `celeriac::NativeTask`. Its `run` is the function, and its
 //! `new` and `s` create calls.
 
+mod readings;
 mod run;
 
 use proc_macro2::TokenStream;
-use quote::{format_ident, quote, quote_spanned};
+use quote::{quote, quote_spanned};
 use syn::ItemFn;
 use syn::ext::IdentExt;
 use syn::spanned::Spanned;
 
-use crate::function::{Absent, Function, Input, Output, Parameter, Reading, is_named};
+use crate::function::{Absent, Function, Input, Output, Parameter, is_named};
 use crate::options::Options;
 use crate::own_items;
 
@@ -19,22 +20,20 @@ pub(crate) fn task(options: TokenStream, item: TokenStream) -> syn::Result<Token
     let options: Options = syn::parse2(options)?;
     let item: ItemFn = syn::parse2(item)
         .map_err(|error| syn::Error::new(error.span(), format!("a task is a function: {error}")))?;
-    let read = |reading| {
-        let function = Function::new(item.clone(), options.bind.as_ref(), reading)?;
+    let read = |own: &[String]| {
+        let function = Function::new(item.clone(), options.bind.as_ref(), own)?;
         check(&function, &options).map(|()| function)
     };
-    let function = read(Reading::Extractors)?;
+    let function = read(&[])?;
     let ItemFn { attrs, vis, sig, .. } = &function.item;
     let (ident, code) = (&sig.ident, code(&function));
     let docs = attrs.iter().filter(|attribute| attribute.path().is_ident("doc"));
     let head = quote!(#(#docs)* #[allow(non_camel_case_types)]);
-    let ty = match read(Reading::Arguments) {
-        Ok(other) if !function.unresolved.is_empty() => both_readings(&head, &function, &other, &options),
-        _ => {
-            let implementation = implementation(&function, &options, &quote!(#ident));
-            quote!(#head #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)] #vis struct #ident {} #implementation)
-        }
-    };
+    let implement = |function: &Function, ty: &TokenStream| implementation(function, &options, ty);
+    let ty = readings::all(&head, &function, read, implement).unwrap_or_else(|| {
+        let implementation = implement(&function, &quote!(#ident));
+        quote!(#head #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)] #vis struct #ident {} #implementation)
+    });
     Ok(quote! {
         #ty
 
@@ -65,51 +64,6 @@ fn check(function: &Function, options: &Options) -> syn::Result<()> {
         return Err(syn::Error::new(function.item.sig.ident.span(), message));
     }
     Ok(())
-}
-
-/// The type of a task with a parameter such as `pool: State<Pool>`. That is an extractor, unless the program has its own
-/// `State`: then it is an argument, also of `new`. So there is a type for each reading, and the compiler chooses.
-///
-/// `for<'a>` keeps the compiler from refusing the bounds of the reading that does not apply.
-fn both_readings(
-    head: &TokenStream,
-    extracting: &Function,
-    other: &Function,
-    options: &Options,
-) -> TokenStream {
-    let (vis, ident, unresolved) = (&extracting.item.vis, &extracting.item.sig.ident, &extracting.unresolved);
-    let (both, first) = (format_ident!("__{}", ident), unresolved.first());
-    let private = quote!(::celeriac::__private);
-    let readings = [
-        implementation(
-            extracting,
-            options,
-            &quote!(#both<true> where #(for<'a> #unresolved: #private::Extractor),*),
-        ),
-        implementation(
-            other,
-            options,
-            &quote!(#both<false> where #(for<'a> #unresolved: #private::Argument),*),
-        ),
-    ];
-    let check = quote_spanned!(first.span()=> ::celeriac::__private::is_task::<#ident>);
-    quote! {
-        #[doc(hidden)]
-        #[allow(non_camel_case_types)]
-        #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-        #vis struct #both<const EXTRACTS: bool> {}
-
-        #head
-        #vis type #ident = #both<{
-            #[allow(unused_imports)]
-            use #private::NoExtractor as _;
-            #private::Probe::<#first>::IS_EXTRACTOR
-        }>;
-
-        const _: fn() = #check;
-
-        #(#readings)*
-    }
 }
 
 /// The calls and `NativeTask`, for a type with its `where` clause.
@@ -196,7 +150,10 @@ fn value_type(output: &Output) -> TokenStream {
     match output {
         Output::Unit => quote!(()),
         Output::Plain(ty) => quote!(#ty),
-        Output::Fallible(ty) => quote_spanned!(ty.span()=> <#ty as ::celeriac::__private::Fallible>::Value),
+        Output::Fallible(ty) => {
+            let fallible = run::fallible(ty);
+            quote_spanned!(ty.span()=> <#ty as #fallible>::Value)
+        }
     }
 }
 

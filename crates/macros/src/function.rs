@@ -28,13 +28,6 @@ pub(crate) enum Input {
     Extractor(Box<Type>),
 }
 
-/// How [`Function::unresolved`] is read.
-#[derive(Clone, Copy, PartialEq)]
-pub(crate) enum Reading {
-    Extractors,
-    Arguments,
-}
-
 pub(crate) struct Parameter {
     pub(crate) ident: Ident,
     pub(crate) ty: Type,
@@ -52,6 +45,7 @@ pub(crate) enum Absent {
 pub(crate) enum Output {
     Unit,
     Plain(Type),
+    /// Its name ends with `Result`. Only the compiler knows whether it is one.
     Fallible(Type),
 }
 
@@ -63,7 +57,8 @@ enum Mark {
 }
 
 impl Function {
-    pub(crate) fn new(mut item: ItemFn, bind: Option<&Ident>, reading: Reading) -> syn::Result<Self> {
+    /// The [unresolved](Self::unresolved) types with the [paths](path) in `own` are read as arguments.
+    pub(crate) fn new(mut item: ItemFn, bind: Option<&Ident>, own: &[String]) -> syn::Result<Self> {
         check_signature(&item)?;
         if let Some(bind) = bind {
             check_bound(item.sig.inputs.first_mut(), bind)?;
@@ -75,12 +70,13 @@ impl Function {
             let input = typed(input)?;
             let mark = take_mark(&mut input.attrs)?;
             check_type(&input.ty)?;
-            let is_extractor = match is_extractor(input).filter(|_| mark.is_none()) {
+            let is_bound = bind.is_some() && inputs.is_empty();
+            let is_extractor = match is_extractor(input, is_bound).filter(|_| mark.is_none()) {
                 None => false,
                 Some(Certainty::Certain) => true,
                 Some(Certainty::ByName) => {
                     unresolved.push((*input.ty).clone());
-                    reading == Reading::Extractors
+                    !own.contains(&path(&input.ty))
                 }
             };
             if is_extractor {
@@ -168,15 +164,18 @@ enum Certainty {
     ByName,
 }
 
-fn is_extractor(input: &PatType) -> Option<Certainty> {
+fn is_extractor(input: &PatType, is_bound: bool) -> Option<Certainty> {
     let Type::Path(ty) = &*input.ty else { return None };
     let (first, last) = (ty.path.segments.first()?, ty.path.segments.last()?);
     let is_generic = !last.arguments.is_none();
-    let has_name = is_generic && (last.ident == "State" || last.ident == "Extension");
+    let has_name = last.ident == "Task" || is_generic && (last.ident == "State" || last.ident == "Extension");
+    // The usual `task: Task` gets no second reading, which would double its code and its error messages.
+    let is_usual = ty.path.is_ident("Task")
+        && matches!(&*input.pat, Pat::Ident(name) if name.ident == "task" || name.ident == "_task");
     // Arguments need names, so `State(pool)` and `_` are none.
     let is_nameless = matches!(*input.pat, Pat::TupleStruct(_) | Pat::Wild(_));
     let is_unpacked = is_generic && matches!(*input.pat, Pat::TupleStruct(_));
-    if last.ident == "Task" || is_unpacked || has_name && (is_nameless || first.ident == "celeriac") {
+    if is_bound || is_usual || is_unpacked || has_name && (is_nameless || first.ident == "celeriac") {
         Some(Certainty::Certain)
     } else {
         has_name.then_some(Certainty::ByName)
@@ -269,6 +268,12 @@ fn output(output: &ReturnType) -> syn::Result<Output> {
         ty if ends_with_result(ty) => Ok(Output::Fallible(ty.clone())),
         ty => Ok(Output::Plain(ty.clone())),
     }
+}
+
+/// The path of a type without its generic arguments. Types with the same one are all extractors, or none is.
+pub(crate) fn path(ty: &Type) -> String {
+    let Type::Path(ty) = ty else { return String::new() };
+    ty.path.segments.iter().map(|segment| segment.ident.to_string()).collect::<Vec<_>>().join("::")
 }
 
 /// Whether the last segment of a path type is `name`.

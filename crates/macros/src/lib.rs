@@ -57,14 +57,15 @@ use proc_macro::TokenStream;
 /// ```
 ///
 /// A parameter of type `celeriac::Task`, `celeriac::extract::State` or `celeriac::extract::Extension` is no argument:
-/// the worker provides it. It may stand anywhere.
+/// the worker provides it. It may stand anywhere. Your own types of these names are arguments, except in `task: Task`:
+/// there, write a path such as `model::Task`, or choose another name for the parameter.
 ///
 /// # Calls
 /// `add::new(1, 2)` creates a call. `add::s(2)` creates a step of a `celeriac::workflow`, whose first argument is the
 /// result of the previous step. If your own `impl add` beside the task has an `s`, the macro generates none.
 ///
 /// # Result and errors
-/// A task returns anything that implements `Serialize`, or a `Result` of it. Any path or alias works whose name ends
+/// A task returns anything that implements `Serialize`, or a `Result` of it. The name of an alias for that must end
 /// with `Result`. The error is a `celeriac::TaskError`, a `std::error::Error`, an `anyhow::Error`, a `Box<dyn Error>`,
 /// or anything else that implements `Display`. The log and the stored traceback have its chain of causes.
 ///

@@ -27,9 +27,12 @@ pub(super) fn run(function: &Function, options: &Options) -> TokenStream {
             quote!(#value(#code))
         }
         Output::Fallible(ty) => {
-            let fallible = quote_spanned!(ty.span()=> <#ty as ::celeriac::__private::Fallible>::outcome);
+            // A task that chooses its retries must have errors.
+            let strict = quote_spanned!(ty.span()=> ::celeriac::__private::Fallible);
+            let fallible = if options.chooses_retries() { strict } else { fallible(ty) };
+            let outcome = quote_spanned!(ty.span()=> <#ty as #fallible>::outcome);
             let convert = convert(ty, options);
-            quote!(#fallible(#code, |__error| #convert))
+            quote!(#outcome(#code, |__error| #convert))
         }
     };
     let needs_task =
@@ -40,6 +43,16 @@ pub(super) fn run(function: &Function, options: &Options) -> TokenStream {
     } else {
         quote!({ #task ::celeriac::Run::Blocking(::std::boxed::Box::new(move || #outcome)) })
     }
+}
+
+/// The trait that reads a type as a `Result` if it is one, and as a plain value otherwise.
+pub(super) fn fallible(ty: &Type) -> TokenStream {
+    let private = quote!(::celeriac::__private);
+    quote!(#private::Fallible<{
+        #[allow(unused_imports)]
+        use #private::NoResult as _;
+        #private::Probe::<#ty>::IS_RESULT
+    }>)
 }
 
 /// Converts `__error` to a `TaskError`. The module `outcome` of `celeriac` explains the references.
