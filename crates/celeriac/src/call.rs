@@ -38,6 +38,8 @@ use crate::input::{Accepts, NoInput};
 pub struct TaskCall<T = Value, I = NoInput> {
     call: Call,
     immutable: bool,
+    /// Whether its task has no parameter left for a further argument.
+    is_complete: bool,
     /// The error of the first argument that cannot be serialized. Sending the call returns it.
     error: Option<ValueError>,
     value: PhantomData<fn(I) -> T>,
@@ -70,7 +72,14 @@ impl<T> TaskCall<T> {
     /// Says what the call takes from the previous step.
     #[doc(hidden)]
     pub fn with_input<I>(self) -> TaskCall<T, I> {
-        TaskCall { call: self.call, immutable: self.immutable, error: self.error, value: PhantomData }
+        let TaskCall { call, immutable, is_complete, error, .. } = self;
+        TaskCall { call, immutable, is_complete, error, value: PhantomData }
+    }
+
+    /// Says that the call has an argument for each parameter of its task.
+    #[doc(hidden)]
+    pub fn complete(self) -> Self {
+        TaskCall { is_complete: true, ..self }
     }
 }
 
@@ -192,8 +201,10 @@ impl<T, I> TaskCall<T, I> {
         self.with(|options| options.shadow = Some(name.into()))
     }
 
-    /// Adds a callback (Celery's `link`): the worker calls `next` when this task succeeds, with its result
-    /// before `next`'s own arguments.
+    /// Adds a callback (Celery's `link`): the worker calls `next` when this task succeeds.
+    ///
+    /// `task::s(..)` and a call by name get the result before their own arguments. `task::new(..)` has all its arguments
+    /// and gets no further one, unless the task has `#[args]`.
     ///
     /// ```
     /// # #[celeriac::task]
@@ -204,20 +215,20 @@ impl<T, I> TaskCall<T, I> {
     ///
     /// // Calls `tasks.store(3, "sums")`, then `clean_up()`.
     /// let store = TaskCall::<()>::new("tasks.store").arg("sums");
-    /// let call = add::new(1, 2).link(store).link(clean_up::new().immutable());
+    /// let call = add::new(1, 2).link(store).link(clean_up::new());
     /// ```
     pub fn link<U>(mut self, next: TaskCall<U, impl Accepts<T>>) -> Self {
-        match next.into_signature() {
+        match next.into_callback() {
             Ok(signature) => self.call.embed.callbacks.push(signature),
             Err(error) => self.fail(error),
         }
         self
     }
 
-    /// Adds an error callback (Celery's `link_error`): the worker calls `next` when this task fails, with
-    /// this task's id before `next`'s own arguments.
+    /// Adds an error callback (Celery's `link_error`): the worker calls `next` when this task fails. It gets this
+    /// task's id where a [`link`](Self::link) gets the result.
     pub fn link_error<U>(mut self, next: TaskCall<U, impl Accepts<String>>) -> Self {
-        match next.into_signature() {
+        match next.into_callback() {
             Ok(signature) => self.call.embed.errbacks.push(signature),
             Err(error) => self.fail(error),
         }
@@ -262,6 +273,11 @@ impl<T, I> TaskCall<T, I> {
         &self.call.task
     }
 
+    fn into_callback(mut self) -> Result<Signature, ValueError> {
+        self.immutable |= self.is_complete;
+        self.into_signature()
+    }
+
     fn with(mut self, set: impl FnOnce(&mut CallOptions)) -> Self {
         set(&mut self.call.options);
         self
@@ -284,7 +300,7 @@ impl<T, I> Clone for TaskCall<T, I> {
 
 impl<T> From<Call> for TaskCall<T> {
     fn from(call: Call) -> Self {
-        TaskCall { call, immutable: false, error: None, value: PhantomData }
+        TaskCall { call, immutable: false, is_complete: false, error: None, value: PhantomData }
     }
 }
 

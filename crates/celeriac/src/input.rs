@@ -5,7 +5,7 @@ use std::marker::PhantomData;
 
 /// A step has all its arguments, and ignores the previous result: `add::new(1, 2)`, Celery's `add.si(1, 2)`.
 ///
-/// [`link`](crate::TaskCall::link) and `link_error` pass their argument to such a call too, unless it is `immutable`.
+/// A call by name has this type too, but [`link`](crate::TaskCall::link) and `link_error` pass it their argument.
 #[derive(Debug, Clone, Copy)]
 #[non_exhaustive]
 pub struct NoInput;

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a test that fails panics")]
 
 mod beat;
+mod callbacks;
 mod client;
 mod countdown;
 mod embedding;

@@ -144,7 +144,8 @@ fn links_are_signatures() {
     let next = add::new(0, 1).queue("later").countdown(Duration::from_millis(1500));
     let embed = add::new(1, 2).link(next).link_error(nothing::new().immutable()).into_call().unwrap().embed;
     let options: Map = [("countdown", Value::Float(1.5)), ("queue", "later".into())].into_iter().collect();
-    let expected = Signature { options, ..Signature::new("tasks.add", vec![0.into(), 1.into()]) };
+    let expected =
+        Signature { options, immutable: true, ..Signature::new("tasks.add", vec![0.into(), 1.into()]) };
     assert_eq!(embed.callbacks, [expected]);
     assert!(embed.errbacks[0].immutable);
 }

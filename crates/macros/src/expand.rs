@@ -137,10 +137,12 @@ fn call(
         parameters.iter().map(|Parameter { ident, ty, .. }| quote_spanned!(ty.span()=> .arg(&#ident)));
     let rest = function.rest.iter().map(|Parameter { ident, .. }| quote!(.args(#ident)));
     let more = function.more.iter().map(|Parameter { ident, .. }| quote!(.kwargs(#ident)));
+    let is_complete = parameters.len() == function.parameters.len() && function.rest.is_none();
+    let complete = is_complete.then(|| quote!(.complete()));
     quote! {
         #[allow(dead_code, clippy::new_ret_no_self, clippy::too_many_arguments)]
         #vis fn #name(#(#inputs),*) -> ::celeriac::TaskCall<#value, #input> {
-            ::celeriac::TaskCall::of(&Self {}).with_input() #(#arguments)* #(#rest)* #(#more)*
+            ::celeriac::TaskCall::of(&Self {}) #complete .with_input() #(#arguments)* #(#rest)* #(#more)*
         }
     }
 }
