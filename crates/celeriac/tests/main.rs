@@ -13,6 +13,7 @@ mod extending;
 mod extractors;
 mod large_groups;
 mod middleware;
+mod python_types;
 mod result_store;
 mod tasks;
 mod testing;

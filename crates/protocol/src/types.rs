@@ -3,6 +3,24 @@
 //!
 //! Each can be read from its own [`Value`](crate::Value) or from text. In other formats it is plain text or
 //! bytes.
+//!
+//! Python receives the values of chrono, uuid and rust_decimal as `str`, and a `Vec<u8>` as a list. To send the type
+//! instead, convert them, also in the fields of a struct:
+//!
+//! ```
+//! use celeriac_protocol::types::{Bytes, DateTime, Decimal, Uuid};
+//! use celeriac_protocol::{Value, to_value};
+//!
+//! let since = DateTime::from(chrono::DateTime::UNIX_EPOCH);
+//! assert_eq!(to_value(&since)?, Value::DateTime("1970-01-01T00:00:00+00:00".to_owned()));
+//!
+//! let (id, price, scan) = (Uuid::from(uuid::Uuid::nil()), Decimal("1.50".to_owned()), Bytes::from(vec![0xFF]));
+//! // The other way, parse the text.
+//! assert_eq!(id.0.parse(), Ok(uuid::Uuid::nil()));
+//! # Ok::<(), celeriac_protocol::ValueError>(())
+//! ```
+//!
+//! JSON carries all of them. As in Python, YAML carries only `datetime`, `date` and `bytes`, and msgpack only `bytes`.
 
 use std::fmt;
 
@@ -126,9 +144,22 @@ impl From<chrono::NaiveTime> for Time {
     }
 }
 
+/// Without hyphens, as kombu writes it, so that it is equal to itself when Python returns it.
+impl From<uuid::Uuid> for Uuid {
+    fn from(id: uuid::Uuid) -> Self {
+        Uuid(id.simple().to_string())
+    }
+}
+
 /// `bytes`. For serde, a plain `Vec<u8>` is a list of numbers.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 pub struct Bytes(pub Vec<u8>);
+
+impl From<Vec<u8>> for Bytes {
+    fn from(bytes: Vec<u8>) -> Self {
+        Bytes(bytes)
+    }
+}
 
 impl Serialize for Bytes {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
