@@ -5,9 +5,10 @@ mod outages;
 use std::time::Duration;
 
 use celeriac::testing::TestApp;
-use celeriac::workflow::{chain, chord, group, signature};
+use celeriac::workflow::{Workflow, chain, chord, group, signature};
 use celeriac::{App, AppBuilder, ResultError, State, Task, TaskError, Value};
 use celeriac_testkit::TempDir;
+use celeriac_worker::Replacement;
 
 #[celeriac::task(name = "add")]
 async fn add(x: i64, y: i64) -> i64 {
@@ -147,6 +148,20 @@ async fn a_failure_reaches_the_end_and_calls_the_error_callback_once() {
         app.assert_sent(echo::new(Value::Null));
         assert_eq!(count(&app, "report"), 1, "{kind}");
     }
+}
+
+/// Celery's worker calls each copy that it meets, so one more than Celery's client makes is one more call.
+#[test]
+fn an_error_callback_is_copied_to_the_chords_that_celery_copies_it_to() {
+    let inner = || chord([add::new(1, 1)], sum::s());
+    let copies = |outer: Workflow<i64>| {
+        let steps = Replacement::<i64>::into_steps(outer.on_error(report::s(1))).unwrap();
+        format!("{steps:?}").matches("\"report\"").count() - 1
+    };
+    assert_eq!(copies(chord([inner()], sum::s())), 1);
+    assert_eq!(copies(chord(group![inner(), add::new(1, 1)], sum::s())), 1);
+    assert_eq!(copies(group![inner(), add::new(1, 1)].then(sum::s())), 1);
+    assert_eq!(copies(chord(group![group([inner()]), add::new(1, 1)], sum::s())), 0);
 }
 
 #[tokio::test(start_paused = true)]

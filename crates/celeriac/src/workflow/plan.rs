@@ -18,8 +18,10 @@ pub struct Plan {
     steps: Vec<Step>,
     /// The members of a group after the steps. Each has a single result.
     group: Option<Vec<Plan>>,
-    /// Whether Celery would see one chord in it: a group, and all else as its body.
+    /// Whether Celery would see one chord in it: a group, and all else as its body. It does not look into nested groups.
     is_chord: bool,
+    /// Whether it is a group that gives its members to another one, instead of being nested in it.
+    is_unrolled: bool,
 }
 
 #[derive(Debug, Clone)]
@@ -42,11 +44,16 @@ impl Plan {
     pub(super) fn and(mut self, member: Plan) -> Self {
         let members = self.group.get_or_insert_default();
         if member.steps.is_empty() {
-            members.extend(member.group.unwrap_or_default());
+            let nest = |inner: Plan| Plan { is_chord: inner.is_chord && member.is_unrolled, ..inner };
+            members.extend(member.group.unwrap_or_default().into_iter().map(nest));
         } else {
             members.push(member.with_single_result());
         }
         self
+    }
+
+    pub(super) fn unrolled(self) -> Self {
+        Plan { is_unrolled: true, ..self }
     }
 
     pub(super) fn then(mut self, mut next: Plan) -> Self {
@@ -56,7 +63,7 @@ impl Plan {
             _ => self = self.with_single_result(),
         }
         self.steps.extend(next.steps);
-        Plan { steps: self.steps, group: next.group, is_chord }
+        Plan { steps: self.steps, group: next.group, is_chord, is_unrolled: false }
     }
 
     /// Collects the results of a final group in a list.

@@ -178,7 +178,7 @@ impl<T, I> IntoIterator for Workflow<T, I, Group> {
     type IntoIter = std::iter::Once<Self>;
 
     fn into_iter(self) -> Self::IntoIter {
-        std::iter::once(self)
+        std::iter::once(Workflow::new(self.plan.map(Plan::unrolled)))
     }
 }
 

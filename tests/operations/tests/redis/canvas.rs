@@ -57,8 +57,12 @@ fn compare(cases: &[Case]) -> usize {
     let is_right: Vec<_> = celery.iter().zip(&expected).map(|(seen, expected)| seen == expected).collect();
     let mut faults = Vec::new();
     for ((client, worker), finished) in mixes.into_iter().zip(&finished) {
-        let is_strict: Vec<_> =
-            is_right.iter().map(|&right| right || (client, worker) == (Rust, Rust)).collect();
+        let is_strict = |(case, &right): (&Case, &bool)| match (client, worker) {
+            (Rust, Rust) => true,
+            (Python, Rust) => right && !model::misses_an_errback_of_celery(case),
+            _ => right,
+        };
+        let is_strict: Vec<_> = cases.iter().zip(&is_right).map(is_strict).collect();
         let mut classes = BTreeMap::<_, usize>::new();
         for (i, seen) in finished.outcomes(&is_strict).iter().enumerate() {
             let (workflow, expected) = (&cases[i].workflow, &expected[i]);

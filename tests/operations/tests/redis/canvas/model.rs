@@ -45,6 +45,14 @@ impl Outcome {
     }
 }
 
+/// Whether a failed header may call an error callback that the model does not expect. Celery's client leaves that of a
+/// body on it even if it starts with a group. Celery's worker calls it too, unless it never notices the failure.
+pub fn misses_an_errback_of_celery(case: &Case) -> bool {
+    let is_missed = |body: &Node| body.on_error.is_some() && of_first_task(body, &[]).is_none();
+    matches!(Outcome::expected(case).end, End::Failure(_))
+        && case.workflow.any(&|node| node.kind == Kind::Chord && is_missed(&node.children[1]))
+}
+
 /// What a task returns that neither fails nor is replaced.
 pub fn compute(kind: Kind, args: &[Json]) -> Json {
     fn sum(value: &Json) -> u64 {
