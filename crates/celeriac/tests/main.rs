@@ -12,6 +12,7 @@ mod examples;
 mod extending;
 mod extractors;
 mod large_groups;
+mod long_chains;
 mod middleware;
 mod python_types;
 mod result_store;

@@ -45,6 +45,15 @@ pub(crate) fn decode_with(
     accept: &Accept,
     foreign: Foreign,
 ) -> Result<Value, DecodeError> {
+    decode_by(body, accept, |json| json::read(json, accept.max_depth, foreign))
+}
+
+/// Decodes a body with this reader for JSON.
+pub(crate) fn decode_by(
+    body: &EncodedBody,
+    accept: &Accept,
+    read_json: impl FnOnce(&[u8]) -> Result<Value, DecodeError>,
+) -> Result<Value, DecodeError> {
     if body.content_type == PICKLE {
         return Err(DecodeError::Pickle);
     }
@@ -65,9 +74,7 @@ pub(crate) fn decode_with(
     match body.content_type.as_str() {
         "" | "application/data" | "application/text" | "text/plain" => raw(data, &body.content_encoding),
         content_type => match Serializer::from_content_type(content_type) {
-            Some(Serializer::Json) => {
-                json::read(&to_utf8(data, &body.content_encoding), accept.max_depth, foreign)
-            }
+            Some(Serializer::Json) => read_json(&to_utf8(data, &body.content_encoding)),
             Some(Serializer::Msgpack) => msgpack::read(data, accept.max_depth),
             Some(Serializer::Yaml) => {
                 yaml::read(&to_utf8(data, &body.content_encoding), accept.max_size, accept.max_depth)

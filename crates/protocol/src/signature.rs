@@ -1,5 +1,9 @@
 use crate::{Map, Value, ValueError};
 
+/// The key for the JSON of [packed](Signature::packed) steps. Decoders allocate such a key, and only a borrowed one counts,
+/// so no sender can make a signature pass for packed steps.
+const PACKED: &str = "__celeriac_steps__";
+
 /// A call that is described but not yet made (`celery/canvas.py`, `Signature`), as in `link`, `chain` and
 /// `chord`.
 ///
@@ -70,5 +74,15 @@ impl Signature {
             map.insert(key, value);
         }
         Value::Map(map)
+    }
+
+    /// Stands in a chain for the steps that have this JSON, with commas between them.
+    pub(crate) fn packed(json: &str) -> Self {
+        Signature { other: [(PACKED, json.into())].into_iter().collect(), ..Signature::default() }
+    }
+
+    /// The JSON of the steps that it stands for, if it is [packed](Self::packed).
+    pub(crate) fn as_packed(&self) -> Option<&str> {
+        self.other.text_under_own_key(PACKED)
     }
 }

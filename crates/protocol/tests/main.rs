@@ -4,6 +4,7 @@
 #![allow(clippy::unwrap_used, clippy::disallowed_types, clippy::disallowed_methods)]
 
 mod bridge;
+mod chains;
 mod clock;
 mod codecs;
 mod control;

@@ -4,7 +4,7 @@ mod envelope;
 mod read;
 mod write;
 
-pub(crate) use read::{check, read};
+pub(crate) use read::{check, read, read_task};
 pub(super) use write::write;
 
 const NAME: &str = "json";

@@ -1,6 +1,9 @@
 use super::error::{TaskError, invalid};
-use crate::codec::{self, Accept, Compression, DecodeError, EncodeError, Foreign, Node, Serializer};
+use crate::codec::{self, Accept, Compression, DecodeError, EncodeError, Foreign, Node, Serializer, json};
 use crate::{EncodedBody, Map, Signature, Value};
+
+/// How many levels of packed steps are decoded. Deeper ones stay JSON text.
+const PACKED_DEPTH: usize = 126;
 
 /// The arguments of a task, and the calls that follow it.
 #[derive(Debug, Clone, PartialEq, Default)]
@@ -26,6 +29,24 @@ pub struct Embed {
     pub chord: Option<Signature>,
 }
 
+impl Embed {
+    /// A chain from [`EncodedBody::decode_lazily`] with all its steps decoded. Items that are no signatures are left out.
+    #[doc(hidden)]
+    pub fn unpack(chain: Vec<Signature>) -> Vec<Signature> {
+        let mut steps = Vec::with_capacity(chain.len());
+        for step in chain {
+            let list = step.as_packed().map(|json| format!("[{json}]"));
+            match list.map(|list| json::read(list.as_bytes(), PACKED_DEPTH, Foreign::Keep)) {
+                Some(Ok(Value::List(items))) => {
+                    steps.extend(items.into_iter().flat_map(Signature::from_value))
+                }
+                _ => steps.push(step),
+            }
+        }
+        steps
+    }
+}
+
 impl Body {
     /// The body of protocol 2: `[args, kwargs, embed]`.
     ///
@@ -36,17 +57,21 @@ impl Body {
         serializer: Serializer,
         compression: Option<Compression>,
     ) -> Result<EncodedBody, EncodeError> {
+        let item = |signature: &Signature| {
+            signature.as_packed().map_or_else(|| signature.clone().into_value(), Value::verbatim)
+        };
         let list = |signatures: &[Signature]| {
             if signatures.is_empty() {
                 Value::Null
             } else {
-                Value::List(signatures.iter().cloned().map(Signature::into_value).collect())
+                Value::List(signatures.iter().map(item).collect())
             }
         };
+        let unpacked = (serializer != Serializer::Json).then(|| Embed::unpack(self.embed.chain.clone()));
         let mut embed = Map::with_capacity(4);
         embed.insert("callbacks", list(&self.embed.callbacks));
         embed.insert("errbacks", list(&self.embed.errbacks));
-        embed.insert("chain", list(&self.embed.chain));
+        embed.insert("chain", list(unpacked.as_ref().unwrap_or(&self.embed.chain)));
         embed.insert("chord", self.embed.chord.clone().map_or(Value::Null, Signature::into_value));
         let parts = [Node::List(&self.args), Node::Map(&self.kwargs), Node::Map(&embed)];
         codec::encode_node(Node::Parts(&parts), serializer, compression)
@@ -60,7 +85,27 @@ impl EncodedBody {
     /// # Errors
     /// When its content type is not accepted, it cannot be decoded, or it is not `[args, kwargs, embed]`.
     pub fn decode(&self, accept: &Accept) -> Result<Body, TaskError> {
-        let value = codec::decode_with(self, accept, Foreign::Keep)?;
+        Body::from_value(codec::decode_with(self, accept, Foreign::Keep)?, accept)
+    }
+
+    /// Like [`decode`](Self::decode), for a worker that only passes on the steps after the next one. In JSON, they stay
+    /// text, and one item of [`Embed::chain`] stands for all of them. [`Body::encode`] writes them again, and
+    /// [`Embed::unpack`] decodes them.
+    ///
+    /// # Errors
+    /// Those of [`decode`](Self::decode).
+    #[doc(hidden)]
+    pub fn decode_lazily(&self, accept: &Accept) -> Result<Body, TaskError> {
+        let read = |data: &[u8]| {
+            json::read_task(data, accept.max_depth)
+                .map_or_else(|| json::read(data, accept.max_depth, Foreign::Keep), Ok)
+        };
+        Body::from_value(codec::decode_by(self, accept, read)?, accept)
+    }
+}
+
+impl Body {
+    fn from_value(value: Value, accept: &Accept) -> Result<Body, TaskError> {
         let shape = || TaskError::Invalid("the body must be [args, kwargs, embed]".to_owned());
         let Value::List(items) = value else { return Err(shape()) };
         let Ok([mut args, mut kwargs, embed]) = <[Value; 3]>::try_from(items) else { return Err(shape()) };

@@ -74,8 +74,13 @@ impl Value {
 
 impl Map {
     pub(crate) fn as_verbatim(&self) -> Option<&str> {
+        self.text_under_own_key(KEY)
+    }
+
+    /// The text of the only entry, if that has this key and comes from no message.
+    pub(crate) fn text_under_own_key(&self, key: &str) -> Option<&str> {
         match self.0.as_slice() {
-            [(Cow::Borrowed(KEY), Value::String(json))] => Some(json),
+            [(Cow::Borrowed(only), Value::String(text))] if *only == key => Some(text),
             _ => None,
         }
     }

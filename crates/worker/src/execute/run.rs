@@ -35,7 +35,7 @@ pub(super) async fn run(tracer: &Tracer, request: Box<Request>) {
 
 /// The way of a native task, from its message to its settlement.
 async fn run_steps(span: OptionalSpan, tracer: &Tracer, request: Box<Request>) {
-    let (mut running, code, soft_limit) = match request.info.body.decode(&tracer.accept) {
+    let (mut running, code, soft_limit) = match request.info.body.decode_lazily(&tracer.accept) {
         Ok(body) => match_arguments(span, tracer, request, body),
         Err(error) => return tracer.reject_body(request, &error.to_string()).await,
     };

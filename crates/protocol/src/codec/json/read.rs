@@ -2,8 +2,11 @@
 //! integers of any size, floats that overflow to infinity, and lone surrogates. A strict parser refuses or
 //! rounds these.
 
+mod task;
+
 use std::borrow::Cow;
 
+pub(crate) use self::task::read_task;
 use super::{NAME, envelope};
 use crate::codec::{DecodeError, Foreign, integer};
 use crate::{Map, Value};
@@ -103,8 +106,8 @@ impl<'a> Reader<'a> {
         let mut open = Vec::new();
         let mut items = 0;
         loop {
-            let mut has_item = false;
-            if let Some(bracket @ (b'[' | b'{')) = self.peek() {
+            let (next, mut has_item) = (self.peek(), false);
+            if let Some(bracket @ (b'[' | b'{')) = next {
                 if open.len() == max_depth {
                     return Err(DecodeError::TooDeep { limit: max_depth });
                 }
@@ -112,6 +115,8 @@ impl<'a> Reader<'a> {
                 self.at += 1;
                 open.push(close);
                 has_item = self.peek() != Some(close);
+            } else if next == Some(b'"') {
+                self.string()?;
             } else {
                 self.value(0)?;
             }

@@ -35,8 +35,10 @@ pub(crate) async fn after_success(
     }
     // The chain stays in `embed`: if it cannot be sent, its tasks fail with this one.
     if let Some((next, later)) = embed.chain.split_last() {
-        let mut next = next.clone();
-        continue_with(&mut next.options, Some(list(later.iter().cloned())));
+        let (mut next, later) = (next.clone(), later.to_vec());
+        // A task only carries the later steps, but a group, for example, needs the one after it.
+        let later = if next.subtask_type.is_some() { Embed::unpack(later) } else { later };
+        continue_with(&mut next.options, Some(list(later)));
         children.extend(sender.send(next, args).await?);
     }
     Ok(children.iter().map(|id| Saved::result(id)).collect())

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use celeriac_protocol::result::Exception;
-use celeriac_protocol::{Signature, TaskHeaders, TaskMeta, Value, time};
+use celeriac_protocol::{Embed, Signature, TaskHeaders, TaskMeta, Value, time};
 use celeriac_results::{CHORD_CLAIM, ChordHeader, ChordPart, Error, ReplyTo, ResultStore, Retry};
 use tokio::time::{sleep, timeout};
 
@@ -93,7 +93,7 @@ impl Chords {
     /// Ends the steps that never run after a failure: a client may wait for them, or a chord count them
     /// (`celery/backends/base.py`, `mark_as_failure`, which does not look into groups and chords).
     pub(crate) async fn abandon(&self, ended: Ended<'_>, steps: Vec<Signature>, failure: &TaskMeta) -> bool {
-        let (tasks, failure) = (Unreached::new(steps), failure.clone());
+        let (tasks, failure) = (Unreached::new(Embed::unpack(steps)), failure.clone());
         Box::pin(
             self.end_all(
                 ended,

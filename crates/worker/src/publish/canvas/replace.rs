@@ -36,7 +36,7 @@ pub(crate) fn in_place_of(
     let options = [
         ("link", list(embed.callbacks)),
         ("link_error", list(embed.errbacks)),
-        ("chain", list(embed.chain)),
+        ("chain", list(Embed::unpack(embed.chain))),
         ("chord", embed.chord.map_or(Value::Null, Signature::into_value)),
         ("group_id", task.group.clone().into()),
         ("group_index", task.group_index.into()),

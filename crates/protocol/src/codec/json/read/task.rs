@@ -1,0 +1,59 @@
+//! Reads the body of a task without decoding the later steps of its chain.
+
+use super::Reader;
+use crate::codec::Foreign;
+use crate::{Map, Signature, Value};
+
+/// The depth of a step in `[args, kwargs, {"chain": [step]}]`.
+const STEP_DEPTH: usize = 3;
+
+/// Reads `[args, kwargs, embed]` as with [`Foreign::Keep`], but [packs](Signature::packed) the steps after the next one.
+/// `None` for any other shape and for invalid JSON, which [`read`](super::read) explains.
+pub(crate) fn read_task(data: &[u8], max_depth: usize) -> Option<Value> {
+    let mut reader = Reader::new(data, max_depth, Foreign::Keep).ok().filter(|_| max_depth >= STEP_DEPTH)?;
+    let args = reader.after(b'[')?.value(1).ok()?;
+    let kwargs = reader.after(b',')?.value(1).ok()?;
+    let embed = reader.after(b',')?.embed()?;
+    reader.after(b']')?.end().ok()?;
+    Some(Value::List(vec![args, kwargs, embed]))
+}
+
+impl Reader<'_> {
+    fn after(&mut self, byte: u8) -> Option<&mut Self> {
+        self.take(byte).then_some(self)
+    }
+
+    fn embed(&mut self) -> Option<Value> {
+        if self.peek() != Some(b'{') {
+            return self.value(1).ok();
+        }
+        self.at += 1;
+        let mut entries = Vec::new();
+        while !self.take(b'}') {
+            if !entries.is_empty() {
+                self.after(b',')?;
+            }
+            let key = Map::key(&self.key().ok()?);
+            let value = if key == "chain" && self.take(b'[') { self.steps()? } else { self.value(2).ok()? };
+            entries.push((key, value));
+        }
+        Some(Value::Map(entries.into_iter().collect()))
+    }
+
+    /// Reads a chain after its opening bracket. The next step is its last item.
+    fn steps(&mut self) -> Option<Value> {
+        let (first, mut last, mut steps) = (self.at, self.at, Vec::new());
+        if self.take(b']') {
+            return Some(Value::List(steps));
+        }
+        while self.skip(usize::MAX).ok().map(|_| self.take(b','))? {
+            last = self.at;
+        }
+        if last > first {
+            steps.push(Signature::packed(&self.text[first..last - 1]).into_value());
+        }
+        self.at = last;
+        steps.push(self.value(STEP_DEPTH).ok()?);
+        self.take(b']').then_some(Value::List(steps))
+    }
+}
