@@ -13,7 +13,7 @@ use uuid::Uuid;
 use crate::cluster::Cluster;
 use crate::control::Control;
 use crate::events::Receiver;
-use crate::exported::{Exported, NO_ROUTE};
+use crate::exported::Exported;
 use crate::group_result::GroupResult;
 use crate::schedule::{Declared, Periodic};
 use crate::{AsyncResult, Config, ExtraConfig, ResultError, TaskCall};
@@ -53,6 +53,8 @@ struct Inner {
     config: Config,
     extra: ExtraConfig,
     exported: Option<Arc<Exported>>,
+    /// Why workers do not get some tasks of an exported app, unless their queues are named.
+    missed_tasks: Vec<String>,
     registry: Registry,
     schedule: Declared,
     periodic: Vec<Periodic>,
@@ -210,8 +212,8 @@ impl App {
     /// example.
     pub fn worker_with(&self, settings: Settings) -> Worker {
         let Inner { transport, store, producer, registry, fitting, .. } = &*self.0;
-        if self.0.exported.is_some() && settings.consumed().is_empty() {
-            tracing::warn!("The worker consumes no queue: {NO_ROUTE}");
+        if settings.consume_from == self.0.settings.consume_from {
+            self.missed_tasks().iter().for_each(|line| tracing::warn!("This worker misses a task: {line}"));
         }
         let mut registry = registry.clone();
         registry.add_state(self.clone());
@@ -240,6 +242,10 @@ impl App {
             store.chord_done(&id).await
         };
         counts_chords.get_or_try_init(probe).await.copied()
+    }
+
+    pub(crate) fn missed_tasks(&self) -> &[String] {
+        &self.0.missed_tasks
     }
 
     pub(crate) fn periodic(&self) -> &[Periodic] {

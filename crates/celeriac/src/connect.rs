@@ -10,7 +10,7 @@
 //! | an SQLite file | `sqlite:file` | `sqlite` |
 //! | memory of this process | `memory://name` | |
 //!
-//! Several URLs with semicolons between them are tried in order, as in Celery.
+//! Several URLs with semicolons between them are tried in order.
 //!
 //! A program can [register](crate::broker) further brokers. `docs/reference/results.md` lists the result stores with their URLs and features.
 

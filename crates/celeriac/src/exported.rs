@@ -3,7 +3,7 @@
 mod queue;
 mod urls;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use celeriac_worker::settings::{Config, ConfigError, ExtraConfig, Route, SettingError};
@@ -16,21 +16,21 @@ pub use self::urls::Secrets;
 
 const VERSION: u32 = 1;
 
-pub(crate) const NO_ROUTE: &str = "no task of this program has a queue of its own, and the app's default queue is for its \
-                                   Python workers; add a route to `task_routes` and export the settings again";
-
 /// The content of the file.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
 pub struct Exported {
     version: u32,
     /// For whoever reads the file.
-    #[serde(default)]
-    not_exported: Vec<String>,
-    settings: Map<String, Value>,
-    #[serde(default)]
-    routes: Vec<Route>,
-    #[serde(default)]
+    pub not_exported: Vec<String>,
+    /// Those that differ from their defaults.
+    pub settings: Map<String, Value>,
+    /// For settings that are URLs: the scheme and the parameters that the app's other settings give to any address.
+    pub url_options: BTreeMap<String, String>,
+    /// The options of the app's tasks, and its routes.
+    pub routes: Vec<Route>,
+    /// The app's tasks, with the queues to which the app sends them.
+    pub tasks: BTreeMap<String, String>,
     queues: Vec<ExportedQueue>,
 }
 
@@ -64,15 +64,10 @@ fn text(value: &Value) -> String {
 }
 
 impl Exported {
-    /// The content of a new file.
-    pub fn new(
-        settings: Map<String, Value>,
-        routes: Vec<Route>,
-        queues: Vec<TaskQueue>,
-        not_exported: Vec<String>,
-    ) -> Self {
+    /// A new file with these queues.
+    pub fn new(queues: impl IntoIterator<Item = TaskQueue>) -> Self {
         let queues = queues.into_iter().map(ExportedQueue::from).collect();
-        Exported { version: VERSION, not_exported, settings, routes, queues }
+        Exported { version: VERSION, queues, ..Exported::default() }
     }
 
     /// Reads a file, and applies its settings.
@@ -101,10 +96,6 @@ impl Exported {
         })
     }
 
-    pub(crate) fn routes(&self) -> &[Route] {
-        &self.routes
-    }
-
     /// Puts the passwords into the URLs. A URL that has replaced the file's gets the file's transport options, as in Celery.
     pub(crate) fn complete_urls(
         &self,
@@ -114,7 +105,7 @@ impl Exported {
         let control = extra.celeriac_control_url.as_mut().map(|url| ("celeriac_control_url", url));
         let urls = [("broker_url", &mut config.broker_url), ("result_backend", &mut config.result_backend)];
         for (setting, url) in urls.into_iter().chain(control) {
-            let exported = self.settings.get(setting).and_then(Value::as_str).unwrap_or_default();
+            let exported = self.url_options.get(setting).map_or("", String::as_str);
             *url = urls::fill(&urls::with_options(url, exported))
                 .map_err(|reason| ConfigError::Setting { setting, reason })?;
         }
@@ -127,14 +118,40 @@ impl Exported {
         queues.known.retain(|known| exported.iter().all(|queue| queue.name() != known.name()));
         queues.known.extend(exported);
     }
-}
 
-/// Has a worker consume only the queues of the program's own tasks. It would fail the app's other tasks as unknown.
-pub(crate) fn consume_own_queues(settings: &mut Settings, router: &Router, registry: &Registry) {
-    let own: BTreeSet<_> = registry.names().into_iter().filter_map(|task| router.queue(task)).collect();
-    settings.consume_from =
-        own.into_iter().filter(|queue| *queue != settings.queues.default).map(str::to_owned).collect();
-    if settings.consume_from.is_empty() {
-        settings.exclude_queues = settings.consumed();
+    /// Has a worker consume the queues of the program's own tasks, unless these also get tasks that it would fail as
+    /// unknown. Returns a line for each task that the worker misses for that reason.
+    pub(crate) fn choose_queues(
+        &self,
+        settings: &mut Settings,
+        router: &Router,
+        registry: &Registry,
+    ) -> Result<Vec<String>, ConfigError> {
+        let of_app = Router::new(&self.routes, &Registry::default())?;
+        let (default, mut chosen, mut missed) = (&*settings.queues.default, BTreeSet::new(), Vec::new());
+        for task in registry.names() {
+            let from_app = self.tasks.get(task).map(String::as_str).or_else(|| of_app.queue(task));
+            let queues: BTreeSet<_> = from_app.into_iter().chain(router.queue(task)).collect();
+            for queue in queues.iter().copied().chain(queues.is_empty().then_some(default)) {
+                let stranger =
+                    self.tasks.iter().find(|(name, its)| *its == queue && registry.task(name).is_none());
+                let shared = match stranger {
+                    _ if queue == default => "the app's default queue".to_owned(),
+                    Some((name, _)) => format!("the queue {queue}, as does the Python task {name}"),
+                    None => {
+                        chosen.insert(queue.to_owned());
+                        continue;
+                    }
+                };
+                missed.push(format!(
+                    "{task} goes to {shared}; give it a queue of its own, and export the settings again"
+                ));
+            }
+        }
+        settings.consume_from = chosen.into_iter().collect();
+        if settings.consume_from.is_empty() {
+            settings.exclude_queues = settings.consumed();
+        }
+        Ok(missed)
     }
 }

@@ -16,6 +16,7 @@ mod long_chains;
 mod middleware;
 mod python_types;
 mod result_store;
+mod routes;
 mod tasks;
 mod testing;
 mod type_names;

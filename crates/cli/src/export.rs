@@ -3,6 +3,7 @@
 
 mod settings;
 
+use std::collections::BTreeMap;
 use std::io::Write;
 use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
@@ -36,7 +37,11 @@ pub struct Options {
 #[derive(Deserialize)]
 struct Facts {
     settings: Map,
+    /// The connection to any address, which has only what the settings give it.
+    any_connection: Value,
+    any_result_url: String,
     routes: Vec<Value>,
+    tasks: BTreeMap<String, String>,
     not_exported: Vec<String>,
 }
 
@@ -69,21 +74,28 @@ async fn serve(socket: UnixStream) -> Result<(), Stop> {
 
 fn export(start: &Value) -> Result<()> {
     let app = MonitorStart::read(start)?;
-    let facts = start.as_map().and_then(|start| start.get("export")).cloned().unwrap_or(Value::Null);
-    let Facts { settings: mut conf, routes, mut not_exported } = from_value(facts)?;
+    let mut start = start.as_map().cloned().unwrap_or_default();
+    let Facts { settings: mut conf, any_connection, any_result_url, routes, tasks, not_exported } =
+        from_value(start.remove("export").unwrap_or(Value::Null))?;
     let Options { output } = Options::try_parse_from(&app.words)?;
+    start.insert("connection", any_connection);
+    let any_broker_url = MonitorStart::read(&start.into())?.broker.url;
 
-    conf.insert("broker_url", app.broker.urls().collect::<Vec<_>>().join(";"));
-    not_exported.extend(app.broker.unsupported.iter().cloned());
-    let mut secrets = Secrets::default();
-    let settings = settings::changed(&conf, &mut secrets, &mut not_exported);
-    let routes =
-        routes.into_iter().filter_map(|route| checked(route).map_err(|why| not_exported.push(why)).ok());
-    let routes = routes.collect();
     // A broadcast queue has a random name, and belongs to one worker.
     let queues = app.producer.queues.known.into_iter().filter(|queue| !queue.name().starts_with("bcast."));
+    let (mut exported, mut secrets) = (Exported::new(queues), Secrets::default());
+    exported.tasks = tasks;
+    exported.not_exported = [not_exported, app.broker.unsupported.clone()].concat();
+    conf.insert("broker_url", app.broker.urls().collect::<Vec<_>>().join(";"));
+    exported.settings = settings::changed(&conf, &mut secrets, &mut exported.not_exported);
+    exported.url_options = settings::url_options([&any_broker_url, &any_result_url], &mut secrets);
+    for route in routes {
+        match checked(route) {
+            Ok(route) => exported.routes.push(route),
+            Err(reason) => exported.not_exported.push(reason),
+        }
+    }
 
-    let exported = Exported::new(settings, routes, queues.collect(), not_exported.clone());
     let json = serde_json::to_string_pretty(&exported)? + "\n";
     if output.as_os_str() == "-" {
         std::io::stdout().write_all(json.as_bytes()).context("cannot write to standard output")?;
@@ -91,7 +103,7 @@ fn export(start: &Value) -> Result<()> {
         std::fs::write(&output, json).with_context(|| format!("cannot write {}", output.display()))?;
         eprintln!("Wrote {}", output.display());
     }
-    not_exported.iter().for_each(|line| eprintln!("Not exported: {line}"));
+    exported.not_exported.iter().for_each(|line| eprintln!("Not exported: {line}"));
     secrets.variables().for_each(|name| eprintln!("The program needs the variable {name}"));
     Ok(())
 }

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import math
+import os
 import sys
+from functools import partial
 from typing import Any
 
 from celery.utils.log import get_logger
@@ -13,8 +15,9 @@ from ..report.connection import connection_facts
 from ..report.settings import setting_facts
 from ..report.values import Notes
 from . import monitor
+from .deployment import places_of
 from .link import Link
-from .result_url import result_url
+from .result_url import ANY_HOST, any_result_url, result_url
 from .routes import routes_of
 
 
@@ -22,13 +25,43 @@ def run(app: Any, words: list[str]) -> None:
     """`words` are the command and its arguments."""
     app.loader.import_default_modules()
     notes: Notes = []
-    # This comes first, because it adds the queues of the routes to the app's.
-    routes = routes_of(app, notes)
-    export = {"routes": routes, "settings": settings_of(app, notes), "not_exported": notes}
+    forget_this_machine()
+    export = {
+        # This comes first, because it adds the queues of the routes to the app's.
+        "routes": routes_of(app, notes),
+        "tasks": queues_of(app),
+        "settings": settings_of(app, notes),
+        "any_connection": any_connection(app),
+        "any_result_url": any_result_url(app),
+        "not_exported": notes,
+    }
     link = Link("export-messenger", {**monitor.facts(app, words, None), "export": plain(export)}, get_logger(__name__))
     while link.is_open:
         link.serve(1)
     sys.exit(f"Error: {link.heard.get('standalone', 'the messenger has ended')}")
+
+
+def forget_this_machine() -> None:
+    """The clients of clouds take their identity and their proxies from the environment, as the program's will."""
+    for name in list(os.environ):
+        is_local = name.startswith(("AWS_", "GOOGLE_", "GRPC_", "PUBSUB_")) or name.lower().endswith("_proxy")
+        if is_local and not name.endswith("_REGION"):
+            del os.environ[name]
+
+
+def queues_of(app: Any) -> dict[str, str]:
+    places = {name: places_of(app, {"task": name}) for name in app.tasks if not name.startswith("celery.")}
+    return {name: found[0] for name, found in places.items() if found}
+
+
+def any_connection(app: Any) -> dict[str, Any]:
+    """Celery applies the settings to an address from the environment too, but not the parameters of the app's URL."""
+    driver = app.connection_for_write().transport.driver_type
+    scheme = connection_facts(app.connection_for_write, [])["url"].partition(":")[0]
+    if driver not in ("amqp", "redis"):
+        return connection_facts(app.connection_for_write, [])
+    url = f"{scheme if scheme == 'sentinel' else driver}://{ANY_HOST}"
+    return connection_facts(partial(app.connection_for_write, url), [])
 
 
 def settings_of(app: Any, notes: Notes) -> dict[str, Any]:

@@ -9,7 +9,11 @@ from celery.backends.base import DisabledBackend
 from celery.backends.rpc import RPCBackend
 
 from ..report.tls import redis_parameters
+from ..report.transport_options import sentinel_kwargs
 from ..report.values import Notes
+
+#: Stands for any address (`crates/cli/src/export/settings.rs`).
+ANY_HOST = "any.invalid"
 
 
 def result_url(app: Any, notes: Notes) -> str:
@@ -27,11 +31,11 @@ def result_url(app: Any, notes: Notes) -> str:
     modules = {kind.__module__ for kind in type(backend).__mro__}
     url = ""
     if "celery.backends.redis" in modules:
-        url = redis_url(backend, notes)
+        url = redis_url(app, backend.connparams, notes)
     elif "django_celery_results.backends.database" in modules:
-        url = django_url(backend)
+        url = django_url(backend, notes)
     elif "celery.backends.database" in modules and backend.url.startswith("postgresql"):
-        url = f"db+{backend.url}"
+        url = sqlalchemy_url(backend)
         if app.conf.database_table_names or app.conf.database_table_schemas:
             notes.append("database_table_names, database_table_schemas: a Rust program uses the default tables")
     if not url:
@@ -42,7 +46,27 @@ def result_url(app: Any, notes: Notes) -> str:
     return url
 
 
-def django_url(backend: Any) -> str:
+def any_result_url(app: Any) -> str:
+    """The URL that the settings make of any address of Redis. Empty for another store."""
+    url = result_url(app, [])
+    if not url.startswith(("redis", "sentinel")):
+        return ""
+    is_sentinel = url.startswith("sentinel")
+    server = {"host": ANY_HOST, "port": None}
+    given = {**(app.conf.redis_backend_use_ssl or {}), **server, **({"hosts": [server]} if is_sentinel else {})}
+    return redis_url(app, given, [])
+
+
+def sqlalchemy_url(backend: Any) -> str:
+    """SQLAlchemy accepts characters in a password that other readers take for its end."""
+    from sqlalchemy.engine import make_url
+
+    url = make_url(backend.url)
+    server = authority(url.username, url.password, url.host or "", url.port)
+    return f"db+postgresql://{server}/{quote(url.database or '', safe='')}{query(dict(url.query))}"
+
+
+def django_url(backend: Any, notes: Notes) -> str:
     from django.db import connections, router
 
     connection = connections[router.db_for_write(backend.TaskModel)]
@@ -50,6 +74,8 @@ def django_url(backend: Any) -> str:
         return ""
     database = connection.settings_dict
     options = {name: value for name, value in database["OPTIONS"].items() if is_libpq_option(name)}
+    for name in sorted(database["OPTIONS"].keys() & {"service", "passfile", "assume_role"}):
+        notes.append(f"DATABASES: {name}: give the program the whole URL in CELERIAC_RESULT_BACKEND")
     host = database["HOST"] or "/var/run/postgresql"
     if host.startswith("/"):
         host, options = "", {"host": host, **options}
@@ -62,8 +88,9 @@ def is_libpq_option(name: str) -> bool:
     return name.startswith("ssl") or name in ("options", "connect_timeout")
 
 
-def redis_url(backend: Any, notes: Notes) -> str:
-    given, transport = backend.connparams, backend.app.conf.result_backend_transport_options or {}
+def redis_url(app: Any, given: dict[str, Any], notes: Notes) -> str:
+    """`given` are the arguments of redis-py's connections."""
+    transport = app.conf.result_backend_transport_options or {}
     if given.get("credential_provider"):
         notes.append("redis_backend_credential_provider: it is Python code; give the program a URL with a password")
     tls = {name: value for name, value in given.items() if name.startswith("ssl_")}
@@ -73,8 +100,11 @@ def redis_url(backend: Any, notes: Notes) -> str:
         options.update(virtual_host=database)
         return f"redis+socket://{authority(user, password, '', None)}{quote(given['path'])}{query(options)}"
     if "hosts" in given:
-        options.update({f"sentinel_{name}": value for name, value in transport.get("sentinel_kwargs", {}).items()})
-        options.update(master_name=transport.get("master_name"), ssl=bool(tls) or None)
+        sentinels = sentinel_kwargs(transport.get("sentinel_kwargs") or {}, {}, [])
+        if tls_of_sentinels := sentinels.pop("ssl", None):
+            sentinels.update(tls_of_sentinels, ssl=True)
+        options.update({f"sentinel_{name}": value for name, value in sentinels.items()}, ssl=bool(tls) or None)
+        options.update({name: transport.get(name) for name in ("master_name", "min_other_sentinels")})
     scheme = "sentinel" if "hosts" in given else "rediss" if tls else "redis"
     servers = (authority(user, password, server["host"], server["port"]) for server in given.get("hosts", [given]))
     return ";".join(f"{scheme}://{server}/{database}{query(options)}" for server in servers)

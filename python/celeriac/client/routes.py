@@ -29,9 +29,12 @@ def routes_of(app: Any, notes: Notes) -> list[Options]:
         return next((route for router in routers if (route := router(name)) is not None), {})
 
     names = {key: route_of(key) for table in tables for key, _ in table if not is_pattern(key)}
+    # Python has regular expressions that Rust refuses, so the known tasks do not depend on them.
+    has_regex = any(isinstance(key, re.Pattern) for table in tables for key, _ in table)
     for name, task in sorted(app.tasks.items()):
-        if own := own_options(task, app.conf):
-            names[name] = {**route_of(name), **own}
+        route = route_of(name)
+        if (own := own_options(task, route, app.conf)) or (route and has_regex):
+            names[name] = {**route, **own}
     patterns = [(key, route) for table in tables for key, route in table if is_pattern(key)]
     routes = []
     for key, route in (*names.items(), *patterns):
@@ -66,9 +69,10 @@ def selector(key: Any) -> Options:
     return {"tasks": (f"(?{flags})" if flags else "") + key.pattern.replace(r"\Z", r"\z"), "regex": True}
 
 
-def own_options(task: Any, conf: Any) -> Options:
+def own_options(task: Any, route: Options, conf: Any) -> Options:
+    """A task has the app's defaults as its own options, so these precede its route too."""
     own = {name: getattr(task, name, None) for name in ("queue", "exchange", "routing_key", "expires", *OTHERS)}
-    defaults = {name: conf[setting] for name, setting in OTHERS.items()}
+    defaults = {name: conf[setting] for name, setting in OTHERS.items() if name not in route}
     return {name: value for name, value in own.items() if value not in (None, defaults.get(name))}
 
 
@@ -86,11 +90,11 @@ def converted(app: Any, route: Any, label: str, notes: Notes) -> Options:
 def is_portable(name: str, value: Any) -> bool:
     if name == "serializer":
         return value in ("json", "msgpack", "yaml")
-    return isinstance(value, str) if name == "compression" else name in ("priority", "expires") and is_number(value)
-
-
-def is_number(value: Any) -> bool:
-    return isinstance(value, (int, float))
+    if name == "priority":
+        return isinstance(value, int) and 0 <= value <= 255
+    if name == "expires":
+        return isinstance(value, (int, float)) and value >= 0
+    return name == "compression" and isinstance(value, str)
 
 
 def destination(app: Any, route: Options) -> Options:

@@ -79,6 +79,7 @@ from celery import Celery
 app = Celery('shop', broker=os.environ['ADDRESSES'], backend=os.environ['STORE'])
 app.conf.broker_transport_options = {'global_keyprefix': 'shop:'}
 app.conf.task_routes = {'tasks.add': os.environ['QUEUE']}
+app.task(name='send_mail', queue='mail')(lambda: None)
 ";
 
 #[test]
@@ -117,14 +118,34 @@ fn a_program_gets_passwords_from_the_environment_and_fails_over() {
 }
 
 #[test]
-fn a_worker_without_a_route_leaves_the_default_queue_alone() {
+fn a_worker_leaves_the_queues_of_python_tasks_alone() {
     let url = redis().fresh_url();
-    let project = Project::without_servers(ROUTED).with("ADDRESSES", &url).with("STORE", &url);
-    let project = project.with("QUEUE", "celery");
+    for (queue, told) in [
+        ("celery", "tasks.add goes to the app's default queue"),
+        ("mail", "tasks.add goes to the queue mail, as does the Python task send_mail"),
+    ] {
+        let project = Project::without_servers(ROUTED).with("ADDRESSES", &url).with("STORE", &url);
+        let project = project.with("QUEUE", queue);
+        export(&project);
+        let mut hello = project.any_command(example_bin("hello"));
+        let ended = Ended::from(hello.args(["--config", "celeriac.json", "worker"]).output().unwrap());
+        assert!(ended.code == Some(2) && ended.stderr.contains(told), "{ended:?}");
+    }
+}
+
+#[test]
+fn another_address_gets_the_settings_but_not_the_parameters_of_the_exported_one() {
+    let app = "import ssl\nfrom celery import Celery\n\
+               app = Celery(broker='amqp://dev//', backend='redis+socket:///dev.sock?virtual_host=3')\n\
+               app.conf.broker_use_ssl = {'cert_reqs': ssl.CERT_REQUIRED}";
+    let project = Project::without_servers(app);
     export(&project);
-    let mut hello = project.any_command(example_bin("hello"));
-    let ended = Ended::from(hello.args(["--config", "celeriac.json", "worker"]).output().unwrap());
-    assert!(ended.code == Some(2) && ended.stderr.contains("add a route to `task_routes`"), "{ended:?}");
+    let builder = App::builder("moved").config_file(project.folder.join("celeriac.json")).unwrap();
+    let app = builder.broker("amqp://live//").result_backend("redis://live/0").build().unwrap();
+    let (broker, store) = (&app.config().broker_url, &app.config().result_backend);
+    assert!(broker.starts_with("amqps://live//?") && broker.contains("ssl_cert_reqs=required"), "{broker}");
+    assert!(!broker.contains("=dev") && !broker.contains("any.invalid"), "{broker}");
+    assert_eq!(store, "redis://live/0");
 }
 
 #[test]

@@ -9,7 +9,7 @@ use celeriac_worker::{NativeTask, Next, Producer, Registry, Router, StateType, T
 use tokio::sync::OnceCell;
 
 use super::{App, Fitting, Inner};
-use crate::exported::{Exported, consume_own_queues};
+use crate::exported::Exported;
 use crate::schedule::{Declared, Schedule, resolve};
 use crate::{Config, ConfigError, ExtraConfig, Route, TaskCall, Value, connect, environment};
 
@@ -202,8 +202,8 @@ impl AppBuilder {
     /// Takes the settings, queues and routes of a Python app from the file that `celeriac -A proj export-config` writes.
     /// The variable `CELERIAC_CONFIG` and the option `--config` do the same.
     ///
-    /// The file's settings replace earlier ones, and its routes come after the program's own. Workers then consume only the
-    /// queues that the program's tasks are routed to, and never the app's default queue.
+    /// The file has the settings that differ from Celery's defaults, and these replace earlier ones. Its routes come after the
+    /// program's own. Workers then consume the queues of the program's tasks, unless other tasks of the app go there too.
     ///
     /// # Errors
     /// When the file cannot be read, or has a setting that this version does not know.
@@ -272,15 +272,18 @@ impl AppBuilder {
     ) -> Result<App, ConfigError> {
         let AppBuilder { name, config, extra, exported, registry, schedule, fitting, .. } = self;
         check_state(&registry)?;
-        let routes = [&extra.task_routes[..], exported.as_deref().map_or(&[][..], Exported::routes)].concat();
+        let routes =
+            [&extra.task_routes[..], exported.as_deref().map_or(&[][..], |exported| &exported.routes)]
+                .concat();
         let router = Router::new(&routes, &registry)?;
         let (default_queue, separate) = (&config.task_default_queue, &extra.celeriac_beat_separate);
         let periodic = resolve(&schedule, &registry, &router, default_queue, separate)?;
         let (mut settings, mut sending) = (config.worker_settings()?, config.producer_settings()?);
+        let mut missed_tasks = Vec::new();
         if let Some(exported) = &exported {
             exported.add_queues(&mut settings.queues);
             exported.add_queues(&mut sending.queues);
-            consume_own_queues(&mut settings, &router, &registry);
+            missed_tasks = exported.choose_queues(&mut settings, &router, &registry)?;
         }
         // Everything is published by this one connection.
         let publisher = Arc::new(PublisherConnection::new(transport.clone()));
@@ -304,6 +307,7 @@ impl AppBuilder {
                 config,
                 extra,
                 exported,
+                missed_tasks,
                 registry,
                 schedule,
                 periodic,

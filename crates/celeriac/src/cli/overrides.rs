@@ -1,6 +1,7 @@
 //! What the command line and the environment change in the settings.
 
 use std::env;
+use std::path::Path;
 use std::str::FromStr;
 use std::time::Duration;
 
@@ -9,7 +10,6 @@ use celeriac_worker::Autoscale;
 use super::error::Error;
 use super::options::{self, Given};
 use super::{node, settings, values};
-use crate::exported::NO_ROUTE;
 use crate::{App, AppBuilder, Config, ExtraConfig, GossipMode, Settings, environment};
 
 /// The longest interval of heartbeats with which a worker counts as alive.
@@ -21,9 +21,13 @@ const SLOWEST: Duration = Duration::from_secs(86_400);
 /// When the file cannot be loaded, or a variable has an invalid value.
 pub(super) fn global(mut app: AppBuilder, options: &Given) -> Result<AppBuilder, Error> {
     let given = |option: &str| options.value::<String>(option).filter(|value| !value.is_empty());
-    // Any other name is a module of Python.
-    if let Some(file) = given("config").filter(|name| name.ends_with(".json")) {
-        app = app.config_file(file)?;
+    match given("config") {
+        Some(file) if file.ends_with(".json") || file.contains('/') || Path::new(&file).is_file() => {
+            app = app.config_file(file)?;
+        }
+        // A module of Python, on a command line that was written for Celery.
+        Some(name) => eprintln!("--config {name} has no effect: there is no such file"),
+        None => {}
     }
     let AppBuilder { config, extra, .. } = &mut app;
     if let Some(invalid) = environment::apply(config, extra).into_iter().next() {
@@ -132,9 +136,7 @@ pub(super) fn node(mut settings: Settings, options: &Given) -> Result<Settings, 
         settings.exclude_queues.extend(queues);
     }
     if settings.consumed().is_empty() {
-        let has_options = options.has("queues") || options.has("exclude-queues");
-        let reason = if has_options { "no queue is left to consume from; check -Q and -X" } else { NO_ROUTE };
-        return Err(Error::Usage(reason.to_owned()));
+        return Err(Error::Usage("no queue is left to consume from; check -Q and -X".to_owned()));
     }
     Ok(settings)
 }

@@ -29,6 +29,9 @@ pub(super) fn run(
     unsupported::refuse(options)?;
     overrides::worker(&mut builder.config, &mut builder.extra, options, arguments)?;
     let app = builder.build()?;
+    if app.settings().consumed().is_empty() && !options.has("queues") && !app.missed_tasks().is_empty() {
+        return Err(Error::Usage(format!("no queue to consume from:\n{}", app.missed_tasks().join("\n"))));
+    }
     let settings = overrides::node(app.settings().clone(), options)?;
 
     if let Some(mask) = options.value("umask") {

@@ -33,10 +33,7 @@ impl Secrets {
                 .and_then(|url| parameter.map_or(url.password.as_deref(), |name| url.parameter(name)));
             let name = parameter.unwrap_or("password");
             let text = match value {
-                // RabbitMQ's default password is no secret, nor is the path of a key.
-                Some(value) if matches!((name, value), (_, "") | ("password", "guest") | ("sslkey", _)) => {
-                    encode(value)
-                }
+                Some(value) if is_public(name, value) => encode(value),
                 _ => format!("${{{}}}", self.variable(prefix, name, value.unwrap_or_default())),
             };
             hidden = hidden + &text + piece;
@@ -60,6 +57,13 @@ impl Secrets {
         self.0.push((name.clone(), value.to_owned()));
         name
     }
+}
+
+/// Whether a value only looks like a secret, or is RabbitMQ's default password.
+fn is_public(name: &str, value: &str) -> bool {
+    let is_harmless =
+        name.starts_with("unacked_") || matches!(name, "sslkey" | "sts_token_timeout" | "no_grpc_proxy");
+    is_harmless || value.is_empty() || (name, value) == ("password", "guest")
 }
 
 /// Replaces each `${NAME}` by the value of that variable.
@@ -88,25 +92,31 @@ fn encode(text: &str) -> String {
     text.bytes().map(byte).collect()
 }
 
-/// Adds the parameters of the exported URL that these URLs lack, if they are of the same kind of broker.
-pub(super) fn with_options(urls: &str, exported: &str) -> String {
+/// Gives the addresses of a broker the parameters of `options` that they lack, and its TLS. Another kind of broker gets none.
+pub(super) fn with_options(urls: &str, options: &str) -> String {
     let kind = |url: &str| connect::description(url).map(|broker| broker.title);
-    let first = split(exported).into_iter().next().filter(|first| urls != exported && kind(first).is_some());
-    let Some((address, options)) = first.as_deref().and_then(|first| first.split_once('?')) else {
-        return urls.to_owned();
-    };
+    let (address, query) = options.split_once('?').unwrap_or((options, ""));
     let complete = |mut url: String| {
-        let has =
-            |url: &str, name: &str| ['?', '&'].iter().any(|mark| url.contains(&format!("{mark}{name}=")));
-        let lacking: Vec<_> = options
-            .split('&')
-            .filter(|option| !has(&url, option.split('=').next().unwrap_or_default()))
-            .collect();
-        if kind(&url) == kind(address) && !lacking.is_empty() {
-            url.push(if url.contains('?') { '&' } else { '?' });
-            url += &lacking.join("&");
+        if kind(address).is_none() || kind(&url) != kind(address) {
+            return url;
         }
-        url
+        let (scheme, rest) = url.split_once(':').unwrap_or_default();
+        for (plain, secure) in [("redis", "rediss:"), ("amqp", "amqps:"), ("pyamqp", "amqps:")] {
+            if scheme.eq_ignore_ascii_case(plain) && address.starts_with(secure) {
+                url = format!("{secure}{rest}");
+                break;
+            }
+        }
+        let lacks = |option: &&str| {
+            let name = option.split('=').next().unwrap_or_default();
+            !name.is_empty() && !['?', '&'].iter().any(|mark| url.contains(&format!("{mark}{name}=")))
+        };
+        let lacking = query.split('&').filter(lacks).collect::<Vec<_>>().join("&");
+        match (lacking.is_empty(), url.contains('?')) {
+            (true, _) => url,
+            (false, true) => format!("{url}&{lacking}"),
+            (false, false) => format!("{url}?{lacking}"),
+        }
     };
     split(urls).into_iter().map(complete).collect::<Vec<_>>().join(";")
 }
@@ -134,11 +144,12 @@ mod tests {
     #[test]
     #[cfg(all(feature = "redis", feature = "amqp"))]
     fn another_address_keeps_the_transport_options() {
-        let exported = "redis://dev/0?global_keyprefix=a&visibility_timeout=9";
+        let exported = "redis://?global_keyprefix=a&visibility_timeout=9";
         assert_eq!(
             with_options("redis://x/1;redis://y/1?visibility_timeout=1", exported),
             "redis://x/1?global_keyprefix=a&visibility_timeout=9;redis://y/1?visibility_timeout=1&global_keyprefix=a"
         );
         assert_eq!(with_options("amqp://x//", exported), "amqp://x//");
+        assert_eq!(with_options("amqp://x//", "amqps://"), "amqps://x//");
     }
 }

@@ -1,16 +1,22 @@
 //! The settings of an app that a Rust program has too.
 
+use std::collections::BTreeMap;
+
 use celeriac::exported::{self, Secrets};
 use celeriac::{Config, ExtraConfig};
 use celeriac_protocol::Map;
 use celeriac_worker::settings::SettingError;
 use serde_json::Value;
 
+/// The host that stands for any address (`python/celeriac/client/result_url.py`).
+const ANY_HOST: &str = "any.invalid";
 /// The beginnings of the names of settings that belong to the app's own pool or schedule.
 const PYTHONS_OWN: [&str; 4] =
     ["worker_concurrency", "worker_prefetch_multiplier", "worker_pool_restarts", "celeriac_beat_"];
 /// The settings whose `None` is no limit. For all others it is the default.
 const LIMITS: [&str; 2] = ["broker_connection_max_retries", "result_expires"];
+/// The settings for which Celery takes 0 as no limit.
+const ZERO_IS_NONE: [&str; 3] = ["broker_connection_max_retries", "task_time_limit", "task_soft_time_limit"];
 /// The settings that are URLs, with the prefixes of the variables for their secrets.
 const URLS: [(&str, &str); 3] = [
     ("broker_url", "CELERIAC_BROKER"),
@@ -30,7 +36,7 @@ pub fn changed(
         let mut value = serde_json::to_value(value).unwrap_or_default();
         // Python's `timedelta`.
         value = value.get("__seconds__").cloned().unwrap_or(value);
-        if name == "broker_connection_max_retries" && value == 0 {
+        if ZERO_IS_NONE.contains(&name) && value.as_f64() == Some(0.0) {
             value = Value::Null;
         }
         if let Some(((_, prefix), url)) = URLS.iter().find(|(url, _)| *url == name).zip(value.as_str()) {
@@ -43,6 +49,18 @@ pub fn changed(
         }
     }
     changed
+}
+
+/// The schemes and parameters of the URLs that the settings make of any address of the broker and of the result store.
+pub fn url_options(urls: [&str; 2], secrets: &mut Secrets) -> BTreeMap<String, String> {
+    let options = |((setting, prefix), url): ((&str, &str), &str)| {
+        let (scheme, query) = (url.split_once(':')?.0, url.split_once('?').unwrap_or_default().1);
+        // Celery sets this one to the host.
+        let own = query.split('&').filter(|option| !option.ends_with(&format!("={ANY_HOST}")));
+        let options = format!("{scheme}://?{}", own.collect::<Vec<_>>().join("&"));
+        Some((setting.to_owned(), secrets.hide(options.trim_end_matches('?'), prefix)))
+    };
+    URLS.into_iter().zip(urls).filter_map(options).collect()
 }
 
 fn differs(name: &str, value: &Value) -> Result<bool, String> {

@@ -6,6 +6,7 @@ use std::sync::Mutex;
 use std::time::Instant;
 
 use celeriac_protocol::{Body, Signature, State, TaskMeta};
+use futures_util::future::OptionFuture;
 use tokio::sync::watch;
 
 use super::backend::Backend;
@@ -46,12 +47,15 @@ async fn run_steps(span: OptionalSpan, tracer: &Tracer, request: Box<Request>) {
     if running.may_be_repeated() && repeats::has_succeeded(tracer, &running.info, &running.embed).await {
         return running.skip();
     }
+    // Blocking code runs at once, and its first state must follow `STARTED`.
+    let tracked = running.policy().track_started.then(|| running.task.clone());
+    let reserved = OptionFuture::from(tracked.as_ref().map(|task| task.request().status.reserve())).await;
     let Some(code) = time_limits::start(code, &running.info.termination).await else {
         return tracer.discard(running.request, Revocation::Id).await;
     };
     running.ack_early();
     running.report_started(tracer);
-    if running.policy().track_started {
+    if let Some(_reserved) = reserved {
         running.store_started(tracer).await;
     }
     running.started = code.since().into_std();

@@ -34,7 +34,7 @@ pub struct Producer {
     settings: ProducerSettings,
     clock: Arc<LamportClock>,
     delays: Delays,
-    router: Router,
+    pub(super) router: Router,
     /// Tells `failed` and the monitor to which deployment a worker and its tasks belong.
     pub(crate) app: Option<String>,
     /// Set by `celeriac_keep_failed`.

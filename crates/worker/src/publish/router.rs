@@ -64,18 +64,27 @@ impl Router {
         self.find(task)?.queue.as_deref()
     }
 
+    /// Sends a call where those of another task go, unless it has an address.
+    pub(super) fn follow(&self, task: &str, call: &mut CallOptions) {
+        self.find(task).into_iter().for_each(|route| address(route, call));
+    }
+
     /// Sets the options that a call of this task lacks.
     pub fn apply(&self, task: &str, call: &mut CallOptions) {
         let Some(route) = self.find(task) else { return };
-        if call.queue.is_none() && call.exchange.is_none() && call.routing_key.is_none() {
-            call.queue.clone_from(&route.queue);
-            call.exchange.clone_from(&route.exchange);
-            call.routing_key.clone_from(&route.routing_key);
-        }
+        address(route, call);
         call.priority = call.priority.or(route.priority);
         call.expires = call.expires.or(route.expires);
         call.serializer = call.serializer.take().or_else(|| route.serializer.clone());
         call.compression = call.compression.take().or_else(|| route.compression.clone());
+    }
+}
+
+fn address(route: &CallOptions, call: &mut CallOptions) {
+    if call.queue.is_none() && call.exchange.is_none() {
+        call.queue.clone_from(&route.queue);
+        call.exchange.clone_from(&route.exchange);
+        call.routing_key = call.routing_key.take().or_else(|| route.routing_key.clone());
     }
 }
 
@@ -148,6 +157,8 @@ mod tests {
         assert_eq!(applied("own", CallOptions::default()), (Some("own".into()), None, Some(3)));
         let call = CallOptions { queue: Some("call".into()), priority: Some(0), ..CallOptions::default() };
         assert_eq!(applied("own", call), (Some("call".into()), None, Some(0)));
+        let with_key = CallOptions { routing_key: Some("other".into()), ..CallOptions::default() };
+        assert_eq!(applied("own", with_key).0, Some("own".into()));
     }
 
     #[test]

@@ -238,7 +238,7 @@ impl Task {
     /// It does nothing without a result store, and after the task has ended or was terminated.
     ///
     /// # Errors
-    /// When `meta` cannot be serialized, or the store is unavailable.
+    /// When `meta` cannot be serialized, or the store is unavailable. Redis gets the state when it is back instead.
     pub async fn update_state(
         &self,
         state: &str,

@@ -9,7 +9,7 @@ use celeriac_protocol::TaskMeta;
 use celeriac_protocol::result::Extended;
 use celeriac_results::{Error, ReplyTo, ResultStore};
 use tokio::runtime::Handle;
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, MutexGuard};
 
 pub(crate) struct Status {
     store: Arc<dyn ResultStore>,
@@ -50,10 +50,16 @@ impl Status {
         meta.extended = self.extended.as_deref().cloned();
         let reply_to =
             ReplyTo { queue: self.reply_to.clone().unwrap_or_default(), correlation_id: meta.id.clone() };
-        match self.store.store(&meta, Some(&reply_to)).await {
+        // This does not wait for the end of an outage, which would hold up a time limit too.
+        match self.store.hold(&meta, Some(&reply_to)).await {
             Err(Error::Disabled) => Ok(()),
             stored => stored,
         }
+    }
+
+    /// Has the task's own states wait until the guard is dropped.
+    pub(crate) async fn reserve(&self) -> MutexGuard<'_, bool> {
+        self.may_store.lock().await
     }
 
     pub(super) fn is_terminated(&self) -> bool {

@@ -31,6 +31,8 @@ app.conf.update(
         },
     ),
     result_extended=True,
+    task_track_started=True,
+    task_time_limit=0,
     result_backend_transport_options={"global_keyprefix": "shop"},
     worker_concurrency=2,
 )
@@ -80,6 +82,7 @@ def check_routes():
     assert get(rs("inc", 0) | rs("inc")) == 2
     assert get(rs("inc", 0) | app.signature("pinned")) == 2
     assert get(chord([rs("inc", 1), rs("inc", 2)], rs("sum"))) == 5
+    assert get(rs("inc", 0) | rs("inc").set(routing_key="rust.other")) == 2
     assert get(rs("inc", 0) | mail.s()) == get(mail.s(0)) == ["mail", 3]
     assert get(rs("inc", 0) | own.s()) == get(own.s(0)) == ["mail", 1]
     assert get(rs("inc", 0) | audit.s())[0] == get(audit.s(0))[0] == "audit.order"

@@ -19,7 +19,7 @@ use tokio::runtime::Runtime;
 use self::cases::{Case, Kind, Node};
 use self::model::{End, Outcome};
 use self::native::{Runs, Started};
-use crate::project::{DEADLINE, Project, redis_cli};
+use crate::project::{DEADLINE, Project, held_tasks, redis_cli};
 
 #[test]
 fn the_examples_of_the_canvas_guide_end_as_on_celery() {
@@ -152,7 +152,9 @@ impl Finished {
         } else {
             let app = native::app(&project, runs.clone());
             runtime.spawn(app.worker().run());
-            let is_idle = || redis_cli(&project.broker, &["EXISTS", "celery", "unacked"]) == "0";
+            // One script, because a task moves from the queue to the leases. Those of recovery's records may stay.
+            let all = "return {redis.call('LRANGE', 'celery', 0, 0), redis.call('HVALS', 'unacked')}";
+            let is_idle = || held_tasks(&redis_cli(&project.broker, &["EVAL", all, "0"])) == 0;
             wait_while_it_works(|| runs.lock().unwrap().len(), is_idle);
         }
         let sent = match client {

@@ -18,7 +18,7 @@ pub const GROUPS: &[Group] = &[
         option("result-backend").takes(Text, "URL").setting("result_backend"),
         option("loader").takes(Text, "LOADER").hidden().help("The class that loads the app."),
         option("config").takes(Text, "CONFIG").in_python("The module with the settings.")
-            .in_rust("A file that `celeriac export-config` has written; its name ends with .json."),
+            .in_rust("A file that `celeriac export-config` has written."),
         option("skip-checks").hidden().help("Skip Django's checks."),
     ] },
     Group { title: "Console Options", global: true, environment: Some("CELERY_"), options: &[

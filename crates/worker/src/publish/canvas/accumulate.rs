@@ -45,6 +45,10 @@ pub fn accumulate(last_member: Option<&Signature>) -> Signature {
                 accumulate.options.insert(key, value.clone());
             }
         }
+        if signature.subtask_type.is_none() && accumulate.options.get("queue").is_none() {
+            // Celery's option for the name under which a call is routed.
+            accumulate.options.insert("route_name", signature.task.as_str());
+        }
         last = signature
             .subtask_type
             .as_ref()

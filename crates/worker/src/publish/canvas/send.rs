@@ -6,7 +6,7 @@ use futures_util::future::BoxFuture;
 use futures_util::{StreamExt, TryStreamExt, stream};
 
 use super::open::{Opened, open};
-use super::signatures::{fill, new_id, prepend};
+use super::signatures::{fill, new_id, prepend, text};
 use crate::error::SendError;
 use crate::publish::{Call, Producer, retry_until_sent};
 
@@ -72,7 +72,9 @@ impl SignatureSender<'_> {
         if signature.options.iter().any(|(_, option)| is_deeper(option, MAX_NESTING)) {
             return Err(SendError::Encode(format!("{}: its workflow is nested too deeply", signature.task)));
         }
+        let route_name = text(&signature.options, "route_name");
         let mut call = Call::from_signature(signature, None);
+        route_name.iter().for_each(|task| self.producer.router.follow(task, &mut call.options));
         if let Some(parent) = self.parent {
             call.options.root_id = parent.root_id.clone().or_else(|| Some(parent.id.clone()));
             call.options.parent_id = Some(parent.id.clone());
