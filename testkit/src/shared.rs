@@ -4,11 +4,12 @@
 use std::sync::OnceLock;
 use std::{env, thread};
 
-use crate::{Moto, Pubsub, RabbitMq, Redis, RedisCluster};
+use crate::{Moto, Postgres, Pubsub, RabbitMq, Redis, RedisCluster};
 
 const RABBITMQ: &str = "CELERIAC_TEST_RABBITMQ_PORTS";
 const REDIS_CLUSTER: &str = "CELERIAC_TEST_REDIS_CLUSTER_PORTS";
 const MOTO: &str = "CELERIAC_TEST_MOTO_PORT";
+const POSTGRES: &str = "CELERIAC_TEST_POSTGRES_PORT";
 const PUBSUB: &str = "CELERIAC_TEST_PUBSUB_PORT";
 
 /// The servers of a test run.
@@ -16,6 +17,7 @@ const PUBSUB: &str = "CELERIAC_TEST_PUBSUB_PORT";
 pub struct SharedServers {
     rabbitmq: RabbitMq,
     others: Option<(RedisCluster, Moto, Option<Pubsub>)>,
+    postgres: Option<Postgres>,
 }
 
 impl SharedServers {
@@ -23,7 +25,12 @@ impl SharedServers {
     pub fn start(all: bool) -> Self {
         let others =
             thread::spawn(move || all.then(|| (RedisCluster::start(), start_moto(), Pubsub::launch())));
-        SharedServers { rabbitmq: RabbitMq::start(), others: others.join().expect("the shared servers") }
+        let postgres = thread::spawn(move || all.then(start_postgres));
+        SharedServers {
+            rabbitmq: RabbitMq::start(),
+            others: others.join().expect("the shared servers"),
+            postgres: postgres.join().expect("the shared PostgreSQL"),
+        }
     }
 
     /// The environment variables by which tests find them.
@@ -33,6 +40,7 @@ impl SharedServers {
             all.extend([(REDIS_CLUSTER, cluster.ports()), (MOTO, vec![moto.port()])]);
             all.extend(pubsub.iter().map(|pubsub| (PUBSUB, vec![pubsub.port()])));
         }
+        all.extend(self.postgres.iter().map(|postgres| (POSTGRES, vec![postgres.port()])));
         let joined = |ports: Vec<u16>| ports.iter().map(u16::to_string).collect::<Vec<_>>().join(",");
         all.into_iter().map(|(name, ports)| (name, joined(ports))).collect()
     }
@@ -67,6 +75,17 @@ pub fn moto() -> &'static Moto {
 pub fn pubsub() -> Option<&'static Pubsub> {
     static SERVER: OnceLock<Option<Pubsub>> = OnceLock::new();
     SERVER.get_or_init(|| ports(PUBSUB).map_or_else(Pubsub::start, |[port]| Some(Pubsub::at(port)))).as_ref()
+}
+
+/// PostgreSQL. Each test takes a [`fresh_database`](Postgres::fresh_database) or a
+/// [`fresh_django_database`](Postgres::fresh_django_database).
+pub fn postgres() -> &'static Postgres {
+    static SERVER: OnceLock<Postgres> = OnceLock::new();
+    SERVER.get_or_init(|| ports(POSTGRES).map_or_else(start_postgres, |[port]| Postgres::at(port)))
+}
+
+fn start_postgres() -> Postgres {
+    Postgres::start().with_django()
 }
 
 fn start_moto() -> Moto {

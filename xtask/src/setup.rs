@@ -16,10 +16,12 @@ use self::packages::{install, installed, on_path};
 use crate::cargo::{output, run, succeeds};
 
 /// Debian packages, each with a program that tells whether it is there.
-const PACKAGES: [(&str, &str); 6] = [
+const PACKAGES: [(&str, &str); 8] = [
     ("rabbitmq-server", "/usr/lib/rabbitmq/bin/rabbitmq-server"),
     ("redis-server", "redis-server"),
     ("redis-tools", "redis-cli"),
+    ("postgresql", "pg_ctlcluster"),
+    ("pgbouncer", "/usr/sbin/pgbouncer"),
     ("openssl", "openssl"),
     ("util-linux", "setpriv"),
     ("faketime", "faketime"),
