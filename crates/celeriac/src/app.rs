@@ -195,7 +195,7 @@ impl App {
     /// results of groups inside it are part of the list.
     ///
     /// # Errors
-    /// When the store cannot be read, or does not support groups: only Redis does.
+    /// When the store cannot be read, or does not support groups: only Redis and PostgreSQL do.
     pub async fn group_result<T>(&self, id: &str) -> Result<Option<GroupResult<T>>, ResultError> {
         let saved = self.0.store.restore_group(id).await?;
         let group = |saved| GroupResult::new(id, Saved::ids(&saved).into_iter().map(|id| self.result(id)));

@@ -69,8 +69,8 @@
 //! | `statedb` | keeps revoked tasks, clock and counters over restarts |
 //! | `cli` | Celery's command line |
 //!
-//! The brokers `sqs` and `gcpubsub`, and `otel` for OpenTelemetry, are off. The broker in memory and results by
-//! `rpc://` need no feature.
+//! The brokers `sqs` and `gcpubsub`, `postgres` for results in PostgreSQL, and `otel` for OpenTelemetry, are off. The
+//! broker in memory and results by `rpc://` need no feature.
 
 mod app;
 mod async_result;

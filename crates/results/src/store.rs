@@ -172,6 +172,23 @@ pub trait ResultStore: Send + Sync {
         Err(Error::Unsupported { store: self.name(), what: "count the parts of a chord" })
     }
 
+    /// Whether a chord starts with [`set_chord_members`](Self::set_chord_members) instead of
+    /// [`set_chord_size`](Self::set_chord_size).
+    #[doc(hidden)]
+    fn needs_chord_members(&self) -> bool {
+        false
+    }
+
+    /// Sets the ids of the tasks with which a chord's members end, before the first of them is sent. Returns false if
+    /// the store cannot count the parts of Python's workers, so that `celery.chord_unlock` must call the body.
+    ///
+    /// # Errors
+    /// [`Error::Unsupported`], [`Error::Unavailable`].
+    #[doc(hidden)]
+    async fn set_chord_members(&self, group: &str, ids: &[String]) -> Result<bool, Error> {
+        self.set_chord_size(group, ids.len()).await.map(|()| true)
+    }
+
     /// Deletes the counted parts of a chord after its body was called.
     ///
     /// # Errors

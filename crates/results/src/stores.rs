@@ -4,6 +4,8 @@ mod disabled;
 #[cfg(test)]
 mod example;
 mod memory;
+#[cfg(feature = "postgres")]
+mod postgres;
 #[cfg(feature = "redis")]
 mod redis;
 mod rpc;
@@ -57,6 +59,36 @@ const STORES: &[Entry] = &[
         open: |source| Ok(Arc::new(SqliteStore::open(&source.parse_url()?, source.settings)?)),
     },
     Entry {
+        urls: &[
+            #[cfg(feature = "postgres")]
+            "django-db+postgresql://",
+            #[cfg(feature = "postgres")]
+            "db+postgresql://",
+        ],
+        // SQLAlchemy's URLs may name Python's driver.
+        accepts: |url| {
+            let scheme = scheme(url);
+            matches!(
+                scheme.split('+').collect::<Vec<_>>()[..],
+                ["django-db" | "db", "postgresql"] | ["db", "postgresql", _]
+            )
+        },
+        #[cfg(feature = "postgres")]
+        open: |source| Ok(Arc::new(postgres::PostgresStore::open(&source.parse_url()?, source.settings)?)),
+        #[cfg(not(feature = "postgres"))]
+        open: |source| source.refuse("results in PostgreSQL need the feature `postgres` of celeriac"),
+    },
+    Entry {
+        urls: &[],
+        accepts: |url| scheme(url) == "django-db",
+        open: |source| {
+            source.refuse(
+                "a Rust program cannot read Django's settings; name the database as in \
+                 django-db+postgresql://user:password@host:port/database",
+            )
+        },
+    },
+    Entry {
         urls: &["memory://"],
         accepts: |url| matches!(&*scheme(url), "memory" | "cache+memory"),
         open: |source| {
@@ -96,6 +128,10 @@ impl Source<'_> {
     fn parse_url(&self) -> Result<BrokerUrl, Error> {
         BrokerUrl::parse(self.url).map_err(|error| Error::Url { url: error.url, reason: error.reason })
     }
+
+    fn refuse(&self, reason: &str) -> Result<Arc<dyn ResultStore>, Error> {
+        Err(Error::Url { url: self.parse_url()?.to_string(), reason: reason.to_owned() })
+    }
 }
 
 /// Opens the store of a URL (`result_backend`). An empty URL means no store. Only SQLite opens its file here;
@@ -123,6 +159,5 @@ pub fn open(
     }
     let urls = STORES.iter().flat_map(|entry| entry.urls).map(|url| (*url).to_owned());
     let urls: Vec<_> = urls.chain(custom::urls()).collect();
-    let reason = format!("there is no such result store; use one of {}", urls.join(", "));
-    Err(Error::Url { url: source.parse_url()?.to_string(), reason })
+    source.refuse(&format!("there is no such result store; use one of {}", urls.join(", ")))
 }

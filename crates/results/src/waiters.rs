@@ -19,12 +19,12 @@ use crate::{Error, ResultStore};
 #[derive(Debug, Clone)]
 pub(crate) enum Notice {
     /// Nothing yet. The waiter does not fetch before it is told to.
-    #[cfg(feature = "redis")]
+    #[cfg(any(feature = "postgres", feature = "redis"))]
     Idle,
     /// The state may have changed: the waiter fetches it.
     Check,
     /// The final state.
-    #[cfg(feature = "redis")]
+    #[cfg(any(feature = "postgres", feature = "redis"))]
     Ready(Arc<TaskMeta>),
     /// Waiting has failed.
     Failed(Error),
@@ -57,6 +57,12 @@ impl Waiters {
         let (sender, receiver) = mpsc::unbounded_channel();
         let waiters = Waiters { by_id: Mutex::default(), first: Notice::Idle, changes: Some(sender) };
         (Arc::new(waiters), receiver)
+    }
+
+    /// New waiters do not fetch. The store looks for the results of all [`ids`](Self::ids).
+    #[cfg(feature = "postgres")]
+    pub(crate) fn polled() -> Arc<Self> {
+        Arc::new(Waiters { by_id: Mutex::default(), first: Notice::Idle, changes: None })
     }
 
     /// Adds a waiter for a task.
@@ -94,7 +100,7 @@ impl Waiters {
     }
 
     /// The tasks that have waiters.
-    #[cfg(feature = "redis")]
+    #[cfg(any(feature = "postgres", feature = "redis"))]
     pub(crate) fn ids(&self) -> Vec<String> {
         self.lock().keys().cloned().collect()
     }
@@ -124,9 +130,9 @@ impl Waiter {
         loop {
             let notice = self.notices.borrow_and_update().clone();
             match notice {
-                #[cfg(feature = "redis")]
+                #[cfg(any(feature = "postgres", feature = "redis"))]
                 Notice::Idle => {}
-                #[cfg(feature = "redis")]
+                #[cfg(any(feature = "postgres", feature = "redis"))]
                 Notice::Ready(meta) => return Ok(Arc::unwrap_or_clone(meta)),
                 Notice::Failed(error) => return Err(error),
                 Notice::Check => {

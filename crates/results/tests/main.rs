@@ -7,6 +7,7 @@ mod failover;
 mod faults;
 mod large;
 mod lost_answers;
+mod postgres;
 mod python;
 mod redis;
 mod rpc;

@@ -20,7 +20,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("celeriac-sqlite", TRANSPORTS),
     ("celeriac-sqs", &["celeriac-broker", "celeriac-protocol", "celeriac-tls"]),
     ("celeriac-gcpubsub", TRANSPORTS),
-    ("celeriac-results", REDIS),
+    ("celeriac-results", &["celeriac-broker", "celeriac-protocol", "celeriac-redis-client", "celeriac-tls"]),
     ("celeriac-worker", &["celeriac-broker", "celeriac-cluster", "celeriac-protocol", "celeriac-results"]),
     ("celeriac-otel", &["celeriac-broker", "celeriac-protocol", "celeriac-worker"]),
     (

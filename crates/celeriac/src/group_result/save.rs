@@ -21,7 +21,7 @@ impl<T> GroupResult<T> {
     /// ```
     ///
     /// # Errors
-    /// When the store cannot be reached, or does not support groups: only Redis does.
+    /// When the store cannot be reached, or does not support groups: only Redis and PostgreSQL do.
     pub async fn save(&self, app: &App) -> Result<(), ResultError> {
         let group = Saved::group(&self.id, self.results.iter().map(|result| Saved::result(result.id())));
         Ok(app.result_store().save_group(&self.id, &group).await?)

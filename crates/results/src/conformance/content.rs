@@ -91,7 +91,10 @@ pub async fn every_field_survives(fixture: &dyn Fixture) {
     };
     stores.caller.expect(&meta.id).await.unwrap();
     stores.store(&meta).await.unwrap();
-    assert_eq!(stores.wait(&meta.id).await, if stores.replies() { base } else { meta });
+    assert_eq!(
+        stores.wait(&meta.id).await,
+        if stores.replies() { base } else { stores.comparable(fixture.kept(meta)) }
+    );
     stores.close().await;
 }
 
@@ -131,6 +134,9 @@ pub async fn every_serializer_is_read_back(fixture: &dyn Fixture) {
 
 /// A serializer that is not in `result_accept_content` leads to an error, and its data is not decoded.
 pub async fn other_serializers_are_refused(fixture: &dyn Fixture) {
+    if !fixture.uses_serializer() {
+        return;
+    }
     let accept = Accept::new(["msgpack"]).expect("a serializer's name");
     let stores = fixture.open(Settings { accept, ..Settings::default() }).await;
     let id = id();

@@ -16,6 +16,16 @@ pub const DEADLINE: Duration = Duration::from_secs(60);
 pub trait Fixture: Send + Sync {
     /// Opens two handles of one empty store. They should be as independent as those of two processes.
     async fn open(&self, settings: Settings) -> Stores;
+
+    /// What the store keeps of a result, if the tables of another program have no place for some fields.
+    fn kept(&self, meta: TaskMeta) -> TaskMeta {
+        meta
+    }
+
+    /// Whether the store writes results with `result_serializer`.
+    fn uses_serializer(&self) -> bool {
+        true
+    }
 }
 
 /// Two handles of one store.
@@ -45,11 +55,21 @@ impl Stores {
         self.worker.store(meta, reply_to.as_ref()).await
     }
 
+    /// Fetches a state.
+    pub(super) async fn fetch(&self, id: &str) -> TaskMeta {
+        self.comparable(self.caller.fetch(id).await.expect("fetch"))
+    }
+
+    /// Removes the date from a state of PostgreSQL, where it is the time at which the row was written.
+    pub(super) fn comparable(&self, meta: TaskMeta) -> TaskMeta {
+        if self.caller.name() == "postgres" { TaskMeta { date_done: None, ..meta } } else { meta }
+    }
+
     /// Fetches a state until it passes `test`.
     pub async fn fetch_until(&self, id: &str, test: impl Fn(&TaskMeta) -> bool) -> TaskMeta {
         let poll = async {
             loop {
-                let meta = self.caller.fetch(id).await.expect("fetch");
+                let meta = self.fetch(id).await;
                 if test(&meta) {
                     return meta;
                 }
@@ -62,7 +82,7 @@ impl Stores {
     /// Waits for a result.
     pub async fn wait(&self, id: &str) -> TaskMeta {
         let wait = tokio::time::timeout(DEADLINE, self.caller.wait(id));
-        wait.await.unwrap_or_else(|_| panic!("{id} never became ready")).expect("wait")
+        self.comparable(wait.await.unwrap_or_else(|_| panic!("{id} never became ready")).expect("wait"))
     }
 
     /// Closes both handles.

@@ -96,7 +96,7 @@ pub async fn a_retry_replaces_no_end(fixture: &dyn Fixture) {
             // When the caller sees this result, it has received all earlier ones.
             stores.store(&TaskMeta::success(&last, 0)).await.unwrap();
             stores.wait(&last).await;
-            assert_eq!(stores.caller.fetch(&end.id).await.unwrap(), end, "{serializer}");
+            assert_eq!(stores.fetch(&end.id).await, end, "{serializer}");
         }
         stores.close().await;
     }

@@ -17,7 +17,7 @@ pub async fn waits_after_ready(fixture: &dyn Fixture) {
     stores.store(&meta).await.unwrap();
     assert_eq!(stores.wait(&meta.id).await, meta);
     assert_eq!(stores.wait(&meta.id).await, meta);
-    assert_eq!(stores.caller.fetch(&meta.id).await.unwrap(), meta);
+    assert_eq!(stores.fetch(&meta.id).await, meta);
     stores.close().await;
 }
 

@@ -1,0 +1,183 @@
+//! Results in PostgreSQL, in the tables of django-celery-results or in those of Celery's database backend.
+//!
+//! | file | job |
+//! |---|---|
+//! | `address`, `encryption` | read the URL |
+//! | `session`, `pool` | connect, and give each operation a connection and a time limit |
+//! | `tables`, `rows`, `results` | find the tables, and read and write their rows |
+//! | `django`, `celery`, `pickle` | the content of the columns |
+//! | `poller` | one query for all callers that wait |
+//! | `chords` | counts parts, and grants the claim to call a body |
+//!
+//! PgBouncer may give each transaction another server. So no statement has a name, and no setting or lock outlasts
+//! its transaction.
+
+mod address;
+mod celery;
+mod chords;
+mod django;
+mod encryption;
+mod fault;
+mod pickle;
+mod poller;
+mod pool;
+mod results;
+mod rows;
+mod session;
+mod sweep;
+mod tables;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use async_trait::async_trait;
+use celeriac_broker::BrokerUrl;
+use celeriac_protocol::{TaskMeta, Value};
+
+use self::address::Address;
+use self::chords::Chords;
+use self::poller::Poller;
+use self::pool::Pool;
+use self::results::Results;
+use self::tables::Layout;
+use crate::chord::Claim;
+use crate::{ChordHeader, ChordPart, Error, ReplyTo, ResultStore, Settings};
+
+pub(super) struct PostgresStore {
+    results: Arc<Results>,
+    poller: Arc<Poller>,
+    chords: Chords,
+    /// The number of states that `hold` is writing again.
+    delayed: AtomicUsize,
+}
+
+impl PostgresStore {
+    /// Reads the URL and libpq's environment variables. It connects when it is first used.
+    pub(super) fn open(url: &BrokerUrl, settings: Settings) -> Result<Self, Error> {
+        let address = Address::read(url, &|name| std::env::var(name).ok())
+            .map_err(|reason| Error::Url { url: url.to_string(), reason })?;
+        let results = Arc::new(Results::new(Pool::new(address, url.to_string()), settings));
+        let (poller, chords) = (Poller::new(Arc::clone(&results)), Chords::new(Arc::clone(&results)));
+        Ok(PostgresStore { results, poller, chords, delayed: AtomicUsize::new(0) })
+    }
+
+    /// Repeats an operation by the retry policy, until the store is closed.
+    async fn insist<T, F>(&self, id: &str, operation: impl FnMut() -> F) -> Result<T, Error>
+    where
+        F: Future<Output = Result<T, Error>>,
+    {
+        tokio::select! {
+            answer = self.results.settings.retry.insist(id, operation) => answer,
+            error = self.results.pool.closed() => Err(error),
+        }
+    }
+
+    async fn read<T, F>(&self, id: &str, mut operation: impl FnMut() -> F) -> Result<T, Error>
+    where
+        F: Future<Output = Result<T, Error>>,
+    {
+        if self.results.settings.retry.always { self.insist(id, operation).await } else { operation().await }
+    }
+}
+
+#[async_trait]
+impl ResultStore for PostgresStore {
+    fn name(&self) -> &'static str {
+        "postgres"
+    }
+
+    fn display_url(&self) -> String {
+        self.results.pool.display_url.clone()
+    }
+
+    async fn store(&self, meta: &TaskMeta, _reply_to: Option<&ReplyTo>) -> Result<(), Error> {
+        self.results.store(meta, false).await
+    }
+
+    /// Keeps nothing in memory: the task waits until its state is stored.
+    async fn hold(&self, meta: &TaskMeta, _reply_to: Option<&ReplyTo>) -> Result<(), Error> {
+        match self.results.store(meta, false).await {
+            Err(error) if error.is_recoverable() => {
+                let _counted = Counted::new(&self.delayed);
+                self.insist(&meta.id, || self.results.store(meta, true)).await
+            }
+            stored => stored,
+        }
+    }
+
+    fn is_behind(&self) -> bool {
+        self.delayed.load(Ordering::Relaxed) > 0
+    }
+
+    async fn fetch(&self, id: &str) -> Result<TaskMeta, Error> {
+        self.read(id, || self.results.fetch(id)).await
+    }
+
+    async fn wait(&self, id: &str) -> Result<TaskMeta, Error> {
+        self.read(id, || self.poller.wait(id, self)).await
+    }
+
+    async fn forget(&self, id: &str) -> Result<(), Error> {
+        self.results.forget(id).await
+    }
+
+    async fn chord_part(&self, part: &ChordPart<'_>) -> Result<Option<ChordHeader>, Error> {
+        self.claim_chord(part, "").await
+    }
+
+    async fn claim_chord(&self, part: &ChordPart<'_>, claimant: &str) -> Result<Option<ChordHeader>, Error> {
+        Claim::wait(|| self.chords.count(part, claimant)).await
+    }
+
+    async fn renew_chord_claim(&self, group: &str, claimant: &str) -> Result<bool, Error> {
+        Ok(Claim::wait(|| self.chords.renew(group, claimant)).await?.is_some())
+    }
+
+    async fn set_chord_size(&self, group: &str, size: usize) -> Result<(), Error> {
+        self.chords.set_size(group, size).await
+    }
+
+    fn needs_chord_members(&self) -> bool {
+        true
+    }
+
+    async fn set_chord_members(&self, group: &str, ids: &[String]) -> Result<bool, Error> {
+        match self.results.pool.address.layout {
+            Layout::Django => self.chords.set_members(group, ids).await.map(|()| true),
+            // Python's workers count nothing in these tables.
+            Layout::Celery { .. } => Ok(false),
+        }
+    }
+
+    async fn chord_done(&self, group: &str) -> Result<(), Error> {
+        self.chords.finish(group).await
+    }
+
+    async fn save_group(&self, id: &str, results: &Value) -> Result<(), Error> {
+        self.results.save_group(id, results).await
+    }
+
+    async fn restore_group(&self, id: &str) -> Result<Option<Value>, Error> {
+        self.read(id, || self.results.restore_group(id)).await
+    }
+
+    async fn close(&self) {
+        self.results.pool.close();
+    }
+}
+
+/// Adds one to a counter for as long as it lives.
+struct Counted<'a>(&'a AtomicUsize);
+
+impl<'a> Counted<'a> {
+    fn new(counter: &'a AtomicUsize) -> Self {
+        counter.fetch_add(1, Ordering::Relaxed);
+        Counted(counter)
+    }
+}
+
+impl Drop for Counted<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Ordering::Relaxed);
+    }
+}

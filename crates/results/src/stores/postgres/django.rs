@@ -1,0 +1,112 @@
+//! The columns of django-celery-results (`django_celery_results/backends/database.py` and `models.py`).
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use celeriac_protocol::result::Extended;
+use celeriac_protocol::{EncodedBody, State, TaskMeta, Value, codec, repr};
+use tokio_postgres::Row;
+
+use super::rows::{Cell, Cells, column};
+use crate::Settings;
+
+/// The columns that are read, of both tables.
+pub(super) const COLUMNS: &[&str] = &[
+    "status",
+    "content_type",
+    "content_encoding",
+    "result",
+    "traceback",
+    "meta",
+    "task_name",
+    "task_args",
+    "task_kwargs",
+    "worker",
+];
+
+pub(super) fn task_cells(meta: &TaskMeta, settings: &Settings) -> Result<Cells, String> {
+    let mut further = meta.other.clone();
+    further.insert("children", meta.children.clone());
+    let extended = meta.extended.as_ref();
+    // Python stores the `repr()` of the arguments, which is what the admin shows.
+    let arguments = |arguments: Option<&Value>| match arguments {
+        None | Some(Value::Null) => Ok(Cell::Null),
+        Some(Value::List(args)) => encode(&repr::args(args).into(), settings),
+        Some(Value::Map(kwargs)) => encode(&repr::kwargs(kwargs).into(), settings),
+        Some(other) => encode(other, settings),
+    };
+    let mut cells = result_cells(&meta.result, settings)?;
+    cells.extend([
+        ("status", Cell::Text(Some(meta.state.name().to_owned()))),
+        ("traceback", Cell::label(meta.traceback.as_deref(), usize::MAX)),
+        ("meta", encode(&further.into(), settings)?),
+        ("task_name", Cell::label(extended.and_then(|extended| extended.name.as_deref()), 255)),
+        ("task_args", arguments(extended.map(|extended| &extended.args))?),
+        ("task_kwargs", arguments(extended.map(|extended| &extended.kwargs))?),
+        ("worker", Cell::label(extended.and_then(|extended| extended.worker.as_deref()), 100)),
+    ]);
+    if meta.state == State::Started {
+        cells.push(("date_started", Cell::Now));
+    }
+    Ok(cells)
+}
+
+/// All columns of a group, which a task has too.
+pub(super) fn result_cells(result: &Value, settings: &Settings) -> Result<Cells, String> {
+    Ok(vec![
+        ("content_type", Cell::Text(Some(settings.serializer.content_type().to_owned()))),
+        ("content_encoding", Cell::Text(Some(settings.serializer.content_encoding().to_owned()))),
+        ("result", encode(result, settings)?),
+        ("date_created", Cell::Created),
+        ("date_done", Cell::Now),
+    ])
+}
+
+/// The fields that only this layout has, and the result.
+pub(super) fn read_task(row: &Row, settings: &Settings) -> Result<TaskMeta, String> {
+    let mut other = match decode(row, "meta", settings)? {
+        Value::Map(further) => further,
+        _ => Default::default(),
+    };
+    let children = match other.remove("children") {
+        Some(Value::List(children)) => children,
+        _ => Vec::new(),
+    };
+    // Older versions have stored the text without encoding it.
+    let arguments =
+        |name| decode(row, name, settings).or_else(|_| column::<String>(row, name).map(Value::from));
+    let extended = Extended {
+        name: column(row, "task_name")?,
+        args: arguments("task_args")?,
+        kwargs: arguments("task_kwargs")?,
+        worker: column(row, "worker")?,
+        ..Extended::default()
+    };
+    let (result, extended) = (read_result(row, settings)?, Some(extended));
+    Ok(TaskMeta { result, children, extended, other, ..TaskMeta::default() })
+}
+
+pub(super) fn read_result(row: &Row, settings: &Settings) -> Result<Value, String> {
+    decode(row, "result", settings)
+}
+
+fn encode(value: &Value, settings: &Settings) -> Result<Cell, String> {
+    let body = codec::encode(value, settings.serializer, None).map_err(|error| error.to_string())?;
+    Ok(Cell::Text(Some(match &*body.content_encoding {
+        "binary" => STANDARD.encode(&body.data),
+        _ => String::from_utf8(body.data.into()).map_err(|error| error.to_string())?,
+    })))
+}
+
+fn decode(row: &Row, name: &str, settings: &Settings) -> Result<Value, String> {
+    let Some(text) = column::<String>(row, name)?.filter(|text| !text.is_empty()) else {
+        return Ok(Value::Null);
+    };
+    let content_type = column(row, "content_type")?.unwrap_or_default();
+    let content_encoding: String = column(row, "content_encoding")?.unwrap_or_default();
+    let data = match &*content_encoding {
+        "binary" => STANDARD.decode(text).map_err(|error| format!("{name}: {error}"))?,
+        _ => text.into_bytes(),
+    };
+    let body = EncodedBody { content_type, content_encoding, compression: None, data: data.into() };
+    codec::decode(&body, &settings.accept).map_err(|error| error.to_string())
+}

@@ -1,0 +1,102 @@
+//! Asks for the results of all waiting callers at once. Python's workers send no notifications, and `LISTEN` would not
+//! work behind PgBouncer.
+
+use std::pin::pin;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use celeriac_protocol::TaskMeta;
+use tokio::sync::{Notify, watch};
+use tokio::time::{Instant, sleep};
+
+use super::results::Results;
+use super::rows::READY;
+use crate::waiters::{Notice, Waiters};
+use crate::{Error, ResultStore};
+
+const FIRST_DELAY: Duration = Duration::from_millis(5);
+const MAX_DELAY: Duration = Duration::from_millis(250);
+/// How long callers keep waiting while the server is away, so that they outlast its restart.
+const PATIENCE: Duration = Duration::from_secs(20);
+const IDS_PER_QUERY: usize = 1000;
+
+pub(super) struct Poller {
+    results: Arc<Results>,
+    waiters: Arc<Waiters>,
+    new_waiter: Notify,
+    /// Closed when the task that polls has ended: nobody was waiting, or its runtime is gone.
+    running: Mutex<Option<watch::Receiver<()>>>,
+}
+
+impl Poller {
+    pub(super) fn new(results: Arc<Results>) -> Arc<Self> {
+        let (waiters, new_waiter) = (Waiters::polled(), Notify::new());
+        Arc::new(Poller { results, waiters, new_waiter, running: Mutex::default() })
+    }
+
+    pub(super) async fn wait(self: &Arc<Self>, id: &str, store: &dyn ResultStore) -> Result<TaskMeta, Error> {
+        let mut ready = pin!(self.waiters.watch(id).ready(store));
+        self.new_waiter.notify_one();
+        loop {
+            let mut running = self.start();
+            tokio::select! {
+                biased;
+                answer = &mut ready => return answer,
+                error = self.results.pool.closed() => return Err(error),
+                _ = running.changed() => {}
+            }
+        }
+    }
+
+    fn start(self: &Arc<Self>) -> watch::Receiver<()> {
+        let mut running = self.running.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(running) = running.as_ref().filter(|running| running.has_changed().is_ok()) {
+            return running.clone();
+        }
+        let (alive, receiver) = watch::channel(());
+        tokio::spawn(Arc::clone(self).run(alive));
+        running.insert(receiver).clone()
+    }
+
+    async fn run(self: Arc<Self>, _alive: watch::Sender<()>) {
+        let (mut delay, mut last_answer) = (FIRST_DELAY, Instant::now());
+        loop {
+            let (ids, start) = (self.waiters.ids(), Instant::now());
+            if ids.is_empty() {
+                return;
+            }
+            match self.poll(&ids).await {
+                Ok(()) => last_answer = Instant::now(),
+                Err(error) => {
+                    if last_answer.elapsed() >= PATIENCE {
+                        self.waiters.notify_all(&Notice::Failed(error));
+                    }
+                    sleep(MAX_DELAY).await;
+                }
+            }
+            // However many callers come, the server is left alone for half of the time.
+            sleep(start.elapsed().min(MAX_DELAY)).await;
+            delay = tokio::select! {
+                () = sleep(delay) => (delay * 2).min(MAX_DELAY),
+                () = self.new_waiter.notified() => FIRST_DELAY,
+            };
+        }
+    }
+
+    async fn poll(&self, ids: &[String]) -> Result<(), Error> {
+        let results = &*self.results;
+        for ids in ids.chunks(IDS_PER_QUERY) {
+            let ids = &ids.iter().map(String::as_str).collect::<Vec<_>>();
+            for row in results
+                .pool
+                .run("", |session| async move { results.select(&session, ids, READY).await })
+                .await?
+            {
+                let notice =
+                    results.read(&row).map_or_else(Notice::Failed, |meta| Notice::Ready(Arc::new(meta)));
+                self.waiters.notify(row.try_get(0).unwrap_or_default(), notice);
+            }
+        }
+        Ok(())
+    }
+}

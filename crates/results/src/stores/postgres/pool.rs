@@ -1,0 +1,120 @@
+//! Gives each operation a connection of its own, and a time limit.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use tokio::sync::{Semaphore, watch};
+use tokio::time::timeout;
+
+use super::address::Address;
+use super::fault::Fault;
+use super::session::Session;
+use crate::Error;
+
+pub(super) struct Pool {
+    pub(super) address: Address,
+    pub(super) display_url: String,
+    slots: Semaphore,
+    idle: Mutex<Vec<Arc<Session>>>,
+    /// Why the server was last found away. All operations that wait for a slot fail with it, or each of them would wait
+    /// for its own time limit in turn.
+    outage: watch::Sender<String>,
+    is_closed: watch::Sender<bool>,
+}
+
+impl Pool {
+    pub(super) fn new(address: Address, display_url: String) -> Self {
+        Pool {
+            slots: Semaphore::new(address.pool_size),
+            address,
+            display_url,
+            idle: Mutex::default(),
+            outage: watch::Sender::default(),
+            is_closed: watch::Sender::default(),
+        }
+    }
+
+    /// Runs an operation on the task or group `id`. It may run twice: a connection that was idle may be dead, or know
+    /// tables that have changed.
+    ///
+    /// A connection is only used again after a success, so an operation that fails or is dropped needs no rollback.
+    pub(super) async fn run<T, F>(&self, id: &str, operation: impl Fn(Arc<Session>) -> F) -> Result<T, Error>
+    where
+        F: Future<Output = Result<T, Fault>>,
+    {
+        let mut outage = self.outage.subscribe();
+        let _slot = tokio::select! {
+            biased;
+            _ = outage.changed() => return Err(Error::unavailable(&self.display_url, &*outage.borrow())),
+            slot = self.slots.acquire() => slot.map_err(|_| Error::closed(&self.display_url))?,
+        };
+        let mut idle = self.take_idle();
+        loop {
+            let was_idle = idle.is_some();
+            let session = match idle.take() {
+                Some(session) => session,
+                None => self.connect().await?,
+            };
+            let limit = self.address.query_timeout;
+            let Ok(answer) = timeout(limit, operation(Arc::clone(&session))).await else {
+                return Err(self.report_outage(format!("it has not answered within {limit:?}")));
+            };
+            match answer {
+                Ok(answer) => {
+                    self.put_back(session);
+                    return Ok(answer);
+                }
+                Err(Fault::Unfit(reason)) => return Err(Error::Encode { id: id.to_owned(), reason }),
+                Err(Fault::Invalid(reason)) => return Err(Error::Invalid { id: id.to_owned(), reason }),
+                Err(_) if was_idle => {}
+                Err(fault) => return Err(Error::unavailable(&self.display_url, fault)),
+            }
+        }
+    }
+
+    /// Operations that have a connection finish, and all others fail.
+    pub(super) fn close(&self) {
+        self.slots.close();
+        self.is_closed.send_replace(true);
+        self.idle().clear();
+    }
+
+    /// Waits until it is closed, and returns the error for that.
+    pub(super) async fn closed(&self) -> Error {
+        let _ = self.is_closed.subscribe().wait_for(|is_closed| *is_closed).await;
+        Error::closed(&self.display_url)
+    }
+
+    async fn connect(&self) -> Result<Arc<Session>, Error> {
+        let limit = self.address.connect_timeout;
+        // Boxed, so that the futures of all operations stay small.
+        match timeout(limit, Box::pin(Session::connect(&self.address))).await {
+            Ok(Ok(session)) => Ok(Arc::new(session)),
+            Ok(Err(fault)) => Err(self.report_outage(fault.to_string())),
+            Err(_) => Err(self.report_outage(format!("it has not accepted a connection within {limit:?}"))),
+        }
+    }
+
+    fn report_outage(&self, reason: String) -> Error {
+        self.idle().clear();
+        let error = Error::unavailable(&self.display_url, &reason);
+        self.outage.send_replace(reason);
+        error
+    }
+
+    fn take_idle(&self) -> Option<Arc<Session>> {
+        let mut idle = self.idle();
+        idle.retain(|session| !session.client.is_closed());
+        idle.pop()
+    }
+
+    fn put_back(&self, session: Arc<Session>) {
+        let mut idle = self.idle();
+        if !self.slots.is_closed() {
+            idle.push(session);
+        }
+    }
+
+    fn idle(&self) -> MutexGuard<'_, Vec<Arc<Session>>> {
+        self.idle.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

@@ -1,0 +1,144 @@
+//! The operations on results and saved groups, for both layouts.
+
+use std::sync::Arc;
+
+use celeriac_protocol::result::Extended;
+use celeriac_protocol::{State, TaskMeta, Value};
+use tokio_postgres::Row;
+
+use super::fault::Fault;
+use super::pool::Pool;
+use super::rows::{self, READY, column};
+use super::session::Session;
+use super::sweep::Sweep;
+use super::tables::Layout;
+use super::{celery, django};
+use crate::{Error, Settings};
+
+pub(super) struct Results {
+    pub(super) pool: Pool,
+    pub(super) settings: Settings,
+    /// The condition for a row that counts as deleted.
+    expired: String,
+    sweep: Sweep,
+}
+
+impl Results {
+    pub(super) fn new(pool: Pool, settings: Settings) -> Self {
+        let expired = rows::expired(settings.expires().filter(|_| pool.address.cleanup));
+        Results { pool, settings, expired, sweep: Sweep::default() }
+    }
+
+    /// Stores a state by the rules of [`can_replace`](crate::can_replace). One that `is_delayed` replaces a final state
+    /// only if it is final itself.
+    pub(super) async fn store(&self, meta: &TaskMeta, is_delayed: bool) -> Result<(), Error> {
+        let spares_final = meta.state == State::Retry || is_delayed && !meta.state.is_ready();
+        let store = |session: Arc<Session>| async move {
+            self.write(&session, meta, spares_final).await?;
+            if self.pool.address.cleanup {
+                let tables = [&session.tables.tasks.name, &session.tables.groups.name];
+                self.sweep.run(&session, &tables, &self.expired).await;
+            }
+            Ok(())
+        };
+        self.pool.run(&meta.id, store).await
+    }
+
+    pub(super) async fn fetch(&self, id: &str) -> Result<TaskMeta, Error> {
+        let found =
+            self.pool.run(id, |session| async move { self.select(&session, &[id], "true").await }).await?;
+        found.first().map_or_else(|| Ok(TaskMeta::pending(id)), |row| self.read(row))
+    }
+
+    pub(super) async fn forget(&self, id: &str) -> Result<(), Error> {
+        self.pool
+            .run(id, |session| async move { rows::delete(&session.client, &session.tables.tasks, id).await })
+            .await
+    }
+
+    pub(super) async fn save_group(&self, id: &str, group: &Value) -> Result<(), Error> {
+        let save = |session: Arc<Session>| async move {
+            let cells = match self.pool.address.layout {
+                Layout::Django => django::result_cells(group, &self.settings),
+                Layout::Celery { .. } => celery::group_cells(group, &session.tables, &self.settings),
+            };
+            rows::upsert(&session.client, &session.tables.groups, id, &cells.map_err(Fault::Unfit)?, "true")
+                .await
+        };
+        self.pool.run(id, save).await
+    }
+
+    pub(super) async fn restore_group(&self, id: &str) -> Result<Option<Value>, Error> {
+        let select = |session: Arc<Session>| async move {
+            let condition = self.unexpired("true");
+            rows::select(&session.client, &session.tables.groups, &[id], self.columns(), &condition).await
+        };
+        let Some(row) = self.pool.run(id, select).await?.pop() else { return Ok(None) };
+        let group = match self.pool.address.layout {
+            Layout::Django => django::read_result(&row, &self.settings),
+            Layout::Celery { .. } => celery::read_result(&row, &self.settings),
+        };
+        let group = group.map_err(|reason| Error::Invalid { id: id.to_owned(), reason })?;
+        Ok(Some(group).filter(|group| !group.is_null()))
+    }
+
+    /// Writes a state, unless a success is stored, or with `spares_final` any final state.
+    pub(super) async fn write(
+        &self,
+        session: &Session,
+        meta: &TaskMeta,
+        spares_final: bool,
+    ) -> Result<(), Fault> {
+        let cells = match self.pool.address.layout {
+            Layout::Django => django::task_cells(meta, &self.settings),
+            Layout::Celery { .. } => celery::task_cells(meta, &session.tables, &self.settings),
+        };
+        let spared = if spares_final { READY } else { "stored.status = 'SUCCESS'" };
+        let condition = format!("({spared}) IS NOT TRUE OR {}", self.expired);
+        let cells = cells.map_err(Fault::Unfit)?;
+        rows::upsert(&session.client, &session.tables.tasks, &meta.id, &cells, &condition).await
+    }
+
+    /// The rows of those tasks that meet `condition`.
+    pub(super) async fn select(
+        &self,
+        session: &Session,
+        ids: &[&str],
+        condition: &str,
+    ) -> Result<Vec<Row>, Fault> {
+        rows::select(&session.client, &session.tables.tasks, ids, self.columns(), &self.unexpired(condition))
+            .await
+    }
+
+    /// Decodes a row of [`select`](Self::select).
+    pub(super) fn read(&self, row: &Row) -> Result<TaskMeta, Error> {
+        let id: &str = row.try_get(0).unwrap_or_default();
+        let read = || {
+            let meta = match self.pool.address.layout {
+                Layout::Django => django::read_task(row, &self.settings)?,
+                Layout::Celery { .. } => celery::read_task(row, &self.settings)?,
+            };
+            let state = column(row, "status")?.map(State::from_name).unwrap_or_default();
+            Ok(TaskMeta {
+                id: id.to_owned(),
+                traceback: column(row, "traceback")?,
+                date_done: rows::date_done(row).filter(|_| state.is_ready()),
+                state,
+                extended: meta.extended.filter(|extended| *extended != Extended::default()),
+                ..meta
+            })
+        };
+        read().map_err(|reason| Error::Invalid { id: id.to_owned(), reason })
+    }
+
+    fn columns(&self) -> &'static [&'static str] {
+        match self.pool.address.layout {
+            Layout::Django => django::COLUMNS,
+            Layout::Celery { .. } => celery::COLUMNS,
+        }
+    }
+
+    fn unexpired(&self, condition: &str) -> String {
+        format!("{condition} AND ({}) IS NOT TRUE", self.expired)
+    }
+}

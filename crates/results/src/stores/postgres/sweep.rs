@@ -1,0 +1,47 @@
+//! Deletes expired rows in passing, a few at a time.
+
+use std::sync::{Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use super::fault::Fault;
+use super::session::Session;
+use super::tables::Name;
+
+const INTERVAL: Duration = Duration::from_secs(60);
+const BATCH: u64 = 1000;
+
+/// When the last sweep began; `None` if the next one is due.
+#[derive(Default)]
+pub(super) struct Sweep(Mutex<Option<Instant>>);
+
+impl Sweep {
+    /// If it is time, deletes rows that meet `condition`. In that, the row is called `stored`. It must run outside of a
+    /// transaction: a failure is only logged.
+    pub(super) async fn run(&self, session: &Session, tables: &[&Name], condition: &str) {
+        if !self.begin() {
+            return;
+        }
+        for table in tables {
+            let statement = format!(
+                "DELETE FROM {table} WHERE id IN
+                 (SELECT id FROM {table} AS stored WHERE {condition} LIMIT {BATCH} FOR UPDATE SKIP LOCKED)"
+            );
+            match session.client.execute_typed(&statement, &[]).await {
+                Ok(BATCH) => *self.0.lock().unwrap_or_else(PoisonError::into_inner) = None,
+                Ok(_) => {}
+                Err(error) => {
+                    tracing::warn!("Cannot delete the expired rows of {table}: {}", Fault::from(error))
+                }
+            }
+        }
+    }
+
+    fn begin(&self) -> bool {
+        let mut last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_due = last.is_none_or(|last| last.elapsed() >= INTERVAL);
+        if is_due {
+            *last = Some(Instant::now());
+        }
+        is_due
+    }
+}
