@@ -19,7 +19,8 @@ fn distance(one: &str, other: &str) -> usize {
     for (index, letter) in one.chars().enumerate() {
         let mut diagonal = std::mem::replace(&mut row[0], index + 1);
         for (column, theirs) in (1..).zip(other.chars()) {
-            let best = (diagonal + usize::from(letter != theirs)).min(row[column] + 1).min(row[column - 1] + 1);
+            let best =
+                (diagonal + usize::from(letter != theirs)).min(row[column] + 1).min(row[column - 1] + 1);
             diagonal = std::mem::replace(&mut row[column], best);
         }
     }

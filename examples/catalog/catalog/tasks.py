@@ -3,7 +3,20 @@ from itertools import combinations
 
 from celery import shared_task
 
-WORDS = ("steel", "steal", "garden", "harden", "chair", "chain", "table", "cable", "folding", "holding", "lamp", "clamp")
+WORDS = (
+    "steel",
+    "steal",
+    "garden",
+    "harden",
+    "chair",
+    "chain",
+    "table",
+    "cable",
+    "folding",
+    "holding",
+    "lamp",
+    "clamp",
+)
 
 
 @shared_task

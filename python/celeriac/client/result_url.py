@@ -36,8 +36,6 @@ def result_url(app: Any, notes: Notes) -> str:
         url = django_url(backend, notes)
     elif "celery.backends.database" in modules and backend.url.startswith("postgresql"):
         url = sqlalchemy_url(backend)
-        if app.conf.database_table_names or app.conf.database_table_schemas:
-            notes.append("database_table_names, database_table_schemas: a Rust program uses the default tables")
     if not url:
         notes.append(
             f"result_backend: a Rust program has no {type(backend).__name__} on this server, so it stores no results; "
@@ -63,7 +61,10 @@ def sqlalchemy_url(backend: Any) -> str:
 
     url = make_url(backend.url)
     server = authority(url.username, url.password, url.host or "", url.port)
-    return f"db+postgresql://{server}/{quote(url.database or '', safe='')}{query(dict(url.query))}"
+    options, conf = dict(url.query), backend.app.conf
+    for part, given in (("table", conf.database_table_names), ("schema", conf.database_table_schemas)):
+        options.update({f"{kind}_{part}": (given or {}).get(kind) for kind in ("task", "group")})
+    return f"db+postgresql://{server}/{quote(url.database or '', safe='')}{query(options)}"
 
 
 def django_url(backend: Any, notes: Notes) -> str:
@@ -85,7 +86,7 @@ def django_url(backend: Any, notes: Notes) -> str:
 
 def is_libpq_option(name: str) -> bool:
     """The others are for Django or psycopg."""
-    return name.startswith("ssl") or name in ("options", "connect_timeout")
+    return name.startswith("ssl") or name in ("options", "connect_timeout", "application_name")
 
 
 def redis_url(app: Any, given: dict[str, Any], notes: Notes) -> str:

@@ -42,7 +42,9 @@ fn kill_again_and_again(program: Program, pool: &str, mut project: Project) {
     let rounds = rounds();
     let (mut dice, tasks) = (Dice::new(), TASKS * rounds);
     eprintln!("CELERIAC_TEST_SEED={}", dice.0);
-    project.json(&["killed.py", &tasks.to_string()]);
+    let sender = Process::start(project.any_command("python").args(["killed.py", &tasks.to_string()]));
+    // The long form sends a quarter of a million tasks.
+    assert!(sender.wait(DEADLINE * 10).success(), "{}", sender.log());
     for _ in 0..rounds {
         let before = size(project);
         let worker = start(project, program, pool);
