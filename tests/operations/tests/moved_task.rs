@@ -124,7 +124,8 @@ from celery import Celery
 app = Celery('shop', broker=os.environ['ADDRESSES'], backend=os.environ['STORE'])
 app.conf.broker_transport_options = {'global_keyprefix': 'shop:'}
 app.conf.task_routes = {'tasks.add': os.environ['QUEUE']}
-app.task(name='send_mail', queue='mail')(lambda: None)
+@app.task(name='send_mail', queue='mail')
+def send_mail(): pass
 ";
 
 #[test]
