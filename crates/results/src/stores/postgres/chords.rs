@@ -161,8 +161,14 @@ impl Chords {
         let meta = part.meta();
         // Python and `celery.chord_unlock` read the parts from the results, so even an ignored result must be there.
         self.results.write(session, &meta, true).await?;
-        let encoded = record.counter.is_none().then(|| self.results.settings.encode(&meta));
-        let encoded = encoded.transpose().map_err(|error| Fault::Unfit(error.to_string()))?;
+        let encoded = match (record.counter, record.size) {
+            (Some(_), _) => None,
+            (None, Some(_)) => {
+                Some(self.results.settings.encode(&meta).map_err(|error| Fault::Unfit(error.to_string()))?)
+            }
+            // The size may follow. If not, nobody reads this copy, and a pickle holds more than some serializers do.
+            (None, None) => self.results.settings.encode(&meta).ok(),
+        };
         if record.add(part, encoded.as_deref()).await?
             && let Some(counter) = counter
         {

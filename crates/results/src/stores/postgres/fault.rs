@@ -30,8 +30,8 @@ impl From<tokio_postgres::Error> for Fault {
         let (code, message) = (answer.code(), answer.message().to_owned());
         if *code == SqlState::INVALID_AUTHORIZATION_SPECIFICATION {
             Fault::NotAdmitted(message)
-        } else if code.code().starts_with("22") {
-            // The class of data exceptions, such as an id that is too long for its column.
+        } else if matches!(code.code().get(..2), Some("22" | "54")) {
+            // Data exceptions and exceeded limits, such as an id that is too long for its column or index.
             Fault::Unfit(message)
         } else {
             Fault::Unavailable(message)

@@ -14,7 +14,7 @@ pub(super) struct Record<'a> {
     client: &'a Client,
     tables: &'a ChordTables,
     group: &'a str,
-    size: Option<i64>,
+    pub(super) size: Option<i64>,
     counted: i64,
     /// The primary key of Django's counter in which the parts were counted.
     pub(super) counter: Option<i64>,
