@@ -14,6 +14,7 @@ mod extractors;
 mod large_groups;
 mod long_chains;
 mod middleware;
+mod postgres;
 mod python_types;
 mod result_store;
 mod routes;

@@ -9,6 +9,7 @@
 //! | `failure` | tells errbacks what has failed |
 //! | `chord` | counts the parts of chords, calls their bodies, and ends the tasks that never run |
 //! | `accumulate` | Celery's task that turns the results of a group into one result |
+//! | `unlock` | Celery's task that calls the body of a chord where the store counts no parts |
 //! | `budget` | keeps the wait for the results of a large group linear |
 
 mod accumulate;
@@ -20,6 +21,7 @@ mod open;
 mod replace;
 mod send;
 mod signatures;
+mod unlock;
 
 pub(crate) use self::accumulate::Accumulate;
 pub use self::accumulate::accumulate;
@@ -31,3 +33,4 @@ pub(crate) use self::failure::describe as describe_failure;
 pub(crate) use self::replace::{in_place_of, stamped_headers};
 pub use self::send::start;
 pub use self::signatures::{chain, chord, group};
+pub(crate) use self::unlock::Unlock;

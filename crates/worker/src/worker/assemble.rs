@@ -20,7 +20,7 @@ use crate::execute::{
 use crate::observe::counters::Counters;
 use crate::observe::events::{Dispatcher, DispatcherSettings, EventFormat, Observer};
 use crate::publish::Producer;
-use crate::publish::canvas::{Accumulate, Chords};
+use crate::publish::canvas::{Accumulate, Chords, Unlock};
 use crate::recovery::{RecoveryLog, RecoverySettings};
 use crate::request::revokes::{RevokedResults, Revokes};
 use crate::request::{HeldRequests, TaskEntries};
@@ -174,6 +174,10 @@ impl Assembly {
                 if self.registry.task(Accumulate.name()).is_none() {
                     self.registry.add(Accumulate);
                 }
+                let unlock = Unlock(Arc::new(self.chords(&shared.settings)));
+                if self.store.needs_chord_members() && self.registry.task(unlock.name()).is_none() {
+                    self.registry.add(unlock);
+                }
                 self.native_executor(shared)
             }
         };
@@ -192,6 +196,15 @@ impl Assembly {
         }
     }
 
+    fn chords(&self, settings: &Settings) -> Chords {
+        Chords {
+            producer: self.producer.clone(),
+            store: self.store.clone(),
+            retry: settings.result_retry,
+            join_timeout: settings.result_chord_join_timeout,
+        }
+    }
+
     fn native_executor(&self, shared: &Shared) -> HostedExecutor {
         let settings = &shared.settings;
         let tracer = Arc::new(Tracer {
@@ -203,12 +216,7 @@ impl Assembly {
             retry: settings.result_retry,
             store: self.store.clone(),
             environment: Arc::new(self.registry.environment.clone()),
-            chords: Chords {
-                producer: self.producer.clone(),
-                store: self.store.clone(),
-                retry: settings.result_retry,
-                join_timeout: settings.result_chord_join_timeout,
-            },
+            chords: self.chords(settings),
             events: shared.events.clone(),
             revokes: shared.revokes.clone(),
             producer: self.producer.clone(),

@@ -90,6 +90,27 @@ impl Chords {
         }
     }
 
+    /// Calls or fails the body of a chord whose header is complete, unless another worker has done so.
+    pub(super) async fn unlock(
+        &self,
+        ended: Ended<'_>,
+        group: &str,
+        header: &ChordHeader,
+        body: &Signature,
+    ) -> bool {
+        let claimant = &new_id();
+        match self.retry.insist(group, || self.store.renew_chord_claim(group, claimant)).await {
+            Ok(true) => {}
+            Ok(false) => return true,
+            Err(_) => return false,
+        }
+        match self.holding_claim(ended, group, claimant, || self.call(ended, group, header, body)).await {
+            Next::Nothing => true,
+            Next::Abandon(abandoned) => self.end_all(ended, *abandoned).await,
+            Next::RunAgain => false,
+        }
+    }
+
     /// Ends the steps that never run after a failure: a client may wait for them, or a chord count them
     /// (`celery/backends/base.py`, `mark_as_failure`, which does not look into groups and chords).
     pub(crate) async fn abandon(&self, ended: Ended<'_>, steps: Vec<Signature>, failure: &TaskMeta) -> bool {

@@ -224,6 +224,26 @@ fn last_task(signature: &Signature, depth: usize) -> Result<Option<Signature>, S
     inner.map_or(Ok(None), |inner| last_task(&inner, depth + 1))
 }
 
+/// The id of the task with which a member of a header ends. If there is none, the member gets one for that task.
+///
+/// # Errors
+/// When it is nested too deeply.
+pub(super) fn end_id(member: &mut Signature, depth: usize) -> Result<String, SendError> {
+    fn given(signature: &Signature, depth: usize) -> Result<Option<String>, SendError> {
+        check_depth(depth)?;
+        let last = match signature.subtask_type.as_deref() {
+            Some("chord") => body(signature),
+            Some("chain") => splice(signature.kwargs.get("tasks").cloned(), "chain", depth)?.pop(),
+            _ => None,
+        };
+        let inner = last.map_or(Ok(None), |last| given(&last, depth + 1))?;
+        Ok(inner.or_else(|| text(&signature.options, "task_id")))
+    }
+    let id = given(member, depth)?.unwrap_or_else(new_id);
+    fill(&mut member.options, "task_id", id.as_str());
+    Ok(id)
+}
+
 /// The tasks of a group or chain. A nested one of the same kind is replaced by its tasks. In a chain, so is a group of
 /// one task (`maybe_unroll_group`) or none; before Celery 5.7, a chord waited forever for the end of an empty one.
 fn splice(list: Option<Value>, kind: &str, depth: usize) -> Result<Vec<Signature>, SendError> {

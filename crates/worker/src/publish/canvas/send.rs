@@ -1,12 +1,13 @@
 //! Sends signatures: tasks, chains, groups and chords.
 
 use celeriac_protocol::{Signature, TaskHeaders, Value};
-use celeriac_results::ResultStore;
+use celeriac_results::{ResultStore, Saved};
 use futures_util::future::BoxFuture;
 use futures_util::{StreamExt, TryStreamExt, stream};
 
-use super::open::{Opened, open};
-use super::signatures::{fill, new_id, prepend, text};
+use super::accumulate::accumulate;
+use super::open::{Opened, end_id, open};
+use super::signatures::{UNLOCK, fill, new_id, prepend, text};
 use crate::error::SendError;
 use crate::publish::{Call, Producer, retry_until_sent};
 
@@ -59,13 +60,39 @@ impl SignatureSender<'_> {
                 Opened::Group { members, args, outer_body } => {
                     self.members(members, &args, outer_body, depth).await
                 }
-                Opened::Chord { id, members, args, body } => {
-                    self.deliver(|| async { Ok(self.store.set_chord_size(&id, members.len()).await?) })
-                        .await?;
+                Opened::Chord { id, mut members, args, body } => {
+                    self.start_chord(&id, &mut members, &body, depth).await?;
                     self.members(members, &args, Some(body.into_value()), depth).await
                 }
             }
         })
+    }
+
+    /// Arranges that the body is called when all members have ended (`celery/backends/base.py`, `apply_chord`).
+    async fn start_chord(
+        &self,
+        group: &str,
+        members: &mut [Signature],
+        body: &Signature,
+        depth: usize,
+    ) -> Result<(), SendError> {
+        if !self.store.needs_chord_members() {
+            let size = members.len();
+            return self.deliver(|| async { Ok(self.store.set_chord_size(group, size).await?) }).await;
+        }
+        let ids = members.iter_mut().map(|member| end_id(member, depth)).collect::<Result<Vec<_>, _>>()?;
+        self.deliver(|| async {
+            if self.store.set_chord_members(group, &ids).await? {
+                return Ok(());
+            }
+            let mut unlock = Signature::new(UNLOCK, vec![group.into(), body.clone().into_value()]);
+            unlock.kwargs.insert("result", ids.iter().map(|id| Saved::result(id)).collect::<Vec<_>>());
+            // It goes where the body goes, because no worker may consume the default queue.
+            unlock.options = accumulate(Some(body)).options;
+            unlock.options.insert("countdown", 1);
+            self.task(unlock).await.map(drop)
+        })
+        .await
     }
 
     async fn task(&self, signature: Signature) -> Result<String, SendError> {

@@ -2,6 +2,9 @@
 
 use celeriac_protocol::{Map, Signature, Value};
 
+/// The task that polls for the end of a chord.
+pub(super) const UNLOCK: &str = "celery.chord_unlock";
+
 /// A chain of these steps.
 pub fn chain(steps: Vec<Signature>) -> Signature {
     compound("chain", [("tasks", list(steps))])

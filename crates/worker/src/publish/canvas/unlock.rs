@@ -1,0 +1,85 @@
+//! `celery.chord_unlock` (`celery/app/builtins.py`). Where the store counts no parts, it looks at their results until it
+//! can call the body. It goes to the queue of the body, so a worker for that must know it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use celeriac_protocol::{Map, Signature, Value};
+use celeriac_results::{ChordHeader, Error, Saved};
+
+use super::chord::{Chords, Ended};
+use super::signatures::UNLOCK;
+use crate::task::{ArgumentError, NativeTask, RetryOptions, Run, Task, TaskOptions};
+
+/// The default of `result_chord_retry_interval`.
+const INTERVAL: Duration = Duration::from_secs(1);
+
+pub(crate) struct Unlock(pub(crate) Arc<Chords>);
+
+impl NativeTask for Unlock {
+    fn name(&self) -> &str {
+        UNLOCK
+    }
+
+    fn options(&self) -> TaskOptions {
+        TaskOptions {
+            // A chord that loses it never ends. If it runs twice, only one run gets the claim to call the body.
+            acks_late: Some(true),
+            ignore_result: Some(true),
+            max_retries: None,
+            default_retry_delay: INTERVAL,
+            ..TaskOptions::default()
+        }
+    }
+
+    fn prepare(&self, task: &Task, args: Vec<Value>, mut kwargs: Map) -> Result<Run, ArgumentError> {
+        let invalid =
+            || ArgumentError::new("chord_unlock() needs the id of a group, a body and a list `result`");
+        let (Ok([Value::String(group), body]), Some(Value::List(members))) =
+            (<[Value; 2]>::try_from(args), kwargs.remove("result"))
+        else {
+            return Err(invalid());
+        };
+        let body = Signature::from_value(body).map_err(|_| invalid())?;
+        let number = |name| kwargs.get(name).and_then(Value::as_f64);
+        let retry = RetryOptions {
+            countdown: number("interval").and_then(|seconds| Duration::try_from_secs_f64(seconds).ok()),
+            max_retries: number("max_retries").map(|limit| limit as u32),
+            ..RetryOptions::default()
+        };
+        let (chords, task) = (Arc::clone(&self.0), task.clone());
+        Ok(Run::Async(Box::pin(async move {
+            let headers = &*task.request().headers;
+            let ended = Ended { headers, reply_to: None, again: true, settled: false, stores_errors: true };
+            let is_done = match header(&chords, &group, members).await {
+                Ok(Some(header)) => chords.unlock(ended, &group, &header, &body).await,
+                Ok(None) => false,
+                Err(error) => {
+                    tracing::warn!("Cannot read the results of the chord {group}: {error}");
+                    false
+                }
+            };
+            if is_done { Ok(Value::Null) } else { Err(task.retry_with(retry)) }
+        })))
+    }
+}
+
+/// The header, once all its parts have ended. The error is one that another attempt may not have.
+async fn header(chords: &Chords, group: &str, members: Vec<Value>) -> Result<Option<ChordHeader>, Error> {
+    let is_flat = members.iter().all(|member| matches!(Saved::read(member), Some(Saved::Result(_))));
+    let saved = Saved::group(group, members);
+    let (ids, mut parts) = (Saved::ids(&saved), Vec::new());
+    // The last part is the most likely to be missing.
+    for id in ids.iter().rev() {
+        match chords.store.fetch(id).await {
+            Ok(part) if part.state.is_ready() => parts.push(part),
+            Ok(_) => return Ok(None),
+            Err(error) if error.is_recoverable() => return Err(error),
+            // The join asks for it again, and fails the chord with the same error.
+            Err(_) => {}
+        }
+    }
+    parts.reverse();
+    let needs_structure = !is_flat || parts.len() < ids.len();
+    Ok(Some(ChordHeader { parts, saved: needs_structure.then_some(saved) }))
+}
