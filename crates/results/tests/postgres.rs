@@ -14,7 +14,14 @@ use celeriac_results::{ResultStore, Settings};
 use celeriac_testkit::{PgBouncer, postgres};
 
 fn open(url: &str) -> Arc<dyn ResultStore> {
-    celeriac_results::open(url, Settings::default(), None).unwrap()
+    open_with(url, Settings::default())
+}
+
+/// A busy machine may miss the default time limits. Those of the URL override these.
+fn open_with(url: &str, settings: Settings) -> Arc<dyn ResultStore> {
+    let (address, parameters) = url.split_once('?').unwrap_or((url, ""));
+    let url = format!("{address}?connect_timeout=120&query_timeout=120&{parameters}");
+    celeriac_results::open(&url, settings, None).unwrap()
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -59,7 +66,7 @@ impl Fixture for Postgres {
         let url =
             self.bouncer.as_ref().map_or_else(|| postgres().url(database), |bouncer| bouncer.url(database));
         let url = format!("{}?cleanup=true", self.layout.url(&url));
-        let open = || celeriac_results::open(&url, settings.clone(), None).unwrap();
+        let open = || open_with(&url, settings.clone());
         Stores { caller: open(), worker: open() }
     }
 
