@@ -40,7 +40,9 @@ def sleep(seconds: float) -> None:
     select.select([], [], [], seconds)
 
 
-functional.sleep = sleep  # between kombu's retries
+# kombu sleeps between its retries, and celeriac while it waits for a store or for the claim of a chord.
+for module in filter(None, (time, functional, sys.modules.get("celeriac.wire"))):
+    vars(module)["sleep"] = sleep
 
 
 @app.task
