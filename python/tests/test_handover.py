@@ -73,7 +73,7 @@ class HandOver(unittest.TestCase):
 
         own = runpy.run_path(f"{ROOT}/python/handover/arguments.py")
         page = (ROOT / "docs/reference/command-line.md").read_text()
-        commands = set(re.findall(r"^## ([a-z]+)", page, re.M)) - set(celery.commands) - {"run"}
+        commands = set(re.findall(r"^## ([a-z-]+)", page, re.M)) - set(celery.commands) - {"run"}
         self.assertLessEqual(commands, set(own["OWN_COMMANDS"]))
         options = re.findall(r"^\| `(--[a-z-]+)( \S+)?` \|.*\| `CELERIAC_\w+` \|", page, re.M)
         self.assertEqual({name: bool(value) for name, value in options}, own["OWN_OPTIONS"])
