@@ -87,6 +87,12 @@ while True:
 fn two_connections_and_three_channels_with_everything_on() {
     let vhost = rabbitmq().vhost();
     let worker = ours(&vhost, "w1", &["-E", "result_backend=rpc://"]);
+    // Late figures of the start also have three channels: one that is closed by now, and not yet that of the tasks.
+    eventually(DEADLINE, "the figures of both consuming channels", || {
+        let channels = rabbitmq().management(&format!("vhosts/{}/channels", vhost.name()));
+        let consumes = |channel: &&Value| channel["consumer_count"].as_u64() > Some(0);
+        (channels.as_array()?.iter().filter(consumes).count() == 2).then_some(())
+    });
     let links_of_idle = links(&vhost, (2, 3));
     let script = format!("from pyapp import app\n{BUSY}");
     let mut command = Python::find().command();
