@@ -1,7 +1,7 @@
 //! The state of a running call: what its task stores itself, and whether the worker has ended it.
 
 use std::fmt;
-use std::panic::RefUnwindSafe;
+use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -24,6 +24,7 @@ pub(crate) struct Status {
 
 // A panic leaves nothing of it half changed.
 impl RefUnwindSafe for Status {}
+impl UnwindSafe for Status {}
 
 impl Status {
     pub(crate) fn new(
