@@ -12,9 +12,10 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from .commands import CELERIAC, HELLO
-from .pages import README, Snippet, pages, snippets
+from .pages import DOCS, README, Snippet, pages, snippets
 from .tutorial import TUTORIAL
 
+MOVE_A_TASK = DOCS / "guides/move-a-task.md"
 #: How long a worker may take to start, and any other line to end, in seconds.
 PATIENCE = 60
 #: What installs or builds: that is done already.
@@ -88,8 +89,8 @@ class Runner:
 def run(programs: Path) -> Iterator[str]:
     """Runs the snippets of all pages that need nothing of the reader."""
     for page in pages():
-        if page == TUTORIAL:
-            # `cargo xtask tutorial` follows it.
+        if page in (TUTORIAL, MOVE_A_TASK):
+            # `cargo xtask tutorial` follows the first. The second needs a database, so the tests `moved_task` do.
             continue
         chosen = [snippet for snippet in snippets(page) if snippet.language in ("sh", "python") and snippet.runs]
         with tempfile.TemporaryDirectory(prefix="celeriac-docs-") as folder:
