@@ -5,21 +5,20 @@ mod settings;
 
 use std::collections::BTreeMap;
 use std::io::Write;
-use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
 use std::process::ExitCode;
+use std::sync::Arc;
 
-use anyhow::{Context, Result, anyhow};
+use anyhow::{Context, Result};
 use celeriac::Route;
-use celeriac::cli::parts;
 use celeriac::exported::{Exported, Secrets};
 use celeriac_protocol::{Map, Value, from_value};
-use celeriac_python::client::MonitorStart;
+use celeriac_python::client::{AppLink, MonitorStart};
 use celeriac_worker::{Registry, Router};
 use clap::Parser;
 use serde::Deserialize;
 
-use crate::python::{self, Stop, inherited, link};
+use crate::python::{self, Stop, link};
 
 /// Write what a Rust program needs of the app's settings: broker, queues, routes, serializers and result store.
 ///
@@ -59,14 +58,10 @@ pub fn run(words: &[String], at: usize) -> Result<ExitCode, Stop> {
 }
 
 pub fn run_messenger(words: &[String], at: usize) -> Result<ExitCode, Stop> {
-    let socket = words.get(at + 1).and_then(|fd| inherited::socket(fd));
-    let socket = socket.ok_or_else(|| anyhow!("this command is internal; use `celeriac export-config`"))?;
-    parts::on_one_thread(|| serve(socket))??;
-    Ok(ExitCode::SUCCESS)
+    link::run(words.get(at + 1), "export-config", serve)
 }
 
-async fn serve(socket: UnixStream) -> Result<(), Stop> {
-    let Some((link, start)) = link::open(socket).await? else { return Ok(()) };
+async fn serve(link: Arc<AppLink>, start: Value) -> Result<(), Stop> {
     let code = export(&start).map_or_else(|error| Stop::from(error).print(), |()| 0);
     link.finish("exit", i64::from(code).into()).await;
     Ok(())

@@ -1,10 +1,9 @@
 //! The process that runs `monitor` or `failed` for a Python app.
 
-use std::os::unix::net::UnixStream;
 use std::process::ExitCode;
 use std::sync::Arc;
 
-use anyhow::{Result, anyhow};
+use anyhow::Result;
 use celeriac::cli::parts;
 use celeriac_broker::PublisherConnection;
 use celeriac_monitor::Client;
@@ -14,18 +13,14 @@ use celeriac_worker::Producer;
 
 use super::command::Command;
 use super::python_app::PythonApp;
-use crate::python::{Stop, failover, inherited, link};
+use crate::python::{Stop, failover, link};
 
 /// Runs until the command ends, or the app's process stops it or has ended.
 pub fn run(words: &[String], at: usize) -> Result<ExitCode, Stop> {
-    let socket = words.get(at + 1).and_then(|fd| inherited::socket(fd));
-    let socket = socket.ok_or_else(|| anyhow!("this command is internal; use `celeriac monitor`"))?;
-    parts::on_one_thread(|| serve(socket))??;
-    Ok(ExitCode::SUCCESS)
+    link::run(words.get(at + 1), "monitor", serve)
 }
 
-async fn serve(socket: UnixStream) -> Result<(), Stop> {
-    let Some((link, start)) = link::open(socket).await? else { return Ok(()) };
+async fn serve(link: Arc<AppLink>, start: Value) -> Result<(), Stop> {
     let stopped = async {
         while link.responds().await {
             link.interrupted().await;

@@ -1,18 +1,40 @@
-//! The start of the messenger of a scheduler or a monitor.
+//! The start of the messenger of a scheduler, a monitor or `export-config`.
 
 use std::os::unix::net::UnixStream;
+use std::process::ExitCode;
 use std::sync::Arc;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, anyhow};
+use celeriac::cli::parts;
 use celeriac_protocol::Value;
 use celeriac_python::client::AppLink;
 use futures_util::FutureExt;
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::credentials::AskApp;
+use super::error::Stop;
+use super::inherited;
+
+/// Runs the messenger of a command. `serve` gets the link at the descriptor `fd`, and its first message.
+pub fn run<F>(
+    fd: Option<&String>,
+    command: &str,
+    serve: fn(Arc<AppLink>, Value) -> F,
+) -> Result<ExitCode, Stop>
+where
+    F: Future<Output = Result<(), Stop>>,
+{
+    let socket = fd.and_then(|fd| inherited::socket(fd));
+    let socket = socket.ok_or_else(|| anyhow!("this command is internal; use `celeriac {command}`"))?;
+    parts::on_one_thread(|| async move {
+        let Some((link, start)) = open(socket).await? else { return Ok(()) };
+        serve(link, start).await
+    })??;
+    Ok(ExitCode::SUCCESS)
+}
 
 /// The link to the app's process, and its first message. `None` if that process has ended.
-pub async fn open(socket: UnixStream) -> Result<Option<(Arc<AppLink>, Value)>> {
+async fn open(socket: UnixStream) -> Result<Option<(Arc<AppLink>, Value)>> {
     // A terminal or a service manager signals all processes, and Python decides.
     for kind in [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup(), SignalKind::quit()] {
         drop(signal(kind).context("cannot install signal handlers")?);

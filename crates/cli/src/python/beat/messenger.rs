@@ -1,7 +1,6 @@
 //! The process that talks to the broker for the scheduler of a Python app.
 
 use std::convert::Infallible;
-use std::os::unix::net::UnixStream;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,7 +17,7 @@ use tokio::sync::watch;
 
 use super::metrics;
 use crate::python::error::Stop;
-use crate::python::{failover, inherited, link};
+use crate::python::{failover, link};
 
 /// When Python is first told the last runs, and how often then. Celery writes its file at the same interval.
 const FIRST_REPORT: Duration = Duration::from_secs(2);
@@ -26,14 +25,10 @@ const REPORT: Duration = Duration::from_secs(180);
 
 /// Runs until the app's process stops it or has ended.
 pub fn run(words: &[String], at: usize) -> Result<ExitCode, Stop> {
-    let socket = words.get(at + 1).and_then(|fd| inherited::socket(fd));
-    let socket = socket.ok_or_else(|| anyhow!("this command is internal; use `celeriac beat`"))?;
-    parts::on_one_thread(|| serve(socket))??;
-    Ok(ExitCode::SUCCESS)
+    link::run(words.get(at + 1), "beat", serve)
 }
 
-async fn serve(socket: UnixStream) -> Result<(), Stop> {
-    let Some((link, start)) = link::open(socket).await? else { return Ok(()) };
+async fn serve(link: Arc<AppLink>, start: Value) -> Result<(), Stop> {
     let start = Start::read(&{ start }).map_err(|error| anyhow!(error));
     match async { work(&link, start?).await }.await {
         Ok(last_runs) => link.finish("stopped", last_runs).await,
