@@ -130,7 +130,8 @@ struct Turn<'a> {
     heard: Instant,
     complaints: u64,
     verdicts: JoinSet<(RecordId, bool)>,
-    sending: JoinSet<()>,
+    /// Ticks and answers. Each returns its id if it is a tick that the broker cannot take at the moment.
+    sending: JoinSet<Option<String>>,
 }
 
 impl Turn<'_> {
@@ -158,8 +159,8 @@ impl Turn<'_> {
                 Some(Ok((id, is_done))) = self.verdicts.join_next() => self.judge.judged(&id, is_done, Instant::now()),
                 _ = steps.tick() => {
                     self.judge.expire(Instant::now(), wall::now() as u64);
+                    self.forget_refused_tick();
                     self.send_tick();
-                    while self.sending.try_join_next().is_some() {}
                 }
             }
             self.settle().await?;
@@ -204,7 +205,18 @@ impl Turn<'_> {
         if !is_on_its_way && self.judge.prepare_tick(Instant::now(), |record| self.log.is_gone(record)) {
             let (log, id) = (self.log.clone(), Uuid::new_v4().to_string());
             self.tick = Some((id.clone(), Instant::now()));
-            self.sending.spawn(async move { drop(log.write(&Entry::Tick(id)).await) });
+            self.sending.spawn(async move {
+                let written = log.write(&Entry::Tick(id.clone())).await;
+                written.is_err_and(|error| error.is_recoverable()).then_some(id)
+            });
+        }
+    }
+
+    /// It will not come back, and questions would wait for its timeout.
+    fn forget_refused_tick(&mut self) {
+        while let Some(sent) = self.sending.try_join_next() {
+            let refused = sent.ok().flatten();
+            self.tick.take_if(|(id, _)| Some(&*id) == refused.as_ref());
         }
     }
 
@@ -216,7 +228,10 @@ impl Turn<'_> {
                     .spawn(async move { (id, verdict::fail_recorded(&consumer, &hostname, task).await) });
             }
             Decision::Answer { queue, serial, answer } => {
-                self.sending.spawn(async move { log.reply(&queue, &Entry::Answer { serial, answer }).await });
+                self.sending.spawn(async move {
+                    log.reply(&queue, &Entry::Answer { serial, answer }).await;
+                    None
+                });
             }
         }
     }
