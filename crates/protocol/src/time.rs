@@ -34,6 +34,11 @@ pub(crate) fn iso_naive(time: NaiveDateTime) -> String {
 }
 
 pub(crate) fn iso_clock(time: NaiveTime) -> String {
-    let format = if time.nanosecond() / 1000 == 0 { "%H:%M:%S" } else { "%H:%M:%S%.6f" };
-    time.format(format).to_string()
+    let (hour, minute) = (time.hour(), time.minute());
+    // A leap second has more than a billion nanoseconds.
+    let second = time.second() + time.nanosecond() / 1_000_000_000;
+    match time.nanosecond() / 1000 % 1_000_000 {
+        0 => format!("{hour:02}:{minute:02}:{second:02}"),
+        micros => format!("{hour:02}:{minute:02}:{second:02}.{micros:06}"),
+    }
 }

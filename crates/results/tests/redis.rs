@@ -102,7 +102,7 @@ async fn successes_in_other_formats_are_not_replaced() {
 }
 
 #[tokio::test]
-async fn storing_a_result_takes_one_command() {
+async fn concurrent_results_share_one_command() {
     let server = celeriac_testkit::Redis::start();
     let store = open(&server.url(0), Settings::default());
     store.store(&TaskMeta::success(id(), 1), None).await.unwrap();
@@ -115,7 +115,7 @@ async fn storing_a_result_takes_one_command() {
         line.split(',').next()?.parse::<u32>().ok()
     };
     // Redis also counts the commands that the script calls. Only `evalsha` is a round trip.
-    assert_eq!((calls("evalsha"), calls("eval"), calls("multi")), (Some(100), None, None), "{stats}");
+    assert_eq!((calls("evalsha"), calls("eval"), calls("multi")), (Some(1), None, None), "{stats}");
     assert_eq!(
         (calls("get"), calls("strlen"), calls("setex"), calls("publish")),
         (None, Some(100), Some(100), Some(100)),

@@ -10,9 +10,10 @@
 //! | file | job |
 //! |---|---|
 //! | `connection` | the connection for commands, with reconnects and retries |
-//! | `writer`, `lua/store_result.lua` | stores one result, if it may replace the current state |
+//! | `writer`, `lua/store_result.lua` | stores results that may replace the current states |
 //! | `write_queue` | keeps results in memory while Redis is unavailable |
-//! | `fetcher` | combines concurrent reads into one command |
+//! | `fetcher` | reads results |
+//! | `batcher` | combines concurrent reads, or writes, into one command |
 //! | `subscriber` | receives notifications for the callers that wait |
 //! | `chords`, `chord_part`, the other files in `lua` | count the parts of chords, and say who calls the body |
 //! | `transaction` | writes large values, which would be slow in a script |
@@ -21,9 +22,10 @@
 //! | `keys`, `script` | the names of keys; Lua scripts by their hash |
 //!
 //! A program may use a store in several tokio runtimes, one after the other. The tasks of `write_queue`,
-//! `fetcher` and `subscriber` end with the runtime that spawned them. The callers that depend on them notice
+//! `batcher` and `subscriber` end with the runtime that spawned them. The callers that depend on them notice
 //! it, and start them again.
 
+mod batcher;
 mod chord_part;
 mod chords;
 mod connection;
@@ -62,7 +64,7 @@ pub struct RedisStore {
     connection: Arc<Connection>,
     keys: Arc<Keys>,
     settings: Arc<Settings>,
-    fetcher: Arc<Fetcher>,
+    fetcher: Fetcher,
     write_queue: Arc<WriteQueue>,
     chords: Chords,
     waiters: Arc<Waiters>,

@@ -115,6 +115,19 @@ impl Connection {
         }
     }
 
+    /// Sends a command now if there is a connection, and never later. `None` for any error.
+    pub(super) async fn try_once(&self, command: &Cmd) -> Option<redis::Value> {
+        let (mut socket, number) = match &*self.state.try_lock().ok()? {
+            State::Connected(socket, number) => (socket.clone(), *number),
+            _ => return None,
+        };
+        let answer = socket.send_packed_command(command).await.and_then(redis::Value::extract_error);
+        if answer.as_ref().is_err_and(is_lost) {
+            self.discard(number).await;
+        }
+        answer.ok()
+    }
+
     /// Returns the connection and its number. Connects if necessary.
     async fn connect(&self) -> Result<(Socket, u64), Failure> {
         let mut state = self.state.lock().await;

@@ -18,6 +18,13 @@ impl Script {
         Script { code, hash: redis::Script::new(code).get_hash().to_owned() }
     }
 
+    /// A call that still needs its keys and arguments. It fails if Redis does not know the script.
+    pub(super) fn by_hash(&self) -> Cmd {
+        let mut call = Cmd::new();
+        call.arg("EVALSHA").arg(&self.hash);
+        call
+    }
+
     /// Runs the script by its hash, or by its code if Redis does not know it yet.
     ///
     /// `add_arguments` adds the number of keys, the keys and the arguments. Its second parameter is whether

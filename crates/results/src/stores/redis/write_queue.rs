@@ -20,6 +20,7 @@ use tokio::sync::{Notify, oneshot};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
+use super::batcher::Batcher;
 use super::writer::{EncodedState, Writer};
 use crate::Error;
 
@@ -38,7 +39,7 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The results that are not written yet. No result overtakes another one, because the states of a task must
 /// be written in their order.
 pub(super) struct WriteQueue {
-    writer: Writer,
+    writer: Arc<Batcher<Writer>>,
     state: Mutex<State>,
     /// Notified when there is more space in the queue, and when the task must be spawned again.
     progress: Notify,
@@ -65,7 +66,7 @@ struct Entry {
 impl WriteQueue {
     pub(super) fn new(writer: Writer) -> Arc<Self> {
         Arc::new(WriteQueue {
-            writer,
+            writer: Batcher::new(writer),
             state: Mutex::default(),
             progress: Notify::new(),
             is_draining: AtomicBool::new(false),
@@ -87,7 +88,7 @@ impl WriteQueue {
             self.ensure_draining();
             tokio::select! {
                 answer = &mut written => {
-                    return answer.unwrap_or_else(|_| Err(self.writer.connection.closed()));
+                    return answer.unwrap_or_else(|_| Err(self.writer.batch.connection.closed()));
                 }
                 () = aborted => {}
             }
@@ -111,7 +112,7 @@ impl WriteQueue {
             {
                 let state = self.lock();
                 if state.is_closed {
-                    return Err(self.writer.connection.closed());
+                    return Err(self.writer.batch.connection.closed());
                 }
                 if state.queue.len() < MAX_COUNT && state.bytes < MAX_BYTES {
                     break;
@@ -139,7 +140,7 @@ impl WriteQueue {
             let _ = timeout(CLOSE_TIMEOUT, self.clone().drain()).await;
         }
         let rest: Vec<_> = self.lock().queue.drain(..).collect();
-        let error = self.writer.connection.closed();
+        let error = self.writer.batch.connection.closed();
         rest.into_iter().for_each(|entry| entry.fail(&error));
         self.progress.notify_waiters();
     }
@@ -151,7 +152,7 @@ impl WriteQueue {
     fn push(self: &Arc<Self>, entry: Entry) {
         let mut state = self.lock();
         if state.is_closed {
-            return entry.fail(&self.writer.connection.closed());
+            return entry.fail(&self.writer.batch.connection.closed());
         }
         state.bytes += entry.size();
         state.queue.push_back(entry);
@@ -165,7 +166,7 @@ impl WriteQueue {
         }
         tracing::warn!(
             "Results wait in memory for {}, which is unavailable",
-            self.writer.connection.display_url()
+            self.writer.batch.connection.display_url()
         );
         let task = DrainTask { queue: Arc::clone(self), is_done: false };
         state.task = Some(tokio::spawn(task.run()));
@@ -174,7 +175,7 @@ impl WriteQueue {
     /// Writes results until the queue is empty: one at a time while Redis is unavailable, then many at once.
     async fn drain(self: Arc<Self>) {
         let (mut size, mut retries, mut written) = (1, 0, 0);
-        let retry = self.writer.settings.retry;
+        let retry = self.writer.batch.settings.retry;
         loop {
             let batch = self.next_batch(size);
             if batch.is_empty() {

@@ -1,3 +1,4 @@
+use std::slice;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -5,6 +6,7 @@ use celeriac_protocol::{State, TaskMeta};
 use celeriac_redis_client::Connection as Socket;
 use redis::{Cmd, RedisResult, Value};
 
+use super::batcher::{Batch, Batcher};
 use super::connection::Connection;
 use super::keys::Keys;
 use super::script::Script;
@@ -15,7 +17,11 @@ const STORE_RESULT: &str = include_str!("lua/store_result.lua");
 /// The script's answer if the current state is too large for it.
 const TOO_LARGE: Value = Value::Int(-1);
 
+/// A state of more bytes is written alone. Redis serves nobody else while a script runs.
+const SMALL: usize = 16 << 10;
+
 /// A state of a task that is ready to be written.
+#[derive(Clone)]
 pub(super) struct EncodedState {
     pub(super) id: String,
     pub(super) data: Bytes,
@@ -46,13 +52,38 @@ pub(super) struct Writer {
     store_result: Script,
 }
 
+impl Batcher<Writer> {
+    /// Writes a state, unless it must not replace the current one.
+    pub(super) async fn write(self: &Arc<Self>, state: &EncodedState) -> Result<(), Error> {
+        if state.data.len() <= SMALL && self.ask(state.clone()).await == Some(true) {
+            return Ok(());
+        }
+        // Boxed, so that the futures of all other writes stay small.
+        Box::pin(self.batch.write_alone(state)).await
+    }
+}
+
+impl Batch for Writer {
+    type Request = EncodedState;
+    /// Whether nothing is left to do.
+    type Answer = bool;
+    const SIZE: usize = 256;
+
+    /// Makes one attempt. After any trouble each state is written alone, so that only its own caller gets its error.
+    async fn answer(&self, states: &[EncodedState]) -> Vec<bool> {
+        let mut call = self.store_result.by_hash();
+        self.add_arguments(&mut call, states, &[], Some(LARGE));
+        let Some(Value::Array(answers)) = self.connection.try_once(&call).await else { return Vec::new() };
+        answers.iter().map(|answer| matches!(answer, Value::Int(0 | 1))).collect()
+    }
+}
+
 impl Writer {
     pub(super) fn new(connection: Arc<Connection>, keys: Arc<Keys>, settings: Arc<Settings>) -> Self {
         Writer { connection, keys, settings, store_result: Script::new(STORE_RESULT) }
     }
 
-    /// Writes a state, unless it must not replace the current one.
-    pub(super) async fn write(&self, state: &EncodedState) -> Result<(), Error> {
+    async fn write_alone(&self, state: &EncodedState) -> Result<(), Error> {
         if state.data.len() <= LARGE && self.write_by_script(state, Some(LARGE)).await? {
             return Ok(());
         }
@@ -85,16 +116,13 @@ impl Writer {
 
     /// Returns false, and does nothing, if the current state has more bytes than `limit`.
     async fn write_by_script(&self, state: &EncodedState, limit: Option<usize>) -> Result<bool, Error> {
-        let seconds = self.settings.seconds().unwrap_or_default();
         let mut replaceable = Vec::new();
         loop {
-            let add_arguments = |call: &mut Cmd, _| {
-                call.arg(1).arg(self.keys.result(&state.id));
-                call.arg(state.data.as_ref()).arg(&seconds).arg(self.settings.serializer.name());
-                call.arg(u8::from(state.may_be_outdated)).arg(&replaceable).arg(limit);
-            };
-            // The script returns an array only if the current state is compressed.
-            let answer = self.store_result.run(&self.connection, add_arguments).await?;
+            let add_arguments =
+                |call: &mut Cmd, _| self.add_arguments(call, slice::from_ref(state), &replaceable, limit);
+            let answers = self.store_result.run(&self.connection, add_arguments).await?;
+            let Ok(Some(answer)) = answers.into_sequence().map(|mut all| all.pop()) else { return Ok(true) };
+            // The answer is an array only if the current state is compressed.
             let Value::Array(answer) = answer else { return Ok(answer != TOO_LARGE) };
             let Ok([Value::BulkString(current), Value::BulkString(hash)]) = <[Value; 2]>::try_from(answer)
             else {
@@ -104,6 +132,24 @@ impl Writer {
                 return Ok(true);
             }
             replaceable = hash;
+        }
+    }
+
+    fn add_arguments(
+        &self,
+        call: &mut Cmd,
+        states: &[EncodedState],
+        replaceable: &[u8],
+        limit: Option<usize>,
+    ) {
+        call.arg(states.len());
+        for state in states {
+            call.arg(self.keys.result(&state.id));
+        }
+        call.arg(self.settings.seconds().unwrap_or_default()).arg(self.settings.serializer.name());
+        call.arg(replaceable).arg(limit.map(|limit| limit.to_string()).unwrap_or_default());
+        for state in states {
+            call.arg(state.data.as_ref()).arg(u8::from(state.may_be_outdated));
         }
     }
 

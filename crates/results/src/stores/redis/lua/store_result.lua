@@ -1,12 +1,13 @@
--- Stores and publishes a state of a task, unless it must not replace the current one. Celery reads, decides and writes;
--- this does the same in one round trip, and as a single step.
+-- Stores and publishes states of tasks, except those that must not replace the current ones. Celery reads, decides and
+-- writes; this does the same in one round trip, and as a single step.
 --
--- KEYS: the result. ARGV: the data, the expiry in seconds (or ''), the serializer, whether the state may be outdated,
--- the hash of a compressed state that the caller has examined and allows to replace, and optionally the most bytes to read.
+-- KEYS: the results. ARGV: the expiry in seconds (or ''), the serializer, the hash of a compressed state that the caller
+-- has examined and allows to replace, and the most bytes to read (or ''). For each key follow the data, and whether the
+-- state may be outdated.
 --
--- Returns 1 if the state was stored, 0 if not. If the current state is compressed, returns it with its hash: the caller
--- decompresses it, decides, and calls again with the hash. Returns -1 if the current state is too large to read.
-local key, data, seconds, serializer, may_be_outdated = KEYS[1], ARGV[1], ARGV[2], ARGV[3], ARGV[4] == '1'
+-- Returns for each key 1 if the state was stored, 0 if not. If the current state is compressed, returns it with its hash:
+-- the caller decompresses it, decides, and calls again with the hash. Returns -1 if the current state is too large to read.
+local seconds, serializer, replaceable, limit = ARGV[1], ARGV[2], ARGV[3], tonumber(ARGV[4])
 -- The status is the first field in JSON and msgpack, in our own and in Celery's, and has its own line in Celery's YAML.
 -- Only data in other formats is decoded.
 local function status(stored)
@@ -23,27 +24,34 @@ local function status(stored)
     return ok and type(meta) == 'table' and meta.status
 end
 -- The right to `STRLEN` is optional. Asking first keeps a denial out of the server's log.
-local may_measure = ARGV[6] and (not redis.acl_check_cmd or redis.acl_check_cmd('STRLEN', key))
-local length = may_measure and tonumber(redis.pcall('STRLEN', key))
-if length and length > tonumber(ARGV[6]) then
-    return -1
-end
-local stored, current = length ~= 0 and redis.call('GET', key), false
-if stored and stored:sub(1, 1) == '\0' then
-    local hash = redis.sha1hex(stored)
-    if hash ~= ARGV[5] then
-        return { stored, hash }
+local may_measure = limit and (not redis.acl_check_cmd or redis.acl_check_cmd('STRLEN', KEYS[1]))
+local function store(key, data, may_be_outdated)
+    local length = may_measure and tonumber(redis.pcall('STRLEN', key))
+    if length and length > limit then
+        return -1
     end
-else
-    current = stored and status(stored)
+    local stored, current = length ~= 0 and redis.call('GET', key), false
+    if stored and stored:sub(1, 1) == '\0' then
+        local hash = redis.sha1hex(stored)
+        if hash ~= replaceable then
+            return { stored, hash }
+        end
+    else
+        current = stored and status(stored)
+    end
+    if current == 'SUCCESS' or may_be_outdated and (current == 'FAILURE' or current == 'REVOKED') then
+        return 0
+    end
+    if seconds == '' then
+        redis.call('SET', key, data)
+    else
+        redis.call('SETEX', key, seconds, data)
+    end
+    redis.call('PUBLISH', key, data)
+    return 1
 end
-if current == 'SUCCESS' or may_be_outdated and (current == 'FAILURE' or current == 'REVOKED') then
-    return 0
+local answers = {}
+for index, key in ipairs(KEYS) do
+    answers[index] = store(key, ARGV[3 + 2 * index], ARGV[4 + 2 * index] == '1')
 end
-if seconds == '' then
-    redis.call('SET', key, data)
-else
-    redis.call('SETEX', key, seconds, data)
-end
-redis.call('PUBLISH', key, data)
-return 1
+return answers

@@ -1,0 +1,103 @@
+//! Combines concurrent requests into batches.
+//!
+//! The first caller spawns a task, and others add their requests until it begins. If the runtime of the task
+//! ends before they have their answers, the callers notice it.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use tokio::sync::oneshot;
+
+/// Answers many requests by one command.
+pub(super) trait Batch: Send + Sync + 'static {
+    type Request: Send + Sync;
+    type Answer: Send;
+    /// The most requests in one command.
+    const SIZE: usize;
+
+    fn answer(&self, requests: &[Self::Request]) -> impl Future<Output = Vec<Self::Answer>> + Send;
+}
+
+type Waiting<B> = Vec<(<B as Batch>::Request, oneshot::Sender<<B as Batch>::Answer>)>;
+
+pub(super) struct Batcher<B: Batch> {
+    pub(super) batch: B,
+    /// The requests for the next task; `None` if there is no such task.
+    waiting: Mutex<Option<Waiting<B>>>,
+}
+
+impl<B: Batch> Batcher<B> {
+    pub(super) fn new(batch: B) -> Arc<Self> {
+        Arc::new(Batcher { batch, waiting: Mutex::new(None) })
+    }
+
+    /// `None` if the batch has no answer to this request, or its task has ended with its runtime.
+    pub(super) async fn ask(self: &Arc<Self>, request: B::Request) -> Option<B::Answer> {
+        let (sender, answer) = oneshot::channel();
+        let is_first = {
+            let mut waiting = self.lock();
+            let is_first = waiting.is_none();
+            waiting.get_or_insert_default().push((request, sender));
+            is_first
+        };
+        if is_first {
+            // A separate task, because other callers depend on it even if this one is dropped.
+            tokio::spawn(BatchTask { batcher: Arc::clone(self), has_requests: true }.run());
+        }
+        answer.await.ok()
+    }
+
+    /// Yields as long as other callers add requests. A caller with many requests may be interrupted by the runtime.
+    async fn gather(&self) {
+        let mut previous = 0;
+        loop {
+            tokio::task::yield_now().await;
+            let count = self.lock().as_ref().map_or(0, Vec::len);
+            if count <= previous || count >= B::SIZE {
+                return;
+            }
+            previous = count;
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Option<Waiting<B>>> {
+        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Until this task takes the requests, callers add theirs.
+struct BatchTask<B: Batch> {
+    batcher: Arc<Batcher<B>>,
+    has_requests: bool,
+}
+
+impl<B: Batch> BatchTask<B> {
+    async fn run(mut self) {
+        self.batcher.gather().await;
+        let mut waiting = self.take_requests().into_iter();
+        loop {
+            // A write that its caller has given up must not follow a later one.
+            let wanted = waiting.by_ref().filter(|(_, sender)| !sender.is_closed());
+            let (requests, senders): (Vec<_>, Vec<_>) = wanted.take(B::SIZE).unzip();
+            if requests.is_empty() {
+                return;
+            }
+            for (answer, sender) in self.batcher.batch.answer(&requests).await.into_iter().zip(senders) {
+                let _ = sender.send(answer);
+            }
+        }
+    }
+
+    fn take_requests(&mut self) -> Waiting<B> {
+        self.has_requests = false;
+        self.batcher.lock().take().unwrap_or_default()
+    }
+}
+
+impl<B: Batch> Drop for BatchTask<B> {
+    /// If the runtime ends before the task has taken the requests, this drops them.
+    fn drop(&mut self) {
+        if self.has_requests {
+            self.take_requests();
+        }
+    }
+}
