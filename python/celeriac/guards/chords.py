@@ -3,7 +3,8 @@
 On Redis, Celery before 5.7 would call the body with results missing (`celery/backends/redis.py`). With another result
 the part stands in for one that still runs. Beside the last part, it reads the results after that one has deleted them.
 
-A store with a counter would reach its end too early, when a worker returns after another has failed its task.
+A store with a counter would reach its end too early, when a worker returns after another has failed its task. That of
+django-celery-results does so with any part that is delivered twice, and then never calls the body.
 """
 
 from __future__ import annotations
@@ -35,6 +36,9 @@ def install(backend: Any) -> None:
     elif getattr(backend, "implements_incr", False) or hasattr(backend, "TaskModel"):
         for name, position in (("mark_as_done", 2), ("mark_as_failure", 3)):
             guard_counter(type(backend), name, position)
+        django = sys.modules.get("django_celery_results.backends.database")
+        if django and isinstance(backend, django.DatabaseBackend) and hasattr(django, "ChordCounter"):
+            guard_django(django.DatabaseBackend, django.ChordCounter)
 
 
 def guard_counter(cls: type, name: str, position: int) -> None:
@@ -57,6 +61,22 @@ def is_lost(backend: Any, task_id: str) -> bool:
         )
     except Exception:  # storing the outcome meets it too
         return False
+
+
+def guard_django(cls: type, model: Any) -> None:
+    from django.db import router, transaction
+
+    def on_chord_part_return(self: Any, request: Any, *args: Any, **kwargs: Any) -> Any:
+        with transaction.atomic(using=router.db_for_write(model)):
+            counter = model.objects.select_for_update().filter(group_id=request.group).first() if request.id else None
+            if counter is not None:
+                members = counter.group_result(app=self.app) if counter.count == 1 else ()
+                counter.count = counter.count - 1 or sum(not member.ready() for member in members)
+                if counter.count:
+                    return counter.save(update_fields=["count"])
+        return original(self, request, *args, **kwargs)
+
+    original = replace(cls, on_chord_part_return)
 
 
 def guard_redis(cls: type) -> None:
