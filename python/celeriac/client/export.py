@@ -83,6 +83,8 @@ def settings_of(app: Any, notes: Notes) -> dict[str, Any]:
         notes.append("security_key: a Rust program neither signs messages nor reads signed ones")
     if conf["task_protocol"] != 2:
         notes.append("task_protocol: a Rust program sends version 2")
+    if app.conf.result_chord_retry_interval != 1 and conf["result_backend"].startswith("db+"):
+        notes.append("result_chord_retry_interval: a Rust worker looks at a chord every second")
     if conf["task_annotations"]:
         notes.append("task_annotations: Rust tasks have their options in #[celeriac::task]; routing is exported")
     return conf

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from typing import Any
 from urllib.parse import quote, urlencode
 
@@ -14,6 +15,9 @@ from ..report.values import Notes
 
 #: Stands for any address (`crates/cli/src/export/settings.rs`).
 ANY_HOST = "any.invalid"
+#: Options of PostgreSQL's clients that a Rust program reads besides those of TLS, and those that it lacks.
+PASSED = {"application_name", "channel_binding", "connect_timeout", "gssencmode", "host", "options", "port"}
+LACKING = {"assume_role", "hostaddr", "passfile", "password", "require_auth", "service", "target_session_attrs"}
 
 
 def result_url(app: Any, notes: Notes) -> str:
@@ -35,7 +39,7 @@ def result_url(app: Any, notes: Notes) -> str:
     elif "django_celery_results.backends.database" in modules:
         url = django_url(backend, notes)
     elif "celery.backends.database" in modules and backend.url.startswith("postgresql"):
-        url = sqlalchemy_url(backend)
+        url = sqlalchemy_url(backend, notes)
     if not url:
         notes.append(
             f"result_backend: a Rust program has no {type(backend).__name__} on this server, so it stores no results; "
@@ -55,13 +59,14 @@ def any_result_url(app: Any) -> str:
     return redis_url(app, given, [])
 
 
-def sqlalchemy_url(backend: Any) -> str:
+def sqlalchemy_url(backend: Any, notes: Notes) -> str:
     """SQLAlchemy accepts characters in a password that other readers take for its end."""
     from sqlalchemy.engine import make_url
 
     url = make_url(backend.url)
     server = authority(url.username, url.password, url.host or "", url.port)
-    options, conf = dict(url.query), backend.app.conf
+    given = backend.engine_options.get("connect_args") or {}
+    options, conf = {**url.query, **libpq_options(given, "database_engine_options", notes)}, backend.app.conf
     for part, given in (("table", conf.database_table_names), ("schema", conf.database_table_schemas)):
         options.update({f"{kind}_{part}": (given or {}).get(kind) for kind in ("task", "group")})
     return f"db+postgresql://{server}/{quote(url.database or '', safe='')}{query(options)}"
@@ -74,9 +79,7 @@ def django_url(backend: Any, notes: Notes) -> str:
     if connection.vendor != "postgresql":
         return ""
     database = connection.settings_dict
-    options = {name: value for name, value in database["OPTIONS"].items() if is_libpq_option(name)}
-    for name in sorted(database["OPTIONS"].keys() & {"service", "passfile", "assume_role"}):
-        notes.append(f"DATABASES: {name}: give the program the whole URL in CELERIAC_RESULT_BACKEND")
+    options = libpq_options(database["OPTIONS"], "DATABASES", notes)
     host = database["HOST"] or "/var/run/postgresql"
     if host.startswith("/"):
         host, options = "", {"host": host, **options}
@@ -84,9 +87,11 @@ def django_url(backend: Any, notes: Notes) -> str:
     return f"django-db+postgresql://{server}/{quote(str(database['NAME']), safe='')}{query(options)}"
 
 
-def is_libpq_option(name: str) -> bool:
-    """The others are for Django or psycopg."""
-    return name.startswith("ssl") or name in ("options", "connect_timeout", "application_name")
+def libpq_options(given: dict[str, Any], setting: str, notes: Notes) -> dict[str, Any]:
+    """Options that are neither passed on nor named are for Django or the driver."""
+    for name in sorted(name for name in given if name in LACKING or re.match("ssl($|_)", name)):
+        notes.append(f"{setting}: {name}: give the program the whole URL in CELERIAC_RESULT_BACKEND")
+    return {name: value for name, value in given.items() if name in PASSED or re.match("ssl[a-z]", name)}
 
 
 def redis_url(app: Any, given: dict[str, Any], notes: Notes) -> str:
