@@ -16,6 +16,7 @@ mod compression;
 pub mod conformance;
 mod custom;
 mod error;
+mod report;
 mod retry;
 mod saved;
 mod settings;
@@ -26,6 +27,8 @@ mod waiters;
 pub use chord::{CHORD_CLAIM, ChordHeader, ChordPart};
 pub use custom::register;
 pub use error::Error;
+#[doc(hidden)]
+pub use report::{InOutage, Report};
 pub use retry::Retry;
 pub use saved::Saved;
 pub use settings::Settings;

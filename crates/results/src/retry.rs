@@ -39,7 +39,7 @@ impl Retry {
                     let pause = self.pause(tries);
                     tries = tries.saturating_add(1);
                     tracing::warn!(
-                        "Reading the result of {what} failed, retry {tries} in {:.2}s: {error}",
+                        "The result store has failed for {what}, retry {tries} in {:.2}s: {error}",
                         pause.as_secs_f64()
                     );
                     tokio::time::sleep(pause).await;

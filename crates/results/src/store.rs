@@ -1,9 +1,10 @@
+use std::pin::Pin;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use celeriac_protocol::{State, TaskMeta, Value};
 
-use crate::{ChordHeader, ChordPart, Error};
+use crate::{ChordHeader, ChordPart, Error, InOutage, Report};
 
 /// The delays between two attempts of [`ResultStore::wait`], unless a store has its own way to wait.
 const FIRST_POLL_DELAY: Duration = Duration::from_millis(10);
@@ -85,6 +86,19 @@ pub trait ResultStore: Send + Sync {
     /// Those of `store`.
     async fn hold(&self, meta: &TaskMeta, reply_to: Option<&ReplyTo>) -> Result<(), Error> {
         self.store(meta, reply_to).await
+    }
+
+    /// Stores a state for a worker. A store with the tables of another program may need all that the worker knows.
+    #[doc(hidden)]
+    fn report<'a>(
+        &'a self,
+        meta: &'a TaskMeta,
+        report: Report<'a>,
+    ) -> Pin<Box<dyn Future<Output = Result<(), Error>> + Send + 'a>> {
+        match report.in_outage {
+            InOutage::Fails => self.store(meta, Some(report.reply_to)),
+            InOutage::IsHeld | InOutage::IsHeldInMemory => self.hold(meta, Some(report.reply_to)),
+        }
     }
 
     /// Whether states that [`hold`](Self::hold) has taken wait for the store.

@@ -3,6 +3,7 @@
 mod chords;
 mod connections;
 mod python;
+mod reports;
 
 use std::sync::{Arc, OnceLock};
 

@@ -4,6 +4,7 @@
 //! native.rs ──▶ run.rs ──▶ time_limits.rs        runs the code of the task within its limits
 //!   runners       │
 //!                 └──────▶ outcome.rs, retry.rs  success, failure, retry: callbacks, result, settlement
+//!                             ├──▶ finisher.rs   frees the slot of a short task before its result is stored
 //!                             └──▶ tracer.rs     stores results and reports revoked tasks
 //! ```
 //!
@@ -17,6 +18,8 @@
 mod autoscaler;
 mod backend;
 mod executor;
+mod finisher;
+mod load;
 mod native;
 mod outcome;
 mod pool;

@@ -158,8 +158,6 @@ async fn long_tasks_of_other_queues_go_to_a_free_worker() {
 /// its virtual host: its messages then have a header with the number of deliveries.
 #[tokio::test(start_paused = true)]
 async fn a_task_returns_only_once_to_a_queue_that_counts_deliveries() {
-    // Runtimes are measured from the virtual clock to the real one, which must not be ahead.
-    tokio::time::sleep(Duration::from_secs(3600)).await;
     let (started, go, late) = late();
     let mut rig = rig().with(late);
     rig.settings.concurrency = 1;
@@ -171,11 +169,12 @@ async fn a_task_returns_only_once_to_a_queue_that_counts_deliveries() {
         let message = TaskMessage::new(headers, &Body::default(), Serializer::Json, None).unwrap();
         connection.publish(&Address::queue("celery"), message.into_message()).await.unwrap();
     };
+    // So many short tasks make the worker forget a long one.
     let warm_up = async |round: u32| {
-        for number in 0..100 {
+        for number in 0..500 {
             send(&rig, &format!("{round}-{number}"), "celery").await;
         }
-        rig.result(&format!("{round}-99")).await;
+        rig.result(&format!("{round}-499")).await;
     };
     warm_up(0).await;
     for id in ["runs", "returns"] {
@@ -183,7 +182,7 @@ async fn a_task_returns_only_once_to_a_queue_that_counts_deliveries() {
     }
     until(&started, 1).await;
     tokio::time::sleep(Duration::from_secs(60)).await;
-    assert_eq!((worker.counters.received.value(), rig.len("celery").await), (102, 1));
+    assert_eq!((worker.counters.received.value(), rig.len("celery").await), (502, 1));
     go.send_replace(true);
     rig.result("returns").await;
 
@@ -200,7 +199,7 @@ async fn a_task_returns_only_once_to_a_queue_that_counts_deliveries() {
     inbox.recv().await.unwrap();
     session.close().await;
     tokio::time::sleep(Duration::from_secs(60)).await;
-    assert_eq!((worker.counters.received.value(), rig.len("celery").await), (206, 0));
+    assert_eq!((worker.counters.received.value(), rig.len("celery").await), (1006, 0));
     go.send_replace(true);
     worker.end(Shutdown::Warm).await.unwrap();
 }

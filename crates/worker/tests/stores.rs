@@ -8,6 +8,8 @@ use async_trait::async_trait;
 use celeriac_protocol::{Signature, State, TaskMeta, Value};
 use celeriac_results::{ChordHeader, ChordPart, Error, MemoryStore, ReplyTo, ResultStore, Retry};
 use celeriac_worker::{Call, Shutdown, TaskOptions};
+use tokio::sync::RwLock;
+use tokio::time::sleep;
 
 use crate::support::{Rig, echo, failure, ints, task};
 
@@ -18,11 +20,14 @@ struct Away {
     parts: AtomicU32,
     /// The calls for each part.
     again: Arc<Mutex<Vec<bool>>>,
+    /// Results wait while a test has the lock.
+    stall: Arc<RwLock<()>>,
 }
 
 impl Away {
     fn new(inner: Arc<MemoryStore>) -> Self {
-        Away { inner, times: AtomicU32::new(0), parts: AtomicU32::new(0), again: Arc::default() }
+        let (again, stall) = Default::default();
+        Away { inner, times: AtomicU32::new(0), parts: AtomicU32::new(0), again, stall }
     }
 
     fn answers(&self, times: &AtomicU32) -> Result<(), Error> {
@@ -44,10 +49,14 @@ impl ResultStore for Away {
 
     async fn store(&self, meta: &TaskMeta, reply_to: Option<&ReplyTo>) -> Result<(), Error> {
         self.answers(&self.times)?;
-        self.inner.store(meta, reply_to).await
+        self.hold(meta, reply_to).await
     }
 
     async fn hold(&self, meta: &TaskMeta, reply_to: Option<&ReplyTo>) -> Result<(), Error> {
+        let _open = self.stall.read().await;
+        if meta.result == "unfit".into() {
+            return Err(Error::Encode { id: meta.id.clone(), reason: "it is unfit".to_owned() });
+        }
         self.inner.store(meta, reply_to).await
     }
 
@@ -172,4 +181,66 @@ async fn no_part_of_a_chord_is_lost_while_the_store_is_unavailable() {
         assert_eq!(*told.lock().unwrap(), again, "{case}");
         assert_eq!((rig.len("celery").await, rig.len("dead").await), (0, 0), "{case}");
     }
+}
+
+/// Only a short task with late acknowledgement and a small result leaves its slot before that is stored. After 0.1 s
+/// without any progress, none does.
+#[tokio::test(start_paused = true)]
+async fn tasks_run_on_while_results_are_written_and_a_kill_loses_none() {
+    for (acks_late, millis, size, is_killed, expected) in [
+        (true, 1, 0, false, 12),
+        (true, 1, 0, true, 12),
+        (true, 18, 0, false, 7),
+        (true, 30, 0, false, 1),
+        (true, 1, 20_000, false, 1),
+        (false, 1, 0, false, 1),
+    ] {
+        let (runs, case) = (Arc::new(AtomicU32::new(0)), format!("{acks_late} {millis} {size} {is_killed}"));
+        let count = runs.clone();
+        let mut rig = Rig::new().with(task("count", TaskOptions::default(), move |_, _| {
+            count.fetch_add(1, Ordering::AcqRel);
+            async move {
+                sleep(Duration::from_millis(millis)).await;
+                Ok(Value::List(vec!["x".repeat(size).into()]))
+            }
+        }));
+        (rig.settings.task_acks_late, rig.settings.concurrency) = (acks_late, 1);
+        rig.settings.prefetch_multiplier = 20;
+        let store = Arc::new(Away::new(rig.store.clone()));
+        let (stall, ids) = (store.stall.write().await, (0..12).map(|number| number.to_string()));
+        let mut worker = rig.start_storing(store.clone());
+        for id in ids.clone() {
+            rig.send(&id, Call::new("count", Vec::new())).await;
+        }
+        sleep(Duration::from_secs(5)).await;
+        assert_eq!(runs.load(Ordering::Acquire), expected, "{case}");
+        if is_killed {
+            worker.end(Shutdown::Now).await.unwrap();
+            assert_eq!(rig.len("celery").await, 12, "{case}");
+            worker = rig.start();
+        } else if expected == 12 {
+            worker.handle.request(Shutdown::Warm);
+            sleep(Duration::from_secs(5)).await;
+        }
+        drop(stall);
+        for id in ids {
+            assert_eq!(rig.result(&id).await.state, State::Success, "{case}");
+        }
+        worker.end(Shutdown::Warm).await.unwrap();
+        assert_eq!(rig.len("celery").await, 0, "{case}");
+    }
+}
+
+#[tokio::test]
+async fn a_result_that_the_store_cannot_hold_fails_its_task() {
+    let rig = Rig::new().with(echo());
+    let worker = rig.start_storing(Arc::new(Away::new(rig.store.clone())));
+    let mut call = Call::new("echo", vec!["unfit".into()]);
+    let options = [("task_id", "errback".into())].into_iter().collect();
+    call.embed.errbacks.push(Signature { options, ..Signature::new("echo", Vec::new()) });
+    rig.send("a", call).await;
+    let (kind, text) = failure(&rig.result("a").await);
+    assert!(kind == "EncodeError" && text.contains("it is unfit"), "{kind}: {text}");
+    assert_eq!(rig.result("errback").await.result, "a".into());
+    worker.end(Shutdown::Warm).await.unwrap();
 }

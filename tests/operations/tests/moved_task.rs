@@ -114,8 +114,34 @@ fn a_task_of_a_django_project_moves_to_rust_and_back() {
     stop(&rust);
     output(&project.line(Program::Celeriac, "control add_consumer rust -d python@test -t 60"));
     assert_eq!(search(), (duplicates, "python@test|8".to_owned()));
+    project.python(TWICE);
+    stop(&worker);
+
+    project.dir.write("catalog/settings.py", settings);
+    let worker = python();
+    assert_eq!(search(), (duplicates, "python@test|8".to_owned()));
     stop(&worker);
 }
+
+/// A part of a chord is delivered twice before the other one starts.
+const TWICE: &str = "
+import django
+from catalog import app
+django.setup()
+from catalog.tasks import load, report
+from django_celery_results.models import TaskResult
+body = report.s()
+result = body.freeze()
+parts = [load.s(shelf, 1).set(task_id=f'part-{shelf}', group_id='twice', chord=body) for shelf in (1, 2)]
+app.backend.apply_chord(('twice', [part.freeze() for part in parts]), body)
+for _ in range(2):
+    TaskResult.objects.all().delete()
+    parts[0].delay().get(timeout=60, interval=0.02)
+inspect = app.control.inspect(['python@test'], timeout=60)
+assert any(not inspect.active()['python@test'] for _ in range(1000))
+parts[1].delay()
+assert result.get(timeout=60, interval=0.02) == 2
+";
 
 /// `tasks.add` is a task of the example `hello`.
 const ROUTED: &str = "
@@ -212,4 +238,17 @@ fn a_program_without_the_command_line_reads_the_variables() {
     let project = Project::without_servers("").with("CELERIAC_TASK_SERIALIZER", "pickle");
     let ended = Ended::from(project.any_command(example_bin("state")).output().unwrap());
     assert!(ended.code == Some(1) && ended.stderr.contains("pickle works only in Python apps"), "{ended:?}");
+}
+
+#[test]
+fn the_options_of_sqlalchemy_reach_the_url() {
+    let app = "from celery import Celery\n\
+               app = Celery(broker='redis://127.0.0.1:1', backend='db+postgresql+psycopg://shop@127.0.0.1:1/shop')\n\
+               app.conf.database_create_tables_at_setup = False\n\
+               app.conf.database_engine_options = {'connect_args': {'sslmode': 'verify-full', 'hostaddr': '127.0.0.1'}}";
+    let project = Project::without_servers(app);
+    let told = export(&project).stderr;
+    assert!(told.contains("Not exported: database_engine_options: hostaddr"), "{told}");
+    let file = std::fs::read_to_string(project.folder.join("celeriac.json")).unwrap();
+    assert!(file.contains("/shop?sslmode=verify-full"), "{file}");
 }

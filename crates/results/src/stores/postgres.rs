@@ -27,6 +27,7 @@ mod session;
 mod sweep;
 mod tables;
 
+use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -41,7 +42,7 @@ use self::pool::Pool;
 use self::results::Results;
 use self::tables::Layout;
 use crate::chord::Claim;
-use crate::{ChordHeader, ChordPart, Error, ReplyTo, ResultStore, Settings};
+use crate::{ChordHeader, ChordPart, Error, InOutage, ReplyTo, Report, ResultStore, Settings};
 
 pub(super) struct PostgresStore {
     results: Arc<Results>,
@@ -72,6 +73,17 @@ impl PostgresStore {
         }
     }
 
+    /// Keeps nothing in memory: the task waits until its state is stored.
+    async fn store_patiently(&self, meta: &TaskMeta, report: Option<Report<'_>>) -> Result<(), Error> {
+        match self.results.store(meta, report, false).await {
+            Err(error) if error.is_recoverable() => {
+                let _counted = Counted::new(&self.delayed);
+                self.insist(&meta.id, || self.results.store(meta, report, true)).await
+            }
+            stored => stored,
+        }
+    }
+
     async fn read<T, F>(&self, id: &str, mut operation: impl FnMut() -> F) -> Result<T, Error>
     where
         F: Future<Output = Result<T, Error>>,
@@ -91,17 +103,23 @@ impl ResultStore for PostgresStore {
     }
 
     async fn store(&self, meta: &TaskMeta, _reply_to: Option<&ReplyTo>) -> Result<(), Error> {
-        self.results.store(meta, false).await
+        self.results.store(meta, None, false).await
     }
 
-    /// Keeps nothing in memory: the task waits until its state is stored.
     async fn hold(&self, meta: &TaskMeta, _reply_to: Option<&ReplyTo>) -> Result<(), Error> {
-        match self.results.store(meta, false).await {
-            Err(error) if error.is_recoverable() => {
-                let _counted = Counted::new(&self.delayed);
-                self.insist(&meta.id, || self.results.store(meta, true)).await
+        self.store_patiently(meta, None).await
+    }
+
+    fn report<'a>(
+        &'a self,
+        meta: &'a TaskMeta,
+        report: Report<'a>,
+    ) -> Pin<Box<dyn Future<Output = Result<(), Error>> + Send + 'a>> {
+        match report.in_outage {
+            InOutage::IsHeld => Box::pin(self.store_patiently(meta, Some(report))),
+            InOutage::Fails | InOutage::IsHeldInMemory => {
+                Box::pin(self.results.store(meta, Some(report), false))
             }
-            stored => stored,
         }
     }
 

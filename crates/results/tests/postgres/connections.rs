@@ -3,7 +3,7 @@
 use celeriac_protocol::{State, TaskMeta};
 use celeriac_results::conformance::DEADLINE;
 use celeriac_results::{Error, Settings};
-use celeriac_testkit::{Postgres, Proxy, Tls, postgres};
+use celeriac_testkit::{Postgres, Proxy, Tls, eventually, postgres};
 use futures_util::future::join_all;
 use tokio::time::timeout;
 
@@ -107,4 +107,31 @@ async fn a_silent_server_makes_nothing_hang() {
     patient.fetch("id").await.unwrap();
     proxy.cut();
     patient.fetch("id").await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_statement_that_waits_for_a_lock_ends_when_it_is_given_up() {
+    let database = postgres().fresh_database();
+    let (url, sql) = (format!("db+{}", postgres().url(&database)), |text| postgres().sql(&database, text));
+    open(&url).fetch("id").await.unwrap();
+    let migration = "DO $$ BEGIN LOCK celery_taskmeta;
+        WHILE pg_sequence_last_value('task_id_sequence') IS DISTINCT FROM 99 LOOP PERFORM pg_sleep(0.01); END LOOP;
+        END $$";
+    let name = database.clone();
+    let migration = std::thread::spawn(move || postgres().sql(&name, migration));
+    let waits = |event: &str, count: &str| {
+        let query = format!(
+            "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND wait_event = '{event}'"
+        );
+        eventually(DEADLINE, event, || (postgres().sql(&database, &query) == count).then_some(()));
+    };
+    waits("PgSleep", "1");
+    let store = open(&url);
+    let storing = tokio::spawn(async move { store.store(&TaskMeta::success("id", 1), None).await });
+    waits("relation", "1");
+    // A time limit drops the operation in the same way.
+    storing.abort();
+    waits("relation", "0");
+    sql("SELECT setval('task_id_sequence', 99)");
+    migration.join().unwrap();
 }

@@ -11,10 +11,12 @@ use std::time::Instant;
 use async_trait::async_trait;
 use celeriac_protocol::Map;
 use futures_util::FutureExt;
-use tokio::sync::{Notify, watch};
+use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use super::executor::{Executor, PoolStats};
+use super::finisher::Finisher;
+use super::load::{Load, Loaded};
 use super::run;
 use super::run_queue::RunQueue;
 use super::threads::Threads;
@@ -34,43 +36,30 @@ pub(crate) struct NativeExecutor {
 
 /// The state that the runners share.
 struct Shared {
-    queue: RunQueue<Box<Request>>,
-    load: Load,
+    queue: RunQueue<(Box<Request>, Loaded)>,
+    load: Arc<Load>,
+    finisher: Finisher,
     /// The wanted number of runners. Surplus ones end.
     concurrency: AtomicUsize,
     /// The current number of runners.
     running: AtomicUsize,
-    /// Locked while either number changes, so that concurrent resizes agree on the number of runners.
+    /// The runners and the finisher. Locked while either number changes, so that concurrent resizes agree on the number of
+    /// runners.
     runners: Mutex<Vec<JoinHandle<()>>>,
-}
-
-/// The number of submitted requests that have not ended.
-#[derive(Default)]
-struct Load {
-    count: AtomicUsize,
-    empty: Notify,
-}
-
-/// Counts a request until this is dropped, also when its runner is aborted.
-struct Loaded<'a>(&'a Load);
-
-impl Drop for Loaded<'_> {
-    fn drop(&mut self) {
-        if self.0.count.fetch_sub(1, Ordering::AcqRel) == 1 {
-            self.0.empty.notify_waiters();
-        }
-    }
 }
 
 impl NativeExecutor {
     /// Starts the runners as soon as there are threads for them.
     pub(crate) fn new(concurrency: usize, tracer: &Arc<Tracer>, threads: Threads) -> Self {
+        let load = Arc::<Load>::default();
+        let (finisher, finishing) = Finisher::start(tracer.clone(), load.clone());
         let shared = Arc::new(Shared {
             queue: RunQueue::new(),
-            load: Load::default(),
+            load,
+            finisher,
             concurrency: AtomicUsize::new(0),
             running: AtomicUsize::new(0),
-            runners: Mutex::default(),
+            runners: Mutex::new(vec![finishing]),
         });
         let (cancel_late, _) = watch::channel(());
         let executor = NativeExecutor { shared, tracer: tracer.clone(), cancel_late, threads };
@@ -101,11 +90,8 @@ impl Executor for NativeExecutor {
     }
 
     fn submit(&self, request: Box<Request>) {
-        self.shared.load.count.fetch_add(1, Ordering::AcqRel);
-        if self.shared.queue.push(request).is_err() {
-            // The runners were cancelled. Dropping the request has returned its delivery.
-            drop(Loaded(&self.shared.load));
-        }
+        // If the runners were cancelled, dropping the request returns its delivery.
+        drop(self.shared.queue.push((request, self.shared.load.add())));
         if self.threads.start() {
             self.resize(self.concurrency());
         }
@@ -116,26 +102,15 @@ impl Executor for NativeExecutor {
     }
 
     fn load(&self) -> usize {
-        self.shared.load.count.load(Ordering::Acquire)
+        self.shared.load.count()
     }
 
     fn discard_waiting(&self) {
-        while let Some(request) = self.shared.queue.try_pop() {
-            let _counted = Loaded(&self.shared.load);
-            drop(request);
-        }
+        while self.shared.queue.try_pop().is_some() {}
     }
 
     async fn idle(&self) {
-        loop {
-            let empty = self.shared.load.empty.notified();
-            tokio::pin!(empty);
-            empty.as_mut().enable();
-            if self.load() == 0 {
-                return;
-            }
-            empty.await;
-        }
+        self.shared.load.empty().await;
     }
 
     fn terminate(&self, info: &RequestInfo, signal: i32) {
@@ -195,11 +170,11 @@ impl Shared {
 
 /// A runner: runs one request after the other.
 async fn runner(shared: Arc<Shared>, tracer: Arc<Tracer>, mut cancelled: watch::Receiver<()>) {
-    let Shared { queue, load, .. } = &*shared;
-    while let Some(request) = queue.pop(|| shared.is_surplus()).await {
-        let _counted = Loaded(load);
+    let queue = &shared.queue;
+    while let Some((request, _counted)) = queue.pop(|| shared.is_surplus()).await {
         if request.is_void() {
             // Its connection is lost: it is delivered again.
+            drop(request);
             continue;
         }
         let info = request.info.clone();
@@ -227,7 +202,8 @@ async fn run_or_cancel(
 ) -> bool {
     let acks_late = request.info.policy.acks_late;
     // A panic in this crate must not end the runner. Dropping the request returns its delivery.
-    let mut running = pin!(AssertUnwindSafe(run::run(tracer, request)).catch_unwind().map(|caught| {
+    let running = run::run(tracer, &shared.finisher, request);
+    let mut running = pin!(AssertUnwindSafe(running).catch_unwind().map(|caught| {
         if caught.is_err() {
             tracing::error!("a runner panicked");
         }

@@ -2,10 +2,12 @@
 //! its message.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use celeriac_protocol::result::Exception;
 use celeriac_protocol::{Embed, Signature, State, TaskHeaders, TaskMeta, Value, repr};
+use celeriac_results::{Error, Report};
+use tokio::time::Instant;
 
 use super::repeats;
 use super::time_limits::seconds;
@@ -29,6 +31,13 @@ pub(super) struct Running {
     /// Whether its result could not be stored or counted in its chord. Its message goes back to the queue
     /// then.
     pub(super) undone: bool,
+}
+
+/// A task has returned, and what follows it is sent.
+pub(super) struct Success {
+    pub(super) value: Value,
+    children: Vec<Value>,
+    pub(super) runtime: Duration,
 }
 
 /// The fields of the event `task-failed`, which is sent after the message is settled.
@@ -55,42 +64,54 @@ impl Running {
         repeats::may_be_repeated(&self.info, &self.embed)
     }
 
-    /// Sends what follows, stores the result, counts the task in its chord and settles its message, in this
-    /// order.
-    pub(super) async fn succeed(&mut self, tracer: &Tracer, value: Value) {
-        let runtime = self.started.elapsed().as_secs_f64();
-        self.info.record_runtime(runtime);
-        let shown = (tracing::enabled!(tracing::Level::INFO) || tracer.events.wants_tasks())
-            .then(|| repr::value(&value));
+    /// Sends what follows. Returns `None` if the task has failed at that.
+    pub(super) async fn succeed(&mut self, tracer: &Tracer, value: Value) -> Option<Success> {
+        let runtime = self.started.elapsed();
+        self.info.record_runtime(runtime.as_secs_f64());
         if self.may_be_repeated() {
             repeats::continue_once(tracer, &self.info, &mut self.embed).await;
         }
         let mut embed = std::mem::take(&mut self.embed);
         let followed = after_success(&tracer.chords.sender(self.headers()), &mut embed, &value).await;
-        let chord = embed.chord.take();
-        let children = match followed {
-            Ok(children) => children,
-            Err(error) => {
-                self.embed = Embed { chord, ..embed };
-                return self.fail_and_settle(tracer, Failure::from_error(&error)).await;
+        self.embed = embed;
+        match followed {
+            Ok(children) => {
+                self.info.count(TaskState::Succeeded, &tracer.counters);
+                self.span.record(|span| span.set_state(&State::Success));
+                Some(Success { value, children, runtime })
             }
-        };
-        self.info.count(TaskState::Succeeded, &tracer.counters);
-        self.span.record(|span| span.set_state(&State::Success));
-        let part = chord.map(|body| (body, TaskMeta::success(self.task.id(), value.clone())));
+            Err(error) => {
+                self.fail_and_settle(tracer, Failure::from_error(&error)).await;
+                None
+            }
+        }
+    }
+
+    /// Stores the result, counts the task in its chord and settles its message, in this order.
+    pub(super) async fn finish(&mut self, tracer: &Tracer, Success { value, children, runtime }: Success) {
+        let shown = (tracing::enabled!(tracing::Level::INFO) || tracer.events.wants_tasks())
+            .then(|| repr::value(&value));
+        let part = self.embed.chord.is_some().then(|| TaskMeta::success(self.task.id(), value.clone()));
         if !self.policy().ignore_result {
             let mut meta = TaskMeta::success(self.task.id(), value);
             meta.children = children;
-            if !self.store(tracer, meta).await {
-                return self.reject(tracer, true);
+            match self.store(tracer, meta).await {
+                _ if self.undone => return self.reject(tracer, true),
+                // That store has told the caller by itself.
+                Some(error @ Error::Encode { .. }) if tracer.store.name() != "rpc" => {
+                    return Box::pin(self.fail_to_encode(tracer, &error)).await;
+                }
+                _ => {}
             }
         }
-        if let Some((body, meta)) = part
-            && !tracer.chords.end_task(ended(&self.info), Some(body), &meta).await
+        // Boxed, so that the futures of all other tasks stay small.
+        if let Some(meta) = part
+            && !Box::pin(tracer.chords.end_task(ended(&self.info), self.embed.chord.take(), &meta)).await
         {
             return self.reject(tracer, true);
         }
         if let Some(shown) = shown {
+            let runtime = runtime.as_secs_f64();
             tracing::info!("Task {} succeeded in {runtime:.6}s: {shown}", self.label());
             tracer.events.task("task-succeeded", &self.info, |fields| {
                 fields.insert("result", shown);
@@ -173,7 +194,7 @@ impl Running {
         if self.undone {
             return event;
         }
-        tracer.call_errbacks(self.headers(), &self.info.body, &meta, errbacks).await;
+        tracer.call_errbacks(self.headers(), &self.info.origin, &self.info.body, &meta, errbacks).await;
         event
     }
 
@@ -232,13 +253,24 @@ impl Running {
         }
     }
 
-    /// Stores a state. Returns false when the task must run again because that failed.
-    pub(super) async fn store(&mut self, tracer: &Tracer, mut meta: TaskMeta) -> bool {
-        meta.extended = self.task.request().status.extended.as_deref().cloned();
-        let settled = self.info.is_settled();
-        let stored = tracer.store(meta, self.headers(), &self.info.reply_to(), settled).await || settled;
-        self.undone = !stored;
-        stored
+    /// Stores a state. Afterwards it is `undone` if the task must run again because that failed.
+    pub(super) async fn store(&mut self, tracer: &Tracer, mut meta: TaskMeta) -> Option<Error> {
+        let status = &self.task.request().status;
+        meta.extended = status.extended.as_deref().cloned();
+        let (reply_to, settled) = (self.info.reply_to(), self.info.is_settled());
+        let report =
+            Report { first_run: status.first_run, ..Report::new(self.headers(), &reply_to, settled) };
+        let error = tracer.store(meta, report).await;
+        self.undone = !settled && error.as_ref().is_some_and(Error::is_recoverable);
+        error
+    }
+
+    /// Fails a task whose result the store cannot hold. The next step of its chain is sent already.
+    async fn fail_to_encode(&mut self, tracer: &Tracer, error: &Error) {
+        self.embed.chain.clear();
+        let module = Some("kombu.exceptions".to_owned());
+        self.fail_and_settle(tracer, Failure { module, ..Failure::new("EncodeError", error.to_string()) })
+            .await;
     }
 }
 

@@ -3,13 +3,14 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::pin;
 use std::sync::Mutex;
-use std::time::Instant;
 
 use celeriac_protocol::{Body, Signature, State, TaskMeta};
 use futures_util::future::OptionFuture;
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 use super::backend::Backend;
+use super::finisher::Finisher;
 use super::outcome::Running;
 use super::repeats;
 use super::time_limits::{self, Outcome};
@@ -23,7 +24,7 @@ use crate::request::revokes::Revocation;
 use crate::task::{ArgumentError, Context, Failure, Run, SoftLimit, Status, Task, TaskError};
 
 /// Runs a request and settles it.
-pub(super) async fn run(tracer: &Tracer, request: Box<Request>) {
+pub(super) async fn run(tracer: &Tracer, finisher: &Finisher, request: Box<Request>) {
     if let Some(revocation) = tracer.revokes.check(&request.info, tracer.producer.now()) {
         return tracer.discard(request, revocation).await;
     }
@@ -31,11 +32,11 @@ pub(super) async fn run(tracer: &Tracer, request: Box<Request>) {
         return tracer.discard(request, Revocation::Id).await;
     }
     let span = OptionalSpan::running(&request.info, &tracer.hostname);
-    span.around(pin!(run_steps(span.clone(), tracer, request))).await;
+    span.around(pin!(run_steps(span.clone(), tracer, finisher, request))).await;
 }
 
 /// The way of a native task, from its message to its settlement.
-async fn run_steps(span: OptionalSpan, tracer: &Tracer, request: Box<Request>) {
+async fn run_steps(span: OptionalSpan, tracer: &Tracer, finisher: &Finisher, request: Box<Request>) {
     let (mut running, code, soft_limit) = match request.info.body.decode_lazily(&tracer.accept) {
         Ok(body) => match_arguments(span, tracer, request, body),
         Err(error) => return tracer.reject_body(request, &error.to_string()).await,
@@ -58,7 +59,7 @@ async fn run_steps(span: OptionalSpan, tracer: &Tracer, request: Box<Request>) {
     if let Some(_reserved) = reserved {
         running.store_started(tracer).await;
     }
-    running.started = code.since().into_std();
+    running.started = code.since();
     let outcome = {
         let run = pin!(time_limits::run(&running.task, code, blocks, &running.info, soft_limit));
         running.task.request().status.during(run, |outcome| matches!(outcome, Outcome::Returned(_))).await
@@ -67,7 +68,11 @@ async fn run_steps(span: OptionalSpan, tracer: &Tracer, request: Box<Request>) {
         return Box::pin(running.replace(tracer, steps)).await;
     }
     match outcome {
-        Outcome::Returned(Ok(value)) => running.succeed(tracer, value).await,
+        Outcome::Returned(Ok(value)) => {
+            if let Some(success) = running.succeed(tracer, value).await {
+                finisher.finish(tracer, running, success).await;
+            }
+        }
         Outcome::Returned(Err(TaskError::Failure(failure))) => running.fail_or_retry(tracer, failure).await,
         Outcome::Returned(Err(TaskError::Retry(options))) => running.retry(tracer, *options).await,
         Outcome::Returned(Err(TaskError::Reject { requeue, reason })) => {
@@ -89,7 +94,7 @@ fn match_arguments(
     let info = request.info.clone();
     let soft_limit = info.policy.soft_time_limit.map(|_| watch::channel(false));
     let (notify, soft_limit) = soft_limit.map(|(notify, watch)| (notify, SoftLimit::new(watch))).unzip();
-    let extended = tracer.extended(&info, &body.args, &body.kwargs);
+    let extended = tracer.extended(&info.headers, &info.origin, &body);
     let task = Task::new(Context {
         headers: info.headers.clone(),
         queue: info.origin.queue.clone(),
@@ -98,7 +103,12 @@ fn match_arguments(
         priority: info.properties.priority,
         hostname: tracer.hostname.clone(),
         soft_limit,
-        status: Status::new(tracer.store.clone(), info.properties.reply_to.clone(), extended),
+        status: Status::new(
+            tracer.store.clone(),
+            info.properties.reply_to.clone(),
+            extended,
+            info.origin.redelivered,
+        ),
         environment: tracer.environment.clone(),
         additions: Mutex::default(),
     });

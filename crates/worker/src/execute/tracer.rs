@@ -7,16 +7,16 @@ use async_trait::async_trait;
 use celeriac_protocol::codec::Accept;
 use celeriac_protocol::result::{Exception, Extended};
 use celeriac_protocol::{
-    EncodedBody, Map, Signature, State, TaskHeaders, TaskMessage, TaskMeta, Value, repr, time,
+    Body, EncodedBody, Map, Signature, State, TaskHeaders, TaskMessage, TaskMeta, Value, repr, time,
 };
-use celeriac_results::{Error, ReplyTo, ResultStore, Retry};
+use celeriac_results::{Error, InOutage, Report, ResultStore, Retry};
 use chrono::Utc;
 
 use super::backend::Backend;
 use crate::observe::counters::Counters;
 use crate::observe::events::Dispatcher;
 use crate::publish::Producer;
-use crate::publish::canvas::{Chords, Ended, after_failure, describe_failure, stamped_headers};
+use crate::publish::canvas::{Chords, Ended, Received, after_failure, describe_failure, stamped_headers};
 use crate::request::revokes::{Revocation, Revokes};
 use crate::request::{Origin, Request, RequestInfo, log_unregistered, reply_to};
 use crate::task::Environment;
@@ -56,7 +56,12 @@ impl Tracer {
         });
         let meta = TaskMeta::revoked(&info.headers.id, reason);
         if info.policy.store_errors {
-            self.store(meta.clone(), &info.headers, &info.reply_to(), true).await;
+            let extended = self.extended_by_body(&info.headers, &info.origin, &info.body);
+            self.store(
+                TaskMeta { extended, ..meta.clone() },
+                Report::new(&info.headers, &info.reply_to(), true),
+            )
+            .await;
         }
         self.end_workflow(Ended { settled: true, ..ended(info) }, &info.body, &meta).await;
     }
@@ -77,12 +82,15 @@ impl Tracer {
     pub(super) async fn call_errbacks(
         &self,
         task: &TaskHeaders,
+        origin: &Origin,
         body: &EncodedBody,
         failure: &TaskMeta,
         mut errbacks: Vec<Signature>,
     ) {
         if !errbacks.is_empty() {
-            describe_failure(&mut errbacks, task, body.decode(&self.accept).ok(), failure);
+            let (Origin { exchange, routing_key, .. }, hostname) = (origin, &*self.hostname);
+            let received = Received { body: body.decode(&self.accept).ok(), exchange, routing_key, hostname };
+            describe_failure(&mut errbacks, task, Some(received), failure);
             after_failure(&self.chords.sender(task), &task.id, errbacks).await;
         }
     }
@@ -93,8 +101,9 @@ impl Tracer {
         self.events.task("task-cancelled", info, |_| {});
         if !info.policy.ignore_result {
             let exception = Exception::new("Retry", "celery.exceptions", "cancelled by Celery");
-            let meta = TaskMeta::retry(&info.headers.id, exception, None);
-            self.store(meta, &info.headers, &info.reply_to(), true).await;
+            let extended = self.extended_by_body(&info.headers, &info.origin, &info.body);
+            let meta = TaskMeta { extended, ..TaskMeta::retry(&info.headers.id, exception, None) };
+            self.store(meta, Report::new(&info.headers, &info.reply_to(), true)).await;
         }
     }
 
@@ -106,23 +115,17 @@ impl Tracer {
         if info.policy.store_errors {
             let exception = Exception::new("InvalidTaskError", "celery.exceptions", reason);
             let meta = TaskMeta::failure(&info.headers.id, exception, None);
-            self.store(meta, &info.headers, &info.reply_to(), true).await;
+            self.store(meta, Report::new(&info.headers, &info.reply_to(), true)).await;
         }
         request.refuse(false);
     }
 
-    /// Stores the state of a task, and logs errors.
+    /// Stores the state of a task. Returns an error that it has logged.
     ///
-    /// With `settled`, its message is settled already: the store may keep the result and write it later.
-    /// Otherwise this waits for the store, and returns false if the message should go back to its queue
-    /// because the store is unavailable.
-    pub(super) async fn store(
-        &self,
-        mut meta: TaskMeta,
-        headers: &TaskHeaders,
-        reply_to: &ReplyTo,
-        settled: bool,
-    ) -> bool {
+    /// If its message is settled already, the store may keep the result and write it later. Otherwise this waits for
+    /// the store, and the message should go back to its queue after a recoverable error.
+    pub(super) async fn store(&self, mut meta: TaskMeta, report: Report<'_>) -> Option<Error> {
+        let headers = report.headers;
         meta.date_done = meta.state.is_ready().then(|| time::iso(self.producer.now()));
         meta.group_id = headers.group.clone();
         meta.parent_id = headers.parent_id.clone();
@@ -130,25 +133,25 @@ impl Tracer {
             meta.other = headers.stamps.clone();
             meta.other.insert("stamped_headers", stamped_headers(headers));
         }
-        let stored = if settled {
-            self.store.hold(&meta, Some(reply_to)).await
-        } else {
-            let attempt = || async {
-                let stored = self.store.store(&meta, Some(reply_to)).await;
-                self.retrying.fetch_or(stored.as_ref().is_err_and(Error::is_recoverable), Ordering::Relaxed);
-                stored
-            };
-            let stored = self.retry.insist(&meta.id, attempt).await;
-            self.retrying.store(false, Ordering::Relaxed);
+        let error = self.write(&meta, report).await.err()?;
+        tracing::error!("Cannot store the result of {}[{}]: {error}", headers.task, headers.id);
+        Some(error)
+    }
+
+    async fn write(&self, meta: &TaskMeta, report: Report<'_>) -> Result<(), Error> {
+        if report.in_outage != InOutage::Fails {
+            return self.store.report(meta, report).await;
+        }
+        let attempt = || async {
+            let stored = self.store.report(meta, report).await;
+            if stored.as_ref().is_err_and(Error::is_recoverable) {
+                self.retrying.store(true, Ordering::Relaxed);
+            }
             stored
         };
-        match stored {
-            Ok(()) => true,
-            Err(error) => {
-                tracing::error!("Cannot store the result of {}[{}]: {error}", headers.task, headers.id);
-                !error.is_recoverable()
-            }
-        }
+        let stored = self.retry.insist(&meta.id, attempt).await;
+        self.retrying.store(false, Ordering::Relaxed);
+        stored
     }
 
     /// The stored state of a task; `None` if the store cannot say.
@@ -164,15 +167,25 @@ impl Tracer {
     }
 
     /// The additional fields of results with `result_extended`.
-    pub(super) fn extended(&self, info: &RequestInfo, args: &[Value], kwargs: &Map) -> Option<Extended> {
+    pub(super) fn extended(&self, headers: &TaskHeaders, origin: &Origin, body: &Body) -> Option<Extended> {
         self.result_extended.then(|| Extended {
-            name: Some(info.headers.task.clone()),
-            args: Value::List(args.to_vec()),
-            kwargs: Value::Map(kwargs.clone()),
+            name: Some(headers.task.clone()),
+            args: Value::List(body.args.clone()),
+            kwargs: Value::Map(body.kwargs.clone()),
             worker: Some(self.hostname.to_string()),
-            retries: Some(info.headers.retries),
-            queue: Some(info.origin.routing_key.clone()),
+            retries: Some(headers.retries),
+            queue: Some(origin.routing_key.clone()),
         })
+    }
+
+    fn extended_by_body(
+        &self,
+        headers: &TaskHeaders,
+        origin: &Origin,
+        body: &EncodedBody,
+    ) -> Option<Extended> {
+        let body = self.result_extended.then(|| body.decode_lazily(&self.accept).unwrap_or_default())?;
+        self.extended(headers, origin, &body)
     }
 }
 
@@ -197,7 +210,8 @@ impl Backend for Tracer {
         let meta = TaskMeta::failure(&headers.id, exception, None);
         let stores_errors = !headers.ignore_result;
         if stores_errors {
-            self.store(meta.clone(), headers, &reply_to(headers, &message.properties), true).await;
+            self.store(meta.clone(), Report::new(headers, &reply_to(headers, &message.properties), true))
+                .await;
         }
         let reply_to = message.properties.reply_to.as_deref();
         let ended = Ended { headers, reply_to, again: origin.redelivered, settled: true, stores_errors };
@@ -208,7 +222,7 @@ impl Backend for Tracer {
         mark_revoked(&self.store, id).await.map_err(|error| error.to_string())
     }
 
-    async fn lost(&self, message: &TaskMessage, _: &Origin, reason: &str) -> Result<bool, String> {
+    async fn lost(&self, message: &TaskMessage, origin: &Origin, reason: &str) -> Result<bool, String> {
         let TaskMessage { headers, properties, body } = message;
         let (stores_errors, reply) = (!headers.ignore_result, properties.reply_to.as_deref());
         let ended = Ended { headers, reply_to: reply, again: true, settled: false, stores_errors };
@@ -227,12 +241,15 @@ impl Backend for Tracer {
         }
         let fields = [("uuid", headers.id.as_str().into()), ("exception", exception.repr().into())];
         let meta = TaskMeta::failure(&headers.id, exception, None);
-        if stores_errors && !self.store(meta.clone(), headers, &reply_to(headers, properties), false).await {
+        let stored = TaskMeta { extended: self.extended_by_body(headers, origin, body), ..meta.clone() };
+        let reply_to = reply_to(headers, properties);
+        let report = Report::new(headers, &reply_to, false);
+        if stores_errors && self.store(stored, report).await.is_some_and(|error| error.is_recoverable()) {
             return Err("the result store is unavailable".to_owned());
         }
         self.end_workflow(ended, body, &meta).await;
         let errbacks = body.decode(&self.accept).map(|body| body.embed.errbacks).unwrap_or_default();
-        self.call_errbacks(headers, body, &meta, errbacks).await;
+        self.call_errbacks(headers, origin, body, &meta, errbacks).await;
         self.events.send("task-failed", Map::from_iter(fields));
         Ok(true)
     }

@@ -29,7 +29,7 @@ pub use self::budget::within_budget;
 pub use self::callbacks::copy_for_celery;
 pub(crate) use self::callbacks::{after_failure, after_success};
 pub(crate) use self::chord::{Chords, Ended};
-pub(crate) use self::failure::describe as describe_failure;
+pub(crate) use self::failure::{Received, describe as describe_failure};
 pub(crate) use self::replace::{in_place_of, stamped_headers};
 pub use self::send::start;
 pub use self::signatures::{chain, chord, group};

@@ -255,7 +255,7 @@ impl Task {
             parent_id,
             ..TaskMeta::pending(self.id())
         };
-        self.0.status.store(meta).await
+        self.0.status.store(meta, headers).await
     }
 
     /// [`update_state`](Self::update_state) for a task that is not async, and for threads that it starts.

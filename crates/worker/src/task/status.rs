@@ -4,10 +4,11 @@ use std::fmt;
 use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Instant;
 
-use celeriac_protocol::TaskMeta;
 use celeriac_protocol::result::Extended;
-use celeriac_results::{Error, ReplyTo, ResultStore};
+use celeriac_protocol::{TaskHeaders, TaskMeta};
+use celeriac_results::{Error, InOutage, ReplyTo, Report, ResultStore};
 use tokio::runtime::Handle;
 use tokio::sync::{Mutex, MutexGuard};
 
@@ -17,6 +18,8 @@ pub(crate) struct Status {
     pub(super) runtime: Handle,
     /// The additional fields of results with `result_extended`.
     pub(crate) extended: Option<Box<Extended>>,
+    /// When the run began, if the message is delivered for the first time.
+    pub(crate) first_run: Option<Instant>,
     is_terminated: AtomicBool,
     /// False once the worker has stored the outcome, or is about to. It is locked while the task stores a state.
     may_store: Mutex<bool>,
@@ -31,6 +34,7 @@ impl Status {
         store: Arc<dyn ResultStore>,
         reply_to: Option<String>,
         extended: Option<Extended>,
+        is_redelivered: bool,
     ) -> Self {
         let (extended, is_terminated) = (extended.map(Box::new), AtomicBool::new(false));
         Status {
@@ -38,12 +42,13 @@ impl Status {
             reply_to,
             runtime: Handle::current(),
             extended,
+            first_run: (!is_redelivered).then(Instant::now),
             is_terminated,
             may_store: Mutex::new(true),
         }
     }
 
-    pub(super) async fn store(&self, mut meta: TaskMeta) -> Result<(), Error> {
+    pub(super) async fn store(&self, mut meta: TaskMeta, headers: &TaskHeaders) -> Result<(), Error> {
         let may_store = self.may_store.lock().await;
         if !*may_store || self.is_terminated() {
             return Ok(());
@@ -52,7 +57,9 @@ impl Status {
         let reply_to =
             ReplyTo { queue: self.reply_to.clone().unwrap_or_default(), correlation_id: meta.id.clone() };
         // This does not wait for the end of an outage, which would hold up a time limit too.
-        match self.store.hold(&meta, Some(&reply_to)).await {
+        let (in_outage, first_run) = (InOutage::IsHeldInMemory, self.first_run);
+        let report = Report { headers, reply_to: &reply_to, in_outage, first_run };
+        match self.store.report(&meta, report).await {
             Err(Error::Disabled) => Ok(()),
             stored => stored,
         }

@@ -58,6 +58,7 @@ def note(name, value):
 
 @app.task(name="py.errback")
 def errback(request, exc, traceback, name):
+    note(f"{name}-place", [request.delivery_info, request.stamps])
     note(name, [request.id, request.task, request.args, type(exc).__name__, str(exc), traceback])
 
 
@@ -90,12 +91,13 @@ def check_routes():
 
 
 def check_errbacks():
-    failed = rs("fail", 7).on_error(errback.s("whole")).on_error(by_id.s("id")).delay()
+    failed = stamped(rs("fail", 7).on_error(errback.s("whole")).on_error(by_id.s("id")), "d").delay()
     *seen, traceback = noted("whole")
     error = failed.get(timeout=60, propagate=False)
     assert seen == [failed.id, "rs.fail", [7], type(error).__name__, "no good"], seen
     assert traceback == failed.traceback
     assert noted("id") == failed.id
+    assert noted("whole-place") == [{"exchange": "work", "routing_key": "rust.#"}, {"order": "d"}], noted("whole-place")
     body = chord([rs("fail", 1)], rs("sum").on_error(errback.s("chord"))).delay()
     assert noted("chord")[:4] == [body.id, "rs.sum", None, ChordError.__name__], noted("chord")
 

@@ -37,7 +37,7 @@ const TABLES: [&str; 4] = ["task_table", "task_schema", "group_table", "group_sc
 const DEFAULT_HOST: &str = "/var/run/postgresql";
 
 /// Where the server listens.
-#[derive(Debug, PartialEq)]
+#[derive(Debug, Clone, PartialEq)]
 pub(super) enum Endpoint {
     Tcp(String, u16),
     Socket(PathBuf),

@@ -29,8 +29,7 @@ pub(super) const COLUMNS: &[&str] = &[
 const MAX_LABEL: usize = 155;
 
 pub(super) fn task_cells(meta: &TaskMeta, tables: &Tables, settings: &Settings) -> Result<Cells, String> {
-    let result =
-        if has_pickles(tables) { pickle::write(&meta.result)? } else { encode(&meta.result, settings)? };
+    let result = if is_5_7(tables) { encode(&meta.result, settings)? } else { pickle::write(&meta.result)? };
     let optional = |name, value: Option<&Value>| {
         let value = value.filter(|_| tables.tasks.has(name));
         Ok::<_, String>((name, Cell::Bytes(value.map(|value| encode(value, settings)).transpose()?)))
@@ -57,7 +56,7 @@ pub(super) fn task_cells(meta: &TaskMeta, tables: &Tables, settings: &Settings) 
 }
 
 pub(super) fn group_cells(group: &Value, tables: &Tables, settings: &Settings) -> Result<Cells, String> {
-    let result = if has_pickles(tables) { pickle::write_group(group)? } else { encode(group, settings)? };
+    let result = if is_5_7(tables) { encode(group, settings)? } else { pickle::write_group(group)? };
     Ok(vec![("result", Cell::Bytes(Some(result))), ("date_done", Cell::Now)])
 }
 
@@ -87,8 +86,8 @@ pub(super) fn read_result(row: &Row, settings: &Settings) -> Result<Value, Strin
 }
 
 /// Celery 5.7 adds this column when it starts.
-fn has_pickles(tables: &Tables) -> bool {
-    !tables.tasks.has("children")
+pub(super) fn is_5_7(tables: &Tables) -> bool {
+    tables.tasks.has("children")
 }
 
 fn stamps(other: &Map) -> Option<Value> {

@@ -22,7 +22,7 @@ use tokio_postgres::Row;
 use self::counter::Counter;
 use self::record::Record;
 use super::fault::Fault;
-use super::results::Results;
+use super::results::{Results, Spared};
 use super::rows::{self, READY};
 use super::session::Session;
 use super::sweep::Sweep;
@@ -160,7 +160,7 @@ impl Chords {
         }
         let meta = part.meta();
         // Python and `celery.chord_unlock` read the parts from the results, so even an ignored result must be there.
-        self.results.write(session, &meta, true).await?;
+        self.results.write(session, &meta, None, Spared::Final).await?;
         let encoded = match (record.counter, record.size) {
             (Some(_), _) => None,
             (None, Some(_)) => {

@@ -2,8 +2,9 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use celeriac_protocol::codec::Serializer;
 use celeriac_protocol::result::Extended;
-use celeriac_protocol::{EncodedBody, State, TaskMeta, Value, codec, repr};
+use celeriac_protocol::{EncodedBody, State, TaskHeaders, TaskMeta, Value, codec, repr};
 use tokio_postgres::Row;
 
 use super::rows::{Cell, Cells, column};
@@ -23,25 +24,40 @@ pub(super) const COLUMNS: &[&str] = &[
     "worker",
 ];
 
-pub(super) fn task_cells(meta: &TaskMeta, settings: &Settings) -> Result<Cells, String> {
+/// Python lays the keys of the column `meta` over these fields of a result.
+const FIELDS: &[&str] = &["task_id", "task_name", "status", "date_done", "traceback", "worker"];
+
+pub(super) fn task_cells(
+    meta: &TaskMeta,
+    headers: Option<&TaskHeaders>,
+    settings: &Settings,
+) -> Result<Cells, String> {
     let mut further = meta.other.clone();
+    FIELDS.iter().for_each(|name| drop(further.remove(name)));
     further.insert("children", meta.children.clone());
     let extended = meta.extended.as_ref();
-    // Python stores the `repr()` of the arguments, which is what the admin shows.
-    let arguments = |arguments: Option<&Value>| match arguments {
-        None | Some(Value::Null) => Ok(Cell::Null),
-        Some(Value::List(args)) => encode(&repr::args(args).into(), settings),
-        Some(Value::Map(kwargs)) => encode(&repr::kwargs(kwargs).into(), settings),
-        Some(other) => encode(other, settings),
+    let headers = headers.filter(|_| extended.is_some());
+    // The admin shows the caller's `argsrepr`, which may hide a password.
+    let arguments = |shown: Option<&str>, arguments: Option<&Value>| match (shown, arguments) {
+        (Some(shown), _) => encode(&shown.into(), settings),
+        (_, None | Some(Value::Null)) => Ok(Cell::Null),
+        (_, Some(Value::List(args))) => encode(&repr::args(args).into(), settings),
+        (_, Some(Value::Map(kwargs))) => encode(&repr::kwargs(kwargs).into(), settings),
+        (_, Some(other)) => encode(other, settings),
     };
+    let (argsrepr, kwargsrepr, periodic) = headers.map_or((None, None, None), |headers| {
+        let periodic = headers.other.get("periodic_task_name").and_then(Value::as_str);
+        (headers.argsrepr.as_deref(), headers.kwargsrepr.as_deref(), periodic)
+    });
     let mut cells = result_cells(&meta.result, settings)?;
     cells.extend([
         ("status", Cell::Text(Some(meta.state.name().to_owned()))),
         ("traceback", Cell::label(meta.traceback.as_deref(), usize::MAX)),
         ("meta", encode(&further.into(), settings)?),
         ("task_name", Cell::label(extended.and_then(|extended| extended.name.as_deref()), 255)),
-        ("task_args", arguments(extended.map(|extended| &extended.args))?),
-        ("task_kwargs", arguments(extended.map(|extended| &extended.kwargs))?),
+        ("task_args", arguments(argsrepr, extended.map(|extended| &extended.args))?),
+        ("task_kwargs", arguments(kwargsrepr, extended.map(|extended| &extended.kwargs))?),
+        ("periodic_task_name", Cell::label(periodic, 255)),
         ("worker", Cell::label(extended.and_then(|extended| extended.worker.as_deref()), 100)),
     ]);
     if meta.state == State::Started {
@@ -91,10 +107,24 @@ pub(super) fn read_result(row: &Row, settings: &Settings) -> Result<Value, Strin
 
 fn encode(value: &Value, settings: &Settings) -> Result<Cell, String> {
     let body = codec::encode(value, settings.serializer, None).map_err(|error| error.to_string())?;
-    Ok(Cell::Text(Some(match &*body.content_encoding {
+    let text = match &*body.content_encoding {
         "binary" => STANDARD.encode(&body.data),
         _ => String::from_utf8(body.data.into()).map_err(|error| error.to_string())?,
-    })))
+    };
+    let needs_escapes = settings.serializer == Serializer::Json && !text.is_ascii();
+    Ok(Cell::Text(Some(if needs_escapes { escaped(&text) } else { text })))
+}
+
+/// JSON in ASCII, as Python writes it. The encoding of the database may lack other characters.
+fn escaped(json: &str) -> String {
+    let mut ascii = String::with_capacity(2 * json.len());
+    for unit in json.encode_utf16() {
+        match u8::try_from(unit) {
+            Ok(byte) if byte.is_ascii() => ascii.push(byte.into()),
+            _ => ascii += &format!("\\u{unit:04x}"),
+        }
+    }
+    ascii
 }
 
 fn decode(row: &Row, name: &str, settings: &Settings) -> Result<Value, String> {

@@ -1,9 +1,10 @@
 //! The operations on results and saved groups, for both layouts.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use celeriac_protocol::result::Extended;
-use celeriac_protocol::{State, TaskMeta, Value};
+use celeriac_protocol::{State, TaskHeaders, TaskMeta, Value};
 use tokio_postgres::Row;
 
 use super::fault::Fault;
@@ -13,7 +14,17 @@ use super::session::Session;
 use super::sweep::Sweep;
 use super::tables::Layout;
 use super::{celery, django};
-use crate::{Error, Settings};
+use crate::{Error, Report, Settings};
+
+/// Which stored states a new one leaves as they are.
+#[derive(Clone, Copy)]
+pub(super) enum Spared {
+    Final,
+    Success,
+    /// Where Python replaces a success, so that an app may use a task's id again: only one of the last moments, which is that
+    /// of another delivery.
+    SuccessWithin(Duration),
+}
 
 pub(super) struct Results {
     pub(super) pool: Pool,
@@ -29,12 +40,21 @@ impl Results {
         Results { pool, settings, expired, sweep: Sweep::default() }
     }
 
-    /// Stores a state by the rules of [`can_replace`](crate::can_replace). One that `is_delayed` replaces a final state
-    /// only if it is final itself.
-    pub(super) async fn store(&self, meta: &TaskMeta, is_delayed: bool) -> Result<(), Error> {
-        let spares_final = meta.state == State::Retry || is_delayed && !meta.state.is_ready();
+    /// A state that `is_delayed` replaces a final one only if it is final itself.
+    pub(super) async fn store(
+        &self,
+        meta: &TaskMeta,
+        report: Option<Report<'_>>,
+        is_delayed: bool,
+    ) -> Result<(), Error> {
+        let spared = || match report {
+            _ if meta.state == State::Retry || is_delayed && !meta.state.is_ready() => Spared::Final,
+            Some(_) if meta.state == State::Success => Spared::SuccessWithin(Duration::ZERO),
+            Some(Report { first_run: Some(begun), .. }) => Spared::SuccessWithin(begun.elapsed()),
+            _ => Spared::Success,
+        };
         let store = |session: Arc<Session>| async move {
-            self.write(&session, meta, spares_final).await?;
+            self.write(&session, meta, report.map(|report| report.headers), spared()).await?;
             if self.pool.address.cleanup {
                 let tables = [&session.tables.tasks.name, &session.tables.groups.name];
                 self.sweep.run(&session, &tables, &self.expired).await;
@@ -82,18 +102,24 @@ impl Results {
         Ok(Some(group).filter(|group| !group.is_null()))
     }
 
-    /// Writes a state, unless a success is stored, or with `spares_final` any final state.
     pub(super) async fn write(
         &self,
         session: &Session,
         meta: &TaskMeta,
-        spares_final: bool,
+        headers: Option<&TaskHeaders>,
+        spared: Spared,
     ) -> Result<(), Fault> {
         let cells = match self.pool.address.layout {
-            Layout::Django => django::task_cells(meta, &self.settings),
+            Layout::Django => django::task_cells(meta, headers, &self.settings),
             Layout::Celery { .. } => celery::task_cells(meta, &session.tables, &self.settings),
         };
-        let spared = if spares_final { READY } else { "stored.status = 'SUCCESS'" };
+        let spared = match spared {
+            Spared::Final => READY.to_owned(),
+            Spared::SuccessWithin(time) if !celery::is_5_7(&session.tables) => {
+                format!("stored.status = 'SUCCESS' AND stored.date_done > now() - {}", rows::interval(time))
+            }
+            Spared::SuccessWithin(_) | Spared::Success => "stored.status = 'SUCCESS'".to_owned(),
+        };
         let condition = format!("({spared}) IS NOT TRUE OR {}", self.expired);
         let cells = cells.map_err(Fault::Unfit)?;
         rows::upsert(&session.client, &session.tables.tasks, &meta.id, &cells, &condition).await

@@ -58,20 +58,24 @@ pub(super) async fn upsert(
             format!("${}", parameters.len())
         };
         columns.push(column);
-        values.push(match cell {
+        let value = match cell {
             Cell::Text(text) => bind(text, Type::TEXT),
             Cell::Bytes(bytes) => bind(bytes, Type::BYTEA),
             Cell::Integer(number) => bind(number, Type::INT4),
             Cell::Now | Cell::Created => "now()".to_owned(),
             Cell::Null => "NULL".to_owned(),
-        });
+        };
         if !matches!(cell, Cell::Created) {
-            changes.push(format!("{column} = excluded.{column}"));
+            changes.push(format!("{column} = {value}"));
         }
+        values.push(value);
     }
     let (columns, values, changes) = (columns.join(", "), values.join(", "), changes.join(", "));
+    // An insert alone would use up a primary key each time, and those have 32 bits.
     let statement = format!(
-        "INSERT INTO {name} AS stored ({columns}) VALUES ({values})
+        "WITH replaced AS (UPDATE {name} AS stored SET {changes} WHERE {key} = $1 AND ({condition}) RETURNING 1)
+         INSERT INTO {name} AS stored ({columns}) SELECT {values} WHERE NOT EXISTS (SELECT FROM replaced)
+             AND NOT EXISTS (SELECT FROM {name} AS stored WHERE {key} = $1 AND ({condition}) IS NOT TRUE)
          ON CONFLICT ({key}) DO UPDATE SET {changes} WHERE {condition}"
     );
     client.execute_typed(&statement, &parameters).await?;

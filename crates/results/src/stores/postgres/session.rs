@@ -6,7 +6,8 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpStream, UnixStream};
 use tokio::sync::oneshot;
-use tokio_postgres::{Client, NoTls};
+use tokio::time::timeout;
+use tokio_postgres::{CancelToken, Client, NoTls};
 
 use super::address::{Address, Endpoint};
 use super::encryption::Attempt;
@@ -17,8 +18,10 @@ use super::tables::Tables;
 const TLS_REQUEST: [u8; 8] = [0, 0, 0, 8, 4, 210, 22, 47];
 /// How long a connection that was dropped may take to say goodbye.
 const LINGER: Duration = Duration::from_secs(1);
+/// The time for cancelling its statement after that.
+const CANCEL_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Dropping it closes the connection, and so rolls back its transaction.
+/// Dropping it cancels its statement and closes the connection, which rolls back its transaction.
 pub(super) struct Session {
     pub(super) client: Client,
     /// The tables as they were when it connected.
@@ -67,13 +70,31 @@ async fn log_in(
 ) -> Result<(Client, oneshot::Sender<()>), Fault> {
     let (client, connection) = address.login.connect_raw(stream, NoTls).await?;
     let (in_use, dropped) = oneshot::channel();
+    let (token, endpoint) = (client.cancel_token(), address.endpoint.clone());
     tokio::spawn(async move {
         let mut connection = pin!(connection);
         tokio::select! {
-            _ = &mut connection => {}
-            // The driver would wait forever for the answer of a server that is gone.
-            _ = dropped => drop(tokio::time::timeout(LINGER, connection).await),
+            _ = &mut connection => return,
+            _ = dropped => {}
+        }
+        // The driver would wait forever for the answer of a server that is gone.
+        if timeout(LINGER, &mut connection).await.is_err() {
+            // PgBouncer passes the request on only while the connection is open.
+            let _ =
+                timeout(CANCEL_TIMEOUT, async { tokio::join!(cancel(&endpoint, token), connection) }).await;
         }
     });
     Ok((client, in_use))
+}
+
+/// A statement that waits for a lock outlasts its connection, and enough of them leave none for the app. As in libpq
+/// before 17, the request is not encrypted.
+async fn cancel(endpoint: &Endpoint, token: CancelToken) -> Result<(), Fault> {
+    match endpoint {
+        Endpoint::Socket(path) => token.cancel_query_raw(UnixStream::connect(path).await?, NoTls).await?,
+        Endpoint::Tcp(host, port) => {
+            token.cancel_query_raw(TcpStream::connect((host.as_str(), *port)).await?, NoTls).await?;
+        }
+    }
+    Ok(())
 }

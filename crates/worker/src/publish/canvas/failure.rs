@@ -6,15 +6,30 @@
 use celeriac_protocol::codec::{self, Serializer};
 use celeriac_protocol::{Body, Map, Signature, TaskHeaders, TaskMeta, Value};
 
+use super::replace::stamped_headers;
+
 const HEADER: &str = "celeriac_failure";
 /// The most bytes of the header. All headers of a message must fit into one frame of AMQP, by default 128 KiB.
 const MAX_SIZE: usize = 32_768;
 /// The characters that remain of each text in a header that is too large.
 const CUT: usize = 2000;
 
-/// Adds the header to the errbacks that take arguments. `body` is that of the failed task, if it was ever sent.
-pub(crate) fn describe(errbacks: &mut [Signature], task: &TaskHeaders, body: Option<Body>, meta: &TaskMeta) {
-    let Some(header) = header(task, body, meta) else { return };
+/// What is known of a failed task that has reached a worker.
+pub(crate) struct Received<'a> {
+    pub(crate) body: Option<Body>,
+    pub(crate) exchange: &'a str,
+    pub(crate) routing_key: &'a str,
+    pub(crate) hostname: &'a str,
+}
+
+/// Adds the header to the errbacks that take arguments.
+pub(crate) fn describe(
+    errbacks: &mut [Signature],
+    task: &TaskHeaders,
+    received: Option<Received>,
+    meta: &TaskMeta,
+) {
+    let Some(header) = header(task, received, meta) else { return };
     for errback in errbacks.iter_mut().filter(|errback| !errback.immutable && errback.subtask_type.is_none())
     {
         let mut headers = errback.options.get("headers").and_then(Value::as_map).cloned().unwrap_or_default();
@@ -23,9 +38,9 @@ pub(crate) fn describe(errbacks: &mut [Signature], task: &TaskHeaders, body: Opt
     }
 }
 
-/// JSON, so that each broker passes on all types. Large arguments are left out, and then long texts are cut.
-fn header(task: &TaskHeaders, body: Option<Body>, meta: &TaskMeta) -> Option<String> {
-    let request = Map::from_iter([
+/// JSON, so that each broker passes on all types. Large arguments and headers are left out, and then long texts are cut.
+fn header(task: &TaskHeaders, received: Option<Received>, meta: &TaskMeta) -> Option<String> {
+    let mut request = Map::from_iter([
         ("id", Value::from(task.id.as_str())),
         ("task", task.task.as_str().into()),
         ("retries", task.retries.into()),
@@ -35,8 +50,16 @@ fn header(task: &TaskHeaders, body: Option<Body>, meta: &TaskMeta) -> Option<Str
         ("argsrepr", task.argsrepr.clone().into()),
         ("kwargsrepr", task.kwargsrepr.clone().into()),
     ]);
+    if let Some(Received { exchange, routing_key, hostname, .. }) = received {
+        let delivery = [("exchange", Value::from(exchange)), ("routing_key", routing_key.into())];
+        request.insert("delivery_info", Map::from_iter(delivery));
+        request.insert("hostname", hostname);
+    }
     let mut whole = request.clone();
-    if let Some(Body { args, kwargs, .. }) = body {
+    whole.insert("headers", task.other.clone());
+    whole.insert("stamps", task.stamps.clone());
+    whole.insert("stamped_headers", stamped_headers(task));
+    if let Some(Body { args, kwargs, .. }) = received.and_then(|received| received.body) {
         whole.insert("args", args);
         whole.insert("kwargs", kwargs);
     }
@@ -73,7 +96,8 @@ mod tests {
         let header = |argument: usize, text: &str| {
             let body = Body { args: vec!["a".repeat(argument).into()], ..Body::default() };
             let meta = TaskMeta::failure("id", Exception::new("E", "m", text), Some(text.to_owned()));
-            header(&TaskHeaders::new("t", "id"), Some(body), &meta).unwrap()
+            let received = Received { body: Some(body), exchange: "", routing_key: "q", hostname: "w" };
+            header(&TaskHeaders::new("t", "id"), Some(received), &meta).unwrap()
         };
         assert!(header(3, "why").contains("\"aaa\""));
         let without_arguments = header(MAX_SIZE, &"y".repeat(9000));

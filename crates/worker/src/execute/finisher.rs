@@ -1,0 +1,116 @@
+//! Stores the results of short tasks outside their slots, so that the next tasks run meanwhile and many results share one
+//! write.
+//!
+//! Only a task with late acknowledgement leaves its slot early. Its message stays with the broker until the result is
+//! stored, so a kill loses nothing.
+
+use std::panic::AssertUnwindSafe;
+use std::pin::pin;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use celeriac_protocol::Value;
+use futures_util::stream::poll_fn;
+use futures_util::{FutureExt, StreamExt};
+use tokio::sync::mpsc;
+use tokio::task::JoinHandle;
+use tokio::time::Instant;
+
+use super::load::{Load, Loaded};
+use super::outcome::{Running, Success};
+use super::tracer::Tracer;
+use crate::base::lock::lock;
+
+/// A longer task gains little.
+const SHORT: Duration = Duration::from_millis(20);
+/// So many tasks are finished at once, and as many wait for that. Further ones keep their slots.
+const MAX_TASKS: usize = 1_000;
+/// The most bytes of a task's message and of its result. They are encoded on the thread that sends heartbeats.
+const SMALL: usize = 16 << 10;
+/// When no task has finished for so long, the store is in trouble, and further tasks stay with the broker.
+const STALL: Duration = Duration::from_millis(100);
+
+type Finishing = Box<(Running, Success, Loaded)>;
+
+pub(super) struct Finisher {
+    sender: mpsc::Sender<Finishing>,
+    load: Arc<Load>,
+    flow: Arc<Mutex<Flow>>,
+}
+
+/// How many tasks the finisher has, and since when none of them has finished.
+struct Flow {
+    count: usize,
+    since: Instant,
+}
+
+impl Finisher {
+    /// Also returns the task that does the work. Aborting it returns the messages to their queues.
+    pub(super) fn start(tracer: Arc<Tracer>, load: Arc<Load>) -> (Self, JoinHandle<()>) {
+        let (sender, mut receiver) = mpsc::channel(MAX_TASKS);
+        let flow = Arc::new(Mutex::new(Flow { count: 0, since: Instant::now() }));
+        let finisher = Finisher { sender, load, flow: flow.clone() };
+        let task = tokio::spawn(async move {
+            let all = poll_fn(|context| receiver.poll_recv(context));
+            all.for_each_concurrent(MAX_TASKS, |finishing| finish(&tracer, &flow, finishing)).await;
+        });
+        (finisher, task)
+    }
+
+    /// Stores the result and settles the message, or arranges for that.
+    pub(super) async fn finish(&self, tracer: &Tracer, mut running: Running, success: Success) {
+        if may_leave_slot(tracer, &running, &success)
+            && let Ok(place) = self.sender.try_reserve()
+            && self.enter()
+        {
+            return place.send(Box::new((running, success, self.load.add())));
+        }
+        running.finish(tracer, success).await;
+    }
+
+    /// Counts a task, unless the others are stalled.
+    fn enter(&self) -> bool {
+        let (now, mut flow) = (Instant::now(), lock(&self.flow));
+        if flow.count == 0 {
+            flow.since = now;
+        }
+        let is_flowing = now < flow.since + STALL;
+        flow.count += usize::from(is_flowing);
+        is_flowing
+    }
+}
+
+fn may_leave_slot(tracer: &Tracer, running: &Running, success: &Success) -> bool {
+    let stores = !running.policy().ignore_result && tracer.store.name() != "disabled";
+    let is_safe = running.policy().acks_late && !running.info.is_settled();
+    // A second copy of a step looks for this result, so that the rest of the workflow runs once.
+    let is_alone =
+        running.embed.chain.is_empty() && running.embed.chord.is_none() && !running.may_be_repeated();
+    let is_small = || running.info.body.data.len() <= SMALL && room_after(&success.value, SMALL).is_some();
+    stores && is_safe && is_alone && success.runtime < SHORT && is_small()
+}
+
+/// Estimates what is left of `room` bytes, and stops where they are used up.
+fn room_after(value: &Value, room: usize) -> Option<usize> {
+    let room = room.checked_sub(size_of::<Value>())?;
+    match value {
+        Value::String(text) | Value::BigInt(text) | Value::Decimal(text) => room.checked_sub(text.len()),
+        Value::Bytes(bytes) => room.checked_sub(bytes.len()),
+        Value::List(items) => items.iter().try_fold(room, |room, item| room_after(item, room)),
+        Value::Map(map) => {
+            map.iter().try_fold(room, |room, (key, item)| room_after(item, room.checked_sub(key.len())?))
+        }
+        _ => Some(room),
+    }
+}
+
+async fn finish(tracer: &Tracer, flow: &Mutex<Flow>, finishing: Finishing) {
+    let (mut running, success, _counted) = *finishing;
+    let span = running.span.clone();
+    let finished = async move { span.around(pin!(running.finish(tracer, success))).await };
+    if AssertUnwindSafe(finished).catch_unwind().await.is_err() {
+        tracing::error!("storing a result panicked");
+    }
+    let (now, mut flow) = (Instant::now(), lock(flow));
+    *flow = Flow { count: flow.count - 1, since: now };
+}
