@@ -9,6 +9,11 @@ use tokio::sync::Notify;
 
 const USAGE: &str = "fill|drain URL COUNT CONCURRENCY AHEAD|defaults results|no-results";
 
+/// The allocator that the manual recommends, for both libraries.
+#[cfg(feature = "mimalloc")]
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 static EXPECTED: AtomicU64 = AtomicU64::new(0);
 static RUN: AtomicU64 = AtomicU64::new(0);
 static FIRST: OnceLock<Instant> = OnceLock::new();

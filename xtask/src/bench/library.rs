@@ -7,6 +7,7 @@ mod package;
 
 use anyhow::Result;
 
+use self::drained::CONCURRENCIES;
 use self::package::Broker;
 use super::driver::run;
 use super::options::Options;
@@ -16,6 +17,8 @@ pub fn library(options: &Options) -> Result<()> {
     let count = options.get("--count")?;
     setup()?;
     package::build_release()?;
-    let drained = Broker::ALL.map(|broker| drained::row(broker, count));
-    run(options, drained.into_iter().chain([chord::row()]).chain(Broker::ALL.map(compile::row)).collect())
+    let drained = Broker::ALL
+        .into_iter()
+        .flat_map(|broker| CONCURRENCIES.map(|slots| drained::row(broker, slots, count)));
+    run(options, drained.chain([chord::row()]).chain(Broker::ALL.map(compile::row)).collect())
 }

@@ -9,8 +9,8 @@ use super::package::{self, Broker, Library, finish};
 use crate::bench::cpu;
 use crate::bench::driver::{Figures, Row};
 
-/// Tasks that run at once, in every row.
-const CONCURRENCY: u32 = 100;
+/// Tasks that run at once.
+pub const CONCURRENCIES: [u32; 2] = [100, 8];
 /// Tasks that a tuned worker takes in advance: apalis's batch size, celeriac's prefetch count.
 const AHEAD: u32 = 1000;
 
@@ -29,9 +29,10 @@ const CONTENDERS: [Contender; 6] = [
     Contender { library: Library::Celeriac, tuned: true, results: false },
 ];
 
-pub fn row(broker: Broker, count: u32) -> Row<'static> {
+pub fn row(broker: Broker, concurrency: u32, count: u32) -> Row<'static> {
     let contenders = CONTENDERS.map(|contender| (contender.name(), contender));
-    Row::new(broker.name(), contenders, move |contender| drain(*contender, broker, count))
+    let name = format!("{}-{concurrency}", broker.name());
+    Row::new(name, contenders, move |contender| drain(*contender, broker, [count, concurrency]))
 }
 
 #[derive(Clone, Copy)]
@@ -48,9 +49,9 @@ impl Contender {
         format!("{}, {settings}, {results}", self.library.name())
     }
 
-    fn command(self, what: &str, url: &str, count: u32) -> Command {
+    fn command(self, what: &str, url: &str, numbers: [u32; 2]) -> Command {
         let mut command = package::program(&format!("with-{}", self.library.name()));
-        command.args([what, url]).args([count, CONCURRENCY].map(|number| number.to_string()));
+        command.args([what, url]).args(numbers.map(|number| number.to_string()));
         command.arg(if self.tuned { AHEAD.to_string() } else { "defaults".to_owned() });
         command.arg(if self.results { "results" } else { "no-results" });
         command
@@ -58,15 +59,15 @@ impl Contender {
 }
 
 /// Measures from the first task until the worker has stopped. The CPU time includes that of Redis.
-fn drain(contender: Contender, broker: Broker, count: u32) -> Result<Figures> {
+fn drain(contender: Contender, broker: Broker, numbers @ [count, _]: [u32; 2]) -> Result<Figures> {
     let queue = Queue::new(broker);
-    finish(&contender.command("fill", &queue.url(), count))?;
+    finish(&contender.command("fill", &queue.url(), numbers))?;
     if let (Queue::Redis(server), Library::Apalis) = (&queue, contender.library) {
         server.cli(&["EVAL", PROMOTE, "0"]);
     }
     let used = || cpu::of_ended_children() + queue.cpu();
     let before = used();
-    let seconds: f64 = finish(&contender.command("drain", &queue.url(), count))?.trim().parse()?;
+    let seconds: f64 = finish(&contender.command("drain", &queue.url(), numbers))?.trim().parse()?;
     let cpu = used() - before;
     let (left, stored) = queue.left_and_stored(contender)?;
     ensure!(left == 0, "{left} tasks are not acknowledged");
