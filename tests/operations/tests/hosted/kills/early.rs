@@ -54,7 +54,10 @@ fn kill_again_and_again(program: Program, pool: &str, mut project: Project) {
     }
     let at_the_kills = begun(project);
     let worker = start(project, program, pool);
-    let missing = || (0..tasks).filter(|number| !begun(project).contains_key(number)).count();
+    let missing = || {
+        let begun = begun(project);
+        (0..tasks).filter(|number| !begun.contains_key(number)).count()
+    };
     let mut left = (usize::MAX, 0);
     // While tasks still come, they are not lost.
     let lost = eventually(DEADLINE * 10, "all tasks", || {
