@@ -85,6 +85,15 @@ def settings_of(app: Any, notes: Notes) -> dict[str, Any]:
         notes.append("task_protocol: a Rust program sends version 2")
     if app.conf.result_chord_retry_interval != 1 and conf["result_backend"].startswith("db+"):
         notes.append("result_chord_retry_interval: a Rust worker looks at a chord every second")
+    if conf["task_serializer"] == "pickle":
+        notes.append('task_serializer: Rust reads no pickle, so give each task that moves serializer="json"')
+    if conf["result_serializer"] == "pickle":
+        notes.append("result_serializer: Rust writes JSON instead, which this app cannot read")
+    if app.conf.task_inherit_parent_priority:
+        notes.append("task_inherit_parent_priority: a step after a Rust task has only its own priority")
+    stored = sorted(name for name in queues_of(app) if not app.tasks[name].ignore_result)
+    if conf["task_ignore_result"] and stored:
+        notes.append(f"ignore_result=False: repeat it in #[celeriac::task] when you move {', '.join(stored)}")
     if conf["task_annotations"]:
         notes.append("task_annotations: Rust tasks have their options in #[celeriac::task]; routing is exported")
     return conf

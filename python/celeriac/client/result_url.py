@@ -17,7 +17,7 @@ from ..report.values import Notes
 ANY_HOST = "any.invalid"
 #: Options of PostgreSQL's clients that a Rust program reads besides those of TLS, and those that it lacks.
 PASSED = {"application_name", "channel_binding", "connect_timeout", "gssencmode", "host", "options", "port"}
-LACKING = {"assume_role", "hostaddr", "passfile", "password", "require_auth", "service", "target_session_attrs"}
+LACKING = {"hostaddr", "passfile", "password", "require_auth", "service", "target_session_attrs"}
 
 
 def result_url(app: Any, notes: Notes) -> str:
@@ -45,6 +45,8 @@ def result_url(app: Any, notes: Notes) -> str:
             f"result_backend: a Rust program has no {type(backend).__name__} on this server, so it stores no results; "
             "it has Redis, rpc:// and PostgreSQL"
         )
+    elif not type(backend).__module__.startswith(("celery.", "django_celery_results.")):
+        notes.append(f"result_backend: {type(backend).__name__} is Python code; Rust does what its base class does")
     return url
 
 
@@ -81,6 +83,11 @@ def django_url(backend: Any, notes: Notes) -> str:
     database = connection.settings_dict
     options = libpq_options(database["OPTIONS"], "DATABASES", notes)
     host = database["HOST"] or "/var/run/postgresql"
+    if "," in host:
+        notes.append("DATABASES: HOST: a Rust program has one host; give it the URL in CELERIAC_RESULT_BACKEND")
+    if role := database["OPTIONS"].get("assume_role"):
+        escaped = re.sub(r"[\\\s]", r"\\\g<0>", role)
+        options["options"] = f"{options.get('options', '')} -c role={escaped}".strip()
     if host.startswith("/"):
         host, options = "", {"host": host, **options}
     server = authority(database["USER"], database["PASSWORD"], host, database["PORT"])

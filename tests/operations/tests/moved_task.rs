@@ -241,6 +241,20 @@ fn a_program_without_the_command_line_reads_the_variables() {
 }
 
 #[test]
+fn settings_that_would_hide_a_result_are_named() {
+    let app = "from celery import Celery\n\
+               from celery.backends.redis import RedisBackend\n\
+               class Own(RedisBackend): pass\n\
+               app = Celery(broker='redis://127.0.0.1:1', backend='proj:Own+redis://127.0.0.1:1')\n\
+               app.conf.update(task_ignore_result=True, result_serializer='pickle', task_inherit_parent_priority=True)\n\
+               app.task(name='loud', ignore_result=False)(lambda: 1)";
+    let told = export(&Project::without_servers(app)).stderr;
+    for part in ["Own is Python code", "when you move loud", "cannot read", "task_inherit_parent_priority"] {
+        assert!(told.contains(part), "{part}: {told}");
+    }
+}
+
+#[test]
 fn the_options_of_sqlalchemy_reach_the_url() {
     let app = "from celery import Celery\n\
                app = Celery(broker='redis://127.0.0.1:1', backend='db+postgresql+psycopg://shop@127.0.0.1:1/shop')\n\
