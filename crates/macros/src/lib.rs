@@ -136,8 +136,8 @@ use proc_macro::TokenStream;
 /// }
 /// ```
 ///
-/// An async task awaits `task.soft_time_limit()`, see `celeriac::Task`. A task that uses neither method fails
-/// at the soft limit with `SoftTimeLimitExceeded`.
+/// An async task awaits `task.soft_time_limit()`, see `celeriac::Task`. If it uses neither method, it fails
+/// at the soft limit with `SoftTimeLimitExceeded`. A blocking task that does not check runs on.
 ///
 /// # Periodic tasks
 /// With `every` or `cron`, the app's scheduler calls the task without arguments. `AppBuilder::build` checks the
