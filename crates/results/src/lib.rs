@@ -27,10 +27,9 @@ mod waiters;
 pub use chord::{CHORD_CLAIM, ChordHeader, ChordPart};
 pub use custom::register;
 pub use error::Error;
-#[doc(hidden)]
-pub use report::{InOutage, Report};
+pub use report::{InOutage, ReplyTo, Report};
 pub use retry::Retry;
 pub use saved::Saved;
 pub use settings::Settings;
-pub use store::{ReplyTo, ResultStore, can_replace};
+pub use store::{ResultStore, can_replace};
 pub use stores::*;

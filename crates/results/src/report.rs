@@ -4,7 +4,14 @@ use std::time::Instant;
 
 use celeriac_protocol::TaskHeaders;
 
-use crate::ReplyTo;
+/// The address for the reply to a call: `reply_to` and `correlation_id` of its task message.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct ReplyTo {
+    /// A queue; empty if the caller did not name one.
+    pub queue: String,
+    /// The id under which the caller knows the task.
+    pub correlation_id: String,
+}
 
 /// What a worker knows about a state that it stores.
 #[doc(hidden)]

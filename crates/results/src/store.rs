@@ -4,20 +4,11 @@ use std::time::Duration;
 use async_trait::async_trait;
 use celeriac_protocol::{State, TaskMeta, Value};
 
-use crate::{ChordHeader, ChordPart, Error, InOutage, Report};
+use crate::{ChordHeader, ChordPart, Error, InOutage, ReplyTo, Report};
 
 /// The delays between two attempts of [`ResultStore::wait`], unless a store has its own way to wait.
 const FIRST_POLL_DELAY: Duration = Duration::from_millis(10);
 const MAX_POLL_DELAY: Duration = Duration::from_millis(500);
-
-/// The address for the reply to a call: `reply_to` and `correlation_id` of its task message.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct ReplyTo {
-    /// A queue; empty if the caller did not name one.
-    pub queue: String,
-    /// The id under which the caller knows the task.
-    pub correlation_id: String,
-}
 
 /// A store for the states and results of tasks. Workers write to it, and callers read from it.
 ///
