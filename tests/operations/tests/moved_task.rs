@@ -247,7 +247,8 @@ fn settings_that_would_hide_a_result_are_named() {
                class Own(RedisBackend): pass\n\
                app = Celery(broker='redis://127.0.0.1:1', backend='proj:Own+redis://127.0.0.1:1')\n\
                app.conf.update(task_ignore_result=True, result_serializer='pickle', task_inherit_parent_priority=True)\n\
-               app.task(name='loud', ignore_result=False)(lambda: 1)";
+               @app.task(name='loud', ignore_result=False)\n\
+               def loud(): pass";
     let told = export(&Project::without_servers(app)).stderr;
     for part in ["Own is Python code", "when you move loud", "cannot read", "task_inherit_parent_priority"] {
         assert!(told.contains(part), "{part}: {told}");
