@@ -17,8 +17,14 @@ def depth():
 
 
 def run(count):
-    for _ in range(count):
-        step.delay()
+    # All arrive at once. The count follows what the worker needs, which a slow sender would limit.
+    with app.connection_for_write() as connection:
+        channel = connection.default_channel
+        channel.tx_select()
+        producer = app.amqp.Producer(channel)
+        for _ in range(count):
+            step.apply_async(producer=producer)
+        channel.tx_commit()
     await_(lambda: depth() == 0)
 
 
