@@ -21,8 +21,8 @@ use crate::{Error, Report, Settings};
 pub(super) enum Spared {
     Final,
     Success,
-    /// Where Python replaces a success, so that an app may use a task's id again: only one of the last moments, which is that
-    /// of another delivery.
+    /// A success that was stored within this time, by another delivery. An older one belongs to an earlier call with the same
+    /// id, and Python replaces it too. In the tables of Celery 5.7, every success stays.
     SuccessWithin(Duration),
 }
 
