@@ -16,6 +16,7 @@ pub struct ReplyTo {
 /// What a worker knows about a state that it stores.
 #[doc(hidden)]
 #[derive(Debug, Clone, Copy)]
+#[non_exhaustive]
 pub struct Report<'a> {
     /// Those of the task's message.
     pub headers: &'a TaskHeaders,
@@ -31,6 +32,7 @@ pub struct Report<'a> {
 /// What becomes of a state while the store is unavailable.
 #[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum InOutage {
     /// The caller gets an error, as from [`store`](crate::ResultStore::store).
     Fails,

@@ -49,7 +49,9 @@ async fn an_id_can_be_used_again_and_takes_one_primary_key() {
             if is_old {
                 postgres().sql(&database, &age);
             }
-            store.report(meta, Report { first_run, ..Report::new(&headers, &reply_to, true) }).await.unwrap();
+            let mut report = Report::new(&headers, &reply_to, true);
+            report.first_run = first_run;
+            store.report(meta, report).await.unwrap();
             assert_eq!(store.fetch("id").await.unwrap().state, expected);
         }
         assert_eq!(store.fetch("id").await.unwrap().result, 3.into());
@@ -62,7 +64,8 @@ async fn an_id_can_be_used_again_and_takes_one_primary_key() {
 async fn progress_does_not_wait_for_a_server_that_is_away() {
     let store = open(&format!("db+postgresql://user@127.0.0.1:{}/none", free_port()));
     let (headers, reply_to) = (&TaskHeaders::new("report", "id"), &ReplyTo::default());
-    let report = Report { headers, reply_to, in_outage: InOutage::IsHeldInMemory, first_run: None };
+    let mut report = Report::new(headers, reply_to, true);
+    report.in_outage = InOutage::IsHeldInMemory;
     let reported = timeout(DEADLINE, store.report(&TaskMeta::pending("id"), report)).await.unwrap();
     assert!(reported.unwrap_err().is_recoverable());
 }

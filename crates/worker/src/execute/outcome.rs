@@ -258,8 +258,8 @@ impl Running {
         let status = &self.task.request().status;
         meta.extended = status.extended.as_deref().cloned();
         let (reply_to, settled) = (self.info.reply_to(), self.info.is_settled());
-        let report =
-            Report { first_run: status.first_run, ..Report::new(self.headers(), &reply_to, settled) };
+        let mut report = Report::new(self.headers(), &reply_to, settled);
+        report.first_run = status.first_run;
         let error = tracer.store(meta, report).await;
         self.undone = !settled && error.as_ref().is_some_and(Error::is_recoverable);
         error

@@ -57,8 +57,8 @@ impl Status {
         let reply_to =
             ReplyTo { queue: self.reply_to.clone().unwrap_or_default(), correlation_id: meta.id.clone() };
         // This does not wait for the end of an outage, which would hold up a time limit too.
-        let (in_outage, first_run) = (InOutage::IsHeldInMemory, self.first_run);
-        let report = Report { headers, reply_to: &reply_to, in_outage, first_run };
+        let mut report = Report::new(headers, &reply_to, true);
+        (report.in_outage, report.first_run) = (InOutage::IsHeldInMemory, self.first_run);
         match self.store.report(&meta, report).await {
             Err(Error::Disabled) => Ok(()),
             stored => stored,
