@@ -235,9 +235,9 @@ impl DeliveryLoop {
         self.take_rest(inbox).await?;
         let Parts { consumer, submitter, .. } = &self.parts;
         let is_wanted = match self.returning.take() {
-            Some(Return::Stall) => {
-                returns::are_harmless(consumer, &*self.session, self.window.counts_deliveries).await?
-            }
+            // With a higher limit they would come back at once.
+            Some(Return::Stall) if self.window.is_flowing() => false,
+            Some(Return::Stall) => returns::are_harmless(consumer, &*self.session, &mut self.window).await?,
             _ => self.has_surplus,
         };
         if is_wanted {

@@ -2,24 +2,31 @@
 
 use std::collections::HashSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use celeriac_broker::{Error, Queue, QueueKind, Session};
 use celeriac_protocol::Value;
+use tokio::time::Instant;
 
 use super::submit::Submitter;
 use super::subscribe::can_be_paused;
+use super::window::Window;
 use crate::acks::SessionAcks;
 use crate::broker::topology::TaskQueue;
 use crate::request::{RequestInfo, Stage};
 use crate::worker::consumer::Consumer;
 
-/// Whether the waiting tasks may return. The session must have its exact limit already. `counts_deliveries` says that any
-/// queue may be a quorum queue.
+/// For so long a quorum queue must have had another consumer. It counts one of this worker's until it has stored the last
+/// acknowledgement, and a task that comes back to this worker does not return again.
+const OTHERS_FOR: Duration = Duration::from_secs(1);
+
+/// Whether the waiting tasks may return. The session must have its exact limit already.
 pub(super) async fn are_harmless(
     consumer: &Consumer,
     session: &dyn Session,
-    counts_deliveries: bool,
+    window: &mut Window,
 ) -> Result<bool, Error> {
+    let (others_since, mut needs_others) = (window.others_since.take(), false);
     let (waiting, queues) = (consumer.requests.at(Stage::Reserved), consumer.queues.all());
     let is_in = |info: &RequestInfo, queue: &TaskQueue| *info.origin.queue == *queue.name();
     // A task would lose the turn that its ETA or its rate limit has given it, and a queue that is not consumed may be gone.
@@ -36,7 +43,7 @@ pub(super) async fn are_harmless(
             return Ok(false);
         }
         // A quorum queue may count the return, and put the message at its end.
-        if counts_deliveries || queue.queue.kind == QueueKind::Quorum {
+        if window.counts_deliveries || queue.queue.kind == QueueKind::Quorum {
             let has_returned = waiting.iter().any(|info| is_in(info, queue) && info.origin.redelivered);
             if has_returned || has_tight_limit(&queue.queue) {
                 return Ok(false);
@@ -45,9 +52,11 @@ pub(super) async fn are_harmless(
             if session.consumers(queue.name()).await?.is_some_and(|all| all <= own) {
                 return Ok(false);
             }
+            needs_others = true;
         }
     }
-    Ok(true)
+    window.others_since = needs_others.then(|| others_since.unwrap_or_else(Instant::now));
+    Ok(window.others_since.is_none_or(|since| since.elapsed() >= OTHERS_FOR))
 }
 
 /// A quorum queue counts a cancelled consumer until its deliveries are settled. Each has its own copy of the queue's name.

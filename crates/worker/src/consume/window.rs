@@ -47,6 +47,8 @@ pub(super) struct Window {
     /// Whether a queue has turned out to count its deliveries. One without a type is a quorum queue by the default of its
     /// virtual host.
     pub counts_deliveries: bool,
+    /// Since when each look during this stall has found another consumer.
+    pub others_since: Option<Instant>,
     acks_late: bool,
     heavy_until: Option<Instant>,
     crowded_until: Option<Instant>,
@@ -75,6 +77,7 @@ impl Window {
             counts_by_queue: session.counts_by_queue(),
             queues: Queues::default(),
             counts_deliveries: false,
+            others_since: None,
             acks_late: false,
             heavy_until: None,
             crowded_until: None,
@@ -162,7 +165,9 @@ impl Window {
                 Counts::Slots => sessions.held() + sessions.running(),
             };
             let places = exempt + usize::from(slow.limit().unwrap_or(u16::MAX));
-            self.pace.end_period(work, taken.saturating_sub(places), now)
+            let is_stalled = self.pace.end_period(work, taken.saturating_sub(places), now);
+            self.others_since.take_if(|_| !is_stalled);
+            is_stalled
         };
         self.pace.update(work);
         let inputs = Inputs { ahead: self.pace.ahead(), ..inputs };
@@ -205,6 +210,11 @@ impl Window {
         } else {
             Prefetch::Session(self.plan.window)
         }
+    }
+
+    /// Whether tasks have lately been short enough to hold some ahead.
+    pub(super) fn is_flowing(&self) -> bool {
+        self.pace.ahead() > 0
     }
 
     /// Whether queues may be without a consumer now.
