@@ -10,7 +10,7 @@ from contextlib import contextmanager, nullcontext
 from billiard.einfo import ExceptionInfo
 from celery import states
 from celery.app.trace import task_has_custom
-from celery.exceptions import InvalidTaskError, NotRegistered, Reject, TimeLimitExceeded, WorkerLostError
+from celery.exceptions import InvalidTaskError, NotRegistered, Reject, TaskRevokedError, TimeLimitExceeded, WorkerLostError
 from celery.utils.imports import symbol_by_name
 from celery.utils.serialization import create_exception_cls
 from celery.worker.request import Request
@@ -206,6 +206,14 @@ def revoked(request, reason="revoked", terminated=False, signum=None, expired=Fa
     # The app's own class may do more for a task that does not run.
     if terminated or type(request) is Request or not request.revoked():
         request._announce_revoked(reason, terminated, signum, expired)
+    if reason.startswith("duplicate of ") and request._context.chain:
+        # Celery passes only failures on to the rest of a chain, and to its chord.
+        rest = copy.copy(request._context)
+        rest.chord = None
+        request.task.backend.mark_as_failure(
+            request.id, TaskRevokedError(reason), request=rest, store_result=request.store_errors,
+            call_errbacks=False, state=states.REVOKED,
+        )  # fmt: skip
 
 
 def cancelled(request):

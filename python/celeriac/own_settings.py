@@ -16,6 +16,7 @@ OWN = (
     "celeriac_failed_max_count",
     "celeriac_failed_max_size",
     "celeriac_failed_max_age",
+    "celeriac_limits_url",
     "celeriac_lost_after",
     "celeriac_recovery_backoff",
 )

@@ -1,14 +1,19 @@
 """The process that translates between the messenger's JSON and the app's serializers, such as `auth` and `pickle`.
 
-It handles remote control, events and gossip, and checks the signatures of tasks on receipt.
+It handles remote control, events and gossip, checks the signatures of tasks, and reads arguments for keys.
 `crates/python/src/host/main_process/serializer.rs` is its other end.
 """
 
 from __future__ import annotations
 
+import hashlib
 import os
+import pickle
 import signal
+from datetime import date, datetime, time
+from decimal import Decimal
 from typing import Any, NoReturn
+from uuid import UUID
 
 from billiard.context import ForkProcess
 from celery.utils.saferepr import saferepr
@@ -29,6 +34,10 @@ DECOMPRESSION_LIMIT = 120.0
 
 #: The argument that tells the main process that the reply to a command comes through this process, too.
 FOREIGN = "celeriac_foreign"
+
+#: Marks an argument that Rust cannot read (`crates/limits/src/keys/text.rs`).
+OBJECT = "__celeriac_object__"
+SCALARS = (type(None), bool, int, float, str, bytes, date, datetime, time, Decimal, UUID)
 
 #: Content type, content encoding, body.
 Encoded = tuple[str, str, bytes]
@@ -58,6 +67,24 @@ def as_json(value: Any) -> Encoded:
     except (TypeError, ValueError):  # a set, for example
         text = json.dumps(plain(value))
     return "application/json", "utf-8", text.encode()
+
+
+def comparable(value: Any) -> Any:
+    """An argument as JSON can carry it. Any other object gets its type and a hash, so no two become the same."""
+    plains: list[Any] = []
+    if isinstance(value, (list, tuple)):
+        plains.append([comparable(item) for item in value])
+    elif isinstance(value, dict) and all(type(key) is str for key in value):
+        plains.append({key: comparable(item) for key, item in value.items()})
+    elif isinstance(value, SCALARS):
+        plains.append(value)
+    if plains and type(value) in (*SCALARS, list, tuple, dict):
+        return plains[0]
+    try:
+        content = pickle.dumps(value, 4)
+    except Exception:
+        content = os.urandom(16)
+    return {OBJECT: [type(value).__name__, hashlib.sha256(content).hexdigest(), *plains]}
 
 
 def encoded(value: Any, serializer: str) -> Encoded:
@@ -113,6 +140,10 @@ class Serializer:
 
     def decompress(self, body: bytes, content_type: str, content_encoding: str, method: str) -> Encoded:
         return content_type, content_encoding, bytes(compression.decompress(body, method))
+
+    def arguments(self, *task: Any) -> Encoded:
+        args, kwargs, _ = load(self.conf, *task)
+        return "application/json", "utf-8", json.dumps(comparable([args or [], kwargs or {}])).encode()
 
     def check(self, *task: Any) -> None:
         # kombu returns an empty body without asking the serializer.

@@ -62,6 +62,7 @@ struct Inner {
     transport: Arc<dyn Transport>,
     store: Arc<dyn ResultStore>,
     producer: Arc<Producer>,
+    limits: Option<celeriac_limits::Store>,
     fitting: Fitting,
     /// Set once the result store has counted a chord.
     counts_chords: OnceCell<()>,
@@ -219,7 +220,13 @@ impl App {
         registry.add_state(self.clone());
         let by_time = settings.prefetch_multiplier == Settings::default().prefetch_multiplier;
         let worker = Worker::new(transport.clone(), store.clone(), producer.clone(), registry, settings);
-        fitting(worker.prefetch_by_time(by_time))
+        fitting(worker.prefetch_by_time(by_time).limits(self.limit_store()))
+    }
+
+    /// The store of `celeriac_limits_url`.
+    #[doc(hidden)]
+    pub fn limit_store(&self) -> Option<celeriac_limits::Store> {
+        self.0.limits.clone()
     }
 
     /// Makes what this handle sends a child of a task, as in Celery. Monitors draw workflows by that.

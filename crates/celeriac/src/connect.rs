@@ -151,3 +151,13 @@ pub fn result_store(
     let settings = config.result_settings()?;
     Ok(celeriac_results::open(&config.result_backend, settings, Some(publisher.clone()))?)
 }
+
+/// Creates the store of `celeriac_limits_url`, if that is set. It does not connect.
+///
+/// # Errors
+/// [`ConfigError::Setting`] when the URL is invalid, or this build does not support the store.
+#[doc(hidden)]
+pub fn limit_store(url: Option<&str>) -> Result<Option<celeriac_limits::Store>, ConfigError> {
+    let store = url.filter(|url| !url.is_empty()).map(celeriac_limits::Store::new).transpose();
+    store.map_err(|error| ConfigError::Setting { setting: "celeriac_limits_url", reason: error.to_string() })
+}

@@ -11,7 +11,7 @@ pub(crate) fn apply(config: &mut Config, extra: &mut ExtraConfig) -> Vec<String>
         let (Some(name), Some(value)) = (name.to_str(), value.to_str()) else { continue };
         let Some(setting) = name.strip_prefix("CELERIAC_").map(str::to_lowercase) else { continue };
         // An empty URL leaves the program's, as with the variables of Celery.
-        if setting == "control_url" && value.is_empty() {
+        if matches!(&*setting, "control_url" | "limits_url") && value.is_empty() {
             continue;
         }
         // The names of celeriac's own settings have the same prefix.

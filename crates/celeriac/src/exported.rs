@@ -103,8 +103,9 @@ impl Exported {
         extra: &mut ExtraConfig,
     ) -> Result<(), ConfigError> {
         let control = extra.celeriac_control_url.as_mut().map(|url| ("celeriac_control_url", url));
+        let limits = extra.celeriac_limits_url.as_mut().map(|url| ("celeriac_limits_url", url));
         let urls = [("broker_url", &mut config.broker_url), ("result_backend", &mut config.result_backend)];
-        for (setting, url) in urls.into_iter().chain(control) {
+        for (setting, url) in urls.into_iter().chain(control).chain(limits) {
             let exported = self.url_options.get(setting).map_or("", String::as_str);
             *url = urls::fill(&urls::with_options(url, exported))
                 .map_err(|reason| ConfigError::Setting { setting, reason })?;

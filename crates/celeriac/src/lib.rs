@@ -247,6 +247,8 @@ pub use celeriac_otel as otel;
 /// Used by the code that [`task`] generates.
 #[doc(hidden)]
 pub mod __private {
+    pub use celeriac_limits as limits;
+    pub use celeriac_protocol::to_value;
     pub use celeriac_worker::{Period, StateType};
 
     pub use crate::binding::{Parameter, Signature, task_name};

@@ -7,11 +7,13 @@
 //! | `app` | what the worker's start says about the app |
 //! | `uses` | what the worker would do on a broker |
 //! | `broker`, `tls`, `rights`, `rabbitmq`, `limits` | whether the brokers allow that |
+//! | `cluster_limits` | the store of limits, and workers that do not obey them |
 //! | `store` | the result store and the fast paths |
 //! | `findings`, `output` | the result, as text or as JSON |
 
 mod app;
 mod broker;
+mod cluster_limits;
 mod findings;
 mod limits;
 pub mod options;
@@ -81,6 +83,7 @@ async fn examine(options: &Options, source: Source, findings: &mut Findings) -> 
     let process = AppProcess::start(options, source).await?;
     if let Some(worker) = app::examine(&process, &options.given, findings) {
         broker::examine(&worker, &process, findings).await;
+        cluster_limits::examine(&worker, &process, findings).await;
     }
     // Last, because the library of a store may block the process for good.
     store::examine(&process, findings).await;

@@ -41,6 +41,7 @@ const COMMANDS: &[(&str, Runner, &str)] = &[
     ("schedule", AppOrBroker(python::beat::schedule), "List, pause, resume or run periodic tasks"),
     ("monitor", Python(monitor::run), "Show the cluster in a browser, and retry failed tasks"),
     ("failed", Python(monitor::run), "List, show, retry or delete the failed tasks that workers keep"),
+    ("limits", Python(monitor::run), "Show or return the tasks that wait for their limits"),
     ("show", Python(monitor::run), "Show what a task does, what waits, and what is slow"),
     ("export-config", Python(export::run), "Write the settings of an app to a file for Rust programs"),
     ("status", Client, "Show the workers that are online"),

@@ -1,4 +1,4 @@
-//! `monitor`, `failed` and `show`. With an app, Python loads it and starts `celeriac monitor-messenger FD`, which runs the command.
+//! `monitor`, `failed`, `limits` and `show`. With an app, Python loads it and starts `celeriac monitor-messenger FD`, which runs the command.
 
 mod command;
 pub mod messenger;
@@ -9,6 +9,7 @@ use std::process::ExitCode;
 use anyhow::{Context, Result};
 use celeriac::App;
 use celeriac::cli::parts;
+use celeriac_monitor::Client;
 use tokio::signal::unix::{SignalKind, signal};
 
 use self::command::Command;
@@ -32,9 +33,11 @@ pub fn run(words: &[String], at: usize) -> Result<ExitCode, Stop> {
         App::builder("celeriac").without_environment().build().map_err(parts::Error::from)?,
         &words[..at],
     )?;
+    let limits = celeriac::connect::limit_store(std::env::var("CELERIAC_LIMITS_URL").ok().as_deref())
+        .map_err(parts::Error::from)?;
     let code = parts::on_one_thread(async || {
         let interrupted = interrupted().context("cannot install signal handlers")?;
-        Ok::<_, Stop>(command.run(app.into(), interrupted).await)
+        Ok::<_, Stop>(command.run(Client::from(app).with_limits(limits), interrupted).await)
     })??;
     Ok(ExitCode::from(code))
 }

@@ -3,6 +3,7 @@
 //! The function becomes a type of its name, which implements `celeriac::NativeTask`. Its `run` is the function, and its
 //! `new` and `s` create calls.
 
+mod limits;
 mod readings;
 mod run;
 
@@ -175,6 +176,7 @@ fn native(function: &Function, options: &Options) -> TokenStream {
     let bindings = bindings(function);
     let signature = signature(function);
     let run = run::run(function, options);
+    let limits = limits::method(function, options);
     let period = options.period.iter().map(|(_, period)| period);
     let states = function.inputs.iter().filter_map(|input| match input {
         Input::Extractor(ty) => {
@@ -196,6 +198,8 @@ fn native(function: &Function, options: &Options) -> TokenStream {
         #(fn period(&self) -> ::core::option::Option<::celeriac::__private::Period> {
             ::core::option::Option::Some(#period)
         })*
+
+        #limits
 
         fn states(&self) -> ::std::vec::Vec<::celeriac::__private::StateType> {
             ::celeriac::__private::states([#(#states),*])

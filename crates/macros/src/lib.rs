@@ -177,6 +177,9 @@ use proc_macro::TokenStream;
 /// | `time_limit` | hard time limit |
 /// | `soft_time_limit` | soft time limit |
 /// | `rate_limit = "10/m"` | the most starts on each worker per second, minute or hour: `2`, `"2/s"`, `"10/m"`, `"5/h"` |
+/// | `concurrency_limit = 2`, `concurrency_key = "crm:{account}"` | the most calls of a key that run at once in the whole cluster; like the next two, it needs `celeriac_limits_url` |
+/// | `global_rate_limit = "100/m"`, `global_rate_key` | the most starts of a key in the whole cluster |
+/// | `unique`, `= "until_started"`, `unique_key` | drop a call while an equal one waits or runs, or only while it waits |
 /// | `send_events = false` | send no events about the task |
 /// | `queue = "..."`, `priority = 3` | queue and priority of its calls |
 /// | `expires` | time after which its calls expire |

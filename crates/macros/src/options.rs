@@ -1,12 +1,13 @@
 //! Parses the options in the attribute's brackets.
 
+use std::num::NonZeroU32;
 use std::time::Duration;
 
 use proc_macro2::TokenStream;
 use quote::quote;
 use syn::parse::{Parse, ParseStream};
 use syn::punctuated::Punctuated;
-use syn::{Error, Expr, ExprLit, ExprPath, Ident, Lit, LitStr, Token};
+use syn::{Error, Expr, ExprLit, ExprPath, Ident, Lit, LitBool, LitInt, LitStr, Token};
 
 /// The options of a task.
 #[derive(Default)]
@@ -19,6 +20,8 @@ pub(crate) struct Options {
     pub(crate) retry_if: Option<Expr>,
     /// The types of errors in the option `autoretry_for`.
     pub(crate) autoretry_for: Vec<ExprPath>,
+    /// The limits for the whole cluster, with their values.
+    pub(crate) limits: Vec<(Ident, Lit)>,
     /// The fields of `TaskOptions` that are set, with their values.
     pub(crate) fields: Vec<(Ident, TokenStream)>,
 }
@@ -68,6 +71,13 @@ const FIELDS: &[(&str, Kind)] = &[
     ("compression", Kind::Text),
 ];
 
+/// The limits for the whole cluster, each with the option for the template of its key.
+const LIMITS: [[&str; 2]; 3] = [
+    ["concurrency_limit", "concurrency_key"],
+    ["global_rate_limit", "global_rate_key"],
+    ["unique", "unique_key"],
+];
+
 /// `name` or `name = value`.
 struct Setting {
     name: Ident,
@@ -104,6 +114,9 @@ impl Parse for Options {
                 "autoretry_for" => options.autoretry_for = setting.types()?,
                 "bind" if setting.value.is_none() => options.bind = Some(setting.name),
                 "bind" => return Err(setting.wrong("no value")),
+                name if LIMITS.as_flattened().contains(&name) => {
+                    options.limits.push((setting.name.clone(), setting.limit()?))
+                }
                 _ => {
                     let kind = FIELDS.iter().find(|(field, _)| *field == name).map(|(_, kind)| *kind);
                     let value = setting.value_of(kind.ok_or_else(|| setting.unknown())?)?;
@@ -123,6 +136,13 @@ impl Parse for Options {
             let message =
                 format!("`autoretry` retries all errors, and `{choice}` only some: remove one of them");
             return Err(Error::new(all.span(), message));
+        }
+        for [limit, key] in LIMITS {
+            if let Some(key) =
+                seen.iter().find(|name| *name == key).filter(|_| seen.iter().all(|name| name != limit))
+            {
+                return Err(Error::new(key.span(), format!("`{key}` needs `{limit}`")));
+            }
         }
         options.period = period(every, cron, timezone)?;
         match limits {
@@ -195,6 +215,28 @@ impl Setting {
             }
         })
         .map(|value| quote!(::core::convert::Into::into(#value)))
+    }
+
+    /// `AppBuilder::build` checks the templates.
+    fn limit(&self) -> syn::Result<Lit> {
+        let span = self.name.span();
+        Ok(match (self.name.to_string().as_str(), self.literal()) {
+            ("concurrency_limit", _) => {
+                let limit: NonZeroU32 = self.integer("a number from 1")?;
+                LitInt::new(&format!("{limit}u32"), span).into()
+            }
+            ("global_rate_limit", _) => LitStr::new(&self.rate()?, span).into(),
+            ("unique", Some(Lit::Str(mode)))
+                if ["until_started", "until_finished"].contains(&&*mode.value()) =>
+            {
+                mode.clone().into()
+            }
+            ("unique", _) => {
+                let expected = "no value, \"until_started\" or \"until_finished\"";
+                LitBool::new(self.flag().map_err(|_| self.wrong(expected))?, span).into()
+            }
+            _ => self.text()?.into(),
+        })
     }
 
     fn literal(&self) -> Option<&Lit> {
@@ -285,6 +327,7 @@ impl Setting {
         let known: Vec<_> = ["name", "bind", "every", "cron", "timezone", "autoretry_for", "retry_if"]
             .into_iter()
             .chain(FIELDS.iter().map(|(name, _)| *name))
+            .chain(LIMITS.into_iter().flatten())
             .collect();
         let message = format!("unknown option `{}`; the options are {}", self.name, known.join(", "));
         Error::new(self.name.span(), message)

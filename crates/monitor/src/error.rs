@@ -42,3 +42,10 @@ pub enum Error {
     #[error("{0}")]
     Refused(String),
 }
+
+#[doc(hidden)]
+impl From<celeriac_limits::Error> for Error {
+    fn from(error: celeriac_limits::Error) -> Self {
+        Error::Refused(format!("the store of limits is not available: {error}"))
+    }
+}

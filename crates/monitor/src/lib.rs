@@ -1,4 +1,4 @@
-//! `celeriac monitor`, `celeriac failed` and `celeriac show`.
+//! `celeriac monitor`, `celeriac failed`, `celeriac limits` and `celeriac show`.
 //!
 //! ```text
 //!  broker ─ events ─▶ collect ─▶ history (SQLite), cluster, queues, metrics ─▶ web ─▶ browser, scripts
@@ -18,7 +18,7 @@
 //! | `answers` | what a task does, what waits, and what is slow |
 //! | `actions` | what an operator can do |
 //! | `web` | access rules, pages and Flower's API |
-//! | `failed`, `show`, `terminal` | the two commands, and their output |
+//! | `failed`, `limits`, `show`, `terminal` | the commands, and their output |
 
 mod absence;
 mod actions;
@@ -30,6 +30,7 @@ mod deployment;
 mod error;
 mod failed;
 mod history;
+mod limits;
 mod metrics;
 mod monitor;
 mod options;
@@ -43,6 +44,7 @@ mod web;
 pub use app::{Client, Resend, StoredResult, TaskApp};
 pub use error::Error;
 pub use failed::FailedCommand;
+pub use limits::LimitsCommand;
 pub use options::Options;
 pub use server::Server;
 pub use show::ShowCommand;

@@ -41,6 +41,8 @@ pub struct Monitor {
 pub struct Live {
     pub cluster: Cluster,
     pub queues: Queues,
+    /// What the store of limits has.
+    pub limited: Vec<celeriac_limits::Backlog>,
     pub paused: Paused,
     pub metrics: Metrics,
     /// Those of all tasks since the monitor's start.

@@ -172,7 +172,7 @@ async fn task(client: &Client, db: Option<&Connection>, id: &str) -> Result<Task
 async fn queue(client: &Client, db: Option<&Connection>, name: &str) -> Result<QueueAnswer, Error> {
     let depth = match depths::depth(client, name).await {
         Err(celeriac_broker::Error::Unsupported { .. }) => None,
-        depth => Some(depth?),
+        depth => Some(depth? + depths::limited(client).await.waiting_in(name)),
     };
     let least_age = db.map(|db| backlog::least_age(db, name, now())).transpose()?.flatten();
     let mut waiting = Waiting::of(db, name, (depth, least_age), browse(client, name).await)?;

@@ -89,6 +89,7 @@ fn router(site: Arc<Site>) -> Router {
         .route("/failures", get(pages::failures::show))
         .route("/queues", get(pages::queues::show))
         .route("/queue/{*name}", get(pages::queue::show))
+        .route("/limits", get(pages::limits::show))
         .route("/timing", get(pages::timing::show))
         .route("/cluster", get(pages::cluster::show))
         .route("/worker/{*name}", get(pages::worker::show))

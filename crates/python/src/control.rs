@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use celeriac_protocol::codec::{self, Accept, DecodeError, PICKLE, Serializer};
-use celeriac_protocol::{EncodedBody, Message, Value};
+use celeriac_protocol::{EncodedBody, Map, Message, Value};
 use celeriac_worker::control::Codec;
 use celeriac_worker::{Settings, Worker};
 
@@ -97,6 +97,21 @@ impl Codec for AppCodec {
         };
         message.headers.remove("compression");
         Ok(true)
+    }
+
+    async fn task_arguments(&self, body: EncodedBody) -> Result<Option<(Vec<Value>, Map)>, String> {
+        if !self.accept.names(&body.content_type) {
+            return Err(format!("accept_content refuses {:?}", body.content_type));
+        }
+        let json = match self.main.task_arguments(&self.decompress(body)?).await {
+            Ok(json) => json,
+            Err(HostError::Refused(exception)) => return Err(exception),
+            Err(_) => return Ok(None),
+        };
+        match codec::carry_json(&json.data).map_err(|error| error.to_string())?.as_list() {
+            Some([Value::List(args), Value::Map(kwargs)]) => Ok(Some((args.clone(), kwargs.clone()))),
+            _ => Err("they are not a list and a dict".to_owned()),
+        }
     }
 
     async fn check_task(&self, message: &mut Message) -> Result<(), String> {

@@ -18,5 +18,5 @@ pub use command::Command;
 pub use error::ReportError;
 pub use float_limits::FloatLimits;
 pub use settings::Features;
-pub(crate) use tasks::task_options;
+pub(crate) use tasks::added_tasks;
 pub use worker_options::{Identity, WorkerOptions};

@@ -14,7 +14,7 @@ mod redelivered;
 mod session;
 mod tags;
 
-pub(crate) use self::handle::AckHandle;
+pub(crate) use self::handle::{AckHandle, Receipt};
 pub(crate) use self::history::AckHistory;
 pub(crate) use self::journal::acknowledgement_line;
 pub(crate) use self::limit::{Limit, Places};

@@ -16,13 +16,15 @@
 //!   reconnects once.
 //! - `prefetch.rs` has everything that the prefetch limit depends on. While `pace.rs` finds that tasks are long, it is
 //!   the number of free slots, and `returns.rs` gives back what waits.
-//! - `submit.rs` holds tasks back for their rate limit, and they fill the limit.
+//! - `submit.rs` holds tasks back for their rate limit, and they fill the limit. With a store of limits, `admission.rs`
+//!   moves them there instead, and the tasks that it takes from there fill slots.
 //! - `gate.rs` holds all tasks back while it asks about a redelivered one, and while one runs alone.
 //! - `subscribe.rs` ends the consumption of queues that the broker refuses or remote control cancels.
 //! - `receive.rs` waits for the app's signal receivers, and rejects unregistered tasks once their failure is
 //!   stored.
 //! - `orphans.rs` counts tasks that still run after their connection was lost and keep their slots.
 
+mod admission;
 mod backlog;
 mod delayed_delivery;
 mod delivery_loop;

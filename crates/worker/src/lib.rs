@@ -6,6 +6,7 @@
 //! |---|---|
 //! | `broker` | its queue is declared, and a connection delivers its message |
 //! | `consume` | it is received within the prefetch limit, and waits for its ETA and its rate limit |
+//! | `limits` | if it has limits, it waits in their store, and a worker with a free slot takes it |
 //! | `request` | the worker holds it as a [`Request`], which may be revoked |
 //! | `execute` | it runs within its time limits, and its outcome is stored or it is retried |
 //! | `publish` | what follows it is sent: callbacks, the rest of its chain, the body of its chord |
@@ -40,6 +41,7 @@ mod error;
 mod execute;
 #[doc(hidden)]
 pub mod failed;
+mod limits;
 mod observe;
 mod old_names;
 mod publish;
@@ -58,7 +60,11 @@ pub use broker::topology::{ClusterExchange, ControlSettings, EventSettings, Queu
 pub use cluster::members_with_load;
 pub use cluster::traffic::ClusterTraffic;
 pub use error::{GraphError, SendError, WorkerError};
+#[doc(hidden)]
+pub use execute::Dismissal;
 pub use execute::{Backend, Executor, ExecutorContext, HostedExecutor, PoolStats};
+#[doc(hidden)]
+pub use limits::disobeying;
 pub use observe::counters::{Counters, TaskState};
 pub use observe::events::{Dispatcher, Observer};
 pub use observe::health::{ChildProcesses, Health, Monitor, NotHealthy, Probe};

@@ -19,7 +19,7 @@ mod task_entry;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-pub(crate) use self::deaths::{dead_letter_reason, with_deaths};
+pub(crate) use self::deaths::{condemn, dead_letter_reason, with_deaths};
 pub(crate) use self::delivery::{forget_delay, read};
 pub(crate) use self::held::{HeldRequests, Listing, Recognized};
 pub use self::info::{Origin, RequestInfo};
@@ -62,6 +62,18 @@ impl Request {
         self.ack.is_void()
     }
 
+    /// Whether it is acknowledged late, and comes again after the loss of the broker.
+    #[doc(hidden)]
+    pub fn needs_broker(&self) -> bool {
+        self.info.policy.acks_late && self.ack.is_from_broker()
+    }
+
+    /// Keeps its permit, if it has one, for code that outlasts the request.
+    #[doc(hidden)]
+    pub fn keep_permit(&self) -> Option<Arc<dyn Send + Sync>> {
+        self.ack.keep()
+    }
+
     /// Acknowledges its delivery.
     pub fn ack(&mut self) {
         self.ack_others();
@@ -78,6 +90,7 @@ impl Request {
     /// acknowledgement is not added to the history.
     pub(crate) fn ack_for_copy(&mut self) {
         self.info.progress.acknowledged.store(true, Ordering::Relaxed);
+        self.listing.is_moved = self.info.progress.started().is_none();
         self.ack();
     }
 

@@ -37,6 +37,7 @@ use crate::cluster::Handlers;
 use crate::control::{Commands, Handler};
 use crate::error::{GraphError, WorkerError};
 use crate::execute::{ExecutorContext, HostedExecutor};
+use crate::limits::keep_during;
 use crate::observe::counters::Counters;
 use crate::observe::events::Observer;
 use crate::observe::health::{Health, Monitor};
@@ -73,6 +74,7 @@ impl Worker {
             store,
             producer,
             registry,
+            limits: None,
             counters: Arc::default(),
             shutdown: ShutdownHandle::default(),
             codec: None,
@@ -132,6 +134,14 @@ impl Worker {
     #[must_use]
     pub fn prefetch_by_time(mut self, by_time: bool) -> Self {
         self.assembly.prefetches_by_time = by_time;
+        self
+    }
+
+    /// Sets the store of `celeriac_limits_url`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn limits(mut self, store: Option<celeriac_limits::Store>) -> Self {
+        self.assembly.limits = store;
         self
     }
 
@@ -302,6 +312,7 @@ impl Worker {
         }
         let running = async {
             let running = with_recovery(&consumer, run::run(&consumer, &mut blueprint));
+            let running = Box::pin(keep_during(&consumer, running));
             let Some(keeper) = &consumer.producer.keeper else { return running.await };
             tokio::select! {
                 never = keeper.enforce_limits() => match never {},

@@ -56,7 +56,7 @@ def warn_of_plugin(command: str) -> None:
 
 
 def run_client(app: Any, words: list[str]) -> None:
-    """Runs `schedule`, `monitor`, `failed`, `show` or `export-config`."""
+    """Runs `schedule`, `monitor`, `failed`, `limits`, `show` or `export-config`."""
     if words[0] == "schedule":
         run_schedule(app, words)
     elif words[0] == "export-config":

@@ -1,4 +1,4 @@
-"""`celeriac monitor`, `failed` and `show`. The messenger does the work (`crates/cli/src/monitor`)."""
+"""`celeriac monitor`, `failed`, `limits` and `show`. The messenger does the work (`crates/cli/src/monitor`)."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ def facts(app: Any, words: list[str], beat_name: Any) -> Any:
         "event_content_type": own_content_type(app.conf.event_serializer),
         "replaces_json": not reads_json(),
         "tasks": list(app.tasks),
-        "has_results": words[0] != "failed" and has_results(app),
+        "has_results": words[0] not in ("failed", "limits") and has_results(app),
         "routed_queues": routed_queues(app),
         **deployment_facts(app),
     })  # fmt: skip

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from .. import versions
+from .limits import limit_facts
 from .values import LIMIT, PRIORITY, TIME_LIMIT, Notes, Reader, flag, normalised, rate
 
 FLAGS = (
@@ -39,4 +40,4 @@ def task_facts(task: Any, notes: Notes) -> dict[str, Any]:
     # A setting has one note, and not one for each task.
     inherited = {name: READERS[name] for name, setting in INHERITED.items() if facts[name] is task.app.conf[setting]}
     facts = normalised(facts, {**SHOWN, **inherited}, [])
-    return normalised(facts, READERS, notes, f"task {task.name}: ")
+    return {**normalised(facts, READERS, notes, f"task {task.name}: "), "limits": limit_facts(task, notes)}

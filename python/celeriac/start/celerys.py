@@ -94,6 +94,8 @@ def create_context(create: Callable[..., Any], fallback: Fallback, /, *args: Any
     if command in {"call", "purge"}:  # a guessed queue or key prefix would lose tasks
         fallback.program = ""
     try:
+        if command == "purge" and own_setting(context.app, "celeriac_limits_url"):
+            print("celeriac: tasks that wait for their limits stay; `limits purge` deletes them", file=sys.stderr)
         if command in BROADCASTING:
             if prefers_own_client(context.app):
                 fallback.run()

@@ -41,6 +41,7 @@ def add_to(group: Any) -> None:
         Check("check-worker", hidden=True),
         client("export-config", "Write the settings to a file for Rust programs."),
         client("failed", "List, show, retry or delete failed tasks."),
+        client("limits", "Show or return the tasks that wait for their limits."),
         client("monitor", "Show the cluster in a browser."),
         client("show", "Show what a task does, what waits, and what is slow."),
         client("schedule", "List, pause, resume or run periodic tasks."),

@@ -15,6 +15,7 @@ mod green_pools;
 mod health;
 mod hosted;
 mod instrumentation;
+mod limits;
 mod loggers;
 mod main_process;
 mod metrics;

@@ -21,7 +21,11 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("celeriac-sqs", &["celeriac-broker", "celeriac-protocol", "celeriac-tls"]),
     ("celeriac-gcpubsub", TRANSPORTS),
     ("celeriac-results", &["celeriac-broker", "celeriac-protocol", "celeriac-redis-client", "celeriac-tls"]),
-    ("celeriac-worker", &["celeriac-broker", "celeriac-cluster", "celeriac-protocol", "celeriac-results"]),
+    ("celeriac-limits", REDIS),
+    (
+        "celeriac-worker",
+        &["celeriac-broker", "celeriac-cluster", "celeriac-limits", "celeriac-protocol", "celeriac-results"],
+    ),
     ("celeriac-otel", &["celeriac-broker", "celeriac-protocol", "celeriac-worker"]),
     (
         "celeriac-python",
@@ -30,6 +34,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "celeriac-beat",
             "celeriac-broker",
             "celeriac-cluster",
+            "celeriac-limits",
             "celeriac-protocol",
             "celeriac-results",
             "celeriac-worker",
@@ -43,6 +48,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "celeriac-broker",
             "celeriac-cluster",
             "celeriac-gcpubsub",
+            "celeriac-limits",
             "celeriac-macros",
             "celeriac-otel",
             "celeriac-protocol",
@@ -55,7 +61,14 @@ const ARROWS: &[(&str, &[&str])] = &[
     ),
     (
         "celeriac-monitor",
-        &["celeriac", "celeriac-beat", "celeriac-broker", "celeriac-protocol", "celeriac-worker"],
+        &[
+            "celeriac",
+            "celeriac-beat",
+            "celeriac-broker",
+            "celeriac-limits",
+            "celeriac-protocol",
+            "celeriac-worker",
+        ],
     ),
     (
         "celeriac-cli",
@@ -65,6 +78,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "celeriac-beat",
             "celeriac-broker",
             "celeriac-cluster",
+            "celeriac-limits",
             "celeriac-monitor",
             "celeriac-protocol",
             "celeriac-python",

@@ -106,6 +106,12 @@ impl AppBuilder {
         self.config(|config| config.result_backend = url.into())
     }
 
+    /// Sets the URL of the Redis or the SQLite file in which tasks wait for limits such as `concurrency_limit`
+    /// (`celeriac_limits_url`). Without it, these have no effect.
+    pub fn limits_url(self, url: impl Into<String>) -> Self {
+        self.extra_config(|extra| extra.celeriac_limits_url = Some(url.into()))
+    }
+
     /// Adds a task by the name of its function, which has the attribute [`task`](crate::task):
     /// `.task(add)`. It replaces a task with the same name.
     pub fn task<T: NativeTask>(mut self, task: impl FnOnce() -> T) -> Self {
@@ -237,7 +243,7 @@ impl AppBuilder {
     /// value of the wrong type is logged and skipped.
     ///
     /// # Errors
-    /// When a setting or a schedule is invalid, a task takes state that the app lacks, or this build does not support the
+    /// When a setting, a schedule or a limit is invalid, a task takes state that the app lacks, or this build does not support the
     /// broker or the result store.
     pub fn build(mut self) -> Result<App, ConfigError> {
         if self.reads_environment {
@@ -272,6 +278,8 @@ impl AppBuilder {
     ) -> Result<App, ConfigError> {
         let AppBuilder { name, config, extra, exported, registry, schedule, fitting, .. } = self;
         check_state(&registry)?;
+        registry.check_limits().map_err(|reason| ConfigError::Setting { setting: "limits", reason })?;
+        let limits = connect::limit_store(extra.celeriac_limits_url.as_deref())?;
         let routes =
             [&extra.task_routes[..], exported.as_deref().map_or(&[][..], |exported| &exported.routes)]
                 .concat();
@@ -315,6 +323,7 @@ impl AppBuilder {
                 transport,
                 store,
                 producer,
+                limits,
                 fitting,
                 counts_chords: OnceCell::new(),
             }),

@@ -10,7 +10,7 @@ use serde::Deserialize;
 
 use super::findings::{About, Area, Findings};
 use super::process::AppProcess;
-use crate::python::messenger::setup::{Setup, control_url, notes, producer};
+use crate::python::messenger::setup::{Setup, control_url, limit_store, notes, producer};
 use crate::python::parse::Given;
 use crate::python::{Stop, failover};
 
@@ -134,6 +134,7 @@ fn set_up(report: Report, facts: Facts, given: &Given, process: &AppProcess) -> 
             parts::umask(mask).map_err(|error| anyhow::anyhow!("--umask: {error}"))?;
         }
         report.seconds("worker_proc_alive_timeout")?;
+        limit_store(&report)?;
         failover::transport(&report.read, &process.credentials())?;
         producer(&report, &process.credentials())
     };

@@ -15,6 +15,7 @@ pub enum Area {
     Broker,
     WriteBroker,
     ControlBroker,
+    LimitStore,
     ResultStore,
 }
 

@@ -43,6 +43,7 @@ fn heading(finding: &Finding) -> String {
         Area::Broker => "Broker",
         Area::WriteBroker => "Broker for sending",
         Area::ControlBroker => "Control broker",
+        Area::LimitStore => "Store of limits",
         Area::ResultStore => "Result store",
     };
     finding.server.as_ref().map_or_else(|| area.to_owned(), |server| format!("{area} {}", clean(server)))

@@ -18,10 +18,11 @@ const LIMITS: [&str; 2] = ["broker_connection_max_retries", "result_expires"];
 /// The settings for which Celery takes 0 as no limit.
 const ZERO_IS_NONE: [&str; 3] = ["broker_connection_max_retries", "task_time_limit", "task_soft_time_limit"];
 /// The settings that are URLs, with the prefixes of the variables for their secrets.
-const URLS: [(&str, &str); 3] = [
+const URLS: [(&str, &str); 4] = [
     ("broker_url", "CELERIAC_BROKER"),
     ("result_backend", "CELERIAC_RESULT"),
     ("celeriac_control_url", "CELERIAC_CONTROL"),
+    ("celeriac_limits_url", "CELERIAC_LIMITS"),
 ];
 
 /// Those that differ from their defaults, without secrets. `not_exported` gets a line for each that Rust refuses.

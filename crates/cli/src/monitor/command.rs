@@ -1,7 +1,7 @@
 use std::io;
 
 use celeriac::cli::parts::{self, Console, Format, Level};
-use celeriac_monitor::{Client, Error, FailedCommand, Options, Server, ShowCommand};
+use celeriac_monitor::{Client, Error, FailedCommand, LimitsCommand, Options, Server, ShowCommand};
 use clap::Parser;
 
 /// Python's numbers of the levels INFO and WARNING.
@@ -11,14 +11,15 @@ const WARNING: i64 = 30;
 pub enum Command {
     Monitor(Box<Options>),
     Failed(FailedCommand),
+    Limits(LimitsCommand),
     Show(ShowCommand),
 }
 
 /// All commands, for the manual.
 #[cfg(test)]
-pub fn commands() -> [clap::Command; 3] {
+pub fn commands() -> [clap::Command; 4] {
     use clap::CommandFactory;
-    [Options::command(), FailedCommand::command(), ShowCommand::command()]
+    [Options::command(), FailedCommand::command(), LimitsCommand::command(), ShowCommand::command()]
 }
 
 impl Command {
@@ -28,6 +29,7 @@ impl Command {
         let line = [format!("celeriac {name}")].into_iter().chain(rest.iter().cloned());
         match name {
             "failed" => FailedCommand::try_parse_from(line).map(Command::Failed),
+            "limits" => LimitsCommand::try_parse_from(line).map(Command::Limits),
             "show" => ShowCommand::try_parse_from(line).map(Command::Show),
             _ => Options::read(rest).map(|options| Command::Monitor(options.into())),
         }
@@ -37,7 +39,9 @@ impl Command {
     pub async fn run(self, client: Client, stop: impl Future<Output = ()>) -> u8 {
         let (level, format) = match self {
             Command::Monitor(_) => (INFO, Format::default()),
-            Command::Failed(_) | Command::Show(_) => (WARNING, Format::parse("%(message)s")),
+            Command::Failed(_) | Command::Limits(_) | Command::Show(_) => {
+                (WARNING, Format::parse("%(message)s"))
+            }
         };
         if let Ok(log) = parts::open_log(Level::from_number(level), format, None, None) {
             let _ = tracing::subscriber::set_global_default(log.lines());
@@ -45,6 +49,7 @@ impl Command {
         let outcome = match self {
             Command::Monitor(options) => serve(client, *options, stop).await,
             Command::Failed(command) => command.run(&client, &mut io::stdout(), stop).await,
+            Command::Limits(command) => command.run(&client, &mut io::stdout(), stop).await,
             Command::Show(command) => command.run(&client, &mut io::stdout(), stop).await,
         };
         let Err(error) = outcome else { return 0 };

@@ -9,6 +9,7 @@ use celeriac_worker::wall::now;
 use super::scope::{check_queue, consumers, own_workers};
 use crate::error::Error;
 use crate::history::timeline;
+use crate::limits::removal::{Fate, Filter, Removal};
 use crate::monitor::Monitor;
 use crate::text::counted;
 
@@ -86,7 +87,13 @@ pub(super) async fn purge(monitor: &Monitor, queue: &str) -> Result<String, Erro
     let connection = publisher.connection().await?;
     let purged = celeriac::cli::parts::purge(&*connection, [queue]).await;
     publisher.notice(&connection, &purged).await;
-    let purged = purged?;
+    let mut purged = purged?;
+    if let Some(store) = &monitor.client.limits {
+        let filter = Filter { queue: Some(queue.to_owned()), ..Filter::default() };
+        let mut removal = Removal::new(&monitor.client, store, &filter, Fate::Delete);
+        removal.run(|| false).await?;
+        purged += removal.removed;
+    }
     monitor.live().queues.sample(queue, Some(0), now());
     Ok(format!("Deleted {} from {queue}.", counted(purged, "message")))
 }

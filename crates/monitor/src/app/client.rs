@@ -2,6 +2,7 @@ use std::sync::Arc;
 
 use celeriac::ClientParts;
 use celeriac::control::Control;
+use celeriac_limits::Store;
 use celeriac_worker::control::Codec;
 use celeriac_worker::{Producer, Settings};
 
@@ -19,6 +20,7 @@ pub struct Client {
     /// What may be changed. Without it, that is everything on the broker.
     pub(crate) deployment: Option<Deployment>,
     routed_queues: Arc<[String]>,
+    pub(crate) limits: Option<Store>,
 }
 
 impl Client {
@@ -37,7 +39,15 @@ impl Client {
             schedule_id: Some(schedule_id),
             deployment: None,
             routed_queues: Arc::default(),
+            limits: None,
         }
+    }
+
+    /// Sets the store of limits.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_limits(self, limits: Option<Store>) -> Self {
+        Client { limits, ..self }
     }
 
     /// Leaves the tasks, queues and workers of other apps alone.
@@ -78,6 +88,7 @@ impl From<celeriac::App> for Client {
             ClientParts { settings: app.settings().clone(), producer: app.producer().clone(), codec: None };
         Client {
             parts: Arc::new(parts),
+            limits: app.limit_store(),
             app: Arc::new(RustApp(app)),
             schedule_id: None,
             deployment: None,

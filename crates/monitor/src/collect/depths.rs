@@ -1,10 +1,11 @@
-//! Asks the broker how many messages wait in each queue.
+//! Asks the broker and the store of limits how many messages wait in each queue.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use celeriac_broker::Error;
+use celeriac_limits::{Listing, Query};
 use celeriac_worker::wall::now;
 
 use crate::app::Client;
@@ -12,7 +13,7 @@ use crate::history::backlog;
 use crate::monitor::{Live, Monitor};
 
 pub(super) async fn follow(monitor: Arc<Monitor>) {
-    let mut next_search = Instant::now();
+    let (mut next_search, mut limited) = (Instant::now(), Listing::default());
     loop {
         if monitor.is_watched() && Instant::now() >= next_search {
             let start = Instant::now();
@@ -24,13 +25,20 @@ pub(super) async fn follow(monitor: Arc<Monitor>) {
             next_search = start + (start.elapsed() * 100).max(Duration::from_secs(30));
         }
         let start = Instant::now();
+        // While the store is away, its last numbers stand.
+        limited = try_limited(&monitor.client).await.unwrap_or(limited);
+        for backlog in &limited.backlogs {
+            monitor.live().queues.name(&backlog.source.queue, now());
+        }
         for name in names(&monitor) {
             let depth = tokio::time::timeout(Duration::from_secs(10), sample(&monitor, &name)).await;
             let depth = depth
                 .ok()
                 .and_then(|depth| depth.inspect_err(|error| tracing::debug!("{name}: {error}")).ok());
+            let depth = depth.map(|depth| depth + limited.waiting_in(&name));
             monitor.live().queues.sample(&name, depth, now());
         }
+        monitor.live().limited.clone_from(&limited.backlogs);
         store(&monitor).await;
         // Many queues take at most a fifth of the time.
         tokio::time::sleep((start.elapsed() * 4).min(Duration::from_secs(20))).await;
@@ -117,7 +125,16 @@ async fn sample(monitor: &Monitor, name: &str) -> Result<u64, Error> {
     Ok(length.unwrap_or(0))
 }
 
-/// A queue that does not exist is empty.
+/// The numbers of tasks in the store of limits, which count for the depths of their queues. It has none while it is away.
+pub async fn limited(client: &Client) -> Listing {
+    try_limited(client).await.unwrap_or_default()
+}
+
+async fn try_limited(client: &Client) -> Option<Listing> {
+    client.limits.as_ref()?.list(Query::default()).await.inspect_err(|error| tracing::debug!("{error}")).ok()
+}
+
+/// The messages in the broker. A queue that does not exist is empty.
 pub async fn depth(client: &Client, queue: &str) -> Result<u64, Error> {
     Ok(length(client, queue).await?.unwrap_or(0))
 }

@@ -16,7 +16,7 @@ use super::request::{Caller, Parameters, Refusal};
 use super::site::{Notice, Question, Site};
 use crate::actions::Action;
 use crate::actions::scope::{FOREIGN, Scope, check_queue, check_worker};
-use crate::collect::depths::depth;
+use crate::collect::depths::{depth, limited};
 use crate::history::{Filter, State as TaskState, Term, tasks};
 use crate::monitor::Monitor;
 use crate::text::{count, counted};
@@ -46,9 +46,11 @@ pub async fn start(
             if let Err(error) = check_queue(&site.monitor, &queue) {
                 return refuse(format!("Cannot purge {queue}: {error}."));
             }
-            let messages = depth(&site.monitor.client, &queue)
-                .await
-                .map_or("all messages".to_owned(), |depth| counted(depth, "message"));
+            let client = &site.monitor.client;
+            let messages = match (depth(client, &queue).await, limited(client).await) {
+                (Ok(depth), limited) => counted(depth + limited.waiting_in(&queue), "message"),
+                _ => "all messages".to_owned(),
+            };
             let details = vec![
                 "This deletes all messages that are waiting in the queue. It cannot be undone.".to_owned(),
             ];

@@ -8,6 +8,7 @@ mod chart;
 pub mod cluster;
 pub mod failures;
 pub mod frame;
+pub mod limits;
 pub mod overview;
 pub mod queue;
 pub mod queues;

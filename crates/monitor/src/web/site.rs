@@ -8,6 +8,7 @@ use super::looks::Looks;
 use crate::actions::Action;
 use crate::answers::running::{Process, Progress};
 use crate::answers::waiting::Browsed;
+use crate::limits::keys::Keys;
 use crate::monitor::Monitor;
 
 /// The most questions and notices that are kept, and for how long.
@@ -24,6 +25,8 @@ pub struct Site {
     pub processes: Looks<Process>,
     pub progress: Looks<Option<Progress>>,
     pub next_tasks: Looks<Browsed>,
+    /// By a key, or by none for the longest.
+    pub limits: Looks<Result<Keys, String>>,
 }
 
 impl Site {
@@ -36,6 +39,7 @@ impl Site {
             processes: Looks::default(),
             progress: Looks::default(),
             next_tasks: Looks::default(),
+            limits: Looks::default(),
         }
     }
 }

@@ -9,7 +9,7 @@ use celeriac_worker::{Consumer, Shutdown, ShutdownHandle, members_with_load};
 
 use super::gossip;
 use crate::host::CallHandler;
-use crate::report::task_options;
+use crate::report::added_tasks;
 
 /// Answers with the built-in remote control commands, and with calls that remote control lacks.
 pub struct Calls {
@@ -72,10 +72,7 @@ impl CallHandler for Calls {
                 return Ok(consumer()?.clock().adjust(other.unwrap_or_default()).into());
             }
             "tasks" => {
-                for (name, task) in argument("tasks").as_map().into_iter().flat_map(Map::iter) {
-                    consumer()?
-                        .declare_task(name, task_options(name, task).map_err(|error| error.to_string())?);
-                }
+                consumer()?.declare_tasks(&added_tasks(argument("tasks")).map_err(|error| error.to_string())?)
             }
             "add_revoked" => consumer()?.revokes().take_over(&ids(argument("ids"))),
             "discard_revoked" => consumer()?.revokes().forget(&ids(argument("ids"))),

@@ -20,6 +20,8 @@ pub struct MonitorStart {
     pub broker: Broker,
     /// `celeriac_control_url`.
     pub control_url: Option<String>,
+    /// `celeriac_limits_url`.
+    pub limits_url: Option<String>,
     /// The settings of events and remote control.
     pub settings: Settings,
     /// The app's queues.
@@ -81,6 +83,7 @@ impl MonitorStart {
         };
         Ok(MonitorStart {
             words: start.texts("words"),
+            limits_url: conf.text("celeriac_limits_url"),
             control_url: conf.text("celeriac_control_url"),
             settings: Settings { events, control: control(&conf, &accept)?, ..Settings::default() },
             broker,

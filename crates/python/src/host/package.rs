@@ -43,7 +43,7 @@ const FILES: &[(&str, &[u8])] = files! {
     "pools/green/__init__.py" "pools/green/backends.py" "pools/green/job.py" "pools/green/libraries.py"
     "pools/green/pool.py"
     "report/__init__.py" "report/connection.py" "report/controls.py" "report/credentials.py" "report/options.py"
-    "report/queues.py" "report/tls.py"
+    "report/queues.py" "report/tls.py" "report/limits.py"
     "report/settings.py" "report/tasks.py" "report/transport_options.py" "report/values.py" "report/worker.py"
     "start/__init__.py" "start/command.py" "start/hook.py" "start/launch.py" "start/sitecustomize.py"
     "start/celerys.py" "start/check.py" "start/importer.py" "start/subcommands.py" "start/titles.py"

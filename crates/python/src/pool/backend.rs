@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use async_trait::async_trait;
-use celeriac_protocol::{Map, TaskMessage, Value};
-use celeriac_worker::{Backend, ExecutorContext, Origin, Request, Revocation};
+use celeriac_protocol::{Map, TaskMessage, Value, repr};
+use celeriac_worker::{Backend, Dismissal, ExecutorContext, Origin, Request, Revocation};
 
 use super::main_settler::MainSettler;
 use super::requests::Requests;
@@ -44,6 +44,15 @@ impl<R: HoldsRequests> Backend for AppBackend<R> {
         revocation.tell(&request.info, &self.parts.counters);
         let held = self.requests.with_requests(|requests| requests.hold(request));
         self.settler.settle(held, Unfinished::Revoked(revocation)).await;
+    }
+
+    async fn dismiss(&self, request: Box<Request>, why: Dismissal) {
+        let text = why.tell(&request.info, &self.parts.counters);
+        let why = match why {
+            Dismissal::Duplicate(_) => Unfinished::Duplicate(text),
+            Dismissal::Unfit(_) => Unfinished::Unfit(format!("TypeError({})", repr::value(&text.into()))),
+        };
+        self.settler.settle(self.requests.with_requests(|requests| requests.hold(request)), why).await;
     }
 
     async fn unregistered(&self, message: &TaskMessage, origin: &Origin) {

@@ -60,6 +60,11 @@ impl MainSettler {
         {
             parts.keep_failed(&request.info, exception, traceback).await;
         }
+        // Celery takes an early task for acknowledged when it fails.
+        if let (Ok(actions), Unfinished::Unfit(_)) = (&mut stored, &why) {
+            actions.retain(|action| *action != Action::Reject { requeue: true });
+            actions.push(Action::Ack);
+        }
         match stored {
             Ok(actions) => match fatal.filter(|fatal| fatal.is_counted(&actions)) {
                 Some(fatal) => fatal.settle(parts, request, actions).await,
@@ -124,7 +129,11 @@ impl MainSettler {
             | Unfinished::Exited(..) => info.count(TaskState::Failed, &self.parts.counters),
             Unfinished::Refused(..) => info.count(TaskState::Rejected, &self.parts.counters),
             // These are counted where they are decided.
-            Unfinished::Terminated(_) | Unfinished::Revoked(_) | Unfinished::Cancelled => {}
+            Unfinished::Terminated(_)
+            | Unfinished::Revoked(_)
+            | Unfinished::Duplicate(_)
+            | Unfinished::Unfit(_)
+            | Unfinished::Cancelled => {}
         }
     }
 

@@ -24,6 +24,8 @@ pub struct Process {
     pub child: Arc<Child>,
     /// An interrupt ends it together with what it runs, so its exit is expected.
     pub is_interrupted: bool,
+    /// The permits of interrupted jobs, whose code may run until it answers or ends.
+    pub permits: HashMap<Token, Arc<dyn Send + Sync>>,
     /// Gets the exit code.
     exit: Option<oneshot::Sender<i32>>,
     sent: u64,
@@ -47,6 +49,7 @@ impl Processes {
         let process = Process {
             child,
             is_interrupted: false,
+            permits: HashMap::new(),
             exit,
             sent: 0,
             most_running: 0,
@@ -114,6 +117,7 @@ impl Processes {
     pub fn answered(&mut self, id: ChildId, token: Token) {
         if let Some(process) = self.by_id.get_mut(&id) {
             process.reported.remove(&token);
+            process.permits.remove(&token);
         }
     }
 

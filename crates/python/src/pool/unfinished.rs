@@ -21,6 +21,10 @@ pub enum Unfinished {
     Terminated(i32),
     /// Revoked or expired before it ran.
     Revoked(Revocation),
+    /// Dropped as a duplicate: the reason that is stored.
+    Duplicate(String),
+    /// Its arguments do not fit its keys: the exception.
+    Unfit(String),
     /// Cancelled while it ran. It comes again.
     Cancelled,
 }
@@ -59,6 +63,10 @@ impl Unfinished {
                 let (reason, expired) = (revocation.state(), revocation.is_expired());
                 Lost::Revoked { reason, terminated: false, signum: None, expired }
             }
+            Unfinished::Duplicate(reason) => {
+                Lost::Revoked { reason, terminated: false, signum: None, expired: false }
+            }
+            Unfinished::Unfit(exception) => Lost::Internal { exception, traceback: "" },
             Unfinished::Cancelled => Lost::Retry,
         }
     }

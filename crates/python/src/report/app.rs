@@ -26,6 +26,8 @@ pub struct Report {
     pub worker: WorkerOptions,
     /// The app's tasks, by name.
     pub tasks: HashMap<String, TaskOptions>,
+    /// The limits for the whole cluster, of the tasks that have any.
+    limits: HashMap<String, celeriac_limits::Options>,
     /// Which time limits are floats.
     pub floats: FloatLimits,
     /// The queues to consume.
@@ -79,6 +81,10 @@ impl Report {
                     tasks::options(&task?.named(&format!("task {name}"))).map(|options| (name, options))
                 })
                 .collect::<Result<_, _>>()?,
+            limits: tasks
+                .parts()
+                .filter_map(|(name, task)| Some((name, tasks::limits(&task.ok()?)?)))
+                .collect(),
             floats: FloatLimits::read(&tasks, &worker)?,
             consume,
             known,
@@ -102,7 +108,11 @@ impl Report {
     pub fn registry(&self) -> Registry {
         let mut registry = Registry::default();
         for (name, options) in &self.tasks {
-            registry.declare(name, options.clone());
+            registry.declare_limited(
+                name,
+                options.clone(),
+                self.limits.get(name).cloned().unwrap_or_default(),
+            );
         }
         registry
     }

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use celeriac_limits::{Options, Parameter, Parameters};
 use celeriac_protocol::Value;
-use celeriac_worker::{Rate, TaskOptions};
+use celeriac_worker::{Rate, Registry, TaskOptions};
 
 use super::error::ReportError;
 use super::fields::{Fields, shown};
@@ -34,9 +35,28 @@ pub(super) fn options(task: &Fields<'_>) -> Result<TaskOptions, ReportError> {
     })
 }
 
-/// The options of a task that the app adds while the worker runs.
-pub(crate) fn task_options(name: &str, task: &Value) -> Result<TaskOptions, ReportError> {
-    options(&Fields::of(name, task)?)
+/// The limits of a task for the whole cluster (`python/celeriac/report/limits.py`). The registry checks them.
+pub(super) fn limits(task: &Fields<'_>) -> Option<Options> {
+    let limits = task.part("limits").ok()?;
+    let defaults = limits.part("defaults").ok()?.into_map();
+    let parameter = |name: String| Parameter { default: defaults.get(&name).cloned(), name };
+    let parameters = Parameters {
+        named: limits.texts("names").into_iter().map(parameter).collect(),
+        positional: limits.number("positional").ok()??,
+        has_args: limits.truth("has_args"),
+        has_kwargs: limits.truth("has_kwargs"),
+    };
+    Some(Options { values: limits.part("values").ok()?.into_map(), parameters })
+}
+
+/// The tasks that the app adds while the worker runs.
+pub(crate) fn added_tasks(tasks: &Value) -> Result<Registry, ReportError> {
+    let mut registry = Registry::default();
+    for (name, task) in Fields::of("tasks", tasks)?.parts() {
+        let task = task?;
+        registry.declare_limited(name, options(&task)?, limits(&task).unwrap_or_default());
+    }
+    Ok(registry)
 }
 
 /// A time limit. Zero means none, as in Celery.

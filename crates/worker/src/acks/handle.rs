@@ -6,7 +6,24 @@ use super::session::SessionAcks;
 use super::tags::DeliveryTags;
 
 /// The right to settle one delivery once. If it is dropped before that, the delivery goes back to its queue.
-pub(crate) struct AckHandle {
+pub(crate) struct AckHandle(Kind);
+
+enum Kind {
+    Session(Tagged),
+    Other(Box<dyn Receipt>),
+}
+
+/// The same for a message that does not come from the broker.
+pub(crate) trait Receipt: Send + Sync {
+    fn ack(&mut self);
+    fn refuse(&mut self, requeue: bool);
+    fn is_void(&self) -> bool;
+    /// Puts off what its drop does until the result is dropped too.
+    fn keep(&self) -> Arc<dyn Send + Sync>;
+}
+
+/// A delivery of a session.
+struct Tagged {
     acks: Option<Arc<SessionAcks>>,
     tag: u64,
     /// Whether it is acknowledged, and counts as running.
@@ -17,18 +34,60 @@ impl SessionAcks {
     /// Registers a delivery, and returns its handle.
     pub(crate) fn deliver(self: &Arc<Self>, tag: u64) -> AckHandle {
         self.tags().deliver(tag);
-        AckHandle { acks: Some(self.clone()), tag, is_done: false }
+        AckHandle(Kind::Session(Tagged { acks: Some(self.clone()), tag, is_done: false }))
     }
 }
 
 impl AckHandle {
+    pub(crate) fn of(receipt: impl Receipt + 'static) -> Self {
+        AckHandle(Kind::Other(Box::new(receipt)))
+    }
+
+    pub(crate) fn is_from_broker(&self) -> bool {
+        matches!(self.0, Kind::Session(_))
+    }
+
+    /// See [`Receipt::keep`].
+    pub(crate) fn keep(&self) -> Option<Arc<dyn Send + Sync>> {
+        if let Kind::Other(receipt) = &self.0 { Some(receipt.keep()) } else { None }
+    }
+
     /// Whether the session is lost: the broker delivers the message again, whatever is settled here.
     pub(crate) fn is_void(&self) -> bool {
-        self.acks.as_ref().is_some_and(|acks| acks.is_void())
+        match &self.0 {
+            Kind::Session(tagged) => tagged.acks.as_ref().is_some_and(|acks| acks.is_void()),
+            Kind::Other(receipt) => receipt.is_void(),
+        }
     }
 
     /// Acknowledges the delivery.
     pub(crate) fn ack(&mut self) {
+        match &mut self.0 {
+            Kind::Session(tagged) => tagged.ack(),
+            Kind::Other(receipt) => receipt.ack(),
+        }
+    }
+
+    /// Acknowledges the delivery at once: what follows may take long or crash the process.
+    pub(crate) fn ack_now(&mut self) {
+        match &mut self.0 {
+            Kind::Session(tagged) => tagged.ack_now(),
+            Kind::Other(receipt) => receipt.ack(),
+        }
+    }
+
+    /// Returns the delivery to its queue, or rejects it, which sends it to a dead-letter exchange if there is
+    /// one.
+    pub(crate) fn refuse(&mut self, requeue: bool) {
+        match &mut self.0 {
+            Kind::Session(tagged) => tagged.refuse(requeue),
+            Kind::Other(receipt) => receipt.refuse(requeue),
+        }
+    }
+}
+
+impl Tagged {
+    fn ack(&mut self) {
         let Some(acks) = self.acks.as_ref().filter(|acks| acks.counts_running()) else {
             return self.settle(|tags, tag| tags.ack(tag));
         };
@@ -40,8 +99,7 @@ impl AckHandle {
         }
     }
 
-    /// Acknowledges the delivery at once: what follows may take long or crash the process.
-    pub(crate) fn ack_now(&mut self) {
+    fn ack_now(&mut self) {
         let acks = self.acks.clone();
         self.ack();
         if let Some(acks) = acks {
@@ -49,9 +107,7 @@ impl AckHandle {
         }
     }
 
-    /// Returns the delivery to its queue, or rejects it, which sends it to a dead-letter exchange if there is
-    /// one.
-    pub(crate) fn refuse(&mut self, requeue: bool) {
+    fn refuse(&mut self, requeue: bool) {
         if !self.is_done {
             self.settle(|tags, tag| tags.refuse(tag, requeue));
         }
@@ -67,7 +123,7 @@ impl AckHandle {
     }
 }
 
-impl Drop for AckHandle {
+impl Drop for Tagged {
     fn drop(&mut self) {
         match self.is_done {
             true => self.settle(|tags, _| tags.running -= 1),

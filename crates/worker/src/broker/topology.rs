@@ -11,8 +11,8 @@ mod task_queues;
 
 pub(crate) use self::cluster::{own as own_queue, roster_of};
 pub use self::cluster_exchange::ClusterExchange;
-pub(crate) use self::codec::accepts_json;
 pub use self::codec::{Codec, decode, encode};
+pub(crate) use self::codec::{accepts_json, is_needed};
 pub use self::control::ControlSettings;
 pub(crate) use self::declare::harmless;
 pub use self::events::EventSettings;

@@ -9,7 +9,7 @@ use super::receive::Received;
 pub(super) const PREFETCH: usize = 250;
 /// A backlog is over when no message has arrived for this time.
 pub(super) const IDLE: Duration = Duration::from_millis(100);
-/// This many tasks in a row that wait for their ETA are a backlog. For fewer, a higher limit is not worth its cost: a new
+/// This many tasks in a row that wait for their ETA or their limits are a backlog. For fewer, a higher limit is not worth its cost: a new
 /// consumer in the broker, and tasks that go back to their queue at its end.
 const SCHEDULED: usize = 64;
 
@@ -22,7 +22,7 @@ impl Backlog {
         match received {
             // The broker has forgotten acknowledgements, probably thousands.
             Received::Repeated => self.0 = SCHEDULED,
-            Received::Scheduled(..) => self.0 = self.0.saturating_add(1),
+            Received::Scheduled(..) | Received::Limited(_) => self.0 = self.0.saturating_add(1),
             Received::Ready(_) | Received::Discarded => self.0 = 0,
             Received::Ignored => {}
         }

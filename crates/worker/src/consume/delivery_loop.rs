@@ -1,13 +1,17 @@
 //! The loop that receives the deliveries of the task queues.
 
+mod queues;
+
 use std::sync::Arc;
 use std::time::Duration;
 
 use celeriac_broker::{Error, Event, Inbox, Session};
 use chrono::{DateTime, Utc};
+use futures_util::future::OptionFuture;
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
+use super::admission::Admission;
 use super::backlog::{self, Backlog};
 use super::eta::EtaTasks;
 use super::gate::Gate;
@@ -20,7 +24,8 @@ use super::watchdog::{self, Watchdog};
 use super::window::{Waiting, Window};
 use crate::acks::{Limit, SessionAcks};
 use crate::broker::connection::DisconnectReporter;
-use crate::request::{self, RequestInfo, Stage};
+use crate::limits::is_limited;
+use crate::request::{self, Request, Stage};
 use crate::worker::consumer::{Change, Consumer};
 
 /// The most events that are taken from the inbox at once.
@@ -59,6 +64,7 @@ pub(super) struct DeliveryLoop {
     session: Arc<dyn Session>,
     acks: Arc<SessionAcks>,
     eta: EtaTasks,
+    admission: Option<Admission>,
     /// The number of short tasks that the executor wants prefetched.
     boost: watch::Receiver<usize>,
     window: Window,
@@ -82,6 +88,7 @@ impl DeliveryLoop {
     ) -> Self {
         DeliveryLoop {
             boost: parts.consumer.pool.executor.prefetch_boost(),
+            admission: Admission::new(&parts.consumer),
             parts,
             sessions,
             session,
@@ -161,20 +168,26 @@ impl DeliveryLoop {
             }
         }
         sessions::void_when_lost(inbox, self.sessions.clone());
+        if let Some(admission) = &mut self.admission {
+            self.parts.submitter.discard_waiting();
+            admission.end(&mut self.parts.receiver, &self.parts.submitter).await;
+        }
         self.give_back();
         self.parts.receiver.finish().await;
     }
 
-    /// Waits until a task can start, by its ETA or its rate limit, or the prefetch limit may change.
+    /// Waits until a task can start, by its ETA or its limits, or the prefetch limit may change.
     async fn next_due(&self) {
         let wait = |due: DateTime<Utc>| {
             (due - self.parts.receiver.now()).to_std().unwrap_or_default().min(CLOCK_CHECK)
         };
         let eta = self.eta.next_due().map(|due| Instant::now() + wait(due));
         let update = self.window.next_update();
-        match [eta, self.parts.submitter.next_due(), update].into_iter().flatten().min() {
-            Some(due) => tokio::time::sleep_until(due).await,
-            None => std::future::pending().await,
+        let due = [eta, self.parts.submitter.next_due(), update].into_iter().flatten().min();
+        tokio::select! {
+            Some(()) = OptionFuture::from(due.map(tokio::time::sleep_until)) => {}
+            Some(()) = OptionFuture::from(self.admission.as_ref().map(Admission::wait)) => {}
+            else => std::future::pending().await,
         }
     }
 
@@ -183,8 +196,8 @@ impl DeliveryLoop {
     async fn adapt(&mut self) -> Result<(), Error> {
         while let Some(request) = self.eta.pop_due(self.parts.receiver.now()) {
             request.info.progress.set_stage(Stage::Reserved);
-            self.window.note(&request.info);
-            self.parts.submitter.submit(request);
+            let is_limited = is_limited(&request.info.task, &self.parts.consumer.settings);
+            self.submit(request, is_limited, true).await;
         }
         let limit = self.parts.subscriber.settings.eta_task_limit;
         if self.eta.len() > 0 && self.eta.park(self.sessions.held(), limit) {
@@ -192,7 +205,11 @@ impl DeliveryLoop {
                 "worker_eta_task_limit ({limit}) is reached: the tasks that are due last stay in the broker"
             );
         }
-        let changes = self.eta.take_changes();
+        let mut changes = self.eta.take_changes();
+        if let Some(admission) = &mut self.admission {
+            admission.advance(&mut self.parts.receiver, &self.parts.submitter).await;
+            changes.extend(admission.take_changes());
+        }
         if !changes.is_empty() {
             self.exempts_eta = self.session.exempt_from_prefetch(&changes).await?;
         }
@@ -200,14 +217,19 @@ impl DeliveryLoop {
         Ok(())
     }
 
-    fn update_limit(&mut self) {
-        let Parts { submitter, subscriber, .. } = &self.parts;
-        let waiting = Waiting {
+    fn waiting(&self) -> Waiting {
+        Waiting {
             scheduled: self.eta.len(),
             are_exempt: self.exempts_eta,
-            rate_limited: submitter.submit_due(),
-            elsewhere: submitter.gate.as_ref().map_or(0, Gate::aside),
-        };
+            rate_limited: 0,
+            elsewhere: self.parts.submitter.gate.as_ref().map_or(0, Gate::aside),
+            limited: self.admission.as_ref().map(Admission::counts).unwrap_or_default(),
+        }
+    }
+
+    fn update_limit(&mut self) {
+        let Parts { submitter, subscriber, .. } = &self.parts;
+        let waiting = Waiting { rate_limited: submitter.submit_due(), ..self.waiting() };
         let boost = if self.backlog.is_noticed() { backlog::PREFETCH } else { 0 }.max(*self.boost.borrow());
         let was_boosted = self.window.plan.is_boosted;
         let (limit, is_stalled) =
@@ -256,7 +278,9 @@ impl DeliveryLoop {
         let slots = self.window.counts_running().then(|| self.window.orphans.freed.clone());
         let acks = SessionAcks::new(Limit::Count(self.window.opening(), self.window.plan.window), slots);
         self.sessions.add(session.clone(), acks.clone(), reporter.clone());
-        acks.set_limit(self.window.limit(&self.sessions, if self.exempts_eta { self.eta.len() } else { 0 }));
+        acks.set_limit(
+            self.window.limit(&self.sessions, if self.exempts_eta { self.waiting().beside() } else { 0 }),
+        );
         acks.begin(&*session).await?;
         subscriber.move_all(&*self.session, &*session).await?;
         let reporter = reporter.clone();
@@ -278,26 +302,8 @@ impl DeliveryLoop {
     /// Returns all tasks that have not started to their queues.
     fn give_back(&mut self) {
         self.eta.give_back();
+        self.admission.iter_mut().for_each(Admission::give_back);
         self.parts.submitter.discard_waiting();
-    }
-
-    /// Applies a change by remote control.
-    async fn change(&mut self, change: Change) -> Result<(), Error> {
-        match change {
-            Change::AddQueue(queue) => {
-                self.parts.subscriber.add(&*self.session, &queue).await?;
-                self.window.read_queues();
-            }
-            Change::CancelQueue(queue) => {
-                self.session.unsubscribe(&queue).await?;
-                tracing::debug!("Canceled queue {queue}");
-                self.window.read_queues();
-            }
-            // The prefetch limit is computed again after every event.
-            Change::Concurrency => {}
-            Change::RateLimit(task) => self.parts.submitter.change_rate(&task),
-        }
-        Ok(())
     }
 
     async fn take(&mut self, events: &mut Vec<Event>) -> Result<(), Error> {
@@ -311,7 +317,7 @@ impl DeliveryLoop {
                     self.window.counts_deliveries |=
                         delivery.redelivered && delivery.message.headers.get("x-delivery-count").is_some();
                     let received = self.parts.receiver.receive(delivery, ack).await;
-                    self.accept(received);
+                    self.accept(received).await;
                 }
                 Event::Cancelled { queue } => self.subscribe_again(&queue).await?,
                 Event::Lost(error) => return Err(error),
@@ -320,49 +326,30 @@ impl DeliveryLoop {
         Ok(())
     }
 
-    fn accept(&mut self, received: Received) {
+    async fn accept(&mut self, received: Received) {
         self.backlog.note(&received);
         match received {
             Received::Ready(request) => {
                 self.has_surplus = true;
-                self.window.note(&request.info);
-                self.parts.submitter.submit(request);
+                self.submit(request, false, true).await;
             }
+            Received::Limited(request) => self.submit(request, true, false).await,
             Received::Scheduled(eta, request) => self.eta.insert(eta, request),
             Received::Discarded | Received::Repeated | Received::Ignored => {}
         }
     }
 
-    /// Subscribes to a queue again after the broker has cancelled the subscription.
-    async fn subscribe_again(&mut self, name: &str) -> Result<(), Error> {
-        tracing::warn!("The broker cancelled the consumer of {name}; subscribing again");
-        let queue = self.parts.subscriber.queues.lock().iter().find(|queue| queue.name() == name).cloned();
-        let Some(queue) = queue else { return Ok(()) };
-        // RabbitMQ 4.3 takes back messages that a consumer of a quorum queue has not settled in time, and
-        // delivers them again. The messages of a deleted queue are gone.
-        if self.parts.subscriber.connection.queue_len(name).await.is_ok() {
-            // Only after a lost connection is a delivery recognized as that of a task which still runs.
-            let is_taken = |info: &Arc<RequestInfo>| *info.origin.queue == *name && !info.is_settled();
-            if self.parts.consumer.requests.at(Stage::Active).iter().any(is_taken) {
-                return Err(Error::Lost(format!("the broker has taken back the running tasks of {name}")));
+    /// Passes on a request that is due.
+    async fn submit(&mut self, request: Box<Request>, is_limited: bool, is_announced: bool) {
+        self.window.note(&request.info);
+        match &mut self.admission {
+            Some(admission) if is_limited => {
+                admission.offer(request, is_announced, &mut self.parts.receiver).await
             }
-            self.give_back();
+            admission => {
+                admission.iter_mut().for_each(Admission::end_streak);
+                self.parts.submitter.submit(request);
+            }
         }
-        let subscriber = &self.parts.subscriber;
-        if subscriber.subscribe_or_forget(&*self.session, &queue).await? {
-            subscriber.bind_delayed(&[queue]).await?;
-        }
-        Ok(())
-    }
-
-    /// Has the watchdog check the queues after a time without events. A worker with unsettled deliveries may
-    /// get none for its prefetch limit, unless these wait for their ETA.
-    async fn check_queues(&mut self) -> Result<(), Error> {
-        let (held, waiting) = (self.sessions.held(), self.eta.len());
-        let is_full = !self.exempts_eta && held >= usize::from(u16::MAX);
-        if held + self.sessions.running() > waiting || is_full || self.window.orphans.count() != (0, 0) {
-            return Ok(());
-        }
-        self.parts.watchdog.check(&self.parts.subscriber.queue_lengths().await, waiting == 0)
     }
 }

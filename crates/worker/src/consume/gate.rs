@@ -87,6 +87,11 @@ impl Gate {
         lock(&self.line.waiting).aside.len()
     }
 
+    /// The number of the other requests.
+    pub(super) fn in_line(&self) -> usize {
+        lock(&self.line.waiting).in_turn.len()
+    }
+
     /// Returns the other requests to their queues.
     pub(super) fn clear_line(&self) {
         lock(&self.line.waiting).in_turn.clear();

@@ -40,6 +40,8 @@ pub(super) struct Inputs {
     pub held_back: usize,
     /// The tasks of earlier connections that still run and keep their slots.
     pub orphaned: usize,
+    /// The tasks from the store of limits, which have slots without a delivery.
+    pub admitted: usize,
 }
 
 /// The prefetch limit, and how it came about.
@@ -109,7 +111,11 @@ impl Inputs {
         let (window, beside, orphaned) = if counts == Counts::Slots {
             // Tasks that are held back take no slots from others, up to the usual number of prefetched tasks.
             let most = if usual == 0 { usize::MAX } else { usual.saturating_sub(slots) };
-            (slots, self.held_back.min(most), if self.is_crowded { 0 } else { self.orphaned })
+            (
+                slots,
+                self.held_back.min(most),
+                if self.is_crowded { 0 } else { self.orphaned + self.admitted.min(slots) },
+            )
         } else {
             let timed = self.ahead + if self.acks_late { slots } else { 0 };
             let count = if by_time && !self.keeps_usual { timed } else { usual };
@@ -153,6 +159,7 @@ mod tests {
         pending_eta: 0,
         held_back: 0,
         orphaned: 0,
+        admitted: 0,
     };
 
     fn prefetch(inputs: Inputs) -> Prefetch {
@@ -183,6 +190,7 @@ mod tests {
             (Inputs { held_back: 30, multiplier: 0, ..disabled }, Session(32)),
             (Inputs { orphaned: 1, ..disabled }, Session(1)),
             (Inputs { orphaned: 2, ..disabled }, Nothing),
+            (Inputs { admitted: 2, held_back: 1, ..disabled }, Session(1)),
         ] {
             assert_eq!(prefetch(inputs), expected, "{inputs:?}");
         }

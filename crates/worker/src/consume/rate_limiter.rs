@@ -62,6 +62,23 @@ impl<T> RateLimiter<T> {
         self.lanes.values().map(|lane| lane.waiting.len()).sum()
     }
 
+    /// The number of lanes that release an item up to this time.
+    pub(super) fn due_by(&self, time: Instant) -> usize {
+        self.turns.iter().take_while(|(turn, _)| *turn <= time).count()
+    }
+
+    /// When a further item of a task would be released, and the interval after it.
+    pub(super) fn next_free(&self, name: &str, rate: &Rate, now: Instant) -> (Instant, Duration) {
+        let interval = interval(rate);
+        let next = self.lanes.get(name).and_then(|lane| match lane.waiting.len() {
+            0 => Some(lane.last? + interval),
+            count => {
+                Some(lane.turn + interval.saturating_mul(count.try_into().unwrap_or(u32::MAX)).min(LONGEST))
+            }
+        });
+        (next.map_or(now, |next| next.max(now)), interval)
+    }
+
     /// When the next item is due.
     pub(super) fn next_turn(&self) -> Option<Instant> {
         self.turns.first().map(|(turn, _)| *turn)

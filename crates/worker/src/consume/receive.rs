@@ -12,8 +12,9 @@ use tokio::task::JoinSet;
 
 use crate::acks::{AckHandle, MessageKey};
 use crate::broker::topology::{Codec, accepts_json};
-use crate::execute::Backend;
+use crate::execute::{Backend, Dismissal};
 use crate::failed::{Failed, RETRY_OF};
+use crate::limits::{Limiter, is_limited};
 use crate::observe::counters::{Counters, TaskState};
 use crate::observe::events::{Dispatcher, Observer};
 use crate::observe::metrics::{TaskMetrics, send_time};
@@ -44,6 +45,7 @@ pub(super) struct Receiver {
     codec: Option<Arc<dyn Codec>>,
     backend: Arc<dyn Backend>,
     producer: Arc<Producer>,
+    limiter: Option<Arc<Limiter>>,
     is_amqp: bool,
     /// Discards revoked and unregistered tasks, which need no runner.
     discarding: JoinSet<()>,
@@ -53,6 +55,8 @@ pub(super) struct Receiver {
 pub(super) enum Received {
     /// A request that can run now.
     Ready(Box<Request>),
+    /// A request for the store of limits. It counts as received when a worker takes it from there.
+    Limited(Box<Request>),
     /// A request that waits for its ETA.
     Scheduled(DateTime<Utc>, Box<Request>),
     /// A new task that does not run: it is revoked or not registered.
@@ -77,6 +81,7 @@ impl Receiver {
             codec: consumer.codec.clone(),
             backend: consumer.pool.backend.clone(),
             producer: consumer.producer.clone(),
+            limiter: consumer.limiter.clone(),
             is_amqp: consumer.broker.transport.name() == "amqp",
             discarding: JoinSet::new(),
         }
@@ -120,7 +125,14 @@ impl Receiver {
         }
         let key =
             MessageKey::of(&message, [&origin.exchange, &origin.routing_key, &origin.queue], self.is_amqp);
-        let mut ack = match self.settle_repeated(&message.headers, key, origin.redelivered, ack) {
+        // The history knows only the connections to the broker. The gate examines what the store of limits gives out again.
+        let is_from_broker = ack.is_from_broker();
+        let mut ack = match self.settle_repeated(
+            &message.headers,
+            key.filter(|_| is_from_broker),
+            origin.redelivered,
+            ack,
+        ) {
             Ok(ack) => ack,
             Err(received) => return received,
         };
@@ -144,30 +156,69 @@ impl Receiver {
             return Received::Discarded;
         };
         let (connection, metrics) = (self.requests.acknowledged.connection(), self.metrics.as_deref());
-        let keeps = self.producer.keeper.as_ref().map(|keeper| keeper.accepts(message.body.data.len()));
         let info = RequestInfo::new(message, origin, key, connection, task, &self.settings, metrics);
-        info.count(TaskState::Received, &self.counters);
-        let listing = self.requests.list(&info);
-        let request = Request::new(info.clone(), ack, listing);
-        log_received(&info);
-        if let Some(revocation) = self.revokes.check(&info, self.now()) {
+        let request = Request::new(info.clone(), ack, self.requests.list(&info));
+        self.sort(request, is_from_broker).await
+    }
+
+    /// Decides where a new request goes.
+    async fn sort(&mut self, request: Box<Request>, is_from_broker: bool) -> Received {
+        let (info, now) = (request.info.clone(), self.now());
+        let revocation = self.revokes.check(&info, now);
+        let eta = info.headers.eta.filter(|eta| is_from_broker && *eta > now);
+        if let Some(limiter) =
+            self.limiter.as_ref().filter(|_| is_from_broker && is_limited(&info.task, &self.settings))
+        {
+            if revocation.is_none() && eta.is_none() {
+                return Received::Limited(request);
+            }
+            limiter.note_retry(&info, revocation.is_none(), now);
+        }
+        self.count(&info);
+        if let Some(revocation) = revocation {
             let backend = self.backend.clone();
             self.discarding.spawn(async move { backend.discard(request, revocation).await });
             return Received::Discarded;
         }
+        self.announce(&info).await;
+        let Some(eta) = eta else { return Received::Ready(request) };
+        info.progress.set_stage(Stage::Scheduled);
+        Received::Scheduled(eta, request)
+    }
+
+    fn count(&self, info: &RequestInfo) {
+        info.count(TaskState::Received, &self.counters);
+        log_received(info);
+    }
+
+    /// Tells the app and monitors of a request.
+    async fn announce(&self, info: &Arc<RequestInfo>) {
         if let Some(observer) = &self.observer {
-            observer.received(&info).await;
+            observer.received(info).await;
         }
-        self.events.task("task-received", &info, |fields| {
-            add_received_fields(&info, self.producer.app.as_deref(), keeps, fields);
+        self.events.task("task-received", info, |fields| {
+            let keeps = self.producer.keeper.as_ref().map(|keeper| keeper.accepts(info.body.data.len()));
+            add_received_fields(info, self.producer.app.as_deref(), keeps, fields);
         });
-        match info.headers.eta {
-            Some(eta) if eta > self.now() => {
-                info.progress.set_stage(Stage::Scheduled);
-                Received::Scheduled(eta, request)
-            }
-            _ => Received::Ready(request),
+    }
+
+    /// Ends a request that its limits keep from running.
+    pub(super) async fn dismiss(&mut self, request: Box<Request>, is_announced: bool, why: Dismissal) {
+        if !is_announced {
+            self.count(&request.info);
+            self.announce(&request.info).await;
         }
+        let backend = self.backend.clone();
+        self.discarding.spawn(async move { backend.dismiss(request, why).await });
+    }
+
+    /// Returns a request to its queue whose arguments could not be decoded for its keys.
+    pub(super) async fn requeue_undecoded(&self, request: Box<Request>) {
+        tracing::warn!(
+            "The process that decodes task {} has failed: the message is requeued",
+            request.info.label()
+        );
+        tokio::time::sleep(REQUEUE_DELAY).await;
     }
 
     /// Lets the program's serializers check a signature before the message has any effect. Returns whether the message can

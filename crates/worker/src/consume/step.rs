@@ -92,6 +92,7 @@ impl Step for ConsumeTasks {
                 tasks: consumer.tasks.clone(),
                 limited: self.limited.clone(),
                 disable_rate_limits: consumer.settings.disable_rate_limits,
+                turn: Default::default(),
             },
             watchdog: Watchdog::new(consumer.lifecycle.clone(), self.has_reconnected.clone()),
             consumer: consumer.clone(),

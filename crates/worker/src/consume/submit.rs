@@ -1,6 +1,7 @@
 //! Passes requests on to the executor, at the rate limits of their tasks.
 
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use tokio::time::Instant;
 
@@ -8,7 +9,10 @@ use super::gate::Gate;
 use super::rate_limiter::RateLimiter;
 use crate::base::lock::lock;
 use crate::execute::Executor;
-use crate::request::{Request, TaskEntries};
+use crate::request::{Request, TaskEntries, TaskEntry};
+
+/// So long before its rate limit allows it, a task is taken from the store of limits.
+const AHEAD: Duration = Duration::from_millis(10);
 
 /// Requests that wait for the rate limits of their tasks. It outlives connections, so that a reconnect
 /// releases no task early.
@@ -22,11 +26,84 @@ pub(super) struct Submitter {
     pub(super) limited: LimitedRequests,
     /// `worker_disable_rate_limits`.
     pub(super) disable_rate_limits: bool,
+    pub(super) turn: Mutex<Turn>,
+}
+
+/// Whether the queues or the store of limits get the next slot.
+#[derive(Default)]
+pub(super) enum Turn {
+    /// The store has had its turn.
+    #[default]
+    Queues,
+    /// A request of the queues has passed since.
+    Open,
+    /// These requests of the queues wait meanwhile.
+    #[expect(clippy::vec_box, reason = "executors take boxes")]
+    Store(Vec<Box<Request>>),
 }
 
 impl Submitter {
-    /// Submits a request now or when its rate limit allows it.
+    /// Submits a request of a queue, when it is their turn.
     pub(super) fn submit(&self, request: Box<Request>) {
+        match &mut *lock(&self.turn) {
+            Turn::Store(held) => return held.push(request),
+            turn => *turn = Turn::Open,
+        }
+        self.submit_admitted(request);
+    }
+
+    /// Holds further requests back, if it is the store's turn.
+    pub(super) fn hold(&self) {
+        if let turn @ Turn::Open = &mut *lock(&self.turn) {
+            *turn = Turn::Store(Vec::new());
+        }
+    }
+
+    /// Submits the requests that were held back.
+    pub(super) fn release(&self) {
+        self.take_held().for_each(|request| self.submit(request));
+    }
+
+    /// The store has had its turn.
+    pub(super) fn end_turn(&self) {
+        let held = self.take_held();
+        *lock(&self.turn) = Turn::Queues;
+        held.for_each(|request| self.submit(request));
+    }
+
+    /// Whether no request of the queues has come since the store's turn.
+    pub(super) fn owes_queues(&self) -> bool {
+        matches!(*lock(&self.turn), Turn::Queues)
+    }
+
+    fn take_held(&self) -> impl Iterator<Item = Box<Request>> + use<> {
+        let mut turn = lock(&self.turn);
+        let Turn::Store(held) = &mut *turn else { return Vec::new().into_iter() };
+        let held = std::mem::take(held);
+        *turn = Turn::Open;
+        held.into_iter()
+    }
+
+    /// How many of so many slots no request has or waits for.
+    pub(super) fn free_slots(&self, slots: usize) -> usize {
+        let taken = self.executor.load() + self.gate.as_ref().map_or(0, Gate::in_line);
+        slots.saturating_sub(taken + lock(&self.limited).due_by(Instant::now() + AHEAD))
+    }
+
+    /// How many calls the rate limit of a task lets start now. If that is none, also when it will be one.
+    pub(super) fn allowance(&self, task: &TaskEntry) -> (usize, Option<Instant>) {
+        let Some(rate) = task.rate().filter(|_| !self.disable_rate_limits) else {
+            return (u16::MAX.into(), None);
+        };
+        let (next, interval) = lock(&self.limited).next_free(&task.name, &rate, Instant::now());
+        match (Instant::now() + AHEAD).checked_duration_since(next) {
+            Some(time) => (1 + usize::from(time.div_duration_f64(interval) as u16), None),
+            None => (0, next.checked_sub(AHEAD)),
+        }
+    }
+
+    /// Submits a request now or when its rate limit allows it.
+    pub(super) fn submit_admitted(&self, request: Box<Request>) {
         let task = &request.info.task;
         let rate = if self.disable_rate_limits { None } else { task.rate() };
         match rate {
@@ -75,6 +152,7 @@ impl Submitter {
     pub(super) fn discard_ready(&self) {
         self.gate.iter().for_each(Gate::clear_line);
         self.executor.discard_waiting();
+        drop(self.take_held());
     }
 
     /// Returns all requests that have not started to their queues.
@@ -82,5 +160,6 @@ impl Submitter {
         lock(&self.limited).clear();
         self.gate.iter().for_each(Gate::clear);
         self.executor.discard_waiting();
+        drop(self.take_held());
     }
 }

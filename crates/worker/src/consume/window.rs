@@ -32,6 +32,25 @@ pub(super) struct Waiting {
     pub rate_limited: usize,
     /// Those that run on another worker.
     pub elsewhere: usize,
+    pub limited: Limited,
+}
+
+/// The tasks that go through the store of limits.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Limited {
+    /// The deliveries that wait because it is unavailable. They count like scheduled ones.
+    pub unstored: usize,
+    /// The tasks that the worker has taken from it.
+    pub permits: usize,
+    /// How many of the last deliveries have gone there. The next ones probably need no slot either.
+    pub streak: usize,
+}
+
+impl Waiting {
+    /// The deliveries that take nothing from the limit.
+    pub(super) fn beside(&self) -> usize {
+        self.scheduled + self.limited.unstored
+    }
 }
 
 /// The prefetch limit of a connection.
@@ -153,9 +172,9 @@ impl Window {
         is_counted: bool,
     ) -> (Limit, bool) {
         let (now, ended) = (Instant::now(), &self.consumer.requests.ended);
-        self.is_busy = sessions.held() + sessions.running() > waiting.scheduled;
+        self.is_busy = sessions.held() + sessions.running() + waiting.limited.permits > waiting.beside();
         let inputs = self.inputs(waiting, boost, is_counted, now);
-        let exempt = if waiting.are_exempt { waiting.scheduled } else { 0 };
+        let exempt = if waiting.are_exempt { waiting.beside() } else { 0 };
         let work = Work { slots: inputs.concurrency.max(1), ended: ended.count(), mean: ended.mean() };
         let is_stalled = self.needs_pace() && now >= self.pace.period_end() && {
             let slow = Inputs { ahead: 0, boost: 0, ..inputs }.plan();
@@ -235,8 +254,9 @@ impl Window {
             acks_late: self.acks_late,
             is_crowded: self.crowded_until.is_some_and(|until| now < until),
             boost: if can_boost { boost } else { 0 },
-            pending_eta: if waiting.are_exempt { 0 } else { waiting.scheduled },
-            held_back: waiting.rate_limited + waiting.elsewhere,
+            pending_eta: if waiting.are_exempt { 0 } else { waiting.beside() },
+            held_back: waiting.rate_limited + waiting.elsewhere + waiting.limited.streak,
+            admitted: waiting.limited.permits,
             orphaned: self.orphaned(),
             ..Inputs::usual(&self.consumer)
         }

@@ -65,7 +65,9 @@ fn censored(name: &str, value: &Value) -> Value {
         Value::List(items) => Value::List(items.iter().map(|item| censored(name, item)).collect()),
         Value::String(text)
             if text.contains("://")
-                || ["broker", "backend", "control_url"].iter().any(|part| lower.contains(part)) =>
+                || ["broker", "backend", "control_url", "limits_url"]
+                    .iter()
+                    .any(|part| lower.contains(part)) =>
         {
             url::sanitize(text, MASK).into()
         }

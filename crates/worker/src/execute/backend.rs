@@ -3,8 +3,36 @@
 use async_trait::async_trait;
 use celeriac_protocol::TaskMessage;
 
+use crate::observe::counters::{Counters, TaskState};
 use crate::request::revokes::Revocation;
-use crate::request::{Origin, Request};
+use crate::request::{Origin, Request, RequestInfo};
+
+/// Why its limits keep a task from ever running.
+#[derive(Debug, Clone)]
+pub enum Dismissal {
+    /// The task with this id has its unique key. It is stored as revoked.
+    Duplicate(String),
+    /// It has no keys, for this reason. It fails.
+    Unfit(String),
+}
+
+impl Dismissal {
+    /// Counts and logs the request, and returns the text of its exception.
+    pub fn tell(&self, info: &RequestInfo, counters: &Counters) -> String {
+        match self {
+            Dismissal::Duplicate(id) => {
+                info.count(TaskState::Revoked, counters);
+                tracing::info!("Discarding task {}: duplicate of {id}", info.label());
+                format!("duplicate of {id}")
+            }
+            Dismissal::Unfit(reason) => {
+                info.count(TaskState::Failed, counters);
+                tracing::error!("Task {} does not fit its limits: {reason}", info.label());
+                format!("{}: {reason}", info.headers.task)
+            }
+        }
+    }
+}
 
 /// Stores and reports what the worker decides about a task without running it. Celery's main process uses
 /// `task.backend` for that; for tasks in Python, only Python can do it.
@@ -12,6 +40,12 @@ use crate::request::{Origin, Request};
 pub trait Backend: Send + Sync {
     /// Discards a revoked or expired request: stores and reports that, and acknowledges the request.
     async fn discard(&self, request: Box<Request>, revocation: Revocation);
+
+    /// Ends a request that its limits keep from running: stores and reports that, and settles the request.
+    #[doc(hidden)]
+    async fn dismiss(&self, request: Box<Request>, _why: Dismissal) {
+        self.discard(request, Revocation::Id).await;
+    }
 
     /// Logs, reports and stores that a task is not registered. The caller rejects its delivery.
     async fn unregistered(&self, message: &TaskMessage, origin: &Origin);

@@ -200,7 +200,7 @@ async fn run_or_cancel(
     request: Box<Request>,
     cancelled: &mut watch::Receiver<()>,
 ) -> bool {
-    let acks_late = request.info.policy.acks_late;
+    let needs_broker = request.needs_broker();
     // A panic in this crate must not end the runner. Dropping the request returns its delivery.
     let running = run::run(tracer, &shared.finisher, request);
     let mut running = pin!(AssertUnwindSafe(running).catch_unwind().map(|caught| {
@@ -214,7 +214,7 @@ async fn run_or_cancel(
     }
     // The task waits for something: wake another runner for the next request.
     shared.queue.wake();
-    if !acks_late {
+    if !needs_broker {
         running.await;
         return true;
     }

@@ -12,7 +12,8 @@ use celeriac_protocol::{
 use celeriac_results::{Error, InOutage, Report, ResultStore, Retry};
 use chrono::Utc;
 
-use super::backend::Backend;
+use super::backend::{Backend, Dismissal};
+use crate::failed::Failed;
 use crate::observe::counters::Counters;
 use crate::observe::events::Dispatcher;
 use crate::publish::Producer;
@@ -196,6 +197,31 @@ impl Backend for Tracer {
         revocation.tell(&info, &self.counters);
         self.announce_revoked(&info, revocation.state(), None, revocation.is_expired()).await;
         request.ack();
+    }
+
+    async fn dismiss(&self, mut request: Box<Request>, why: Dismissal) {
+        let (info, text) = (request.info.clone(), why.tell(&request.info, &self.counters));
+        if let Dismissal::Duplicate(_) = why {
+            self.announce_revoked(&info, &text, None, false).await;
+            return request.ack();
+        }
+        let (RequestInfo { headers, origin, body, .. }, exception) =
+            (&*info, Exception::new("TypeError", "builtins", text));
+        let (shown, meta) = (exception.repr(), TaskMeta::failure(&headers.id, exception, None));
+        if info.policy.store_errors {
+            let stored = TaskMeta { extended: self.extended_by_body(headers, origin, body), ..meta.clone() };
+            self.store(stored, Report::new(headers, &info.reply_to(), true)).await;
+        }
+        self.end_workflow(Ended { settled: true, ..ended(&info) }, body, &meta).await;
+        let errbacks = body.decode(&self.accept).map(|body| body.embed.errbacks).unwrap_or_default();
+        self.call_errbacks(headers, origin, body, &meta, errbacks).await;
+        self.events.task("task-failed", &info, |fields| drop(fields.insert("exception", shown.as_str())));
+        if let Some(keeper) = &self.producer.keeper {
+            let failed =
+                Failed { queue: &origin.queue, worker: &self.hostname, exception: &shown, traceback: "" };
+            keeper.keep(info.message(), failed).await;
+        }
+        request.refuse(false);
     }
 
     /// `celery/worker/consumer/consumer.py`, `on_unknown_task`.

@@ -4,7 +4,7 @@
 //! the worker sends a copy with the new count to its queue. After the last delivery, it sends a copy with a
 //! reason, which the next worker dead-letters.
 
-use celeriac_protocol::{TaskHeaders, Value};
+use celeriac_protocol::{Map, TaskHeaders, Value};
 
 use super::info::RequestInfo;
 
@@ -33,6 +33,12 @@ fn header<'a>(headers: &'a TaskHeaders, name: &str) -> Option<&'a Value> {
 /// The reason to dead-letter a message instead of running it.
 pub(crate) fn dead_letter_reason(headers: &TaskHeaders) -> Option<&str> {
     header(headers, REASON)?.as_str()
+}
+
+/// Has the worker that gets a message with these headers dead-letter it.
+pub(crate) fn condemn(headers: &mut Map, reason: &str) {
+    DEAD_LETTERED.into_iter().for_each(|name| drop(headers.remove(name)));
+    headers.insert(REASON, reason);
 }
 
 /// The headers for a copy with this count. With a reason, it does not run again.

@@ -63,7 +63,7 @@ impl HeldRequests {
         if let Some(ById(earlier)) = held.replace(ById(info.clone())) {
             lock(&self.replaced).insert(Arc::as_ptr(&earlier).addr(), earlier);
         }
-        Listing { requests: self.clone(), info: info.clone() }
+        Listing { requests: self.clone(), info: info.clone(), is_moved: false }
     }
 
     /// The request with this id.
@@ -143,6 +143,8 @@ impl HeldRequests {
 pub(crate) struct Listing {
     requests: Arc<HeldRequests>,
     info: Arc<RequestInfo>,
+    /// Whether a copy waits elsewhere. Its end says nothing about the durations of tasks.
+    pub(super) is_moved: bool,
 }
 
 impl Listing {
@@ -171,6 +173,7 @@ impl Drop for Listing {
     fn drop(&mut self) {
         let progress = &self.info.progress;
         match self.info.is_settled() {
+            true if self.is_moved => {}
             true => self.requests.ended.add(progress.duration()),
             false => self.returned(),
         }

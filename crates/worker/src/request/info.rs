@@ -91,7 +91,7 @@ impl RequestInfo {
     pub fn count(&self, state: TaskState, counters: &Counters) {
         counters.of(state).count();
         if !matches!(state, TaskState::Received | TaskState::Started) {
-            self.progress.conclude(matches!(state, TaskState::Succeeded | TaskState::Failed));
+            self.progress.conclude(state);
         }
         if let Some(measurement) = &self.measurement {
             measurement.count(state, self.progress.started());

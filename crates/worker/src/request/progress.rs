@@ -4,6 +4,8 @@ use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU8, AtomicU32, AtomicU64, O
 
 use tokio::sync::Notify;
 
+use crate::observe::counters::TaskState;
+
 /// The stage of a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Stage {
@@ -26,7 +28,7 @@ pub struct Progress {
     /// The seconds that its process has measured, as the bits of a float; zero if it has not.
     runtime: AtomicU32,
     pub(crate) acknowledged: AtomicBool,
-    /// [`RESULT`], [`ABANDONED`], or 0 for any other.
+    /// [`RESULT`], [`ABANDONED`], [`RETRIED`], or 0 for any other.
     outcome: AtomicU8,
     /// Whether it was acknowledged late, and after its connection was lost.
     has_lost_ack: AtomicBool,
@@ -36,6 +38,7 @@ pub struct Progress {
 
 const RESULT: u8 = 1;
 const ABANDONED: u8 = 2;
+const RETRIED: u8 = 3;
 
 /// How a worker's part in a request has ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -105,8 +108,18 @@ impl Progress {
     }
 
     /// It has an outcome after all.
-    pub(super) fn conclude(&self, has_result: bool) {
-        self.outcome.store(if has_result { RESULT } else { 0 }, Ordering::Relaxed);
+    pub(super) fn conclude(&self, state: TaskState) {
+        let outcome = match state {
+            TaskState::Succeeded | TaskState::Failed => RESULT,
+            TaskState::Retried => RETRIED,
+            _ => 0,
+        };
+        self.outcome.store(outcome, Ordering::Relaxed);
+    }
+
+    /// Whether it has sent a retry.
+    pub(crate) fn is_retried(&self) -> bool {
+        self.outcome.load(Ordering::Relaxed) == RETRIED
     }
 
     /// Whether it has succeeded or failed.

@@ -35,6 +35,8 @@ settings! {
         celeriac_failed_max_size: usize = 65_536, Celeriac;
         /// How long a failed task is kept.
         celeriac_failed_max_age: Duration = Duration::from_secs(14 * 86_400), Celeriac;
+        /// URL of the Redis or the SQLite file in which limited tasks wait; none means that cluster-wide limits have no effect.
+        celeriac_limits_url: Option<String> = None, Celeriac "see [limits](../guides/limits.md)";
         /// The silence after which the running tasks of a worker fail; with 0, they fail only if its death is certain.
         celeriac_lost_after: Duration = Duration::from_secs(60), Celeriac "see [dead workers](../guides/dead-workers.md)";
         /// How long a late-acknowledged task waits after a second worker has died with it. It doubles with each further one.

@@ -5,9 +5,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use celeriac_protocol::{Map, Value};
+use celeriac_limits::{Limits, Options as LimitOptions};
+use celeriac_protocol::{Map, Value, repr};
 
-use super::{ArgumentError, Environment, Next, Run, StateType, Task, TaskError, TaskOptions};
+use super::{ArgumentError, Environment, Next, Rate, Run, StateType, Task, TaskError, TaskOptions};
 
 /// A task written in Rust. The attribute `#[celeriac::task]` implements this.
 ///
@@ -23,6 +24,12 @@ pub trait NativeTask: Send + Sync + 'static {
     #[doc(hidden)]
     fn period(&self) -> Option<Period> {
         None
+    }
+
+    /// Its limits for the whole cluster, such as `concurrency_limit`.
+    #[doc(hidden)]
+    fn limits(&self) -> LimitOptions {
+        LimitOptions::default()
     }
 
     /// The types of the state that it takes.
@@ -56,6 +63,18 @@ pub struct Registered {
     pub options: TaskOptions,
     /// Its typical duration.
     pub(crate) pace: Pace,
+    /// Its limits for the whole cluster, or why they are invalid.
+    pub(crate) limits: Result<Option<Limits>, String>,
+}
+
+fn read_limits(task: &str, options: LimitOptions) -> Result<Option<Limits>, String> {
+    let rate = options.values.get("global_rate_limit").filter(|rate| rate.is_true()).map(|rate| {
+        let text = rate.as_str().map_or_else(|| repr::value(rate), str::to_owned);
+        Rate::parse(&text).map_err(|_| {
+            format!("global_rate_limit: expected a rate such as '10/m', not {}", repr::value(rate))
+        })
+    });
+    Limits::new(task, options, rate.transpose()?.flatten().map(|rate| rate.per_second()))
 }
 
 /// The typical duration of a task.
@@ -85,7 +104,7 @@ impl Pace {
 }
 
 /// A declared task that only another executor can run.
-struct Declared(String, TaskOptions);
+struct Declared(String, TaskOptions, LimitOptions);
 
 impl NativeTask for Declared {
     fn name(&self) -> &str {
@@ -94,6 +113,10 @@ impl NativeTask for Declared {
 
     fn options(&self) -> TaskOptions {
         self.1.clone()
+    }
+
+    fn limits(&self) -> LimitOptions {
+        self.2.clone()
     }
 
     fn prepare(&self, _: &Task, _: Vec<Value>, _: Map) -> Result<Run, ArgumentError> {
@@ -112,13 +135,46 @@ impl Registry {
     /// Adds a task and replaces one with the same name.
     pub fn add(&mut self, task: impl NativeTask) {
         let (name, options) = (task.name().to_owned(), task.options());
-        self.tasks
-            .insert(name, Arc::new(Registered { task: Box::new(task), options, pace: Pace::default() }));
+        let limits = read_limits(&name, task.limits());
+        self.tasks.insert(
+            name,
+            Arc::new(Registered { task: Box::new(task), options, pace: Pace::default(), limits }),
+        );
     }
 
     /// Declares a task that another executor runs, by name and options.
     pub fn declare(&mut self, name: impl Into<String>, options: TaskOptions) {
-        self.add(Declared(name.into(), options));
+        self.declare_limited(name, options, LimitOptions::default());
+    }
+
+    /// The same for a task that may have limits for the whole cluster.
+    #[doc(hidden)]
+    pub fn declare_limited(&mut self, name: impl Into<String>, options: TaskOptions, limits: LimitOptions) {
+        self.add(Declared(name.into(), options, limits));
+    }
+
+    /// Returns the names of the tasks that have limits for the whole cluster.
+    ///
+    /// # Errors
+    /// The name of a task whose limits are invalid, and the reason.
+    #[doc(hidden)]
+    pub fn check_limits(&self) -> Result<Vec<&str>, String> {
+        let check = |name| match &self.tasks[name].limits {
+            Ok(_) => Ok(name),
+            Err(reason) => Err(format!("task {name}: {reason}")),
+        };
+        self.limited().into_iter().map(check).collect()
+    }
+
+    /// What a worker without a store of limits has to say.
+    #[doc(hidden)]
+    pub fn unenforced_limits(&self) -> Option<String> {
+        let names = Some(self.limited().join(", ")).filter(|names| !names.is_empty())?;
+        Some(format!("celeriac_limits_url is not set, so the limits of these tasks have no effect: {names}"))
+    }
+
+    fn limited(&self) -> Vec<&str> {
+        self.names().into_iter().filter(|name| !matches!(self.tasks[*name].limits, Ok(None))).collect()
     }
 
     /// Adds state, and replaces state of the same type.

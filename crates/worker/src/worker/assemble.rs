@@ -17,6 +17,7 @@ use crate::cluster::traffic::ClusterTraffic;
 use crate::execute::{
     Autoscaler, ExecutorContext, ExecutorFactory, HostedExecutor, NativeExecutor, Pool, Threads, Tracer,
 };
+use crate::limits::Limiter;
 use crate::observe::counters::Counters;
 use crate::observe::events::{Dispatcher, DispatcherSettings, EventFormat, Observer};
 use crate::publish::Producer;
@@ -34,6 +35,7 @@ pub(super) struct Assembly {
     pub(super) store: Arc<dyn ResultStore>,
     pub(super) producer: Arc<Producer>,
     pub(super) registry: Registry,
+    pub(super) limits: Option<celeriac_limits::Store>,
     pub(super) counters: Arc<Counters>,
     pub(super) shutdown: ShutdownHandle,
     pub(super) codec: Option<Arc<dyn Codec>>,
@@ -60,6 +62,9 @@ impl Assembly {
     /// Creates all components. The executor starts now.
     pub(super) fn assemble(mut self, acknowledged: AckHistory) -> Consumer {
         self.log_missing_features();
+        if let Some(warning) = self.registry.unenforced_limits().filter(|_| self.limits.is_none()) {
+            tracing::warn!("{warning}");
+        }
         self.suit_control_broker();
         let settings = Arc::new(self.settings.clone());
         let traffic = Arc::<ClusterTraffic>::default();
@@ -103,6 +108,7 @@ impl Assembly {
             store: self.store,
             cluster,
             recovery,
+            limiter: self.limits.map(Limiter::new),
             events,
             observer: self.observer,
             counters: self.counters,

@@ -20,6 +20,7 @@ use crate::broker::connection::BrokerConnection;
 use crate::broker::topology::Codec;
 use crate::cluster::traffic::ClusterTraffic;
 use crate::execute::Pool;
+use crate::limits::Limiter;
 use crate::observe::counters::Counters;
 use crate::observe::events::{Dispatcher, Observer};
 use crate::observe::metrics::TaskMetrics;
@@ -51,6 +52,8 @@ pub struct Consumer {
     pub(crate) cluster: Cluster,
     /// `None` if neither broker can have the log.
     pub(crate) recovery: Option<Arc<RecoveryLog>>,
+    /// Set by `celeriac_limits_url`.
+    pub(crate) limiter: Option<Arc<Limiter>>,
     pub(crate) events: Arc<Dispatcher>,
     pub(crate) observer: Option<Arc<dyn Observer>>,
     pub(crate) counters: Arc<Counters>,
@@ -116,8 +119,14 @@ impl Consumer {
     pub fn declare_task(&self, name: &str, options: TaskOptions) {
         let mut registry = Registry::default();
         registry.declare(name, options);
-        self.tasks.add(&registry, &self.settings);
-        self.queues.notify(Change::RateLimit(name.to_owned()));
+        self.declare_tasks(&registry);
+    }
+
+    /// The same for all tasks of a registry.
+    #[doc(hidden)]
+    pub fn declare_tasks(&self, registry: &Registry) {
+        self.tasks.add(registry, &self.settings);
+        registry.names().into_iter().for_each(|name| self.queues.notify(Change::RateLimit(name.to_owned())));
     }
 
     /// Consumes a queue too, as the settings describe it.

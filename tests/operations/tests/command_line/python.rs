@@ -148,7 +148,7 @@ fn help_shows_the_commands_that_others_run() {
     let help = run(&["--help"]).stdout;
     let commands = help.lines().skip_while(|line| *line != "Commands:").skip(1);
     let names: Vec<_> = commands.map_while(|line| line.split_whitespace().next()).collect();
-    let expected = "worker check beat run multi schedule monitor failed show export-config status inspect control events list call \
+    let expected = "worker check beat run multi schedule monitor failed limits show export-config status inspect control events list call \
                     result purge probe graph demo redis help";
     assert_eq!(names.join(" "), expected, "{help}");
     assert_eq!(run(&["help", "worker"]).stdout, run(&["worker", "--help"]).stdout);

@@ -37,6 +37,7 @@ fn settings(control_url: &str) -> Map<String, Value> {
         "celeriac_gossip_beat": 1.5,
         "celeriac_gossip_watchers": 3,
         "celeriac_keep_failed": true,
+        "celeriac_limits_url": "sqlite:limits.db",
         "celeriac_live_stacks": false,
         "celeriac_lost_after": 90.5,
         "celeriac_max_deliveries": 4,

@@ -111,6 +111,12 @@ pub fn notes(report: &Report) -> Vec<String> {
     if let Some(mode) = report.text("celeriac_gossip").filter(|mode| GossipMode::from_name(mode).is_none()) {
         notes.push(format!("celeriac_gossip: {mode:?} is ignored; expected watch, classic or stream"));
     }
+    if report.purges() && report.has("celeriac_limits_url") {
+        notes.push(
+            "--purge leaves the tasks that wait for their limits; `celeriac limits purge` deletes them"
+                .to_owned(),
+        );
+    }
     if report.uses_celery_pool() && report.has("celeriac_max_deliveries") {
         notes.push(
             "celeriac_max_deliveries counts only whole workers: the app's own classes acknowledge its tasks"
@@ -124,6 +130,15 @@ pub fn notes(report: &Report) -> Vec<String> {
 pub fn control_url(report: &Report) -> Option<String> {
     let of_app = report.text("celeriac_control_url").filter(|url| !url.is_empty());
     parts::control_url().or(of_app.map(str::to_owned))
+}
+
+/// The store of limits. Without one, the options of the tasks are not checked: an app may have its own of these names.
+pub fn limit_store(report: &Report) -> anyhow::Result<Option<celeriac_limits::Store>> {
+    let store = celeriac::connect::limit_store(report.extra_config()?.celeriac_limits_url.as_deref())?;
+    if store.is_some() {
+        report.registry().check_limits().map_err(anyhow::Error::msg)?;
+    }
+    Ok(store)
 }
 
 /// What sends the worker's own messages. It connects when it first sends.

@@ -23,7 +23,7 @@ use celeriac_python::signals::Signals as AppSignals;
 use celeriac_results::DisabledStore;
 use celeriac_worker::{Settings, Shutdown, Worker};
 
-use super::setup::{Setup, notes, pool_kind, producer};
+use super::setup::{Setup, limit_store, notes, pool_kind, producer};
 use super::signals::{OwnSignals, Signals};
 use super::user::become_user;
 use super::{control, shutdown};
@@ -51,6 +51,7 @@ pub async fn run(
     let App { main, events, report } = app;
     let report = Report::read(&{ report }).map_err(anyhow::Error::from)?;
     let setup = Setup::new(given, &report)?;
+    let limits = limit_store(&report)?;
     become_user(&report.worker.identity)?;
     let pidfile = setup.pidfile.as_deref().map(Pidfile::acquire).transpose()?;
     setup.start_log(&report, &main)?;
@@ -70,7 +71,8 @@ pub async fn run(
         report.registry(),
         setup.settings.clone(),
     );
-    let worker = with_pool(worker, &report, main.clone(), events)?.revoked(report.worker.revoked.clone());
+    let worker = with_pool(worker.limits(limits), &report, main.clone(), events)?
+        .revoked(report.worker.revoked.clone());
     let facts = &report.worker;
     let worker = AppCodec::attach(worker, &setup.settings, &report, &main).await;
     drop(setup.settings);

@@ -37,6 +37,10 @@ pub async fn metrics(State(site): Shared) -> impl IntoResponse {
     for name in live.queues.0.keys() {
         out.sample(&[("queue", name)], u8::from(live.paused.contains_key(name)));
     }
+    out.gauge("celeriac_monitor_limits_waiting", "Tasks that wait in the store of limits.");
+    for backlog in &live.limited {
+        out.sample(&[("queue", &backlog.source.queue), ("task", &backlog.source.task)], backlog.waiting);
+    }
     write_timings(&live.timings, &mut out);
     if let Ok(count) = overdue {
         out.gauge("celeriac_monitor_overdue_tasks", "Tasks that run far longer than usual for their names.")

@@ -11,7 +11,7 @@ use super::answer::{Answer, Shared, json, known_task, message};
 use crate::actions::scope::{FOREIGN, Scope, check_free_queue};
 use crate::actions::{command, shut_down};
 use crate::cluster::Worker;
-use crate::collect::depths::depth;
+use crate::collect::depths::{depth, limited};
 use crate::error::Error;
 use crate::history::tasks;
 use crate::monitor::Monitor;
@@ -76,11 +76,11 @@ pub async fn queue_lengths(State(site): Shared) -> Answer {
         .collect();
     // Flower leaves out a queue that nobody consumes, although it matters most.
     names.extend(site.monitor.live().queues.0.keys().cloned());
-    let mut queues = Vec::new();
+    let (mut queues, limited) = (Vec::new(), limited(&site.monitor.client).await);
     for name in names {
         let consumers =
             site.monitor.live().cluster.online().filter(|(_, worker)| worker.consumes(&name)).count();
-        let messages = depth(&site.monitor.client, &name).await?;
+        let messages = depth(&site.monitor.client, &name).await? + limited.waiting_in(&name);
         queues.push(
             json!({ "name": name, "messages": messages, "messages_ready": messages, "consumers": consumers }),
         );

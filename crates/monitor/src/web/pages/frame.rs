@@ -17,11 +17,12 @@ use crate::web::site::{Notice, Site};
 pub type Page = Result<Response, Refusal>;
 
 /// The path and the name of each section.
-pub const SECTIONS: [(&str, &str); 7] = [
+pub const SECTIONS: [(&str, &str); 8] = [
     ("/", "Overview"),
     ("/tasks", "Tasks"),
     ("/failures", "Failures"),
     ("/queues", "Queues"),
+    ("/limits", "Limits"),
     ("/timing", "Timing"),
     ("/cluster", "Cluster"),
     ("/schedule", "Schedule"),
@@ -40,6 +41,7 @@ pub struct Frame {
     pub trouble: Option<String>,
     pub user: Option<String>,
     pub can_act: bool,
+    has_limits: bool,
     /// Whether the browser loads it again and again.
     pub is_live: bool,
 }
@@ -59,7 +61,10 @@ impl Frame {
     }
 
     pub fn sections(&self) -> impl Iterator<Item = (&'static str, &'static str, bool)> {
-        SECTIONS.into_iter().map(|(path, name)| (path, name, path == self.section))
+        SECTIONS
+            .into_iter()
+            .filter(|(path, _)| self.has_limits || *path != "/limits")
+            .map(|(path, name)| (path, name, path == self.section))
     }
 }
 
@@ -93,6 +98,7 @@ impl FromRequestParts<Arc<Site>> for Frame {
             trouble,
             user: parts.extensions.get::<Caller>().and_then(|caller| caller.user.clone()),
             can_act: !monitor.options.read_only,
+            has_limits: monitor.client.limits.is_some(),
             is_live: true,
         })
     }

@@ -152,9 +152,9 @@ pub fn serializer(seq: u64) -> Writer {
 }
 
 /// A request to the serializer's process.
-pub fn decode(body: &EncodedBody) -> Writer {
+pub fn about_body(kind: &str, body: &EncodedBody) -> Writer {
     let mut writer = Writer::new();
-    writer.tuple(4).str("decode").bytes(&body.data).str(&body.content_type).str(&body.content_encoding);
+    writer.tuple(4).str(kind).bytes(&body.data).str(&body.content_type).str(&body.content_encoding);
     writer
 }
 
@@ -163,14 +163,6 @@ pub fn decompress(body: &EncodedBody) -> Writer {
     let mut writer = Writer::new();
     writer.tuple(5).str("decompress").bytes(&body.data).str(&body.content_type).str(&body.content_encoding);
     writer.str(body.compression.as_deref().unwrap_or_default());
-    writer
-}
-
-/// A request to the serializer's process.
-pub fn check_task(body: &EncodedBody, is_protocol_1: bool) -> Writer {
-    let mut writer = Writer::new();
-    let kind = if is_protocol_1 { "convert" } else { "check" };
-    writer.tuple(4).str(kind).bytes(&body.data).str(&body.content_type).str(&body.content_encoding);
     writer
 }
 

@@ -11,7 +11,7 @@ impl MainProcess {
     /// # Errors
     /// As [`lost`](Self::lost).
     pub async fn decode(&self, body: &EncodedBody) -> Result<EncodedBody, HostError> {
-        self.0.serializer.recode(messages::decode(body)).await
+        self.0.serializer.recode(messages::about_body("decode", body)).await
     }
 
     /// Encodes a control message, which is JSON, with the app's `task_serializer`.
@@ -29,9 +29,18 @@ impl MainProcess {
         body: &EncodedBody,
         is_protocol_1: bool,
     ) -> Result<Option<[EncodedBody; 2]>, HostError> {
-        let answer = self.0.serializer.ask(messages::check_task(body, is_protocol_1)).await?;
+        let answer = self
+            .0
+            .serializer
+            .ask(messages::about_body(if is_protocol_1 { "convert" } else { "check" }, body))
+            .await?;
         let Some([headers, body]) = answer.as_list() else { return Ok(None) };
         Ok(messages::encoded(headers).zip(messages::encoded(body)).map(Into::into))
+    }
+
+    /// The arguments in the body of a task, as JSON.
+    pub(crate) async fn task_arguments(&self, body: &EncodedBody) -> Result<EncodedBody, HostError> {
+        self.0.serializer.recode(messages::about_body("arguments", body)).await
     }
 
     /// Decompresses a body by a method that the app has registered with kombu.

@@ -18,7 +18,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use celeriac_worker::RequestInfo;
+use celeriac_worker::Request;
 
 use super::delivery;
 use crate::host::{Answer, AnswerState, Cancel};
@@ -47,7 +47,7 @@ impl Cancellation {
     /// The connection is lost: ends the tasks that are acknowledged late, since their messages come again.
     pub fn cancel_late(&self, state: &mut State) {
         if self.kind.ends_tasks() {
-            for held in self.cancel_running(state, |info| info.policy.acks_late) {
+            for held in self.cancel_running(state, Request::needs_broker) {
                 self.settler.settle_soon(held, Unfinished::Cancelled);
             }
         }
@@ -97,20 +97,15 @@ impl Cancellation {
     }
 
     /// Interrupts the running tasks that `is_affected` is true of, and returns their requests.
-    fn cancel_running(
-        &self,
-        state: &mut State,
-        is_affected: impl Fn(&RequestInfo) -> bool,
-    ) -> Vec<HeldRequest> {
+    fn cancel_running(&self, state: &mut State, is_affected: impl Fn(&Request) -> bool) -> Vec<HeldRequest> {
         let mut cancelled = Vec::new();
         for id in state.processes.ids() {
             let mut coroutines = Vec::new();
             for token in state.processes.running(id).into_iter().map(|running| running.token) {
                 state.started(id, token, true);
-                if !state.requests.get(token).is_some_and(|held| is_affected(&held.request.info)) {
+                if !state.requests.get(token).is_some_and(|held| is_affected(&held.request)) {
                     continue;
                 }
-                cancelled.extend(state.requests.remove(token));
                 match self.kind {
                     Kind::Prefork | Kind::Spawn | Kind::Solo => {
                         delivery::end_job(state, id, token);
@@ -121,12 +116,13 @@ impl Cancellation {
                     Kind::Asyncio => coroutines.push(token),
                     Kind::Threads => {}
                 }
+                cancelled.extend(state.requests.remove(token));
             }
             if self.kind.is_cooperative() {
                 // The process gives back the jobs that it has not begun. One that begins at this moment is cancelled, too.
                 let waiting = state.scheduler.assigned(id).filter(|token| {
                     let held = state.requests.get(*token);
-                    held.is_some_and(|held| !held.is_started && is_affected(&held.request.info))
+                    held.is_some_and(|held| !held.is_started && is_affected(&held.request))
                 });
                 coroutines.extend(waiting);
                 let _ = delivery::cancel(state, id, &coroutines, Cancel::Revoke); // if this fails, they run on

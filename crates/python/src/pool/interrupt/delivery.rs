@@ -11,6 +11,9 @@ const UNWIND_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// Sends a signal that the process heeds only while it runs this job. Every signal but `USR1` ends a forked process, too.
 pub fn signal(state: &mut State, id: ChildId, token: Token, signal: Signal) {
+    if signal != Signal::USR1 {
+        keep_permit(state, id, token);
+    }
     if let Some(process) = state.processes.get_mut(id) {
         process.is_interrupted |= signal != Signal::USR1 && !process.child.is_main_process();
         let _ = process.child.signal(signal, token); // it may have ended by itself
@@ -19,6 +22,7 @@ pub fn signal(state: &mut State, id: ChildId, token: Token, signal: Signal) {
 
 /// Ends a job. A forked process ends with it, together with its process group, and its other jobs go to other children.
 pub fn end_job(state: &mut State, id: ChildId, token: Token) {
+    keep_permit(state, id, token);
     state.take_back(id);
     let Some(child) = state.processes.get(id) else { return };
     if !child.signal_group(Signal::TERM, token) {
@@ -26,6 +30,14 @@ pub fn end_job(state: &mut State, id: ChildId, token: Token) {
     }
     if !child.is_main_process() {
         state.scheduler.kill_at(id, Instant::now() + UNWIND_TIMEOUT);
+    }
+}
+
+/// The request is settled at once, but the next task of its key has to wait for the process.
+fn keep_permit(state: &mut State, id: ChildId, token: Token) {
+    let permit = state.requests.get(token).and_then(|held| held.request.keep_permit());
+    if let Some((process, permit)) = state.processes.get_mut(id).zip(permit) {
+        process.permits.insert(token, permit);
     }
 }
 

@@ -2,7 +2,7 @@
 
 use async_trait::async_trait;
 use celeriac_protocol::codec::{self, Accept, Serializer};
-use celeriac_protocol::{EncodedBody, Message, Value};
+use celeriac_protocol::{EncodedBody, Map, Message, Value};
 
 /// Decodes and encodes messages with serializers that only the program has, such as pickle.
 #[async_trait]
@@ -39,6 +39,12 @@ pub trait Codec: Send + Sync {
     async fn check_task(&self, _message: &mut Message) -> Result<(), String> {
         Ok(())
     }
+
+    /// The arguments in the body of a task, for its keys. `None` if the program could not be asked.
+    #[doc(hidden)]
+    async fn task_arguments(&self, body: EncodedBody) -> Result<Option<(Vec<Value>, Map)>, String> {
+        Err(format!("this worker cannot decode {}", body.content_type))
+    }
 }
 
 /// Decodes the body of a message. Also returns whether the program's codec was needed.
@@ -63,7 +69,7 @@ pub async fn decode(
     }
 }
 
-fn is_needed(codec: &dyn Codec, content_type: &str) -> bool {
+pub(crate) fn is_needed(codec: &dyn Codec, content_type: &str) -> bool {
     let builtin = Serializer::from_content_type(content_type);
     builtin.is_none_or(|builtin| builtin == Serializer::Json && codec.replaces_json())
 }

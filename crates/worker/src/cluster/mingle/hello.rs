@@ -3,17 +3,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use celeriac_broker::{Address, Error, Published};
+use celeriac_broker::{Error, Published};
 use celeriac_cluster::mingle::{self, Synced};
-use celeriac_protocol::control::{self, ReplyTo, Request};
+use celeriac_protocol::control::Request;
 use celeriac_protocol::{Map, Message, Value};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout, timeout_at};
-use uuid::Uuid;
 
 use crate::base::wall::now;
 use crate::broker::connection::Mailbox;
-use crate::broker::topology::{decode, encode};
+use crate::broker::topology::decode;
+use crate::cluster::question::Question;
 use crate::worker::consumer::Consumer;
 
 /// How long the other workers have to answer.
@@ -51,13 +51,12 @@ pub(super) async fn send_hello(
     patience: Duration,
     late: &mut JoinSet<()>,
 ) -> Result<Option<Synced>, Error> {
-    let settings = &consumer.settings.control;
-    let (oid, ticket) = (Uuid::new_v4().to_string(), Uuid::new_v4().to_string());
-    let reply_box = settings.reply_box(&oid);
-    let mut mailbox = consumer.control_broker().listen(&reply_box, &reply_box.queues[0].name).await?;
+    let question = Question::new();
+    let mut mailbox = question.listen(consumer).await?;
     // A broker that is short of memory blocks or refuses publishers. This must not prevent the worker from
     // consuming.
-    let published = timeout(TIMEOUT, publish_hello(consumer, &oid, &ticket, watched)).await;
+    let published = timeout(TIMEOUT, publish_hello(consumer, &question, watched)).await;
+    let ticket = question.ticket;
     let synced = match published {
         Ok(Ok(Published::Accepted)) => {
             let synced = gather(consumer, &mut mailbox, &ticket, patience).await;
@@ -88,12 +87,9 @@ pub(super) async fn send_hello(
 
 async fn publish_hello(
     consumer: &Consumer,
-    oid: &str,
-    ticket: &str,
+    question: &Question,
     watched: Option<bool>,
 ) -> Result<Published, Error> {
-    let settings = &consumer.settings.control;
-    let exchange = settings.requests();
     let mut arguments = consumer.revokes.look_at_ids(false, |revoked| {
         revoked.purge(now());
         mingle::hello(consumer.hostname(), revoked, monotonic())
@@ -102,23 +98,8 @@ async fn publish_hello(
         // Celery's workers ignore unknown arguments.
         arguments.insert(OWN, Map::from_iter([(WATCHED, Value::from(watched))]));
     }
-    let request = Request {
-        method: "hello".to_owned(),
-        arguments,
-        ticket: Some(ticket.to_owned()),
-        reply_to: Some(ReplyTo {
-            exchange: control::reply_exchange(&settings.namespace),
-            routing_key: oid.to_owned(),
-        }),
-        ..Request::default()
-    };
-    let message =
-        settings.request(request, TIMEOUT).map_err(|error| Error::NotAccepted(error.to_string()))?;
-    let message = encode(consumer.codec.as_deref(), message, &settings.accept, false)
-        .await
-        .map_err(Error::NotAccepted)?;
-    let address = Address::exchange(&exchange.exchanges[0].name, "").mandatory();
-    let published = consumer.producer.control_publisher().publish_to(&exchange, &address, message).await?;
+    let request = Request { method: "hello".to_owned(), arguments, ..Request::default() };
+    let published = question.send(consumer, request, TIMEOUT).await?;
     consumer.traffic.sent("hello");
     Ok(published)
 }

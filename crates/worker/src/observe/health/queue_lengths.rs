@@ -24,10 +24,11 @@ impl QueueLengths {
         let lengths = tokio::time::timeout(TIMEOUT, self.ask(consumer)).await;
         out.gauge(
             "celeriac_queue_messages",
-            "Messages waiting in the broker, excluding those that workers hold.",
+            "Messages waiting in the broker and in the store of limits, excluding those that workers hold.",
         );
         for (queue, length) in lengths.ok().flatten().unwrap_or_default() {
-            out.sample(&[("queue", &queue)], length);
+            let limited = consumer.limiter.as_ref().map_or(0, |limiter| limiter.waiting_in(&queue));
+            out.sample(&[("queue", &queue)], length + limited);
         }
     }
 

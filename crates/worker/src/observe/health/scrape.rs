@@ -9,6 +9,7 @@ pub(super) fn write(out: &mut Exposition, consumer: &Consumer) {
     out.gauge("celeriac_worker_info", "The name and the version of the worker.")
         .sample(&[("hostname", consumer.hostname()), ("version", env!("CARGO_PKG_VERSION"))], 1);
     tasks(out, consumer);
+    consumer.limiter.iter().for_each(|limiter| limiter.write_metrics(out));
     processes(out, consumer);
     messages(out, consumer);
 }

@@ -1,0 +1,235 @@
+//! The one step in which a client changes the store. Times are seconds.
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use crate::keys::Keys;
+
+/// The silence after which a worker loses its permits.
+pub const LEASE: f64 = 10.0;
+/// The most by which leases age between two exchanges. Each worker has to ask more often.
+pub const MAX_STEP: f64 = 2.5;
+/// How long a unique task keeps its lock while its retry is in the broker, where it may get lost.
+pub const RETRY_GAP: f64 = 600.0;
+
+/// What both stores go by.
+#[derive(Clone, Copy, Serialize)]
+#[cfg_attr(not(any(feature = "redis", feature = "sqlite")), expect(dead_code))]
+pub(crate) struct Constants {
+    /// The version of the stored format.
+    pub version: u32,
+    pub lease: f64,
+    pub max_step: f64,
+    pub retry_gap: f64,
+    /// So much lateness of one start is made up for by the next ones.
+    pub catch_up: f64,
+    /// For how long, and how many, ids of offers are remembered besides those of entries.
+    pub memory: (f64, u32),
+    /// When the lock of a retry that never came is deleted.
+    pub lock_lifetime: f64,
+    /// Places in a line are a rank times this, plus a serial number. A float holds all of them exactly.
+    pub rank: i64,
+}
+
+#[cfg(any(feature = "redis", feature = "sqlite"))]
+pub(crate) const CONSTANTS: Constants = Constants {
+    version: 1,
+    lease: LEASE,
+    max_step: MAX_STEP,
+    retry_gap: RETRY_GAP,
+    catch_up: 0.05,
+    memory: (600.0, 100_000),
+    lock_lifetime: 30.0 * 86_400.0,
+    rank: 1 << 44,
+};
+
+/// What a client tells the store and asks of it. The store acts on the fields in their order.
+#[derive(Debug, Default, Serialize)]
+pub struct Exchange {
+    /// The state of some of its permits.
+    pub holds: Vec<Hold>,
+    /// Whether these are all that it has.
+    pub is_complete: bool,
+    /// Ids of unique tasks whose retries it has seen, and for how long they keep their locks from now on.
+    pub retries: Vec<(String, f64)>,
+    /// The sources that it runs. Those of its offers must be among them.
+    pub wants: Vec<Want>,
+    /// Messages to store.
+    pub offers: Vec<Offer>,
+    /// The most entries that it takes.
+    pub room: usize,
+    /// Ids of waiting entries that it takes whatever their limits are.
+    pub seizes: Vec<String>,
+    /// Whether this is its last exchange.
+    pub leaves: bool,
+}
+
+/// A queue and the name of a task. A store knows it as one text.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(into = "String", from = "String")]
+pub struct Source {
+    /// The queue.
+    pub queue: String,
+    /// The name of the task.
+    pub task: String,
+}
+
+impl From<Source> for String {
+    fn from(source: Source) -> String {
+        serde_json::json!([source.queue, source.task]).to_string()
+    }
+}
+
+impl From<String> for Source {
+    fn from(text: String) -> Self {
+        let (queue, task) = serde_json::from_str(&text).unwrap_or((String::new(), text));
+        Source { queue, task }
+    }
+}
+
+/// The limits of a task; 0 is none. The first worker that states them sets them, for as long as it lives.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct Rule {
+    /// The most permits of a lane.
+    pub concurrency: u32,
+    /// The microseconds between two starts of a rate key.
+    pub interval: u64,
+}
+
+/// A source that a worker runs.
+#[derive(Debug, Clone, Serialize)]
+pub struct Want {
+    /// The source.
+    pub source: Source,
+    /// Its limits on this worker.
+    pub rule: Rule,
+    /// The most entries of it that the worker takes.
+    pub count: usize,
+}
+
+/// A message for the store.
+#[derive(Debug, Clone, Serialize)]
+pub struct Offer {
+    /// Identifies the delivery, so that the offer may be repeated.
+    pub delivery: String,
+    /// The same for each delivery of the message, if that can be recognized.
+    pub id: String,
+    /// Whether an earlier delivery may have been stored.
+    pub is_redelivered: bool,
+    /// The id of the task.
+    pub task_id: String,
+    /// Its source.
+    pub source: Source,
+    /// Its keys.
+    #[serde(flatten)]
+    pub keys: Keys,
+    /// Entries with a lower one come first.
+    pub rank: u8,
+    /// The time until it expires.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub expires_in: Option<f64>,
+    /// The id of a revoked task, whose lock does not count.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub overrides: Option<String>,
+    /// What the worker that takes it gets.
+    #[serde(skip)]
+    pub message: Bytes,
+}
+
+/// A permit of a client. It has all that is needed to restore it.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Hold {
+    /// The id of the permit.
+    pub permit: String,
+    /// The id of its entry.
+    pub entry: String,
+    /// The entry's lane.
+    pub lane: String,
+    /// What has become of it.
+    #[serde(default)]
+    pub state: HoldState,
+}
+
+/// What has become of an entry that a client has taken.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum HoldState {
+    /// It returns to its lane if the client dies.
+    #[default]
+    Taken,
+    /// It does not return any more.
+    Acknowledged,
+    /// Its task has run.
+    Ended,
+    /// Its task has run and sent a retry, which gets its lock.
+    Retried,
+    /// It has ended without a start, which its rate key gets back.
+    Skipped,
+    /// It returns to its lane without a start, which its rate key gets back.
+    Returned,
+    /// It returns to its lane after a start.
+    Requeued,
+    /// It is deleted and forgotten, so that its message can be stored anew.
+    Removed,
+}
+
+impl HoldState {
+    /// Whether the permit is given up.
+    pub fn is_final(self) -> bool {
+        !matches!(self, HoldState::Taken | HoldState::Acknowledged)
+    }
+}
+
+/// The answer to an [`Exchange`].
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub struct Reply {
+    /// The permits among the holds whose entries another worker has got.
+    pub lost: Vec<String>,
+    /// One for each offer, or none if the store is full.
+    pub verdicts: Vec<Verdict>,
+    /// New permits, in the order in which their tasks should start.
+    pub taken: Vec<Taken>,
+    /// All sources that have entries.
+    pub backlogs: Vec<Backlog>,
+}
+
+/// What has become of an offer.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Verdict {
+    /// It is stored, or was before.
+    Stored,
+    /// The task with this id has its unique key.
+    Duplicate(String),
+}
+
+/// An entry with its new permit.
+#[derive(Debug, Deserialize)]
+pub struct Taken {
+    /// The permit.
+    pub hold: Hold,
+    /// Its source.
+    pub source: Source,
+    /// Whether its task may have started before.
+    pub is_redelivered: bool,
+    /// The message of its offer.
+    #[serde(skip)]
+    pub message: Bytes,
+}
+
+/// The entries of a source.
+#[derive(Debug, Clone, PartialEq, Deserialize)]
+pub struct Backlog {
+    /// The source.
+    pub source: Source,
+    /// Its limits.
+    pub rule: Rule,
+    /// How many wait.
+    pub waiting: u64,
+    /// How many have a permit.
+    pub running: u64,
+    /// The time until one may start, unless all wait for other tasks.
+    #[serde(default)]
+    pub due_in: Option<f64>,
+}

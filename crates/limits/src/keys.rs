@@ -1,0 +1,158 @@
+//! Reads the options of a task, and makes the keys of its calls. Python and Rust tasks both get their keys here.
+
+mod arguments;
+mod template;
+#[cfg(test)]
+mod tests;
+mod text;
+
+use celeriac_protocol::{Map, Value, repr};
+use serde::Serialize;
+
+use self::arguments::Arguments;
+pub use self::arguments::{Parameter, Parameters};
+use self::template::Template;
+pub use self::text::OBJECT;
+
+/// The longest time between two starts, in seconds. Redis's scripts keep 14 digits of its microseconds.
+const MAX_INTERVAL: f64 = 3.0 * 365.0 * 86_400.0;
+
+/// The options of a task as its program has them.
+#[derive(Debug, Clone, Default)]
+pub struct Options {
+    /// `concurrency_limit` and the others, by name.
+    pub values: Map,
+    /// The parameters of its function.
+    pub parameters: Parameters,
+}
+
+/// The limits of a task.
+#[derive(Debug)]
+pub struct Limits {
+    concurrency: Option<(u32, Template)>,
+    /// The microseconds between two starts.
+    rate: Option<(u64, Template)>,
+    unique: Option<Unique>,
+    task: String,
+    parameters: Parameters,
+}
+
+#[derive(Debug)]
+struct Unique {
+    until_started: bool,
+    /// `None` stands for the task's name and all arguments.
+    key: Option<Template>,
+}
+
+/// The keys of a call.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize)]
+pub struct Keys {
+    /// The lane in which it waits.
+    pub lane: String,
+    /// Its rate key. A task without a rate has the default one, because a deploy may give it a rate.
+    pub rate: String,
+    /// Its unique key; empty for none.
+    pub unique: String,
+    /// Whether it gives up its unique key when it starts.
+    pub until_started: bool,
+}
+
+impl Keys {
+    /// The keys of a call that only waits for Celery's `rate_limit`.
+    pub fn of_source(queue: &str, task: &str) -> Self {
+        Keys {
+            lane: format!("queue:{queue}:{task}"),
+            rate: format!("rate:{}", text::shortened(task.to_owned())),
+            ..Keys::default()
+        }
+    }
+}
+
+impl Limits {
+    /// Reads the options; `None` if they set no limit. `per_second` is the value of `global_rate_limit`.
+    ///
+    /// # Errors
+    /// The name of an invalid option, and what is wrong with it.
+    pub fn new(task: &str, options: Options, per_second: Option<f64>) -> Result<Option<Self>, String> {
+        let Options { values, parameters } = options;
+        let value = |name| values.get(name).unwrap_or(&Value::Null);
+        let wrong = |name, expected| format!("{name}: expected {expected}, not {}", shown(value(name)));
+        let template = |name| match value(name) {
+            Value::Null => Ok(None),
+            Value::String(text) if !text.is_empty() => Template::parse(name, text, &parameters)
+                .map(Some)
+                .map_err(|reason| format!("{name} {text:?}: {reason}")),
+            _ => Err(wrong(name, "a template such as 'crm:{account}'")),
+        };
+        let key = |name| Ok::<_, String>(template(name)?.unwrap_or_else(|| Template::literal(name, task)));
+        let concurrency = match value("concurrency_limit") {
+            Value::Null => None,
+            limit => {
+                let number = limit.as_i64().or_else(|| limit.as_str()?.trim().parse().ok());
+                let limit = number.and_then(|number| u32::try_from(number).ok()).filter(|limit| *limit > 0);
+                let limit = limit.ok_or_else(|| wrong("concurrency_limit", "a whole number from 1"))?;
+                Some((limit, key("concurrency_key")?))
+            }
+        };
+        let interval = per_second.map(|rate| ((1.0 / rate).min(MAX_INTERVAL) * 1e6).ceil().max(1.0) as u64);
+        let rate = interval.map(|interval| key("global_rate_key").map(|key| (interval, key))).transpose()?;
+        let until_started = match (value("unique"), value("unique").as_str()) {
+            (Value::Null | Value::Bool(false), _) => None,
+            (Value::Bool(true), _) | (_, Some("until_finished")) => Some(false),
+            (_, Some("until_started")) => Some(true),
+            _ => return Err(wrong("unique", "True, 'until_started' or 'until_finished'")),
+        };
+        let unique = until_started
+            .map(|until_started| template("unique_key").map(|key| Unique { until_started, key }));
+        let unique = unique.transpose()?;
+        let has_any = concurrency.is_some() || rate.is_some() || unique.is_some();
+        Ok(has_any.then(|| Limits { concurrency, rate, unique, task: task.to_owned(), parameters }))
+    }
+
+    /// The most tasks of a key that run at once, and the microseconds between two starts; 0 is no limit.
+    pub fn numbers(&self) -> (u32, u64) {
+        (self.concurrency.as_ref().map_or(0, |limit| limit.0), self.rate.as_ref().map_or(0, |rate| rate.0))
+    }
+
+    /// Whether a call keeps its unique key while it waits for its retry.
+    pub fn locks_retries(&self) -> bool {
+        self.unique.as_ref().is_some_and(|unique| !unique.until_started)
+    }
+
+    /// Whether the keys depend on the arguments.
+    pub fn needs_arguments(&self) -> bool {
+        self.concurrency.as_ref().is_some_and(|(_, key)| key.has_fields())
+            || self.rate.as_ref().is_some_and(|(_, key)| key.has_fields())
+            || self.unique.as_ref().is_some_and(|unique| unique.key.as_ref().is_none_or(Template::has_fields))
+    }
+
+    /// The keys of a call in a queue.
+    ///
+    /// # Errors
+    /// Why the call does not fit a template.
+    pub fn keys(&self, queue: &str, args: &[Value], kwargs: &Map) -> Result<Keys, String> {
+        let arguments = Arguments { parameters: &self.parameters, args, kwargs };
+        let mut keys = Keys::of_source(queue, &self.task);
+        if let Some((_, key)) = &self.rate {
+            keys.rate = format!("rate:{}", key.render(&arguments)?);
+            keys.lane.clone_from(&keys.rate);
+        }
+        if let Some((_, key)) = &self.concurrency {
+            keys.lane = format!("concurrency:{}", key.render(&arguments)?);
+        }
+        if let Some(Unique { until_started, key }) = &self.unique {
+            // Only a hash, because arguments may be secret.
+            let whole = || Ok(format!("{}:{}", self.task, text::hash(&arguments.text())));
+            keys.unique =
+                format!("unique:{}", key.as_ref().map_or_else(whole, |key| key.render(&arguments))?);
+            keys.until_started = *until_started;
+        }
+        Ok(keys)
+    }
+}
+
+/// A Python object that is no plain value arrives as its `repr`.
+fn shown(value: &Value) -> String {
+    let marked = value.as_map().and_then(|map| map.get("__repr__")?.as_str());
+    marked.map_or_else(|| repr::value(value), str::to_owned)
+}

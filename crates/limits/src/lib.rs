@@ -1,0 +1,50 @@
+//! Limits for a whole cluster: concurrency, rates and unique tasks. This crate is internal to celeriac, and has no stable
+//! interface. `docs/guides/limits.md` is the guide.
+//!
+//! A worker moves each limited task from its queue to the store. Workers with a free slot take from there what may start.
+//!
+//! ```text
+//!  broker ─▶ worker ── offer ──▶ lane "concurrency:crm:1" ─┐
+//!                                lane "concurrency:crm:2" ─┼─ take, with a permit ─▶ any worker
+//!                                lane "rate:mail"         ─┘
+//! ```
+//!
+//! | term | meaning |
+//! |---|---|
+//! | entry | A stored message. It stays until its task has ended. |
+//! | lane | The entries of a concurrency key, else of a rate key, else of a source. Only the first may start. |
+//! | source | A queue and the name of a task. It has the rule: the two numbers of the limits. |
+//! | permit | The right to run an entry. Lanes whose first entries may start get permits in turn. |
+//! | lease | How long a silent worker keeps its permits. Its entries then return to their places. |
+//!
+//! All changes are one atomic step, the [`Exchange`], which may be repeated if its reply is lost.
+//!
+//! | fault | why no task is lost and no limit is exceeded |
+//! |---|---|
+//! | A worker dies before it acknowledges what it has stored. | The store knows a message with a random id when it comes again. Others run twice. |
+//! | A reply is lost. | The next exchange lists all permits of the worker. The store takes back the others. |
+//! | A request arrives late. | It has a lower number than the last one, and is ignored. |
+//! | The store is away, or its clock is set. | Leases age by at most [`MAX_STEP`] between two exchanges. |
+//! | The store loses its last changes, or a frozen worker wakes. | The worker's list restores its permits. After a reconnect, workers take nothing for a second. |
+//! | Redis is full. | It refuses offers only, so its tasks still run. |
+//!
+//! | module | job |
+//! |---|---|
+//! | `keys` | reads the options of a task, and makes the keys of a call |
+//! | `exchange`, `listing` | what workers and operators ask a store |
+//! | `store` | Redis and SQLite, which pass the same tests |
+
+#![doc(hidden)]
+
+mod exchange;
+mod keys;
+mod listing;
+mod store;
+
+pub use self::exchange::{
+    Backlog, Exchange, Hold, HoldState, LEASE, MAX_STEP, Offer, RETRY_GAP, Reply, Rule, Source, Taken,
+    Verdict, Want,
+};
+pub use self::keys::{Keys, Limits, OBJECT, Options, Parameter, Parameters};
+pub use self::listing::{Entry, Lane, Listing, Query};
+pub use self::store::{Client, Error, Store};

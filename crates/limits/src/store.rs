@@ -1,0 +1,85 @@
+//! The store that `celeriac_limits_url` names.
+
+#[cfg(feature = "redis")]
+mod redis;
+#[cfg(feature = "sqlite")]
+mod sqlite;
+
+mod backend;
+
+use std::sync::Arc;
+
+use celeriac_broker::url::sanitize;
+use uuid::Uuid;
+
+pub use self::backend::Error;
+use self::backend::{Backend, Sender};
+use crate::exchange::{Exchange, Reply};
+use crate::listing::{Listing, Query};
+
+/// Where limited tasks wait. It connects when it is used, and again after a failure.
+#[derive(Clone)]
+pub struct Store(Arc<dyn Backend>);
+
+impl Store {
+    /// The store at a URL.
+    ///
+    /// # Errors
+    /// When the URL is invalid, or this build does not support it.
+    pub fn new(url: &str) -> Result<Self, Error> {
+        #[cfg(feature = "redis")]
+        if celeriac_redis_client::serves(url) {
+            return Ok(Store(Arc::new(redis::Redis::new(url)?)));
+        }
+        #[cfg(feature = "sqlite")]
+        if url.starts_with("sqlite:") {
+            return Ok(Store(Arc::new(sqlite::Sqlite::new(url)?)));
+        }
+        let reason = "expected redis://HOST/DB or sqlite:FILE; a Rust program needs the feature of that name";
+        Err(Error::new(&sanitize(url, "**"), reason))
+    }
+
+    /// Its URL without passwords.
+    pub fn display_url(&self) -> &str {
+        self.0.display_url()
+    }
+
+    /// A new client. `hostname` is the name of a worker, or empty for an operator.
+    pub fn client(&self, hostname: &str) -> Client {
+        let id = Uuid::new_v4().simple().to_string();
+        Client { store: self.clone(), sender: Sender { id, hostname: hostname.to_owned(), number: 0 } }
+    }
+
+    /// Reads its state.
+    ///
+    /// # Errors
+    /// When it is unavailable.
+    pub async fn list(&self, query: Query) -> Result<Listing, Error> {
+        self.0.list(query).await
+    }
+
+    /// The ways in which the server may lose waiting tasks, each with its remedy.
+    ///
+    /// # Errors
+    /// When the server does not tell.
+    pub async fn risks(&self) -> Result<Vec<(String, &'static str)>, Error> {
+        self.0.risks().await
+    }
+}
+
+/// Somebody who holds permits.
+pub struct Client {
+    store: Store,
+    sender: Sender,
+}
+
+impl Client {
+    /// Renews its lease, and carries out a request.
+    ///
+    /// # Errors
+    /// When the store is unavailable. It may have acted, so the next request has to be complete.
+    pub async fn exchange(&mut self, request: Exchange) -> Result<Reply, Error> {
+        self.sender.number += 1;
+        self.store.0.exchange(self.sender.clone(), request).await
+    }
+}

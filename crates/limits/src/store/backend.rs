@@ -1,0 +1,43 @@
+//! What each kind of store implements.
+
+use async_trait::async_trait;
+use serde::Serialize;
+
+use crate::exchange::{Exchange, Reply};
+use crate::listing::{Listing, Query};
+
+/// The URL of a store without its passwords, and why it cannot be used.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{url}: {reason}")]
+pub struct Error {
+    url: String,
+    reason: String,
+}
+
+impl Error {
+    pub(super) fn new(url: &str, reason: impl ToString) -> Self {
+        Error { url: url.to_owned(), reason: reason.to_string() }
+    }
+}
+
+/// Who sends an exchange.
+#[derive(Clone, Serialize)]
+pub(super) struct Sender {
+    pub id: String,
+    pub hostname: String,
+    /// Counts the sender's exchanges.
+    pub number: u64,
+}
+
+#[async_trait]
+pub(super) trait Backend: Send + Sync {
+    fn display_url(&self) -> &str;
+
+    async fn exchange(&self, sender: Sender, request: Exchange) -> Result<Reply, Error>;
+
+    async fn list(&self, query: Query) -> Result<Listing, Error>;
+
+    async fn risks(&self) -> Result<Vec<(String, &'static str)>, Error> {
+        Ok(Vec::new())
+    }
+}

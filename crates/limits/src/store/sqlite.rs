@@ -1,0 +1,85 @@
+//! The store in an SQLite file, for the workers of one machine. Each request is one transaction.
+
+mod exchange;
+mod lanes;
+mod list;
+mod schema;
+
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use async_trait::async_trait;
+use celeriac_broker::BrokerUrl;
+use celeriac_broker::url::UrlError;
+use rusqlite::Connection;
+
+use super::backend::{Backend, Error, Sender};
+use crate::exchange::{Exchange, Reply};
+use crate::listing::{Listing, Query};
+
+pub(super) struct Sqlite {
+    url: String,
+    path: PathBuf,
+    synchronous: &'static str,
+    connection: Arc<Mutex<Option<Connection>>>,
+}
+
+impl Sqlite {
+    pub(super) fn new(url: &str) -> Result<Self, Error> {
+        let url = BrokerUrl::parse(url).map_err(|UrlError { url, reason }| Error::new(&url, reason))?;
+        if url.path.is_empty() || url.path == ":memory:" {
+            return Err(Error::new(&url.to_string(), "it names no file; use sqlite:limits.db"));
+        }
+        Ok(Sqlite {
+            url: url.to_string(),
+            path: PathBuf::from(&url.path),
+            synchronous: if url.parameter("synchronous") == Some("full") { "FULL" } else { "NORMAL" },
+            connection: Arc::default(),
+        })
+    }
+
+    /// Uses the file on a thread that may block, and opens it again after a failure.
+    async fn with<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&mut Connection) -> rusqlite::Result<T> + Send + 'static,
+    ) -> Result<T, Error> {
+        let (shared, path, synchronous) = (self.connection.clone(), self.path.clone(), self.synchronous);
+        let working = tokio::task::spawn_blocking(move || {
+            let mut shared = shared.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut connection = shared.take().map_or_else(|| schema::open(&path, synchronous), Ok)?;
+            let outcome = work(&mut connection).map_err(|error| error.to_string())?;
+            *shared = Some(connection);
+            Ok(outcome)
+        });
+        let outcome = working.await.unwrap_or_else(|error| Err(error.to_string()));
+        outcome.map_err(|reason: String| Error::new(&self.url, reason))
+    }
+}
+
+#[async_trait]
+impl Backend for Sqlite {
+    fn display_url(&self) -> &str {
+        &self.url
+    }
+
+    async fn exchange(&self, sender: Sender, request: Exchange) -> Result<Reply, Error> {
+        self.with(move |connection| exchange::run(connection, &sender, request)).await
+    }
+
+    async fn list(&self, query: Query) -> Result<Listing, Error> {
+        // An operator must not create a file that the workers' user cannot write.
+        if !self.path.exists() {
+            return match self
+                .path
+                .parent()
+                .filter(|folder| !folder.as_os_str().is_empty() && !folder.is_dir())
+            {
+                Some(folder) => {
+                    Err(Error::new(&self.url, format!("the folder {} does not exist", folder.display())))
+                }
+                None => Ok(Listing::default()),
+            };
+        }
+        self.with(move |connection| list::run(connection, &query)).await
+    }
+}

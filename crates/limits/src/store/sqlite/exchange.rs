@@ -1,0 +1,361 @@
+//! Answers an [`Exchange`]. `redis/exchange.lua` has the same steps.
+
+use std::collections::HashSet;
+
+use rusqlite::{Connection, Result, TransactionBehavior, params};
+
+use super::lanes::{Lanes, Ready};
+use super::list::backlogs;
+use super::schema::{Clock, Statements};
+use crate::exchange::{CONSTANTS, Exchange, Hold, HoldState, Offer, Reply, Taken, Verdict, Want};
+use crate::store::backend::Sender;
+
+pub(super) fn run(connection: &mut Connection, sender: &Sender, request: Exchange) -> Result<Reply> {
+    let db = connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
+    let clock = Clock::read(&db)?;
+    let lanes = Lanes { db: &db, now: clock.now, serial: clock.serial.into() };
+    let mut step = Step { db: &db, lanes, now: clock.now, sender, reply: Reply::default() };
+    step.renew(clock.lease)?;
+    step.answer(request)?;
+    step.forget()?;
+    let Step { lanes, mut reply, .. } = step;
+    reply.backlogs = backlogs(&db)?;
+    for backlog in &mut reply.backlogs {
+        backlog.due_in = lanes.due_in(&String::from(backlog.source.clone()))?;
+    }
+    let sql = "UPDATE celeriac_limit_clock SET wall = ?1, time = ?2, lease = ?3, serial = ?4";
+    db.change(sql, params![clock.wall, clock.now, clock.lease, lanes.serial.get()])?;
+    db.commit()?;
+    Ok(reply)
+}
+
+struct Step<'a> {
+    db: &'a Connection,
+    lanes: Lanes<'a>,
+    now: f64,
+    sender: &'a Sender,
+    reply: Reply,
+}
+
+struct Entry {
+    id: String,
+    task_id: String,
+    source: String,
+    lane: String,
+    rate: String,
+    since: f64,
+    permit: Option<String>,
+    is_redelivered: bool,
+    /// Whether it gives up its lock when it is taken.
+    unlocks: bool,
+    has_message: bool,
+    /// The last start of its rate key since it was taken, and before that.
+    charged: Option<f64>,
+    before: Option<f64>,
+}
+
+impl Step<'_> {
+    fn renew(&self, lease: f64) -> Result<()> {
+        let Sender { id, hostname, .. } = self.sender;
+        let sql = "INSERT OR REPLACE INTO celeriac_limit_client VALUES (?1, ?2, ?3)";
+        self.db.change(sql, params![id, hostname, lease + CONSTANTS.lease])?;
+        let dead = self
+            .db
+            .all("SELECT id FROM celeriac_limit_client WHERE lease <= ?1", [lease], |row| row.get(0))?;
+        dead.iter().try_for_each(|client: &String| self.dismiss(client))
+    }
+
+    fn answer(&mut self, mut request: Exchange) -> Result<()> {
+        if request.is_complete {
+            let listed: HashSet<_> = request.holds.iter().map(|hold| &hold.permit).collect();
+            for hold in self.holds(&self.sender.id)?.into_iter().filter(|hold| !listed.contains(&hold.permit))
+            {
+                self.release(&Hold { state: HoldState::Returned, ..hold })?;
+            }
+        }
+        request.holds.iter().try_for_each(|hold| self.report(hold))?;
+        for (task_id, seconds) in &request.retries {
+            self.db.change(
+                "UPDATE celeriac_limit_lock SET kept = ?2 WHERE task_id = ?1",
+                params![task_id, self.now + seconds],
+            )?;
+        }
+        request.wants.iter().try_for_each(|want| self.declare(want))?;
+        for offer in &request.offers {
+            let verdict = self.store(offer)?;
+            self.reply.verdicts.push(verdict);
+        }
+        while self.reply.taken.len() < request.room && self.take_next(&mut request.wants)? {}
+        for id in &request.seizes {
+            self.entry(id)?
+                .iter()
+                .filter(|entry| entry.permit.is_none())
+                .try_for_each(|entry| self.take(entry))?;
+        }
+        if request.leaves { self.dismiss(&self.sender.id) } else { Ok(()) }
+    }
+
+    fn entry(&self, id: &str) -> Result<Option<Entry>> {
+        let sql = "SELECT task_id, source, lane, rate, since, permit, redelivered, until_started OR coalesce(expires <= ?2, 0),
+                          typeof(message) = 'blob', charged, before
+                   FROM celeriac_limit_entry WHERE id = ?1";
+        self.db.one(sql, params![id, self.now], |row| {
+            let (
+                task_id,
+                source,
+                lane,
+                rate,
+                since,
+                permit,
+                is_redelivered,
+                unlocks,
+                has_message,
+                charged,
+                before,
+            ) = row.try_into()?;
+            let id = id.to_owned();
+            Ok(Entry {
+                id,
+                task_id,
+                source,
+                lane,
+                rate,
+                since,
+                permit,
+                is_redelivered,
+                unlocks,
+                has_message,
+                charged,
+                before,
+            })
+        })
+    }
+
+    fn holds(&self, client: &str) -> Result<Vec<Hold>> {
+        self.db.all("SELECT id, entry, lane FROM celeriac_limit_permit WHERE client = ?1", [client], |row| {
+            Ok(Hold {
+                permit: row.get(0)?,
+                entry: row.get(1)?,
+                lane: row.get(2)?,
+                state: HoldState::Requeued,
+            })
+        })
+    }
+
+    /// Gives the sender a permit, and with it the entry if that waits.
+    fn grant(&self, hold: &Hold, entry: Option<&Entry>) -> Result<()> {
+        let sql = "INSERT OR IGNORE INTO celeriac_limit_permit VALUES (?1, ?2, ?3, ?4)";
+        self.db.change(sql, [&hold.permit, &self.sender.id, &hold.entry, &hold.lane])?;
+        if let Some(entry) = entry.filter(|entry| entry.permit.is_none()) {
+            let sql = "UPDATE celeriac_limit_entry SET permit = ?2, worker = ?3, started = ?4 WHERE id = ?1";
+            self.db.change(sql, params![entry.id, hold.permit, self.sender.hostname, self.now])?;
+            self.lanes.count(&entry.source, &entry.lane, -1, 1)?;
+            if entry.unlocks {
+                self.unlock(entry)?;
+            }
+        }
+        self.lanes.place(&hold.lane, false)
+    }
+
+    fn unlock(&self, entry: &Entry) -> Result<()> {
+        self.db.change("DELETE FROM celeriac_limit_lock WHERE entry = ?1", [&entry.id]).map(drop)
+    }
+
+    /// A retry with other arguments leaves its first key behind.
+    fn unlock_retries(&self, task_id: &str) -> Result<()> {
+        self.db
+            .change("DELETE FROM celeriac_limit_lock WHERE task_id = ?1 AND +entry IS NULL", [task_id])
+            .map(drop)
+    }
+
+    fn remember(&self, id: &str) -> Result<()> {
+        self.db
+            .change(
+                "INSERT OR REPLACE INTO celeriac_limit_stored (id, at) VALUES (?1, ?2)",
+                params![id, self.now],
+            )
+            .map(drop)
+    }
+
+    fn is_known(&self, id: &str) -> Result<bool> {
+        let sql = "SELECT 1 FROM celeriac_limit_stored WHERE id = ?1 UNION ALL SELECT 1 FROM celeriac_limit_entry WHERE id = ?1";
+        Ok(self.db.value::<i64>(sql, [id])?.is_some())
+    }
+
+    fn take(&mut self, entry: &Entry) -> Result<()> {
+        let permit = format!("{}:{}:{}", self.sender.id, self.sender.number, self.reply.taken.len());
+        let hold =
+            Hold { permit, entry: entry.id.clone(), lane: entry.lane.clone(), state: HoldState::Taken };
+        self.grant(&hold, Some(entry))?;
+        let message: Option<Vec<u8>> =
+            self.db.value("SELECT message FROM celeriac_limit_entry WHERE id = ?1", [&entry.id])?;
+        let (source, message) = (entry.source.clone().into(), message.unwrap_or_default().into());
+        self.reply.taken.push(Taken { hold, source, is_redelivered: entry.is_redelivered, message });
+        Ok(())
+    }
+
+    fn finish(&self, entry: &Entry, state: HoldState) -> Result<()> {
+        self.db.change("DELETE FROM celeriac_limit_entry WHERE id = ?1", [&entry.id])?;
+        self.lanes.count(&entry.source, &entry.lane, 0, -1)?;
+        if state == HoldState::Removed {
+            self.db.change("DELETE FROM celeriac_limit_stored WHERE id = ?1", [&entry.id])?;
+        } else {
+            self.remember(&entry.id)?;
+        }
+        if state != HoldState::Retried {
+            self.unlock_retries(&entry.task_id)?;
+            return self.unlock(entry);
+        }
+        // The worker that has received the retry may have been faster.
+        let sql = "UPDATE celeriac_limit_lock SET entry = NULL, kept = coalesce(kept, ?2) WHERE entry = ?1";
+        self.db.change(sql, params![entry.id, self.now + CONSTANTS.retry_gap]).map(drop)
+    }
+
+    fn release(&self, hold: &Hold) -> Result<()> {
+        use HoldState::{Requeued, Returned, Skipped};
+        self.db.change("DELETE FROM celeriac_limit_permit WHERE id = ?1", [&hold.permit])?;
+        if let Some(entry) =
+            self.entry(&hold.entry)?.filter(|entry| entry.permit.as_ref() == Some(&hold.permit))
+        {
+            let is_unused = matches!(hold.state, Skipped | Returned) && entry.charged.is_some();
+            if is_unused && self.lanes.last_start(&entry.rate)? == entry.charged {
+                self.lanes.set_last_start(&entry.source, &entry.rate, entry.before)?;
+            }
+            if matches!(hold.state, Returned | Requeued) && entry.has_message {
+                let sql = "UPDATE celeriac_limit_entry SET permit = NULL, worker = NULL, started = NULL, charged = NULL,
+                           redelivered = redelivered OR ?2 WHERE id = ?1";
+                self.db.change(sql, params![entry.id, hold.state == Requeued])?;
+                self.lanes.count(&entry.source, &entry.lane, 1, -1)?;
+            } else {
+                self.finish(&entry, hold.state)?;
+            }
+        }
+        self.lanes.place(&hold.lane, true)
+    }
+
+    fn dismiss(&self, client: &str) -> Result<()> {
+        self.holds(client)?.iter().try_for_each(|hold| self.release(hold))?;
+        self.db.change("DELETE FROM celeriac_limit_client WHERE id = ?1", [client]).map(drop)
+    }
+
+    fn report(&mut self, hold: &Hold) -> Result<()> {
+        let entry = self.entry(&hold.entry)?;
+        let has_permit = self
+            .db
+            .value::<i64>("SELECT 1 FROM celeriac_limit_permit WHERE id = ?1", [&hold.permit])?
+            .is_some();
+        if !has_permit || entry.as_ref().is_some_and(|entry| entry.permit.is_none()) {
+            self.grant(hold, entry.as_ref())?;
+        }
+        if hold.state.is_final() {
+            return self.release(hold);
+        }
+        match entry {
+            Some(Entry { permit: Some(permit), .. }) if permit != hold.permit => {
+                self.reply.lost.push(hold.permit.clone())
+            }
+            Some(Entry { has_message: true, .. }) if hold.state == HoldState::Acknowledged => {
+                self.db
+                    .change("UPDATE celeriac_limit_entry SET message = NULL WHERE id = ?1", [&hold.entry])?;
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn declare(&self, want: &Want) -> Result<()> {
+        let sql = "INSERT INTO celeriac_limit_source (name, concurrency, interval, owner) VALUES (?1, ?2, ?3, ?4)
+                   ON CONFLICT (name) DO UPDATE SET concurrency = ?2, interval = ?3, owner = ?4
+                   WHERE (concurrency, interval) != (?2, ?3) AND (owner = ?4 OR owner NOT IN (SELECT id FROM celeriac_limit_client))
+                   RETURNING waiting";
+        let (name, rule) = (String::from(want.source.clone()), want.rule);
+        let params = params![name, rule.concurrency, rule.interval.cast_signed(), self.sender.id];
+        if self.db.value::<i64>(sql, params)? > Some(0) {
+            self.db.change(
+                "UPDATE celeriac_limit_ready SET due = ?2 WHERE source = ?1",
+                params![name, self.now],
+            )?;
+            let lanes = self.db.all("SELECT name FROM celeriac_limit_lane", [], |row| row.get(0))?;
+            lanes.iter().try_for_each(|lane: &String| self.lanes.place(lane, true))?;
+        }
+        Ok(())
+    }
+
+    /// The id of the task that has a unique key.
+    fn lock_holder(&self, unique: &str) -> Result<Option<String>> {
+        let sql = "SELECT lock.task_id FROM celeriac_limit_lock lock LEFT JOIN celeriac_limit_entry ON id = entry
+                   WHERE key = ?1
+                   AND (permit IS NOT NULL OR (entry IS NOT NULL OR kept > ?2) AND coalesce(lock.expires > ?2, 1))";
+        self.db.value(sql, params![unique, self.now])
+    }
+
+    fn store(&self, offer: &Offer) -> Result<Verdict> {
+        let (Offer { task_id, keys, .. }, is_twin) = (offer, self.is_known(&offer.id)?);
+        if is_twin && offer.is_redelivered || self.is_known(&offer.delivery)? {
+            return Ok(Verdict::Stored);
+        }
+        let id = if is_twin { &offer.delivery } else { &offer.id };
+        let expires = offer.expires_in.map(|seconds| self.now + seconds);
+        if !keys.unique.is_empty() {
+            let is_other = |holder: &String| holder != task_id && Some(holder) != offer.overrides.as_ref();
+            if let Some(holder) = self.lock_holder(&keys.unique)?.filter(is_other) {
+                return Ok(Verdict::Duplicate(holder));
+            }
+            self.unlock_retries(task_id)?;
+            let sql = "INSERT OR REPLACE INTO celeriac_limit_lock VALUES (?1, ?2, ?3, ?4, NULL)";
+            self.db.change(sql, params![keys.unique, task_id, id, expires])?;
+        }
+        let (source, position) =
+            (String::from(offer.source.clone()), self.lanes.next_place(offer.rank.into()));
+        self.db.change(
+            "INSERT INTO celeriac_limit_entry (id, task_id, source, lane, position, rate, until_started, expires, since, message)
+             VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
+            params![id, task_id, source, keys.lane, position, keys.rate, keys.until_started, expires, self.now, &offer.message[..]],
+        )?;
+        self.remember(id)?;
+        self.remember(&offer.delivery)?;
+        self.lanes.count(&source, &keys.lane, 1, 0)?;
+        self.lanes.place(&keys.lane, true)?;
+        Ok(Verdict::Stored)
+    }
+
+    /// Takes the entry whose turn it is among the wanted sources. Returns whether there was one.
+    fn take_next(&mut self, wants: &mut [Want]) -> Result<bool> {
+        let mut ready = Vec::new();
+        for want in wants.iter_mut().filter(|want| want.count > 0) {
+            ready.extend(
+                self.lanes.first(&String::from(want.source.clone()))?.ok().map(|first| (first, want)),
+            );
+        }
+        let Some((Ready { lane, due, .. }, want)) = ready.into_iter().min_by_key(|(first, _)| first.turn)
+        else {
+            return Ok(false);
+        };
+        let sql = "SELECT id FROM celeriac_limit_entry WHERE lane = ?1 AND permit IS NULL ORDER BY position LIMIT 1";
+        let Some(entry) = self.entry(&self.db.value::<String>(sql, [lane])?.unwrap_or_default())? else {
+            return Ok(false);
+        };
+        want.count -= 1;
+        self.take(&entry)?;
+        self.lanes.look_again(&entry.source, &entry.rate, self.now)?;
+        if self.lanes.interval(&entry.source)? > 0.0 {
+            let last = due.max(self.now - CONSTANTS.catch_up).max(entry.since);
+            let sql = "UPDATE celeriac_limit_entry SET charged = ?2, before = ?3 WHERE id = ?1";
+            self.db.change(sql, params![entry.id, last, self.lanes.last_start(&entry.rate)?])?;
+            self.lanes.set_last_start(&entry.source, &entry.rate, Some(last))?;
+        }
+        Ok(true)
+    }
+
+    /// Deletes what has no effect any more.
+    fn forget(&self) -> Result<()> {
+        let (db, (seconds, count)) = (self.db, CONSTANTS.memory);
+        db.change("DELETE FROM celeriac_limit_ready WHERE source IN (SELECT name FROM celeriac_limit_source WHERE waiting = 0)", [])?;
+        db.change("DELETE FROM celeriac_limit_source WHERE waiting + running = 0", [])?;
+        db.change("DELETE FROM celeriac_limit_stored WHERE at <= ?1", [self.now - seconds])?;
+        db.change("DELETE FROM celeriac_limit_stored WHERE seq <= (SELECT max(seq) FROM celeriac_limit_stored) - ?1", [count])?;
+        db.change("DELETE FROM celeriac_limit_rate WHERE kept <= ?1", [self.now])?;
+        let sql = "DELETE FROM celeriac_limit_lock WHERE entry IS NULL AND kept <= ?1";
+        db.change(sql, [self.now - CONSTANTS.lock_lifetime]).map(drop)
+    }
+}

@@ -1,0 +1,146 @@
+//! Opens the file, and creates its tables. It may be that of the broker or of the results.
+
+use std::path::Path;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use rusqlite::{Connection, OpenFlags, OptionalExtension, Params, Result, Row};
+
+use crate::exchange::CONSTANTS;
+
+/// Times are seconds on the store's own clock. A lane has a turn while it waits for nothing but its rate key, which is
+/// then ready, with a time before which it allows no start.
+const SCHEMA: &str = "
+    BEGIN IMMEDIATE;
+    CREATE TABLE IF NOT EXISTS celeriac_limit_clock (version, wall, time, lease, serial);
+    INSERT INTO celeriac_limit_clock SELECT 1, NULL, 0.0, 0.0, 0 WHERE NOT EXISTS (SELECT 1 FROM celeriac_limit_clock);
+    CREATE TABLE IF NOT EXISTS celeriac_limit_client (id TEXT PRIMARY KEY, hostname, lease) WITHOUT ROWID;
+    CREATE TABLE IF NOT EXISTS celeriac_limit_permit (id TEXT PRIMARY KEY, client, entry, lane) WITHOUT ROWID;
+    CREATE INDEX IF NOT EXISTS celeriac_limit_permit_lane ON celeriac_limit_permit (lane);
+    CREATE TABLE IF NOT EXISTS celeriac_limit_source (
+        name TEXT PRIMARY KEY, concurrency, interval, owner, waiting DEFAULT 0, running DEFAULT 0
+    ) WITHOUT ROWID;
+    CREATE TABLE IF NOT EXISTS celeriac_limit_entry (
+        id TEXT PRIMARY KEY, task_id, source, lane, position, rate, until_started, expires, since,
+        permit, worker, started, redelivered DEFAULT 0, charged, before, message
+    );
+    CREATE INDEX IF NOT EXISTS celeriac_limit_entry_lane ON celeriac_limit_entry (lane, position) WHERE permit IS NULL;
+    CREATE TABLE IF NOT EXISTS celeriac_limit_stored (seq INTEGER PRIMARY KEY, id TEXT UNIQUE, at);
+    CREATE INDEX IF NOT EXISTS celeriac_limit_stored_at ON celeriac_limit_stored (at);
+    CREATE TABLE IF NOT EXISTS celeriac_limit_lane (name TEXT PRIMARY KEY, waiting, source, rate, turn) WITHOUT ROWID;
+    CREATE INDEX IF NOT EXISTS celeriac_limit_lane_turn ON celeriac_limit_lane (source, rate, turn) WHERE turn IS NOT NULL;
+    CREATE TABLE IF NOT EXISTS celeriac_limit_ready (source, rate, due, PRIMARY KEY (source, rate)) WITHOUT ROWID;
+    CREATE INDEX IF NOT EXISTS celeriac_limit_ready_due ON celeriac_limit_ready (source, due);
+    CREATE TABLE IF NOT EXISTS celeriac_limit_rate (key TEXT PRIMARY KEY, last, kept) WITHOUT ROWID;
+    CREATE INDEX IF NOT EXISTS celeriac_limit_rate_kept ON celeriac_limit_rate (kept);
+    CREATE TABLE IF NOT EXISTS celeriac_limit_lock (key TEXT PRIMARY KEY, task_id, entry, expires, kept) WITHOUT ROWID;
+    CREATE INDEX IF NOT EXISTS celeriac_limit_lock_task ON celeriac_limit_lock (task_id);
+    CREATE INDEX IF NOT EXISTS celeriac_limit_lock_entry ON celeriac_limit_lock (entry, kept);
+    COMMIT;
+";
+
+pub(super) fn open(path: &Path, synchronous: &str) -> std::result::Result<Connection, String> {
+    let open = || {
+        // Without SQLITE_OPEN_URI, so that paths are not read as URIs.
+        let flags = OpenFlags::default() - OpenFlags::SQLITE_OPEN_URI;
+        let mut connection = Connection::open_with_flags(path, flags)?;
+        connection.busy_handler(Some(wait_for_lock))?;
+        connection.set_prepared_statement_cache_capacity(64);
+        // SQLite does not call the handler when two processes change the mode at the same time.
+        let mut tries = 0..;
+        while let Err(error) = connection.pragma_update(None, "journal_mode", "WAL") {
+            if error.sqlite_error_code() != Some(rusqlite::ErrorCode::DatabaseBusy)
+                || !tries.next().is_some_and(wait_for_lock)
+            {
+                return Err(error);
+            }
+        }
+        connection.pragma_update(None, "synchronous", synchronous)?;
+        connection.execute_batch(SCHEMA)?;
+        let version: Option<u32> = connection.value("SELECT version FROM celeriac_limit_clock", [])?;
+        Ok((connection, version))
+    };
+    match open().map_err(|error| error.to_string())? {
+        (_, version) if version > Some(CONSTANTS.version) => {
+            Err("a newer version of celeriac has written it".to_owned())
+        }
+        (connection, _) => Ok(connection),
+    }
+}
+
+/// SQLite's own handler soon waits for a hundred milliseconds at a time, while a slot is free.
+fn wait_for_lock(tries: i32) -> bool {
+    std::thread::sleep(Duration::from_micros(if tries < 30 { 100 } else { 1_000 }));
+    tries < 3_000
+}
+
+/// The store's clock, which never goes back.
+pub(super) struct Clock {
+    pub wall: f64,
+    pub now: f64,
+    /// The time by which leases end.
+    pub lease: f64,
+    pub serial: i64,
+}
+
+impl Clock {
+    pub(super) fn read(db: &Connection) -> Result<Self> {
+        let wall = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64();
+        db.prepare_cached("SELECT wall, time, lease, serial FROM celeriac_limit_clock")?.query_row(
+            [],
+            |row| {
+                let step = row.get::<_, Option<f64>>(0)?.map_or(0.0, |last| (wall - last).max(0.0));
+                let (now, lease) =
+                    (row.get::<_, f64>(1)? + step, row.get::<_, f64>(2)? + step.min(CONSTANTS.max_step));
+                Ok(Clock { wall, now, lease, serial: row.get(3)? })
+            },
+        )
+    }
+}
+
+/// Short forms for statements that are used again.
+pub(super) trait Statements {
+    fn change(&self, sql: &str, params: impl Params) -> Result<usize>;
+
+    fn all<T>(
+        &self,
+        sql: &str,
+        params: impl Params,
+        read: impl FnMut(&Row<'_>) -> Result<T>,
+    ) -> Result<Vec<T>>;
+
+    fn one<T>(
+        &self,
+        sql: &str,
+        params: impl Params,
+        read: impl FnOnce(&Row<'_>) -> Result<T>,
+    ) -> Result<Option<T>>;
+
+    /// The first column of the first row, unless that is missing or null.
+    fn value<T: rusqlite::types::FromSql>(&self, sql: &str, params: impl Params) -> Result<Option<T>> {
+        Ok(self.one(sql, params, |row| row.get(0))?.flatten())
+    }
+}
+
+impl Statements for Connection {
+    fn change(&self, sql: &str, params: impl Params) -> Result<usize> {
+        self.prepare_cached(sql)?.execute(params)
+    }
+
+    fn all<T>(
+        &self,
+        sql: &str,
+        params: impl Params,
+        read: impl FnMut(&Row<'_>) -> Result<T>,
+    ) -> Result<Vec<T>> {
+        self.prepare_cached(sql)?.query_map(params, read)?.collect()
+    }
+
+    fn one<T>(
+        &self,
+        sql: &str,
+        params: impl Params,
+        read: impl FnOnce(&Row<'_>) -> Result<T>,
+    ) -> Result<Option<T>> {
+        self.prepare_cached(sql)?.query_row(params, read).optional()
+    }
+}

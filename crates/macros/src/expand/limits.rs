@@ -1,0 +1,57 @@
+//! Generates the limits of a task for the whole cluster.
+
+use proc_macro2::{TokenStream, TokenTree};
+use quote::{ToTokens, quote};
+use syn::ext::IdentExt;
+
+use crate::function::{Absent, Function, Parameter};
+use crate::options::Options;
+
+/// The method `NativeTask::limits`, if the task has any.
+pub(super) fn method(function: &Function, options: &Options) -> Option<TokenStream> {
+    if options.limits.is_empty() {
+        return None;
+    }
+    let limits = quote!(::celeriac::__private::limits);
+    let values = options.limits.iter().map(|(name, value)| {
+        let name = name.to_string();
+        quote!((#name, ::celeriac::Value::from(#value)))
+    });
+    let named = function.parameters.iter().map(|Parameter { ident, ty, absent }| {
+        let name = ident.unraw().to_string();
+        let default = match absent {
+            Absent::None => quote!(::core::option::Option::Some(::celeriac::Value::Null)),
+            Absent::Default(value) if !uses_parameter(value.to_token_stream(), function) => {
+                quote!({ let value: #ty = #value; ::celeriac::__private::to_value(&value).ok() })
+            }
+            Absent::Default(_) | Absent::Error => quote!(::core::option::Option::None),
+        };
+        quote!(#limits::Parameter { name: ::std::borrow::ToOwned::to_owned(#name), default: #default })
+    });
+    let (positional, has_args, has_kwargs) =
+        (function.parameters.len(), function.rest.is_some(), function.more.is_some());
+    Some(quote! {
+        fn limits(&self) -> #limits::Options {
+            #limits::Options {
+                values: ::core::iter::FromIterator::from_iter([#(#values),*]),
+                parameters: #limits::Parameters {
+                    named: ::std::vec![#(#named),*],
+                    positional: #positional,
+                    has_args: #has_args,
+                    has_kwargs: #has_kwargs,
+                },
+            }
+        }
+    })
+}
+
+/// Such a default has no value before the call.
+fn uses_parameter(code: TokenStream, function: &Function) -> bool {
+    code.into_iter().any(|token| match token {
+        TokenTree::Ident(ident) => function.parameters.iter().any(|parameter| parameter.ident == ident),
+        TokenTree::Group(group) => uses_parameter(group.stream(), function),
+        // `format!("{account}")`
+        TokenTree::Literal(literal) => literal.to_string().contains('{'),
+        TokenTree::Punct(_) => false,
+    })
+}

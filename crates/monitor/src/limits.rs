@@ -1,0 +1,160 @@
+//! The command `limits`: the keys in the store of limits, with the tasks that run and wait.
+
+pub mod keys;
+pub mod removal;
+
+use std::cell::Cell;
+use std::io::{ErrorKind, Write};
+use std::time::Duration;
+
+use clap::{ArgGroup, Parser, Subcommand};
+
+use self::keys::{Key, Keys, Task};
+use self::removal::{Fate, Filter, Removal};
+use crate::app::Client;
+use crate::error::Error;
+use crate::terminal::{json, printable, table};
+use crate::text::{NONE, count, counted, seconds};
+
+/// How long an interrupted command may take to finish its last tasks.
+const LAST: Duration = Duration::from_secs(3);
+
+/// Show or return the tasks that wait for their limits.
+#[derive(Debug, Parser)]
+#[command(name = "limits")]
+pub struct LimitsCommand {
+    #[command(subcommand)]
+    command: Option<Command>,
+    /// The most keys of a list, and the most tasks of one key.
+    #[arg(long, global = true, default_value_t = 50, value_name = "N")]
+    count: u32,
+    /// Print JSON.
+    #[arg(short, long, global = true)]
+    json: bool,
+}
+
+#[derive(Debug, Subcommand)]
+enum Command {
+    /// List the keys, those with the most waiting tasks first. This is the default.
+    List,
+    /// Show the holders of a key, and its next tasks.
+    Show {
+        /// The key, such as crm:7.
+        key: String,
+    },
+    /// Send waiting tasks back to their queues, for Celery's workers.
+    Return {
+        #[command(flatten)]
+        filter: Filter,
+        /// Do it although workers use the store. They will move the tasks there again.
+        #[arg(long)]
+        force: bool,
+    },
+    /// Delete waiting tasks. There is no undo.
+    #[command(group(ArgGroup::new("which").required(true).multiple(true).args(["key", "name", "queue", "all"])))]
+    Purge {
+        #[command(flatten)]
+        filter: Filter,
+        /// All tasks of the app; without an app, all in the store.
+        #[arg(long)]
+        all: bool,
+    },
+}
+
+impl LimitsCommand {
+    /// Carries out the command, and writes its output. It ends soon after `stop`.
+    ///
+    /// # Errors
+    /// When no store is set, or the store or the broker fails. Tasks that were not sent stay in the store.
+    pub async fn run(
+        &self,
+        client: &Client,
+        out: &mut dyn Write,
+        stop: impl Future<Output = ()>,
+    ) -> Result<(), Error> {
+        let (is_stopping, mut output) = (Cell::new(false), Vec::new());
+        let interrupted = async {
+            stop.await;
+            is_stopping.set(true);
+            tokio::time::sleep(LAST).await;
+        };
+        let done = tokio::select! {
+            done = self.answer(client, &is_stopping, &mut output) => done,
+            () = interrupted => Err(Error::Refused("interrupted".to_owned())),
+        };
+        client.producer().close().await;
+        match out.write_all(&output) {
+            Err(error) if error.kind() != ErrorKind::BrokenPipe => Err(error.into()),
+            _ => done,
+        }
+    }
+
+    async fn answer(
+        &self,
+        client: &Client,
+        is_stopping: &Cell<bool>,
+        out: &mut Vec<u8>,
+    ) -> Result<(), Error> {
+        let unset = "celeriac_limits_url is not set; name the app with -A, or set CELERIAC_LIMITS_URL";
+        let store = client.limits.as_ref().ok_or_else(|| Error::Usage(unset.to_owned()))?;
+        let (filter, fate) = match self.command.as_ref().unwrap_or(&Command::List) {
+            Command::List => {
+                let keys = Keys::longest(store, self.count).await?;
+                return if self.json { json(&keys, out) } else { list(&keys, out) };
+            }
+            Command::Show { key } => {
+                let keys = Keys::named(store, key, self.count).await?;
+                if keys.keys.is_empty() {
+                    return Err(Error::Refused(format!("no task runs or waits under the key {key:?}")));
+                }
+                return if self.json {
+                    json(&keys, out)
+                } else {
+                    keys.keys.iter().try_for_each(|key| show(key, out))
+                };
+            }
+            Command::Return { filter, force } => (filter, Fate::Return { is_forced: *force }),
+            Command::Purge { filter, .. } => (filter, Fate::Delete),
+        };
+        let mut removal = Removal::new(client, store, filter, fate);
+        let done = removal.run(|| is_stopping.get()).await;
+        let verb = if fate == Fate::Delete { "Deleted" } else { "Returned" };
+        if self.json {
+            json(
+                &serde_json::json!({ verb.to_lowercase(): removal.removed, "of_unknown_tasks": removal.foreign }),
+                out,
+            )?;
+            return done;
+        }
+        writeln!(out, "{verb} {}.", counted(removal.removed, "task"))?;
+        for (name, count) in &removal.foreign {
+            let (name, calls) = (printable(name, false), counted(*count, "call"));
+            writeln!(
+                out,
+                "Left {calls} of {name}, which this app does not have. Add --name {name} to include them."
+            )?;
+        }
+        done
+    }
+}
+
+fn list(keys: &Keys, out: &mut Vec<u8>) -> Result<(), Error> {
+    let row = |key: &Key| {
+        let oldest = key.next.first().map_or(NONE.to_owned(), |task| seconds(task.seconds));
+        vec![key.name.clone(), key.limit(), count(key.running), count(key.waiting), oldest, key.workers()]
+    };
+    let head = ["key", "limit", "running", "waiting", "next has waited", "workers"].map(str::to_owned).into();
+    table([head].into_iter().chain(keys.keys.iter().map(row)).collect(), out)?;
+    Ok(writeln!(out, "\n{}", keys.summary())?)
+}
+
+fn show(key: &Key, out: &mut Vec<u8>) -> Result<(), Error> {
+    let (name, limit) = (printable(&key.name, false), key.limit());
+    writeln!(out, "{name}, {limit}: {} running, {} waiting\n", count(key.running), count(key.waiting))?;
+    let row = |task: &Task| {
+        let state = task.worker.as_ref().map_or("waiting".to_owned(), |worker| format!("on {worker}"));
+        vec![task.id.clone(), task.name.clone(), task.queue.clone(), state, seconds(task.seconds)]
+    };
+    let head = ["id", "name", "queue", "state", "for"].map(str::to_owned).into();
+    table([head].into_iter().chain(key.holders.iter().chain(&key.next).map(row)).collect(), out)
+}

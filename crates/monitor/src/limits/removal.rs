@@ -1,0 +1,181 @@
+//! Takes waiting tasks out of the store of limits, in the order of each key.
+//!
+//! It holds them as a worker does, and deletes them after the broker has confirmed them. If it is killed, they return to the
+//! store, and the last ones may be in their queues too.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use celeriac_broker::{Address, Envelope, Published};
+use celeriac_limits::{Entry, Exchange, Hold, HoldState, LEASE, Listing, Query, Store, Taken};
+use clap::Args;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::keys::lanes_of;
+use crate::app::Client;
+use crate::error::Error;
+
+/// How many tasks it holds at a time.
+const PAGE: u32 = 100;
+/// How long it sends before it renews its lease, and how long the broker may take for one task.
+const SENDING: Duration = Duration::from_secs(2);
+const CONFIRMATION: Duration = Duration::from_secs(7);
+
+#[derive(Debug, Default, Args)]
+pub struct Filter {
+    /// Only the tasks that wait under this key.
+    #[arg(long)]
+    pub key: Option<String>,
+    /// Only the calls of this task, even if the app does not have it.
+    #[arg(long)]
+    pub name: Option<String>,
+    /// Only the tasks of this queue.
+    #[arg(long)]
+    pub queue: Option<String>,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+pub enum Fate {
+    Return { is_forced: bool },
+    Delete,
+}
+
+pub struct Removal<'a> {
+    client: &'a Client,
+    store: &'a Store,
+    holder: celeriac_limits::Client,
+    filter: &'a Filter,
+    fate: Fate,
+    /// What is sent, and perhaps not deleted yet.
+    unconfirmed: Vec<Hold>,
+    pub removed: u64,
+    /// The tasks that stay because they may be another app's, with their counts.
+    pub foreign: BTreeMap<String, u64>,
+}
+
+impl<'a> Removal<'a> {
+    pub fn new(client: &'a Client, store: &'a Store, filter: &'a Filter, fate: Fate) -> Self {
+        Removal {
+            client,
+            store,
+            holder: store.client(""),
+            filter,
+            fate,
+            unconfirmed: Vec::new(),
+            removed: 0,
+            foreign: BTreeMap::new(),
+        }
+    }
+
+    pub async fn run(&mut self, is_stopping: impl Fn() -> bool) -> Result<(), Error> {
+        if self.store.list(Query::default()).await?.lane_count == 0 {
+            return Ok(());
+        }
+        let done = self.remove_all(is_stopping).await;
+        let holds = std::mem::take(&mut self.unconfirmed);
+        let left = self
+            .holder
+            .exchange(Exchange { holds, is_complete: true, leaves: true, ..Exchange::default() })
+            .await;
+        done.and(left.map(drop).map_err(Error::from))
+    }
+
+    async fn remove_all(&mut self, is_stopping: impl Fn() -> bool) -> Result<(), Error> {
+        if self.fate == (Fate::Return { is_forced: false }) {
+            self.wait_for_workers().await?;
+        }
+        let all = Query { lanes: u32::MAX, ..Query::default() };
+        let query =
+            self.filter.key.as_deref().map_or(all, |key| Query { named: lanes_of(key), ..Query::default() });
+        for lane in self.store.list(query).await?.lanes {
+            // Tasks that arrive meanwhile stay, or this might never end.
+            let (mut unseen, mut offset) = (lane.waiting, 0);
+            while unseen > 0 {
+                if is_stopping() {
+                    return Err(Error::Refused("interrupted".to_owned()));
+                }
+                let entries = unseen.min(PAGE.into()) as u32;
+                let query = Query { lanes: 0, named: vec![lane.name.clone()], entries, offset };
+                let next =
+                    self.store.list(query).await?.lanes.pop().map(|lane| lane.next).unwrap_or_default();
+                let chosen: Vec<_> =
+                    next.iter().filter(|entry| self.chooses(entry)).map(|entry| entry.id.clone()).collect();
+                offset += (next.len() - chosen.len()) as u64;
+                unseen = if next.is_empty() { 0 } else { unseen - next.len() as u64 };
+                self.remove(chosen).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The tasks of a worker or a command that was killed wait again when its lease has ended. Leases age only with exchanges.
+    async fn wait_for_workers(&mut self) -> Result<(), Error> {
+        let end = Instant::now() + Duration::from_secs_f64(LEASE + 1.0);
+        loop {
+            self.holder.exchange(Exchange::default()).await?;
+            let Listing { workers, client_count, .. } = self.store.list(Query::default()).await?;
+            if client_count <= 1 {
+                return Ok(());
+            }
+            if Instant::now() > end {
+                if workers.is_empty() {
+                    return Err(Error::Refused("another command is removing tasks".to_owned()));
+                }
+                let reason = "would move the tasks to the store again; stop them first, or add --force";
+                return Err(Error::Refused(format!("the workers {workers:?} {reason}")));
+            }
+            sleep(Duration::from_millis(500)).await;
+        }
+    }
+
+    fn chooses(&mut self, Entry { source, .. }: &Entry) -> bool {
+        let Filter { name, queue, .. } = self.filter;
+        if name.as_ref().is_some_and(|name| *name != source.task)
+            || queue.as_ref().is_some_and(|queue| *queue != source.queue)
+        {
+            return false;
+        }
+        let is_foreign = name.is_none() && self.client.app.has_task(&source.task) == Some(false);
+        if is_foreign {
+            *self.foreign.entry(source.task.clone()).or_default() += 1;
+        }
+        !is_foreign
+    }
+
+    async fn remove(&mut self, seizes: Vec<String>) -> Result<(), Error> {
+        let mut taken =
+            self.holder.exchange(Exchange { seizes, ..Exchange::default() }).await?.taken.into_iter();
+        let mut outcome = Ok(());
+        while taken.len() > 0 && outcome.is_ok() {
+            let (begun, mut holds) = (Instant::now(), Vec::new());
+            while begun.elapsed() < SENDING
+                && outcome.is_ok()
+                && let Some(one) = taken.next()
+            {
+                if self.fate != Fate::Delete {
+                    outcome = self.send(&one).await;
+                }
+                holds.extend(outcome.is_ok().then_some(Hold { state: HoldState::Removed, ..one.hold }));
+            }
+            self.removed += holds.len() as u64;
+            self.unconfirmed.clone_from(&holds);
+            self.holder.exchange(Exchange { holds, ..Exchange::default() }).await?;
+            self.unconfirmed.clear();
+        }
+        outcome
+    }
+
+    async fn send(&self, taken: &Taken) -> Result<(), Error> {
+        let (queue, publisher) = (&taken.source.queue, self.client.producer().publisher());
+        let envelope =
+            Envelope::decode(taken.message.clone()).map_err(|error| Error::Refused(error.to_string()))?;
+        match timeout(CONFIRMATION, publisher.publish(&Address::queue(queue).mandatory(), envelope.message))
+            .await
+        {
+            Ok(Ok(Published::Accepted)) => Ok(()),
+            Ok(Ok(_)) => Err(Error::Refused(format!("the broker has no queue {queue:?}"))),
+            Ok(Err(error)) => Err(error.into()),
+            Err(_) => Err(Error::Refused(format!("the broker has not confirmed a task in {CONFIRMATION:?}"))),
+        }
+    }
+}

@@ -1,0 +1,50 @@
+//! A request of remote control that a worker sends to other workers.
+
+use std::time::Duration;
+
+use celeriac_broker::{Address, Error, Published};
+use celeriac_protocol::control::{self, ReplyTo, Request};
+use uuid::Uuid;
+
+use crate::broker::connection::Mailbox;
+use crate::broker::topology::encode;
+use crate::worker::consumer::Consumer;
+
+/// The address and the ticket of the answers.
+pub(crate) struct Question {
+    oid: String,
+    pub(crate) ticket: String,
+}
+
+impl Question {
+    pub(crate) fn new() -> Self {
+        Question { oid: Uuid::new_v4().to_string(), ticket: Uuid::new_v4().to_string() }
+    }
+
+    /// Opens the queue for the answers.
+    pub(crate) async fn listen(&self, consumer: &Consumer) -> Result<Mailbox, Error> {
+        let reply_box = consumer.settings.control.reply_box(&self.oid);
+        consumer.control_broker().listen(&reply_box, &reply_box.queues[0].name).await
+    }
+
+    /// Sends a request that expires after `timeout`.
+    pub(crate) async fn send(
+        &self,
+        consumer: &Consumer,
+        request: Request,
+        timeout: Duration,
+    ) -> Result<Published, Error> {
+        let settings = &consumer.settings.control;
+        let reply_to =
+            ReplyTo { exchange: control::reply_exchange(&settings.namespace), routing_key: self.oid.clone() };
+        let request = Request { ticket: Some(self.ticket.clone()), reply_to: Some(reply_to), ..request };
+        let message =
+            settings.request(request, timeout).map_err(|error| Error::NotAccepted(error.to_string()))?;
+        let message = encode(consumer.codec.as_deref(), message, &settings.accept, false)
+            .await
+            .map_err(Error::NotAccepted)?;
+        let exchange = settings.requests();
+        let address = Address::exchange(&exchange.exchanges[0].name, "").mandatory();
+        consumer.producer.control_publisher().publish_to(&exchange, &address, message).await
+    }
+}

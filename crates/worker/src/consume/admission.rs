@@ -1,0 +1,283 @@
+//! Moves limited tasks from their queues to the store of limits, and takes from there what may start.
+//!
+//! It takes a task only for a free slot, so no permit waits in a worker, and a rate is charged at the start. The store and
+//! the queues take turns for the slots: other requests are held back while a task of the store needs the next one, and the
+//! broker gets a moment to fill the slot of a long task from the store.
+
+mod demand;
+mod offers;
+
+use std::collections::BTreeSet;
+use std::num::NonZero;
+use std::sync::Arc;
+use std::time::Duration;
+
+use celeriac_limits::{Source, Verdict};
+use tokio::sync::oneshot::{self, error::TryRecvError};
+use tokio::time::{Instant, sleep_until, timeout};
+
+use self::demand::Demand;
+use self::offers::{Offers, Pending};
+use super::prefetch::usual_count;
+use super::receive::{Received, Receiver};
+use super::submit::Submitter;
+use super::window::Limited;
+use crate::acks::AckHandle;
+use crate::base::backoff::Backoff;
+use crate::execute::Dismissal;
+use crate::limits::{Answer, Limiter, NoOffer, Round, offer};
+use crate::request::Request;
+use crate::worker::consumer::Consumer;
+
+/// After this time without an answer, the store counts as unavailable.
+const SLOW: Duration = Duration::from_millis(500);
+/// The time between two rounds that only state limits which the store has not accepted.
+const REPEAT: Duration = Duration::from_secs(1);
+/// How long a worker without a free slot expects further limited deliveries after one.
+const STREAK: Duration = Duration::from_secs(1);
+/// Executors do not say when a slot becomes free. The end of a request mostly does.
+const LOOK_AGAIN: Duration = Duration::from_millis(20);
+/// The broker's moment is this part of the task's time, within these bounds. Shorter tasks are prefetched anyway.
+const MOMENT: (u32, Duration, Duration) = (20, Duration::from_millis(1), Duration::from_millis(250));
+/// The longest pause after rounds in which other workers were faster.
+const MAX_PAUSE: Duration = Duration::from_millis(256);
+/// The most tasks that one round takes.
+const MAX_ROOM: usize = 256;
+/// How long the last offers may take when the worker stops consuming.
+const PATIENCE: Duration = Duration::from_secs(2);
+
+/// The admission of limited tasks, for one connection to the broker.
+pub(super) struct Admission {
+    consumer: Arc<Consumer>,
+    limiter: Arc<Limiter>,
+    offers: Offers,
+    flight: Option<Flight>,
+    /// No round begins before these times for a task that is due, for offers, and for different limits.
+    takes_at: Instant,
+    offers_at: Instant,
+    declares_at: Instant,
+    /// It doubles with each round that gets no task.
+    pause: Duration,
+    /// The pause after the next round whose offers the store does not take.
+    refusals: Backoff,
+    /// The number of limited deliveries in a row, and when that is forgotten.
+    streak: Option<(usize, Instant)>,
+    wake_at: Option<Instant>,
+    needs_slot: bool,
+    is_ending: bool,
+    unknown: BTreeSet<Source>,
+}
+
+/// A round whose answer is open.
+struct Flight {
+    answer: oneshot::Receiver<Answer>,
+    since: Instant,
+    offered: usize,
+    /// Whether it has a slot for a task that was due.
+    expects_task: bool,
+}
+
+fn refusals() -> Backoff {
+    Backoff::new(Duration::from_millis(250), Duration::from_secs(8))
+}
+
+impl Admission {
+    pub(super) fn new(consumer: &Arc<Consumer>) -> Option<Self> {
+        let now = Instant::now();
+        Some(Admission {
+            limiter: consumer.limiter.clone()?,
+            consumer: consumer.clone(),
+            offers: Offers::default(),
+            flight: None,
+            takes_at: now,
+            offers_at: now,
+            declares_at: now,
+            pause: Duration::ZERO,
+            refusals: refusals(),
+            streak: None,
+            wake_at: Some(now),
+            needs_slot: false,
+            is_ending: false,
+            unknown: BTreeSet::new(),
+        })
+    }
+
+    /// Takes a limited request that is due.
+    pub(super) async fn offer(&mut self, request: Box<Request>, is_announced: bool, receiver: &mut Receiver) {
+        self.streak = Some((self.counts().streak + 1, Instant::now() + STREAK));
+        match offer(&self.consumer, &request.info).await {
+            Ok(offer) => self.offers.push(Pending { request, offer, is_announced }),
+            Err(NoOffer::Unfit(reason)) => {
+                receiver.dismiss(request, is_announced, Dismissal::Unfit(reason)).await
+            }
+            Err(NoOffer::NotNow) => receiver.requeue_undecoded(request).await,
+        }
+    }
+
+    /// A request without limits has arrived.
+    pub(super) fn end_streak(&mut self) {
+        self.streak = None;
+    }
+
+    /// Waits until [`advance`](Self::advance) has something to do.
+    pub(super) async fn wait(&self) {
+        tokio::select! {
+            () = self.limiter.permits.news.notified() => {}
+            () = self.consumer.requests.ended.notice.notified(), if self.needs_slot => {}
+            () = async { sleep_until(self.wake_at.unwrap_or_else(Instant::now)).await }, if self.wake_at.is_some() => {}
+        }
+    }
+
+    /// Acts on the answer to the last round, and begins the next one if that is due.
+    pub(super) async fn advance(&mut self, receiver: &mut Receiver, submitter: &Submitter) {
+        if let Some(mut flight) = self.flight.take() {
+            match flight.answer.try_recv() {
+                Ok(answer) => self.finish(&flight, answer, receiver, submitter).await,
+                Err(TryRecvError::Empty) => self.flight = Some(flight),
+                // They may be the cause, and must not keep the worker from taking tasks.
+                Err(TryRecvError::Closed) if flight.offered > 0 => {
+                    self.offers_at = Instant::now() + self.refusals.next()
+                }
+                Err(TryRecvError::Closed) => {}
+            }
+        }
+        let (now, is_up) = (Instant::now(), self.limiter.view().is_some());
+        (self.needs_slot, self.wake_at) = (false, None);
+        self.streak.take_if(|(_, until)| *until <= now);
+        if self.flight.is_none() && is_up {
+            self.plan(submitter, now);
+        }
+        let slow_at = self.flight.as_ref().map(|flight| flight.since + SLOW);
+        let is_away = !is_up || slow_at.is_some_and(|at| at <= now);
+        if is_away {
+            submitter.release();
+        }
+        if is_away || now < self.offers_at {
+            self.offers.exempt_up_to(self.consumer.settings.eta_task_limit);
+        }
+        let times = [self.wake_at, slow_at, self.streak.map(|(_, until)| until), Some(self.offers_at)];
+        self.wake_at = times.into_iter().flatten().filter(|at| *at > now).min();
+    }
+
+    async fn finish(
+        &mut self,
+        flight: &Flight,
+        answer: Answer,
+        receiver: &mut Receiver,
+        submitter: &Submitter,
+    ) {
+        if answer.verdicts.len() < flight.offered {
+            tracing::error!("The store of limits is full, so new limited tasks stay with the broker");
+            self.offers_at = Instant::now() + self.refusals.next();
+        } else if flight.offered > 0 {
+            self.refusals = refusals();
+        }
+        for verdict in answer.verdicts.into_iter().take(flight.offered) {
+            let Some(mut pending) = self.offers.pop() else { break };
+            match verdict {
+                Verdict::Stored => pending.request.ack_for_copy(),
+                // That task will not run.
+                Verdict::Duplicate(id) if self.consumer.revokes.contains(&id) => {
+                    pending.offer.overrides = Some(id);
+                    self.offers.push(pending);
+                }
+                Verdict::Duplicate(id) => {
+                    receiver.dismiss(pending.request, pending.is_announced, Dismissal::Duplicate(id)).await
+                }
+            }
+        }
+        if !answer.taken.is_empty() {
+            self.pause = Duration::ZERO;
+        } else if flight.expects_task {
+            self.pause = (2 * self.pause).clamp(Duration::from_millis(1), MAX_PAUSE);
+            self.takes_at = Instant::now() + self.pause;
+        }
+        let has_had_turn = flight.expects_task || !answer.taken.is_empty();
+        for (delivery, permit) in answer.taken.into_iter().filter(|_| !self.is_ending) {
+            let id = permit.id().to_owned();
+            if let Received::Ready(request) = receiver.receive(delivery, AckHandle::of(permit)).await {
+                self.limiter.permits.bind(&id, &request.info);
+                submitter.submit_admitted(request);
+            }
+        }
+        submitter.submit_due();
+        if has_had_turn {
+            submitter.end_turn();
+        }
+    }
+
+    fn plan(&mut self, submitter: &Submitter, now: Instant) {
+        let Some(view) = self.limiter.view() else { return };
+        let offers = if now >= self.offers_at { self.offers.next_round() } else { Vec::new() };
+        let Demand { wants, due, disagrees } =
+            Demand::of((&self.consumer, submitter), (&view.backlogs, view.at), &offers, &mut self.unknown);
+        if wants.is_empty() {
+            return submitter.release();
+        }
+        let last_end = self.limiter.permits.last_end().filter(|_| submitter.owes_queues());
+        let moment =
+            last_end.map(|(at, held)| (at, held / MOMENT.0)).filter(|(_, moment)| *moment >= MOMENT.1);
+        let moment_end = moment.map(|(at, moment)| at + moment.min(MOMENT.2)).filter(|end| *end > now);
+        let free = self.free_slots(submitter);
+        let room = free.saturating_sub(usize::from(moment_end.is_some())).min(MAX_ROOM);
+        let due = due.map(|due| due.max(self.takes_at));
+        let is_due = due.is_some_and(|due| due <= now);
+        // The store frees the permit in the same step in which it gives it to the next task.
+        let may_follow = self.limiter.permits.has_changes() && wants.iter().any(|want| want.count > 0);
+        self.needs_slot = is_due && free == 0;
+        match (is_due, moment_end) {
+            (true, None) if free == 0 => submitter.hold(),
+            (true, None) => {}
+            _ => submitter.release(),
+        }
+        if !offers.is_empty() || room > 0 && (is_due || may_follow) || disagrees && now >= self.declares_at {
+            let (offered, expects_task) = (offers.len(), is_due && room > 0);
+            let answer = self.limiter.ask(Round { offers, wants, room });
+            self.flight = Some(Flight { answer, since: now, offered, expects_task });
+            self.declares_at = now + REPEAT;
+        } else {
+            let times = [due, moment_end, self.needs_slot.then_some(now + LOOK_AGAIN)];
+            self.wake_at = times.into_iter().flatten().filter(|at| *at > now).min();
+        }
+    }
+
+    fn free_slots(&self, submitter: &Submitter) -> usize {
+        let slots = if self.is_ending { 0 } else { self.consumer.pool.max_concurrency() };
+        // A task with a strategy of its own, or one that is discarded, may have a permit and no slot.
+        let most = NonZero::new(usual_count(&self.consumer))
+            .map_or(usize::MAX, |count| slots.max(count.get().into()));
+        submitter.free_slots(slots).min(most.saturating_sub(self.limiter.permits.in_use()))
+    }
+
+    /// What the prefetch limit has to allow for.
+    pub(super) fn counts(&self) -> Limited {
+        let (unstored, permits) = (self.offers.exempt(), self.limiter.permits.in_use());
+        Limited { unstored, permits, streak: self.streak.map_or(0, |(count, _)| count) }
+    }
+
+    /// How the number of deliveries that are exempt from the prefetch limit has changed in each queue.
+    pub(super) fn take_changes(&mut self) -> Vec<(Arc<str>, isize)> {
+        self.offers.take_changes()
+    }
+
+    /// Stores the last offers: a message that returns to its queue after the store has got it might run twice.
+    pub(super) async fn end(&mut self, receiver: &mut Receiver, submitter: &Submitter) {
+        self.is_ending = true;
+        let storing = async {
+            self.advance(receiver, submitter).await;
+            while self.flight.is_some() {
+                self.wait().await;
+                self.advance(receiver, submitter).await;
+            }
+        };
+        if timeout(PATIENCE, storing).await.is_err() || !self.offers.is_empty() {
+            self.give_back();
+        }
+    }
+
+    /// Returns the requests to their queues.
+    pub(super) fn give_back(&mut self) {
+        self.flight = None;
+        while self.offers.pop().is_some() {}
+    }
+}

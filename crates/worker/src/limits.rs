@@ -1,0 +1,26 @@
+//! The worker's part in the limits of a cluster. The crate `celeriac-limits` explains the store.
+//!
+//! ```text
+//!  consume/admission.rs ── a round: offers, free slots ──▶ limiter ──▶ keeper ──▶ the store
+//!           ▲                                                            │ ▲
+//!           └──── verdicts, and messages with their permits ─────────────┘ └── permits: acknowledged, ended
+//! ```
+//!
+//! | file | job |
+//! |---|---|
+//! | `limiter` | what the other parts share |
+//! | `permits` | the permits that the worker holds |
+//! | `keeper` | talks to the store for the worker's whole life, whatever the broker does |
+//! | `offer` | makes the keys of a request, and its form in the store |
+//! | `others` | warns of workers that do not obey limits |
+
+mod keeper;
+mod limiter;
+mod offer;
+mod others;
+mod permits;
+
+pub(crate) use self::keeper::keep_during;
+pub(crate) use self::limiter::{Answer, Limiter, Round};
+pub(crate) use self::offer::{NoOffer, is_limited, offer, rule};
+pub use self::others::disobeying;

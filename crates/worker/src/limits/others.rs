@@ -1,0 +1,86 @@
+//! Warns of workers that take tasks from the same queues and do not obey limits: Celery's, or those without the store.
+
+use std::collections::BTreeSet;
+use std::convert::Infallible;
+use std::time::Duration;
+
+use celeriac_limits::Query;
+use celeriac_protocol::Value;
+use celeriac_protocol::control::Request;
+use tokio::time::{Instant, sleep, timeout, timeout_at};
+
+use super::limiter::Limiter;
+use crate::broker::topology::decode;
+use crate::cluster::Question;
+use crate::worker::consumer::Consumer;
+
+/// The time between two looks at the known members, which cost no message.
+const INTERVAL: Duration = Duration::from_secs(5);
+/// How long other workers have to answer.
+const REPLIES: Duration = Duration::from_secs(3);
+
+/// The warning about a worker whose answer to `active_queues` has one of these queues.
+pub fn disobeying(worker: &str, active_queues: &Value, queues: &[String]) -> Option<String> {
+    let names = active_queues.as_list()?.iter().filter_map(|queue| queue.as_map()?.get("name")?.as_str());
+    let shared: Vec<_> = names.filter(|name| queues.iter().any(|own| own == name)).collect();
+    let (worker, shared) = (worker.escape_debug(), shared.join(", "));
+    (!shared.is_empty()).then(|| format!("{worker} consumes from {shared} and does not obey limits"))
+}
+
+/// Asks each new member that the store does not know. Without gossip, it asks all workers once.
+pub(super) async fn warn(consumer: &Consumer, limiter: &Limiter) -> Infallible {
+    let mut known = None;
+    loop {
+        sleep(INTERVAL).await;
+        let has_limits = || consumer.tasks.all().iter().any(|task| !matches!(task.task.limits, Ok(None)));
+        if !(consumer.settings.enable_remote_control && consumer.lifecycle.state().consumes() && has_limits())
+        {
+            continue;
+        }
+        let members: BTreeSet<_> =
+            consumer.cluster.members().iter().map(|one| one.hostname.to_string()).collect();
+        let new: Vec<_> = members.difference(known.as_ref().unwrap_or(&BTreeSet::new())).cloned().collect();
+        let asks_all = known.is_none() && !consumer.settings.gossip;
+        let examining = timeout(4 * REPLIES, examine(consumer, limiter, new.clone(), asks_all));
+        if new.is_empty() && !asks_all || examining.await == Ok(Some(())) {
+            known = Some(members);
+        }
+    }
+}
+
+/// `None` if the store or the broker has failed.
+async fn examine(
+    consumer: &Consumer,
+    limiter: &Limiter,
+    mut names: Vec<String>,
+    asks_all: bool,
+) -> Option<()> {
+    let obeying = async || Some(limiter.store.list(Query::default()).await.ok()?.workers);
+    let before = obeying().await?;
+    names.retain(|name| !before.contains(name));
+    if names.is_empty() && !asks_all {
+        return Some(());
+    }
+    let (question, destination) = (Question::new(), (!asks_all).then_some(names));
+    let mut mailbox = question.listen(consumer).await.ok()?;
+    let request = Request { method: "active_queues".to_owned(), destination, ..Request::default() };
+    let (sent, end) = (question.send(consumer, request, REPLIES).await, Instant::now() + REPLIES);
+    let queues: Vec<_> = consumer.queues.lock().iter().map(|queue| queue.name().to_owned()).collect();
+    let mut warnings = Vec::new();
+    while Instant::now() < end
+        && let Ok(Some(delivery)) = timeout_at(end, mailbox.recv()).await
+    {
+        let body =
+            decode(consumer.codec.as_deref(), &delivery.message, &consumer.settings.control.accept).await;
+        for (name, reply) in body.iter().filter_map(|(body, _)| body.as_map()).flat_map(|body| body.iter()) {
+            warnings.extend(disobeying(name, reply, &queues).map(|warning| (name.to_owned(), warning)));
+        }
+        let _ = mailbox.done(delivery.tag).await; // a lost mailbox ends
+    }
+    mailbox.close().await;
+    let after = obeying().await?;
+    for (_, warning) in warnings.iter().filter(|(name, _)| !before.contains(name) && !after.contains(name)) {
+        tracing::warn!("{warning}");
+    }
+    sent.ok().map(drop)
+}

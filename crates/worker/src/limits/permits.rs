@@ -1,0 +1,214 @@
+//! The permits that a worker holds, and what the store has yet to learn about them.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use bytes::Bytes;
+use celeriac_limits::{Hold, HoldState};
+use tokio::sync::Notify;
+use tokio::time::Instant;
+
+use crate::acks::Receipt;
+use crate::base::lock::lock;
+use crate::request::RequestInfo;
+
+/// The permits of a worker.
+#[derive(Default)]
+pub(crate) struct Permits {
+    table: Mutex<Table>,
+    /// Wakes the keeper.
+    pub(super) changed: Notify,
+    /// Wakes the delivery loop: a permit has ended, or the store has answered.
+    pub(crate) news: Notify,
+}
+
+#[derive(Default)]
+struct Table {
+    /// A permit stays until the store knows its end.
+    by_id: HashMap<String, Held>,
+    unreported: HashSet<String>,
+    /// The number of [`Permit`]s.
+    in_use: usize,
+    /// When the last one ended, and for how long it was held.
+    last_end: Option<(Instant, Duration)>,
+    rejected: Vec<Rejected>,
+    /// Whether the last exchange has failed.
+    is_away: bool,
+}
+
+struct Held {
+    hold: Hold,
+    is_lost: bool,
+    request: Option<Arc<RequestInfo>>,
+}
+
+/// A message that has to go through its queue, because only the broker can dead-letter it.
+pub(super) struct Rejected {
+    pub permit: String,
+    pub queue: Arc<str>,
+    pub message: Bytes,
+}
+
+impl Permits {
+    /// Adds a permit. Its message is needed if the broker has dead letters.
+    pub(super) fn add(self: &Arc<Self>, hold: Hold, message: Option<(Arc<str>, Bytes)>) -> Permit {
+        let (id, mut table) = (hold.permit.clone(), lock(&self.table));
+        table.by_id.insert(id.clone(), Held { hold, is_lost: false, request: None });
+        table.in_use += 1;
+        let state = Mutex::new(LeaseState { settled: None, message });
+        Permit(Arc::new(Lease { permits: self.clone(), id, since: Instant::now(), state }))
+    }
+
+    /// Lets the end of a permit follow from the outcome of this request.
+    pub(crate) fn bind(&self, id: &str, request: &Arc<RequestInfo>) {
+        if let Some(held) = lock(&self.table).by_id.get_mut(id) {
+            held.request = Some(request.clone());
+        }
+    }
+
+    /// The number of requests that have one.
+    pub(crate) fn in_use(&self) -> usize {
+        lock(&self.table).in_use
+    }
+
+    /// When the last one ended, and for how long it was held.
+    pub(crate) fn last_end(&self) -> Option<(Instant, Duration)> {
+        lock(&self.table).last_end
+    }
+
+    /// Whether the store has something to learn.
+    pub(crate) fn has_changes(&self) -> bool {
+        !lock(&self.table).unreported.is_empty()
+    }
+
+    /// What the next exchange reports: all permits, or those that have changed.
+    pub(super) fn report(&self, is_complete: bool) -> Vec<Hold> {
+        let table = &mut *lock(&self.table);
+        let changed = table.unreported.drain().filter_map(|id| table.by_id.get(&id));
+        let hold = |held: &Held| held.hold.clone();
+        if is_complete { table.by_id.values().map(hold).collect() } else { changed.map(hold).collect() }
+    }
+
+    /// The store has taken note of these ends, and has given the entries of the `lost` permits to others.
+    pub(super) fn confirm(&self, ended: &[String], lost: &[String]) {
+        let mut table = lock(&self.table);
+        table.is_away = false;
+        ended.iter().for_each(|id| drop(table.by_id.remove(id)));
+        for id in lost {
+            if let Some(held) = table.by_id.get_mut(id).filter(|held| !held.is_lost) {
+                held.is_lost = true;
+                let label = held.request.as_ref().map_or_else(|| held.hold.lane.clone(), |info| info.label());
+                tracing::warn!(
+                    "The permit of {label} has expired while this worker was silent: it may run twice"
+                );
+            }
+        }
+    }
+
+    /// An exchange has failed.
+    pub(super) fn doubt(&self) {
+        lock(&self.table).is_away = true;
+    }
+
+    pub(super) fn is_store_away(&self) -> bool {
+        lock(&self.table).is_away
+    }
+
+    pub(super) fn take_rejected(&self) -> Vec<Rejected> {
+        std::mem::take(&mut lock(&self.table).rejected)
+    }
+
+    pub(super) fn set(&self, id: &str, state: HoldState) {
+        let mut table = lock(&self.table);
+        let Some(held) = table.by_id.get_mut(id) else { return };
+        held.hold.state = state;
+        held.request.take_if(|_| state.is_final());
+        table.unreported.insert(id.to_owned());
+        self.changed.notify_one();
+    }
+}
+
+/// The right to run a message from the store. It lasts until it is dropped, also after an early acknowledgement.
+pub(crate) struct Permit(Arc<Lease>);
+
+/// Ends a permit when it is dropped.
+struct Lease {
+    permits: Arc<Permits>,
+    id: String,
+    since: Instant,
+    state: Mutex<LeaseState>,
+}
+
+struct LeaseState {
+    settled: Option<Settled>,
+    message: Option<(Arc<str>, Bytes)>,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Settled {
+    Acknowledged,
+    Requeued,
+    Rejected,
+}
+
+impl Permit {
+    pub(crate) fn id(&self) -> &str {
+        &self.0.id
+    }
+}
+
+impl Receipt for Permit {
+    fn ack(&mut self) {
+        let mut state = lock(&self.0.state);
+        if state.settled.is_none() {
+            *state = LeaseState { settled: Some(Settled::Acknowledged), message: None };
+            self.0.permits.set(&self.0.id, HoldState::Acknowledged);
+        }
+    }
+
+    fn refuse(&mut self, requeue: bool) {
+        lock(&self.0.state).settled.get_or_insert(if requeue {
+            Settled::Requeued
+        } else {
+            Settled::Rejected
+        });
+    }
+
+    /// While the store is away, it may never learn of an acknowledgement.
+    fn is_void(&self) -> bool {
+        let table = lock(&self.0.permits.table);
+        table.is_away || table.by_id.get(&self.0.id).is_some_and(|held| held.is_lost)
+    }
+
+    fn keep(&self) -> Arc<dyn Send + Sync> {
+        self.0.clone()
+    }
+}
+
+impl Drop for Lease {
+    fn drop(&mut self) {
+        let LeaseState { settled, message } = &mut *lock(&self.state);
+        let mut table = lock(&self.permits.table);
+        table.in_use -= 1;
+        table.last_end = Some((Instant::now(), self.since.elapsed()));
+        let progress = table.by_id.get(&self.id).and_then(|held| Some(&held.request.as_ref()?.progress));
+        let state = match (*settled, progress) {
+            (None | Some(Settled::Requeued), Some(progress)) if progress.started().is_some() => {
+                HoldState::Requeued
+            }
+            (None | Some(Settled::Requeued), _) => HoldState::Returned,
+            (_, Some(progress)) if progress.is_retried() => HoldState::Retried,
+            (_, Some(_)) => HoldState::Ended,
+            (_, None) => HoldState::Skipped,
+        };
+        if let Some((queue, message)) = message.take().filter(|_| *settled == Some(Settled::Rejected)) {
+            table.rejected.push(Rejected { permit: self.id.clone(), queue, message });
+            self.permits.changed.notify_one();
+        } else {
+            drop(table);
+            self.permits.set(&self.id, state);
+        }
+        self.permits.news.notify_one();
+    }
+}

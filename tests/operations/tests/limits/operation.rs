@@ -1,0 +1,132 @@
+//! What operators see and do.
+
+use celeriac_testkit::{Process, Redis, eventually, free_port};
+
+use super::{APP, URL, on_each, on_rabbitmq};
+use crate::project::{DEADLINE, Program, Project, output, start, stop};
+
+fn run(project: &Project, line: &str) -> (Option<i32>, String) {
+    let process = Process::start(&project.line(Program::Celeriac, line));
+    (process.wait(DEADLINE).code(), process.log())
+}
+
+#[test]
+fn the_command_the_monitor_and_the_metrics_show_holders_and_waiting_tasks() {
+    let project = on_rabbitmq();
+    let [health, web] = [free_port(), free_port()].map(|port| format!("127.0.0.1:{port}"));
+    let worker = project.worker(Program::Celeriac, &["-n", "only@h", "-c", "2", "--http", &health]);
+    project
+        .in_app("for n in range(4): sync.apply_async(['0', '<b>\\x1b'], {'waits': True}, task_id=f'id{n}')");
+    project.wait_for_store(1, 3);
+    let words = |line: &str| {
+        output(&project.line(Program::Celeriac, line)).split_whitespace().collect::<Vec<_>>().join(" ")
+    };
+    let (list, key) = (words("limits"), words("limits show crm:<b>\x1b"));
+    assert!(
+        list.contains(r"concurrency:crm:<b>\u{1b} 1 at once 1 3 ")
+            && list.ends_with("1 key, 1 running, 3 waiting, 1 worker"),
+        "{list}"
+    );
+    assert!(
+        key.contains("id0 proj.sync celery on only@h") && key.contains("id3 proj.sync celery waiting"),
+        "{key}"
+    );
+    assert!(words("show queues").contains("celery 3 "));
+
+    let port = web.rsplit(':').next().unwrap();
+    let _monitor = start(
+        &project.line(Program::Celeriac, &format!("monitor --address=127.0.0.1 --port={port}")),
+        "The monitor is at",
+    );
+    for (address, path, texts) in [
+        (
+            &health,
+            "/metrics",
+            &["celeriac_queue_messages{queue=\"celery\"} 3", "celeriac_limits_permits 1"][..],
+        ),
+        (&web, "/metrics", &["celeriac_monitor_queue_depth{queue=\"celery\"} 3"]),
+        (&web, "/limits", &["1 at once", "only@h", "crm:&#60;b&#62;"]),
+        (&web, "/limits?key=crm:%3Cb%3E%1B", &["id0", "id3"]),
+    ] {
+        let get = format!(
+            "from urllib.request import *\nprint(build_opener(ProxyHandler({{}})).open('http://{address}{path}').read().decode())"
+        );
+        eventually(DEADLINE, path, || {
+            Some(project.python(&get)).filter(|page| texts.iter().all(|text| page.contains(text)))
+        });
+    }
+    assert_eq!(run(&project, "limits purge --queue other"), (Some(0), "Deleted 0 tasks.\n".to_owned()));
+    assert_eq!(run(&project, "limits purge --all"), (Some(0), "Deleted 3 tasks.\n".to_owned()));
+    project.release("0");
+    stop(&worker);
+    assert_eq!(project.started(1), "0");
+}
+
+#[test]
+fn waiting_tasks_return_to_their_queue_for_celerys_worker() {
+    on_each(|project| {
+        let worker = project.limited_worker("only", "2");
+        project.in_app("for n in range(251): sync.delay(str(n), waits=n == 0)");
+        project.wait_for_store(1, 250);
+        project.started(1);
+        let (code, refusal) = run(&project, "limits return");
+        assert!(code == Some(1) && refusal.contains("only@h"), "{refusal}");
+        worker.kill();
+        assert_eq!(run(&project, "limits return"), (Some(0), "Returned 250 tasks.\n".to_owned()));
+        assert_eq!(project.keys("")["key_count"], 0);
+        let _celery = project.worker(Program::Celery, &["-P", "solo", "--without-mingle"]);
+        let numbers: Vec<_> = (0..251).map(|number| number.to_string()).collect();
+        assert_eq!(project.wait_for_notes("started", 251), numbers);
+    });
+}
+
+#[test]
+fn the_worker_and_the_check_warn_of_what_defeats_the_limits() {
+    let store = Redis::start_with(&[
+        "--appendonly",
+        "no",
+        "--maxmemory",
+        "100mb",
+        "--maxmemory-policy",
+        "allkeys-lru",
+    ]);
+    let project = Project::on_rabbitmq(&format!("{APP}\n@limited(concurency_limit=1)\ndef typo(self): pass"));
+    let unset =
+        "celeriac_limits_url is not set, so the limits of these tasks have no effect: proj.ending, proj.late";
+    let (_, checked) = run(&project, "check");
+    assert!(
+        checked.contains(unset)
+            && checked.contains("concurency_limit has no effect; did you mean concurrency_limit?"),
+        "{checked}"
+    );
+    let without = project.limited_worker("without", "2");
+    assert!(without.log().contains(unset));
+    project.in_app("for label in 'ab': sync.delay(label, waits=True)");
+    project.started(2);
+    ["a", "b"].iter().for_each(|label| project.release(label));
+
+    let _celery = project.worker(Program::Celery, &["-P", "solo", "-n", "celery@h", "--without-mingle"]);
+    let project = project.with(URL, store.url(0));
+    let _apart =
+        project.worker(Program::Celery, &["-P", "solo", "-n", "apart@h", "-Q", "other", "--without-mingle"]);
+    let own = project.limited_worker("own", "1");
+    let warning = |name| format!("{name}@h consumes from celery and does not obey limits");
+    ["without", "celery"].into_iter().for_each(|name| drop(own.wait_for_line(&warning(name), DEADLINE)));
+    let checked = eventually(DEADLINE, "both answers", || {
+        Some(run(&project, "check").1)
+            .filter(|text| ["without", "celery"].iter().all(|name| text.contains(&warning(name))))
+    });
+    assert!(checked.contains("allkeys-lru") && checked.contains("appendonly is off"), "{checked}");
+    for text in [checked, own.log()] {
+        assert!(!text.contains(&warning("own")) && !text.contains("apart@h consumes"), "{text}");
+    }
+}
+
+#[test]
+fn an_invalid_annotation_ends_the_worker_and_names_the_task() {
+    let annotations = r#"{"task_annotations": {"proj.plain": {"unique": true, "unique_key": "{lable}"}}}"#;
+    let (code, log) = run(&on_rabbitmq().with("SETTINGS", annotations), "worker");
+    let error =
+        r#"task proj.plain: unique_key "{lable}": the task has no parameter lable; it has (label, waits)"#;
+    assert!(code == Some(1) && log.contains(error), "{log}");
+}

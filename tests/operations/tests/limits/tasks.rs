@@ -1,0 +1,257 @@
+//! What the options do to tasks.
+
+use celeriac::{App, TaskError};
+use celeriac_testkit::eventually;
+
+use super::{URL, on_each, on_rabbitmq, on_redis};
+use crate::project::{DEADLINE, Project, stop};
+
+/// The starts of the tasks, in seconds.
+fn times(project: &Project, count: usize) -> Vec<f64> {
+    project
+        .wait_for_notes("times", count)
+        .iter()
+        .map(|note| note.split(' ').nth(1).unwrap().parse().unwrap())
+        .collect()
+}
+
+#[test]
+fn a_key_runs_in_order_and_its_backlog_delays_nobody() {
+    on_each(|project| {
+        let first = project.limited_worker("first", "2");
+        project.in_app(
+            "for n in range(300): sync.delay(f'a{n}', waits=n == 0)\nsync.delay('b', 'b')\nplain.delay('p')",
+        );
+        let mut started = project.wait_for_notes("started", 3);
+        started.sort();
+        assert_eq!(started, ["a0", "b", "p"]);
+        let second = project.limited_worker("second", "2");
+        project.wait_for_store(1, 299);
+        project.release("a0");
+        let all: Vec<_> = (0..300).map(|number| format!("a{number}")).collect();
+        for file in ["started", "ended"] {
+            let mut notes = project.wait_for_notes(file, 302);
+            notes.retain(|note| note.starts_with('a'));
+            assert_eq!(notes, all);
+        }
+        assert!(project.notes("times").iter().all(|note| note.ends_with(" 0")), "waiting is no retry");
+        [first, second].iter().for_each(stop);
+        assert_eq!(project.keys("")["key_count"], 0);
+    });
+}
+
+#[test]
+fn the_store_and_the_queue_take_turns_for_a_single_slot() {
+    on_each(|project| {
+        project.in_app(
+            "for n in range(5): sync.delay(f'a{n}', waits=0.1)\nfor n in range(1500): plain.delay('p', 0.1)",
+        );
+        let worker = project.limited_worker("only", "1");
+        eventually(DEADLINE, "the limited tasks", || {
+            project.notes("ended").contains(&"a4".to_owned()).then_some(())
+        });
+        stop(&worker);
+
+        project.in_app("app.control.purge()\nfor n in range(1500): sync.delay('a', waits=0.1)");
+        let worker = project.limited_worker("only", "1");
+        eventually(DEADLINE, "the backlog", || {
+            (project.keys("")["waiting"].as_u64() > Some(1000)).then_some(())
+        });
+        assert_eq!(project.in_app("print(outcome(plain.delay('last')))"), "'last'");
+        assert!(project.keys("")["waiting"].as_u64() > Some(0));
+        stop(&worker);
+    });
+}
+
+#[test]
+fn a_rate_holds_across_workers_and_for_tasks_with_an_eta() {
+    let project = on_rabbitmq();
+    let workers = ["first", "second"].map(|name| project.limited_worker(name, "2"));
+    let sent: f64 = project
+        .in_app("print(time.monotonic())\nfor n in range(11): rated.apply_async([n], countdown=2)")
+        .parse()
+        .unwrap();
+    let mut starts = times(&project, 11);
+    starts.sort_by(f64::total_cmp);
+    for (number, start) in starts.iter().enumerate() {
+        assert!(start - sent >= 2.0 + 0.2 * number as f64, "{sent}: {starts:?}");
+    }
+    workers.iter().for_each(stop);
+}
+
+#[test]
+fn tasks_that_wait_for_celerys_rate_limit_block_no_others() {
+    let project = on_rabbitmq();
+    let first = project.limited_worker("first", "1");
+    project.in_app("for n in range(1000): slow.delay(n)\nplain.delay('p')");
+    assert_eq!(project.started(2), "0 p");
+    let second = project.limited_worker("second", "1");
+    assert_eq!(project.started(3), "0 p 1", "the rate is that of each worker");
+    project.in_app("app.control.rate_limit('proj.slow', 0)");
+    project.started(1001);
+    [first, second].iter().for_each(stop);
+}
+
+#[test]
+fn expiry_revokes_and_workflows_work_for_tasks_that_wait() {
+    on_each(|project| {
+        let worker = project.limited_worker("only", "2");
+        let outcomes = project.in_app(
+            "
+sync.delay('holder', waits=True)
+results = [sync.apply_async(['expired'], expires=5), sync.delay('revoked'), chain(sync.s('one'), sync.s(), collect.s())()]
+results.append(chord([sync.s('x'), sync.s('y', 'b')], collect.s())())
+plain.delay('behind').get(timeout=100)
+app.control.revoke(results[1].id, reply=True, limit=1, timeout=100)
+time.sleep(5)
+open('holder', 'w')
+print(*map(outcome, results), sep='\\n')",
+        );
+        assert_eq!(
+            outcomes,
+            "TaskRevokedError('expired')\nTaskRevokedError('revoked')\n['one']\n[['x', 'y']]"
+        );
+        project.wait_for_store(0, 0);
+        assert!(!project.started(6).contains("ed"), "{:?}", project.notes("started"));
+        stop(&worker);
+    });
+}
+
+#[test]
+fn a_duplicate_names_the_task_that_runs_and_no_chord_hangs() {
+    on_each(|project| {
+        let worker = project.limited_worker("only", "2");
+        project.in_app("once.apply_async(['first'], {'waits': True}, task_id='first')");
+        project.started(1);
+        let outcomes = project.in_app(
+            "print(outcome(once.delay('other', 'j')), outcome(once.delay('second')), sep='\\n')
+print(outcome(chain(once.s('step'), collect.s())()))
+for part in once.s('part'), once.s('step') | collect.s():
+    body = chord([part, plain.s('beside')], collect.s())()
+    print(outcome(app.AsyncResult(body.id)))",
+        );
+        let (other, dropped) = outcomes.split_once('\n').unwrap();
+        assert_eq!(other, "'other'");
+        assert!(dropped.starts_with("TaskRevokedError('duplicate of first')\n"), "{dropped}");
+        assert_eq!(
+            dropped.lines().filter(|line| line.contains("duplicate of first")).count(),
+            4,
+            "{dropped}"
+        );
+        project.release("first");
+        project.wait_for_store(0, 0);
+        assert_eq!(project.in_app("print(outcome(once.delay('third')))"), "'third'");
+        stop(&worker);
+    });
+}
+
+#[test]
+fn a_unique_task_keeps_its_key_for_its_retry_unless_it_is_revoked() {
+    on_each(|project| {
+        let worker = project.limited_worker("only", "2");
+        assert_eq!(project.in_app("print(outcome(once.delay('soon', 'j', countdown=0.1)))"), "'soon'");
+        project.in_app("once.apply_async(['late'], {'countdown': 3000}, task_id='late')");
+        project.started(3);
+        project.wait_for_store(0, 0);
+        let outcomes = project.in_app(
+            "print(outcome(once.delay('dropped')))
+app.control.revoke('late', reply=True, limit=1, timeout=100)
+print(outcome(once.delay('instead')))",
+        );
+        assert_eq!(outcomes, "TaskRevokedError('duplicate of late')\n'instead'");
+        stop(&worker);
+    });
+}
+
+#[test]
+fn a_call_that_does_not_fit_its_key_fails_in_any_serializer() {
+    let project = on_redis().with("SETTINGS", r#"{"accept_content": ["json", "pickle"]}"#);
+    let worker = project.limited_worker("only", "2");
+    let outcomes = project.in_app(
+        "
+print(outcome(chain(nested.s({}), collect.s())()))
+print(outcome(nested.apply_async([{'customer': 7}], serializer='pickle')))
+print(outcome(nested.apply_async([{'customer': range(7)}], serializer='pickle')))
+sync.delay('json', uuid.UUID(int=7), waits=True)
+sync.apply_async(['pickle', uuid.UUID(int=7)], {'waits': True}, serializer='pickle')",
+    );
+    let needs = "TypeError('proj.nested: concurrency_key needs {order[customer]}, but";
+    let expected = format!(
+        "{needs} a value of the type dict has no item customer')\n{{'customer': 7}}\n{needs} an object of the type range cannot be a part of a key')"
+    );
+    assert_eq!(outcomes, expected);
+    project.wait_for_store(1, 1);
+    assert_eq!(project.keys("")["keys"][0]["name"], "concurrency:crm:00000000-0000-0000-0000-000000000007");
+    ["json", "pickle"].iter().for_each(|label| project.release(label));
+    stop(&worker);
+    assert!(!worker.log().contains("Returning"), "{}", worker.log());
+}
+
+#[celeriac::task(
+    name = "rust.sync",
+    queue = "rust",
+    concurrency_limit = 1,
+    concurrency_key = "crm:{account}",
+    unique
+)]
+async fn sync(label: String, #[default("a".to_owned())] account: String) -> Result<String, TaskError> {
+    Ok(format!("{label} {account}"))
+}
+
+#[celeriac::task(
+    name = "rust.nested",
+    queue = "rust",
+    global_rate_limit = "9/s",
+    global_rate_key = "{order[id]}"
+)]
+async fn nested(order: celeriac::Value) -> bool {
+    order.is_true()
+}
+
+#[celeriac::task(concurrency_limit = 1, concurrency_key = "{acount}")]
+async fn misspelt(account: u64) -> u64 {
+    account
+}
+
+#[test]
+fn rust_and_python_share_keys() {
+    let error = App::builder("rust").task(misspelt).build().unwrap_err().to_string();
+    assert!(
+        error.contains("misspelt: concurrency_key \"{acount}\": the task has no parameter acount"),
+        "{error}"
+    );
+
+    let project = on_rabbitmq();
+    let python = project.limited_worker("python", "1");
+    project.in_app("sync.delay('holder', waits=True)");
+    project.started(1);
+    let app = App::builder("rust")
+        .broker(&project.broker)
+        .result_backend(&project.backend)
+        .limits_url(&project.variables[URL]);
+    let app = app
+        .config(|config| config.task_default_queue = "rust".to_owned())
+        .task(sync)
+        .task(nested)
+        .build()
+        .unwrap();
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let worker = runtime.block_on(async { app.worker() });
+    let (shutdown, running) = (worker.shutdown_handle(), runtime.spawn(worker.run()));
+    let outcomes = project.in_app(
+        "
+send = lambda name, *args, **options: app.send_task(f'rust.{name}', args, queue='rust', **options)
+send('sync', 'x', task_id='waits')
+print(outcome(send('sync', 'x', 'a')), outcome(send('sync', 'x', 'b')), outcome(send('nested', {})), sep='\\n')",
+    );
+    let unfit = "TypeError('rust.nested: global_rate_key needs {order[id]}, but a value of the type dict has no item id')";
+    assert_eq!(outcomes, format!("TaskRevokedError('duplicate of waits')\n'x b'\n{unfit}"));
+    eventually(DEADLINE, "its place", || {
+        (project.keys("show crm:a")["keys"][0]["next"][0]["id"] == "waits").then_some(())
+    });
+    project.release("holder");
+    assert_eq!(project.in_app("print(outcome(app.AsyncResult('waits')))"), "'x a'");
+    shutdown.request(celeriac::Shutdown::Warm);
+    runtime.block_on(running).unwrap().unwrap();
+    stop(&python);
+}
