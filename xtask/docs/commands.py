@@ -14,7 +14,13 @@ CELERIAC = "cargo run --release -p celeriac-cli --"
 #: Commands that the app's own Celery runs, with its options.
 CELERYS = ("beat", "flower", "multi", "shell")
 #: The section with the options of a command that has subcommands.
-SUBCOMMANDS = {"redis": "redis doctor", "schedule": "schedule list", "failed": "failed list", "limits": "limits list", "show": "show timing"}
+SUBCOMMANDS = {
+    "redis": "redis doctor",
+    "schedule": "schedule list",
+    "failed": "failed list",
+    "limits": "limits list",
+    "show": "show timing",
+}
 
 
 def commands(text: str) -> Iterator[list[str]]:

@@ -16,6 +16,7 @@ mod green;
 mod idle;
 mod latency;
 mod library;
+mod limits;
 mod monitor;
 mod noop;
 mod options;
@@ -35,12 +36,14 @@ use self::options::Options;
 type Benchmark = (&'static str, &'static str, fn(&Options) -> Result<()>, &'static str);
 
 #[rustfmt::skip]
-const BENCHMARKS: [Benchmark; 18] = [
+const BENCHMARKS: [Benchmark; 19] = [
     ("workloads", "--count 6000 --rounds 3 --delay 0", workloads::workloads,
         "Python apps with results, logs, events, Django and workflows; on Redis also Taskiq and Dramatiq. \
          `--delay` adds microseconds to each round trip"),
     ("fleet", "--rounds 1", fleet::fleet,
         "how long tasks of 0.1 s and 12 s wait among four workers, and how soon new workers help"),
+    ("limits", "--count 2000 --backlog 100000 --unlimited 20000 --rounds 3", limits::limits,
+        "limits for the whole cluster: beside a lock with retries, a rate, a backlog under one key, tasks without limits"),
     ("hosted", "--count 40000 --rounds 3 --seconds 60", noop::hosted,
         "a Python app on RabbitMQ: speed, latency when idle and at 100 tasks/s, start, memory"),
     ("throughput", "--count 40000 --rounds 3", noop::throughput,

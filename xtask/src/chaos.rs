@@ -3,6 +3,7 @@
 mod beat;
 mod cluster;
 mod fault;
+mod limits;
 mod round;
 mod site;
 mod workers;
@@ -84,7 +85,12 @@ impl Plan {
                     let names = Broker::NAMES.into_iter().chain(Cloud::NAMES).chain([cluster::NAME]);
                     plan.brokers = names.filter(|name| name == value).collect();
                 }
-                _ => bail!("{USAGE}\n       {}\n       {}", beat::USAGE, workers::USAGE),
+                _ => bail!(
+                    "{USAGE}\n       {}\n       {}\n       {}",
+                    beat::USAGE,
+                    limits::USAGE,
+                    workers::USAGE
+                ),
             }
         }
         let has_faults =
@@ -107,10 +113,14 @@ impl Plan {
 /// # Errors
 /// When a server or a worker does not start.
 pub fn chaos(args: &[&str]) -> Result<ExitCode> {
-    if let [form @ ("--beat" | "--workers"), args @ ..] = args {
+    if let [form @ ("--beat" | "--limits" | "--workers"), args @ ..] = args {
         let python = setup()?;
         build()?;
-        let play = if *form == "--beat" { beat::play } else { workers::play };
+        let play = match *form {
+            "--beat" => beat::play,
+            "--limits" => limits::play,
+            _ => workers::play,
+        };
         return Ok(if play(args, &python)? { ExitCode::SUCCESS } else { ExitCode::FAILURE });
     }
     let plan = Plan::parse(args)?;

@@ -160,6 +160,7 @@ async fn no_evicted_key_makes_redis_hang() {
         redis.cli(&["FLUSHALL"]);
         let mut worker = Worker::new(&Store::new(&redis.url(0)).unwrap(), 2, 0);
         worker.send("a1 a2 b1 b2 b3 b4").await;
+        worker.take(1).await;
         assert_eq!(redis.cli(&["DEL", &format!("celeriac.limits.{evicted}")]).trim(), "1");
         worker.take(9).await;
         worker.send("c1").await;

@@ -1,4 +1,4 @@
-"""Tasks with limits for the whole cluster. Each notes its start and its end, and may wait for some seconds or a file."""
+"""Tasks with limits for the whole cluster. Each notes its start and end, and may wait a while or for a file."""
 
 import json
 import os

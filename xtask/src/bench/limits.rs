@@ -1,0 +1,95 @@
+//! Limits for the whole cluster, on RabbitMQ with a store in Redis, beside Celery with a lock in Redis.
+
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use celeriac_testkit::{Process, Python, RabbitMq, Redis, TempDir};
+
+use super::cpu;
+use super::driver::{Figures, Row, run};
+use super::options::Options;
+use super::programs::{build_as_pip, celery};
+use crate::files::workspace_file;
+
+const DEADLINE: Duration = Duration::from_secs(600);
+
+/// Who runs the tasks, and the variant of `limitsapp.py`.
+#[derive(Clone, Copy)]
+enum Contender {
+    Celery(&'static str),
+    Celeriac(&'static str),
+    WithoutStore,
+}
+
+/// The name of a row, its numbers of workers and of processes in each, and the option with its number of tasks.
+type Scenario = (&'static str, usize, &'static str, &'static str);
+
+pub fn limits(options: &Options) -> Result<()> {
+    use Contender::{Celeriac, Celery, WithoutStore};
+    let (celeriac, server) = (&build_as_pip()?, &RabbitMq::start_plain());
+    let row = |scenario: Scenario, contenders: Vec<(&str, Contender)>| {
+        let count: u32 = options.get(scenario.3)?;
+        anyhow::Ok(Row::new(scenario.0, contenders, move |contender| {
+            round(server, celeriac, *contender, scenario, count)
+        }))
+    };
+    let contending = [
+        ("Celery, retry after 1 s", Celery("1")),
+        ("Celery, retry after 0.1 s", Celery("0.1")),
+        ("celeriac", Celeriac("global")),
+    ];
+    let rows = vec![
+        row(("bursts", 2, "4", "--count"), contending.into())?,
+        row(("four-keys", 2, "4", "--count"), contending.into())?,
+        row(("rate", 2, "2", "--count"), vec![("global_rate_limit=50", Celeriac("global"))])?.once(),
+        row(("backlog", 1, "2", "--backlog"), vec![("celeriac", Celeriac("-"))])?.once(),
+        row(
+            ("unlimited", 1, "2", "--unlimited"),
+            vec![
+                ("without a store", WithoutStore),
+                ("with a store", Celeriac("-")),
+                ("while others wait", Celeriac("backlog")),
+            ],
+        )?,
+    ];
+    run(options, rows)
+}
+
+fn round(
+    server: &RabbitMq,
+    celeriac: &Path,
+    contender: Contender,
+    scenario: Scenario,
+    count: u32,
+) -> Result<Figures> {
+    let ((row, workers, processes, _), vhost, redis, dir) =
+        (scenario, server.vhost(), Redis::start(), TempDir::new());
+    let (program, variant, store) = match contender {
+        Contender::Celery(variant) => (None, variant, String::new()),
+        Contender::Celeriac(variant) => (Some(celeriac), variant, redis.url(1)),
+        Contender::WithoutStore => (Some(celeriac), "-", String::new()),
+    };
+    dir.write("limitsapp.py", workspace_file("benches/limits/limitsapp.py"));
+    let start = |command: &mut Command| {
+        command.current_dir(dir.path()).env("CELERY_BROKER_URL", vhost.url());
+        Process::start(command.env("REDIS", redis.url(0)).env("CELERIAC_LIMITS_URL", &store))
+    };
+    let client = start(Python::find().command().args(["limitsapp.py", row, variant, &count.to_string()]));
+    client.wait_for_line("sent", DEADLINE);
+    let options = ["-A", "limitsapp", "worker", "-l", "warning", "-c", processes, "-n"];
+    let workers: Vec<_> =
+        (0..workers).map(|number| start(celery(program).args(options).arg(format!("w{number}@h")))).collect();
+    let memory = |line| {
+        client.wait_for_line(line, DEADLINE);
+        cpu::resident(cpu::messaging(workers[0].id())).unwrap_or(f64::NAN)
+    };
+    let sizes =
+        if row == "backlog" { ["stored 0", "stored 1", "stored 2"].map(memory).into() } else { Vec::new() };
+    ensure!(client.wait(DEADLINE).success(), "the client failed:\n{}", client.log());
+    let figures: Vec<f64> = serde_json::from_str(client.stdout().lines().last().context("no figures")?)?;
+    let of_backlog = ["another key starts after: p50, ms", "most, ms", "MiB at a tenth", "at half", "at all"];
+    let names = if row == "backlog" { &of_backlog[..] } else { &["tasks/s"] };
+    Ok(names.iter().copied().zip(figures.into_iter().chain(sizes)).collect())
+}
