@@ -119,6 +119,12 @@ impl Limits {
         self.unique.as_ref().is_some_and(|unique| !unique.until_started)
     }
 
+    /// A field of the rate key that the concurrency key lacks. Calls with different rate keys then share a lane.
+    pub fn finer_rate_field(&self) -> Option<&str> {
+        let ((_, concurrency), (_, rate)) = self.concurrency.as_ref().zip(self.rate.as_ref())?;
+        rate.fields().find(|field| concurrency.fields().all(|shared| shared != *field))
+    }
+
     /// Whether the keys depend on the arguments.
     pub fn needs_arguments(&self) -> bool {
         self.concurrency.as_ref().is_some_and(|(_, key)| key.has_fields())

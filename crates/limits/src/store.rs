@@ -35,7 +35,11 @@ impl Store {
         if url.starts_with("sqlite:") {
             return Ok(Store(Arc::new(sqlite::Sqlite::new(url)?)));
         }
-        let reason = "expected redis://HOST/DB or sqlite:FILE; a Rust program needs the feature of that name";
+        let reason = if cfg!(all(feature = "redis", feature = "sqlite")) {
+            "expected redis://HOST/DB or sqlite:FILE"
+        } else {
+            "expected redis://HOST/DB or sqlite:FILE; a Rust program needs the feature of that name"
+        };
         Err(Error::new(&sanitize(url, "**"), reason))
     }
 

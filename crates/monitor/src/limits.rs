@@ -118,6 +118,9 @@ impl LimitsCommand {
         };
         let mut removal = Removal::new(client, store, filter, fate);
         let done = removal.run(|| is_stopping.get()).await;
+        if done.is_err() && removal.removed == 0 {
+            return done;
+        }
         let verb = if fate == Fate::Delete { "Deleted" } else { "Returned" };
         if self.json {
             json(

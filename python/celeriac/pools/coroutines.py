@@ -11,6 +11,7 @@ import contextvars
 import threading
 from collections.abc import Callable
 from concurrent.futures import CancelledError
+from functools import wraps
 from inspect import isawaitable
 from typing import Any
 
@@ -54,6 +55,7 @@ class Coroutines(Threads):
         super().update_tasks()
 
     def awaiting(self, run: Callable[..., Any]) -> Callable[..., Any]:
+        @wraps(run)
         def awaited(*args: Any, **kwargs: Any) -> Any:
             value = run(*args, **kwargs)
             job = getattr(self.current, "job", None)

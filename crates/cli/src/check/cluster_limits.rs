@@ -21,6 +21,11 @@ const REPLIES: Duration = Duration::from_millis(1500);
 
 pub async fn examine(worker: &Worker, process: &AppProcess, findings: &mut Findings) {
     let registry = worker.report.registry();
+    for warning in registry.blocking_limits() {
+        findings.about(Area::App, None).warning("limits", warning).advise(
+            "Add the field to concurrency_key, and cap the total by the concurrency of its queue's workers.",
+        );
+    }
     let Ok(Some(store)) = limit_store(&worker.report) else {
         if let Some(warning) = registry.unenforced_limits() {
             findings
@@ -34,8 +39,7 @@ pub async fn examine(worker: &Worker, process: &AppProcess, findings: &mut Findi
     let obeying = match within(process, store.list(Query::default())).await {
         Ok(listing) => listing.workers,
         Err(error) => {
-            let advice =
-                "Limited tasks wait until it works. Check the URL, and that the user may run scripts.";
+            let advice = "Limited tasks wait until it works. Check the URL, and the rights of the user.";
             return about.error("connection", error).advise(advice);
         }
     };

@@ -57,7 +57,15 @@ impl Template {
     }
 
     pub(super) fn has_fields(&self) -> bool {
-        self.parts.iter().any(|part| matches!(part, Part::Field(_)))
+        self.fields().next().is_some()
+    }
+
+    /// Its fields as they are written.
+    pub(super) fn fields(&self) -> impl Iterator<Item = &str> {
+        self.parts.iter().filter_map(|part| match part {
+            Part::Field(field) => Some(field.whole.as_str()),
+            Part::Text(_) => None,
+        })
     }
 
     pub(super) fn render(&self, arguments: &Arguments<'_>) -> Result<String, String> {

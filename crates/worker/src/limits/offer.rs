@@ -2,6 +2,7 @@
 
 use celeriac_broker::{Envelope, QueueKind};
 use celeriac_limits::{Keys, Offer, Rule, Source};
+use celeriac_protocol::codec::Foreign;
 use celeriac_protocol::{Map, Value};
 use uuid::Uuid;
 
@@ -63,7 +64,8 @@ pub(crate) async fn offer(consumer: &Consumer, info: &RequestInfo) -> Result<Off
         keys,
         rank: rank(consumer, info),
         expires_in: info.headers.expires.map(|expires| (expires - consumer.producer.now()).as_seconds_f64()),
-        overrides: None,
+        // The next step of a chain may arrive before its predecessor has given up the key.
+        overrides: info.headers.parent_id.clone(),
         message: message.into(),
     })
 }
@@ -72,7 +74,7 @@ async fn arguments(consumer: &Consumer, info: &RequestInfo) -> Result<(Vec<Value
     let unreadable = |error: String| NoOffer::Unfit(format!("its arguments cannot be read: {error}"));
     let codec = consumer.codec.as_deref();
     if !codec.is_some_and(|codec| is_needed(codec, &info.body.content_type)) {
-        match info.body.decode_lazily(&consumer.settings.accept) {
+        match info.body.decode_lazily(&consumer.settings.accept.with_foreign(Foreign::Keep)) {
             Ok(body) => return Ok((body.args, body.kwargs)),
             Err(error) if codec.is_none() => return Err(unreadable(error.to_string())),
             // The app's serializer may read more than Rust's.

@@ -173,6 +173,19 @@ impl Registry {
         Some(format!("celeriac_limits_url is not set, so the limits of these tasks have no effect: {names}"))
     }
 
+    /// A warning for each task whose calls may wait for the rate of another key.
+    #[doc(hidden)]
+    pub fn blocking_limits(&self) -> Vec<String> {
+        let warning = |name: &str| {
+            let field = self.tasks[name].limits.as_ref().ok()?.as_ref()?.finer_rate_field()?;
+            Some(format!(
+                "task {name}: global_rate_key has {{{field}}} and concurrency_key has not, so a call that waits for its \
+                 rate delays those of other rate keys"
+            ))
+        };
+        self.limited().into_iter().filter_map(warning).collect()
+    }
+
     fn limited(&self) -> Vec<&str> {
         self.names().into_iter().filter(|name| !matches!(self.tasks[*name].limits, Ok(None))).collect()
     }

@@ -65,6 +65,7 @@ impl Assembly {
         if let Some(warning) = self.registry.unenforced_limits().filter(|_| self.limits.is_none()) {
             tracing::warn!("{warning}");
         }
+        self.registry.blocking_limits().iter().for_each(|warning| tracing::warn!("{warning}"));
         self.suit_control_broker();
         let settings = Arc::new(self.settings.clone());
         let traffic = Arc::<ClusterTraffic>::default();

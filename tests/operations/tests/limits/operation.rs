@@ -90,7 +90,11 @@ fn the_worker_and_the_check_warn_of_what_defeats_the_limits() {
         "--maxmemory-policy",
         "allkeys-lru",
     ]);
-    let project = Project::on_rabbitmq(&format!("{APP}\n@limited(concurency_limit=1)\ndef typo(self): pass"));
+    let project = Project::on_rabbitmq(&format!(
+        "{APP}\n@limited(concurency_limit=1)\ndef typo(self): pass
+@limited(concurrency_limit=9, global_rate_limit=1, global_rate_key='{{user}}')\ndef mixed(self, user): pass"
+    ));
+    let finer = "task proj.mixed: global_rate_key has {user} and concurrency_key has not";
     let unset =
         "celeriac_limits_url is not set, so the limits of these tasks have no effect: proj.ending, proj.late";
     let (_, checked) = run(&project, "check");
@@ -101,6 +105,7 @@ fn the_worker_and_the_check_warn_of_what_defeats_the_limits() {
     );
     let without = project.limited_worker("without", "2");
     assert!(without.log().contains(unset));
+    assert!(checked.contains(finer) && without.log().contains(finer), "{checked}");
     project.in_app("for label in 'ab': sync.delay(label, waits=True)");
     project.started(2);
     ["a", "b"].iter().for_each(|label| project.release(label));

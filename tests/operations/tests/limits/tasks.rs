@@ -4,7 +4,7 @@ use celeriac::{App, TaskError};
 use celeriac_testkit::eventually;
 
 use super::{URL, on_each, on_rabbitmq, on_redis};
-use crate::project::{DEADLINE, Project, stop};
+use crate::project::{DEADLINE, Program, Project, stop};
 
 /// The starts of the tasks, in seconds.
 fn times(project: &Project, count: usize) -> Vec<f64> {
@@ -143,6 +143,30 @@ for part in once.s('part'), once.s('step') | collect.s():
         assert_eq!(project.in_app("print(outcome(once.delay('third')))"), "'third'");
         stop(&worker);
     });
+}
+
+#[test]
+fn neither_the_next_step_nor_a_call_with_other_surrogates_is_a_duplicate() {
+    on_each(|project| {
+        let worker = project.limited_worker("only", "4");
+        project.in_app(r"for key in '\udc80', '\udc81': once.delay('file', key, waits=True)");
+        project.started(2);
+        project.release("file");
+        let steps = "print(outcome(chain(once.si(f'step{number}') for number in range(10))()))";
+        assert_eq!(project.in_app(steps), "'step9'");
+        stop(&worker);
+    });
+}
+
+#[test]
+fn keys_find_positional_arguments_in_the_pool_asyncio() {
+    let project = on_redis();
+    let worker = project.worker(Program::Celeriac, &["-P", "asyncio", "--without-mingle"]);
+    project.in_app("sync.delay('first', 'b', True)");
+    project.started(1);
+    assert_eq!(project.keys("")["keys"][0]["name"], "concurrency:crm:b");
+    project.release("first");
+    stop(&worker);
 }
 
 #[test]
