@@ -1,7 +1,7 @@
 """Decides by the result store how a task has ended whose own process cannot say it.
 
 Its whole worker has died (`crates/worker/src/recovery.rs`), or its child has sent a result and gone on
-(`fast/deferred.py`).
+(`fast/deferred.py`), or its worker has not given up its unique key yet.
 """
 
 from __future__ import annotations
@@ -84,6 +84,10 @@ def confirm(worker: Any, name: str, task_id: str, call: tuple[Any, ...]) -> bool
             if not redis_results.complete_chord(task.backend, context, meta["result"]):
                 raise BlockingIOError("the child is counting this part")
     return True
+
+
+def has_ended(backend: Any, task_id: str) -> bool:
+    return outage.can_be_asked(backend) and stored(backend, task_id)["status"] in states.READY_STATES
 
 
 def stored(backend: Any, task_id: str) -> Any:

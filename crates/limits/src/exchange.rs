@@ -128,7 +128,7 @@ pub struct Offer {
     /// The time until it expires.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub expires_in: Option<f64>,
-    /// The id of a task whose lock does not count: the one that has sent it, or a revoked one.
+    /// The id of a task whose lock does not count: it has sent this one, has ended, or is revoked.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub overrides: Option<String>,
     /// What the worker that takes it gets.

@@ -156,6 +156,9 @@ class Requests:
     def on_confirm(self, name: str, task_id: str, *call: Any) -> bool:
         return verdict.confirm(self.worker, name, task_id, call)
 
+    def on_ended(self, name: str, task_id: str) -> bool:
+        return verdict.has_ended(self.worker.app.tasks[name].backend, task_id)
+
     def on_control(self, name: str, arguments: dict[str, Any]) -> Any:
         worker = self.worker
         panel = AttributeDict(app=worker.app, hostname=worker.hostname, consumer=worker.consumer, tset=set)

@@ -232,6 +232,11 @@ impl MainProcess {
         Ok(self.ask(|seq| messages::confirm(seq, call)).await?.is_true())
     }
 
+    /// Whether the store has a final state of a task.
+    pub(crate) async fn has_ended(&self, name: &str, id: &str) -> Result<bool, HostError> {
+        Ok(self.ask(|seq| messages::ended(seq, name, id)).await?.is_true())
+    }
+
     /// Runs a remote control command and returns its reply.
     ///
     /// # Errors

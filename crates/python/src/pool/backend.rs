@@ -97,6 +97,10 @@ impl<R: HoldsRequests> Backend for AppBackend<R> {
         Ok(has_failed)
     }
 
+    async fn has_ended(&self, task: &str, id: &str) -> bool {
+        self.main.has_ended(task, id).await.unwrap_or(false)
+    }
+
     fn has_outage(&self) -> bool {
         self.main.children().iter().any(|(_, child)| child.reported().has_outage)
     }

@@ -5,6 +5,7 @@
 //! broker gets a moment to fill the slot of a long task from the store.
 
 mod demand;
+mod holders;
 mod offers;
 
 use std::collections::BTreeSet;
@@ -17,6 +18,7 @@ use tokio::sync::oneshot::{self, error::TryRecvError};
 use tokio::time::{Instant, sleep_until, timeout};
 
 use self::demand::Demand;
+use self::holders::Holders;
 use self::offers::{Offers, Pending};
 use super::prefetch::usual_count;
 use super::receive::{Received, Receiver};
@@ -172,12 +174,12 @@ impl Admission {
         } else if flight.offered > 0 {
             self.refusals = refusals();
         }
+        let mut holders = Holders::new(&self.consumer, SLOW);
         for verdict in answer.verdicts.into_iter().take(flight.offered) {
             let Some(mut pending) = self.offers.pop() else { break };
             match verdict {
                 Verdict::Stored => pending.request.ack_for_copy(),
-                // That task will not run.
-                Verdict::Duplicate(id) if self.consumer.revokes.contains(&id) => {
+                Verdict::Duplicate(id) if holders.is_over(&pending.offer.source.task, &id).await => {
                     pending.offer.overrides = Some(id);
                     self.offers.push(pending);
                 }

@@ -60,6 +60,12 @@ pub trait Backend: Send + Sync {
         Ok(true)
     }
 
+    /// Whether the result store has a final state of this call of a task. False if it cannot say.
+    #[doc(hidden)]
+    async fn has_ended(&self, _task: &str, _id: &str) -> bool {
+        false
+    }
+
     /// Whether tasks or their results wait for a result store that is unreachable.
     #[doc(hidden)]
     fn has_outage(&self) -> bool {

@@ -244,6 +244,10 @@ impl Backend for Tracer {
         self.end_workflow(ended, &message.body, &meta).await;
     }
 
+    async fn has_ended(&self, _task: &str, id: &str) -> bool {
+        self.stored(id).await.is_ok_and(|meta| meta.is_some_and(|meta| meta.state.is_ready()))
+    }
+
     async fn mark_revoked(&self, id: &str) -> Result<(), String> {
         mark_revoked(&self.store, id).await.map_err(|error| error.to_string())
     }

@@ -3,7 +3,7 @@
 use celeriac::{App, TaskError};
 use celeriac_testkit::eventually;
 
-use super::{URL, on_each, on_rabbitmq, on_redis};
+use super::{APP, URL, on_each, on_rabbitmq, on_redis};
 use crate::project::{DEADLINE, Program, Project, stop};
 
 /// The starts of the tasks, in seconds.
@@ -156,6 +156,19 @@ fn neither_the_next_step_nor_a_call_with_other_surrogates_is_a_duplicate() {
         assert_eq!(project.in_app(steps), "'step9'");
         stop(&worker);
     });
+}
+
+#[test]
+fn a_task_whose_result_is_stored_holds_no_key() {
+    let lingering = "import celery.signals
+@celery.signals.task_postrun.connect
+def linger(task, task_id, **_): work(task, 'hook', waits=task_id == 'first')";
+    let project = Project::on_redis(&format!("{APP}\n{lingering}")).with(URL, "sqlite:limits.db");
+    let worker = project.limited_worker("only", "2");
+    let calls = "print(outcome(once.apply_async(['first'], task_id='first')), outcome(once.delay('second')))";
+    assert_eq!(project.in_app(calls), "'first' 'second'");
+    project.release("hook");
+    stop(&worker);
 }
 
 #[test]

@@ -225,6 +225,12 @@ pub fn lost(seq: u64, call: &Call<'_>, why: Lost<'_>) -> Writer {
     writer
 }
 
+pub fn ended(seq: u64, name: &str, id: &str) -> Writer {
+    let mut writer = Writer::new();
+    writer.tuple(4).str("ended").uint(seq).str(name).str(id);
+    writer
+}
+
 pub fn verdict(seq: u64, call: &Call<'_>, reason: &str) -> Writer {
     let mut writer = Writer::new();
     writer.tuple(9).str("verdict").uint(seq).str(reason).str(call.name).str(call.id);
