@@ -34,7 +34,9 @@ pub async fn ack_through_several_queues(fixture: &impl Fixture) {
         send(&connection, &a, number).await;
         send(&connection, &b, number).await;
     }
-    let deliveries = consumer.take(6).await;
+    let mut deliveries = consumer.take(6).await;
+    // Only the deliveries of one queue reach the inbox in order.
+    deliveries.sort_by_key(|delivery| delivery.tag);
     assert_eq!(deliveries.iter().map(|delivery| delivery.tag).collect::<Vec<_>>(), [1, 2, 3, 4, 5, 6]);
     let mut kept: Vec<String> = vec![body(&deliveries[1]), body(&deliveries[4]), body(&deliveries[5])];
     consumer.settle(&[Settlement::Requeue(2), Settlement::AckThrough(4)]).await;
