@@ -130,12 +130,14 @@ impl Scheduler {
         term: &Term,
         ledger: &dyn Ledger,
         rows: Rows,
+        has_paused: bool,
         stop: &Stop,
     ) -> Result<Duration, Error> {
         standby::restore(&mut self.timetable, ledger, rows).await?;
         store(ledger, self.timetable.load(now())).await?;
         self.show();
-        if let Some(end) = self.timetable.backup.recovers_until(now()) {
+        // A policy may drop the ledger in each pause, because nobody holds it then.
+        if let Some(end) = self.timetable.backup.recovers_until(now()).filter(|_| !has_paused) {
             return Ok(until(end, now()));
         }
         let since = Instant::now();
@@ -312,6 +314,7 @@ impl Scheduler {
 #[async_trait]
 impl Duty for Scheduler {
     async fn perform(&mut self, term: &Arc<Term>, stop: &Stop) -> Result<(), Error> {
+        let mut least = Duration::ZERO;
         loop {
             let too_late = async {
                 stop.requested().await;
@@ -322,13 +325,13 @@ impl Duty for Scheduler {
                 error = term.ended() => return Err(error),
                 () = too_late => return Ok(()),
             };
-            let ended = self.take_turn(term, &*ledger, rows, stop).await;
+            let ended = self.take_turn(term, &*ledger, rows, !least.is_zero(), stop).await;
             let has_stopped = stop.is_requested();
             if has_stopped && ended.is_ok() {
                 let _ = store(&*ledger, vec![self.timetable.sign_off(now())]).await; // otherwise it times out
             }
             ledger.release().await;
-            let least = ended?;
+            least = ended?;
             if has_stopped {
                 return Ok(());
             }

@@ -171,6 +171,25 @@ impl Trial {
         let third = self.worker("third", "classic");
         third.wait_for_line(cause, DEADLINE);
         third.wait_for_line(" succeeded ", DEADLINE);
+        if !cause.contains("expires") {
+            self.sends_after_a_loss(&third);
+        }
+    }
+
+    /// The policy drops the restored ledger again, while the leader leaves it to the backups of others.
+    fn sends_after_a_loss(&self, leader: &Process) {
+        let sends = |what| {
+            let runs = || leader.log().matches(" succeeded ").count();
+            let before = runs();
+            eventually(DEADLINE, what, || (runs() > before + 2).then_some(()));
+        };
+        sends("runs before the loss");
+        let queues = rabbitmq().management(&self.path("queues", ""));
+        let mut names = queues.as_array().unwrap().iter().filter_map(|queue| queue["name"].as_str());
+        let ledger = names.find(|name| name.contains(".beat.periodic.") && !name.ends_with(".leader"));
+        rabbitmq().delete(&self.path("queues", ledger.unwrap()));
+        leader.wait_for_line("Restoring them", DEADLINE);
+        sends("runs after the loss");
     }
 
     fn is_refused(&self, limits: &Value, cause: &str, is_checked: bool) {
