@@ -13,6 +13,7 @@ mod callbacks;
 mod consumed_queues;
 mod consumers;
 mod consuming_channel;
+mod credit;
 mod deliveries;
 mod exact;
 

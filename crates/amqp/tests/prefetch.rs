@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use celeriac_broker::{
-    Address, Connection, Delivery, Event, Inbox, Prefetch, Queue, QueueKind, Session, Settlement,
-    Subscription, Topology,
+    Address, Connection, Delivery, Event, ExactPrefetch, Inbox, Prefetch, Queue, QueueKind, Session,
+    Settlement, Subscription, Topology,
 };
 use celeriac_protocol::Message;
 use celeriac_testkit::Vhost;
@@ -117,6 +117,37 @@ async fn the_order_is_kept_while_some_tasks_wait() {
             session.exempt_from_prefetch(&[(delivery.queue, 1)]).await.unwrap();
         } else {
             session.settle(&[Settlement::Ack(delivery.tag)]).await.unwrap();
+        }
+    }
+    connection.close().await;
+}
+
+/// A quorum queue would take back what is on its way to a consumer that ends, count that, and put it at its end.
+#[tokio::test]
+async fn a_quorum_queue_delivers_once_and_in_order_while_its_consumers_change() {
+    let (_vhost, connection) = vhost().await;
+    declare(&connection, Queue { kind: QueueKind::Quorum, ..Queue::new("row") }).await;
+    send(&connection, "row", 300).await;
+    let (session, mut inbox) = consume(&connection, "row", Prefetch::Queue(4)).await;
+    let room_until = |last_tag| {
+        let mut limit = ExactPrefetch::default();
+        (limit.last_tag, limit.pausable, limit.for_others) = (last_tag, ["row".to_owned()].into(), 4);
+        limit
+    };
+    for number in 0..300 {
+        let delivery = next(&mut inbox).await;
+        assert_eq!((&*delivery.message.body, delivery.redelivered), (number.to_string().as_bytes(), false));
+        let (ack, tag) = ([Settlement::Ack(delivery.tag)], delivery.tag);
+        // Each acknowledgement causes a delivery, and a lower limit or another kind of limit follows at once.
+        match number % 20 {
+            0..5 => session.settle(&ack).await.unwrap(),
+            _ => session.settle_exactly(&ack, &room_until(tag + 8)).await.unwrap(),
+        }
+        if number % 5 == 4 {
+            match number % 20 {
+                19 => session.set_prefetch(Prefetch::Queue(4)).await.unwrap(),
+                _ => session.settle_exactly(&[], &room_until(tag + 1)).await.unwrap(),
+            }
         }
     }
     connection.close().await;

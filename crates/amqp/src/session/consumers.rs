@@ -19,7 +19,8 @@ use std::sync::atomic::Ordering;
 use celeriac_broker::Subscription;
 use tokio::sync::oneshot;
 
-use super::deliveries::{DeliverySorter, Unsettled};
+use super::credit::Credit;
+use super::deliveries::DeliverySorter;
 
 /// More slots than any limit, with space to add some of them.
 const UNLIMITED: usize = usize::MAX / 8;
@@ -52,8 +53,7 @@ pub(super) struct Consumer {
     pub limit: u16,
     /// The number of unsettled deliveries that are exempt from the limit.
     pub exempt: usize,
-    /// Only known under an exact limit.
-    pub unsettled: Option<Arc<Unsettled>>,
+    pub credit: Arc<Credit>,
     /// Completes when all its deliveries are in the inbox.
     pub drained: oneshot::Receiver<()>,
 }

@@ -14,7 +14,8 @@ use tokio::sync::{Mutex, mpsc, oneshot};
 
 use super::consumed_queues::ConsumedQueues;
 use super::consumers::{Consumer, Consumers, Step};
-use super::deliveries::{LastTag, Unsettled, forward};
+use super::credit::Credit;
+use super::deliveries::{LastTag, forward};
 use crate::close_reason::lost;
 use crate::convert;
 use crate::io::{self, OnIo};
@@ -108,22 +109,16 @@ impl ConsumingChannel {
         loop {
             let step = self.queues.lock().get(queue).and_then(|consumers| consumers.next_step(limits.wanted));
             match step {
-                Some(Step::Start(limit)) => self.start(limits, queue, limit, None).await?,
+                Some(Step::Start(limit)) => drop(self.start(limits, queue, limit).await?),
                 Some(Step::Cancel(tag)) => self.cancel(queue, &tag).await?,
                 None => return Ok(()),
             }
         }
     }
 
-    async fn start(
-        &self,
-        limits: &mut Limits,
-        queue: &str,
-        limit: u16,
-        unsettled: Option<Arc<Unsettled>>,
-    ) -> Result<(), Error> {
+    async fn start(&self, limits: &mut Limits, queue: &str, limit: u16) -> Result<Arc<Credit>, Error> {
         let Some((subscription, sorter)) = self.queues.lock().get(queue).map(Consumers::starting) else {
-            return Ok(());
+            return Ok(Arc::default());
         };
         let tag = format!("celeriac-{}", self.next_consumer.fetch_add(1, Ordering::Relaxed));
         let mut arguments = BasicConsumeArguments::new(queue, &tag);
@@ -140,13 +135,14 @@ impl ConsumingChannel {
             self.ask("basic.consume", async |channel| channel.basic_consume_rx(arguments).await).await?;
         let (draining, drained) = oneshot::channel();
         let name: Arc<str> = queue.into();
+        let credit = Arc::new(Credit::new(if subscription.no_ack { 0 } else { limit }));
         let consumer =
-            Consumer { tag, queue: name.clone(), limit, exempt: 0, unsettled: unsettled.clone(), drained };
+            Consumer { tag, queue: name.clone(), limit, exempt: 0, credit: credit.clone(), drained };
         if let Some(consumers) = self.queues.lock().get_mut(queue) {
             consumers.started(consumer);
         }
-        io::spawn(forward(deliveries, name, sorter, self.last_tag.clone(), unsettled, events, draining));
-        Ok(())
+        io::spawn(forward(deliveries, name, sorter, self.last_tag.clone(), credit.clone(), events, draining));
+        Ok(credit)
     }
 
     async fn cancel(&self, queue: &str, tag: &str) -> Result<(), Error> {
@@ -235,6 +231,9 @@ impl ConsumingChannel {
     }
 
     pub async fn settle(self: &Arc<Self>, settlements: &[Settlement]) -> Result<(), Error> {
+        for consumer in self.queues.lock().values().flat_map(Consumers::running) {
+            consumer.credit.settle(settlements);
+        }
         // The broker does not answer these, but the socket may be full.
         self.ask("basic.ack", async |channel| settle(channel, settlements).await).await?;
         if self.queues.have_ended() {

@@ -1,13 +1,13 @@
 //! Moves deliveries from the client library to the inbox of the session.
 
-use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use amqprs::channel::ConsumerMessage;
-use celeriac_broker::{Delivery, Event, Settlement};
-use tokio::sync::{mpsc, oneshot, watch};
+use celeriac_broker::{Delivery, Event};
+use tokio::sync::{mpsc, oneshot};
 
+use super::credit::Credit;
 use crate::convert;
 use crate::lock::lock;
 
@@ -30,50 +30,6 @@ impl DeliverySorter {
     }
 }
 
-/// The tags of a consumer's unsettled deliveries.
-#[derive(Default)]
-pub(super) struct Unsettled {
-    tags: Mutex<BTreeSet<u64>>,
-    /// The number of all its deliveries.
-    delivered: watch::Sender<usize>,
-}
-
-impl Unsettled {
-    pub fn len(&self) -> usize {
-        lock(&self.tags).len()
-    }
-
-    pub fn has_had_any(&self) -> bool {
-        *self.delivered.borrow() > 0
-    }
-
-    /// Waits until the consumer has had so many deliveries.
-    pub async fn reaches(&self, count: usize) {
-        let _ = self.delivered.subscribe().wait_for(|delivered| *delivered >= count).await;
-    }
-
-    pub fn settle(&self, settlements: &[Settlement]) {
-        let mut tags = lock(&self.tags);
-        for settlement in settlements {
-            match *settlement {
-                Settlement::AckThrough(last) => tags.retain(|tag| *tag > last),
-                Settlement::Ack(tag)
-                | Settlement::Keep(tag)
-                | Settlement::Requeue(tag)
-                | Settlement::Reject(tag) => {
-                    tags.remove(&tag);
-                }
-            }
-        }
-    }
-
-    fn add(&self, messages: &[ConsumerMessage]) {
-        lock(&self.tags)
-            .extend(messages.iter().filter_map(|message| Some(message.deliver.as_ref()?.delivery_tag())));
-        self.delivered.send_modify(|delivered| *delivered += messages.len());
-    }
-}
-
 /// Passes on the deliveries of one consumer until it is cancelled. The receiver of `_drained` completes when
 /// this ends.
 pub(super) async fn forward(
@@ -81,7 +37,7 @@ pub(super) async fn forward(
     queue: Arc<str>,
     sorter: Arc<DeliverySorter>,
     last_tag: LastTag,
-    unsettled: Option<Arc<Unsettled>>,
+    credit: Arc<Credit>,
     events: mpsc::UnboundedSender<Event>,
     _drained: oneshot::Sender<()>,
 ) {
@@ -90,9 +46,7 @@ pub(super) async fn forward(
         if let Some(last) = batch.last().and_then(|message| message.deliver.as_ref()) {
             last_tag.fetch_max(last.delivery_tag(), Ordering::Relaxed);
         }
-        if let Some(unsettled) = &unsettled {
-            unsettled.add(&batch);
-        }
+        credit.spend(batch.iter().filter_map(|message| Some(message.deliver.as_ref()?.delivery_tag())));
         let mut received = batch.drain(..).filter_map(|message| read(message, &queue));
         let is_open = if sorter.has_several_consumers.load(Ordering::Relaxed) {
             sorter.buffer().extend(received);

@@ -19,27 +19,14 @@ fn exact(queues: &Queues) -> impl Iterator<Item = (&String, &Consumers)> {
     queues.iter().filter(|(_, consumers)| consumers.is_exact && consumers.is_wanted)
 }
 
-fn credit(consumer: &Consumer) -> u64 {
-    let unsettled = consumer.unsettled.as_ref().map_or(0, |unsettled| unsettled.len());
-    u64::from(consumer.limit).saturating_sub(unsettled as u64)
-}
-
-/// Call it before the settlements are sent.
-pub(super) fn settle(queues: &Queues, settlements: &[Settlement]) {
-    let consumers = exact(queues).flat_map(|(_, consumers)| consumers.running());
-    consumers
-        .filter_map(|consumer| consumer.unsettled.as_ref())
-        .for_each(|unsettled| unsettled.settle(settlements));
-}
-
-/// The queue and the tag of a consumer that has to end.
-pub(super) fn surplus(queues: &Queues, room: u64) -> Option<(String, String)> {
+/// The queue and the tag of a consumer that has to end before these settlements are sent.
+pub(super) fn surplus(queues: &Queues, settlements: &[Settlement], room: u64) -> Option<(String, String)> {
     let are_several = exact(queues).count() > 1;
-    let has_delivered =
-        |consumer: &&Consumer| consumer.unsettled.as_ref().is_some_and(|tags| tags.has_had_any());
+    let credit = |consumer: &Consumer| consumer.credit.after(settlements) as u64;
     exact(queues).find_map(|(queue, consumers)| {
         let running = consumers.running();
-        let ending = if are_several && let Some(used) = running.iter().find(has_delivered) {
+        let ending = if are_several && let Some(used) = running.iter().find(|one| one.credit.has_delivered())
+        {
             Some(used)
         } else if running.iter().map(credit).sum::<u64>() > room {
             running.iter().max_by_key(|consumer| credit(consumer))
@@ -54,7 +41,7 @@ pub(super) fn surplus(queues: &Queues, room: u64) -> Option<(String, String)> {
 /// The queues without credit, from the one behind `served` on, and the number of all queues.
 pub(super) fn paused(queues: &Queues, served: &str) -> (Vec<String>, usize) {
     let is_paused =
-        |(_, consumers): &(&String, &Consumers)| consumers.running().iter().all(|one| credit(one) == 0);
+        |(_, consumers): &(&String, &Consumers)| consumers.running().iter().all(|one| one.credit.left() == 0);
     let mut paused: Vec<String> = exact(queues).filter(is_paused).map(|(queue, _)| queue.clone()).collect();
     paused.sort_by(|one, other| (one.as_str() <= served, one).cmp(&(other.as_str() <= served, other)));
     (paused, exact(queues).count())

@@ -28,7 +28,7 @@ impl Queue {
                         queue: "q".into(),
                         limit: count,
                         exempt: 0,
-                        unsettled: None,
+                        credit: Arc::default(),
                         drained: oneshot::channel().1,
                     });
                 }
@@ -115,7 +115,7 @@ fn an_exclusive_consumer_ends_before_the_next_starts() {
         queue: "q".into(),
         limit: 4,
         exempt: 0,
-        unsettled: None,
+        credit: Arc::default(),
         drained,
     });
     assert_eq!(consumers.next_step(4), None);

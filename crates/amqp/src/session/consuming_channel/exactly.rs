@@ -7,12 +7,13 @@ use std::time::{Duration, Instant};
 use amqprs::channel::QueueDeclareArguments;
 use celeriac_broker::{Error, ExactPrefetch, Settlement};
 
-use super::super::deliveries::Unsettled;
 use super::super::exact;
 use super::{ConsumingChannel, Limits};
 
 /// How long a queue with messages may take to deliver them before the next queue gets the room.
 const HEAD_START: Duration = Duration::from_millis(50);
+/// The longest wait for the deliveries that are on their way to a consumer.
+const ON_THE_WAY: Duration = Duration::from_secs(5);
 /// For so long an empty queue is not counted again, or each short task would cost a request for every queue.
 const STAYS_EMPTY: Duration = Duration::from_millis(250);
 
@@ -20,6 +21,13 @@ const STAYS_EMPTY: Duration = Duration::from_millis(250);
 pub(in crate::session) struct Counts {
     pub messages: u32,
     pub consumers: u32,
+}
+
+impl Counts {
+    /// For a queue that the session consumes. A quorum queue that is too busy to count reports no consumers.
+    fn are_empty(&self) -> bool {
+        self.messages == 0 && self.consumers > 0
+    }
 }
 
 impl ConsumingChannel {
@@ -35,11 +43,10 @@ impl ConsumingChannel {
             self.pause_exactly(&pausable).await?;
             self.adapt_all(&mut limits, for_others).await?;
         }
-        exact::settle(&self.queues.lock(), settlements);
         loop {
-            let surplus = exact::surplus(&self.queues.lock(), self.room(&limits));
+            let surplus = exact::surplus(&self.queues.lock(), settlements, self.room(&limits));
             let Some((queue, tag)) = surplus else { break };
-            self.cancel(&queue, &tag).await?;
+            self.cancel_gently(&queue, &tag).await?;
         }
         if !settlements.is_empty() {
             self.settle(settlements).await?;
@@ -57,9 +64,25 @@ impl ConsumingChannel {
             }
         }
         for (queue, tag) in ending {
-            self.cancel(&queue, &tag).await?;
+            self.cancel_gently(&queue, &tag).await?;
         }
         Ok(())
+    }
+
+    /// Cancels a consumer when nothing is on its way to it: its credit is spent, or its queue is empty. A quorum queue would
+    /// take such a message back, count that as a delivery, and may put it at its end.
+    async fn cancel_gently(&self, queue: &str, tag: &str) -> Result<(), Error> {
+        let credit = self.queues.lock().get(queue).and_then(|consumers| {
+            Some(consumers.running().iter().find(|consumer| consumer.tag == tag)?.credit.clone())
+        });
+        // One that has never delivered waits at an empty queue, and a worker may have many of these.
+        if let Some(credit) = credit.filter(|credit| credit.has_delivered()) {
+            let deadline = Instant::now() + ON_THE_WAY;
+            while credit.left() > 0 && Instant::now() < deadline && !self.count(queue).await?.are_empty() {
+                let _ = tokio::time::timeout(HEAD_START, credit.is_spent()).await;
+            }
+        }
+        self.cancel(queue, tag).await
     }
 
     /// Takes one message at most, so that the caller also learns whether the broker refuses its other queues.
@@ -70,7 +93,7 @@ impl ConsumingChannel {
         if self.room(limits) == 0 {
             return Ok(());
         }
-        self.start(limits, queue, 1, Some(Arc::default())).await
+        self.start(limits, queue, 1).await.map(drop)
     }
 
     pub async fn count(&self, queue: &str) -> Result<Counts, Error> {
@@ -92,17 +115,15 @@ impl ConsumingChannel {
                 empty.push(queue);
                 continue;
             }
-            let (limit, unsettled) =
-                (limit.min(messages.try_into().unwrap_or(limit)), Arc::<Unsettled>::default());
-            self.start(limits, &queue, limit, Some(unsettled.clone())).await?;
-            let _ = tokio::time::timeout(HEAD_START, unsettled.reaches(limit.into())).await;
+            let credit = self.start(limits, &queue, limit.min(messages.try_into().unwrap_or(limit))).await?;
+            let _ = tokio::time::timeout(HEAD_START, credit.is_spent()).await;
             limits.served = queue;
         }
         for queue in empty {
             if let limit @ 1.. = exact::limit(self.room(limits), queues) {
                 // A quorum queue takes back what is on its way to a consumer that ends, and counts that as a delivery.
                 let limit = if queues > 1 { 1 } else { limit };
-                self.start(limits, &queue, limit, Some(Arc::default())).await?;
+                self.start(limits, &queue, limit).await?;
             }
         }
         Ok(())

@@ -1,0 +1,75 @@
+//! Counts how many more messages the broker may send to a consumer.
+
+use std::collections::VecDeque;
+use std::sync::Mutex;
+
+use celeriac_broker::Settlement;
+use tokio::sync::watch;
+
+use crate::lock::lock;
+
+/// The limit of a consumer less its unsettled deliveries. A consumer without a limit has none, and keeps no tags.
+#[derive(Default)]
+pub(super) struct Credit {
+    limit: usize,
+    /// In ascending order.
+    unsettled: Mutex<VecDeque<u64>>,
+    has_delivered: watch::Sender<bool>,
+}
+
+impl Credit {
+    pub fn new(limit: u16) -> Self {
+        Credit { limit: limit.into(), ..Credit::default() }
+    }
+
+    pub fn left(&self) -> usize {
+        self.after(&[])
+    }
+
+    /// What is left once these settlements are sent.
+    pub fn after(&self, settlements: &[Settlement]) -> usize {
+        let unsettled = lock(&self.unsettled);
+        if settlements.is_empty() {
+            return self.limit.saturating_sub(unsettled.len());
+        }
+        let mut unsettled = unsettled.clone();
+        remove(&mut unsettled, settlements);
+        self.limit.saturating_sub(unsettled.len())
+    }
+
+    pub fn has_delivered(&self) -> bool {
+        *self.has_delivered.borrow()
+    }
+
+    /// Waits until nothing is left.
+    pub async fn is_spent(&self) {
+        let _ = self.has_delivered.subscribe().wait_for(|_| self.left() == 0).await;
+    }
+
+    pub fn spend(&self, tags: impl Iterator<Item = u64>) {
+        if self.limit > 0 {
+            lock(&self.unsettled).extend(tags);
+            self.has_delivered.send_replace(true);
+        }
+    }
+
+    pub fn settle(&self, settlements: &[Settlement]) {
+        remove(&mut lock(&self.unsettled), settlements);
+    }
+}
+
+fn remove(tags: &mut VecDeque<u64>, settlements: &[Settlement]) {
+    for settlement in settlements {
+        match *settlement {
+            Settlement::AckThrough(last) => drop(tags.drain(..tags.partition_point(|tag| *tag <= last))),
+            Settlement::Ack(tag)
+            | Settlement::Keep(tag)
+            | Settlement::Requeue(tag)
+            | Settlement::Reject(tag) => {
+                if let Ok(index) = tags.binary_search(&tag) {
+                    tags.remove(index);
+                }
+            }
+        }
+    }
+}
