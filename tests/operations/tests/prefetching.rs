@@ -24,7 +24,9 @@ fn on_each_queue(settings: &str, test: impl Fn(&Project, &str) + Sync) {
                 .filter(|one| !one.is_empty())
                 .collect();
             let (project, test) = (project.with("SETTINGS", format!("{{{}}}", all.join(", "))), &test);
-            scope.spawn(move || test(&project, kind));
+            // A panic names its thread.
+            let thread = std::thread::Builder::new().name(format!("{kind} with {{{settings}}}"));
+            thread.spawn_scoped(scope, move || test(&project, kind)).unwrap();
         }
     });
 }
@@ -101,7 +103,13 @@ fn a_queue_that_cannot_be_paused_leaves_room_for_the_others() {
 
 /// Starts a worker with one process, which prefetches long tasks behind short ones.
 fn stall(project: &Project) -> Process {
-    project.in_app("for number in range(300): quick.delay(number)\nfor name in 'abcd': long.delay(name)");
+    // A quorum queue drops the messages that it has not stored when their channel closes.
+    project.in_app(
+        "for number in range(300): quick.delay(number)
+for name in 'abcd': long.delay(name)
+with app.producer_or_acquire() as used:
+    while used.channel.queue_declare('celery', passive=True).message_count < 304: time.sleep(0.01)",
+    );
     let first = worker(project, "first", &["-c", "1"]);
     project.wait_for_notes("long", 1);
     first

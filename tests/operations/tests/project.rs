@@ -169,6 +169,12 @@ impl Project {
     pub fn in_app(&self, script: &str) -> String {
         self.python(&format!("from proj import *\n{script}"))
     }
+
+    /// Runs a script that sends many tasks. A busy classic queue may lose the last ones of a client that exits without
+    /// closing its connection.
+    pub fn send(&self, script: &str) {
+        self.in_app(&format!("{script}\nwith app.producer_or_acquire() as used: used.connection.close()"));
+    }
 }
 
 /// The exit code and output of a command.

@@ -100,7 +100,7 @@ fn limited_tasks_wait_while_the_store_is_down_and_others_run() {
                 project.in_app("sync.delay('holder', waits=True)");
                 project.started(1);
                 store.kill();
-                project.in_app("for n in range(200): sync.delay(n)\nplain.delay('p')");
+                project.send("for n in range(200): sync.delay(n)\nplain.delay('p')");
                 assert_eq!(project.started(2), "holder p");
                 worker.wait_for_line("Cannot use the store of limits", DEADLINE);
                 store.restart();

@@ -66,7 +66,7 @@ fn the_command_the_monitor_and_the_metrics_show_holders_and_waiting_tasks() {
 fn waiting_tasks_return_to_their_queue_for_celerys_worker() {
     on_each(|project| {
         let worker = project.limited_worker("only", "2");
-        project.in_app("for n in range(251): sync.delay(str(n), waits=n == 0)");
+        project.send("for n in range(251): sync.delay(str(n), waits=n == 0)");
         project.wait_for_store(1, 250);
         project.started(1);
         let (code, refusal) = run(&project, "limits return");

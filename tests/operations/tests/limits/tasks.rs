@@ -19,7 +19,7 @@ fn times(project: &Project, count: usize) -> Vec<f64> {
 fn a_key_runs_in_order_and_its_backlog_delays_nobody() {
     on_each(|project| {
         let first = project.limited_worker("first", "2");
-        project.in_app(
+        project.send(
             "for n in range(300): sync.delay(f'a{n}', waits=n == 0)\nsync.delay('b', 'b')\nplain.delay('p')",
         );
         let mut started = project.wait_for_notes("started", 3);
@@ -43,7 +43,7 @@ fn a_key_runs_in_order_and_its_backlog_delays_nobody() {
 #[test]
 fn the_store_and_the_queue_take_turns_for_a_single_slot() {
     on_each(|project| {
-        project.in_app(
+        project.send(
             "for n in range(5): sync.delay(f'a{n}', waits=0.1)\nfor n in range(1500): plain.delay('p', 0.1)",
         );
         let worker = project.limited_worker("only", "1");
@@ -52,7 +52,7 @@ fn the_store_and_the_queue_take_turns_for_a_single_slot() {
         });
         stop(&worker);
 
-        project.in_app("app.control.purge()\nfor n in range(1500): sync.delay('a', waits=0.1)");
+        project.send("app.control.purge()\nfor n in range(1500): sync.delay('a', waits=0.1)");
         let worker = project.limited_worker("only", "1");
         eventually(DEADLINE, "the backlog", || {
             (project.keys("")["waiting"].as_u64() > Some(1000)).then_some(())
@@ -83,7 +83,7 @@ fn a_rate_holds_across_workers_and_for_tasks_with_an_eta() {
 fn tasks_that_wait_for_celerys_rate_limit_block_no_others() {
     let project = on_rabbitmq();
     let first = project.limited_worker("first", "1");
-    project.in_app("for n in range(1000): slow.delay(n)\nplain.delay('p')");
+    project.send("for n in range(1000): slow.delay(n)\nplain.delay('p')");
     assert_eq!(project.started(2), "0 p");
     let second = project.limited_worker("second", "1");
     assert_eq!(project.started(3), "0 p 1", "the rate is that of each worker");
