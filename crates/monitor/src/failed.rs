@@ -18,7 +18,7 @@ use self::output::summary;
 use self::selection::{Filter, Selection};
 use crate::app::Client;
 use crate::error::Error;
-use crate::terminal::{json, printable};
+use crate::terminal::{json, printable, until_stopped};
 use crate::text::counted;
 
 /// After this long, the command says what it waits for.
@@ -83,17 +83,8 @@ impl FailedCommand {
         out: &mut dyn Write,
         stop: impl Future<Output = ()>,
     ) -> Result<(), Error> {
-        let is_stopping = Cell::new(false);
-        let interrupted = async {
-            stop.await;
-            is_stopping.set(true);
-            // Time to finish one task, and to give the others back.
-            tokio::time::sleep(Duration::from_secs(2)).await;
-        };
-        tokio::select! {
-            done = self.read(client, out, &is_stopping) => done,
-            () = interrupted => Err(interruption()),
-        }
+        let done = until_stopped(stop, async |is_stopping| self.read(client, out, is_stopping).await);
+        done.await.unwrap_or_else(|| Err(interruption()))
     }
 
     async fn read(

@@ -5,7 +5,6 @@ pub mod removal;
 
 use std::cell::Cell;
 use std::io::{ErrorKind, Write};
-use std::time::Duration;
 
 use clap::{ArgGroup, Parser, Subcommand};
 
@@ -13,11 +12,8 @@ use self::keys::{Key, Keys, Task};
 use self::removal::{Fate, Filter, Removal};
 use crate::app::Client;
 use crate::error::Error;
-use crate::terminal::{json, printable, table};
+use crate::terminal::{json, printable, table, until_stopped};
 use crate::text::{NONE, count, counted, seconds};
-
-/// How long an interrupted command may take to finish its last tasks.
-const LAST: Duration = Duration::from_secs(3);
 
 /// Show or return the tasks that wait for their limits.
 #[derive(Debug, Parser)]
@@ -72,16 +68,10 @@ impl LimitsCommand {
         out: &mut dyn Write,
         stop: impl Future<Output = ()>,
     ) -> Result<(), Error> {
-        let (is_stopping, mut output) = (Cell::new(false), Vec::new());
-        let interrupted = async {
-            stop.await;
-            is_stopping.set(true);
-            tokio::time::sleep(LAST).await;
-        };
-        let done = tokio::select! {
-            done = self.answer(client, &is_stopping, &mut output) => done,
-            () = interrupted => Err(Error::Refused("interrupted".to_owned())),
-        };
+        let mut output = Vec::new();
+        let done =
+            until_stopped(stop, async |is_stopping| self.answer(client, is_stopping, &mut output).await);
+        let done = done.await.unwrap_or_else(|| Err(Error::Refused("interrupted".to_owned())));
         client.producer().close().await;
         match out.write_all(&output) {
             Err(error) if error.kind() != ErrorKind::BrokenPipe => Err(error.into()),

@@ -1,9 +1,31 @@
-//! Writes the output of the commands.
+//! What the commands share: their output, and their end at a signal.
 
+use std::cell::Cell;
 use std::io::Write;
+use std::time::Duration;
 
 use crate::error::Error;
 use crate::text::cut;
+
+/// How long an interrupted command may take to finish its current tasks, and to give the others back.
+const LAST: Duration = Duration::from_secs(3);
+
+/// Does some work, which learns of `stop` by its argument. Returns nothing if it does not end soon after that.
+pub async fn until_stopped<T>(
+    stop: impl Future<Output = ()>,
+    work: impl AsyncFnOnce(&Cell<bool>) -> T,
+) -> Option<T> {
+    let is_stopping = Cell::new(false);
+    let interrupted = async {
+        stop.await;
+        is_stopping.set(true);
+        tokio::time::sleep(LAST).await;
+    };
+    tokio::select! {
+        done = work(&is_stopping) => Some(done),
+        () = interrupted => None,
+    }
+}
 
 /// Writes rows in aligned columns.
 pub fn table(rows: Vec<Vec<String>>, out: &mut Vec<u8>) -> Result<(), Error> {
