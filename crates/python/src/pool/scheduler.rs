@@ -6,6 +6,8 @@
 //!   it is expected to finish within [`LOOKAHEAD`].
 //! - A child that has not answered for that long runs a long job. The jobs behind it are taken back, and other children
 //!   run them.
+//! - A pool of one process keeps the order, so its child has one packet at a time. While a packet is taken back from the
+//!   socket, the child could read the next.
 //! - The pools `threads`, `asyncio`, `gevent` and `eventlet` have one child, which gets every job that may run.
 //!
 //! | file | owns |
@@ -238,9 +240,13 @@ impl Scheduler {
     /// Gives waiting jobs to children that have room.
     fn assign(&mut self, now: Instant, actions: &mut Vec<Action>) {
         let mut packets: BTreeMap<ChildId, Vec<Token>> = BTreeMap::new();
+        let keeps_order = !self.kind.is_shared() && self.children.limit() == 1;
         while let Some((token, assignment)) = self.jobs.first_waiting() {
             let expected = self.durations.expected_if_short(&assignment.job.name);
             let Some((id, child)) = self.children.least_loaded(expected) else { break };
+            if keeps_order && !child.jobs.is_empty() && packets.is_empty() {
+                break;
+            }
             (assignment.child, assignment.expected) = (Some(id), expected);
             child.push(token, expected, now);
             child.schedule_check(id, &mut self.timers);
@@ -253,8 +259,8 @@ impl Scheduler {
             self.jobs.remove_first_waiting();
             let packet = packets.entry(id).or_default();
             packet.push(token);
-            if self.kind.is_shared() && packet.len() == MAX_PACKET {
-                break; // the next turn knows whether the socket has room for more
+            if (keeps_order || self.kind.is_shared()) && packet.len() == MAX_PACKET {
+                break; // a later turn knows whether the child has room for more
             }
         }
         for (id, tokens) in packets {

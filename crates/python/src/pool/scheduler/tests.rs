@@ -50,6 +50,14 @@ impl Rig {
         rig
     }
 
+    /// The same with the first of two children, while the other cannot start.
+    fn with_first_of_two() -> Self {
+        let mut rig = Rig::with_short_tasks(1);
+        rig.scheduler.children.can_start(false, rig.now);
+        rig.scheduler.children.resize(2);
+        rig
+    }
+
     fn submit(&mut self, name: &str, count: u64) -> Vec<Token> {
         let tokens: Vec<Token> = (self.last + 1..=self.last + count).collect();
         self.last += count;
@@ -98,7 +106,7 @@ fn jobs_not_known_to_be_short_go_to_idle_children_only() {
 
 #[test]
 fn short_jobs_are_sent_together_up_to_five_milliseconds_of_work() {
-    let mut rig = Rig::with_short_tasks(1);
+    let mut rig = Rig::with_first_of_two();
     rig.submit("short", 200);
     let packets = sent(&rig.turn());
     assert_eq!(packets.iter().map(|(_, tokens)| tokens.len()).sum::<usize>(), 50, "5 ms of 100 µs");
@@ -112,6 +120,18 @@ fn short_jobs_are_sent_together_up_to_five_milliseconds_of_work() {
 }
 
 #[test]
+fn the_only_child_has_one_packet_at_a_time() {
+    let mut rig = Rig::with_short_tasks(1);
+    let tokens = rig.submit("short", 20);
+    assert_eq!(sent(&rig.turn()), [(1, tokens[..16].to_vec())]);
+    for token in &tokens[..16] {
+        assert_eq!(rig.turn(), []);
+        rig.answer(1, *token, Duration::from_micros(100));
+    }
+    assert_eq!(sent(&rig.turn()), [(1, tokens[16..].to_vec())]);
+}
+
+#[test]
 fn short_jobs_are_spread_over_idle_children() {
     let mut rig = Rig::with_short_tasks(2);
     rig.submit("short", 4);
@@ -120,7 +140,7 @@ fn short_jobs_are_spread_over_idle_children() {
 
 #[test]
 fn no_job_is_sent_ahead_to_a_child_that_runs_a_long_one() {
-    let mut rig = Rig::with_short_tasks(1);
+    let mut rig = Rig::with_first_of_two();
     rig.submit("long", 1);
     rig.submit("short", 5);
     assert_eq!(sent(&rig.turn()), [(1, vec![2])]);
@@ -187,7 +207,7 @@ fn a_child_that_has_moved_on_keeps_the_recalled_jobs() {
 
 #[test]
 fn a_child_gets_no_job_in_the_turn_in_which_its_jobs_may_be_recalled() {
-    let mut rig = Rig::with_short_tasks(1);
+    let mut rig = Rig::with_first_of_two();
     rig.submit("short", 2);
     rig.turn();
     rig.submit("short", 1);
@@ -236,7 +256,7 @@ fn each_started_job_is_reported_once() {
 
 #[test]
 fn a_child_that_answers_in_time_keeps_its_jobs() {
-    let mut rig = Rig::with_short_tasks(1);
+    let mut rig = Rig::with_first_of_two();
     rig.submit("short", 20);
     rig.turn();
     for token in 2..20 {
