@@ -5,7 +5,9 @@ use celeriac_testkit::{Process, eventually};
 use crate::project::{DEADLINE, Program, Project, stop};
 
 const APP: &str = include_str!("apps/noting.py");
-const QUORUM: &str = r#""task_default_queue_type": "quorum", "task_default_exchange_type": "topic""#;
+/// Without the 28 quorum queues of delayed delivery, which take long to declare.
+const QUORUM: &str = r#""task_default_queue_type": "quorum", "task_default_exchange_type": "topic",
+    "broker_native_delayed_delivery_queue_type": "classic""#;
 
 /// Runs a test on each kind of queue at once, with these further settings.
 fn on_each_queue(settings: &str, test: impl Fn(&Project, &str) + Sync) {
