@@ -128,24 +128,28 @@ async fn a_quorum_queue_delivers_once_and_in_order_while_its_consumers_change() 
     let (_vhost, connection) = vhost().await;
     declare(&connection, Queue { kind: QueueKind::Quorum, ..Queue::new("row") }).await;
     send(&connection, "row", 300).await;
-    let (session, mut inbox) = consume(&connection, "row", Prefetch::Queue(4)).await;
     let room_until = |last_tag| {
         let mut limit = ExactPrefetch::default();
         (limit.last_tag, limit.pausable, limit.for_others) = (last_tag, ["row".to_owned()].into(), 4);
         limit
     };
+    let (session, mut inbox) = connection.open_session(Prefetch::Queue(4)).await.unwrap();
+    session.settle_exactly(&[], &room_until(1)).await.unwrap();
+    session.subscribe(&Subscription::new("row")).await.unwrap();
+    session.set_prefetch(Prefetch::Queue(8)).await.unwrap();
     for number in 0..300 {
         let delivery = next(&mut inbox).await;
         assert_eq!((&*delivery.message.body, delivery.redelivered), (number.to_string().as_bytes(), false));
         let (ack, tag) = ([Settlement::Ack(delivery.tag)], delivery.tag);
         // Each acknowledgement causes a delivery, and a lower limit or another kind of limit follows at once.
         match number % 20 {
-            0..5 => session.settle(&ack).await.unwrap(),
+            0..10 => session.settle(&ack).await.unwrap(),
             _ => session.settle_exactly(&ack, &room_until(tag + 8)).await.unwrap(),
         }
         if number % 5 == 4 {
             match number % 20 {
-                19 => session.set_prefetch(Prefetch::Queue(4)).await.unwrap(),
+                4 => session.set_prefetch(Prefetch::Queue(2)).await.unwrap(),
+                19 => session.set_prefetch(Prefetch::Queue(8)).await.unwrap(),
                 _ => session.settle_exactly(&[], &room_until(tag + 1)).await.unwrap(),
             }
         }

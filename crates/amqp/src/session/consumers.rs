@@ -162,6 +162,11 @@ impl Consumers {
         &self.running
     }
 
+    /// Also those that the broker has ended, which may deliver again.
+    pub fn all(&self) -> impl Iterator<Item = &Consumer> {
+        self.running.iter().chain(self.ended.iter().map(|(consumer, _)| consumer))
+    }
+
     pub fn started(&mut self, consumer: Consumer) {
         self.running.push(consumer);
     }

@@ -1,4 +1,5 @@
 mod exactly;
+mod in_flight;
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -50,6 +51,8 @@ struct Limits {
     next: Option<u16>,
     /// Replaces `wanted` for the queues that it names.
     exact: Option<ExactPrefetch>,
+    /// The queues that the last exact limit has named. Others may be streams, or forbid counting their messages.
+    pausable: Arc<[String]>,
     /// The queue that has delivered last under an exact limit. The others come first.
     served: String,
     /// When queues were found empty.
@@ -76,6 +79,7 @@ impl ConsumingChannel {
                 wanted: limit,
                 next: None,
                 exact: None,
+                pausable: Arc::default(),
                 served: String::new(),
                 empty: HashMap::new(),
             }),
@@ -198,6 +202,10 @@ impl ConsumingChannel {
 
     pub async fn set_limit(&self, wanted: u16) -> Result<(), Error> {
         let mut limits = self.limits.lock().await;
+        if limits.exact.is_some() || limits.wanted != wanted {
+            let deadline = Instant::now() + in_flight::MAX_WAIT;
+            self.wait_for_in_flight(&limits.pausable, |_| true, deadline).await.map_err(as_loss)?;
+        }
         if limits.exact.take().is_some() {
             self.pause_exactly(&[]).await?;
         }
@@ -231,7 +239,7 @@ impl ConsumingChannel {
     }
 
     pub async fn settle(self: &Arc<Self>, settlements: &[Settlement]) -> Result<(), Error> {
-        for consumer in self.queues.lock().values().flat_map(Consumers::running) {
+        for consumer in self.queues.lock().values().flat_map(Consumers::all) {
             consumer.credit.settle(settlements);
         }
         // The broker does not answer these, but the socket may be full.

@@ -14,6 +14,7 @@ pub(super) struct Credit {
     limit: usize,
     /// In ascending order.
     unsettled: Mutex<VecDeque<u64>>,
+    /// Each delivery sets it again, which wakes those who wait.
     has_delivered: watch::Sender<bool>,
 }
 
@@ -41,8 +42,7 @@ impl Credit {
         *self.has_delivered.borrow()
     }
 
-    /// Waits until nothing is left.
-    pub async fn is_spent(&self) {
+    pub async fn until_spent(&self) {
         let _ = self.has_delivered.subscribe().wait_for(|_| self.left() == 0).await;
     }
 

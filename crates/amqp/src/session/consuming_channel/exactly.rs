@@ -7,13 +7,13 @@ use std::time::{Duration, Instant};
 use amqprs::channel::QueueDeclareArguments;
 use celeriac_broker::{Error, ExactPrefetch, Settlement};
 
+use super::super::consumers::Consumer;
 use super::super::exact;
+use super::in_flight::MAX_WAIT;
 use super::{ConsumingChannel, Limits};
 
 /// How long a queue with messages may take to deliver them before the next queue gets the room.
 const HEAD_START: Duration = Duration::from_millis(50);
-/// The longest wait for the deliveries that are on their way to a consumer.
-const ON_THE_WAY: Duration = Duration::from_secs(5);
 /// For so long an empty queue is not counted again, or each short task would cost a request for every queue.
 const STAYS_EMPTY: Duration = Duration::from_millis(250);
 
@@ -21,13 +21,6 @@ const STAYS_EMPTY: Duration = Duration::from_millis(250);
 pub(in crate::session) struct Counts {
     pub messages: u32,
     pub consumers: u32,
-}
-
-impl Counts {
-    /// For a queue that the session consumes. A quorum queue that is too busy to count reports no consumers.
-    fn are_empty(&self) -> bool {
-        self.messages == 0 && self.consumers > 0
-    }
 }
 
 impl ConsumingChannel {
@@ -38,15 +31,22 @@ impl ConsumingChannel {
     ) -> Result<(), Error> {
         let mut limits = self.limits.lock().await;
         let (pausable, for_others) = (limit.pausable.clone(), limit.for_others);
-        let before = limits.exact.replace(limit);
+        let (before, deadline) = (limits.exact.replace(limit), Instant::now() + MAX_WAIT);
         if before.is_none_or(|before| before.pausable != pausable || before.for_others != for_others) {
+            limits.pausable = pausable.clone();
+            self.wait_for_in_flight(&pausable, |_| true, deadline).await?;
             self.pause_exactly(&pausable).await?;
             self.adapt_all(&mut limits, for_others).await?;
         }
         loop {
             let surplus = exact::surplus(&self.queues.lock(), settlements, self.room(&limits));
             let Some((queue, tag)) = surplus else { break };
-            self.cancel_gently(&queue, &tag).await?;
+            // Each of many empty queues may have an unused consumer, and counting them all would delay the settlements.
+            let may_have_any = |consumer: &Consumer| {
+                consumer.tag == tag && (pausable.len() == 1 || consumer.credit.has_delivered())
+            };
+            self.wait_for_in_flight(&pausable, may_have_any, deadline).await?;
+            self.cancel(&queue, &tag).await?;
         }
         if !settlements.is_empty() {
             self.settle(settlements).await?;
@@ -64,25 +64,9 @@ impl ConsumingChannel {
             }
         }
         for (queue, tag) in ending {
-            self.cancel_gently(&queue, &tag).await?;
+            self.cancel(&queue, &tag).await?;
         }
         Ok(())
-    }
-
-    /// Cancels a consumer when nothing is on its way to it: its credit is spent, or its queue is empty. A quorum queue would
-    /// take such a message back, count that as a delivery, and may put it at its end.
-    async fn cancel_gently(&self, queue: &str, tag: &str) -> Result<(), Error> {
-        let credit = self.queues.lock().get(queue).and_then(|consumers| {
-            Some(consumers.running().iter().find(|consumer| consumer.tag == tag)?.credit.clone())
-        });
-        // One that has never delivered waits at an empty queue, and a worker may have many of these.
-        if let Some(credit) = credit.filter(|credit| credit.has_delivered()) {
-            let deadline = Instant::now() + ON_THE_WAY;
-            while credit.left() > 0 && Instant::now() < deadline && !self.count(queue).await?.are_empty() {
-                let _ = tokio::time::timeout(HEAD_START, credit.is_spent()).await;
-            }
-        }
-        self.cancel(queue, tag).await
     }
 
     /// Takes one message at most, so that the caller also learns whether the broker refuses its other queues.
@@ -116,7 +100,7 @@ impl ConsumingChannel {
                 continue;
             }
             let credit = self.start(limits, &queue, limit.min(messages.try_into().unwrap_or(limit))).await?;
-            let _ = tokio::time::timeout(HEAD_START, credit.is_spent()).await;
+            let _ = tokio::time::timeout(HEAD_START, credit.until_spent()).await;
             limits.served = queue;
         }
         for queue in empty {
