@@ -323,7 +323,8 @@ impl Child {
         self.send_message(&mut writer)
     }
 
-    fn send_packet(&self, jobs: &[Job<'_>], notes: &[Option<&str>]) -> Result<usize, HostError> {
+    /// Sends as many jobs as fit into one packet, and returns their number.
+    pub(crate) fn send_packet(&self, jobs: &[Job<'_>], notes: &[Option<&str>]) -> Result<usize, HostError> {
         let (mut count, mut frames, mut beside) = (0, Vec::new(), Vec::new());
         for job in jobs {
             let frame = match job.frame(notes.get(count).copied().flatten()) {

@@ -33,7 +33,9 @@ impl JobSender {
         let Some(child) = state.processes.get(id).cloned() else { return };
         let now = Instant::now();
         child.set_measuring(self.parts.events.wants_tasks());
-        let sent = child.send_noting(&jobs, &notes);
+        let keeps_order = state.scheduler.keeps_order() && !jobs.is_empty();
+        let sent =
+            if keeps_order { child.send_packet(&jobs, &notes) } else { child.send_noting(&jobs, &notes) };
         let count = sent.as_ref().map_or(0, |count| *count).min(jobs.len());
         let rest: Vec<Token> = jobs.iter().skip(count).map(|job| job.token).collect();
         state.processes.sent(id, count);
@@ -48,7 +50,9 @@ impl JobSender {
                 let _ = child.kill();
             }
         }
-        if !rest.is_empty() {
+        if keeps_order && count > 0 {
+            state.scheduler.requeue(id, &rest);
+        } else if !rest.is_empty() {
             state.scheduler.socket_is_full(id, &rest, now);
         }
     }

@@ -6,8 +6,8 @@
 //!   it is expected to finish within [`LOOKAHEAD`].
 //! - A child that has not answered for that long runs a long job. The jobs behind it are taken back, and other children
 //!   run them.
-//! - A pool of one process keeps the order, so its child has one packet at a time. While a packet is taken back from the
-//!   socket, the child could read the next.
+//! - A pool of one process keeps the order, so its child has one packet at a time. Otherwise it could read the second
+//!   while the first is taken back.
 //! - The pools `threads`, `asyncio`, `gevent` and `eventlet` have one child, which gets every job that may run.
 //!
 //! | file | owns |
@@ -71,6 +71,11 @@ impl Scheduler {
             (job.soft_limit, job.hard_limit) = (None, None);
         }
         self.jobs.submit(token, job);
+    }
+
+    /// Whether a child may have only one packet at a time.
+    pub fn keeps_order(&self) -> bool {
+        !self.kind.is_shared() && self.children.limit() == 1
     }
 
     /// The main process has forked a child.
@@ -240,7 +245,7 @@ impl Scheduler {
     /// Gives waiting jobs to children that have room.
     fn assign(&mut self, now: Instant, actions: &mut Vec<Action>) {
         let mut packets: BTreeMap<ChildId, Vec<Token>> = BTreeMap::new();
-        let keeps_order = !self.kind.is_shared() && self.children.limit() == 1;
+        let keeps_order = self.keeps_order();
         while let Some((token, assignment)) = self.jobs.first_waiting() {
             let expected = self.durations.expected_if_short(&assignment.job.name);
             let Some((id, child)) = self.children.least_loaded(expected) else { break };
