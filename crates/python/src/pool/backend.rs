@@ -1,7 +1,9 @@
 //! Stores what the worker itself decides about a task: that it is revoked, expired, unknown or lost.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use celeriac_protocol::{Map, TaskMessage, Value, repr};
@@ -10,8 +12,11 @@ use celeriac_worker::{Backend, Dismissal, ExecutorContext, Origin, Request, Revo
 use super::main_settler::MainSettler;
 use super::requests::Requests;
 use super::unfinished::Unfinished;
-use crate::host::{Action, HostError, Lost, MainProcess};
+use crate::host::{Action, Child, HostError, Lost, MainProcess};
 use crate::task_call::TaskCall;
+
+/// For so long a question waits for a task that runs in the main process.
+const SHORT_TASK: Duration = Duration::from_millis(250);
 
 /// An executor that counts the requests which are not settled.
 pub trait HoldsRequests: Send + Sync {
@@ -98,7 +103,16 @@ impl<R: HoldsRequests> Backend for AppBackend<R> {
     }
 
     async fn has_ended(&self, task: &str, id: &str) -> bool {
-        self.main.has_ended(task, id).await.unwrap_or(false)
+        // The pool `solo` answers only after its task, when a holder that runs now would seem to have ended.
+        let runs_task = |child: &Child| child.is_main_process() && matches!(child.running(), Ok(Some(_)));
+        let mut asked = pin!(self.main.has_ended(task, id));
+        loop {
+            match tokio::time::timeout(SHORT_TASK, &mut asked).await {
+                Ok(answer) => return answer.unwrap_or(false),
+                Err(_) if self.main.children().iter().any(|(_, child)| runs_task(child)) => return false,
+                Err(_) => {}
+            }
+        }
     }
 
     fn has_outage(&self) -> bool {

@@ -33,6 +33,8 @@ use crate::worker::consumer::Consumer;
 
 /// After this time without an answer, the store counts as unavailable.
 const SLOW: Duration = Duration::from_millis(500);
+/// For so long a duplicate is offered again while the result store does not say whether the holder has ended.
+const MAX_DOUBT: Duration = Duration::from_secs(20);
 /// The time between two rounds that only state limits which the store has not accepted.
 const REPEAT: Duration = Duration::from_secs(1);
 /// How long a worker without a free slot expects further limited deliveries after one.
@@ -108,7 +110,7 @@ impl Admission {
     pub(super) async fn offer(&mut self, request: Box<Request>, is_announced: bool, receiver: &mut Receiver) {
         self.streak = Some((self.counts().streak + 1, Instant::now() + STREAK));
         match offer(&self.consumer, &request.info).await {
-            Ok(offer) => self.offers.push(Pending { request, offer, is_announced }),
+            Ok(offer) => self.offers.push(Pending { request, offer, is_announced, in_doubt_since: None }),
             Err(NoOffer::Unfit(reason)) => {
                 receiver.dismiss(request, is_announced, Dismissal::Unfit(reason)).await
             }
@@ -177,15 +179,19 @@ impl Admission {
         let mut holders = Holders::new(&self.consumer, SLOW);
         for verdict in answer.verdicts.into_iter().take(flight.offered) {
             let Some(mut pending) = self.offers.pop() else { break };
-            match verdict {
-                Verdict::Stored => pending.request.ack_for_copy(),
-                Verdict::Duplicate(id) if holders.is_over(&pending.offer.source.task, &id).await => {
+            let Verdict::Duplicate(id) = verdict else {
+                pending.request.ack_for_copy();
+                continue;
+            };
+            match holders.is_over(&pending.offer.source.task, &id).await {
+                Some(true) => {
                     pending.offer.overrides = Some(id);
                     self.offers.push(pending);
                 }
-                Verdict::Duplicate(id) => {
-                    receiver.dismiss(pending.request, pending.is_announced, Dismissal::Duplicate(id)).await
+                None if pending.in_doubt_since.get_or_insert_with(Instant::now).elapsed() < MAX_DOUBT => {
+                    self.offers.push(pending);
                 }
+                _ => receiver.dismiss(pending.request, pending.is_announced, Dismissal::Duplicate(id)).await,
             }
         }
         if !answer.taken.is_empty() {

@@ -98,8 +98,10 @@ fn expiry_revokes_and_workflows_work_for_tasks_that_wait() {
         let worker = project.limited_worker("only", "2");
         let outcomes = project.in_app(
             "
+from datetime import timedelta
 sync.delay('holder', waits=True)
-results = [sync.apply_async(['expired'], expires=5), sync.delay('revoked'), chain(sync.s('one'), sync.s(), collect.s())()]
+soon = {'expires': (app.now() + timedelta(seconds=5)).isoformat()}  # with the option, RabbitMQ might drop it first
+results = [sync.apply_async(['expired'], headers=soon), sync.delay('revoked'), chain(sync.s('one'), sync.s(), collect.s())()]
 results.append(chord([sync.s('x'), sync.s('y', 'b')], collect.s())())
 plain.delay('behind').get(timeout=100)
 app.control.revoke(results[1].id, reply=True, limit=1, timeout=100)
@@ -159,15 +161,29 @@ fn neither_the_next_step_nor_a_call_with_other_surrogates_is_a_duplicate() {
 }
 
 #[test]
-fn a_task_whose_result_is_stored_holds_no_key() {
+fn a_task_whose_result_is_stored_holds_no_key_even_if_that_store_is_slow() {
     let lingering = "import celery.signals
 @celery.signals.task_postrun.connect
-def linger(task, task_id, **_): work(task, 'hook', waits=task_id == 'first')";
+def linger(task, task_id, **_): work(task, 'hook', waits=task_id == 'first')
+@celery.signals.worker_ready.connect
+def answer_slowly_once(**_):
+    get, delays = type(app.backend).get, [2]
+    type(app.backend).get = lambda *arguments: time.sleep(delays.pop() if delays else 0) or get(*arguments)";
     let project = Project::on_redis(&format!("{APP}\n{lingering}")).with(URL, "sqlite:limits.db");
     let worker = project.limited_worker("only", "2");
     let calls = "print(outcome(once.apply_async(['first'], task_id='first')), outcome(once.delay('second')))";
     assert_eq!(project.in_app(calls), "'first' 'second'");
     project.release("hook");
+    stop(&worker);
+}
+
+#[test]
+fn the_pool_solo_drops_a_duplicate_of_the_task_that_keeps_it_busy() {
+    let project = on_redis().with("SETTINGS", r#"{"worker_prefetch_multiplier": 4}"#);
+    let worker = project.worker(Program::Celeriac, &["-P", "solo", "--without-mingle"]);
+    let calls =
+        "once.apply_async(['first'], {'waits': 15.0}, task_id='first')\nprint(outcome(once.delay('second')))";
+    assert_eq!(project.in_app(calls), "TaskRevokedError('duplicate of first')");
     stop(&worker);
 }
 
@@ -220,6 +236,7 @@ sync.apply_async(['pickle', uuid.UUID(int=7)], {'waits': True}, serializer='pick
     project.wait_for_store(1, 1);
     assert_eq!(project.keys("")["keys"][0]["name"], "concurrency:crm:00000000-0000-0000-0000-000000000007");
     ["json", "pickle"].iter().for_each(|label| project.release(label));
+    project.wait_for_notes("ended", 2);
     stop(&worker);
     assert!(!worker.log().contains("Returning"), "{}", worker.log());
 }

@@ -23,12 +23,15 @@ impl<'a> Holders<'a> {
         Holders { consumer, until: Instant::now() + patience, has_ended: HashMap::new() }
     }
 
-    /// Whether a holder has ended, or is revoked.
-    pub(super) async fn is_over(&mut self, task: &str, id: &str) -> bool {
-        if !self.has_ended.contains_key(id) && Instant::now() < self.until {
-            let asked = timeout_at(self.until, self.consumer.pool.backend.has_ended(task, id)).await;
-            self.has_ended.insert(id.to_owned(), asked == Ok(true));
+    /// Whether a holder has ended, or is revoked. `None` if the result store has not answered in time.
+    pub(super) async fn is_over(&mut self, task: &str, id: &str) -> Option<bool> {
+        if !self.has_ended.contains_key(id)
+            && Instant::now() < self.until
+            && let Ok(has_ended) =
+                timeout_at(self.until, self.consumer.pool.backend.has_ended(task, id)).await
+        {
+            self.has_ended.insert(id.to_owned(), has_ended);
         }
-        self.has_ended.get(id) == Some(&true) || self.consumer.revokes.contains(id)
+        if self.consumer.revokes.contains(id) { Some(true) } else { self.has_ended.get(id).copied() }
     }
 }

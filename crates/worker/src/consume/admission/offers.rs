@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use celeriac_limits::Offer;
+use tokio::time::Instant;
 
 use crate::request::Request;
 
@@ -16,6 +17,8 @@ pub(super) struct Pending {
     pub offer: Offer,
     /// Whether monitors know that this worker has received it.
     pub is_announced: bool,
+    /// When it first was a duplicate of a task whose state was unknown.
+    pub in_doubt_since: Option<Instant>,
 }
 
 /// Their messages stay with the broker meanwhile.
