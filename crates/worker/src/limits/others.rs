@@ -1,6 +1,6 @@
 //! Warns of workers that take tasks from the same queues and do not obey limits: Celery's, or those without the store.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::time::Duration;
 
@@ -18,6 +18,8 @@ use crate::worker::consumer::Consumer;
 const INTERVAL: Duration = Duration::from_secs(5);
 /// How long other workers have to answer.
 const REPLIES: Duration = Duration::from_secs(3);
+/// How often a member that does not answer is asked. It may be busy, or have no remote control.
+const ATTEMPTS: u8 = 3;
 
 /// The warning about a worker whose answer to `active_queues` has one of these queues.
 pub fn disobeying(worker: &str, active_queues: &Value, queues: &[String]) -> Option<String> {
@@ -29,7 +31,8 @@ pub fn disobeying(worker: &str, active_queues: &Value, queues: &[String]) -> Opt
 
 /// Asks each new member that the store does not know. Without gossip, it asks all workers once.
 pub(super) async fn warn(consumer: &Consumer, limiter: &Limiter) -> Infallible {
-    let mut known = None;
+    // How often each member is still to be asked.
+    let (mut attempts, mut is_first) = (BTreeMap::<String, u8>::new(), true);
     loop {
         sleep(INTERVAL).await;
         let has_limits = || consumer.tasks.all().iter().any(|task| !matches!(task.task.limits, Ok(None)));
@@ -37,31 +40,42 @@ pub(super) async fn warn(consumer: &Consumer, limiter: &Limiter) -> Infallible {
         {
             continue;
         }
-        let members: BTreeSet<_> =
-            consumer.cluster.members().iter().map(|one| one.hostname.to_string()).collect();
-        let new: Vec<_> = members.difference(known.as_ref().unwrap_or(&BTreeSet::new())).cloned().collect();
-        let asks_all = known.is_none() && !consumer.settings.gossip;
-        let examining = timeout(4 * REPLIES, examine(consumer, limiter, new.clone(), asks_all));
-        if new.is_empty() && !asks_all || examining.await == Ok(Some(())) {
-            known = Some(members);
+        let with_attempts = |name: String| (name.clone(), attempts.get(&name).copied().unwrap_or(ATTEMPTS));
+        attempts = consumer
+            .cluster
+            .members()
+            .iter()
+            .map(|one| one.hostname.to_string())
+            .map(with_attempts)
+            .collect();
+        let new: Vec<_> =
+            attempts.iter().filter(|(_, left)| **left > 0).map(|(name, _)| name.clone()).collect();
+        let asks_all = is_first && !consumer.settings.gossip;
+        if (asks_all || !new.is_empty())
+            && let Ok(Some(silent)) = timeout(4 * REPLIES, examine(consumer, limiter, new, asks_all)).await
+        {
+            is_first = false;
+            for (name, left) in &mut attempts {
+                *left = if silent.contains(name) { *left - 1 } else { 0 };
+            }
         }
     }
 }
 
-/// `None` if the store or the broker has failed.
+/// Returns those that have not answered; `None` if the store or the broker has failed.
 async fn examine(
     consumer: &Consumer,
     limiter: &Limiter,
     mut names: Vec<String>,
     asks_all: bool,
-) -> Option<()> {
+) -> Option<Vec<String>> {
     let obeying = async || Some(limiter.store.list(Query::default()).await.ok()?.workers);
     let before = obeying().await?;
     names.retain(|name| !before.contains(name));
     if names.is_empty() && !asks_all {
-        return Some(());
+        return Some(names);
     }
-    let (question, destination) = (Question::new(), (!asks_all).then_some(names));
+    let (question, destination) = (Question::new(), (!asks_all).then(|| names.clone()));
     let mut mailbox = question.listen(consumer).await.ok()?;
     let request = Request { method: "active_queues".to_owned(), destination, ..Request::default() };
     let (sent, end) = (question.send(consumer, request, REPLIES).await, Instant::now() + REPLIES);
@@ -73,6 +87,7 @@ async fn examine(
         let body =
             decode(consumer.codec.as_deref(), &delivery.message, &consumer.settings.control.accept).await;
         for (name, reply) in body.iter().filter_map(|(body, _)| body.as_map()).flat_map(|body| body.iter()) {
+            names.retain(|silent| silent != name);
             warnings.extend(disobeying(name, reply, &queues).map(|warning| (name.to_owned(), warning)));
         }
         let _ = mailbox.done(delivery.tag).await; // a lost mailbox ends
@@ -82,5 +97,5 @@ async fn examine(
     for (_, warning) in warnings.iter().filter(|(name, _)| !before.contains(name) && !after.contains(name)) {
         tracing::warn!("{warning}");
     }
-    sent.ok().map(drop)
+    sent.ok().map(|_| names)
 }
