@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use celeriac_broker::{Address, Envelope, Published};
-use celeriac_limits::{Entry, Exchange, Hold, HoldState, LEASE, Listing, Query, Store, Taken};
+use celeriac_limits::{Entry, Exchange, Hold, HoldState, LEASE, Listing, MAX_STEP, Query, Store, Taken};
 use clap::Args;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -110,14 +110,15 @@ impl<'a> Removal<'a> {
 
     /// The tasks of a worker or a command that was killed wait again when its lease has ended. Leases age only with exchanges.
     async fn wait_for_workers(&mut self) -> Result<(), Error> {
-        let end = Instant::now() + Duration::from_secs_f64(LEASE + 1.0);
+        let (mut aged, mut last) = (0.0, Instant::now());
         loop {
+            aged += std::mem::replace(&mut last, Instant::now()).elapsed().as_secs_f64().min(MAX_STEP);
             self.holder.exchange(Exchange::default()).await?;
             let Listing { workers, client_count, .. } = self.store.list(Query::default()).await?;
             if client_count <= 1 {
                 return Ok(());
             }
-            if Instant::now() > end {
+            if aged > LEASE + 1.0 {
                 if workers.is_empty() {
                     return Err(Error::Refused("another command is removing tasks".to_owned()));
                 }
