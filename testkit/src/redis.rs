@@ -41,6 +41,15 @@ impl Redis {
         Self::start_with(&[])
     }
 
+    /// Starts one that never waits for the disk. Meanwhile Redis would hold writes back, which a kill then loses, and later
+    /// stop answering.
+    ///
+    /// # Panics
+    /// As [`start`](Self::start).
+    pub fn start_without_fsync() -> Self {
+        Self::start_with(&["--appendfsync", "no"])
+    }
+
     /// Starts one with more options of the command line, such as `--tls-port`.
     ///
     /// # Panics

@@ -56,7 +56,7 @@ pub fn rabbitmq() -> &'static RabbitMq {
 /// The Redis of this process. Each test takes a [`fresh_url`](Redis::fresh_url) of its own.
 pub fn redis() -> &'static Redis {
     static SERVER: OnceLock<Redis> = OnceLock::new();
-    SERVER.get_or_init(Redis::start)
+    SERVER.get_or_init(Redis::start_without_fsync)
 }
 
 /// A cluster in which nothing moves. Each test takes a hash tag of its own.

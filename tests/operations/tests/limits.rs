@@ -49,7 +49,10 @@ impl Project {
     /// Waits until the store has these numbers of running and of waiting tasks.
     fn wait_for_store(&self, running: u64, waiting: u64) {
         eventually(DEADLINE, &format!("{running} running and {waiting} waiting"), || {
-            Some(self.keys("")).filter(|keys| keys["running"] == running && keys["waiting"] == waiting)
+            // The command gives up on a store that stalls for seconds.
+            let keys =
+                serde_json::from_str::<Value>(&self.run(Program::Celeriac, &["limits", "--json"]).stdout);
+            keys.ok().filter(|keys| keys["running"] == running && keys["waiting"] == waiting)
         });
     }
 }

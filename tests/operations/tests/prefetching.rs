@@ -7,7 +7,7 @@ use crate::project::{DEADLINE, Program, Project, stop};
 const APP: &str = include_str!("apps/noting.py");
 /// Without the 28 quorum queues of delayed delivery, which take long to declare.
 const QUORUM: &str = r#""task_default_queue_type": "quorum", "task_default_exchange_type": "topic",
-    "broker_native_delayed_delivery_queue_type": "classic""#;
+    "broker_transport_options": {"confirm_publish": true}, "broker_native_delayed_delivery_queue_type": "classic""#;
 
 /// Runs a test on each kind of queue at once, with these further settings.
 fn on_each_queue(settings: &str, test: impl Fn(&Project, &str) + Sync) {
@@ -105,9 +105,10 @@ fn a_queue_that_cannot_be_paused_leaves_room_for_the_others() {
 
 /// Starts a worker with one process, which prefetches long tasks behind short ones.
 fn stall(project: &Project) -> Process {
-    // A quorum queue drops the messages that it has not stored when their channel closes.
+    // A confirmation for each would take long. Without, a quorum queue may drop them when their channel closes.
     project.in_app(
-        "for number in range(300): quick.delay(number)
+        "app.conf.broker_transport_options = {}
+for number in range(300): quick.delay(number)
 for name in 'abcd': long.delay(name)
 with app.producer_or_acquire() as used:
     while used.channel.queue_declare('celery', passive=True).message_count < 304: time.sleep(0.01)",

@@ -77,7 +77,12 @@ fn number(tally: &Value, name: &str) -> f64 {
 }
 
 fn round(plan: Plan<'_>, broker: &str) -> Result<Value> {
-    let site = Site { plan, broker: Broker::start(broker), store: Redis::start(), files: TempDir::new() };
+    let site = Site {
+        plan,
+        broker: Broker::start(broker),
+        store: Redis::start_without_fsync(),
+        files: TempDir::new(),
+    };
     site.files.write("limits.py", include_str!("limits.py"));
     site.client(&["send", &plan.tasks.to_string(), &(plan.times * TURN).to_string()])?;
     let mut workers = (0..4).map(|number| site.worker(number)).collect::<Result<Vec<_>>>()?;

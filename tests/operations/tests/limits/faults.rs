@@ -3,7 +3,7 @@
 use celeriac_testkit::{Redis, Signal, eventually};
 
 use super::{APP, URL, on_each, on_rabbitmq, on_redis};
-use crate::project::{DEADLINE, Project, end, stop};
+use crate::project::{DEADLINE, Project, end, redis_cli, stop};
 
 #[test]
 fn the_permits_and_the_late_task_of_a_killed_worker_go_to_another() {
@@ -39,7 +39,7 @@ app.conf.task_queues = [Queue('celery', queue_arguments={'x-dead-letter-exchange
     let project = on_rabbitmq().with("TIME", "5");
     project.dir.write("proj.py", format!("{APP}{dead_letters}"));
     let worker = project.limited_worker("only", "2");
-    project.in_app(
+    project.send(
         "
 app.connection().default_channel.queue_declare('dead', durable=True, auto_delete=False)
 for how in ('fail', 'crash', 'hang', 'reject'): ending.delay(how)
@@ -94,7 +94,7 @@ fn limited_tasks_wait_while_the_store_is_down_and_others_run() {
     std::thread::scope(|scope| {
         for on_broker in [Project::on_rabbitmq, Project::on_redis] {
             scope.spawn(move || {
-                let store = Redis::start();
+                let store = Redis::start_without_fsync();
                 let project = on_broker(APP).with(URL, store.url(0));
                 let worker = project.limited_worker("only", "2");
                 project.in_app("sync.delay('holder', waits=True)");
@@ -134,9 +134,17 @@ fn a_lost_broker_takes_no_permit_away() {
 fn waiting_tasks_follow_a_deploy_that_raises_or_removes_their_limit() {
     let project = on_rabbitmq();
     let old = project.limited_worker("old", "2");
-    project.in_app("for n in range(6): sync.delay(str(n), waits=True)");
+    project.send("for n in range(6): sync.delay(str(n), waits=True)");
     project.wait_for_store(1, 5);
     project.started(1);
+    // Without its acknowledgement, the running task would wait again.
+    let in_store = |words: &[&str]| redis_cli(&project.variables[URL], words);
+    let entry = format!(
+        "celeriac.limits.entry:{}",
+        in_store(&["HVALS", "celeriac.limits.holders:concurrency:crm:a"])
+    );
+    let has = |field| in_store(&["HEXISTS", &entry, field]) == "1";
+    eventually(DEADLINE, "the acknowledgement", || (has("task_id") && !has("message")).then_some(()));
     old.kill();
     let project = project.with("LIMIT", "2");
     let raised = project.limited_worker("raised", "4");
