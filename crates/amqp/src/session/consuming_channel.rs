@@ -203,7 +203,7 @@ impl ConsumingChannel {
     pub async fn set_limit(&self, wanted: u16) -> Result<(), Error> {
         let mut limits = self.limits.lock().await;
         if limits.exact.is_some() || limits.wanted != wanted {
-            let deadline = Instant::now() + in_flight::MAX_WAIT;
+            let deadline = Instant::now() + Self::MAX_WAIT;
             self.wait_for_in_flight(&limits.pausable, |_| true, deadline).await.map_err(as_loss)?;
         }
         if limits.exact.take().is_some() {

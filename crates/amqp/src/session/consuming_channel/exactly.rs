@@ -9,7 +9,6 @@ use celeriac_broker::{Error, ExactPrefetch, Settlement};
 
 use super::super::consumers::Consumer;
 use super::super::exact;
-use super::in_flight::MAX_WAIT;
 use super::{ConsumingChannel, Limits};
 
 /// How long a queue with messages may take to deliver them before the next queue gets the room.
@@ -31,7 +30,7 @@ impl ConsumingChannel {
     ) -> Result<(), Error> {
         let mut limits = self.limits.lock().await;
         let (pausable, for_others) = (limit.pausable.clone(), limit.for_others);
-        let (before, deadline) = (limits.exact.replace(limit), Instant::now() + MAX_WAIT);
+        let (before, deadline) = (limits.exact.replace(limit), Instant::now() + Self::MAX_WAIT);
         if before.is_none_or(|before| before.pausable != pausable || before.for_others != for_others) {
             limits.pausable = pausable.clone();
             self.wait_for_in_flight(&pausable, |_| true, deadline).await?;

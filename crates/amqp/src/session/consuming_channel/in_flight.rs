@@ -11,12 +11,13 @@ use celeriac_broker::Error;
 use super::super::consumers::Consumer;
 use super::ConsumingChannel;
 
-/// The longest wait for one change of the limit. A queue that is so slow also delays the cancellation itself.
-pub(super) const MAX_WAIT: Duration = Duration::from_secs(15);
 /// The time between two counts of a queue.
 const RECOUNT: Duration = Duration::from_millis(50);
 
 impl ConsumingChannel {
+    /// The longest wait for one change of the limit. A queue that is so slow also delays the cancellation itself.
+    pub(super) const MAX_WAIT: Duration = Duration::from_secs(15);
+
     /// Waits until the chosen consumers of these queues have nothing in flight. The caller must settle nothing meanwhile.
     pub(super) async fn wait_for_in_flight(
         &self,
