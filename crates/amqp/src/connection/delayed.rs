@@ -6,7 +6,9 @@ use celeriac_broker::delayed::{EXCHANGE, LEVELS, LONGEST_KEY, level, pattern, qu
 use celeriac_broker::{Binding, Error, Exchange, ExchangeKind, Queue, QueueKind, Topology};
 
 use super::channel_pool::ChannelPool;
-use super::operation_channel::OperationChannel;
+
+/// The declarations of so many levels wait for one answer. A busy broker needs longer for all than a request may take.
+const TOGETHER: usize = 4;
 
 pub(super) async fn declare_delayed(
     channels: &ChannelPool,
@@ -64,19 +66,21 @@ async fn bind_queue(channels: &ChannelPool, queue: &str, queues: &Topology) -> R
 
 /// Declares the exchanges and queues of all levels. Without a type, the queues exist already.
 async fn declare_levels(channels: &ChannelPool, kind: Option<QueueKind>) -> Result<(), Error> {
-    // These are more than a hundred declarations, which wait for a single answer.
-    let channel = OperationChannel { no_wait: true, ..channels.take().await? };
+    let mut channel = channels.take().await?;
     for number in (0..LEVELS).rev() {
+        channel.no_wait = number % TOGETHER != 0;
         channel.declare_exchange(&Exchange::new(level(number), ExchangeKind::Topic)).await?;
+        channel.no_wait = true;
         if let Some(kind) = kind {
             channel.declare_queue(&level_queue(number, kind)).await?;
             channel.bind(&Binding::new(level(number), level(number), key(number, "1.#"))).await?;
         }
     }
     for number in (1..LEVELS).rev() {
+        channel.no_wait = number % TOGETHER != 0;
         channel.bind_exchange(&level(number), &level(number - 1), &key(number, "0.#")).await?;
     }
-    let channel = OperationChannel { no_wait: false, ..channel };
+    channel.no_wait = false;
     channel.declare_exchange(&Exchange::new(EXCHANGE, ExchangeKind::Topic)).await?;
     channel.bind_exchange(&level(0), EXCHANGE, &key(0, "0.#")).await?;
     channels.keep(channel);
