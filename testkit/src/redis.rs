@@ -41,8 +41,8 @@ impl Redis {
         Self::start_with(&[])
     }
 
-    /// Starts one that never waits for the disk. Meanwhile Redis would hold writes back, which a kill then loses, and later
-    /// stop answering.
+    /// Starts one that never waits for the disk. While Redis waits for it, it holds writes back, which a kill then
+    /// loses, and later stops answering.
     ///
     /// # Panics
     /// As [`start`](Self::start).

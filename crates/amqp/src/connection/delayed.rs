@@ -7,7 +7,7 @@ use celeriac_broker::{Binding, Error, Exchange, ExchangeKind, Queue, QueueKind, 
 
 use super::channel_pool::ChannelPool;
 
-/// The declarations of so many levels wait for one answer. A busy broker needs longer for all than a request may take.
+/// The declarations of so many levels wait for one answer. For all levels, a busy broker would exceed the timeout.
 const TOGETHER: usize = 4;
 
 pub(super) async fn declare_delayed(
