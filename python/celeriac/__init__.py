@@ -1,6 +1,6 @@
 """The Python side of celeriac's worker. `docs/internals/python-host.md` describes the design."""
 
-__version__ = "0.2.0"
+__version__ = "0.4.0"
 
 
 def install() -> None:

@@ -1,6 +1,6 @@
 """The package `celeriac` of the pure Python wheel, for systems without a build. Celery's own worker runs there."""
 
-__version__ = "0.2.0"
+__version__ = "0.4.0"
 
 
 def install() -> None:
