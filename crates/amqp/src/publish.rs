@@ -106,7 +106,7 @@ impl Publishers {
 }
 
 #[cfg(test)]
-mod tests {
+mod ci {
     use std::time::Duration;
 
     use celeriac_broker::{BrokerUrl, Transport};
@@ -121,7 +121,8 @@ mod tests {
     async fn any_number_of_messages_can_use_channels_of_their_own() {
         io::serve_here();
         let vhost = spawn_blocking(|| celeriac_testkit::rabbitmq().vhost()).await.unwrap();
-        let transport = AmqpTransport::new(BrokerUrl::parse(&vhost.url()).unwrap()).unwrap();
+        let url = format!("{}?connection_timeout=60000", vhost.url());
+        let transport = AmqpTransport::new(BrokerUrl::parse(&url).unwrap()).unwrap();
         transport.max_message_size.set(0);
         let connection = transport.connect().await.unwrap();
         let tasks = || tokio::runtime::Handle::current().metrics().num_alive_tasks();

@@ -50,21 +50,6 @@ async fn takeover(policy: &Value, name: &str, size: usize, time: Duration) -> Ro
 }
 
 #[tokio::test]
-async fn rows_outlive_a_message_ttl_while_they_are_held() {
-    let rows = takeover(&json!({"message-ttl": 12_000}), "old", 1, Duration::from_secs(13)).await;
-    assert_eq!(rows.len(), 3);
-}
-
-#[tokio::test]
-async fn a_dropped_log_is_logged_and_stops_no_takeover() {
-    log::record();
-    let rows = takeover(&json!({"message-ttl": 50}), "dropped", 1, Duration::from_millis(100)).await;
-    if rows.is_empty() {
-        assert!(log::has("WARN RabbitMQ has dropped what celeriac.ledger.dropped held"));
-    }
-}
-
-#[tokio::test]
 async fn reading_changes_nothing_under_limits() {
     log::record();
     let policies = [
@@ -92,26 +77,46 @@ async fn reading_changes_nothing_under_limits() {
     assert!(!log::has("dropped what celeriac.ledger.limited"));
 }
 
-#[tokio::test]
-async fn an_alarm_is_named_and_leaves_no_blocked_connection() {
-    let server = blocking(|| RabbitMq::start_configured("vm_memory_high_watermark.absolute = 1MB\n")).await;
-    let transport = transport(&server.url());
-    for _ in 0..2 {
-        let connection = transport.connect_for_ledgers().await.unwrap();
-        let holding = connection.hold_or_wait("seat", Purpose::Election, &|| panic!("it is alone"));
-        let error: Error = timeout(DEADLINE, holding).await.unwrap().err().unwrap();
-        assert!(error.is_recoverable() && error.to_string().contains("memory or disk alarm"), "{error}");
-        connection.close().await;
+mod long {
+    use super::*;
+
+    #[tokio::test]
+    async fn rows_outlive_a_message_ttl_while_they_are_held() {
+        let rows = takeover(&json!({"message-ttl": 12_000}), "old", 1, Duration::from_secs(13)).await;
+        assert_eq!(rows.len(), 3);
     }
-    let server = blocking(move || {
-        // The server notices that a blocked connection is closed when it sends a heartbeat.
-        let has_none = || !server.ctl(&["list_connections", "state"]).contains("blocked");
-        eventually(DEADLINE, "no attempt leaves a connection", || has_none().then_some(()));
-        server.ctl(&["set_vm_memory_high_watermark", "0.6"]);
-        server
-    })
-    .await;
-    let connection = transport.connect_for_ledgers().await.unwrap();
-    timeout(DEADLINE, connection.hold("seat", Purpose::Election)).await.unwrap().unwrap();
-    blocking(move || drop(server)).await;
+
+    #[tokio::test]
+    async fn a_dropped_log_is_logged_and_stops_no_takeover() {
+        log::record();
+        let rows = takeover(&json!({"message-ttl": 50}), "dropped", 1, Duration::from_millis(100)).await;
+        if rows.is_empty() {
+            assert!(log::has("WARN RabbitMQ has dropped what celeriac.ledger.dropped held"));
+        }
+    }
+
+    #[tokio::test]
+    async fn an_alarm_is_named_and_leaves_no_blocked_connection() {
+        let server =
+            blocking(|| RabbitMq::start_configured("vm_memory_high_watermark.absolute = 1MB\n")).await;
+        let transport = transport(&server.url());
+        for _ in 0..2 {
+            let connection = transport.connect_for_ledgers().await.unwrap();
+            let holding = connection.hold_or_wait("seat", Purpose::Election, &|| panic!("it is alone"));
+            let error: Error = timeout(DEADLINE, holding).await.unwrap().err().unwrap();
+            assert!(error.is_recoverable() && error.to_string().contains("memory or disk alarm"), "{error}");
+            connection.close().await;
+        }
+        let server = blocking(move || {
+            // The server notices that a blocked connection is closed when it sends a heartbeat.
+            let has_none = || !server.ctl(&["list_connections", "state"]).contains("blocked");
+            eventually(DEADLINE, "no attempt leaves a connection", || has_none().then_some(()));
+            server.ctl(&["set_vm_memory_high_watermark", "0.6"]);
+            server
+        })
+        .await;
+        let connection = transport.connect_for_ledgers().await.unwrap();
+        timeout(DEADLINE, connection.hold("seat", Purpose::Election)).await.unwrap().unwrap();
+        blocking(move || drop(server)).await;
+    }
 }

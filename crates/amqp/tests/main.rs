@@ -3,15 +3,13 @@
 #![allow(clippy::unwrap_used, reason = "a test that fails panics")]
 
 mod access;
-mod deadlines;
-mod delayed;
 mod ledgers;
 mod log;
+mod long;
 mod losses;
 mod prefetch;
 mod refused;
 mod streams;
-mod tls;
 mod types;
 
 use std::sync::Arc;
@@ -39,8 +37,10 @@ impl Fixture for Corner {
     }
 }
 
+/// A busy machine may miss the default time limit for connecting. A URL with parameters sets its own.
 fn transport(url: &str) -> Arc<dyn Transport> {
-    Arc::new(AmqpTransport::new(BrokerUrl::parse(url).unwrap()).unwrap())
+    let url = if url.contains('?') { url.to_owned() } else { format!("{url}?connection_timeout=20000") };
+    Arc::new(AmqpTransport::new(BrokerUrl::parse(&url).unwrap()).unwrap())
 }
 
 /// Runs functions of the testkit, which block, outside the threads of the runtime.

@@ -198,38 +198,42 @@ async fn requeued_messages_are_never_dropped() {
     connection.close().await;
 }
 
-#[tokio::test]
-async fn past_the_consumer_timeout_a_queue_is_consumed_again_and_late_settlements_harm_nothing() {
-    if !is_rabbitmq_4() {
-        return;
-    }
-    let (_vhost, connection) = vhost().await;
-    let mut queue = Queue { kind: QueueKind::Quorum, ..Queue::new("quorum") };
-    queue.arguments.insert("x-consumer-timeout", 15_000);
-    declare(&connection, queue).await;
-    send(&connection, "quorum", 3).await;
-    let (session, mut inbox) = consume(&connection, "quorum", Prefetch::Queue(2)).await;
-    let (runs, waits) = (next(&mut inbox).await, next(&mut inbox).await);
-    let ended = event(&mut inbox).await;
-    assert!(matches!(&ended, Event::Cancelled { queue } if queue == "quorum"), "{ended:?}");
-    session.settle(&[Settlement::Requeue(waits.tag)]).await.unwrap();
-    session.subscribe(&Subscription::new("quorum")).await.unwrap();
-    for _ in 0..3 {
-        let tag = next(&mut inbox).await.tag;
-        session.settle(&[Settlement::Ack(tag)]).await.unwrap();
-    }
-    session.settle(&[Settlement::Ack(runs.tag)]).await.unwrap();
-    // The consumer that the broker has ended receives messages again, until it is cancelled.
-    for _ in 0..3 {
-        send(&connection, "quorum", 10).await;
-        for number in 1..=10 {
-            // A message that was lost on the way would be delivered again after its timeout.
-            let delivery = timeout(Duration::from_secs(10), next(&mut inbox)).await;
-            let tag = delivery.expect("a message at once").tag;
-            let settlement = if number < 10 { Settlement::Ack(tag) } else { Settlement::AckThrough(tag) };
-            session.settle(&[settlement]).await.unwrap();
+mod long {
+    use super::*;
+
+    #[tokio::test]
+    async fn past_the_consumer_timeout_a_queue_is_consumed_again_and_late_settlements_harm_nothing() {
+        if !is_rabbitmq_4() {
+            return;
         }
+        let (_vhost, connection) = vhost().await;
+        let mut queue = Queue { kind: QueueKind::Quorum, ..Queue::new("quorum") };
+        queue.arguments.insert("x-consumer-timeout", 15_000);
+        declare(&connection, queue).await;
+        send(&connection, "quorum", 3).await;
+        let (session, mut inbox) = consume(&connection, "quorum", Prefetch::Queue(2)).await;
+        let (runs, waits) = (next(&mut inbox).await, next(&mut inbox).await);
+        let ended = event(&mut inbox).await;
+        assert!(matches!(&ended, Event::Cancelled { queue } if queue == "quorum"), "{ended:?}");
+        session.settle(&[Settlement::Requeue(waits.tag)]).await.unwrap();
+        session.subscribe(&Subscription::new("quorum")).await.unwrap();
+        for _ in 0..3 {
+            let tag = next(&mut inbox).await.tag;
+            session.settle(&[Settlement::Ack(tag)]).await.unwrap();
+        }
+        session.settle(&[Settlement::Ack(runs.tag)]).await.unwrap();
+        // The consumer that the broker has ended receives messages again, until it is cancelled.
+        for _ in 0..3 {
+            send(&connection, "quorum", 10).await;
+            for number in 1..=10 {
+                // A message that was lost on the way would be delivered again after its timeout.
+                let delivery = timeout(Duration::from_secs(10), next(&mut inbox)).await;
+                let tag = delivery.expect("a message at once").tag;
+                let settlement = if number < 10 { Settlement::Ack(tag) } else { Settlement::AckThrough(tag) };
+                session.settle(&[settlement]).await.unwrap();
+            }
+        }
+        assert_eq!(connection.queue_len("quorum").await, Ok(0));
+        connection.close().await;
     }
-    assert_eq!(connection.queue_len("quorum").await, Ok(0));
-    connection.close().await;
 }

@@ -43,32 +43,6 @@ async fn among_others(connection: &Arc<dyn Connection>, message: Message) -> (Re
 }
 
 #[tokio::test]
-async fn a_message_above_the_broker_s_limit_fails_alone() {
-    let server = blocking(|| RabbitMq::start_configured("max_message_size = 20000000\n")).await;
-    let connection = open(&server.url()).await;
-    let (refused, twice) = among_others(&connection, large(20_000_001)).await;
-    assert_eq!((&refused, twice), (&Err(Error::TooLarge { size: 20_000_001, limit: 20_000_000 }), 0));
-    assert!(!refused.unwrap_err().is_recoverable());
-    assert_eq!(among_others(&connection, large(20_000_000)).await, (Ok(Published::Accepted), 0));
-    connection.close().await;
-    blocking(move || drop(server)).await;
-}
-
-#[tokio::test]
-async fn a_lower_limit_is_learned_without_losing_other_messages() {
-    let server = blocking(|| RabbitMq::start_configured("max_message_size = 1000\n")).await;
-    let connection = open(&server.url()).await;
-    for size in [1001, 2000] {
-        let (refused, twice) = among_others(&connection, large(size)).await;
-        assert_eq!(refused, Err(Error::TooLarge { size, limit: 1000 }));
-        // Messages that the broker had accepted before, but not confirmed yet.
-        assert!(twice <= if size == 1001 { 50 } else { 0 }, "{twice} of {size}");
-    }
-    connection.close().await;
-    blocking(move || drop(server)).await;
-}
-
-#[tokio::test]
 async fn a_message_that_is_refused_for_its_properties_fails_alone() {
     let vhost = blocking(|| celeriac_testkit::rabbitmq().vhost()).await;
     let connection = open(&vhost.url()).await;
@@ -83,36 +57,67 @@ async fn a_message_that_is_refused_for_its_properties_fails_alone() {
     blocking(move || drop(vhost)).await;
 }
 
-#[tokio::test]
-async fn an_alarm_is_logged_and_outlasts_every_deadline() {
-    log::record();
-    let server = blocking(|| RabbitMq::start_configured("vm_memory_high_watermark.absolute = 1MB\n")).await;
-    let connection = open(&server.url()).await;
-    let address = Address::queue("q");
-    let publishing = async {
-        for _ in 0..20 {
-            connection.publish(&address, Message::default()).await.unwrap();
+mod long {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_message_above_the_broker_s_limit_fails_alone() {
+        let server = blocking(|| RabbitMq::start_configured("max_message_size = 20000000\n")).await;
+        let connection = open(&server.url()).await;
+        let (refused, twice) = among_others(&connection, large(20_000_001)).await;
+        assert_eq!((&refused, twice), (&Err(Error::TooLarge { size: 20_000_001, limit: 20_000_000 }), 0));
+        assert!(!refused.unwrap_err().is_recoverable());
+        assert_eq!(among_others(&connection, large(20_000_000)).await, (Ok(Published::Accepted), 0));
+        connection.close().await;
+        blocking(move || drop(server)).await;
+    }
+
+    #[tokio::test]
+    async fn a_lower_limit_is_learned_without_losing_other_messages() {
+        let server = blocking(|| RabbitMq::start_configured("max_message_size = 1000\n")).await;
+        let connection = open(&server.url()).await;
+        for size in [1001, 2000] {
+            let (refused, twice) = among_others(&connection, large(size)).await;
+            assert_eq!(refused, Err(Error::TooLarge { size, limit: 1000 }));
+            // Messages that the broker had accepted before, but not confirmed yet.
+            assert!(twice <= if size == 1001 { 50 } else { 0 }, "{twice} of {size}");
         }
-    };
-    let others = async {
-        let warned = || log::has("WARN The broker blocks publishing").then_some(());
-        blocking(move || eventually(DEADLINE, "the alarm is logged", warned)).await;
-        let mut asking = std::pin::pin!(connection.queue_len("q"));
-        let (withdrawn, asked) = tokio::join!(
-            timeout(Duration::from_secs(1), connection.publish(&address, Message::default())),
-            // Longer than the deadline of an answer.
-            timeout(Duration::from_secs(32), &mut asking),
-        );
-        assert!(withdrawn.is_err() && asked.is_err(), "{withdrawn:?} {asked:?}");
-        let server = blocking(move || {
-            server.ctl(&["set_vm_memory_high_watermark", "0.6"]);
+        connection.close().await;
+        blocking(move || drop(server)).await;
+    }
+
+    #[tokio::test]
+    async fn an_alarm_is_logged_and_outlasts_every_deadline() {
+        log::record();
+        let server =
+            blocking(|| RabbitMq::start_configured("vm_memory_high_watermark.absolute = 1MB\n")).await;
+        let connection = open(&server.url()).await;
+        let address = Address::queue("q");
+        let publishing = async {
+            for _ in 0..20 {
+                connection.publish(&address, Message::default()).await.unwrap();
+            }
+        };
+        let others = async {
+            let warned = || log::has("WARN The broker blocks publishing").then_some(());
+            blocking(move || eventually(DEADLINE, "the alarm is logged", warned)).await;
+            let mut asking = std::pin::pin!(connection.queue_len("q"));
+            let (withdrawn, asked) = tokio::join!(
+                timeout(Duration::from_secs(1), connection.publish(&address, Message::default())),
+                // Longer than the deadline of an answer.
+                timeout(Duration::from_secs(32), &mut asking),
+            );
+            assert!(withdrawn.is_err() && asked.is_err(), "{withdrawn:?} {asked:?}");
+            let server = blocking(move || {
+                server.ctl(&["set_vm_memory_high_watermark", "0.6"]);
+                server
+            })
+            .await;
+            asking.await.unwrap();
             server
-        })
-        .await;
-        asking.await.unwrap();
-        server
-    };
-    let ((), server) = timeout(4 * DEADLINE, async { tokio::join!(publishing, others) }).await.unwrap();
-    assert_eq!(connection.queue_len("q").await, Ok(20));
-    blocking(move || drop(server)).await;
+        };
+        let ((), server) = timeout(4 * DEADLINE, async { tokio::join!(publishing, others) }).await.unwrap();
+        assert_eq!(connection.queue_len("q").await, Ok(20));
+        blocking(move || drop(server)).await;
+    }
 }

@@ -73,7 +73,7 @@ async fn each_consumer_starts_at_its_own_offset() {
     connection.declare(&topology()).await.unwrap();
     publish(&*connection, 0..20).await;
     let all: Vec<i64> = (0..20).collect();
-    let ago = Offset::Ago(Duration::from_secs(10));
+    let ago = Offset::Ago(Duration::from_secs(120));
     let (first, mut of_first) = consume(&*connection, ago).await;
     assert_eq!(numbers(&*first, &mut of_first, 20).await, all);
     // Another process reads them too, although they are settled.

@@ -56,21 +56,25 @@ async fn a_queue_is_used_as_it_is_where_quorum_queues_are_the_default() {
     blocking(move || drop(vhost)).await;
 }
 
-#[tokio::test]
-async fn a_mailbox_is_exclusive_where_transient_queues_are_denied() {
-    let denied = "deprecated_features.permit.transient_nonexcl_queues = false\n";
-    // Older versions allow them, and do not have the setting.
-    let lines = if rabbitmq_root().is_some() { denied } else { "" };
-    let server = blocking(move || RabbitMq::start_configured(lines)).await;
-    let connection = transport(&server.url()).connect().await.unwrap();
-    assert_eq!(connection.shares_transient_queues(), lines.is_empty());
-    let queue = Queue { durable: false, auto_delete: true, ..Queue::new("mailbox") };
-    let mailbox = Topology { queues: vec![queue], ..Topology::default() };
-    connection.declare(&mailbox.exclusive_where_needed(&*connection)).await.unwrap();
-    let (session, _inbox) = connection.open_session(Prefetch::Queue(1)).await.unwrap();
-    session.subscribe(&Subscription::new("mailbox")).await.unwrap();
-    // Another connection can still publish to it.
-    let other = transport(&server.url()).connect().await.unwrap();
-    other.publish(&Address::queue("mailbox"), Message::default()).await.unwrap();
-    blocking(move || drop(server)).await;
+mod long {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_mailbox_is_exclusive_where_transient_queues_are_denied() {
+        let denied = "deprecated_features.permit.transient_nonexcl_queues = false\n";
+        // Older versions allow them, and do not have the setting.
+        let lines = if rabbitmq_root().is_some() { denied } else { "" };
+        let server = blocking(move || RabbitMq::start_configured(lines)).await;
+        let connection = transport(&server.url()).connect().await.unwrap();
+        assert_eq!(connection.shares_transient_queues(), lines.is_empty());
+        let queue = Queue { durable: false, auto_delete: true, ..Queue::new("mailbox") };
+        let mailbox = Topology { queues: vec![queue], ..Topology::default() };
+        connection.declare(&mailbox.exclusive_where_needed(&*connection)).await.unwrap();
+        let (session, _inbox) = connection.open_session(Prefetch::Queue(1)).await.unwrap();
+        session.subscribe(&Subscription::new("mailbox")).await.unwrap();
+        // Another connection can still publish to it.
+        let other = transport(&server.url()).connect().await.unwrap();
+        other.publish(&Address::queue("mailbox"), Message::default()).await.unwrap();
+        blocking(move || drop(server)).await;
+    }
 }

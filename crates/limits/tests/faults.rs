@@ -136,14 +136,6 @@ async fn permits_outlast_a_redis_that_has_lost_its_data() {
 }
 
 #[tokio::test]
-async fn a_cluster_keeps_all_keys_on_one_node() {
-    let url = redis_cluster().url(&format!("?global_keyprefix={{{}}}", unique_name()));
-    let mut worker = Worker::new(&Store::new(&url).unwrap(), 1, 0);
-    worker.offer([unique("a1"), offer("a2"), offer("b1")]).await;
-    assert_eq!(worker.take(9).await, "a1 b1");
-}
-
-#[tokio::test]
 async fn invalid_urls_are_refused_without_their_passwords() {
     for url in ["amqp://u:s3cret@h//", "redis://:s3cret@h/x", "sqlite:", "s3cret"] {
         let error = Store::new(url).err().unwrap().to_string();
@@ -182,5 +174,17 @@ async fn a_user_has_the_rights_of_the_guide_or_changes_nothing() {
     let request = Exchange { is_complete: true, ..Exchange::default() };
     for error in [worker.client.exchange(request).await.err(), store.list(Query::default()).await.err()] {
         assert!(error.unwrap().to_string().contains("may not run ZREMRANGEBYRANK"));
+    }
+}
+
+mod long {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_cluster_keeps_all_keys_on_one_node() {
+        let url = redis_cluster().url(&format!("?global_keyprefix={{{}}}", unique_name()));
+        let mut worker = Worker::new(&Store::new(&url).unwrap(), 1, 0);
+        worker.offer([unique("a1"), offer("a2"), offer("b1")]).await;
+        assert_eq!(worker.take(9).await, "a1 b1");
     }
 }

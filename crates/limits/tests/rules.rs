@@ -183,39 +183,47 @@ async fn waiting_tasks_get_a_rate_that_is_new() {
     .await;
 }
 
-#[tokio::test]
-async fn both_stores_answer_random_requests_alike_and_end_empty() {
-    let (stores, _dir) = both();
-    let mut transcripts = Vec::new();
-    for store in &stores {
-        let (mut seed, mut transcript) = (50_u64, Vec::new());
-        let mut random = |below: usize| {
-            seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-            (seed >> 33) as usize % below
-        };
-        let mut worker = Worker::new(store, 2, 0);
-        for step in 0..1_500 {
-            let id = format!("{}{step}", ["a", "b", "c", "d"][random(4)]);
-            if step < 600 && random(2) == 0 {
-                let offer = if random(4) == 0 { unique(&id) } else { offer(&id) };
-                let offer =
-                    Offer { rank: random(2) as u8, source: source(["sync", "other"][random(2)]), ..offer };
-                transcript.push(format!("{:?}", worker.offer([offer]).await));
+mod long {
+    use super::*;
+
+    #[tokio::test]
+    async fn both_stores_answer_random_requests_alike_and_end_empty() {
+        let (stores, _dir) = both();
+        let mut transcripts = Vec::new();
+        for store in &stores {
+            let (mut seed, mut transcript) = (50_u64, Vec::new());
+            let mut random = |below: usize| {
+                seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+                (seed >> 33) as usize % below
+            };
+            let mut worker = Worker::new(store, 2, 0);
+            for step in 0..1_500 {
+                let id = format!("{}{step}", ["a", "b", "c", "d"][random(4)]);
+                if step < 600 && random(2) == 0 {
+                    let offer = if random(4) == 0 { unique(&id) } else { offer(&id) };
+                    let offer = Offer {
+                        rank: random(2) as u8,
+                        source: source(["sync", "other"][random(2)]),
+                        ..offer
+                    };
+                    transcript.push(format!("{:?}", worker.offer([offer]).await));
+                }
+                transcript.push(worker.take(random(3)).await);
+                if !worker.held.is_empty() && random(3) > 0 {
+                    let mut hold = worker.held.remove(random(worker.held.len())).hold;
+                    hold.state = [Ended, Ended, Skipped, Returned, Requeued][random(5)];
+                    worker.ask(Exchange { holds: vec![hold], ..Exchange::default() }).await;
+                }
+                let lanes = lanes(store).await;
+                assert!(lanes.iter().all(|(_, running, _)| *running <= 2), "{lanes:?}");
+                transcript.push(format!("{lanes:?}"));
             }
-            transcript.push(worker.take(random(3)).await);
-            if !worker.held.is_empty() && random(3) > 0 {
-                let mut hold = worker.held.remove(random(worker.held.len())).hold;
-                hold.state = [Ended, Ended, Skipped, Returned, Requeued][random(5)];
-                worker.ask(Exchange { holds: vec![hold], ..Exchange::default() }).await;
-            }
-            let lanes = lanes(store).await;
-            assert!(lanes.iter().all(|(_, running, _)| *running <= 2), "{lanes:?}");
-            transcript.push(format!("{lanes:?}"));
+            assert!(
+                lanes(store).await.is_empty()
+                    && store.list(Query::default()).await.unwrap().backlogs.is_empty()
+            );
+            transcripts.push(transcript);
         }
-        assert!(
-            lanes(store).await.is_empty() && store.list(Query::default()).await.unwrap().backlogs.is_empty()
-        );
-        transcripts.push(transcript);
+        assert_eq!(transcripts[0].iter().zip(&transcripts[1]).find(|(one, other)| one != other), None);
     }
-    assert_eq!(transcripts[0].iter().zip(&transcripts[1]).find(|(one, other)| one != other), None);
 }

@@ -236,7 +236,12 @@ mod tests {
         let target = read(&format!("sentinel://127.0.0.1:{port}?master_name=m"), Dialect::Kombu).unwrap();
         let patience = Duration::from_secs(10);
         let hang_up = async { drop(listener.accept().await.unwrap()) };
+        let begun = Instant::now();
         assert!(!tokio::join!(target.is_ready(patience), hang_up).0);
+        let (at, was_ready) = target.last_check.lock().unwrap().expect("the answer is kept");
+        assert!(at >= begun);
+        // The answer stays fresh, however slow this test is.
+        *target.last_check.lock().unwrap() = Some((at + Duration::from_secs(3600), was_ready));
         // The listener accepts no second connection, so another login would wait until it times out.
         let other = target.clone();
         assert!(

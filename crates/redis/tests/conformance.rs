@@ -59,8 +59,10 @@ mod untracked {
     }
 }
 
-mod cluster {
-    use super::Place;
+mod long {
+    mod cluster {
+        use crate::conformance::Place;
 
-    celeriac_broker::conformance_suite!(Place::tag());
+        celeriac_broker::conformance_suite!(Place::tag());
+    }
 }

@@ -9,48 +9,6 @@ use celeriac_testkit::Redis;
 
 use crate::support::*;
 
-/// Redis is killed and restarted with its data, several times, while messages are sent and consumed: every accepted
-/// one is delivered.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_redis_that_is_killed_loses_nothing() {
-    let server = Arc::new(Redis::start());
-    // Redis answers after the data is on the disk.
-    server.cli(&["CONFIG", "SET", "appendfsync", "always"]);
-    let url = server.url(0);
-    declare(&connect(&url).await, "q").await;
-    let killing = tokio::task::spawn_blocking({
-        let server = server.clone();
-        move || {
-            for _ in 0..3 {
-                std::thread::sleep(Duration::from_millis(300));
-                server.kill();
-                server.restart();
-                server.cli(&["CONFIG", "SET", "appendfsync", "always"]);
-            }
-        }
-    });
-    let seen = Arc::new(Mutex::new(HashSet::new()));
-    let receiving = tokio::spawn(receive(url.clone(), seen.clone()));
-    let mut connection = connect(&url).await;
-    let mut count = 0;
-    // Some more are sent after the last restart.
-    while !killing.is_finished() || count % 100 > 0 {
-        while let Err(error) = try_send(&connection, "q", count).await {
-            assert!(error.is_recoverable(), "{error}");
-            connection = again(&url).await;
-        }
-        count += 1;
-    }
-    killing.await.unwrap();
-    let all = async {
-        while seen.lock().unwrap().len() < count {
-            assert!(!receiving.is_finished());
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-    };
-    tokio::time::timeout(DEADLINE, all).await.expect("all comes");
-}
-
 /// Collects messages until it is aborted.
 async fn receive(url: String, seen: Arc<Mutex<HashSet<String>>>) {
     loop {
@@ -102,18 +60,6 @@ async fn a_loss_is_reported() {
     assert!(matches!(try_send(&connection, "q", 1).await, Err(Error::Lost(_))));
 }
 
-/// This check tells waiting connections that the server is back.
-#[tokio::test]
-async fn a_server_is_reachable_while_it_runs() {
-    let server = Redis::start();
-    let transport = transport(&server.url(0));
-    assert!(transport.is_reachable().await);
-    server.stop();
-    assert!(!transport.is_reachable().await);
-    server.restart();
-    assert!(transport.is_reachable().await);
-}
-
 /// A message without an envelope is delivered as it is; a key that is not a list is logged, and other queues go on.
 #[tokio::test]
 async fn invalid_data_stops_nothing() {
@@ -147,4 +93,62 @@ async fn invalid_data_stops_nothing() {
     ask(server, database, &["DEL", "odd"]);
     send(&connection, "odd", "a list now").await;
     assert_eq!(body(&next(&mut inbox).await), "a list now");
+}
+
+mod long {
+    use super::*;
+
+    /// Redis is killed and restarted with its data, several times, while messages are sent and consumed: every accepted
+    /// one is delivered.
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn a_redis_that_is_killed_loses_nothing() {
+        let server = Arc::new(Redis::start());
+        // Redis answers after the data is on the disk.
+        server.cli(&["CONFIG", "SET", "appendfsync", "always"]);
+        let url = server.url(0);
+        declare(&connect(&url).await, "q").await;
+        let killing = tokio::task::spawn_blocking({
+            let server = server.clone();
+            move || {
+                for _ in 0..3 {
+                    std::thread::sleep(Duration::from_millis(300));
+                    server.kill();
+                    server.restart();
+                    server.cli(&["CONFIG", "SET", "appendfsync", "always"]);
+                }
+            }
+        });
+        let seen = Arc::new(Mutex::new(HashSet::new()));
+        let receiving = tokio::spawn(receive(url.clone(), seen.clone()));
+        let mut connection = connect(&url).await;
+        let mut count = 0;
+        // Some more are sent after the last restart.
+        while !killing.is_finished() || count % 100 > 0 {
+            while let Err(error) = try_send(&connection, "q", count).await {
+                assert!(error.is_recoverable(), "{error}");
+                connection = again(&url).await;
+            }
+            count += 1;
+        }
+        killing.await.unwrap();
+        let all = async {
+            while seen.lock().unwrap().len() < count {
+                assert!(!receiving.is_finished());
+                tokio::time::sleep(Duration::from_millis(10)).await;
+            }
+        };
+        tokio::time::timeout(DEADLINE, all).await.expect("all comes");
+    }
+
+    /// This check tells waiting connections that the server is back.
+    #[tokio::test]
+    async fn a_server_is_reachable_while_it_runs() {
+        let server = Redis::start();
+        let transport = transport(&server.url(0));
+        assert!(transport.is_reachable().await);
+        server.stop();
+        assert!(!transport.is_reachable().await);
+        server.restart();
+        assert!(transport.is_reachable().await);
+    }
 }

@@ -79,22 +79,26 @@ async fn an_open_connection_logs_in_with_the_next_token() {
     celeriac_testkit::eventually(DEADLINE, "the renewal does not keep the socket open", is_closed);
 }
 
-#[tokio::test]
-async fn a_read_only_replica_can_be_refused() {
-    let server = Redis::start();
-    server.cli(&["ACL", "SETUSER", "few", "on", ">word", "+ping"]);
-    let urls = [server.url(0), server.url(0).replace("redis://", "redis://few:word@")];
-    let transports = urls.map(|url| transport(&url).refuse_replicas());
-    server.cli(&["REPLICAOF", "127.0.0.1", &free_port().to_string()]);
-    for transport in &transports {
-        assert!(temporary_failure(transport).await.contains("replica"));
-        assert!(!transport.is_reachable().await);
-    }
-    server.cli(&["CONFIG", "SET", "replica-read-only", "no"]);
-    transports[0].connect().await.unwrap();
-    server.cli(&["REPLICAOF", "NO", "ONE"]);
-    for transport in &transports {
-        assert!(transport.is_reachable().await);
-        transport.connect().await.unwrap();
+mod long {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_read_only_replica_can_be_refused() {
+        let server = Redis::start();
+        server.cli(&["ACL", "SETUSER", "few", "on", ">word", "+ping"]);
+        let urls = [server.url(0), server.url(0).replace("redis://", "redis://few:word@")];
+        let transports = urls.map(|url| transport(&url).refuse_replicas());
+        server.cli(&["REPLICAOF", "127.0.0.1", &free_port().to_string()]);
+        for transport in &transports {
+            assert!(temporary_failure(transport).await.contains("replica"));
+            assert!(!transport.is_reachable().await);
+        }
+        server.cli(&["CONFIG", "SET", "replica-read-only", "no"]);
+        transports[0].connect().await.unwrap();
+        server.cli(&["REPLICAOF", "NO", "ONE"]);
+        for transport in &transports {
+            assert!(transport.is_reachable().await);
+            transport.connect().await.unwrap();
+        }
     }
 }

@@ -4,17 +4,15 @@
 #![allow(clippy::unwrap_used, reason = "a test that fails panics")]
 
 mod conformance;
-mod crashes;
 mod faults;
-mod large;
 mod leases;
 mod ledgers;
 mod line;
 mod login;
+mod long;
 mod python;
 mod queues;
 mod refusals;
-mod replicated;
 mod restricted;
 mod secure;
 mod sessions;

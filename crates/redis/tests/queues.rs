@@ -94,26 +94,30 @@ async fn every_step_wakes_the_session() {
     tokio::time::timeout(DEADLINE, rounds).await.expect("it took too long");
 }
 
-/// Redis disconnects a subscribed socket when 32 MB wait for it, so large messages are fetched a few at a time.
-#[tokio::test]
-async fn large_messages_come_one_after_the_other() {
-    let url = celeriac_testkit::redis().fresh_url();
-    let (one, other) = (connect(&url).await, connect(&url).await);
-    let news = Topology {
-        exchanges: vec![Exchange::new("news", ExchangeKind::Fanout)],
-        queues: vec![Queue { auto_delete: true, ..Queue::new("ear") }],
-        bindings: vec![Binding::new("ear", "news", "")],
-    };
-    declare(&one, "q").await;
-    one.declare(&news).await.unwrap();
-    let large = "x".repeat(3 << 19);
-    for number in 0..40 {
-        send(&other, "q", format!("{number} {large}")).await;
-    }
-    let (session, mut inbox) = consume(&one, Prefetch::Session(64), &["ear", "q"]).await;
-    for number in 0..40 {
-        let delivery = next(&mut inbox).await;
-        assert!(body(&delivery).starts_with(&format!("{number} ")) && !delivery.redelivered);
-        session.settle(&[Settlement::Ack(delivery.tag)]).await.unwrap();
+mod long {
+    use super::*;
+
+    /// Redis disconnects a subscribed socket when 32 MB wait for it, so large messages are fetched a few at a time.
+    #[tokio::test]
+    async fn large_messages_come_one_after_the_other() {
+        let url = celeriac_testkit::redis().fresh_url();
+        let (one, other) = (connect(&url).await, connect(&url).await);
+        let news = Topology {
+            exchanges: vec![Exchange::new("news", ExchangeKind::Fanout)],
+            queues: vec![Queue { auto_delete: true, ..Queue::new("ear") }],
+            bindings: vec![Binding::new("ear", "news", "")],
+        };
+        declare(&one, "q").await;
+        one.declare(&news).await.unwrap();
+        let large = "x".repeat(3 << 19);
+        for number in 0..40 {
+            send(&other, "q", format!("{number} {large}")).await;
+        }
+        let (session, mut inbox) = consume(&one, Prefetch::Session(64), &["ear", "q"]).await;
+        for number in 0..40 {
+            let delivery = next(&mut inbox).await;
+            assert!(body(&delivery).starts_with(&format!("{number} ")) && !delivery.redelivered);
+            session.settle(&[Settlement::Ack(delivery.tag)]).await.unwrap();
+        }
     }
 }

@@ -50,22 +50,6 @@ async fn temporary_errors_are_recoverable() {
     first.close().await;
 }
 
-/// A server that loads its data refuses connections for the moment.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_loading_server_is_a_recoverable_error() {
-    let server = std::sync::Arc::new(Redis::start_slow_to_load());
-    server.kill();
-    let restarting = tokio::task::spawn_blocking({
-        let server = server.clone();
-        move || server.restart()
-    });
-    eventually(DEADLINE, "it loads", || server.answers("PING").contains("LOADING").then_some(()));
-    let error = refusal(&server.url(0)).await;
-    assert!(matches!(error, Error::Connect { .. }) && error.to_string().contains("is loading"), "{error}");
-    restarting.await.unwrap();
-    connect(&server.url(0)).await.close().await;
-}
-
 /// A full Redis accepts no new messages, but those that it has can be consumed.
 #[tokio::test]
 async fn a_full_redis_can_be_emptied() {
@@ -195,4 +179,27 @@ pub async fn ping_pong(url: &str) {
 
 async fn close(connection: &std::sync::Arc<dyn Connection>) {
     connection.close().await;
+}
+
+mod long {
+    use super::*;
+
+    /// A server that loads its data refuses connections for the moment.
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn a_loading_server_is_a_recoverable_error() {
+        let server = std::sync::Arc::new(Redis::start_slow_to_load());
+        server.kill();
+        let restarting = tokio::task::spawn_blocking({
+            let server = server.clone();
+            move || server.restart()
+        });
+        eventually(DEADLINE, "it loads", || server.answers("PING").contains("LOADING").then_some(()));
+        let error = refusal(&server.url(0)).await;
+        assert!(
+            matches!(error, Error::Connect { .. }) && error.to_string().contains("is loading"),
+            "{error}"
+        );
+        restarting.await.unwrap();
+        connect(&server.url(0)).await.close().await;
+    }
 }

@@ -86,45 +86,6 @@ async fn a_restricted_user_works_and_reaps() {
     }
 }
 
-/// Each namespace takes over once, in a database of its own. Of the two others one owner dies, and one lives.
-#[tokio::test]
-async fn dead_owners_of_other_namespaces_are_reaped_and_living_ones_are_not() {
-    let server = Redis::start();
-    let strict = server.with_strict_scripts();
-    let mut urls = Vec::new();
-    for (number, (tables, _)) in USERS.into_iter().enumerate() {
-        urls.push(user(&strict, &format!("user{number}"), &[tables, "+client|setname"]));
-    }
-    let take_over = async |heir: usize| {
-        let url = |user: usize| format!("{}{heir}", urls[user % 3].strip_suffix('0').unwrap());
-        let (victim, mut holders) = (format!("dead{heir}"), Vec::new());
-        // A living owner would reap the dead one of its own namespace.
-        for (url, text) in [(named(&url(heir + 1), &victim), "dead"), (url(heir + 2), "alive")] {
-            let connection = connect(&url).await;
-            declare(&connection, "celery").await;
-            send(&connection, "celery", text).await;
-            let (session, mut inbox) = consume(&connection, Prefetch::Session(1), &["celery"]).await;
-            next(&mut inbox).await;
-            holders.push((connection, session, inbox));
-        }
-        let report = Doctor::open(&transport(&url(heir))).await.unwrap().examine().await.unwrap();
-        assert!(
-            report.findings.is_empty() && report.holders.iter().all(|holder| holder.life == Life::Unknown)
-        );
-        cut_off(&server, &victim);
-        let connection = connect(&url(heir)).await;
-        let (session, mut inbox) = consume(&connection, Prefetch::Session(2), &["celery"]).await;
-        let delivery = next(&mut inbox).await;
-        assert_eq!((body(&delivery).as_str(), delivery.redelivered), ("dead", true));
-        session.settle(&[Settlement::Ack(delivery.tag)]).await.unwrap();
-        send(&connection, "celery", "last").await;
-        assert_eq!(body(&next(&mut inbox).await), "last");
-        let leases = ask(&server, &heir.to_string(), &["HVALS", "unacked"]);
-        assert!(leases.lines().count() == 2 && !leases.contains(r#""redelivered": true"#), "{leases}");
-    };
-    tokio::join!(take_over(0), take_over(1), take_over(2));
-}
-
 /// A worker for other queues must neither end nor drop the messages.
 #[tokio::test]
 async fn leases_of_a_forbidden_queue_are_left_to_others() {
@@ -235,23 +196,6 @@ fn the_strict_proxy_refuses_what_hosted_servers_refuse() {
     }
 }
 
-/// More than one call may have arguments.
-#[tokio::test]
-async fn thousands_of_messages_are_settled_at_once() {
-    const COUNT: u64 = 4100;
-    let server = Redis::start();
-    let connection = connect(&server.with_strict_scripts().url(0)).await;
-    declare(&connection, "q").await;
-    send(&connection, "q", 0).await;
-    futures_util::future::join_all((1..COUNT).map(|number| send(&connection, "q", number))).await;
-    let (session, mut inbox) = consume(&connection, Prefetch::Session(0), &["q"]).await;
-    for _ in 0..COUNT {
-        next(&mut inbox).await;
-    }
-    session.settle(&[Settlement::AckThrough(COUNT)]).await.unwrap();
-    assert_eq!(ask(&server, "0", &["EXISTS", "unacked", "unacked_index", "q"]), "0");
-}
-
 /// Only the first message of a route needs further calls, for the keys.
 #[tokio::test]
 async fn a_message_is_published_by_one_call() {
@@ -266,4 +210,65 @@ async fn a_message_is_published_by_one_call() {
     }
     let stats = server.cli(&["INFO", "commandstats"]);
     assert!(stats.contains("cmdstat_evalsha:calls=20,"), "{stats}");
+}
+
+mod long {
+    use super::*;
+
+    /// Each namespace takes over once, in a database of its own. Of the two others one owner dies, and one lives.
+    #[tokio::test]
+    async fn dead_owners_of_other_namespaces_are_reaped_and_living_ones_are_not() {
+        let server = Redis::start();
+        let strict = server.with_strict_scripts();
+        let mut urls = Vec::new();
+        for (number, (tables, _)) in USERS.into_iter().enumerate() {
+            urls.push(user(&strict, &format!("user{number}"), &[tables, "+client|setname"]));
+        }
+        let take_over = async |heir: usize| {
+            let url = |user: usize| format!("{}{heir}", urls[user % 3].strip_suffix('0').unwrap());
+            let (victim, mut holders) = (format!("dead{heir}"), Vec::new());
+            // A living owner would reap the dead one of its own namespace.
+            for (url, text) in [(named(&url(heir + 1), &victim), "dead"), (url(heir + 2), "alive")] {
+                let connection = connect(&url).await;
+                declare(&connection, "celery").await;
+                send(&connection, "celery", text).await;
+                let (session, mut inbox) = consume(&connection, Prefetch::Session(1), &["celery"]).await;
+                next(&mut inbox).await;
+                holders.push((connection, session, inbox));
+            }
+            let report = Doctor::open(&transport(&url(heir))).await.unwrap().examine().await.unwrap();
+            assert!(
+                report.findings.is_empty()
+                    && report.holders.iter().all(|holder| holder.life == Life::Unknown)
+            );
+            cut_off(&server, &victim);
+            let connection = connect(&url(heir)).await;
+            let (session, mut inbox) = consume(&connection, Prefetch::Session(2), &["celery"]).await;
+            let delivery = next(&mut inbox).await;
+            assert_eq!((body(&delivery).as_str(), delivery.redelivered), ("dead", true));
+            session.settle(&[Settlement::Ack(delivery.tag)]).await.unwrap();
+            send(&connection, "celery", "last").await;
+            assert_eq!(body(&next(&mut inbox).await), "last");
+            let leases = ask(&server, &heir.to_string(), &["HVALS", "unacked"]);
+            assert!(leases.lines().count() == 2 && !leases.contains(r#""redelivered": true"#), "{leases}");
+        };
+        tokio::join!(take_over(0), take_over(1), take_over(2));
+    }
+
+    /// More than one call may have arguments.
+    #[tokio::test]
+    async fn thousands_of_messages_are_settled_at_once() {
+        const COUNT: u64 = 4100;
+        let server = Redis::start();
+        let connection = connect(&server.with_strict_scripts().url(0)).await;
+        declare(&connection, "q").await;
+        send(&connection, "q", 0).await;
+        futures_util::future::join_all((1..COUNT).map(|number| send(&connection, "q", number))).await;
+        let (session, mut inbox) = consume(&connection, Prefetch::Session(0), &["q"]).await;
+        for _ in 0..COUNT {
+            next(&mut inbox).await;
+        }
+        session.settle(&[Settlement::AckThrough(COUNT)]).await.unwrap();
+        assert_eq!(ask(&server, "0", &["EXISTS", "unacked", "unacked_index", "q"]), "0");
+    }
 }

@@ -5,27 +5,6 @@ use celeriac_testkit::{Redis, Signal};
 
 use crate::support::*;
 
-#[tokio::test]
-async fn a_frozen_server_ends_its_connections() {
-    let server = Redis::start();
-    let url = server.url(0) + "?socket_timeout=3";
-    let (busy, closing) = (connect(&url).await, connect(&url).await);
-    declare(&busy, "q").await;
-    send(&busy, "q", "held").await;
-    let (session, mut inbox) = consume(&busy, Prefetch::Session(1), &["q"]).await;
-    let ack = [Settlement::Ack(next(&mut inbox).await.tag)];
-    let _consuming = consume(&closing, Prefetch::Session(1), &["q"]).await;
-    server.signal(Signal::STOP);
-    let waits =
-        async { tokio::join!(session.settle(&ack), try_send(&busy, "q", 1), inbox.recv(), closing.close()) };
-    let outcomes = tokio::time::timeout(DEADLINE, waits).await.expect("all waits end");
-    assert!(
-        matches!(outcomes, (Err(Error::Lost(_)), Err(Error::Lost(_)), Some(Event::Lost(_)), ())),
-        "{outcomes:?}"
-    );
-    assert!(matches!(busy.closed().await, Error::Lost(_)));
-}
-
 /// As when Redis forks.
 #[tokio::test]
 async fn a_pause_ends_nothing() {
@@ -38,4 +17,30 @@ async fn a_pause_ends_nothing() {
     assert_eq!(server.cli(&["DEBUG", "SLEEP", "7"]).trim(), "OK");
     session.settle(&[Settlement::Ack(delivery.tag)]).await.unwrap();
     assert_eq!(ask(&server, "0", &["EXISTS", "unacked", "q"]), "0");
+}
+
+mod long {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_frozen_server_ends_its_connections() {
+        let server = Redis::start();
+        let url = server.url(0) + "?socket_timeout=3";
+        let (busy, closing) = (connect(&url).await, connect(&url).await);
+        declare(&busy, "q").await;
+        send(&busy, "q", "held").await;
+        let (session, mut inbox) = consume(&busy, Prefetch::Session(1), &["q"]).await;
+        let ack = [Settlement::Ack(next(&mut inbox).await.tag)];
+        let _consuming = consume(&closing, Prefetch::Session(1), &["q"]).await;
+        server.signal(Signal::STOP);
+        let waits = async {
+            tokio::join!(session.settle(&ack), try_send(&busy, "q", 1), inbox.recv(), closing.close())
+        };
+        let outcomes = tokio::time::timeout(DEADLINE, waits).await.expect("all waits end");
+        assert!(
+            matches!(outcomes, (Err(Error::Lost(_)), Err(Error::Lost(_)), Some(Event::Lost(_)), ())),
+            "{outcomes:?}"
+        );
+        assert!(matches!(busy.closed().await, Error::Lost(_)));
+    }
 }

@@ -30,46 +30,6 @@ async fn assert_refused(url: &str, reason: &str) {
 }
 
 #[tokio::test]
-async fn sentinels_and_their_master_are_verified_each_by_its_own_options() {
-    let (of_master, of_sentinel, dir) = (Tls::generate(), Tls::generate(), TempDir::new());
-    let (_master, master_port) = start(&of_master, &[]);
-    let port = free_port();
-    let lines =
-        format!("sentinel monitor m 127.0.0.1 {master_port} 1\nsentinel down-after-milliseconds m 600000\n");
-    dir.write("sentinel.conf", lines);
-    let mut command = std::process::Command::new("redis-server");
-    command.arg(dir.path().join("sentinel.conf")).args(["--sentinel", "--port", "0", "--bind", "127.0.0.1"]);
-    let sentinel = Process::start(command.args(options(&of_sentinel, port)).current_dir(dir.path()));
-    sentinel.wait_for_line("+monitor", DEADLINE);
-
-    let url = |master: &Tls, sentinel: &Tls| {
-        let (master, sentinel) = (master.authority(), sentinel.authority());
-        let trust = format!("ssl_ca_certs={}&sentinel_ssl_ca_certs={}", master.display(), sentinel.display());
-        format!("sentinel://127.0.0.1:{port}/0?master_name=m&{trust}")
-    };
-    let right = url(&of_master, &of_sentinel);
-    ping_pong(&right).await;
-    assert_refused(&url(&of_master, &of_master), "certificate verify failed").await;
-    assert_refused(&url(&of_sentinel, &of_sentinel), "certificate verify failed").await;
-    assert_refused(&format!("{right}&ssl_server_hostname=other"), "hostname mismatch").await;
-    assert_refused(&format!("{right}&sentinel_ssl_server_hostname=other"), "hostname mismatch").await;
-}
-
-#[tokio::test]
-async fn the_nodes_of_a_cluster_are_verified() {
-    let (tls, stranger, bus) = (Tls::generate(), Tls::generate(), free_port().to_string());
-    let (node, port) =
-        start(&tls, &["--cluster-enabled", "yes", "--tls-cluster", "yes", "--cluster-port", &bus]);
-    node.cli(&["CLUSTER", "ADDSLOTSRANGE", "0", "16383"]);
-    let is_well = || node.cli(&["CLUSTER", "INFO"]).contains("cluster_state:ok").then_some(());
-    eventually(DEADLINE, "the cluster is well", is_well);
-    let url =
-        |tls: &Tls| format!("rediss+cluster://localhost:{port}?ssl_ca_certs={}", tls.authority().display());
-    ping_pong(&url(&tls)).await;
-    assert_refused(&url(&stranger), "certificate verify failed").await;
-}
-
-#[tokio::test]
 #[expect(deprecated, reason = "it has to keep working")]
 async fn the_client_of_released_versions_has_tls() {
     let (tls, stranger) = (Tls::generate(), Tls::generate());
@@ -80,5 +40,58 @@ async fn the_client_of_released_versions_has_tls() {
         let config = redis::AsyncConnectionConfig::new().set_connection_timeout(Some(DEADLINE));
         let client = target.find(Duration::ZERO).await.unwrap();
         assert_eq!(client.get_multiplexed_async_connection_with_config(&config).await.is_ok(), works);
+    }
+}
+
+mod long {
+    use super::*;
+
+    #[tokio::test]
+    async fn sentinels_and_their_master_are_verified_each_by_its_own_options() {
+        let (of_master, of_sentinel, dir) = (Tls::generate(), Tls::generate(), TempDir::new());
+        let (_master, master_port) = start(&of_master, &[]);
+        let port = free_port();
+        let lines = format!(
+            "sentinel monitor m 127.0.0.1 {master_port} 1\nsentinel down-after-milliseconds m 600000\n"
+        );
+        dir.write("sentinel.conf", lines);
+        let mut command = std::process::Command::new("redis-server");
+        command.arg(dir.path().join("sentinel.conf")).args([
+            "--sentinel",
+            "--port",
+            "0",
+            "--bind",
+            "127.0.0.1",
+        ]);
+        let sentinel = Process::start(command.args(options(&of_sentinel, port)).current_dir(dir.path()));
+        sentinel.wait_for_line("+monitor", DEADLINE);
+
+        let url = |master: &Tls, sentinel: &Tls| {
+            let (master, sentinel) = (master.authority(), sentinel.authority());
+            let trust =
+                format!("ssl_ca_certs={}&sentinel_ssl_ca_certs={}", master.display(), sentinel.display());
+            format!("sentinel://127.0.0.1:{port}/0?master_name=m&{trust}")
+        };
+        let right = url(&of_master, &of_sentinel);
+        ping_pong(&right).await;
+        assert_refused(&url(&of_master, &of_master), "certificate verify failed").await;
+        assert_refused(&url(&of_sentinel, &of_sentinel), "certificate verify failed").await;
+        assert_refused(&format!("{right}&ssl_server_hostname=other"), "hostname mismatch").await;
+        assert_refused(&format!("{right}&sentinel_ssl_server_hostname=other"), "hostname mismatch").await;
+    }
+
+    #[tokio::test]
+    async fn the_nodes_of_a_cluster_are_verified() {
+        let (tls, stranger, bus) = (Tls::generate(), Tls::generate(), free_port().to_string());
+        let (node, port) =
+            start(&tls, &["--cluster-enabled", "yes", "--tls-cluster", "yes", "--cluster-port", &bus]);
+        node.cli(&["CLUSTER", "ADDSLOTSRANGE", "0", "16383"]);
+        let is_well = || node.cli(&["CLUSTER", "INFO"]).contains("cluster_state:ok").then_some(());
+        eventually(DEADLINE, "the cluster is well", is_well);
+        let url = |tls: &Tls| {
+            format!("rediss+cluster://localhost:{port}?ssl_ca_certs={}", tls.authority().display())
+        };
+        ping_pong(&url(&tls)).await;
+        assert_refused(&url(&stranger), "certificate verify failed").await;
     }
 }

@@ -47,61 +47,6 @@ async fn callers_and_workers_survive_a_restart_of_redis() {
     stores.close().await;
 }
 
-/// Redis may be full, a replica, still loading its data, or have too many clients.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn temporary_errors_are_retried() {
-    let server = Arc::new(Redis::start_slow_to_load());
-    let store = redis::open(&server.url(0), Settings::default());
-    let before = TaskMeta::success(id(), "before");
-    store.store(&before, None).await.unwrap();
-    let gone = free_port().to_string();
-    for (begin, end) in [
-        (&["CONFIG", "SET", "maxmemory", "1"][..], &["CONFIG", "SET", "maxmemory", "0"][..]),
-        (&["REPLICAOF", "127.0.0.1", &gone], &["REPLICAOF", "NO", "ONE"]),
-    ] {
-        server.cli(begin);
-        let refusals = || -> u64 {
-            let errors = server.cli(&["INFO", "errorstats"]);
-            let counts = errors.lines().filter(|line| !line.contains("NOSCRIPT"));
-            counts.filter_map(|line| line.trim().rsplit('=').next()?.parse::<u64>().ok()).sum()
-        };
-        let before = refusals();
-        let meta = TaskMeta::success(id(), 1);
-        let storing = tokio::spawn({
-            let (store, meta) = (store.clone(), meta.clone());
-            async move { store.store(&meta, None).await }
-        });
-        eventually(DEADLINE, "it is refused", || (refusals() > before).then_some(()));
-        server.cli(end);
-        storing.await.unwrap().unwrap();
-        assert_eq!(store.fetch(&meta.id).await.unwrap(), meta, "{begin:?}");
-    }
-    server.kill();
-    let restarting = tokio::task::spawn_blocking({
-        let server = server.clone();
-        move || server.restart()
-    });
-    eventually(DEADLINE, "it loads", || server.answers("PING").contains("LOADING").then_some(()));
-    assert_eq!(store.fetch(&before.id).await.unwrap(), before);
-    restarting.await.unwrap();
-
-    // Redis accepts the connection of this test and refuses another store, until this one is closed.
-    server.cli(&["CONFIG", "SET", "maxclients", "1"]);
-    let late = redis::open(&server.url(0), Settings::default());
-    let fetching = tokio::spawn({
-        let (late, id) = (late.clone(), before.id.clone());
-        async move { late.fetch(&id).await }
-    });
-    let rejected = || {
-        let stats = server.answers("INFO stats");
-        stats.contains("max number of clients").then_some(())
-    };
-    eventually(DEADLINE, "nobody else is let in", rejected);
-    store.close().await;
-    assert_eq!(fetching.await.unwrap().unwrap(), before);
-    late.close().await;
-}
-
 #[tokio::test(start_paused = true)]
 async fn an_unavailable_redis_is_an_error() {
     // There is no server at this port. The paused clock advances while all tasks wait.
@@ -192,5 +137,64 @@ async fn without_a_store_only_reading_is_an_error() {
             error.to_string(),
             "No result backend is configured. Please see the documentation for more information."
         );
+    }
+}
+
+mod long {
+    use super::*;
+
+    /// Redis may be full, a replica, still loading its data, or have too many clients.
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn temporary_errors_are_retried() {
+        let server = Arc::new(Redis::start_slow_to_load());
+        let store = redis::open(&server.url(0), Settings::default());
+        let before = TaskMeta::success(id(), "before");
+        store.store(&before, None).await.unwrap();
+        let gone = free_port().to_string();
+        for (begin, end) in [
+            (&["CONFIG", "SET", "maxmemory", "1"][..], &["CONFIG", "SET", "maxmemory", "0"][..]),
+            (&["REPLICAOF", "127.0.0.1", &gone], &["REPLICAOF", "NO", "ONE"]),
+        ] {
+            server.cli(begin);
+            let refusals = || -> u64 {
+                let errors = server.cli(&["INFO", "errorstats"]);
+                let counts = errors.lines().filter(|line| !line.contains("NOSCRIPT"));
+                counts.filter_map(|line| line.trim().rsplit('=').next()?.parse::<u64>().ok()).sum()
+            };
+            let before = refusals();
+            let meta = TaskMeta::success(id(), 1);
+            let storing = tokio::spawn({
+                let (store, meta) = (store.clone(), meta.clone());
+                async move { store.store(&meta, None).await }
+            });
+            eventually(DEADLINE, "it is refused", || (refusals() > before).then_some(()));
+            server.cli(end);
+            storing.await.unwrap().unwrap();
+            assert_eq!(store.fetch(&meta.id).await.unwrap(), meta, "{begin:?}");
+        }
+        server.kill();
+        let restarting = tokio::task::spawn_blocking({
+            let server = server.clone();
+            move || server.restart()
+        });
+        eventually(DEADLINE, "it loads", || server.answers("PING").contains("LOADING").then_some(()));
+        assert_eq!(store.fetch(&before.id).await.unwrap(), before);
+        restarting.await.unwrap();
+
+        // Redis accepts the connection of this test and refuses another store, until this one is closed.
+        server.cli(&["CONFIG", "SET", "maxclients", "1"]);
+        let late = redis::open(&server.url(0), Settings::default());
+        let fetching = tokio::spawn({
+            let (late, id) = (late.clone(), before.id.clone());
+            async move { late.fetch(&id).await }
+        });
+        let rejected = || {
+            let stats = server.answers("INFO stats");
+            stats.contains("max number of clients").then_some(())
+        };
+        eventually(DEADLINE, "nobody else is let in", rejected);
+        store.close().await;
+        assert_eq!(fetching.await.unwrap().unwrap(), before);
+        late.close().await;
     }
 }

@@ -3,9 +3,9 @@
 #![expect(clippy::unwrap_used, reason = "a test that fails panics")]
 
 mod concurrent_reads;
-mod failover;
 mod faults;
 mod large;
+mod long;
 mod lost_answers;
 mod postgres;
 mod python;

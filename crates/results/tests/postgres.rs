@@ -104,20 +104,6 @@ mod celery {
     celeriac_results::suite!(Postgres::new(Layout::Celery));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn both_layouts_work_behind_pgbouncer() {
-    for layout in [Layout::Django, Layout::Celery] {
-        let fixture = Postgres { bouncer: Some(PgBouncer::start(postgres())), ..Postgres::new(layout) };
-        tokio::join!(
-            conformance::every_value_survives(&fixture),
-            conformance::a_retry_replaces_no_end(&fixture),
-            conformance::forgotten_results_are_pending(&fixture),
-            conformance::the_last_part_of_a_chord_gets_all(&fixture),
-            conformance::a_part_that_comes_again_counts_once(&fixture),
-        );
-    }
-}
-
 #[tokio::test]
 async fn expired_rows_are_deleted_only_if_the_url_asks() {
     let database = postgres().fresh_database();
@@ -146,4 +132,22 @@ async fn text_that_a_column_cannot_hold_blocks_no_worker() {
         TaskMeta { traceback: Some("a\0b".to_owned()), extended, ..TaskMeta::revoked("id", "expired") };
     store.store(&meta, None).await.unwrap();
     assert_eq!(store.fetch("id").await.unwrap().traceback.as_deref(), Some("a\u{fffd}b"));
+}
+
+mod long {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn both_layouts_work_behind_pgbouncer() {
+        for layout in [Layout::Django, Layout::Celery] {
+            let fixture = Postgres { bouncer: Some(PgBouncer::start(postgres())), ..Postgres::new(layout) };
+            tokio::join!(
+                conformance::every_value_survives(&fixture),
+                conformance::a_retry_replaces_no_end(&fixture),
+                conformance::forgotten_results_are_pending(&fixture),
+                conformance::the_last_part_of_a_chord_gets_all(&fixture),
+                conformance::a_part_that_comes_again_counts_once(&fixture),
+            );
+        }
+    }
 }

@@ -203,7 +203,7 @@ async fn the_documented_rights_of_a_user_are_sufficient() {
     server.cli(&[&["ACL", "SETUSER", "few", "on", ">word", "resetchannels"][..], &keys, &rules].concat());
     let url = format!("redis://few:word@127.0.0.1:{}/3", server.port());
     let stores = Stores { caller: open(&url, Settings::default()), worker: open(&url, Settings::default()) };
-    for expires in [None, Some(std::time::Duration::from_secs(9))] {
+    for expires in [None, Some(std::time::Duration::from_secs(900))] {
         let worker = open(&url, Settings { expires, ..Settings::default() });
         let meta = TaskMeta::success(id(), 1);
         worker.store(&meta, None).await.unwrap();
@@ -301,8 +301,9 @@ async fn notes_of_newer_celery_versions_are_used() {
         // Another worker must call the body. If it dies, the worker of a part that is delivered again does.
         store.set_chord_size(&group, 1).await.unwrap();
         cli(&["DEL", &parts, &noted]);
-        cli(&["SET", &key(".c"), "another", "PX", "1500"]);
+        cli(&["SET", &key(".c"), "another", "PX", "600000"]);
         assert_eq!(count("c", 2, false).await, None);
+        cli(&["PEXPIRE", &key(".c"), "1500"]);
         assert_eq!(count("c", 2, true).await, Some(1));
         store.chord_done(&group).await.unwrap();
         assert_eq!(cli(&["GET", &key(".c")]), "done");

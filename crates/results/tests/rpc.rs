@@ -15,8 +15,10 @@ pub fn stores(transport: &Arc<dyn Transport>, settings: Settings) -> Stores {
     Stores { caller: open(), worker: open() }
 }
 
+/// A busy machine may miss the default time limit for connecting.
 pub fn amqp(url: &str) -> Arc<dyn Transport> {
-    Arc::new(AmqpTransport::new(BrokerUrl::parse(url).unwrap()).unwrap())
+    let url = format!("{url}?connection_timeout=60000");
+    Arc::new(AmqpTransport::new(BrokerUrl::parse(&url).unwrap()).unwrap())
 }
 
 struct Memory;

@@ -52,39 +52,6 @@ fn queued_results_survive_the_runtime_that_queued_them() {
     assert_eq!(rest.block_on(open().fetch(&meta.id)).unwrap(), meta);
 }
 
-/// When the queue is full, `hold` waits like `store`.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_queue_is_limited() {
-    let server = Redis::start();
-    let store = redis::open(&server.url(0), Settings::default());
-    store.store(&TaskMeta::success(id(), 0), None).await.unwrap();
-    server.kill();
-    let megabyte = "x".repeat(1 << 20);
-    let mut ids = Vec::new();
-    let last = loop {
-        let meta = TaskMeta::success(id(), megabyte.as_str());
-        ids.push(meta.id.clone());
-        let mut held = Box::pin({
-            let store = store.clone();
-            async move { store.hold(&meta, None).await }
-        });
-        // The first call tries to reach Redis for a while.
-        if ids.len() == 1 {
-            held.await.unwrap();
-        } else if held.as_mut().now_or_never().is_none() {
-            break held;
-        }
-    };
-    assert_eq!(ids.len(), 65);
-    server.restart();
-    last.await.unwrap();
-    store.store(&TaskMeta::success(id(), 0), None).await.unwrap();
-    for id in &ids {
-        assert_eq!(store.fetch(id).await.unwrap().state, State::Success);
-    }
-    store.close().await;
-}
-
 /// Callers get an error when there are no retries left, or when the store is closed.
 #[tokio::test(start_paused = true)]
 async fn results_that_cannot_be_written_are_reported() {
@@ -143,32 +110,69 @@ async fn reads_are_retried_if_the_settings_say_so() {
     patient.close().await;
 }
 
-/// A state that was queued in one worker may be written after another worker has stored the final state.
-#[tokio::test(start_paused = true)]
-async fn queued_results_replace_no_final_state() {
-    let (server, port) = (Redis::start(), free_port());
-    let late = redis::open(&format!("redis://127.0.0.1:{port}/0"), Settings::default());
-    let ids: Vec<_> = (0..2).map(|_| id()).collect();
-    let error = Exception::new("ValueError", "builtins", "it broke");
-    for id in &ids {
-        late.hold(&TaskMeta::started(id, 1, "a@b"), None).await.unwrap();
+mod long {
+    use super::*;
+
+    /// When the queue is full, `hold` waits like `store`.
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn the_queue_is_limited() {
+        let server = Redis::start();
+        let store = redis::open(&server.url(0), Settings::default());
+        store.store(&TaskMeta::success(id(), 0), None).await.unwrap();
+        server.kill();
+        let megabyte = "x".repeat(1 << 20);
+        let mut ids = Vec::new();
+        let last = loop {
+            let meta = TaskMeta::success(id(), megabyte.as_str());
+            ids.push(meta.id.clone());
+            let mut held = Box::pin({
+                let store = store.clone();
+                async move { store.hold(&meta, None).await }
+            });
+            // The first call tries to reach Redis for a while.
+            if ids.len() == 1 {
+                held.await.unwrap();
+            } else if held.as_mut().now_or_never().is_none() {
+                break held;
+            }
+        };
+        assert_eq!(ids.len(), 65);
+        server.restart();
+        last.await.unwrap();
+        store.store(&TaskMeta::success(id(), 0), None).await.unwrap();
+        for id in &ids {
+            assert_eq!(store.fetch(id).await.unwrap().state, State::Success);
+        }
+        store.close().await;
     }
-    let retried = TaskMeta::retry(&ids[0], error.clone(), None);
-    late.hold(&retried, None).await.unwrap();
-    tokio::time::resume();
-    let store = redis::open(&server.url(0), Settings::default());
-    let failed = TaskMeta::failure(&ids[1], error, None);
-    store.store(&failed, None).await.unwrap();
-    Proxy::start_on(port, server.port());
-    // This is written after all queued states.
-    late.store(&TaskMeta::success(id(), 1), None).await.unwrap();
-    for meta in [retried, failed] {
-        assert_eq!(store.fetch(&meta.id).await.unwrap(), meta);
+
+    /// A state that was queued in one worker may be written after another worker has stored the final state.
+    #[tokio::test(start_paused = true)]
+    async fn queued_results_replace_no_final_state() {
+        let (server, port) = (Redis::start(), free_port());
+        let late = redis::open(&format!("redis://127.0.0.1:{port}/0"), Settings::default());
+        let ids: Vec<_> = (0..2).map(|_| id()).collect();
+        let error = Exception::new("ValueError", "builtins", "it broke");
+        for id in &ids {
+            late.hold(&TaskMeta::started(id, 1, "a@b"), None).await.unwrap();
+        }
+        let retried = TaskMeta::retry(&ids[0], error.clone(), None);
+        late.hold(&retried, None).await.unwrap();
+        tokio::time::resume();
+        let store = redis::open(&server.url(0), Settings::default());
+        let failed = TaskMeta::failure(&ids[1], error, None);
+        store.store(&failed, None).await.unwrap();
+        Proxy::start_on(port, server.port());
+        // This is written after all queued states.
+        late.store(&TaskMeta::success(id(), 1), None).await.unwrap();
+        for meta in [retried, failed] {
+            assert_eq!(store.fetch(&meta.id).await.unwrap(), meta);
+        }
+        // A state that was not delayed replaces a failure, because the task may run again.
+        let again = TaskMeta::started(&ids[1], 1, "a@b");
+        late.hold(&again, None).await.unwrap();
+        assert_eq!(store.fetch(&ids[1]).await.unwrap(), again);
+        store.close().await;
+        late.close().await;
     }
-    // A state that was not delayed replaces a failure, because the task may run again.
-    let again = TaskMeta::started(&ids[1], 1, "a@b");
-    late.hold(&again, None).await.unwrap();
-    assert_eq!(store.fetch(&ids[1]).await.unwrap(), again);
-    store.close().await;
-    late.close().await;
 }

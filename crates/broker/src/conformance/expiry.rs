@@ -58,8 +58,9 @@ pub async fn unused_queues_expire(fixture: &impl Fixture) {
         return;
     }
     let connection = connect(fixture).await;
+    // The first queue must last until it is consumed, also on a busy machine.
     let expiring =
-        |base: &str| Queue { expires: Some(Duration::from_millis(200)), ..Queue::new(fixture.name(base)) };
+        |base: &str| Queue { expires: Some(Duration::from_secs(5)), ..Queue::new(fixture.name(base)) };
     let (used, unused) = (expiring("used"), expiring("unused"));
     declare_queue(&connection, used.clone()).await;
     let mut consumer = Consumer::new(&connection, Prefetch::Session(1), &[&used.name]).await;

@@ -1,6 +1,6 @@
 //! Which states replace others, and how long results are kept.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use celeriac_protocol::result::Exception;
 use celeriac_protocol::{State, TaskMeta};
@@ -117,17 +117,26 @@ pub async fn forgotten_results_are_pending(fixture: &dyn Fixture) {
 
 /// An expired result is deleted, and any state can be stored after it.
 pub async fn results_expire(fixture: &dyn Fixture) {
-    let settings = Settings { expires: Some(Duration::from_millis(900)), ..Settings::default() };
-    let stores = fixture.open(settings).await;
-    if stores.replies() {
-        return stores.close().await;
+    let (short, long) = (Duration::from_millis(900), Duration::from_secs(6));
+    for expires in [short, long] {
+        let stores = fixture.open(Settings { expires: Some(expires), ..Settings::default() }).await;
+        if stores.replies() {
+            return stores.close().await;
+        }
+        let id = id();
+        stores.store(&TaskMeta::success(&id, 1)).await.unwrap();
+        stores.fetch_until(&id, |seen| seen.state == State::Pending).await;
+        let (second, begun) = (TaskMeta::success(&id, 2), Instant::now());
+        stores.store(&second).await.unwrap();
+        if expires == short {
+            // On a busy machine, this result may rightly expire before it is read.
+            let seen = stores.fetch(&id).await;
+            assert!(seen == second || begun.elapsed() >= expires, "{seen:?}");
+        } else {
+            assert_eq!(stores.wait(&id).await, second);
+        }
+        stores.close().await;
     }
-    let id = id();
-    stores.store(&TaskMeta::success(&id, 1)).await.unwrap();
-    stores.fetch_until(&id, |seen| seen.state == State::Pending).await;
-    stores.store(&TaskMeta::success(&id, 2)).await.unwrap();
-    assert_eq!(stores.wait(&id).await, TaskMeta::success(&id, 2));
-    stores.close().await;
 }
 
 /// Results are kept without an expiry, with an expiry of zero, and with one that is too large for a clock.

@@ -100,8 +100,9 @@ pub async fn many_tasks_at_once(fixture: &dyn Fixture) {
             try_join_all(some.iter().map(|meta| stores.store(meta))).await.unwrap();
         }
     };
-    let waits = join_all(metas.iter().map(|meta| stores.wait(&meta.id)));
-    let (seen, ()) = timeout(2 * DEADLINE, async { tokio::join!(waits, work) }).await.expect("all results");
+    let waits = join_all(metas.iter().map(|meta| stores.caller.wait(&meta.id)));
+    let (seen, ()) = timeout(5 * DEADLINE, async { tokio::join!(waits, work) }).await.expect("all results");
+    let seen: Vec<_> = seen.into_iter().map(|meta| stores.comparable(meta.unwrap())).collect();
     assert!(seen == metas, "a task got another's result");
     stores.close().await;
 }

@@ -31,84 +31,6 @@ async fn mistakes_are_explained_without_the_password() {
     }
 }
 
-#[tokio::test]
-async fn tls_follows_sslmode() {
-    let (tls, stranger) = (Tls::generate(), Tls::generate());
-    tls.issue("server", "rsa:2048", "subjectAltName=DNS:localhost");
-    let server = Postgres::start_with_tls(&tls);
-    let [own, other] = [&tls, &stranger].map(|tls| format!("sslrootcert={}", tls.authority().display()));
-    for (parameters, expected) in [
-        (String::new(), ""),
-        ("sslmode=allow".to_owned(), ""),
-        ("sslmode=require".to_owned(), ""),
-        (format!("sslmode=verify-ca&{own}"), ""),
-        (format!("sslmode=verify-full&{own}&host=localhost"), ""),
-        (format!("sslmode=verify-full&host={}", server.socket_dir().display()), ""),
-        ("sslmode=disable".to_owned(), "no pg_hba.conf entry"),
-        (format!("sslmode=verify-full&{own}"), "not for 127.0.0.1"),
-        (format!("sslmode=require&{other}"), "certificate verify failed"),
-        ("sslmode=verify-full&host=localhost".to_owned(), "certificate verify failed"),
-    ] {
-        let error = refusal(&format!("db+{}?{parameters}", server.url("postgres"))).await;
-        assert!(error.contains(expected) && error.is_empty() == expected.is_empty(), "{parameters}: {error}");
-    }
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn results_and_waits_survive_a_restart() {
-    let server = Postgres::start();
-    let url = format!("db+{}", server.url("postgres"));
-    let (caller, worker, idle) = (open(&url), open(&url), open(&url));
-    idle.store(&TaskMeta::revoked("before", "expired"), None).await.unwrap();
-    let waiting = tokio::spawn(async move { caller.wait("during").await });
-
-    server.crash();
-    let error = worker.store(&TaskMeta::success("during", 0), None).await.unwrap_err();
-    assert!(error.is_recoverable(), "{error}");
-    let (result, late_start) = (TaskMeta::success("during", 1), TaskMeta::started("before", 1, "w1@host"));
-    let restart = async {
-        while !worker.is_behind() {
-            tokio::task::yield_now().await;
-        }
-        server.restart();
-    };
-    let holding = async { tokio::join!(worker.hold(&late_start, None), worker.hold(&result, None), restart) };
-    assert_eq!(timeout(DEADLINE, holding).await.unwrap(), (Ok(()), Ok(()), ()));
-    assert!(!worker.is_behind());
-    assert_eq!(waiting.await.unwrap().unwrap().result, result.result);
-    assert_eq!(idle.fetch("before").await.unwrap().state, State::Revoked);
-}
-
-#[tokio::test]
-async fn a_silent_server_makes_nothing_hang() {
-    let (proxy, url) = (Proxy::start(postgres().port()), postgres().url(&postgres().fresh_database()));
-    let store =
-        open(&format!("db+{url}?port={}&connect_timeout=1&query_timeout=1&pool_size=1", proxy.port()));
-    // On a busy machine, even a server that answers may miss these limits.
-    let recover = async || while store.fetch("id").await.is_err() {};
-    timeout(DEADLINE, recover()).await.unwrap();
-
-    proxy.stall(true);
-    for reason in ["not answered", "not accepted a connection"] {
-        // One after the other, their limits would add up to more than the deadline.
-        let answers = timeout(DEADLINE, join_all((0..500).map(|_| store.fetch("id")))).await.unwrap();
-        for answer in answers {
-            assert!(
-                matches!(&answer, Err(Error::Unavailable { reason: given, .. }) if given.contains(reason)),
-                "{answer:?}"
-            );
-        }
-    }
-    proxy.stall(false);
-    timeout(DEADLINE, recover()).await.unwrap();
-
-    // The driver has not noticed yet that its connection is broken.
-    let patient = open(&format!("db+{url}?port={}", proxy.port()));
-    patient.fetch("id").await.unwrap();
-    proxy.cut();
-    patient.fetch("id").await.unwrap();
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_statement_that_waits_for_a_lock_ends_when_it_is_given_up() {
     let database = postgres().fresh_database();
@@ -134,4 +56,91 @@ async fn a_statement_that_waits_for_a_lock_ends_when_it_is_given_up() {
     waits("relation", "0");
     sql("SELECT setval('task_id_sequence', 99)");
     migration.join().unwrap();
+}
+
+mod long {
+    use super::*;
+
+    #[tokio::test]
+    async fn tls_follows_sslmode() {
+        let (tls, stranger) = (Tls::generate(), Tls::generate());
+        tls.issue("server", "rsa:2048", "subjectAltName=DNS:localhost");
+        let server = Postgres::start_with_tls(&tls);
+        let [own, other] = [&tls, &stranger].map(|tls| format!("sslrootcert={}", tls.authority().display()));
+        for (parameters, expected) in [
+            (String::new(), ""),
+            ("sslmode=allow".to_owned(), ""),
+            ("sslmode=require".to_owned(), ""),
+            (format!("sslmode=verify-ca&{own}"), ""),
+            (format!("sslmode=verify-full&{own}&host=localhost"), ""),
+            (format!("sslmode=verify-full&host={}", server.socket_dir().display()), ""),
+            ("sslmode=disable".to_owned(), "no pg_hba.conf entry"),
+            (format!("sslmode=verify-full&{own}"), "not for 127.0.0.1"),
+            (format!("sslmode=require&{other}"), "certificate verify failed"),
+            ("sslmode=verify-full&host=localhost".to_owned(), "certificate verify failed"),
+        ] {
+            let error = refusal(&format!("db+{}?{parameters}", server.url("postgres"))).await;
+            assert!(
+                error.contains(expected) && error.is_empty() == expected.is_empty(),
+                "{parameters}: {error}"
+            );
+        }
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn results_and_waits_survive_a_restart() {
+        let server = Postgres::start();
+        let url = format!("db+{}", server.url("postgres"));
+        let (caller, worker, idle) = (open(&url), open(&url), open(&url));
+        idle.store(&TaskMeta::revoked("before", "expired"), None).await.unwrap();
+        let waiting = tokio::spawn(async move { caller.wait("during").await });
+
+        server.crash();
+        let error = worker.store(&TaskMeta::success("during", 0), None).await.unwrap_err();
+        assert!(error.is_recoverable(), "{error}");
+        let (result, late_start) =
+            (TaskMeta::success("during", 1), TaskMeta::started("before", 1, "w1@host"));
+        let restart = async {
+            while !worker.is_behind() {
+                tokio::task::yield_now().await;
+            }
+            server.restart();
+        };
+        let holding =
+            async { tokio::join!(worker.hold(&late_start, None), worker.hold(&result, None), restart) };
+        assert_eq!(timeout(DEADLINE, holding).await.unwrap(), (Ok(()), Ok(()), ()));
+        assert!(!worker.is_behind());
+        assert_eq!(waiting.await.unwrap().unwrap().result, result.result);
+        assert_eq!(idle.fetch("before").await.unwrap().state, State::Revoked);
+    }
+
+    #[tokio::test]
+    async fn a_silent_server_makes_nothing_hang() {
+        let (proxy, url) = (Proxy::start(postgres().port()), postgres().url(&postgres().fresh_database()));
+        let store =
+            open(&format!("db+{url}?port={}&connect_timeout=1&query_timeout=1&pool_size=1", proxy.port()));
+        // On a busy machine, even a server that answers may miss these limits.
+        let recover = async || while store.fetch("id").await.is_err() {};
+        timeout(DEADLINE, recover()).await.unwrap();
+
+        proxy.stall(true);
+        for reason in ["not answered", "not accepted a connection"] {
+            // One after the other, their limits would add up to more than the deadline.
+            let answers = timeout(DEADLINE, join_all((0..500).map(|_| store.fetch("id")))).await.unwrap();
+            for answer in answers {
+                assert!(
+                    matches!(&answer, Err(Error::Unavailable { reason: given, .. }) if given.contains(reason)),
+                    "{answer:?}"
+                );
+            }
+        }
+        proxy.stall(false);
+        timeout(DEADLINE, recover()).await.unwrap();
+
+        // The driver has not noticed yet that its connection is broken.
+        let patient = open(&format!("db+{url}?port={}", proxy.port()));
+        patient.fetch("id").await.unwrap();
+        proxy.cut();
+        patient.fetch("id").await.unwrap();
+    }
 }

@@ -1,6 +1,6 @@
 //! The rows that a worker writes are those of a Python worker.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use celeriac_protocol::result::Extended;
 use celeriac_protocol::{State, TaskHeaders, TaskMeta, Value};
@@ -35,7 +35,9 @@ async fn an_id_can_be_used_again_and_takes_one_primary_key() {
         let store = open(&layout.url(&postgres().url(&database)));
         let (headers, reply_to) = (TaskHeaders::new("report", "id"), ReplyTo::default());
         let started = TaskMeta::started("id", 1, "w@host");
-        let (success, before) = (|value: i64| TaskMeta::success("id", value), Instant::now());
+        let success = |value: i64| TaskMeta::success("id", value);
+        // The server learns only the age of the run, so a statement that is delayed makes it begin later.
+        let before = Instant::now().checked_sub(Duration::from_secs(60)).unwrap();
         let age = format!("UPDATE {table} SET date_done = date_done - interval '1 hour'");
         for (meta, first_run, is_old, expected) in [
             (&success(1), Some(before), false, State::Success),

@@ -130,7 +130,7 @@ async fn crash(rounds: usize) {
     for round in 0..rounds {
         // As if an hour had passed since the last sweep for empty lists.
         ask(&server, "0", &["DEL", "celeriac.aired"]);
-        let process = Process::start(&role("crashes::crashes_leave_nothing", &url));
+        let process = Process::start(&role("long::crashes::crashes_leave_nothing", &url));
         assert!(process.wait(DEADLINE).success(), "{}", process.log());
         let mut residents = Vec::new();
         for number in 0..EACH {

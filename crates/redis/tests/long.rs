@@ -1,0 +1,5 @@
+//! Tests with many crashes, large messages, sentinels or a cluster.
+
+mod crashes;
+mod large;
+mod replicated;

@@ -1,0 +1,3 @@
+//! Tests with sentinels or a cluster.
+
+mod failover;
