@@ -70,8 +70,10 @@ class Answers(unittest.TestCase):
             raise Reject("no", requeue=True)
         except Reject:
             info = ExceptionInfo()
-        answer = answers.answer(1, False, info, time.monotonic_ns() - 2_000_000_000, 0)
-        self.assertEqual((*answer[:2], int(answer[2]), *answer[3:]), (1, "reject", 2, "no", "requeue", 0))
+        began = time.monotonic_ns() - 2_000_000_000
+        answer = answers.answer(1, False, info, began, 0)
+        self.assertTrue(2 <= answer[2] <= (time.monotonic_ns() - began) / 1e9, answer)
+        self.assertEqual((*answer[:2], *answer[3:]), (1, "reject", "no", "requeue", 0))
 
     def test_all_outcomes_say_how_long_the_job_took(self):
         # What seems to take no time would be taken for short, and others would wait behind it.

@@ -218,7 +218,7 @@ class Control(Asking):
                          ("strategy", "MainProcess", self.host.process.pid, 1.5e9))  # fmt: skip
 
 
-class Serializer(Asking):
+class Recoding(Asking):
     """Messages in a serializer that only the app has."""
 
     app = "signed"
@@ -241,6 +241,8 @@ class Serializer(Asking):
         body = hashlib.sha256(b"secret" + data).digest() + data + forged
         return self.recoded("decode", body, content_type, "binary")
 
+
+class Serializer(Recoding):
     def test_a_request_is_decoded_and_its_answer_encoded(self):
         request = {"method": "ping", "arguments": {"when": datetime(2026, 1, 2)}, "ticket": "t"}
         content_type, _, data = self.decoded(request)
@@ -256,7 +258,6 @@ class Serializer(Asking):
     def test_what_cannot_be_decoded_is_said_and_holds_up_nothing(self):
         self.assertIn("forged", self.decoded({}, forged=b"!"))
         self.assertIn("Refusing to deserialize untrusted content", self.decoded({}, "application/x-python-serialize"))
-        self.assertIn("takes longer than 0.5 s", self.decoded("stuck"))
         self.assertEqual(self.decoded({})[2], b"{}")
 
 

@@ -4,17 +4,15 @@
 
 mod beat;
 mod callbacks;
+mod ci;
 mod client;
-mod countdown;
 mod embedding;
 mod errors;
-mod examples;
 mod extending;
 mod extractors;
 mod large_groups;
 mod long_chains;
 mod middleware;
-mod postgres;
 mod python_types;
 mod result_store;
 mod routes;

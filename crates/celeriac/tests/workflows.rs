@@ -1,7 +1,5 @@
 //! Workflows that Rust programs build, on the broker in memory.
 
-mod outages;
-
 use std::time::Duration;
 
 use celeriac::testing::TestApp;

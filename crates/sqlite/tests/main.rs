@@ -4,8 +4,7 @@
 
 mod conformance;
 mod files;
-mod idle;
-mod load;
+mod long;
 mod processes;
 mod python;
 mod support;

@@ -83,64 +83,68 @@ async fn the_mailbox_of_a_killed_process_is_not_inherited() {
     assert_eq!(connection.queue_len("mailbox").await, Ok(0));
 }
 
-/// Two processes consume a queue that this one fills. Each message is processed once.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn processes_share_a_queue() {
-    const COUNT: usize = 20_000;
-    if let Some(file) = in_role("sharer") {
-        let connection = connect(&file).await;
-        let (session, mut inbox) = consume(&connection, Prefetch::Session(50), "q").await;
-        loop {
-            let delivery = next(&mut inbox).await;
-            session.settle(&[Settlement::Ack(delivery.tag)]).await.unwrap();
-            let body = String::from_utf8(delivery.message.body.to_vec()).unwrap();
-            println!("\ndone {body}");
-            if body == "end" {
-                connection.close().await;
-                return;
+mod long {
+    use super::*;
+
+    /// Two processes consume a queue that this one fills. Each message is processed once.
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn processes_share_a_queue() {
+        const COUNT: usize = 20_000;
+        if let Some(file) = in_role("sharer") {
+            let connection = connect(&file).await;
+            let (session, mut inbox) = consume(&connection, Prefetch::Session(50), "q").await;
+            loop {
+                let delivery = next(&mut inbox).await;
+                session.settle(&[Settlement::Ack(delivery.tag)]).await.unwrap();
+                let body = String::from_utf8(delivery.message.body.to_vec()).unwrap();
+                println!("\ndone {body}");
+                if body == "end" {
+                    connection.close().await;
+                    return;
+                }
             }
         }
-    }
-    let folder = TempDir::new();
-    let file = folder.path().join("jobs.db");
-    let connection = connect(&file).await;
-    declare(&connection, "q").await;
-    let children: Vec<_> = (0..2)
-        .map(|_| {
-            let mut command = role("processes::processes_share_a_queue", "sharer", &file);
-            command.stdout(Stdio::piped()).spawn().unwrap()
-        })
-        .collect();
-    let publishers: Vec<_> = (0..16)
-        .map(|publisher| {
-            let connection = connection.clone();
-            tokio::spawn(async move {
-                for number in (publisher..COUNT).step_by(16) {
-                    send(&connection, "q", number.to_string()).await;
-                }
+        let folder = TempDir::new();
+        let file = folder.path().join("jobs.db");
+        let connection = connect(&file).await;
+        declare(&connection, "q").await;
+        let children: Vec<_> = (0..2)
+            .map(|_| {
+                let mut command = role("processes::long::processes_share_a_queue", "sharer", &file);
+                command.stdout(Stdio::piped()).spawn().unwrap()
             })
-        })
-        .collect();
-    for publisher in publishers {
-        publisher.await.unwrap();
-    }
-    for _ in &children {
-        send(&connection, "q", "end").await;
-    }
-    let mut seen = HashSet::new();
-    let mut shares = Vec::new();
-    for mut child in children {
-        let mut output = String::new();
-        child.stdout.take().unwrap().read_to_string(&mut output).unwrap();
-        assert!(child.wait().unwrap().success(), "{output}");
-        let done: Vec<usize> =
-            output.lines().filter_map(|line| line.strip_prefix("done ")?.parse().ok()).collect();
-        shares.push(done.len());
-        for number in done {
-            assert!(seen.insert(number), "{number} twice");
+            .collect();
+        let publishers: Vec<_> = (0..16)
+            .map(|publisher| {
+                let connection = connection.clone();
+                tokio::spawn(async move {
+                    for number in (publisher..COUNT).step_by(16) {
+                        send(&connection, "q", number.to_string()).await;
+                    }
+                })
+            })
+            .collect();
+        for publisher in publishers {
+            publisher.await.unwrap();
         }
+        for _ in &children {
+            send(&connection, "q", "end").await;
+        }
+        let mut seen = HashSet::new();
+        let mut shares = Vec::new();
+        for mut child in children {
+            let mut output = String::new();
+            child.stdout.take().unwrap().read_to_string(&mut output).unwrap();
+            assert!(child.wait().unwrap().success(), "{output}");
+            let done: Vec<usize> =
+                output.lines().filter_map(|line| line.strip_prefix("done ")?.parse().ok()).collect();
+            shares.push(done.len());
+            for number in done {
+                assert!(seen.insert(number), "{number} twice");
+            }
+        }
+        assert_eq!(seen.len(), COUNT);
+        assert!(shares.iter().all(|share| *share > 0), "both worked: {shares:?}");
+        assert_eq!(connection.queue_len("q").await, Ok(0));
     }
-    assert_eq!(seen.len(), COUNT);
-    assert!(shares.iter().all(|share| *share > 0), "both worked: {shares:?}");
-    assert_eq!(connection.queue_len("q").await, Ok(0));
 }

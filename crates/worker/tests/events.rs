@@ -203,7 +203,7 @@ async fn rejections_send_events_and_a_requeue_after_a_time_limit_is_no_failure()
         ..TaskOptions::default()
     };
     let hang = task("hang", options.clone(), |_, _| std::future::pending());
-    let reject = task("reject", options, |_, _| async {
+    let reject = task("reject", TaskOptions { time_limit: None, ..options }, |_, _| async {
         Err(TaskError::Reject { requeue: false, reason: "no".to_owned() })
     });
     let mut rig = rig().with(hang).with(reject);
@@ -309,7 +309,7 @@ async fn cancelled_tasks_send_events_after_the_reconnect() {
     worker.end(Shutdown::Warm).await.unwrap();
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn events_of_an_outage_are_sent_later() {
     let (gate, stuck) = gated("stuck");
     let mut rig = rig().with(stuck);
@@ -326,7 +326,7 @@ async fn events_of_an_outage_are_sent_later() {
     worker.end(Shutdown::Warm).await.unwrap();
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn event_groups_can_be_switched_and_tasks_can_send_none() {
     let silent = TaskOptions { send_events: false, ..TaskOptions::default() };
     let mut rig = rig().with(task("silent", silent, |_, _| async { Ok(Value::Null) }));
@@ -364,33 +364,37 @@ async fn event_groups_can_be_switched_and_tasks_can_send_none() {
     }
 }
 
-#[tokio::test]
-async fn a_heartbeat_is_never_sent_late() {
-    let mut rig = rig();
-    rig.settings.heartbeat = true;
-    rig.settings.heartbeat_interval = Duration::from_millis(500);
-    let mut monitor = Monitor::open(&rig).await;
-    let worker = rig.start();
-    while monitor.next().await.kind != "worker-heartbeat" {}
-    rig.transport.halt();
-    let away = seconds();
-    // Two are due in the meantime.
-    while seconds() < away + 1.2 {
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
-    let back = seconds();
-    rig.transport.resume();
-    let mut monitor = Monitor::open(&rig).await;
-    loop {
-        let event = monitor.next().await;
-        assert!(event.timestamp < away || event.timestamp > back, "{event:?}");
-        if event.kind == "worker-heartbeat" && event.timestamp > back {
-            break;
-        }
-    }
-    worker.end(Shutdown::Warm).await.unwrap();
-}
-
 fn seconds() -> f64 {
     Utc::now().timestamp_micros() as f64 / 1e6
+}
+
+mod long {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_heartbeat_is_never_sent_late() {
+        let mut rig = rig();
+        rig.settings.heartbeat = true;
+        rig.settings.heartbeat_interval = Duration::from_millis(500);
+        let mut monitor = Monitor::open(&rig).await;
+        let worker = rig.start();
+        while monitor.next().await.kind != "worker-heartbeat" {}
+        rig.transport.halt();
+        let away = seconds();
+        // Two are due in the meantime.
+        while seconds() < away + 1.2 {
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+        let back = seconds();
+        rig.transport.resume();
+        let mut monitor = Monitor::open(&rig).await;
+        loop {
+            let event = monitor.next().await;
+            assert!(event.timestamp < away || event.timestamp > back, "{event:?}");
+            if event.kind == "worker-heartbeat" && event.timestamp > back {
+                break;
+            }
+        }
+        worker.end(Shutdown::Warm).await.unwrap();
+    }
 }

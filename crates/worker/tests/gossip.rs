@@ -121,39 +121,43 @@ async fn invalid_events_are_counted_and_gossip_goes_on() {
     worker.end(Shutdown::Warm).await.unwrap();
 }
 
-#[tokio::test]
-async fn handlers_are_called_once_for_a_lost_worker() {
-    let mut rig = rig();
-    (rig.settings.gossip, rig.settings.gossip_mode) = (true, GossipMode::Classic);
-    let (told, mut heard) = mpsc::unbounded_channel();
-    let say = |what: &'static str| {
-        let told = told.clone();
-        move |member: &Member| drop(told.send(format!("{what} {}", member.hostname)))
-    };
-    let (join, leave, lost) = (say("joined"), say("left"), say("lost"));
-    let worker = rig.start_as(Arc::new(rig.transport.clone()), |worker| {
-        let panics = |_: &Member| panic!("as told");
-        worker.on_node_join(join).on_node_leave(leave).on_node_lost(panics).on_node_lost(lost)
-    });
-    let sender = Sender::open(&rig).await;
-    let at = now();
-    for host in ["w2@test", "w3@test"] {
-        let online = format!(
-            r#"{{"type": "worker-online", "hostname": "{host}", "timestamp": {at}, "clock": 5, "freq": 0.5}}"#
-        );
-        sender.json("worker.online", &online).await;
+mod long {
+    use super::*;
+
+    #[tokio::test]
+    async fn handlers_are_called_once_for_a_lost_worker() {
+        let mut rig = rig();
+        (rig.settings.gossip, rig.settings.gossip_mode) = (true, GossipMode::Classic);
+        let (told, mut heard) = mpsc::unbounded_channel();
+        let say = |what: &'static str| {
+            let told = told.clone();
+            move |member: &Member| drop(told.send(format!("{what} {}", member.hostname)))
+        };
+        let (join, leave, lost) = (say("joined"), say("left"), say("lost"));
+        let worker = rig.start_as(Arc::new(rig.transport.clone()), |worker| {
+            let panics = |_: &Member| panic!("as told");
+            worker.on_node_join(join).on_node_leave(leave).on_node_lost(panics).on_node_lost(lost)
+        });
+        let sender = Sender::open(&rig).await;
+        let at = now();
+        for host in ["w2@test", "w3@test"] {
+            let online = format!(
+                r#"{{"type": "worker-online", "hostname": "{host}", "timestamp": {at}, "clock": 5, "freq": 0.5}}"#
+            );
+            sender.json("worker.online", &online).await;
+        }
+        let offline =
+            format!(r#"{{"type": "worker-offline", "hostname": "w3@test", "timestamp": {at}, "clock": 6}}"#);
+        sender.json("worker.offline", &offline).await;
+        let mut next = async || tokio::time::timeout(DEADLINE, heard.recv()).await.expect("a word").unwrap();
+        for expected in ["joined w2@test", "joined w3@test", "left w3@test", "lost w2@test"] {
+            assert_eq!(next().await, expected);
+        }
+        // A lost worker is forgotten: its next event makes it a new one.
+        let back =
+            format!(r#"{{"type": "worker-online", "hostname": "w2@test", "timestamp": {at}, "clock": 7}}"#);
+        sender.json("worker.online", &back).await;
+        assert_eq!(next().await, "joined w2@test");
+        worker.end(Shutdown::Warm).await.unwrap();
     }
-    let offline =
-        format!(r#"{{"type": "worker-offline", "hostname": "w3@test", "timestamp": {at}, "clock": 6}}"#);
-    sender.json("worker.offline", &offline).await;
-    let mut next = async || tokio::time::timeout(DEADLINE, heard.recv()).await.expect("a word").unwrap();
-    for expected in ["joined w2@test", "joined w3@test", "left w3@test", "lost w2@test"] {
-        assert_eq!(next().await, expected);
-    }
-    // A lost worker is forgotten: its next event makes it a new one.
-    let back =
-        format!(r#"{{"type": "worker-online", "hostname": "w2@test", "timestamp": {at}, "clock": 7}}"#);
-    sender.json("worker.online", &back).await;
-    assert_eq!(next().await, "joined w2@test");
-    worker.end(Shutdown::Warm).await.unwrap();
 }

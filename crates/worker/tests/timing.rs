@@ -81,32 +81,6 @@ async fn above_the_limit_waiting_tasks_stay_with_the_broker() {
     }
 }
 
-/// RabbitMQ searches all waiting tasks of a channel for each acknowledgement.
-#[tokio::test]
-async fn tasks_behind_many_waiting_ones_get_another_session() {
-    const WAITING: usize = 41_000;
-    let rig = Rig::new().with(echo());
-    drop(rig.transport.clone().counting_by_queue());
-    let connection = rig.connection().await;
-    let eta = Some(Utc::now() + TimeDelta::hours(1));
-    for number in 0..WAITING {
-        let headers = TaskHeaders { eta, ..TaskHeaders::new("echo", number.to_string()) };
-        let message = TaskMessage::new(headers, &Body::default(), Serializer::Json, None).unwrap();
-        connection.publish(&Address::queue("celery"), message.into_message()).await.unwrap();
-    }
-    let shim = std::sync::Arc::new(Shim::sound(rig.transport.clone()));
-    let worker = rig.start_on(shim.clone());
-    rig.send("now", Call::new("echo", ints(&[1]))).await;
-    assert_eq!(rig.result("now").await.state, State::Success);
-    // One session for remote control, one from the start, and two more.
-    let sessions = shim.seen().iter().filter(|what| what.starts_with("session ")).count();
-    assert_eq!((sessions, worker.counters.received.value()), (4, WAITING as u64 + 1));
-    // By eight, as others are taken, they would take minutes: after 64 in a row, 250 may come at once.
-    assert!(shim.seen().contains(&"Session(314)".to_owned()), "{:?}", shim.seen());
-    worker.end(Shutdown::Warm).await.unwrap();
-    assert_eq!(rig.len("celery").await, WAITING as u64);
-}
-
 /// While many countdowns arrive, more is taken at once: what can run must not stay because of that.
 #[tokio::test]
 async fn tasks_that_come_behind_many_countdowns_are_left_to_other_workers() {
@@ -222,4 +196,34 @@ async fn a_blocking_task_frees_its_slot_at_the_hard_time_limit() {
     assert_eq!(rig.result("b").await.state, State::Success);
     worker.end(Shutdown::Warm).await.unwrap();
     drop(go);
+}
+
+mod long {
+    use super::*;
+
+    /// RabbitMQ searches all waiting tasks of a channel for each acknowledgement.
+    #[tokio::test]
+    async fn tasks_behind_many_waiting_ones_get_another_session() {
+        const WAITING: usize = 41_000;
+        let rig = Rig::new().with(echo());
+        drop(rig.transport.clone().counting_by_queue());
+        let connection = rig.connection().await;
+        let eta = Some(Utc::now() + TimeDelta::hours(1));
+        for number in 0..WAITING {
+            let headers = TaskHeaders { eta, ..TaskHeaders::new("echo", number.to_string()) };
+            let message = TaskMessage::new(headers, &Body::default(), Serializer::Json, None).unwrap();
+            connection.publish(&Address::queue("celery"), message.into_message()).await.unwrap();
+        }
+        let shim = std::sync::Arc::new(Shim::sound(rig.transport.clone()));
+        let worker = rig.start_on(shim.clone());
+        rig.send("now", Call::new("echo", ints(&[1]))).await;
+        assert_eq!(rig.result("now").await.state, State::Success);
+        // One session for remote control, one from the start, and two more.
+        let sessions = shim.seen().iter().filter(|what| what.starts_with("session ")).count();
+        assert_eq!((sessions, worker.counters.received.value()), (4, WAITING as u64 + 1));
+        // By eight, as others are taken, they would take minutes: after 64 in a row, 250 may come at once.
+        assert!(shim.seen().contains(&"Session(314)".to_owned()), "{:?}", shim.seen());
+        worker.end(Shutdown::Warm).await.unwrap();
+        assert_eq!(rig.len("celery").await, WAITING as u64);
+    }
 }

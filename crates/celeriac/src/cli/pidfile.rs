@@ -73,6 +73,8 @@ fn ignore_missing(error: std::io::Error) -> std::io::Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use std::process::{Command, Stdio};
+
     use super::*;
 
     fn path(name: &str) -> PathBuf {
@@ -91,10 +93,15 @@ mod tests {
     #[test]
     fn the_file_of_a_live_process_is_left_alone() {
         let path = path("live");
-        fs::write(&path, "1\n").unwrap();
+        // Only a process that this user may signal counts as alive. It ends when its input is closed.
+        let mut other = Command::new("cat").stdin(Stdio::piped()).spawn().unwrap();
+        let content = format!("{}\n", other.id());
+        fs::write(&path, &content).unwrap();
         let error = Pidfile::acquire(&path).unwrap_err();
-        assert!(matches!(&error, Error::PidLocked { pid: 1, .. }) && error.exit_code() == 73, "{error}");
-        assert_eq!(fs::read_to_string(&path).unwrap(), "1\n");
+        other.wait().unwrap();
+        let names_it = matches!(&error, Error::PidLocked { pid, .. } if format!("{pid}\n") == content);
+        assert!(names_it && error.exit_code() == 73, "{error}");
+        assert_eq!(fs::read_to_string(&path).unwrap(), content);
         fs::remove_file(&path).unwrap();
     }
 

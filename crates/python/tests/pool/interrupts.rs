@@ -22,27 +22,6 @@ fn signal(pid: i32, signal: Signal) {
 }
 
 #[tokio::test]
-async fn a_soft_limit_raises_in_the_task_and_a_hard_one_kills_its_process() {
-    let mut rig = Rig::start(1).await;
-    rig.call("soft", limited("soft", Vec::new(), Some(1), None)).await;
-    assert!(rig.stored("soft", "SUCCESS").await.contains("\"result\": \"soft\""));
-    let pid = rig.busy().await;
-    std::fs::remove_file(rig.dir.path().join("busy")).unwrap();
-    rig.call("hard", limited("busy", vec![60.into()], None, Some(1))).await;
-    assert_eq!(rig.busy().await, pid, "a soft limit spares the child");
-    assert!(rig.stored("hard", "FAILURE").await.contains("TimeLimitExceeded"));
-    let told = rig.monitor.event("hard", "task-failed").await;
-    assert!(
-        told.get("traceback").and_then(Value::as_str).is_some_and(|text| text.contains("TimeLimitExceeded"))
-    );
-    tokio::task::spawn_blocking(move || gone(pid)).await.unwrap();
-    rig.send("next", "add", vec![1.into(), 1.into()]).await;
-    rig.stored("next", "SUCCESS").await;
-    assert_eq!(rig.counters.failed.value(), 1);
-    rig.end(Shutdown::Warm).await;
-}
-
-#[tokio::test]
 async fn only_the_running_task_of_a_killed_child_fails() {
     let mut rig = Rig::start(1).await;
     rig.send("busy", "busy", vec![60.into()]).await;
@@ -227,4 +206,31 @@ async fn a_cold_shutdown_cancels_running_tasks() {
     gone(pid);
     let stored = std::fs::read_to_string(dir.path().join("results/celery-task-meta-busy")).unwrap();
     assert!(stored.contains("\"status\": \"RETRY\""), "{stored}");
+}
+
+mod long {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_soft_limit_raises_in_the_task_and_a_hard_one_kills_its_process() {
+        let mut rig = Rig::start(1).await;
+        rig.call("soft", limited("soft", Vec::new(), Some(1), None)).await;
+        assert!(rig.stored("soft", "SUCCESS").await.contains("\"result\": \"soft\""));
+        let pid = rig.busy().await;
+        std::fs::remove_file(rig.dir.path().join("busy")).unwrap();
+        rig.call("hard", limited("busy", vec![60.into()], None, Some(1))).await;
+        assert_eq!(rig.busy().await, pid, "a soft limit spares the child");
+        assert!(rig.stored("hard", "FAILURE").await.contains("TimeLimitExceeded"));
+        let told = rig.monitor.event("hard", "task-failed").await;
+        assert!(
+            told.get("traceback")
+                .and_then(Value::as_str)
+                .is_some_and(|text| text.contains("TimeLimitExceeded"))
+        );
+        tokio::task::spawn_blocking(move || gone(pid)).await.unwrap();
+        rig.send("next", "add", vec![1.into(), 1.into()]).await;
+        rig.stored("next", "SUCCESS").await;
+        assert_eq!(rig.counters.failed.value(), 1);
+        rig.end(Shutdown::Warm).await;
+    }
 }

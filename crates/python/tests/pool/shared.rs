@@ -82,61 +82,6 @@ async fn coroutines_and_plain_functions_run_together() {
 }
 
 #[tokio::test]
-async fn limits_and_revokes_cancel_only_their_coroutine() {
-    let mut rig = rig("asyncio", 4).await;
-    rig.send("other", "doze", vec!["other".into()]).await;
-    let pid = rig.note("other").await;
-    rig.call("heeds", limited("heed", Vec::new(), Some(1), None)).await;
-    rig.call("soft", limited("doze", vec!["soft".into()], Some(1), None)).await;
-    rig.call("hard", limited("doze", vec!["hard".into()], None, Some(1))).await;
-    assert!(rig.stored("heeds", "SUCCESS").await.contains("\"heeded\""));
-    assert!(rig.stored("soft", "FAILURE").await.contains("SoftTimeLimitExceeded"));
-    rig.note("soft-woken").await;
-    assert!(rig.stored("hard", "FAILURE").await.contains("TimeLimitExceeded"));
-    let told = rig.monitor.event("hard", "task-failed").await;
-    assert_eq!(told.get("exception").and_then(Value::as_str), Some("TimeLimitExceeded(1)"));
-    rig.wait("the others to end", || (rig.executor.load() == 1).then_some(())).await;
-    assert_eq!(rig.executor.stats().processes, [pid.parse::<u32>().unwrap()]);
-    assert_eq!((rig.counters.failed.value(), rig.counters.succeeded.value()), (2, 1));
-    rig.terminate(&["other"]).await;
-    rig.note("other-woken").await;
-    rig.stored("other", "REVOKED").await;
-    let told = rig.monitor.event("other", "task-revoked").await;
-    assert_eq!((told.get("terminated"), told.get("signum")), (Some(&true.into()), Some(&15.into())));
-    rig.wait("it to be settled", || (rig.executor.load() == 0).then_some(())).await;
-    assert_eq!(rig.counters.revoked.value(), 1);
-    rig.end(Shutdown::Warm).await;
-}
-
-#[tokio::test]
-async fn a_cold_shutdown_cancels_coroutines() {
-    let rig = rig("asyncio", 2).await;
-    for name in ["a", "b"] {
-        rig.send(name, "doze", vec![name.into()]).await;
-        rig.note(name).await;
-    }
-    let dir = rig.dir.clone();
-    rig.end(Shutdown::Cold).await;
-    for name in ["a", "b"] {
-        assert!(dir.path().join(format!("{name}-woken")).exists());
-        let stored = std::fs::read_to_string(dir.path().join(format!("results/celery-task-meta-{name}")));
-        assert!(stored.unwrap().contains("\"status\": \"RETRY\""));
-    }
-}
-
-#[tokio::test]
-async fn a_cold_shutdown_returns_coroutines_that_have_not_begun() {
-    let rig = rig("asyncio", 2).await;
-    rig.send("late", "until", vec!["go".into()]).await;
-    rig.note("taken").await;
-    let (dir, connection) = (rig.dir.clone(), rig.connection.clone());
-    rig.end(Shutdown::Cold).await;
-    assert_eq!(connection.queue_len("celery").await, Ok(1));
-    assert!(!dir.path().join("go-waits").exists());
-    assert!(!dir.path().join("results/celery-task-meta-late").exists());
-}
-
-#[tokio::test]
 async fn tasks_that_have_not_begun_outlive_the_main_process() {
     let rig = rig("asyncio", 2).await;
     for name in ["a", "b"] {
@@ -154,21 +99,6 @@ async fn tasks_that_have_not_begun_outlive_the_main_process() {
 }
 
 #[tokio::test]
-async fn spawned_children_are_replaced_like_forked_ones() {
-    let rig = rig("spawn", 2).await;
-    all_meet(&rig, "meet", 2).await;
-    let before = rig.executor.stats();
-    assert_eq!((before.implementation, before.processes.len()), ("celeriac:spawn", 2));
-    rig.call("hard", limited("busy", vec![60.into()], None, Some(1))).await;
-    let pid = rig.busy().await;
-    assert!(rig.stored("hard", "FAILURE").await.contains("TimeLimitExceeded"));
-    tokio::task::spawn_blocking(move || gone(pid)).await.unwrap();
-    all_meet(&rig, "meet", 1).await;
-    rig.wait("another child", || (rig.executor.stats().processes.len() == 2).then_some(())).await;
-    rig.end(Shutdown::Warm).await;
-}
-
-#[tokio::test]
 async fn solo_runs_one_task_at_a_time_after_a_resize() {
     let rig = rig("solo", 1).await;
     rig.executor.resize(3);
@@ -182,4 +112,78 @@ async fn solo_runs_one_task_at_a_time_after_a_resize() {
     let pid = rig.executor.stats().processes[0];
     assert!(rig.stored("second", "SUCCESS").await.contains(&format!("\"result\": {pid}")));
     rig.end(Shutdown::Warm).await;
+}
+
+mod long {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_cold_shutdown_cancels_coroutines() {
+        let rig = rig("asyncio", 2).await;
+        for name in ["a", "b"] {
+            rig.send(name, "doze", vec![name.into()]).await;
+            rig.note(name).await;
+        }
+        let dir = rig.dir.clone();
+        rig.end(Shutdown::Cold).await;
+        for name in ["a", "b"] {
+            assert!(dir.path().join(format!("{name}-woken")).exists());
+            let stored = std::fs::read_to_string(dir.path().join(format!("results/celery-task-meta-{name}")));
+            assert!(stored.unwrap().contains("\"status\": \"RETRY\""));
+        }
+    }
+
+    #[tokio::test]
+    async fn a_cold_shutdown_returns_coroutines_that_have_not_begun() {
+        let rig = rig("asyncio", 2).await;
+        rig.send("late", "until", vec!["go".into()]).await;
+        rig.note("taken").await;
+        let (dir, connection) = (rig.dir.clone(), rig.connection.clone());
+        rig.end(Shutdown::Cold).await;
+        assert_eq!(connection.queue_len("celery").await, Ok(1));
+        assert!(!dir.path().join("go-waits").exists());
+        assert!(!dir.path().join("results/celery-task-meta-late").exists());
+    }
+
+    #[tokio::test]
+    async fn limits_and_revokes_cancel_only_their_coroutine() {
+        let mut rig = rig("asyncio", 4).await;
+        rig.send("other", "doze", vec!["other".into()]).await;
+        let pid = rig.note("other").await;
+        rig.call("heeds", limited("heed", Vec::new(), Some(1), None)).await;
+        rig.call("soft", limited("doze", vec!["soft".into()], Some(1), None)).await;
+        rig.call("hard", limited("doze", vec!["hard".into()], None, Some(1))).await;
+        assert!(rig.stored("heeds", "SUCCESS").await.contains("\"heeded\""));
+        assert!(rig.stored("soft", "FAILURE").await.contains("SoftTimeLimitExceeded"));
+        rig.note("soft-woken").await;
+        assert!(rig.stored("hard", "FAILURE").await.contains("TimeLimitExceeded"));
+        let told = rig.monitor.event("hard", "task-failed").await;
+        assert_eq!(told.get("exception").and_then(Value::as_str), Some("TimeLimitExceeded(1)"));
+        rig.wait("the others to end", || (rig.executor.load() == 1).then_some(())).await;
+        assert_eq!(rig.executor.stats().processes, [pid.parse::<u32>().unwrap()]);
+        assert_eq!((rig.counters.failed.value(), rig.counters.succeeded.value()), (2, 1));
+        rig.terminate(&["other"]).await;
+        rig.note("other-woken").await;
+        rig.stored("other", "REVOKED").await;
+        let told = rig.monitor.event("other", "task-revoked").await;
+        assert_eq!((told.get("terminated"), told.get("signum")), (Some(&true.into()), Some(&15.into())));
+        rig.wait("it to be settled", || (rig.executor.load() == 0).then_some(())).await;
+        assert_eq!(rig.counters.revoked.value(), 1);
+        rig.end(Shutdown::Warm).await;
+    }
+
+    #[tokio::test]
+    async fn spawned_children_are_replaced_like_forked_ones() {
+        let rig = rig("spawn", 2).await;
+        all_meet(&rig, "meet", 2).await;
+        let before = rig.executor.stats();
+        assert_eq!((before.implementation, before.processes.len()), ("celeriac:spawn", 2));
+        rig.call("hard", limited("busy", vec![60.into()], None, Some(1))).await;
+        let pid = rig.busy().await;
+        assert!(rig.stored("hard", "FAILURE").await.contains("TimeLimitExceeded"));
+        tokio::task::spawn_blocking(move || gone(pid)).await.unwrap();
+        all_meet(&rig, "meet", 1).await;
+        rig.wait("another child", || (rig.executor.stats().processes.len() == 2).then_some(())).await;
+        rig.end(Shutdown::Warm).await;
+    }
 }

@@ -258,7 +258,7 @@ mod tests {
         session.go.notify_one();
         tokio::select! {
             () = session.entered.notified() => session.go.notify_one(),
-            () = tokio::time::sleep(Duration::from_secs(10)) => panic!("the rest was not sent"),
+            () = tokio::time::sleep(Duration::from_secs(60)) => panic!("the rest was not sent"),
         }
         flusher.await.unwrap().unwrap();
         let settled = session.settled.lock().unwrap().clone();

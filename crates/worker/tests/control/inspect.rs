@@ -97,7 +97,7 @@ async fn requests_are_described_at_each_stage() {
 async fn stats_have_the_recorded_fields() {
     let mut rig = rig();
     rig.settings.task_time_limit = Some(Duration::from_secs(60));
-    rig.settings.task_soft_time_limit = Some(Duration::from_millis(500));
+    rig.settings.task_soft_time_limit = Some(Duration::from_millis(59_500));
     let worker = rig.start();
     let mut client = Client::open(&rig).await;
     for id in ["a", "b"] {
@@ -128,7 +128,7 @@ async fn stats_have_the_recorded_fields() {
     );
     assert_eq!(field(pool, "max-concurrency"), &2.into());
     assert_eq!(field(pool, "processes"), &Value::List(vec![std::process::id().into()]));
-    assert_eq!(field(pool, "timeouts"), &Value::List(vec![0.5.into(), 60.into()]));
+    assert_eq!(field(pool, "timeouts"), &Value::List(vec![59.5.into(), 60.into()]));
     let broker = field(&stats, "broker");
     assert_eq!(
         keys(broker),

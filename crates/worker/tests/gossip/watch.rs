@@ -158,33 +158,6 @@ async fn one_of_many_candidates_wins() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_worker_without_access_to_the_exchange_uses_classic_gossip() {
-    for refused in [Refused::Declare, Refused::Publish] {
-        let log = Log::record();
-        let party = Party::new();
-        let mut a = party.join("a@test").await;
-        a.sees(1).await;
-        let shim = Shim::sound(party.transport.clone());
-        shim.refuse(refused);
-        let mut b = party.join_by("b@test", shim, |settings| settings.mingle = true).await;
-        assert_eq!(b.consumer.cluster().standing(), None);
-        assert_eq!(a.told().await, ["joined b@test"]);
-        assert_eq!(b.told().await, ["joined a@test"]);
-        let verb = if refused == Refused::Declare { "declared" } else { "published to" };
-        let line = format!(
-            "WARN gossip: the exchange celeriac.cluster.celeryev cannot be {verb}; falling back to classic gossip"
-        );
-        assert_eq!(log.count(&line), 1, "{log}");
-        // Its heartbeats have no node, so that it is never chosen as a watcher.
-        let member = a.consumer.cluster().members().into_iter().find(|member| &*member.hostname == "b@test");
-        assert_eq!(member.unwrap().celeriac.and_then(|own| own.get("node").cloned()), None);
-        b.leave().await;
-        assert_eq!(a.told().await, ["left b@test"]);
-        a.leave().await;
-    }
-}
-
-#[tokio::test(start_paused = true)]
 async fn a_worker_without_access_to_events_works_without_gossip() {
     let log = Log::record();
     let party = Party::new();
@@ -206,44 +179,6 @@ async fn a_worker_without_access_to_events_works_without_gossip() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn losing_access_leads_to_classic_gossip() {
-    let log = Log::record();
-    let party = Party::new();
-    let mut a = party.join("a@test").await;
-    a.sees(1).await;
-    a.shim.refuse(Refused::Publish);
-    eventually("classic gossip", || async { a.consumer.cluster().standing().is_none().then_some(()) }).await;
-    assert_eq!(log.count("cannot be published to; falling back to classic gossip"), 1, "{log}");
-    let b = party.join_with("b@test", |settings| settings.gossip_mode = GossipMode::Classic).await;
-    assert_eq!(a.told().await, ["joined b@test"]);
-    let cluster: Vec<_> = party.bindings().await.into_iter().filter(|(_, key)| key != "worker.#").collect();
-    assert_eq!(cluster, []);
-    b.leave().await;
-    a.leave().await;
-}
-
-#[tokio::test(start_paused = true)]
-async fn workers_with_all_modes_of_gossip_know_each_other() {
-    let party = Party::new();
-    let mut watch = party.join("watch@test").await;
-    watch.sees(1).await;
-    let mut classic =
-        party.join_with("classic@test", |settings| settings.gossip_mode = GossipMode::Classic).await;
-    let mut mute = party.join_with("mute@test", |settings| settings.heartbeat = false).await;
-    mute.sees(2).await;
-    assert_eq!(watch.told().await, ["joined classic@test"]);
-    assert_eq!(classic.told().await, ["joined watch@test"]);
-    // It is not a member, but learns the members.
-    let told = mute.told().await;
-    assert_eq!(told, ["joined classic@test", "joined watch@test"]);
-    classic.leave().await;
-    assert_eq!(
-        (watch.told().await, mute.told().await),
-        (vec!["left classic@test".to_owned()], vec!["left classic@test".to_owned()])
-    );
-}
-
-#[tokio::test(start_paused = true)]
 async fn missing_streams_are_logged_once() {
     let log = Log::record();
     let party = Party::new();
@@ -256,39 +191,6 @@ async fn missing_streams_are_logged_once() {
     assert_eq!(log.count("WARN gossip: the memory transport has no streams"), 1, "{log}");
     b.leave().await;
     a.leave().await;
-}
-
-/// In real time, because events have the time of the wall clock.
-#[tokio::test]
-async fn a_blocked_broker_makes_no_worker_lost() {
-    let party = Party::new();
-    let often = |settings: &mut Settings| {
-        // A leader stops its beats soon after its heartbeats stop. More than two must be due until then.
-        settings.gossip_beat = Duration::from_millis(250);
-    };
-    let mut a = party.join_with("a@test", often).await;
-    let mut b = party.join_with("b@test", often).await;
-    all_see(&[&a, &b], 2).await;
-    eventually("a second", || async { (a.standing().watchers.len() == 2).then_some(()) }).await;
-    a.told_so_far();
-    b.told_so_far();
-    for guest in [&a, &b] {
-        guest.shim.hold();
-    }
-    // A beat that has waited is not sent: it would claim that its leader is alive.
-    let dropped = |guest: &Guest| guest.running.counters.cluster_dropped.value();
-    let began = Instant::now();
-    eventually("some silence", || async { (began.elapsed() > Duration::from_secs(7)).then_some(()) }).await;
-    for guest in [&a, &b] {
-        guest.shim.release();
-    }
-    eventually("late beats", || async { (dropped(&a) + dropped(&b) > 0).then_some(()) }).await;
-    let resumed = Instant::now();
-    eventually("heartbeats again", || async { (resumed.elapsed() > Duration::from_secs(6)).then_some(()) })
-        .await;
-    all_see(&[&a, &b], 2).await;
-    assert_ne!(a.standing().leads, b.standing().leads);
-    assert_eq!((a.told_so_far(), b.told_so_far()), (vec![], vec![]));
 }
 
 #[tokio::test(start_paused = true)]
@@ -367,5 +269,113 @@ async fn a_foreign_worker_is_a_member_until_its_heartbeats_stop() {
     assert_eq!((a.standing().size, b.standing().size), (3, 3));
     for guest in [&mut a, &mut b] {
         assert_eq!(guest.told().await, ["joined python@test", "lost python@test"]);
+    }
+}
+
+mod long {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn workers_with_all_modes_of_gossip_know_each_other() {
+        let party = Party::new();
+        let mut watch = party.join("watch@test").await;
+        watch.sees(1).await;
+        let mut classic =
+            party.join_with("classic@test", |settings| settings.gossip_mode = GossipMode::Classic).await;
+        let mut mute = party.join_with("mute@test", |settings| settings.heartbeat = false).await;
+        mute.sees(2).await;
+        assert_eq!(watch.told().await, ["joined classic@test"]);
+        assert_eq!(classic.told().await, ["joined watch@test"]);
+        // It is not a member, but learns the members.
+        let told = mute.told().await;
+        assert_eq!(told, ["joined classic@test", "joined watch@test"]);
+        classic.leave().await;
+        assert_eq!(
+            (watch.told().await, mute.told().await),
+            (vec!["left classic@test".to_owned()], vec!["left classic@test".to_owned()])
+        );
+    }
+
+    /// In real time, because events have the time of the wall clock.
+    #[tokio::test]
+    async fn a_blocked_broker_makes_no_worker_lost() {
+        let party = Party::new();
+        let often = |settings: &mut Settings| {
+            // A leader stops its beats soon after its heartbeats stop. More than two must be due until then.
+            settings.gossip_beat = Duration::from_millis(250);
+        };
+        let mut a = party.join_with("a@test", often).await;
+        let mut b = party.join_with("b@test", often).await;
+        all_see(&[&a, &b], 2).await;
+        eventually("a second", || async { (a.standing().watchers.len() == 2).then_some(()) }).await;
+        a.told_so_far();
+        b.told_so_far();
+        for guest in [&a, &b] {
+            guest.shim.hold();
+        }
+        // A beat that has waited is not sent: it would claim that its leader is alive.
+        let dropped = |guest: &Guest| guest.running.counters.cluster_dropped.value();
+        let began = Instant::now();
+        eventually("some silence", || async { (began.elapsed() > Duration::from_secs(7)).then_some(()) })
+            .await;
+        for guest in [&a, &b] {
+            guest.shim.release();
+        }
+        eventually("late beats", || async { (dropped(&a) + dropped(&b) > 0).then_some(()) }).await;
+        let resumed = Instant::now();
+        eventually("heartbeats again", || async {
+            (resumed.elapsed() > Duration::from_secs(6)).then_some(())
+        })
+        .await;
+        all_see(&[&a, &b], 2).await;
+        assert_ne!(a.standing().leads, b.standing().leads);
+        assert_eq!((a.told_so_far(), b.told_so_far()), (vec![], vec![]));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_worker_without_access_to_the_exchange_uses_classic_gossip() {
+        for refused in [Refused::Declare, Refused::Publish] {
+            let log = Log::record();
+            let party = Party::new();
+            let mut a = party.join("a@test").await;
+            a.sees(1).await;
+            let shim = Shim::sound(party.transport.clone());
+            shim.refuse(refused);
+            let mut b = party.join_by("b@test", shim, |settings| settings.mingle = true).await;
+            assert_eq!(b.consumer.cluster().standing(), None);
+            assert_eq!(a.told().await, ["joined b@test"]);
+            assert_eq!(b.told().await, ["joined a@test"]);
+            let verb = if refused == Refused::Declare { "declared" } else { "published to" };
+            let line = format!(
+                "WARN gossip: the exchange celeriac.cluster.celeryev cannot be {verb}; falling back to classic gossip"
+            );
+            assert_eq!(log.count(&line), 1, "{log}");
+            // Its heartbeats have no node, so that it is never chosen as a watcher.
+            let member =
+                a.consumer.cluster().members().into_iter().find(|member| &*member.hostname == "b@test");
+            assert_eq!(member.unwrap().celeriac.and_then(|own| own.get("node").cloned()), None);
+            b.leave().await;
+            assert_eq!(a.told().await, ["left b@test"]);
+            a.leave().await;
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn losing_access_leads_to_classic_gossip() {
+        let log = Log::record();
+        let party = Party::new();
+        let mut a = party.join("a@test").await;
+        a.sees(1).await;
+        a.shim.refuse(Refused::Publish);
+        eventually("classic gossip", || async { a.consumer.cluster().standing().is_none().then_some(()) })
+            .await;
+        assert_eq!(log.count("cannot be published to; falling back to classic gossip"), 1, "{log}");
+        let b = party.join_with("b@test", |settings| settings.gossip_mode = GossipMode::Classic).await;
+        assert_eq!(a.told().await, ["joined b@test"]);
+        let cluster: Vec<_> =
+            party.bindings().await.into_iter().filter(|(_, key)| key != "worker.#").collect();
+        assert_eq!(cluster, []);
+        b.leave().await;
+        a.leave().await;
     }
 }

@@ -49,6 +49,6 @@ async fn idle_consumers_sleep() {
     }
     let folder = TempDir::new();
     let file = folder.path().join("jobs.db");
-    assert!(role("idle::idle_consumers_sleep", "idler", &file).status().unwrap().success());
+    assert!(role("long::idle::idle_consumers_sleep", "idler", &file).status().unwrap().success());
     assert!(file.exists(), "the other process has run no test");
 }

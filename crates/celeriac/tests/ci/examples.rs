@@ -8,7 +8,7 @@ use std::time::Duration;
 use celeriac_testkit::{Process, Signal, eventually, example_bin};
 
 /// The tests of the tutorial run here, which saves linking a test program for them.
-#[path = "../../../examples/tutorial.rs"]
+#[path = "../../../../examples/tutorial.rs"]
 #[allow(dead_code, reason = "its tests do not call `main`")]
 mod tutorial;
 

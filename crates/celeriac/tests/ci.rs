@@ -1,0 +1,6 @@
+//! Tests that need servers or the built examples, or are too slow for the quick tier.
+
+mod countdown;
+mod examples;
+mod outages;
+mod postgres;

@@ -1,0 +1,4 @@
+//! Load tests, and measurements in real time.
+
+mod idle;
+mod load;
