@@ -34,22 +34,6 @@ fn with_step(blueprint: &str, body: &str) -> Project {
 }
 
 #[test]
-fn steps_start_use_the_worker_and_stop_as_in_celery() {
-    for program in BOTH {
-        let project = Project::on_rabbitmq(APP);
-        let worker = project.worker(program, &OPTIONS);
-        assert_eq!(calls(&project), STARTED, "{program:?}");
-        let seen = project.python("import proj; proj.use_the_consumer()");
-        let expected = "blue reads 7 ['proj.colour [rate_limit=500/s]']\n[['proj.colour'], 1, 'extra']";
-        assert_eq!(seen, expected, "{program:?}");
-        project.python("import proj; proj.send('leave')");
-        assert_eq!(worker.wait(DEADLINE).code(), Some(7), "{}", worker.log());
-        let stopped = "Reader.close, Orders.stop, Reader.stop, Liveness.stop, Orders.shutdown";
-        assert_eq!(calls(&project), format!("{STARTED}, {stopped}"), "{program:?}");
-    }
-}
-
-#[test]
 fn consumer_steps_restart_with_the_connection_and_a_cold_shutdown_terminates_as_in_celery() {
     for program in BOTH {
         let (mut project, vhost) = (Project::on_redis(APP), Vhost::new(rabbitmq()));
@@ -181,4 +165,24 @@ fn a_thread_that_a_step_starts_when_it_is_created_runs() {
     let project = with_step("worker", body);
     let _worker = project.worker(Program::Celeriac, &OPTIONS);
     project.python("from proj import *; Path('go').touch(); until(Path('ran').exists)");
+}
+
+mod ci {
+    use super::*;
+
+    #[test]
+    fn steps_start_use_the_worker_and_stop_as_in_celery() {
+        for program in BOTH {
+            let project = Project::on_rabbitmq(APP);
+            let worker = project.worker(program, &OPTIONS);
+            assert_eq!(calls(&project), STARTED, "{program:?}");
+            let seen = project.python("import proj; proj.use_the_consumer()");
+            let expected = "blue reads 7 ['proj.colour [rate_limit=500/s]']\n[['proj.colour'], 1, 'extra']";
+            assert_eq!(seen, expected, "{program:?}");
+            project.python("import proj; proj.send('leave')");
+            assert_eq!(worker.wait(DEADLINE).code(), Some(7), "{}", worker.log());
+            let stopped = "Reader.close, Orders.stop, Reader.stop, Liveness.stop, Orders.shutdown";
+            assert_eq!(calls(&project), format!("{STARTED}, {stopped}"), "{program:?}");
+        }
+    }
 }

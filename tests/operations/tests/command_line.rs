@@ -6,7 +6,6 @@ mod demo;
 mod options;
 mod pools;
 mod python;
-mod python_app;
 mod redis;
 mod remote;
 mod signals;

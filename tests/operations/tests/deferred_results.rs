@@ -128,26 +128,6 @@ fn a_chord_goes_on_although_the_task_behind_its_last_part_is_long_or_crashes() {
 }
 
 #[test]
-fn results_and_parts_count_once_although_replies_are_lost() {
-    let project = project(false);
-    let ids = project.in_app(
-        "print([quick.delay(number).id for number in range(100)])\nfor _ in range(5): send_chord(quick.s(0))",
-    );
-    let answers = AtomicUsize::new(0);
-    let lose = move |bytes: &[u8]| {
-        (answered(bytes).is_empty() || answers.fetch_add(1, Ordering::Relaxed) % 4 != 3)
-            .then(|| bytes.to_vec())
-    };
-    let (worker, _network) = worker(&project, Duration::from_millis(2), |network| network.edit_answers(lose));
-    project.wait_for_notes("quick", 145);
-    stop(&worker);
-    let script = format!(
-        "print([app.AsyncResult(id).result for id in {ids}] == list(range(100)), bodies() == [[[1, 2, 3]]] * 5)"
-    );
-    assert_eq!(project.in_app(&script), "True True", "{}", worker.log());
-}
-
-#[test]
 fn a_result_replaces_the_state_that_its_sender_has_stored_before_the_next_task_starts() {
     let project = project(false);
     let ids = project.in_app(
@@ -163,4 +143,29 @@ long.delay('a')",
     );
     project.release("long");
     stop(&worker);
+}
+
+mod ci {
+    use super::*;
+
+    #[test]
+    fn results_and_parts_count_once_although_replies_are_lost() {
+        let project = project(false);
+        let ids = project.in_app(
+            "print([quick.delay(number).id for number in range(100)])\nfor _ in range(5): send_chord(quick.s(0))",
+        );
+        let answers = AtomicUsize::new(0);
+        let lose = move |bytes: &[u8]| {
+            (answered(bytes).is_empty() || answers.fetch_add(1, Ordering::Relaxed) % 4 != 3)
+                .then(|| bytes.to_vec())
+        };
+        let (worker, _network) =
+            worker(&project, Duration::from_millis(2), |network| network.edit_answers(lose));
+        project.wait_for_notes("quick", 145);
+        stop(&worker);
+        let script = format!(
+            "print([app.AsyncResult(id).result for id in {ids}] == list(range(100)), bodies() == [[[1, 2, 3]]] * 5)"
+        );
+        assert_eq!(project.in_app(&script), "True True", "{}", worker.log());
+    }
 }

@@ -43,35 +43,6 @@ fn successes(worker: &Process) -> Vec<String> {
 }
 
 #[test]
-fn results_messages_and_log_lines_are_celerys() {
-    for settings in ["{}", r#"{"result_extended": true, "result_expires": null, "timezone": "Asia/Kolkata"}"#]
-    {
-        let play = |program, pool| {
-            let (project, store) = project();
-            let worker = worker(&project, program, pool, &[("SETTINGS", settings)]);
-            let seen = project.python(&format!(
-                "import os; os.environ['SETTINGS'] = '{settings}'\nimport proj; proj.play()"
-            ));
-            worker.wait_for_line("[open-0] succeeded", DEADLINE);
-            if program == Program::Celeriac {
-                assert_eq!(run(&project, "print(paths())"), ALL_ON);
-                assert!(calls(&store, "eval") > 10);
-            }
-            (seen, successes(&worker))
-        };
-        let celerys = play(Program::Celery, "prefork");
-        assert!(
-            celerys.0.starts_with("[0, 1, 2, 3, 4]") && celerys.0.contains("'id': 'sent-2'"),
-            "{celerys:?}"
-        );
-        assert!(celerys.0.contains("b'seen-plain' b'SUCCESS'"), "{celerys:?}");
-        for pool in ["prefork", "threads"] {
-            assert_eq!(play(Program::Celeriac, pool), celerys, "{pool}, {settings}");
-        }
-    }
-}
-
-#[test]
 fn an_app_with_code_of_its_own_gets_celerys_path() {
     let store = Redis::start();
     let own = format!("proj:OwnBackend+{}", store.url(0));
@@ -183,5 +154,39 @@ print(chord([echo.s(1), losing_the_reply.s(), echo.s(3), echo.s(4)], echo.s()).d
     if project.python("import celery; print(celery.VERSION < (5, 7))") == "True" {
         // After the lost reply, the worker asks whether the part is counted. Celery adds the last one again, unchanged.
         assert_eq!([calls(&store, "zadd"), calls(&store, "zscore")], [5, 1]);
+    }
+}
+
+mod ci {
+    use super::*;
+
+    #[test]
+    fn results_messages_and_log_lines_are_celerys() {
+        for settings in
+            ["{}", r#"{"result_extended": true, "result_expires": null, "timezone": "Asia/Kolkata"}"#]
+        {
+            let play = |program, pool| {
+                let (project, store) = project();
+                let worker = worker(&project, program, pool, &[("SETTINGS", settings)]);
+                let seen = project.python(&format!(
+                    "import os; os.environ['SETTINGS'] = '{settings}'\nimport proj; proj.play()"
+                ));
+                worker.wait_for_line("[open-0] succeeded", DEADLINE);
+                if program == Program::Celeriac {
+                    assert_eq!(run(&project, "print(paths())"), ALL_ON);
+                    assert!(calls(&store, "eval") > 10);
+                }
+                (seen, successes(&worker))
+            };
+            let celerys = play(Program::Celery, "prefork");
+            assert!(
+                celerys.0.starts_with("[0, 1, 2, 3, 4]") && celerys.0.contains("'id': 'sent-2'"),
+                "{celerys:?}"
+            );
+            assert!(celerys.0.contains("b'seen-plain' b'SUCCESS'"), "{celerys:?}");
+            for pool in ["prefork", "threads"] {
+                assert_eq!(play(Program::Celeriac, pool), celerys, "{pool}, {settings}");
+            }
+        }
     }
 }

@@ -71,9 +71,12 @@ fn the_winner_of_an_election_acts_through_the_app() {
     wait_for_note(&project, "three@h: lost one@h False 2.0 Linux, 1 alive");
 }
 
-#[test]
-fn a_step_may_extend_gossip_and_stand_when_it_starts() {
-    let steps = "
+mod ci {
+    use super::*;
+
+    #[test]
+    fn a_step_may_extend_gossip_and_stand_when_it_starts() {
+        let steps = "
 class Mine(Gossip):
     def on_node_join(self, worker):
         note(f'subclass: {worker.hostname} {worker.freq}')
@@ -84,11 +87,13 @@ class Mine(Gossip):
         self.election(c.hostname, 'mine', f'{c.hostname} has won')
 
 app.steps['consumer'].add(Mine)";
-    let project = Project::on_redis(&format!("{APP}\n{steps}"));
-    let _one = worker(&project, Program::Celeriac, "one@h");
-    wait_for_note(&project, "one@h has won");
-    // Its next heartbeat is far away: the first worker has to hear `worker-online`.
-    let _two = project.worker(Program::Celeriac, &["-n", "two@h", "-c", "1", "--heartbeat-interval", "300"]);
-    wait_for_note(&project, "subclass: two@h 300.0");
-    wait_for_note(&project, "one@h: join two@h True 300.0 Linux, 1 alive");
+        let project = Project::on_redis(&format!("{APP}\n{steps}"));
+        let _one = worker(&project, Program::Celeriac, "one@h");
+        wait_for_note(&project, "one@h has won");
+        // Its next heartbeat is far away: the first worker has to hear `worker-online`.
+        let _two =
+            project.worker(Program::Celeriac, &["-n", "two@h", "-c", "1", "--heartbeat-interval", "300"]);
+        wait_for_note(&project, "subclass: two@h 300.0");
+        wait_for_note(&project, "one@h: join two@h True 300.0 Linux, 1 alive");
+    }
 }

@@ -10,35 +10,6 @@ const POOLS: [&str; 2] = ["gevent", "eventlet"];
 const OPTIONS: [&str; 6] = ["-c", "1000", "-n", "w@h", "--without-mingle", "--without-gossip"];
 
 #[test]
-fn patches_inspect_revokes_and_events_are_as_in_celery_and_a_warm_shutdown_waits() {
-    for (pool, program) in
-        POOLS.into_iter().flat_map(|pool| [(pool, Program::Celeriac), (pool, Program::Celery)])
-    {
-        let project = Project::on_rabbitmq(APP);
-        let worker = project.worker(program, &[&OPTIONS[..], &["-P", pool, "-E"]].concat());
-        let mut script = "from proj import *; common(); leave_running()".to_owned();
-        let mut expected = format!(
-            "{pool} 1 42\ncelery.concurrency.{pool}:TaskPool 1000\n[['revoked']]\n\
-             task-received task-started task-revoked"
-        );
-        // Celery's eventlet pool has no time limits.
-        if (pool, program) != ("eventlet", Program::Celery) {
-            script += "; hard_limit()";
-            expected += "\nTimeLimitExceeded(0.5)";
-        }
-        assert_eq!(project.python(&script), expected, "{program:?}: {}", worker.log());
-        if program == Program::Celeriac {
-            worker.signal(Signal::TERM);
-            worker.wait_for_line("Warm shutdown", DEADLINE);
-            project.dir.write("last", "");
-            assert!(worker.wait(DEADLINE).success(), "{}", worker.log());
-            let is_finished = |line: &str| line.contains("proj.wait[") && line.contains("succeeded");
-            assert!(worker.log().lines().any(is_finished), "{}", worker.log());
-        }
-    }
-}
-
-#[test]
 fn a_thousand_tasks_run_at_once_and_soft_limits_and_a_cold_shutdown_interrupt_them() {
     for pool in POOLS {
         let project = Project::on_redis(APP);
@@ -91,4 +62,37 @@ fn a_missing_library_is_named() {
     let worker = Process::start(command.env("PYTHONPATH", project.dir.path()));
     assert_eq!(worker.wait(DEADLINE).code(), Some(1));
     assert!(worker.stderr().contains("pip install gevent"), "{}", worker.log());
+}
+
+mod ci {
+    use super::*;
+
+    #[test]
+    fn patches_inspect_revokes_and_events_are_as_in_celery_and_a_warm_shutdown_waits() {
+        for (pool, program) in
+            POOLS.into_iter().flat_map(|pool| [(pool, Program::Celeriac), (pool, Program::Celery)])
+        {
+            let project = Project::on_rabbitmq(APP);
+            let worker = project.worker(program, &[&OPTIONS[..], &["-P", pool, "-E"]].concat());
+            let mut script = "from proj import *; common(); leave_running()".to_owned();
+            let mut expected = format!(
+                "{pool} 1 42\ncelery.concurrency.{pool}:TaskPool 1000\n[['revoked']]\n\
+                 task-received task-started task-revoked"
+            );
+            // Celery's eventlet pool has no time limits.
+            if (pool, program) != ("eventlet", Program::Celery) {
+                script += "; hard_limit()";
+                expected += "\nTimeLimitExceeded(0.5)";
+            }
+            assert_eq!(project.python(&script), expected, "{program:?}: {}", worker.log());
+            if program == Program::Celeriac {
+                worker.signal(Signal::TERM);
+                worker.wait_for_line("Warm shutdown", DEADLINE);
+                project.dir.write("last", "");
+                assert!(worker.wait(DEADLINE).success(), "{}", worker.log());
+                let is_finished = |line: &str| line.contains("proj.wait[") && line.contains("succeeded");
+                assert!(worker.log().lines().any(is_finished), "{}", worker.log());
+            }
+        }
+    }
 }

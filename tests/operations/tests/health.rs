@@ -162,18 +162,22 @@ fn processes_that_do_not_respond_fail_liveness_until_they_recover() {
     worker.wait_for("/livez", 200, "ok");
 }
 
-#[test]
-fn an_event_loop_that_does_not_run_fails_the_probe() {
-    let project = Project::on_redis(APP);
-    let worker = Monitored::start(&project, Language::Rust, &WITH_FILE);
-    worker.process.signal(Signal::STOP);
-    for (options, reason) in [
-        (["--http", &worker.address, "--timeout", "0.2"], "no answer within 0.2 s"),
-        (["--liveness-file", FILE, "--max-age", "1.5"], "last written"),
-    ] {
-        eventually(DEADLINE, reason, || {
-            let (code, output) = celeriac(&project, &[&["probe", "live"][..], &options].concat());
-            (code == 1 && output.contains(reason)).then_some(())
-        });
+mod ci {
+    use super::*;
+
+    #[test]
+    fn an_event_loop_that_does_not_run_fails_the_probe() {
+        let project = Project::on_redis(APP);
+        let worker = Monitored::start(&project, Language::Rust, &WITH_FILE);
+        worker.process.signal(Signal::STOP);
+        for (options, reason) in [
+            (["--http", &worker.address, "--timeout", "0.2"], "no answer within 0.2 s"),
+            (["--liveness-file", FILE, "--max-age", "1.5"], "last written"),
+        ] {
+            eventually(DEADLINE, reason, || {
+                let (code, output) = celeriac(&project, &[&["probe", "live"][..], &options].concat());
+                (code == 1 && output.contains(reason)).then_some(())
+            });
+        }
     }
 }

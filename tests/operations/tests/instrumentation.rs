@@ -31,12 +31,6 @@ enum Sends {
 }
 
 #[test]
-fn opentelemetry_has_the_same_traces() {
-    let launcher = format!("OTEL_BSP_SCHEDULE_DELAY=50 {OPENTELEMETRY}");
-    compare(&launcher, "prefork", Sends::Meanwhile(7), "run/proj.fails < apply_async/proj.fails");
-}
-
-#[test]
 fn opentelemetry_sends_the_last_spans_of_threads_at_exit() {
     let launcher = format!("OTEL_BSP_SCHEDULE_DELAY=600000 {OPENTELEMETRY}");
     compare(&launcher, "threads", Sends::AtExit, "run/proj.fails < apply_async/proj.fails");
@@ -115,4 +109,14 @@ fn summary(output: &str) -> String {
     let mut lines: Vec<_> = records.iter().map(describe).collect();
     lines.sort();
     lines.join("\n")
+}
+
+mod ci {
+    use super::*;
+
+    #[test]
+    fn opentelemetry_has_the_same_traces() {
+        let launcher = format!("OTEL_BSP_SCHEDULE_DELAY=50 {OPENTELEMETRY}");
+        compare(&launcher, "prefork", Sends::Meanwhile(7), "run/proj.fails < apply_async/proj.fails");
+    }
 }

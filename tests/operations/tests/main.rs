@@ -4,6 +4,7 @@
 
 mod beat;
 mod bootsteps;
+mod clouds;
 mod cluster;
 mod command_line;
 mod commands;
@@ -26,7 +27,6 @@ mod own_classes;
 mod prefetching;
 mod project;
 mod properties;
-mod pubsub;
 mod rabbitmq_access;
 mod rabbitmq_policies;
 mod redis;
@@ -40,7 +40,6 @@ mod servers;
 mod shutdown;
 mod signing;
 mod spellings;
-mod sqs;
 mod stacks;
 mod start_commands;
 mod titles;

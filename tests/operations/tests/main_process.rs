@@ -45,31 +45,6 @@ fn run(project: &Project, code: &str) -> String {
 }
 
 #[test]
-fn a_program_that_starts_its_own_worker_gets_celeriac() {
-    for is_installed in [false, true] {
-        let project = project();
-        let mut command = project.command(Program::Celeriac, &["run", "python", "proj.py"]);
-        if is_installed {
-            command = project.any_command("python");
-            command.args(["proj.py", "install"]).env("PYTHONPATH", workspace_root().join("python"));
-            command.env("CELERIAC_PROGRAM", cargo_bin("celeriac")).env("PYTHONDONTWRITEBYTECODE", "1");
-        }
-        let worker = Process::start(command.env("CELERIAC_LIVENESS_FILE", "live"));
-        worker.wait_for_line(" ready.", DEADLINE);
-        let stats = "stats = app.control.inspect(timeout=PATIENCE, limit=1).stats()['w@h']";
-        let seen = run(
-            &project,
-            &format!("{stats}\nprint(price.delay().get(PATIENCE), 'celeriac' in stats, stats['pid'])"),
-        );
-        assert_eq!(seen, format!("prepared True {}", worker.id()), "{}", worker.log());
-        assert!(project.dir.path().join("live").exists());
-        worker.signal(Signal::TERM);
-        assert!(worker.wait(DEADLINE).success(), "{}", worker.log());
-        assert!(processes(&project).is_empty());
-    }
-}
-
-#[test]
 fn run_passes_on_arguments_exit_codes_and_another_sitecustomize() {
     let project = project();
     project.dir.write("sitecustomize.py", "import builtins; builtins.customized = True");
@@ -159,29 +134,6 @@ fn a_signal_counts_once_whichever_processes_get_it() {
 }
 
 #[test]
-fn the_death_of_either_process_ends_the_worker_and_loses_no_task() {
-    for (pool, is_main) in [("prefork", true), ("prefork", false), ("threads", true), ("threads", false)] {
-        let project = project();
-        let options = [&OPTIONS[..], &["-P", pool, "--prefetch-multiplier", "4"]].concat();
-        let worker = project.worker(Program::Celeriac, &options);
-        run(
-            &project,
-            "early.apply_async(task_id='early'); late.apply_async(task_id='late'); next_note(); next_note()",
-        );
-        run(&project, "price.apply_async(task_id='waiting')");
-        worker.wait_for_line("proj.price[waiting] received", DEADLINE);
-        kill("-KILL", &[if is_main { worker.id().to_string() } else { messenger(&project) }]);
-        assert!(!worker.wait(DEADLINE).success());
-        wait_for_the_end(&project);
-        project.dir.write("go", "");
-        let worker = project.worker(Program::Celeriac, &options);
-        let results = "print([app.AsyncResult(id).get(PATIENCE) for id in ('late', 'waiting')])";
-        assert_eq!(run(&project, results), "['done', 'old']", "{pool} {is_main}");
-        assert!(!worker.log().contains("early[early] succeeded"), "{pool} {is_main}: {}", worker.log());
-    }
-}
-
-#[test]
 fn the_app_reaches_the_state_of_the_worker_from_its_start_to_its_end() {
     let project = project();
     let worker = project.worker(Program::Celeriac, &[&OPTIONS[..], &["-P", "solo"]].concat());
@@ -220,4 +172,57 @@ sys.exit(3)";
     let program = Process::start(&project.command(Program::Celeriac, &["run", "python", "-c", script]));
     assert_eq!(program.wait(DEADLINE).code(), Some(3), "{}", program.log());
     wait_for_the_end(&project);
+}
+
+mod ci {
+    use super::*;
+
+    #[test]
+    fn a_program_that_starts_its_own_worker_gets_celeriac() {
+        for is_installed in [false, true] {
+            let project = project();
+            let mut command = project.command(Program::Celeriac, &["run", "python", "proj.py"]);
+            if is_installed {
+                command = project.any_command("python");
+                command.args(["proj.py", "install"]).env("PYTHONPATH", workspace_root().join("python"));
+                command.env("CELERIAC_PROGRAM", cargo_bin("celeriac")).env("PYTHONDONTWRITEBYTECODE", "1");
+            }
+            let worker = Process::start(command.env("CELERIAC_LIVENESS_FILE", "live"));
+            worker.wait_for_line(" ready.", DEADLINE);
+            let stats = "stats = app.control.inspect(timeout=PATIENCE, limit=1).stats()['w@h']";
+            let seen = run(
+                &project,
+                &format!("{stats}\nprint(price.delay().get(PATIENCE), 'celeriac' in stats, stats['pid'])"),
+            );
+            assert_eq!(seen, format!("prepared True {}", worker.id()), "{}", worker.log());
+            assert!(project.dir.path().join("live").exists());
+            worker.signal(Signal::TERM);
+            assert!(worker.wait(DEADLINE).success(), "{}", worker.log());
+            assert!(processes(&project).is_empty());
+        }
+    }
+
+    #[test]
+    fn the_death_of_either_process_ends_the_worker_and_loses_no_task() {
+        for (pool, is_main) in [("prefork", true), ("prefork", false), ("threads", true), ("threads", false)]
+        {
+            let project = project();
+            let options = [&OPTIONS[..], &["-P", pool, "--prefetch-multiplier", "4"]].concat();
+            let worker = project.worker(Program::Celeriac, &options);
+            run(
+                &project,
+                "early.apply_async(task_id='early'); late.apply_async(task_id='late'); next_note(); next_note()",
+            );
+            run(&project, "price.apply_async(task_id='waiting')");
+            worker.wait_for_line("proj.price[waiting] received", DEADLINE);
+            kill("-KILL", &[if is_main { worker.id().to_string() } else { messenger(&project) }]);
+            assert!(!worker.wait(DEADLINE).success());
+            wait_for_the_end(&project);
+            project.dir.write("go", "");
+            let worker = project.worker(Program::Celeriac, &options);
+            let results = "print([app.AsyncResult(id).get(PATIENCE) for id in ('late', 'waiting')])";
+            assert_eq!(run(&project, results), "['done', 'old']", "{pool} {is_main}");
+            assert!(!worker.log().contains("early[early] succeeded"), "{pool} {is_main}: {}", worker.log());
+        }
+    }
 }

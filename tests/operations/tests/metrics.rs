@@ -75,34 +75,6 @@ app.send_task('tasks.flaky', [2])
 }
 
 #[test]
-fn gauges_show_where_tasks_wait() {
-    for language in LANGUAGES {
-        let project = Project::on_rabbitmq(APP);
-        let worker = Monitored::start(&project, language, &["--prefetch-multiplier", "2"]);
-        let long = call(&project, &["tasks.block", "-a", "[600]"]);
-        worker.wait_for_sample("celeriac_tasks_running 1");
-        for _ in 0..5 {
-            call(&project, &["tasks.noop"]);
-        }
-        worker.wait_for_sample("celeriac_tasks_prefetched 2");
-        let samples = parse(&project, &worker.wait_for_sample("celeriac_queue_messages{queue=\"celery\"} 3"));
-        let has_child = language == Language::Python;
-        assert_eq!(samples["celeriac_pool_processes"], f64::from(has_child));
-        assert_eq!(samples["celeriac_pool_resident_memory_bytes"] > 1e6, has_child);
-        assert_eq!(samples["celeriac_pool_max_resident_memory_bytes"] > 1e6, has_child);
-        assert!(samples["process_resident_memory_bytes"] > 1e6);
-
-        celeriac(&project, &["control", "terminate", "KILL", &long, "-d", "w1@box"]);
-        wait_for_count(&worker, "tasks.block", "revoked", 1);
-        worker.wait_for_sample(
-            "celeriac_cluster_messages_total{direction=\"received\",kind=\"control.terminate\"} 1",
-        );
-        call(&project, &["tasks.noop", "--countdown", "600"]);
-        worker.wait_for_sample("celeriac_tasks_scheduled 1");
-    }
-}
-
-#[test]
 fn task_names_are_escaped_and_their_number_is_bounded() {
     let project = Project::on_redis(APP);
     let mut command = worker_command(&project, Language::Python, &[]);
@@ -120,28 +92,61 @@ for result in [app.send_task(f'odd "é\\\n{number}') for number in range(210)]:
     assert_eq!(samples.keys().filter(|key| key.starts_with("celeriac_task_wait_seconds_count")).count(), 201);
 }
 
-#[test]
-fn the_dashboard_and_the_manual_name_the_metrics_that_exist() {
-    fn names(text: &str) -> BTreeSet<&str> {
-        let words = text.split(|character: char| !character.is_alphanumeric() && character != '_');
-        words.filter(|word| word.starts_with("celeriac_") || word.starts_with("process_")).collect()
+mod ci {
+    use super::*;
+
+    #[test]
+    fn gauges_show_where_tasks_wait() {
+        for language in LANGUAGES {
+            let project = Project::on_rabbitmq(APP);
+            let worker = Monitored::start(&project, language, &["--prefetch-multiplier", "2"]);
+            let long = call(&project, &["tasks.block", "-a", "[600]"]);
+            worker.wait_for_sample("celeriac_tasks_running 1");
+            for _ in 0..5 {
+                call(&project, &["tasks.noop"]);
+            }
+            worker.wait_for_sample("celeriac_tasks_prefetched 2");
+            let samples =
+                parse(&project, &worker.wait_for_sample("celeriac_queue_messages{queue=\"celery\"} 3"));
+            let has_child = language == Language::Python;
+            assert_eq!(samples["celeriac_pool_processes"], f64::from(has_child));
+            assert_eq!(samples["celeriac_pool_resident_memory_bytes"] > 1e6, has_child);
+            assert_eq!(samples["celeriac_pool_max_resident_memory_bytes"] > 1e6, has_child);
+            assert!(samples["process_resident_memory_bytes"] > 1e6);
+
+            celeriac(&project, &["control", "terminate", "KILL", &long, "-d", "w1@box"]);
+            wait_for_count(&worker, "tasks.block", "revoked", 1);
+            worker.wait_for_sample(
+                "celeriac_cluster_messages_total{direction=\"received\",kind=\"control.terminate\"} 1",
+            );
+            call(&project, &["tasks.noop", "--countdown", "600"]);
+            worker.wait_for_sample("celeriac_tasks_scheduled 1");
+        }
     }
-    let project = Project::on_redis(APP);
-    let worker = Monitored::start(&project, Language::Rust, &[]);
-    call(&project, &["tasks.noop"]);
-    let scrape = wait_for_count(&worker, "tasks.noop", "succeeded", 1);
-    let read = |name| fs::read_to_string(workspace_root().join("docs/reference").join(name)).unwrap();
-    let (manual, dashboard) = (read("metrics.md"), read("grafana-dashboard.json"));
-    for text in [&manual, &dashboard] {
-        assert_eq!(&names(text) - &names(&scrape), BTreeSet::new());
-    }
-    for declaration in scrape.lines().filter(|line| line.starts_with("# TYPE")) {
-        assert!(names(declaration).is_subset(&names(&manual)), "{declaration}");
-    }
-    let dashboard: Value = serde_json::from_str(&dashboard).unwrap();
-    for panel in dashboard["panels"].as_array().unwrap() {
-        for target in panel["targets"].as_array().unwrap() {
-            assert!(!names(target["expr"].as_str().unwrap()).is_empty(), "{target}");
+
+    #[test]
+    fn the_dashboard_and_the_manual_name_the_metrics_that_exist() {
+        fn names(text: &str) -> BTreeSet<&str> {
+            let words = text.split(|character: char| !character.is_alphanumeric() && character != '_');
+            words.filter(|word| word.starts_with("celeriac_") || word.starts_with("process_")).collect()
+        }
+        let project = Project::on_redis(APP);
+        let worker = Monitored::start(&project, Language::Rust, &[]);
+        call(&project, &["tasks.noop"]);
+        let scrape = wait_for_count(&worker, "tasks.noop", "succeeded", 1);
+        let read = |name| fs::read_to_string(workspace_root().join("docs/reference").join(name)).unwrap();
+        let (manual, dashboard) = (read("metrics.md"), read("grafana-dashboard.json"));
+        for text in [&manual, &dashboard] {
+            assert_eq!(&names(text) - &names(&scrape), BTreeSet::new());
+        }
+        for declaration in scrape.lines().filter(|line| line.starts_with("# TYPE")) {
+            assert!(names(declaration).is_subset(&names(&manual)), "{declaration}");
+        }
+        let dashboard: Value = serde_json::from_str(&dashboard).unwrap();
+        for panel in dashboard["panels"].as_array().unwrap() {
+            for target in panel["targets"].as_array().unwrap() {
+                assert!(!names(target["expr"].as_str().unwrap()).is_empty(), "{target}");
+            }
         }
     }
 }

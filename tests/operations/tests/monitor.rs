@@ -179,21 +179,6 @@ fn kept_tasks_expire_on_a_broker_without_expiry() {
 }
 
 #[test]
-fn a_retry_sends_the_original_message() {
-    for project in [on_rabbitmq(), on_sqlite()] {
-        check(project, "retry_of_kept_message", &format!(r#"{KEEP}, "result_extended": true"#));
-    }
-}
-
-#[test]
-fn sqs_has_events_and_kept_tasks_on_its_second_broker() {
-    let (moto, mut project) = (Moto::start(), on_redis());
-    let second = std::mem::replace(&mut project.broker, moto.url());
-    let variables: Vec<_> = moto.env().into_iter().chain([("CELERIAC_CONTROL_URL", second)]).collect();
-    run(&project, &["checks.py", "retry_of_kept_message"], KEEP, &variables);
-}
-
-#[test]
 fn a_killed_retry_neither_loses_nor_hides_kept_tasks() {
     check(on_redis(), "a_killed_reader_hides_nothing", KEEP);
 }
@@ -223,15 +208,6 @@ fn a_killed_worker_goes_offline_and_its_tasks_do_not_stay_started() {
 #[test]
 fn a_task_that_its_worker_does_not_have_becomes_unknown() {
     check(on_rabbitmq(), "missing_event_of_a_live_worker", "");
-}
-
-#[test]
-fn redis_with_a_key_prefix_has_its_true_depth() {
-    check(
-        on_redis(),
-        "depth_with_a_key_prefix",
-        r#""broker_transport_options": {"global_keyprefix": "shop:"}"#,
-    );
 }
 
 #[test]
@@ -277,5 +253,37 @@ fn a_browser_gets_through_the_nginx_of_the_manual_and_its_alerts_fire() {
     let root = [("ROOT", workspace_root().display().to_string())];
     for scenario in ["nginx", "alerts"] {
         run(&on_redis(), &["examples.py", scenario], r#""task_send_sent_event": true"#, &root);
+    }
+}
+
+mod ci {
+    use super::*;
+
+    #[test]
+    fn a_retry_sends_the_original_message() {
+        for project in [on_rabbitmq(), on_sqlite()] {
+            check(project, "retry_of_kept_message", &format!(r#"{KEEP}, "result_extended": true"#));
+        }
+    }
+
+    #[test]
+    fn redis_with_a_key_prefix_has_its_true_depth() {
+        check(
+            on_redis(),
+            "depth_with_a_key_prefix",
+            r#""broker_transport_options": {"global_keyprefix": "shop:"}"#,
+        );
+    }
+}
+
+mod clouds {
+    use super::*;
+
+    #[test]
+    fn sqs_has_events_and_kept_tasks_on_its_second_broker() {
+        let (moto, mut project) = (Moto::start(), on_redis());
+        let second = std::mem::replace(&mut project.broker, moto.url());
+        let variables: Vec<_> = moto.env().into_iter().chain([("CELERIAC_CONTROL_URL", second)]).collect();
+        run(&project, &["checks.py", "retry_of_kept_message"], KEEP, &variables);
     }
 }

@@ -50,79 +50,6 @@ fn export(project: &Project) -> Ended {
     ended
 }
 
-#[test]
-fn python_sees_no_difference() {
-    let project = Project::on_rabbitmq(include_str!("apps/with_rust.py"));
-    let told = export(&project).stderr;
-    assert_eq!(told.matches("Not exported").count(), 1, "{told}");
-    assert!(told.contains("Not exported: task_routes: the router by_customer is Python code"), "{told}");
-
-    let app = App::builder("moved").config_file(project.folder.join("celeriac.json")).unwrap();
-    let app =
-        app.broker(&project.broker).task(inc).task(pinned).task(sum).task(fail).task(replace).task(spin);
-    let app = app.build().unwrap();
-    assert_eq!(app.settings().consumed(), ["rust"]);
-    let runtime = Runtime::new().unwrap();
-    runtime.spawn(app.worker().run());
-    let python = project.worker(Program::Celeriac, &["-X", "rust", "--without-mingle"]);
-    for check in ["routes", "errbacks", "stamps", "progress"] {
-        project.in_app(&format!("check_{check}()"));
-    }
-    stop(&python);
-    runtime.shutdown_background();
-}
-
-/// The steps of `docs/guides/move-a-task.md`.
-#[test]
-fn a_task_of_a_django_project_moves_to_rust_and_back() {
-    let (server, database) = (postgres(), postgres().fresh_django_database());
-    let url = server.url(&database);
-    let (user, password) = url.split(['/', '@']).nth(2).unwrap().split_once(':').unwrap();
-    let mut project = Project::at("", redis().fresh_url(), String::new())
-        .with("PGHOST", "127.0.0.1")
-        .with("PGPORT", server.port().to_string())
-        .with("PGDATABASE", &database)
-        .with("PGUSER", user)
-        .with("PGPASSWORD", password);
-    project.app = "catalog";
-    output(project.any_command("cp").arg("-r").arg(workspace_root().join("examples/catalog/.")).arg("."));
-    let search = || {
-        let found = output(project.any_command("python").args(["duplicates.py", "60"]));
-        let workers = "WITH gone AS (DELETE FROM django_celery_results_taskresult RETURNING *) \
-                       SELECT worker, count(*) FROM gone WHERE task_name LIKE '%similar' AND status = 'SUCCESS' GROUP BY 1";
-        (
-            found.split(' ').next().unwrap().parse::<u32>().unwrap(),
-            server.sql(&database, workers).trim().to_owned(),
-        )
-    };
-    let python = || project.worker(Program::Celeriac, &["-n", "python@test", "-c", "2", "--without-mingle"]);
-
-    let worker = python();
-    let (duplicates, ran) = search();
-    assert!(duplicates > 0 && ran == "python@test|8", "{duplicates} {ran}");
-    stop(&worker);
-
-    let settings = std::fs::read_to_string(project.folder.join("catalog/settings.py")).unwrap();
-    let route = r#"CELERY_TASK_ROUTES = {"catalog.tasks.similar": {"queue": "rust"}}"#;
-    project.dir.write("catalog/settings.py", format!("{settings}{route}\n"));
-    assert!(!export(&project).stderr.contains("Not exported"));
-    let mut command = project.any_command(example_bin("catalog"));
-    command.args("--config celeriac.json worker -l info -n rust@test".split(' '));
-    let (rust, worker) = (start(command.env("CELERIAC_RESULT_PASSWORD", password), " ready."), python());
-    assert_eq!(search(), (duplicates, "rust@test|8".to_owned()));
-
-    stop(&rust);
-    output(&project.line(Program::Celeriac, "control add_consumer rust -d python@test -t 60"));
-    assert_eq!(search(), (duplicates, "python@test|8".to_owned()));
-    project.python(TWICE);
-    stop(&worker);
-
-    project.dir.write("catalog/settings.py", settings);
-    let worker = python();
-    assert_eq!(search(), (duplicates, "python@test|8".to_owned()));
-    stop(&worker);
-}
-
 /// A part of a chord is delivered twice before the other one starts.
 const TWICE: &str = "
 import django
@@ -234,13 +161,6 @@ fn what_rust_lacks_is_named() {
 }
 
 #[test]
-fn a_program_without_the_command_line_reads_the_variables() {
-    let project = Project::without_servers("").with("CELERIAC_TASK_SERIALIZER", "pickle");
-    let ended = Ended::from(project.any_command(example_bin("state")).output().unwrap());
-    assert!(ended.code == Some(1) && ended.stderr.contains("pickle works only in Python apps"), "{ended:?}");
-}
-
-#[test]
 fn settings_that_would_hide_a_result_are_named() {
     let app = "from celery import Celery\n\
                from celery.backends.redis import RedisBackend\n\
@@ -266,4 +186,92 @@ fn the_options_of_sqlalchemy_reach_the_url() {
     assert!(told.contains("Not exported: database_engine_options: hostaddr"), "{told}");
     let file = std::fs::read_to_string(project.folder.join("celeriac.json")).unwrap();
     assert!(file.contains("/shop?sslmode=verify-full"), "{file}");
+}
+
+mod ci {
+    use super::*;
+
+    #[test]
+    fn python_sees_no_difference() {
+        let project = Project::on_rabbitmq(include_str!("apps/with_rust.py"));
+        let told = export(&project).stderr;
+        assert_eq!(told.matches("Not exported").count(), 1, "{told}");
+        assert!(told.contains("Not exported: task_routes: the router by_customer is Python code"), "{told}");
+
+        let app = App::builder("moved").config_file(project.folder.join("celeriac.json")).unwrap();
+        let app =
+            app.broker(&project.broker).task(inc).task(pinned).task(sum).task(fail).task(replace).task(spin);
+        let app = app.build().unwrap();
+        assert_eq!(app.settings().consumed(), ["rust"]);
+        let runtime = Runtime::new().unwrap();
+        runtime.spawn(app.worker().run());
+        let python = project.worker(Program::Celeriac, &["-X", "rust", "--without-mingle"]);
+        for check in ["routes", "errbacks", "stamps", "progress"] {
+            project.in_app(&format!("check_{check}()"));
+        }
+        stop(&python);
+        runtime.shutdown_background();
+    }
+
+    /// The steps of `docs/guides/move-a-task.md`.
+    #[test]
+    fn a_task_of_a_django_project_moves_to_rust_and_back() {
+        let (server, database) = (postgres(), postgres().fresh_django_database());
+        let url = server.url(&database);
+        let (user, password) = url.split(['/', '@']).nth(2).unwrap().split_once(':').unwrap();
+        let mut project = Project::at("", redis().fresh_url(), String::new())
+            .with("PGHOST", "127.0.0.1")
+            .with("PGPORT", server.port().to_string())
+            .with("PGDATABASE", &database)
+            .with("PGUSER", user)
+            .with("PGPASSWORD", password);
+        project.app = "catalog";
+        output(project.any_command("cp").arg("-r").arg(workspace_root().join("examples/catalog/.")).arg("."));
+        let search = || {
+            let found = output(project.any_command("python").args(["duplicates.py", "60"]));
+            let workers = "WITH gone AS (DELETE FROM django_celery_results_taskresult RETURNING *) \
+                           SELECT worker, count(*) FROM gone WHERE task_name LIKE '%similar' AND status = 'SUCCESS' GROUP BY 1";
+            (
+                found.split(' ').next().unwrap().parse::<u32>().unwrap(),
+                server.sql(&database, workers).trim().to_owned(),
+            )
+        };
+        let python =
+            || project.worker(Program::Celeriac, &["-n", "python@test", "-c", "2", "--without-mingle"]);
+
+        let worker = python();
+        let (duplicates, ran) = search();
+        assert!(duplicates > 0 && ran == "python@test|8", "{duplicates} {ran}");
+        stop(&worker);
+
+        let settings = std::fs::read_to_string(project.folder.join("catalog/settings.py")).unwrap();
+        let route = r#"CELERY_TASK_ROUTES = {"catalog.tasks.similar": {"queue": "rust"}}"#;
+        project.dir.write("catalog/settings.py", format!("{settings}{route}\n"));
+        assert!(!export(&project).stderr.contains("Not exported"));
+        let mut command = project.any_command(example_bin("catalog"));
+        command.args("--config celeriac.json worker -l info -n rust@test".split(' '));
+        let (rust, worker) = (start(command.env("CELERIAC_RESULT_PASSWORD", password), " ready."), python());
+        assert_eq!(search(), (duplicates, "rust@test|8".to_owned()));
+
+        stop(&rust);
+        output(&project.line(Program::Celeriac, "control add_consumer rust -d python@test -t 60"));
+        assert_eq!(search(), (duplicates, "python@test|8".to_owned()));
+        project.python(TWICE);
+        stop(&worker);
+
+        project.dir.write("catalog/settings.py", settings);
+        let worker = python();
+        assert_eq!(search(), (duplicates, "python@test|8".to_owned()));
+        stop(&worker);
+    }
+
+    #[test]
+    fn a_program_without_the_command_line_reads_the_variables() {
+        let project = Project::without_servers("").with("CELERIAC_TASK_SERIALIZER", "pickle");
+        let ended = Ended::from(project.any_command(example_bin("state")).output().unwrap());
+        assert!(
+            ended.code == Some(1) && ended.stderr.contains("pickle works only in Python apps"),
+            "{ended:?}"
+        );
+    }
 }

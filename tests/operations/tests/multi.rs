@@ -84,27 +84,6 @@ fn nodes_and_their_options_are_those_of_celery() {
 }
 
 #[test]
-fn the_commands_of_a_systemd_unit_start_reload_and_stop_workers() {
-    let nodes = Nodes::new();
-    let options = format!("a b {FILES} --loglevel=INFO -c 1 -Q:a first -Q:2 second --without-mingle");
-    nodes.ok(&format!("-A proj multi start {options}"));
-    let pid = nodes.read("run/a.pid").unwrap();
-    let children = fs::read_to_string(format!("/proc/{0}/task/{0}/children", pid.trim())).unwrap();
-    let program = fs::read_link(format!("/proc/{}/exe", children.split(' ').next().unwrap())).unwrap();
-    assert_eq!(program.file_name(), cargo_bin("celeriac").file_name());
-    assert_eq!(nodes.consumers(&["first", "second"]), "a b");
-
-    nodes.ok(&format!("-A proj multi restart {options}"));
-    assert_ne!(nodes.read("run/a.pid").unwrap(), pid);
-    assert_eq!(nodes.consumers(&["first", "second"]), "a b");
-
-    nodes.ok(&format!("multi stopwait a b {FILES} --loglevel=INFO"));
-    assert_eq!((nodes.read("run/a.pid"), nodes.read("run/b.pid")), (None, None));
-    assert_eq!(nodes.read("log/b-1.log").unwrap().matches("succeeded").count(), 2);
-    nodes.wait_until_gone();
-}
-
-#[test]
 fn stop_and_kill_find_a_pidfile_in_the_working_directory() {
     let nodes = Nodes::new();
     fs::create_dir(nodes.0.dir.path().join("site")).unwrap();
@@ -140,5 +119,30 @@ fn errors_are_named_and_have_an_exit_code() {
     ] {
         let error = nodes.run(Program::Celeriac, &format!("multi {line} {FILES}"), code).stderr();
         assert!(error.contains(text) && !error.contains("Traceback"), "{line}: {error}");
+    }
+}
+
+mod ci {
+    use super::*;
+
+    #[test]
+    fn the_commands_of_a_systemd_unit_start_reload_and_stop_workers() {
+        let nodes = Nodes::new();
+        let options = format!("a b {FILES} --loglevel=INFO -c 1 -Q:a first -Q:2 second --without-mingle");
+        nodes.ok(&format!("-A proj multi start {options}"));
+        let pid = nodes.read("run/a.pid").unwrap();
+        let children = fs::read_to_string(format!("/proc/{0}/task/{0}/children", pid.trim())).unwrap();
+        let program = fs::read_link(format!("/proc/{}/exe", children.split(' ').next().unwrap())).unwrap();
+        assert_eq!(program.file_name(), cargo_bin("celeriac").file_name());
+        assert_eq!(nodes.consumers(&["first", "second"]), "a b");
+
+        nodes.ok(&format!("-A proj multi restart {options}"));
+        assert_ne!(nodes.read("run/a.pid").unwrap(), pid);
+        assert_eq!(nodes.consumers(&["first", "second"]), "a b");
+
+        nodes.ok(&format!("multi stopwait a b {FILES} --loglevel=INFO"));
+        assert_eq!((nodes.read("run/a.pid"), nodes.read("run/b.pid")), (None, None));
+        assert_eq!(nodes.read("log/b-1.log").unwrap().matches("succeeded").count(), 2);
+        nodes.wait_until_gone();
     }
 }

@@ -26,19 +26,6 @@ fn a_request_class_hears_of_time_limits_and_lost_processes_as_in_celery() {
 }
 
 #[test]
-fn a_strategy_gets_messages_and_those_that_it_holds_outlive_a_kill() {
-    let project = Project::on_rabbitmq(APP);
-    let worker = start(&project, Program::Celeriac, "strategy");
-    let seen =
-        project.python("from proj import *; [click.delay(n) for n in (1, 2, 3, 10, 20)]; print(notes(6))");
-    assert_eq!(seen, "['holds 1', 'holds 1', 'holds 2', 'holds 2', 'holds 3', 'sum 6']", "{}", worker.log());
-    worker.signal(Signal::KILL);
-    let worker = start(&project, Program::Celeriac, "strategy");
-    let seen = project.python("from proj import *; click.delay(30); print(notes(4))");
-    assert_eq!(seen, "['holds 1', 'holds 2', 'holds 3', 'sum 60']", "{}", worker.log());
-}
-
-#[test]
 fn a_pool_class_runs_the_tasks_and_a_warm_shutdown_waits_for_them() {
     let project = Project::on_redis(APP);
     let worker = start(&project, Program::Celeriac, "pool");
@@ -113,4 +100,26 @@ app.steps['consumer'].add(Step)";
     worker.signal(Signal::TERM);
     assert!(worker.wait(DEADLINE).success(), "{}", worker.log());
     assert_eq!(project.python(&format!("{WAITING}; print(proj.app.AsyncResult('one').state)")), "1\nPENDING");
+}
+
+mod ci {
+    use super::*;
+
+    #[test]
+    fn a_strategy_gets_messages_and_those_that_it_holds_outlive_a_kill() {
+        let project = Project::on_rabbitmq(APP);
+        let worker = start(&project, Program::Celeriac, "strategy");
+        let seen = project
+            .python("from proj import *; [click.delay(n) for n in (1, 2, 3, 10, 20)]; print(notes(6))");
+        assert_eq!(
+            seen,
+            "['holds 1', 'holds 1', 'holds 2', 'holds 2', 'holds 3', 'sum 6']",
+            "{}",
+            worker.log()
+        );
+        worker.signal(Signal::KILL);
+        let worker = start(&project, Program::Celeriac, "strategy");
+        let seen = project.python("from proj import *; click.delay(30); print(notes(4))");
+        assert_eq!(seen, "['holds 1', 'holds 2', 'holds 3', 'sum 60']", "{}", worker.log());
+    }
 }

@@ -150,3 +150,15 @@ fn a_single_worker_keeps_the_order_of_tasks_that_it_returns() {
         stop(&first);
     });
 }
+
+mod ci {
+    use super::*;
+
+    #[test]
+    fn a_busy_worker_leaves_long_tasks_to_a_new_one() {
+        for (kind, project) in [("classic", Project::on_rabbitmq(APP)), ("redis", Project::on_redis(APP))] {
+            let project = project.with("SETTINGS", r#"{"task_ignore_result": true}"#);
+            a_new_worker_gets_the_rest(&project, kind, &[]);
+        }
+    }
+}

@@ -17,7 +17,11 @@ fn any_property_arrives_with_its_type_on_redis() {
     check(Project::on_redis, "any_property");
 }
 
-#[test]
-fn the_properties_of_amqp_arrive_on_rabbitmq() {
-    check(Project::on_rabbitmq, "those_of_amqp");
+mod ci {
+    use super::*;
+
+    #[test]
+    fn the_properties_of_amqp_arrive_on_rabbitmq() {
+        check(Project::on_rabbitmq, "those_of_amqp");
+    }
 }

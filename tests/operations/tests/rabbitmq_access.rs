@@ -78,16 +78,21 @@ fn workers_clients_and_operators_need_no_more_than_their_patterns() {
     workers.iter().for_each(assert_nothing_refused);
 }
 
-#[test]
-fn a_sender_needs_only_the_exchanges_of_a_quorum_queue() {
-    let mut project = Project::on_rabbitmq(APP);
-    project.dir.write("quorum", "");
-    let worker = project.restricted_worker("w1@box");
-    let as_sender = |script: &str| format!("import os\nos.environ['SENDER'] = '1'\n{script}");
-    assert_eq!(project.log_in(SENDER).python(&as_sender(CALLS)), "6 7");
-    let to_mailbox =
-        "from proj import app\napp.connection().Producer().publish({}, routing_key='w1@box.celery.pidbox')";
-    project.assert_refused(SENDER, to_mailbox);
-    eventually(DEADLINE, "the queue of the readiness check", || project.vhost().queue("celeriac.majority"));
-    assert_nothing_refused(&worker);
+mod ci {
+    use super::*;
+
+    #[test]
+    fn a_sender_needs_only_the_exchanges_of_a_quorum_queue() {
+        let mut project = Project::on_rabbitmq(APP);
+        project.dir.write("quorum", "");
+        let worker = project.restricted_worker("w1@box");
+        let as_sender = |script: &str| format!("import os\nos.environ['SENDER'] = '1'\n{script}");
+        assert_eq!(project.log_in(SENDER).python(&as_sender(CALLS)), "6 7");
+        let to_mailbox = "from proj import app\napp.connection().Producer().publish({}, routing_key='w1@box.celery.pidbox')";
+        project.assert_refused(SENDER, to_mailbox);
+        eventually(DEADLINE, "the queue of the readiness check", || {
+            project.vhost().queue("celeriac.majority")
+        });
+        assert_nothing_refused(&worker);
+    }
 }

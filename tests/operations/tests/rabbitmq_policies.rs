@@ -264,3 +264,12 @@ impl Trial {
         format!("{kind}/{}/{rest}", self.0.vhost().name())
     }
 }
+
+mod ci {
+    use super::*;
+
+    #[test]
+    fn a_worker_names_the_queue_limit_that_stops_it() {
+        Trial::new().is_refused(&json!({"max-queues": 1}), "queue limit in vhost", false);
+    }
+}

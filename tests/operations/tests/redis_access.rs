@@ -121,22 +121,26 @@ fn a_restricted_worker_works_and_is_not_ready_while_redis_is_frozen() {
     assert!(!worker.process.log().contains("may not use"), "{}", worker.process.log());
 }
 
-/// Gossip then works as Celery's does.
-#[test]
-fn a_worker_needs_only_the_channels_of_celery() {
-    let (server, mut project) = (Redis::start(), Project::on_redis(APP));
-    let channels = "&/0.celery.pidbox &/0.celeryev/* &/0.celeryev/worker.* &celery-task-meta-*";
-    log_in(&mut project, &server, "app", &CELERYS_KEYS.replace("&*", channels));
-    let _worker = project.worker(Program::Celeriac, &["-c", "1", "-n", "w1@box"]);
-    run_a_task(&project);
-    ping(&project);
-}
+mod ci {
+    use super::*;
 
-#[test]
-fn a_denied_queue_ends_the_worker_and_is_named() {
-    let (server, mut project) = (Redis::start(), Project::on_redis(APP));
-    log_in(&mut project, &server, "app", CELERYS_KEYS);
-    let worker = Process::start(&worker_command(&project, Language::Rust, &["-Q", "payroll"]));
-    assert!(!worker.wait(DEADLINE).success());
-    assert!(worker.log().contains(r#"the user may not use the key "payroll""#), "{}", worker.log());
+    /// Gossip then works as Celery's does.
+    #[test]
+    fn a_worker_needs_only_the_channels_of_celery() {
+        let (server, mut project) = (Redis::start(), Project::on_redis(APP));
+        let channels = "&/0.celery.pidbox &/0.celeryev/* &/0.celeryev/worker.* &celery-task-meta-*";
+        log_in(&mut project, &server, "app", &CELERYS_KEYS.replace("&*", channels));
+        let _worker = project.worker(Program::Celeriac, &["-c", "1", "-n", "w1@box"]);
+        run_a_task(&project);
+        ping(&project);
+    }
+
+    #[test]
+    fn a_denied_queue_ends_the_worker_and_is_named() {
+        let (server, mut project) = (Redis::start(), Project::on_redis(APP));
+        log_in(&mut project, &server, "app", CELERYS_KEYS);
+        let worker = Process::start(&worker_command(&project, Language::Rust, &["-Q", "payroll"]));
+        assert!(!worker.wait(DEADLINE).success());
+        assert!(worker.log().contains(r#"the user may not use the key "payroll""#), "{}", worker.log());
+    }
 }

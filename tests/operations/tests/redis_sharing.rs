@@ -69,3 +69,20 @@ fn an_idle_worker_sends_no_more_requests_than_celery_s_and_at_most_twice_its_com
         ours.into_iter().all(is_cheap).then_some(())
     });
 }
+
+mod ci {
+    use super::*;
+
+    #[test]
+    fn both_workers_take_tasks_from_one_queue() {
+        let project = Project::on_redis(APP);
+        let workers = [(Program::Celery, "celery@box"), (Program::Celeriac, "canary@box")];
+        let _running = workers.map(|(program, name)| project.worker(program, &["-c", "1", "-n", name]));
+        let script = "
+nodes = set()
+while len(nodes) < 2:
+    nodes.update(result.get(100) for result in [node.delay() for _ in range(20)])
+print(*sorted(nodes))";
+        assert_eq!(project.in_app(script), "canary@box celery@box");
+    }
+}

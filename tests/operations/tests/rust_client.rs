@@ -58,11 +58,6 @@ fn results_come_back_by_redis() {
     states_are_seen(&far);
 }
 
-#[test]
-fn results_come_back_by_rpc() {
-    results_come_back(&Far::new("rpc://"));
-}
-
 fn results_come_back(far: &Far) {
     let value: Map = [
         ("int", Value::Int(-3)),
@@ -138,21 +133,6 @@ fn states_are_seen(far: &Far) {
 }
 
 #[test]
-fn python_reads_every_encoding() {
-    let far = Far::new(&redis().fresh_url());
-    let value = Value::List(vec!["x".repeat(1000).into(), Value::Float(0.5), Value::Null]);
-    for serializer in ["json", "msgpack", "yaml"] {
-        for compression in [None, Some("zlib"), Some("bzip2"), Some("lzma"), Some("zstd"), Some("brotli")] {
-            let mut call = TaskCall::<Value>::new("far.echo").arg(&value).serializer(serializer);
-            if let Some(compression) = compression {
-                call = call.compression(compression);
-            }
-            assert_eq!(far.get(call).unwrap(), value, "{serializer} {compression:?}");
-        }
-    }
-}
-
-#[test]
 fn python_sees_every_option() {
     let far = Far::new("rpc://");
     #[derive(serde::Deserialize)]
@@ -202,4 +182,29 @@ fn python_sees_every_option() {
     assert!(Utc::now() - before >= TimeDelta::milliseconds(300), "it ran too early");
     assert!(request.get("eta").is_some_and(|eta| !eta.is_null()));
     eventually(DEADLINE, "the queue is empty", || (far.vhost.queue("slow")?.depth == 0).then_some(()));
+}
+
+mod ci {
+    use super::*;
+
+    #[test]
+    fn results_come_back_by_rpc() {
+        results_come_back(&Far::new("rpc://"));
+    }
+
+    #[test]
+    fn python_reads_every_encoding() {
+        let far = Far::new(&redis().fresh_url());
+        let value = Value::List(vec!["x".repeat(1000).into(), Value::Float(0.5), Value::Null]);
+        for serializer in ["json", "msgpack", "yaml"] {
+            for compression in [None, Some("zlib"), Some("bzip2"), Some("lzma"), Some("zstd"), Some("brotli")]
+            {
+                let mut call = TaskCall::<Value>::new("far.echo").arg(&value).serializer(serializer);
+                if let Some(compression) = compression {
+                    call = call.compression(compression);
+                }
+                assert_eq!(far.get(call).unwrap(), value, "{serializer} {compression:?}");
+            }
+        }
+    }
 }

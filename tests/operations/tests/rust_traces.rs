@@ -82,20 +82,26 @@ impl Traced {
 }
 
 #[test]
-fn a_rust_worker_has_the_spans_of_celerys() {
-    let [ours, celerys] = [true, false].map(|is_rust| {
-        let traced = Traced::new();
-        let worker = if is_rust { traced.rust(&WORKER) } else { traced.celery_worker() };
-        traced.spans(&traced.python(&["python", "-c", CHAIN]), &worker, "cannot charge 6 EUR", 10).join("\n")
-    });
-    assert!(ours.contains(r#""render" < "run/shop.invoice""#), "{ours}");
-    assert!(ours == celerys, "Rust:\n{ours}\nCelery:\n{celerys}");
-}
-
-#[test]
 fn celery_continues_the_trace_of_a_rust_client() {
     let traced = Traced::new();
     let client = traced.rust(&["call", "shop.price", "--args", "[2]"]);
     let spans = traced.spans(&client, &traced.celery_worker(), " succeeded in ", 3);
     assert!(spans[2].starts_with(r#""run/shop.price" < "apply_async/shop.price""#), "{spans:#?}");
+}
+
+mod ci {
+    use super::*;
+
+    #[test]
+    fn a_rust_worker_has_the_spans_of_celerys() {
+        let [ours, celerys] = [true, false].map(|is_rust| {
+            let traced = Traced::new();
+            let worker = if is_rust { traced.rust(&WORKER) } else { traced.celery_worker() };
+            traced
+                .spans(&traced.python(&["python", "-c", CHAIN]), &worker, "cannot charge 6 EUR", 10)
+                .join("\n")
+        });
+        assert!(ours.contains(r#""render" < "run/shop.invoice""#), "{ours}");
+        assert!(ours == celerys, "Rust:\n{ours}\nCelery:\n{celerys}");
+    }
 }

@@ -31,55 +31,6 @@ fn an_idle_worker_waits_at_a_cold_shutdown_if_it_is_set_to() {
 }
 
 #[test]
-fn an_idle_worker_ends_without_the_setting_at_a_warm_shutdown_and_at_the_timeout() {
-    let project = Project::on_rabbitmq(APP);
-    for (settings, signal, waits) in [
-        (&[LONG_TIMEOUT][..], Signal::QUIT, false),
-        (&[LONG_TIMEOUT, ON_IDLE], Signal::TERM, false),
-        (&["worker_soft_shutdown_timeout=0.1", ON_IDLE], Signal::QUIT, true),
-    ] {
-        let worker = Monitored::start(&project, Language::Rust, settings).process;
-        worker.signal(signal);
-        assert!(worker.wait(DEADLINE).success());
-        let log = worker.log();
-        assert_eq!((log.contains("Soft Shutdown"), log.contains("Returning")), (waits, false), "{log}");
-    }
-}
-
-#[test]
-fn the_log_names_exactly_the_tasks_that_a_remapped_sigterm_returns() {
-    for (language, is_late) in
-        LANGUAGES.into_iter().flat_map(|language| [(language, true), (language, false)])
-    {
-        let project = Project::on_redis(APP);
-        let settings = [
-            "worker_soft_shutdown_timeout=0.2",
-            "--prefetch-multiplier=4",
-            &format!("task_acks_late={is_late}"),
-        ];
-        let mut command = worker_command(&project, language, &settings);
-        command.env("REMAP_SIGTERM", "SIGQUIT");
-        let worker = Monitored::run(command);
-        let running = call(&project, &["tasks.block", "-a", "[600]"]);
-        worker.wait_for_sample("celeriac_tasks_running 1");
-        let waiting =
-            [call(&project, &["tasks.noop"]), call(&project, &["tasks.noop", "--countdown", "600"])];
-        worker.wait_for_sample("celeriac_tasks_scheduled 1");
-        worker.process.signal(Signal::TERM);
-        assert!(worker.process.wait(DEADLINE).success());
-
-        let log = worker.process.log();
-        let (before, after) = log.split_once("Initiating Soft Shutdown").expect(&log);
-        let (_, named) = before.split_once("Returning 2 tasks to their queues: ").expect(&log);
-        assert!(waiting.iter().all(|id| named.contains(&format!("tasks.noop[{id}]"))), "{log}");
-        let cancelled = format!("Returning 1 task to its queue: tasks.block[{running}]");
-        assert_eq!(after.contains(&cancelled), is_late, "{log}");
-        let (_, purged) = celeriac(&project, &["purge", "-f"]);
-        assert!(purged.contains(&format!("Purged {} messages", 2 + u8::from(is_late))), "{purged}");
-    }
-}
-
-#[test]
 fn the_log_counts_the_tasks_that_are_too_many_to_name() {
     let project = Project::on_redis(APP);
     let worker = Monitored::start(&project, Language::Rust, &["worker_eta_task_limit=110"]);
@@ -114,4 +65,57 @@ fn a_rust_program_reaps_orphans_as_process_1() {
     assert_ne!(children(&first), "");
     fs::remove_file(hold).unwrap();
     eventually(DEADLINE, "the end of the orphan", || children(&first).is_empty().then_some(()));
+}
+
+mod ci {
+    use super::*;
+
+    #[test]
+    fn an_idle_worker_ends_without_the_setting_at_a_warm_shutdown_and_at_the_timeout() {
+        let project = Project::on_rabbitmq(APP);
+        for (settings, signal, waits) in [
+            (&[LONG_TIMEOUT][..], Signal::QUIT, false),
+            (&[LONG_TIMEOUT, ON_IDLE], Signal::TERM, false),
+            (&["worker_soft_shutdown_timeout=0.1", ON_IDLE], Signal::QUIT, true),
+        ] {
+            let worker = Monitored::start(&project, Language::Rust, settings).process;
+            worker.signal(signal);
+            assert!(worker.wait(DEADLINE).success());
+            let log = worker.log();
+            assert_eq!((log.contains("Soft Shutdown"), log.contains("Returning")), (waits, false), "{log}");
+        }
+    }
+
+    #[test]
+    fn the_log_names_exactly_the_tasks_that_a_remapped_sigterm_returns() {
+        for (language, is_late) in
+            LANGUAGES.into_iter().flat_map(|language| [(language, true), (language, false)])
+        {
+            let project = Project::on_redis(APP);
+            let settings = [
+                "worker_soft_shutdown_timeout=0.2",
+                "--prefetch-multiplier=4",
+                &format!("task_acks_late={is_late}"),
+            ];
+            let mut command = worker_command(&project, language, &settings);
+            command.env("REMAP_SIGTERM", "SIGQUIT");
+            let worker = Monitored::run(command);
+            let running = call(&project, &["tasks.block", "-a", "[600]"]);
+            worker.wait_for_sample("celeriac_tasks_running 1");
+            let waiting =
+                [call(&project, &["tasks.noop"]), call(&project, &["tasks.noop", "--countdown", "600"])];
+            worker.wait_for_sample("celeriac_tasks_scheduled 1");
+            worker.process.signal(Signal::TERM);
+            assert!(worker.process.wait(DEADLINE).success());
+
+            let log = worker.process.log();
+            let (before, after) = log.split_once("Initiating Soft Shutdown").expect(&log);
+            let (_, named) = before.split_once("Returning 2 tasks to their queues: ").expect(&log);
+            assert!(waiting.iter().all(|id| named.contains(&format!("tasks.noop[{id}]"))), "{log}");
+            let cancelled = format!("Returning 1 task to its queue: tasks.block[{running}]");
+            assert_eq!(after.contains(&cancelled), is_late, "{log}");
+            let (_, purged) = celeriac(&project, &["purge", "-f"]);
+            assert!(purged.contains(&format!("Purged {} messages", 2 + u8::from(is_late))), "{purged}");
+        }
+    }
 }

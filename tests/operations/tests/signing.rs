@@ -53,18 +53,6 @@ print(until(ran))";
 }
 
 #[test]
-fn a_signed_worker_mingles_with_celerys_and_reads_its_events() {
-    let project = with_keys(Project::on_rabbitmq(APP));
-    let theirs = worker(&project, Program::Celery, &[("EVENTS", "auth")], &["-n", "theirs@h"]);
-    project.python("from proj import *; app.control.revoke('revoked'); ask('ping', 1)");
-    let ours = worker(&project, Program::Celeriac, &[("EVENTS", "auth")], &["-n", "ours@h"]);
-    let script = "from proj import *; print(app.control.inspect(['ours@h'], timeout=60).revoked())";
-    assert_eq!(project.python(script), "{'ours@h': ['revoked']}", "{}", ours.log());
-    ours.wait_for_line("theirs@h joined the party", DEADLINE);
-    theirs.wait_for_line("ours@h joined the party", DEADLINE);
-}
-
-#[test]
 fn events_are_signed_while_a_task_blocks_the_main_process() {
     let project = with_keys(Project::on_redis(APP));
     let worker = worker(&project, Program::Celeriac, &[("EVENTS", "auth")], &["-E", "-P", "solo"]);
@@ -105,26 +93,6 @@ until(lambda: 'other' in ran()); print(ran())";
     assert_eq!(project.python(script), "['bill', 'other']", "{}", signed.log());
     assert!(!signed.log().contains("keyless@h joined"), "{}", signed.log());
     assert!(keyless.log().contains("gossip: leading") && signed.log().contains("gossip: leading"));
-}
-
-#[test]
-fn tasks_are_checked_on_receipt_in_both_protocols() {
-    let project = with_keys(Project::on_redis(APP));
-    let worker = worker(&project, Program::Celeriac, &[], &["-n", "w@h"]);
-    project.python(
-        "import os; os.environ['NO_KEY'] = '1'; from proj import *
-note.apply_async(['json'], countdown=1000)
-from kombu.serialization import register
-register('forged', lambda body: 'abcd', None, 'application/data')
-note.apply_async(['forged'], countdown=1000, serializer='forged')",
-    );
-    let script = "from proj import *
-app.conf.task_protocol = 1
-note.apply_async(['first protocol'], link=note.si('linked'))
-until(lambda: 'linked' in ran())
-print(ran(), ask('scheduled', 1))";
-    assert_eq!(project.python(script), "['first', 'protocol', 'linked'] [{'w@h': []}]", "{}", worker.log());
-    assert_eq!(worker.log().matches("Received invalid task message").count(), 2, "{}", worker.log());
 }
 
 #[test]
@@ -177,4 +145,47 @@ fn workers_of_two_exchanges_elect_one_winner() {
         log.lines().find(|line| line.contains("I won the") || line.contains("elected for")).map(str::to_owned)
     });
     assert!(decision.contains("node separate@h."), "{}", shared.log());
+}
+
+mod ci {
+    use super::*;
+
+    #[test]
+    fn a_signed_worker_mingles_with_celerys_and_reads_its_events() {
+        let project = with_keys(Project::on_rabbitmq(APP));
+        let theirs = worker(&project, Program::Celery, &[("EVENTS", "auth")], &["-n", "theirs@h"]);
+        project.python("from proj import *; app.control.revoke('revoked'); ask('ping', 1)");
+        let ours = worker(&project, Program::Celeriac, &[("EVENTS", "auth")], &["-n", "ours@h"]);
+        // On a busy machine, the answer arrives after the start.
+        ours.wait_for_line("mingle: processing reply from theirs@h", DEADLINE);
+        let script = "from proj import *; print(app.control.inspect(['ours@h'], timeout=60).revoked())";
+        assert_eq!(project.python(script), "{'ours@h': ['revoked']}", "{}", ours.log());
+        ours.wait_for_line("theirs@h joined the party", DEADLINE);
+        theirs.wait_for_line("ours@h joined the party", DEADLINE);
+    }
+
+    #[test]
+    fn tasks_are_checked_on_receipt_in_both_protocols() {
+        let project = with_keys(Project::on_redis(APP));
+        let worker = worker(&project, Program::Celeriac, &[], &["-n", "w@h"]);
+        project.python(
+            "import os; os.environ['NO_KEY'] = '1'; from proj import *
+note.apply_async(['json'], countdown=1000)
+from kombu.serialization import register
+register('forged', lambda body: 'abcd', None, 'application/data')
+note.apply_async(['forged'], countdown=1000, serializer='forged')",
+        );
+        let script = "from proj import *
+app.conf.task_protocol = 1
+note.apply_async(['first protocol'], link=note.si('linked'))
+until(lambda: 'linked' in ran())
+print(ran(), ask('scheduled', 1))";
+        assert_eq!(
+            project.python(script),
+            "['first', 'protocol', 'linked'] [{'w@h': []}]",
+            "{}",
+            worker.log()
+        );
+        assert_eq!(worker.log().matches("Received invalid task message").count(), 2, "{}", worker.log());
+    }
 }

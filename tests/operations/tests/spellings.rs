@@ -26,21 +26,6 @@ fn app(settings: &str) -> String {
 }
 
 #[test]
-fn a_range_of_priorities_limits_as_text_and_events_in_pickle_take_effect() {
-    let project = Project::on_redis(&app(
-        "broker_transport_options={'priority_steps': range(10)}, worker_max_tasks_per_child='2', \
-         worker_max_memory_per_child='2_000_000', task_time_limit='', broker_connection_max_retries=sys.maxsize, \
-         event_serializer='pickle'",
-    ));
-    let worker = project.worker(Program::Celeriac, &["-c", "1", "-E", "--without-mingle"]);
-    let script = "from proj import *\npids = [pid.apply_async(priority=5).get(100) for _ in range(8)]\n\
-                  print([pids.count(one) for one in set(pids)])";
-    assert_eq!(project.python(script), "[2, 2, 2, 2]", "{}", worker.log());
-    assert!(!worker.log().contains("ERROR"), "{}", worker.log());
-    assert!(!worker.log().contains("keep dying"), "{}", worker.log());
-}
-
-#[test]
 fn children_that_keep_dying_are_reported_and_the_worker_recovers() {
     let dies =
         "@signals.worker_process_init.connect\ndef die(**_):\n    os.path.exists('mended') or os._exit(3)\n";
@@ -53,4 +38,23 @@ fn children_that_keep_dying_are_reported_and_the_worker_recovers() {
     );
     project.dir.write("mended", "");
     assert_eq!(project.python("from proj import *; print(pid.delay().get(100) > 0)"), "True");
+}
+
+mod ci {
+    use super::*;
+
+    #[test]
+    fn a_range_of_priorities_limits_as_text_and_events_in_pickle_take_effect() {
+        let project = Project::on_redis(&app(
+            "broker_transport_options={'priority_steps': range(10)}, worker_max_tasks_per_child='2', \
+             worker_max_memory_per_child='2_000_000', task_time_limit='', broker_connection_max_retries=sys.maxsize, \
+             event_serializer='pickle'",
+        ));
+        let worker = project.worker(Program::Celeriac, &["-c", "1", "-E", "--without-mingle"]);
+        let script = "from proj import *\npids = [pid.apply_async(priority=5).get(100) for _ in range(8)]\n\
+                      print([pids.count(one) for one in set(pids)])";
+        assert_eq!(project.python(script), "[2, 2, 2, 2]", "{}", worker.log());
+        assert!(!worker.log().contains("ERROR"), "{}", worker.log());
+        assert!(!worker.log().contains("keep dying"), "{}", worker.log());
+    }
 }

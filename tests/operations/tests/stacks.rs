@@ -146,3 +146,12 @@ fn a_hard_time_limit_logs_where_the_task_was() {
         assert!(place.is_some_and(|place| place.contains(frame)), "{pool}: {log}");
     }
 }
+
+mod ci {
+    use super::*;
+
+    #[test]
+    fn the_default_pool_shows_the_stack_of_each_task() {
+        check_pool(&Project::on_redis(APP), "prefork");
+    }
+}

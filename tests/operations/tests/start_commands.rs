@@ -14,14 +14,6 @@ fn a_dockerfile_with_twenty_processes() {
     runs_a_task("celeriac -A proj worker --concurrency=20 --loglevel=info", "celery");
 }
 
-/// `DefectDojo/django-DefectDojo`, `docker/entrypoint-celery-worker.sh`
-#[test]
-fn autoscaling_together_with_a_concurrency() {
-    let line = "celeriac --app=proj worker --loglevel=INFO --pool=prefork --concurrency=1 --autoscale=8,2 \
-                --prefetch-multiplier=128";
-    runs_a_task(line, "celery");
-}
-
 /// `langgenius/dify`, `api/docker/entrypoint.sh`
 #[test]
 fn gevent_with_an_option_of_prefork() {
@@ -135,4 +127,16 @@ fn shell(nodes: &Nodes, line: &str) -> Process {
 
 fn succeeds(process: &Process) {
     assert!(process.wait(DEADLINE).success(), "{}", process.log());
+}
+
+mod ci {
+    use super::*;
+
+    /// `DefectDojo/django-DefectDojo`, `docker/entrypoint-celery-worker.sh`
+    #[test]
+    fn autoscaling_together_with_a_concurrency() {
+        let line = "celeriac --app=proj worker --loglevel=INFO --pool=prefork --concurrency=1 --autoscale=8,2 \
+                    --prefetch-multiplier=128";
+        runs_a_task(line, "celery");
+    }
 }

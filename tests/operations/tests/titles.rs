@@ -34,15 +34,19 @@ fn every_process_has_a_title_without_setproctitle() {
     }
 }
 
-#[test]
-fn an_installed_setproctitle_gets_the_titles_that_celery_gives_it() {
-    for program in [Program::Celeriac, Program::Celery] {
-        let project = Project::on_rabbitmq(APP);
-        let library = "import os\ndef setproctitle(title): os.write(2, f'title {title}\\n'.encode())";
-        project.dir.write("setproctitle.py", library);
-        let mut command = project.command(program, &["-A", "proj", "worker", "-l", "info"]);
-        let worker = Process::start(command.args(OPTIONS).env("PYTHONPATH", project.dir.path()));
-        worker.wait_for_line(&format!("title {MAIN})"), DEADLINE);
-        worker.wait_for_line("title [celeryd: w@h:ForkPoolWorker-1]", DEADLINE);
+mod ci {
+    use super::*;
+
+    #[test]
+    fn an_installed_setproctitle_gets_the_titles_that_celery_gives_it() {
+        for program in [Program::Celeriac, Program::Celery] {
+            let project = Project::on_rabbitmq(APP);
+            let library = "import os\ndef setproctitle(title): os.write(2, f'title {title}\\n'.encode())";
+            project.dir.write("setproctitle.py", library);
+            let mut command = project.command(program, &["-A", "proj", "worker", "-l", "info"]);
+            let worker = Process::start(command.args(OPTIONS).env("PYTHONPATH", project.dir.path()));
+            worker.wait_for_line(&format!("title {MAIN})"), DEADLINE);
+            worker.wait_for_line("title [celeryd: w@h:ForkPoolWorker-1]", DEADLINE);
+        }
     }
 }

@@ -50,7 +50,11 @@ fn rabbitmq_is_trusted_as_celery_trusts_it() {
     compare(&Project::on_rabbitmq(APP), "no host is named", "set server_hostname");
 }
 
-#[test]
-fn redis_is_trusted_as_celery_trusts_it() {
-    compare(&Project::on_redis(APP), DEFAULT_AUTHORITY, "trust_default_authorities=False");
+mod ci {
+    use super::*;
+
+    #[test]
+    fn redis_is_trusted_as_celery_trusts_it() {
+        compare(&Project::on_redis(APP), DEFAULT_AUTHORITY, "trust_default_authorities=False");
+    }
 }

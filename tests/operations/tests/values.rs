@@ -63,11 +63,6 @@ fn on_redis() {
 }
 
 #[test]
-fn on_rabbitmq() {
-    compare(|| Project::on_rabbitmq(APP), &[TASKS, COPIES, CLUSTER], |_| ());
-}
-
-#[test]
 fn with_pickle_and_a_scheduler_class_of_the_app() {
     let ways = ["own_scheduler command event election"];
     compare(|| Project::on_redis(APP), &ways, |command| _ = command.env("SERIALIZER", "pickle"));
@@ -77,31 +72,6 @@ fn with_pickle_and_a_scheduler_class_of_the_app() {
 fn on_sqlite() {
     let file = |project: &Project| format!("sqla+sqlite:///{}/broker.db", project.dir.path().display());
     compare(|| on(file), &[TASKS, COPIES], |_| ());
-}
-
-#[test]
-fn on_sqs() {
-    let (moto, control) = (Moto::start(), redis().fresh_url());
-    compare(
-        || on(|_| moto.url()),
-        &[TASKS, COPIES],
-        |command| {
-            command.envs(moto.env()).env("CELERIAC_CONTROL_URL", &control);
-        },
-    );
-}
-
-#[test]
-fn on_pubsub() {
-    let Some(emulator) = celeriac_testkit::pubsub() else { return };
-    let control = redis().fresh_url();
-    compare(
-        || on(|_| emulator.fresh_url()),
-        &[TASKS, COPIES],
-        |command| {
-            command.envs(Pubsub::env(emulator.port())).env("CELERIAC_CONTROL_URL", &control);
-        },
-    );
 }
 
 #[test]
@@ -180,4 +150,42 @@ for argument in (-3, "text"):
     print(app.AsyncResult(task_id.hex).get(100, propagate=False))
 "#;
     assert_eq!(project.python(script), "3\nbad operand type for abs(): 'str'");
+}
+
+mod ci {
+    use super::*;
+
+    #[test]
+    fn on_rabbitmq() {
+        compare(|| Project::on_rabbitmq(APP), &[TASKS, COPIES, CLUSTER], |_| ());
+    }
+}
+
+mod clouds {
+    use super::*;
+
+    #[test]
+    fn on_sqs() {
+        let (moto, control) = (Moto::start(), redis().fresh_url());
+        compare(
+            || on(|_| moto.url()),
+            &[TASKS, COPIES],
+            |command| {
+                command.envs(moto.env()).env("CELERIAC_CONTROL_URL", &control);
+            },
+        );
+    }
+
+    #[test]
+    fn on_pubsub() {
+        let Some(emulator) = celeriac_testkit::pubsub() else { return };
+        let control = redis().fresh_url();
+        compare(
+            || on(|_| emulator.fresh_url()),
+            &[TASKS, COPIES],
+            |command| {
+                command.envs(Pubsub::env(emulator.port())).env("CELERIAC_CONTROL_URL", &control);
+            },
+        );
+    }
 }

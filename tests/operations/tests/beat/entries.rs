@@ -17,17 +17,6 @@ place = [message.delivery_info[name] for name in ('exchange', 'routing_key')]
 print(json.dumps([repr(message.decode()), fixed(message.headers), fixed(message.properties), place]))";
 
 #[test]
-fn messages_are_those_of_celery() {
-    for project in [on_rabbitmq(ROUTED), on_redis(ROUTED)] {
-        let [celery, ours] = [Program::Celery, Program::Celeriac].map(|program| {
-            send_what_is_due(&project, program, &format!("-s {program:?}"), "Sending due task routed (tick)");
-            serde_json::from_str::<Value>(&project.in_app(SHOW)).unwrap()
-        });
-        assert_eq!(ours, celery);
-    }
-}
-
-#[test]
 fn the_event_of_a_sent_task_arrives() {
     let project = on_redis(&ROUTED.replace(r#""routed", 3600"#, r#""routed", 0.5"#));
     let _beat = project.beat(LEADING);
@@ -141,4 +130,24 @@ def later(sender, **_):
     let beat = project.beat(LEADING);
     project.dir.write("go", "");
     beat.wait_for_line("Sending due task late", DEADLINE);
+}
+
+mod ci {
+    use super::*;
+
+    #[test]
+    fn messages_are_those_of_celery() {
+        for project in [on_rabbitmq(ROUTED), on_redis(ROUTED)] {
+            let [celery, ours] = [Program::Celery, Program::Celeriac].map(|program| {
+                send_what_is_due(
+                    &project,
+                    program,
+                    &format!("-s {program:?}"),
+                    "Sending due task routed (tick)",
+                );
+                serde_json::from_str::<Value>(&project.in_app(SHOW)).unwrap()
+            });
+            assert_eq!(ours, celery);
+        }
+    }
 }

@@ -154,3 +154,24 @@ fn every_worker_may_have_a_scheduler() {
     eventually(DEADLINE, "all tasks", || (project.entry("often")["runs"] == succeeded()).then_some(()));
     stop(&second);
 }
+
+mod ci {
+    use super::*;
+
+    #[test]
+    fn two_instances_send_each_run_once_although_one_is_killed() {
+        let project = on_redis(OFTEN);
+        // The second one leads at once if the first one stalls.
+        let (first, second) = (project.beat("Sending due task often"), project.beat("beat: "));
+        eventually(DEADLINE, "its role", || {
+            [LEADING, STANDING_BY].into_iter().find(|role| second.log().contains(*role))
+        });
+        first.kill();
+        second.wait_for_line("Sending due task often", DEADLINE);
+        project.wait_for_runs("often", 2);
+        stop(&second);
+        let messages = project.drain();
+        assert_eq!(messages.iter().collect::<HashSet<_>>().len(), messages.len());
+        assert_eq!(project.entry("often")["runs"], messages.len());
+    }
+}

@@ -39,15 +39,40 @@ fn a_rust_program_shares_its_schedule_between_beat_and_workers() {
     }
 }
 
-#[test]
-fn on_sqs_a_rust_program_uses_the_second_broker_or_runs_standalone() {
-    let (moto, project) = (Moto::start(), on_redis(""));
-    for (control, line) in [(project.broker.as_str(), LEADING), ("", "Running standalone")] {
+mod ci {
+    use super::*;
+
+    #[test]
+    fn a_rust_worker_runs_its_own_schedule() {
+        let project = on_redis("");
         let mut command = project.any_command(example_bin("periodic"));
-        command.args(["-b", &format!("{}?wait_time_seconds=1", moto.url()), "worker", "-B", "-l", "info"]);
-        let worker = start(command.envs(moto.env()).env("CELERIAC_CONTROL_URL", control), line);
+        let worker = start(command.args(["worker", "-B", "-l", "info"]), LEADING);
+        project.wait_for_runs("periodic.poll", 1);
         worker.wait_for_line(" succeeded in ", DEADLINE);
         stop(&worker);
     }
-    assert!(project.entry("periodic.poll")["runs"].as_u64() > Some(0));
+}
+
+mod clouds {
+    use super::*;
+
+    #[test]
+    fn on_sqs_a_rust_program_uses_the_second_broker_or_runs_standalone() {
+        let (moto, project) = (Moto::start(), on_redis(""));
+        for (control, line) in [(project.broker.as_str(), LEADING), ("", "Running standalone")] {
+            let mut command = project.any_command(example_bin("periodic"));
+            command.args([
+                "-b",
+                &format!("{}?wait_time_seconds=1", moto.url()),
+                "worker",
+                "-B",
+                "-l",
+                "info",
+            ]);
+            let worker = start(command.envs(moto.env()).env("CELERIAC_CONTROL_URL", control), line);
+            worker.wait_for_line(" succeeded in ", DEADLINE);
+            stop(&worker);
+        }
+        assert!(project.entry("periodic.poll")["runs"].as_u64() > Some(0));
+    }
 }

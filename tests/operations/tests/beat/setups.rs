@@ -3,7 +3,7 @@
 use celeriac_testkit::{Moto, Process, Signal, Vhost, eventually, rabbitmq, redis};
 
 use super::{LEADING, STANDING_BY, count, on_redis, send_what_is_due};
-use crate::project::{DEADLINE, Program, start, stop};
+use crate::project::{DEADLINE, Program, output, start, stop};
 
 const STANDALONE: &str = "WARNING/MainProcess] beat: Running standalone, so start only one instance: ";
 
@@ -89,36 +89,6 @@ fn a_broker_that_celeriac_does_not_share_gets_celerys_scheduler() {
 }
 
 #[test]
-fn sqs_uses_the_second_broker_or_runs_standalone() {
-    let (moto, mut project) = (Moto::start(), on_redis("add('often', 0.5)"));
-    let second = std::mem::replace(&mut project.broker, moto.url());
-    let beat = |control: &str, line| {
-        start(
-            project
-                .line(Program::Celeriac, "beat -l info")
-                .envs(moto.env())
-                .env("CELERIAC_CONTROL_URL", control),
-            line,
-        )
-    };
-    let (leader, standby) = (beat(&second, "Sending due task often"), beat(&second, STANDING_BY));
-    stop(&leader);
-    standby.wait_for_line("Sending due task often", DEADLINE);
-    stop(&standby);
-    let mut list = project.line(Program::Celeriac, "schedule list --json");
-    let list = super::output(list.envs(moto.env()).env("CELERIAC_CONTROL_URL", &second));
-    let runs = serde_json::from_str::<serde_json::Value>(&list).unwrap()[0]["runs"].to_string();
-    let script = "from proj import *\nprint(app.connection().default_channel._size('celery'))";
-    assert_eq!(super::output(project.any_command("python").args(["-c", script]).envs(moto.env())), runs);
-    let alone = beat("", "Sending due task often");
-    assert!(
-        alone.log().contains(&format!("{STANDALONE}the sqs transport cannot keep a schedule")),
-        "{}",
-        alone.log()
-    );
-}
-
-#[test]
 fn a_run_that_is_due_at_the_exit_goes_to_the_broker_of_the_tasks() {
     // The first task stops its own process, while the second becomes due.
     let schedule = "
@@ -181,4 +151,38 @@ app.setup_security()";
     project.wait_for_runs("often", 1);
     let code = "message = next(drain()); print(message.content_type, message.decode()[0])";
     assert_eq!(project.in_app(code), "application/data ['often']");
+}
+
+mod clouds {
+    use super::*;
+
+    #[test]
+    fn sqs_uses_the_second_broker_or_runs_standalone() {
+        let (moto, mut project) = (Moto::start(), on_redis("add('often', 0.5)"));
+        let second = std::mem::replace(&mut project.broker, moto.url());
+        let beat = |control: &str, line| {
+            start(
+                project
+                    .line(Program::Celeriac, "beat -l info")
+                    .envs(moto.env())
+                    .env("CELERIAC_CONTROL_URL", control),
+                line,
+            )
+        };
+        let (leader, standby) = (beat(&second, "Sending due task often"), beat(&second, STANDING_BY));
+        stop(&leader);
+        standby.wait_for_line("Sending due task often", DEADLINE);
+        stop(&standby);
+        let mut list = project.line(Program::Celeriac, "schedule list --json");
+        let list = output(list.envs(moto.env()).env("CELERIAC_CONTROL_URL", &second));
+        let runs = serde_json::from_str::<serde_json::Value>(&list).unwrap()[0]["runs"].to_string();
+        let script = "from proj import *\nprint(app.connection().default_channel._size('celery'))";
+        assert_eq!(output(project.any_command("python").args(["-c", script]).envs(moto.env())), runs);
+        let alone = beat("", "Sending due task often");
+        assert!(
+            alone.log().contains(&format!("{STANDALONE}the sqs transport cannot keep a schedule")),
+            "{}",
+            alone.log()
+        );
+    }
 }

@@ -140,3 +140,24 @@ fn a_locked_mailbox_is_waited_for() {
     eventually(DEADLINE, "ready again", || (rs.log().matches(" ready.").count() == 2).then_some(()));
     eventually(DEADLINE, "an answer again", || (python(&vhost, ping).trim() == pong).then_some(()));
 }
+
+mod ci {
+    use super::*;
+
+    #[test]
+    fn a_revoke_of_celerys_worker_outlives_it_and_goes_to_the_next() {
+        let vhost = rabbitmq().vhost();
+        let py = theirs(&vhost, "py", &[]);
+        python(&vhost, REVOKE);
+        let rs = ours(&vhost, "rs", &[]);
+        for line in ["mingle: processing reply from py@test", "gossip: leading", "py@test joined the party"] {
+            rs.wait_for_line(line, DEADLINE);
+        }
+        py.process().wait_for_line("rs@test joined the party", DEADLINE);
+        py.process().kill();
+        rs.wait_for_line("missed heartbeat from py@test", DEADLINE);
+        // The request of Celery's mingle, without its timeout of one second.
+        let hello = "app.control.inspect(timeout=60, limit=1).hello('next@test', {})";
+        assert_eq!(python(&vhost, &format!("print(*{hello}['rs@test']['revoked'])")).trim(), "r1");
+    }
+}

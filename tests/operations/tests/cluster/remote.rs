@@ -10,17 +10,6 @@ use crate::project::DEADLINE;
 /// Compares the replies: the names of keys, the types of values, and texts without the name of the node.
 const COMPARE: &str = include_str!("../scripts/cluster_remote_compare.py");
 
-#[test]
-fn both_answer_alike() {
-    let vhost = rabbitmq().vhost();
-    let worker = ours(&vhost, "rs", &[]);
-    let python_worker = theirs(&vhost, "py", &[]);
-    let out = python(&vhost, COMPARE);
-    assert_eq!(out.trim(), "done", "{}\n{}", worker.log(), python_worker.log());
-    assert_eq!(worker.wait(DEADLINE).code(), Some(0), "{}", worker.log());
-    assert!(worker.log().contains("Got shutdown from remote"), "{}", worker.log());
-}
-
 /// Runs every command by Celery's own command line.
 const COMMAND_LINE: &str = include_str!("../scripts/cluster_remote_command_line.py");
 
@@ -65,4 +54,19 @@ fn celerys_dump_prints_our_events() {
     }
     worker.signal(Signal::TERM);
     dump.wait_for_line("shutdown", DEADLINE);
+}
+
+mod ci {
+    use super::*;
+
+    #[test]
+    fn both_answer_alike() {
+        let vhost = rabbitmq().vhost();
+        let worker = ours(&vhost, "rs", &[]);
+        let python_worker = theirs(&vhost, "py", &[]);
+        let out = python(&vhost, COMPARE);
+        assert_eq!(out.trim(), "done", "{}\n{}", worker.log(), python_worker.log());
+        assert_eq!(worker.wait(DEADLINE).code(), Some(0), "{}", worker.log());
+        assert!(worker.log().contains("Got shutdown from remote"), "{}", worker.log());
+    }
 }

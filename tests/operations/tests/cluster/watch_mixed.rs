@@ -152,12 +152,15 @@ fn ours_with_celerys_gossip_are_members() {
 
 #[test]
 fn pythons_candidates_win_and_ours_agree() {
+    python_wins(5, &[]);
+}
+
+fn python_wins(rounds: usize, options: &[&str]) {
     let vhost = rabbitmq().vhost();
-    let p1 = theirs(&vhost, "p1", &[]);
-    let [w1, w2] = ["w1", "w2"].map(|name| ours(&vhost, name, &[]));
+    let p1 = theirs(&vhost, "p1", options);
+    let [w1, w2] = ["w1", "w2"].map(|name| ours(&vhost, name, options));
     agree(&vhost, &["w1", "w2"], 3);
     knows(p1.process(), &["w1", "w2"]);
-    let rounds = 5;
     for round in 0..rounds {
         elect(&vhost, round);
         [&w1, &w2, p1.process()].iter().for_each(|worker| wait_for(worker, round));
@@ -210,4 +213,14 @@ async fn a_program_asks_the_lead_who_is_there() {
     let (known, vhost) = told.await.unwrap();
     assert_eq!(known, json!(lead));
     tokio::task::spawn_blocking(move || drop((vhost, workers, python))).await.unwrap();
+}
+
+mod ci {
+    use super::*;
+
+    /// With these heartbeats, a worker that stalls for some seconds still counts as a voter.
+    #[test]
+    fn an_election_with_celerys_worker_has_one_winner() {
+        python_wins(1, &["--heartbeat-interval", "10"]);
+    }
 }

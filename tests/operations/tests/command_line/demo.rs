@@ -95,13 +95,6 @@ fn unreadable_files_fail_as_tasks_and_are_listed() {
 }
 
 #[test]
-fn a_folder_that_is_none_is_told() {
-    let tmp = TempDir::new();
-    let ended: Ended = demo("/no/such/folder", &tmp).output().unwrap().into();
-    assert!(ended.code == Some(1) && ended.stderr.contains("/no/such/folder: No such file"), "{ended:?}");
-}
-
-#[test]
 fn an_interrupt_ends_everything() {
     let (dir, tmp) = (large(), TempDir::new());
     let process = Process::start(&demo(dir.path().to_str().unwrap(), &tmp));
@@ -120,18 +113,29 @@ fn no_worker_outlives_a_killed_demo() {
     eventually(DEADLINE, "the end of the workers", || (workers(&tmp) == 0).then_some(()));
 }
 
-#[test]
-fn what_is_no_command_is_told() {
-    let run = |args: &[&str]| -> Ended {
-        Command::new(celeriac_testkit::cargo_bin("celeriac"))
-            .args(args)
-            .env_remove("CELERY_APP")
-            .output()
-            .unwrap()
-            .into()
-    };
-    let version = format!("celeriac {} (compatible with Celery 5.", env!("CARGO_PKG_VERSION"));
-    assert!(run(&["--version"]).stdout.starts_with(&version));
-    let ended = run(&["nonsense"]);
-    assert!(ended.code == Some(2) && ended.stderr.contains("'nonsense'"), "{ended:?}");
+mod ci {
+    use super::*;
+
+    #[test]
+    fn a_folder_that_is_none_is_told() {
+        let tmp = TempDir::new();
+        let ended: Ended = demo("/no/such/folder", &tmp).output().unwrap().into();
+        assert!(ended.code == Some(1) && ended.stderr.contains("/no/such/folder: No such file"), "{ended:?}");
+    }
+
+    #[test]
+    fn what_is_no_command_is_told() {
+        let run = |args: &[&str]| -> Ended {
+            Command::new(celeriac_testkit::cargo_bin("celeriac"))
+                .args(args)
+                .env_remove("CELERY_APP")
+                .output()
+                .unwrap()
+                .into()
+        };
+        let version = format!("celeriac {} (compatible with Celery 5.", env!("CARGO_PKG_VERSION"));
+        assert!(run(&["--version"]).stdout.starts_with(&version));
+        let ended = run(&["nonsense"]);
+        assert!(ended.code == Some(2) && ended.stderr.contains("'nonsense'"), "{ended:?}");
+    }
 }

@@ -68,34 +68,8 @@ fn runs(pool: &str, concurrency: u64, processes: u64, implementation: &str) -> R
 }
 
 #[test]
-fn spawned_processes_run_tasks() {
-    runs("spawn", 2, 2, "celeriac:spawn").end(Signal::TERM);
-}
-
-#[test]
 fn processes_is_another_name_of_prefork() {
     runs("processes", 2, 2, "celery.concurrency.prefork:TaskPool").end(Signal::TERM);
-}
-
-#[test]
-fn the_pool_solo_runs_one_task_at_a_time() {
-    let rig = runs("solo", 1, 1, "celery.concurrency.solo:TaskPool");
-    let told = rig.client("print(json.dumps(ask('pool_grow', n=1)))");
-    assert_eq!(told, json!({"error": "ValueError('this pool cannot grow')"}));
-    rig.end(Signal::TERM);
-}
-
-#[test]
-fn threads_run_tasks_and_a_warm_shutdown_waits_for_them() {
-    let rig = runs("threads", 3, 1, "celery.concurrency.thread:TaskPool");
-    rig.client("print(json.dumps(hold.delay('go').id))");
-    rig.held("go", 1);
-    rig.worker.signal(Signal::TERM);
-    rig.worker.wait_for_line("Warm shutdown", DEADLINE);
-    rig.project.dir.write("go", "");
-    assert_eq!(rig.worker.wait(DEADLINE).code(), Some(0), "{}", rig.worker.log());
-    rig.worker.wait_for_line("Task proj.hold[", DEADLINE);
-    assert_eq!(rig.vhost.queue("celery").unwrap().depth, 0);
 }
 
 #[test]
@@ -106,22 +80,6 @@ fn a_cold_shutdown_gives_back_what_threads_run() {
     rig.end(Signal::QUIT);
     assert!(!std::path::Path::new(&format!("/proc/{pid}")).exists());
     eventually(DEADLINE, "its message", || (rig.vhost.queue("celery")?.depth == 1).then_some(()));
-}
-
-#[test]
-fn coroutines_are_ended_alone() {
-    let rig = runs("asyncio", 4, 1, "celeriac:asyncio");
-    let told = rig.client(
-        "
-hard, soft, revoked = nap.apply_async(time_limit=1), nap.apply_async(soft_time_limit=1), nap.delay()
-found = [ended(hard), ended(soft)]
-app.control.revoke(revoked.id, terminate=True)
-print(json.dumps([*found, ended(revoked), ask('active'), len(ask('stats')['pool']['processes'])]))
-",
-    );
-    let names = json!(["TimeLimitExceeded", "SoftTimeLimitExceeded", "TaskRevokedError", [], 1]);
-    assert_eq!(told, names, "{}", rig.worker.log());
-    rig.end(Signal::TERM);
 }
 
 #[test]
@@ -193,4 +151,50 @@ fn an_unknown_pool_is_refused_with_a_list_of_the_pools() {
     let told = String::from_utf8_lossy(&out.stderr);
     assert!(out.status.code() == Some(2) && told.contains("'puddle' is not one of 'prefork'"), "{told}");
     assert!(told.contains("'asyncio'"), "{told}");
+}
+
+mod ci {
+    use super::*;
+
+    #[test]
+    fn spawned_processes_run_tasks() {
+        runs("spawn", 2, 2, "celeriac:spawn").end(Signal::TERM);
+    }
+
+    #[test]
+    fn the_pool_solo_runs_one_task_at_a_time() {
+        let rig = runs("solo", 1, 1, "celery.concurrency.solo:TaskPool");
+        let told = rig.client("print(json.dumps(ask('pool_grow', n=1)))");
+        assert_eq!(told, json!({"error": "ValueError('this pool cannot grow')"}));
+        rig.end(Signal::TERM);
+    }
+
+    #[test]
+    fn threads_run_tasks_and_a_warm_shutdown_waits_for_them() {
+        let rig = runs("threads", 3, 1, "celery.concurrency.thread:TaskPool");
+        rig.client("print(json.dumps(hold.delay('go').id))");
+        rig.held("go", 1);
+        rig.worker.signal(Signal::TERM);
+        rig.worker.wait_for_line("Warm shutdown", DEADLINE);
+        rig.project.dir.write("go", "");
+        assert_eq!(rig.worker.wait(DEADLINE).code(), Some(0), "{}", rig.worker.log());
+        rig.worker.wait_for_line("Task proj.hold[", DEADLINE);
+        assert_eq!(rig.vhost.queue("celery").unwrap().depth, 0);
+    }
+
+    #[test]
+    fn coroutines_are_ended_alone() {
+        let rig = runs("asyncio", 4, 1, "celeriac:asyncio");
+        let told = rig.client(
+            "
+hard, soft, revoked = nap.apply_async(time_limit=1), nap.apply_async(soft_time_limit=1), nap.delay()
+found = [ended(hard), ended(soft)]
+app.control.revoke(revoked.id, terminate=True)
+print(json.dumps([*found, ended(revoked), ask('active'), len(ask('stats')['pool']['processes'])]))
+",
+        );
+        let names = json!(["TimeLimitExceeded", "SoftTimeLimitExceeded", "TaskRevokedError", [], 1]);
+        assert_eq!(told, names, "{}", rig.worker.log());
+        rig.end(Signal::TERM);
+    }
 }

@@ -141,22 +141,6 @@ fn a_broker_that_cannot_be_used_ends_the_worker_with_that_alone() {
 }
 
 #[test]
-fn help_shows_the_commands_that_others_run() {
-    let run = |args: &[&str]| -> Ended {
-        Command::new(celeriac_testkit::cargo_bin("celeriac")).args(args).output().unwrap().into()
-    };
-    let help = run(&["--help"]).stdout;
-    let commands = help.lines().skip_while(|line| *line != "Commands:").skip(1);
-    let names: Vec<_> = commands.map_while(|line| line.split_whitespace().next()).collect();
-    let expected = "worker check beat run multi schedule monitor failed limits show export-config status inspect control events list call \
-                    result purge probe graph demo redis help";
-    assert_eq!(names.join(" "), expected, "{help}");
-    assert_eq!(run(&["help", "worker"]).stdout, run(&["worker", "--help"]).stdout);
-    let ended = run(&["wroker"]);
-    assert!(ended.code == Some(2) && ended.stderr.contains("'worker'"), "{ended:?}");
-}
-
-#[test]
 fn what_does_not_run_here_is_named() {
     let step = "
 from celery.worker.consumer import Tasks
@@ -277,11 +261,6 @@ fn a_python_app_runs_with_redis_for_results() {
 }
 
 #[test]
-fn a_python_app_runs_with_rpc_for_results() {
-    runs(&Vhost::new(rabbitmq()).url(), "rpc://");
-}
-
-#[test]
 fn the_command_of_the_article_works_as_printed() {
     let project = Project::without_servers(APP);
     project.dir.write("python_celery.py", "from proj import add, app\n");
@@ -298,4 +277,29 @@ fn the_command_of_the_article_works_as_printed() {
         worker.wait_for_line(told, DEADLINE);
     }
     assert_eq!(end(&worker, &[Signal::TERM]), Some(0), "{}", worker.log());
+}
+
+mod ci {
+    use super::*;
+
+    #[test]
+    fn help_shows_the_commands_that_others_run() {
+        let run = |args: &[&str]| -> Ended {
+            Command::new(celeriac_testkit::cargo_bin("celeriac")).args(args).output().unwrap().into()
+        };
+        let help = run(&["--help"]).stdout;
+        let commands = help.lines().skip_while(|line| *line != "Commands:").skip(1);
+        let names: Vec<_> = commands.map_while(|line| line.split_whitespace().next()).collect();
+        let expected = "worker check beat run multi schedule monitor failed limits show export-config status inspect control events list call \
+                        result purge probe graph demo redis help";
+        assert_eq!(names.join(" "), expected, "{help}");
+        assert_eq!(run(&["help", "worker"]).stdout, run(&["worker", "--help"]).stdout);
+        let ended = run(&["wroker"]);
+        assert!(ended.code == Some(2) && ended.stderr.contains("'worker'"), "{ended:?}");
+    }
+
+    #[test]
+    fn a_python_app_runs_with_rpc_for_results() {
+        runs(&Vhost::new(rabbitmq()).url(), "rpc://");
+    }
 }

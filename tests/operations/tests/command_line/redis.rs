@@ -26,33 +26,6 @@ fn findings(report: &Value) -> Vec<(&str, bool)> {
     findings.iter().map(|finding| (finding["text"].as_str().unwrap(), finding["mendable"] == true)).collect()
 }
 
-/// The first report has no findings. Then harmful settings are reported.
-#[test]
-fn settings_that_hurt_are_named() {
-    let server = Redis::start();
-    let (code, out) = doctor(&server, &[]);
-    assert!(code == 0 && out.contains("No problems found."), "{out}");
-    let bad = [
-        ["maxmemory-policy", "allkeys-lru"],
-        ["timeout", "60"],
-        ["appendonly", "no"],
-        ["client-output-buffer-limit", "pubsub 1mb 1mb 1"],
-    ];
-    for [name, value] in bad {
-        server.cli(&["CONFIG", "SET", name, value]);
-    }
-    let (code, report) = report(&server, &["--fix"]);
-    let found = findings(&report);
-    assert!(
-        code == 1 && found.len() == bad.len() && found.iter().all(|(_, mendable)| !mendable),
-        "{found:?}"
-    );
-    for [name, _] in bad {
-        let name = if name == "appendonly" { "append-only" } else { name };
-        assert!(found.iter().any(|(text, _)| text.contains(name)), "{name}: {found:?}");
-    }
-}
-
 /// Finds what a killed Python worker, a killed worker of celeriac and manual commands have left behind.
 #[test]
 fn what_others_left_is_shown_and_mended() {
@@ -158,4 +131,35 @@ fn what_others_left_is_shown_and_mended() {
     );
     assert_eq!(server.cli(&["EXISTS", "celeriac.bound.ghost", "_kombu.binding.news"]).trim(), "0");
     assert_eq!(server.cli(&["ZCARD", "celeriac.owners"]).trim(), "0");
+}
+
+mod ci {
+    use super::*;
+
+    /// The first report has no findings. Then harmful settings are reported.
+    #[test]
+    fn settings_that_hurt_are_named() {
+        let server = Redis::start();
+        let (code, out) = doctor(&server, &[]);
+        assert!(code == 0 && out.contains("No problems found."), "{out}");
+        let bad = [
+            ["maxmemory-policy", "allkeys-lru"],
+            ["timeout", "60"],
+            ["appendonly", "no"],
+            ["client-output-buffer-limit", "pubsub 1mb 1mb 1"],
+        ];
+        for [name, value] in bad {
+            server.cli(&["CONFIG", "SET", name, value]);
+        }
+        let (code, report) = report(&server, &["--fix"]);
+        let found = findings(&report);
+        assert!(
+            code == 1 && found.len() == bad.len() && found.iter().all(|(_, mendable)| !mendable),
+            "{found:?}"
+        );
+        for [name, _] in bad {
+            let name = if name == "appendonly" { "append-only" } else { name };
+            assert!(found.iter().any(|(text, _)| text.contains(name)), "{name}: {found:?}");
+        }
+    }
 }

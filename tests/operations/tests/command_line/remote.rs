@@ -143,25 +143,6 @@ fn a_worker_is_shut_down() {
     assert!(worker.process().wait(DEADLINE).success());
 }
 
-#[test]
-fn commands_are_listed_and_checked() {
-    let hello = Project::on_sqlite("");
-    let listed = hello.ok(&["control", "--list"]);
-    assert!(listed.starts_with("Control Commands:\n  add_consumer "), "{listed}");
-    assert!(hello.ok(&["inspect", "--list"]).contains("\n  ping "));
-    assert!(hello.ok(&["inspect", "--list"]).contains("\n  cluster "));
-    for (args, word) in [
-        (&["inspect"][..], "COMMAND"),
-        (&["inspect", "shutdown"], "Available inspect commands: active, active_queues"),
-        (&["control", "pool_grow", "x"], "not a whole number"),
-        (&["control", "pool_grow", "1", "2"], "takes arguments: [N=1]"),
-        (&["events", "-c", "Camera"], "--dump"),
-    ] {
-        let ended = hello.run(Program::Hello, args);
-        assert!(ended.code == Some(2) && ended.stderr.contains(word), "{args:?}: {ended:?}");
-    }
-}
-
 /// The lines of task events, without the fields that each receiver adds.
 fn task_lines(dump: &Process) -> Vec<String> {
     let lines = dump.stdout();
@@ -255,4 +236,27 @@ fn the_bare_command_asks_too() {
     };
     let ended = run(&["-A", "proj", "-b", &vhost.url(), "status", "-t", "20", "-d", "py1@here"]);
     assert_eq!((ended.code, ended.stdout.as_str()), (Some(0), "->  py1@here: OK\n\n1 node online.\n"));
+}
+
+mod ci {
+    use super::*;
+
+    #[test]
+    fn commands_are_listed_and_checked() {
+        let hello = Project::on_sqlite("");
+        let listed = hello.ok(&["control", "--list"]);
+        assert!(listed.starts_with("Control Commands:\n  add_consumer "), "{listed}");
+        assert!(hello.ok(&["inspect", "--list"]).contains("\n  ping "));
+        assert!(hello.ok(&["inspect", "--list"]).contains("\n  cluster "));
+        for (args, word) in [
+            (&["inspect"][..], "COMMAND"),
+            (&["inspect", "shutdown"], "Available inspect commands: active, active_queues"),
+            (&["control", "pool_grow", "x"], "not a whole number"),
+            (&["control", "pool_grow", "1", "2"], "takes arguments: [N=1]"),
+            (&["events", "-c", "Camera"], "--dump"),
+        ] {
+            let ended = hello.run(Program::Hello, args);
+            assert!(ended.code == Some(2) && ended.stderr.contains(word), "{args:?}: {ended:?}");
+        }
+    }
 }

@@ -53,15 +53,6 @@ fn catches_stkflt(pid: u32) -> bool {
 }
 
 #[test]
-fn every_setting_has_a_value_here() {
-    let names = MANUAL
-        .lines()
-        .filter(|line| line.starts_with("| `celeriac_"))
-        .filter_map(|line| line.split('`').nth(1));
-    assert_eq!(names.collect::<BTreeSet<_>>(), settings("").keys().map(String::as_str).collect());
-}
-
-#[test]
 fn every_spelling_applies() {
     use Spelling::*;
     for spelling in [Lower, Upper, Django, DjangoWithoutPrefix, Variable, Argument, TypedArgument] {
@@ -105,5 +96,18 @@ fn every_spelling_applies() {
             };
             assert_eq!(seen, value, "{name}, {spelling:?}");
         }
+    }
+}
+
+mod ci {
+    use super::*;
+
+    #[test]
+    fn every_setting_has_a_value_here() {
+        let names = MANUAL
+            .lines()
+            .filter(|line| line.starts_with("| `celeriac_"))
+            .filter_map(|line| line.split('`').nth(1));
+        assert_eq!(names.collect::<BTreeSet<_>>(), settings("").keys().map(String::as_str).collect());
     }
 }

@@ -29,21 +29,6 @@ fn a_task_that_outlasts_the_consumer_timeout_runs_once() {
 }
 
 #[test]
-fn a_chain_goes_on_once_after_a_kill_between_its_steps() {
-    for moment in ["before", "after"] {
-        let project = Project::on_rabbitmq(APP);
-        let steps = format!("chain(doomed_step.s(0, {moment:?}), *[step.s() for _ in range(20)])");
-        let last = project.in_app(&format!("print({steps}.delay().id)"));
-        Process::start(&project.line(Program::Celeriac, "worker -c 1 --without-mingle")).wait(DEADLINE);
-        let worker = project.twin("1");
-        assert_eq!(project.outcome(&last), "SUCCESS int");
-        worker.wait_for_line("has succeeded before", DEADLINE);
-        stop(&worker);
-        assert_eq!(project.notes("steps").len(), 20, "{moment}");
-    }
-}
-
-#[test]
 fn a_step_in_rust_that_has_succeeded_does_not_continue_its_chain_again() {
     let project = Project::on_rabbitmq(APP);
     let start = || project.worker(Program::Hello, &["-c", "1", "--without-mingle", "task_acks_late=true"]);
@@ -74,18 +59,6 @@ fn a_redelivered_step_that_stores_its_own_success_goes_on() {
 }
 
 #[test]
-fn a_part_that_ends_twice_does_not_stand_in_for_another() {
-    let project = Project::on_rabbitmq(APP);
-    let worker = project.twin("3");
-    project.release("twice");
-    let body = project.in_app("print(send_twice(chord([part.s('twice'), part.s('slow')], echo.s())).id)");
-    eventually(DEADLINE, "both", || (worker.log().matches("succeeded in").count() >= 2).then_some(()));
-    assert_eq!(project.in_app(&format!("print(app.AsyncResult({body:?}).state)")), "PENDING");
-    project.release("slow");
-    assert_eq!(project.in_app(&format!("print(len(app.AsyncResult({body:?}).get(timeout=100)))")), "2");
-}
-
-#[test]
 fn a_revoke_outlasts_all_workers() {
     for (program, task) in [(Program::Celeriac, "echo"), (Program::Hello, "tasks.echo")] {
         let project = Project::on_rabbitmq(APP);
@@ -96,5 +69,36 @@ fn a_revoke_outlasts_all_workers() {
         worker.wait_for_line("Discarding revoked task", DEADLINE);
         stop(&worker);
         assert_eq!(project.outcome(&id), "REVOKED TaskRevokedError");
+    }
+}
+
+mod ci {
+    use super::*;
+
+    #[test]
+    fn a_chain_goes_on_once_after_a_kill_between_its_steps() {
+        for moment in ["before", "after"] {
+            let project = Project::on_rabbitmq(APP);
+            let steps = format!("chain(doomed_step.s(0, {moment:?}), *[step.s() for _ in range(20)])");
+            let last = project.in_app(&format!("print({steps}.delay().id)"));
+            Process::start(&project.line(Program::Celeriac, "worker -c 1 --without-mingle")).wait(DEADLINE);
+            let worker = project.twin("1");
+            assert_eq!(project.outcome(&last), "SUCCESS int");
+            worker.wait_for_line("has succeeded before", DEADLINE);
+            stop(&worker);
+            assert_eq!(project.notes("steps").len(), 20, "{moment}");
+        }
+    }
+
+    #[test]
+    fn a_part_that_ends_twice_does_not_stand_in_for_another() {
+        let project = Project::on_rabbitmq(APP);
+        let worker = project.twin("3");
+        project.release("twice");
+        let body = project.in_app("print(send_twice(chord([part.s('twice'), part.s('slow')], echo.s())).id)");
+        eventually(DEADLINE, "both", || (worker.log().matches("succeeded in").count() >= 2).then_some(()));
+        assert_eq!(project.in_app(&format!("print(app.AsyncResult({body:?}).state)")), "PENDING");
+        project.release("slow");
+        assert_eq!(project.in_app(&format!("print(len(app.AsyncResult({body:?}).get(timeout=100)))")), "2");
     }
 }

@@ -28,20 +28,6 @@ fn tasks_wait_for_the_store_beyond_their_time_limits() {
 }
 
 #[test]
-fn a_worker_in_rust_is_not_ready_while_results_wait() {
-    let store = Redis::start();
-    let mut project = Project::on_rabbitmq(APP);
-    project.backend = store.url(0);
-    let worker = Monitored::start(&project, Language::Rust, &[]);
-    store.kill();
-    project.in_app("send_without_store('tasks.echo', 'task')");
-    worker.wait_for("/readyz", 503, "the result store is unreachable");
-    store.restart();
-    assert_eq!(project.outcome("task"), "SUCCESS str");
-    worker.wait_for("/readyz", 200, "ok");
-}
-
-#[test]
 fn failed_tasks_release_their_variables() {
     let project = Project::on_rabbitmq(APP);
     let _worker = project.twin("1");
@@ -51,4 +37,22 @@ fn failed_tasks_release_their_variables() {
          print(resident.delay().get(timeout=100) - before)",
     );
     assert!(growth.parse::<i64>().unwrap() < 25, "{growth} MiB");
+}
+
+mod ci {
+    use super::*;
+
+    #[test]
+    fn a_worker_in_rust_is_not_ready_while_results_wait() {
+        let store = Redis::start();
+        let mut project = Project::on_rabbitmq(APP);
+        project.backend = store.url(0);
+        let worker = Monitored::start(&project, Language::Rust, &[]);
+        store.kill();
+        project.in_app("send_without_store('tasks.echo', 'task')");
+        worker.wait_for("/readyz", 503, "the result store is unreachable");
+        store.restart();
+        assert_eq!(project.outcome("task"), "SUCCESS str");
+        worker.wait_for("/readyz", 200, "ok");
+    }
 }

@@ -73,20 +73,6 @@ fn reconnects_and_a_warm_shutdown_fail_no_task() {
 }
 
 #[test]
-fn a_cold_shutdown_and_the_death_of_the_main_process_leave_no_task_open() {
-    let project = Project::on_rabbitmq(APP).with("CELERIAC_LOST_AFTER", "0");
-    for (name, signal) in [("cold", Signal::QUIT), ("main", Signal::KILL)] {
-        let worker = project.twin("1");
-        project.in_app(&format!("early.apply_async([{name:?}], task_id={name:?})"));
-        project.wait_for_notes(name, 1);
-        end(&worker, &[signal]);
-    }
-    let next = project.twin("1");
-    assert_eq!([project.outcome("cold"), project.outcome("main")], [LOST; 2]);
-    stop(&next);
-}
-
-#[test]
 fn a_final_result_stays() {
     let project = Project::on_rabbitmq(APP);
     let killed = project.twin("1");
@@ -102,19 +88,39 @@ fn a_final_result_stays() {
     );
 }
 
-#[test]
-fn a_worker_in_rust_fails_the_tasks_and_the_chord_of_a_killed_one() {
-    let project = Project::on_redis(APP);
-    let start = || project.worker(Program::Hello, &["-c", "2", "-l", "debug", "--without-mingle"]);
-    let killed = start();
-    project.in_app(
-        "part = app.signature('tasks.sleep', [600], task_id='part').on_error(app.signature('tasks.echo', task_id='told'))\n\
-         chord([part], app.signature('tasks.echo', task_id='body')).delay()",
-    );
-    wait_for_records(&killed, 1);
-    killed.kill();
-    let next = start();
-    let outcomes = ["part", "body", "told"].map(|id| project.outcome(id));
-    assert_eq!(outcomes, [LOST, "FAILURE ChordError", "SUCCESS str"]);
-    eventually(DEADLINE, "its log line", || next.log().contains("tasks.sleep[part] is lost").then_some(()));
+mod ci {
+    use super::*;
+
+    #[test]
+    fn a_cold_shutdown_and_the_death_of_the_main_process_leave_no_task_open() {
+        let project = Project::on_rabbitmq(APP).with("CELERIAC_LOST_AFTER", "0");
+        for (name, signal) in [("cold", Signal::QUIT), ("main", Signal::KILL)] {
+            let worker = project.twin("1");
+            project.in_app(&format!("early.apply_async([{name:?}], task_id={name:?})"));
+            project.wait_for_notes(name, 1);
+            end(&worker, &[signal]);
+        }
+        let next = project.twin("1");
+        assert_eq!([project.outcome("cold"), project.outcome("main")], [LOST; 2]);
+        stop(&next);
+    }
+
+    #[test]
+    fn a_worker_in_rust_fails_the_tasks_and_the_chord_of_a_killed_one() {
+        let project = Project::on_redis(APP);
+        let start = || project.worker(Program::Hello, &["-c", "2", "-l", "debug", "--without-mingle"]);
+        let killed = start();
+        project.in_app(
+            "part = app.signature('tasks.sleep', [600], task_id='part').on_error(app.signature('tasks.echo', task_id='told'))\n\
+             chord([part], app.signature('tasks.echo', task_id='body')).delay()",
+        );
+        wait_for_records(&killed, 1);
+        killed.kill();
+        let next = start();
+        let outcomes = ["part", "body", "told"].map(|id| project.outcome(id));
+        assert_eq!(outcomes, [LOST, "FAILURE ChordError", "SUCCESS str"]);
+        eventually(DEADLINE, "its log line", || {
+            next.log().contains("tasks.sleep[part] is lost").then_some(())
+        });
+    }
 }

@@ -20,17 +20,22 @@ fn run(program: Program, folder: &str, app: &'static str) -> Value {
 }
 
 #[test]
-fn a_django_project_stores_its_results_in_its_database() {
-    let (celery, ours) = (run(Program::Celery, "django", "shop"), run(Program::Celeriac, "django", "shop"));
-    assert_same(&celery, &ours);
-    assert_eq!(ours["stored"]["shop.tasks.fail"], json!(["FAILURE", "w1@test"]), "{ours}");
-    assert_eq!(ours["orders"], json!(["paid"]), "{ours}");
-}
-
-#[test]
 fn a_flask_app_runs_its_tasks_in_its_context() {
     let app = "make_celery";
     let (celery, ours) = (run(Program::Celery, "flask", app), run(Program::Celeriac, "flask", app));
     assert_same(&celery, &ours);
     assert_eq!(ours["greeting"], "Hello from shop", "{ours}");
+}
+
+mod ci {
+    use super::*;
+
+    #[test]
+    fn a_django_project_stores_its_results_in_its_database() {
+        let (celery, ours) =
+            (run(Program::Celery, "django", "shop"), run(Program::Celeriac, "django", "shop"));
+        assert_same(&celery, &ours);
+        assert_eq!(ours["stored"]["shop.tasks.fail"], json!(["FAILURE", "w1@test"]), "{ours}");
+        assert_eq!(ours["orders"], json!(["paid"]), "{ours}");
+    }
 }

@@ -21,15 +21,6 @@ use self::model::{End, Outcome};
 use self::native::{Runs, Started};
 use crate::project::{DEADLINE, Project, held_tasks, redis_cli};
 
-#[test]
-fn the_examples_of_the_canvas_guide_end_as_on_celery() {
-    let (cases, promised) = cases::guide();
-    for (case, promised) in cases.iter().zip(promised) {
-        assert_eq!(Outcome::expected(case).end, promised, "{}", case.workflow);
-    }
-    assert_eq!(compare(&cases), cases.len());
-}
-
 /// `CELERIAC_TEST_SEED` chooses other workflows.
 #[test]
 fn random_workflows_end_as_on_celery() {
@@ -190,5 +181,18 @@ fn wait_while_it_works<T: PartialEq>(progress: impl Fn() -> T, is_idle: impl Fn(
         // Frequent probes would take the processor from the worker.
         thread::sleep(Duration::from_millis(100));
         eventually(DEADLINE, "the worker goes on", || (progress() != before || is_idle()).then_some(()));
+    }
+}
+
+mod ci {
+    use super::*;
+
+    #[test]
+    fn the_examples_of_the_canvas_guide_end_as_on_celery() {
+        let (cases, promised) = cases::guide();
+        for (case, promised) in cases.iter().zip(promised) {
+            assert_eq!(Outcome::expected(case).end, promised, "{}", case.workflow);
+        }
+        assert_eq!(compare(&cases), cases.len());
     }
 }

@@ -18,26 +18,6 @@ fn run(options: &[&str], script: &str) -> String {
     printed.trim().to_owned()
 }
 
-/// The worker of the last task calls the body, with the results in the order of the header. No key remains in
-/// Redis.
-#[test]
-fn whoever_ends_last_calls_the_body() {
-    let script = r#"
-for body in ours, theirs:
-    both = [maker('add', n, n) for n in range(50) for maker in (ours, theirs)]
-    assert chord(both)(body('xsum')).get(timeout=60) == 4 * sum(range(50))
-    for last in ours, theirs:
-        header = [last('sleep', .3), theirs('echo', 'b'), ours('echo', 'c'), ours('echo', None), theirs('echo', [1.5, {'a': 'ö'}])]
-        seen = chord(header)(body('echo')).get(timeout=60)
-        assert seen == [.3, 'b', 'c', None, [1.5, {'a': 'ö'}]], seen
-    assert chord([ours('echo', 1, ignore_result=True), theirs('echo', 2)])(body('xsum')).get(timeout=60) == 3
-    assert (group([ours('echo', 1), theirs('echo', 2)]) | body('xsum') | ours('add', 1) | theirs('add', 1))().get(timeout=60) == 5
-    assert chord([ours('flaky', 1), theirs('echo', 4)])(body('xsum')).get(timeout=60) == 5
-assert cleaned(), left()
-"#;
-    run(&[], script);
-}
-
 /// This works whichever worker has finished the chord before.
 #[test]
 fn a_chord_may_be_sent_again() {
@@ -54,34 +34,6 @@ for first, last in pairs:
         assert value(body) == [1, .1, .3], value(body)
         assert cleaned(), left()
         app.backend.forget(body)
-"#;
-    run(&[], script);
-}
-
-/// If a task of the header fails, the body fails and its error callbacks run. The other tasks keep their
-/// results.
-#[test]
-fn a_part_that_fails_fails_the_body() {
-    let script = r#"
-import uuid
-for body in ours, theirs:
-    for last in ours, theirs:
-        for bad in ours('fail', 'it broke'), theirs('fail', 'it broke'), chain(ours('fail', 'it broke'), ours('echo')):
-            errback = str(uuid.uuid4())
-            called = body('xsum')
-            called.link_error(ours('echo', task_id=errback))
-            result = chord([bad, last('sleep', .2)])(called)
-            error = result.get(timeout=60, propagate=False)
-            part = result.parent.results[0].id
-            assert isinstance(error, ChordError), repr(error)
-            assert str(error) == f"Dependency {part} raised ValueError('it broke')", error
-            assert value(errback) == result.id
-            assert value(result.parent.results[1].id) == .2
-# With Python's worker the outer one waits for ever.
-for inner in ours('echo'), chain(theirs('echo'), ours('echo')):
-    nested = chord([chord([ours('fail', 'it broke')], inner), theirs('echo', 4)], theirs('xsum'))
-    error = nested.apply_async().get(timeout=60, propagate=False)
-    assert isinstance(error, ChordError) and 'raised ChordError(' in str(error), repr(error)
 "#;
     run(&[], script);
 }
@@ -135,4 +87,56 @@ for order in itertools.permutations(range(3)):
 assert cleaned(), left()
 "#;
     run(&["result_chord_ordered=false"], script);
+}
+
+mod ci {
+    use super::*;
+
+    /// The worker of the last task calls the body, with the results in the order of the header. No key remains in
+    /// Redis.
+    #[test]
+    fn whoever_ends_last_calls_the_body() {
+        let script = r#"
+for body in ours, theirs:
+    both = [maker('add', n, n) for n in range(50) for maker in (ours, theirs)]
+    assert chord(both)(body('xsum')).get(timeout=60) == 4 * sum(range(50))
+    for last in ours, theirs:
+        header = [last('sleep', .3), theirs('echo', 'b'), ours('echo', 'c'), ours('echo', None), theirs('echo', [1.5, {'a': 'ö'}])]
+        seen = chord(header)(body('echo')).get(timeout=60)
+        assert seen == [.3, 'b', 'c', None, [1.5, {'a': 'ö'}]], seen
+    assert chord([ours('echo', 1, ignore_result=True), theirs('echo', 2)])(body('xsum')).get(timeout=60) == 3
+    assert (group([ours('echo', 1), theirs('echo', 2)]) | body('xsum') | ours('add', 1) | theirs('add', 1))().get(timeout=60) == 5
+    assert chord([ours('flaky', 1), theirs('echo', 4)])(body('xsum')).get(timeout=60) == 5
+assert cleaned(), left()
+"#;
+        run(&[], script);
+    }
+
+    /// If a task of the header fails, the body fails and its error callbacks run. The other tasks keep their
+    /// results.
+    #[test]
+    fn a_part_that_fails_fails_the_body() {
+        let script = r#"
+import uuid
+for body in ours, theirs:
+    for last in ours, theirs:
+        for bad in ours('fail', 'it broke'), theirs('fail', 'it broke'), chain(ours('fail', 'it broke'), ours('echo')):
+            errback = str(uuid.uuid4())
+            called = body('xsum')
+            called.link_error(ours('echo', task_id=errback))
+            result = chord([bad, last('sleep', .2)])(called)
+            error = result.get(timeout=60, propagate=False)
+            part = result.parent.results[0].id
+            assert isinstance(error, ChordError), repr(error)
+            assert str(error) == f"Dependency {part} raised ValueError('it broke')", error
+            assert value(errback) == result.id
+            assert value(result.parent.results[1].id) == .2
+# With Python's worker the outer one waits for ever.
+for inner in ours('echo'), chain(theirs('echo'), ours('echo')):
+    nested = chord([chord([ours('fail', 'it broke')], inner), theirs('echo', 4)], theirs('xsum'))
+    error = nested.apply_async().get(timeout=60, propagate=False)
+    assert isinstance(error, ChordError) and 'raised ChordError(' in str(error), repr(error)
+"#;
+        run(&[], script);
+    }
 }

@@ -55,32 +55,6 @@ fn they_know_each_other() {
     assert_eq!(redis_cli(&project.broker, &["HKEYS", "celeriac.queues"]), "celery");
 }
 
-/// Celery's monitors receive celeriac's events by the fanout exchange that Celery uses on Redis.
-#[test]
-fn events_reach_celery() {
-    let project = Project::on_redis("");
-    let worker = project.ours("rs", &["-E"]);
-    let script = r#"
-seen = []
-def heard(event):
-    if not seen:
-        app.send_task('tasks.add', (1, 2))
-    seen.append(event['type'])
-    if event['type'] == 'task-succeeded':
-        raise KeyboardInterrupt
-with app.connection_for_read() as connection:
-    receiver = app.events.Receiver(connection, handlers={'*': heard})
-    try:
-        receiver.capture(limit=None, timeout=60, wakeup=True)
-    except KeyboardInterrupt:
-        pass
-print(sorted({kind for kind in seen if kind.startswith('task-')}))
-"#;
-    assert_eq!(project.client(script).trim(), "['task-received', 'task-started', 'task-succeeded']");
-    worker.signal(Signal::TERM);
-    assert_eq!(worker.wait(DEADLINE).code(), Some(0), "{}", worker.log());
-}
-
 /// A worker with all features uses two sockets.
 #[test]
 fn a_worker_has_two_sockets() {
@@ -141,4 +115,34 @@ print(task.id)
     theirs.stop();
     ours.signal(Signal::TERM);
     assert_eq!(ours.wait(DEADLINE).code(), Some(0), "{}", ours.log());
+}
+
+mod ci {
+    use super::*;
+
+    /// Celery's monitors receive celeriac's events by the fanout exchange that Celery uses on Redis.
+    #[test]
+    fn events_reach_celery() {
+        let project = Project::on_redis("");
+        let worker = project.ours("rs", &["-E"]);
+        let script = r#"
+seen = []
+def heard(event):
+    if not seen:
+        app.send_task('tasks.add', (1, 2))
+    seen.append(event['type'])
+    if event['type'] == 'task-succeeded':
+        raise KeyboardInterrupt
+with app.connection_for_read() as connection:
+    receiver = app.events.Receiver(connection, handlers={'*': heard})
+    try:
+        receiver.capture(limit=None, timeout=60, wakeup=True)
+    except KeyboardInterrupt:
+        pass
+print(sorted({kind for kind in seen if kind.startswith('task-')}))
+"#;
+        assert_eq!(project.client(script).trim(), "['task-received', 'task-started', 'task-succeeded']");
+        worker.signal(Signal::TERM);
+        assert_eq!(worker.wait(DEADLINE).code(), Some(0), "{}", worker.log());
+    }
 }

@@ -45,25 +45,6 @@ print(*[result.get(timeout=60) for result in order])
     assert_eq!(redis_cli(&project.broker, &["ZCARD", "celeriac.owners"]), "0");
 }
 
-/// celeriac sends, and Python runs.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn ours_sends_and_python_runs() {
-    let project = Project::on_redis("");
-    let worker = tokio::task::block_in_place(|| project.theirs("py", &[]));
-    let app =
-        App::builder("client").broker(&project.broker).result_backend(&project.backend).build().unwrap();
-    for (x, y) in [(1, 2), (3, 4)] {
-        let call =
-            TaskCall::<i64>::from(Call::new("tasks.add", vec![i64::from(x).into(), i64::from(y).into()]));
-        let sum = app.send(call).await.unwrap().get_timeout(DEADLINE).await.unwrap();
-        assert_eq!(sum, i64::from(x + y));
-    }
-    let pong = app.control().timeout(DEADLINE).limit(1).inspect().ping().await.unwrap();
-    assert!(format!("{pong:?}").contains("py@test"), "{pong:?}");
-    app.close().await;
-    tokio::task::block_in_place(|| worker.stop());
-}
-
 /// Both consume one queue. Every task runs once, and each worker runs some.
 #[test]
 fn both_share_a_queue() {
@@ -106,5 +87,28 @@ fn without_prefetch_nothing_is_taken_ahead() {
     for worker in [busy, free] {
         worker.signal(Signal::TERM);
         assert_eq!(worker.wait(DEADLINE).code(), Some(0), "{}", worker.log());
+    }
+}
+
+mod ci {
+    use super::*;
+
+    /// celeriac sends, and Python runs.
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn ours_sends_and_python_runs() {
+        let project = Project::on_redis("");
+        let worker = tokio::task::block_in_place(|| project.theirs("py", &[]));
+        let app =
+            App::builder("client").broker(&project.broker).result_backend(&project.backend).build().unwrap();
+        for (x, y) in [(1, 2), (3, 4)] {
+            let call =
+                TaskCall::<i64>::from(Call::new("tasks.add", vec![i64::from(x).into(), i64::from(y).into()]));
+            let sum = app.send(call).await.unwrap().get_timeout(DEADLINE).await.unwrap();
+            assert_eq!(sum, i64::from(x + y));
+        }
+        let pong = app.control().timeout(DEADLINE).limit(1).inspect().ping().await.unwrap();
+        assert!(format!("{pong:?}").contains("py@test"), "{pong:?}");
+        app.close().await;
+        tokio::task::block_in_place(|| worker.stop());
     }
 }

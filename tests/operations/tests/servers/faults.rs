@@ -56,15 +56,6 @@ async fn survives_sigkill(broker: &str, backend: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn late_acks_survive_sigkill_on_amqp() {
-    let (vhost, backend) = tokio::task::block_in_place(|| {
-        (celeriac_testkit::rabbitmq().vhost(), celeriac_testkit::redis().fresh_url())
-    });
-    survives_sigkill(&vhost.url(), &backend).await;
-    tokio::task::block_in_place(|| drop(vhost));
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn late_acks_survive_sigkill_on_sqlite() {
     let dir = TempDir::new();
     let broker = format!("sqlite:{}", dir.path().join("broker.db").display());
@@ -111,4 +102,17 @@ async fn a_restarted_broker_loses_nothing() {
         assert_eq!(worker.wait(Duration::from_secs(60)).code(), Some(0), "{}", worker.log());
         drop(server);
     });
+}
+
+mod ci {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn late_acks_survive_sigkill_on_amqp() {
+        let (vhost, backend) = tokio::task::block_in_place(|| {
+            (celeriac_testkit::rabbitmq().vhost(), celeriac_testkit::redis().fresh_url())
+        });
+        survives_sigkill(&vhost.url(), &backend).await;
+        tokio::task::block_in_place(|| drop(vhost));
+    }
 }

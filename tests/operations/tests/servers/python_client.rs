@@ -20,11 +20,6 @@ fn run(backend: &str) {
 }
 
 #[test]
-fn results_by_redis() {
-    run(&celeriac_testkit::redis().fresh_url());
-}
-
-#[test]
 fn results_by_rpc() {
     run("rpc://");
 }
@@ -47,4 +42,13 @@ print('done')
     assert_eq!(out.trim(), "done", "{}", worker.log());
     worker.signal(Signal::TERM);
     assert_eq!(worker.wait(DEADLINE).code(), Some(0), "{}", worker.log());
+}
+
+mod ci {
+    use super::*;
+
+    #[test]
+    fn results_by_redis() {
+        run(&celeriac_testkit::redis().fresh_url());
+    }
 }

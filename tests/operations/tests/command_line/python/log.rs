@@ -23,21 +23,6 @@ fn logged(added: &str) -> (String, String) {
 }
 
 #[test]
-fn receivers_of_setup_logging_get_everything() {
-    let (shown, own) = logged(
-        "
-@signals.setup_logging.connect
-def mine(**_):
-    logging.basicConfig(filename='own.log', level='INFO', format='OWN %(name)s %(levelname)s %(message)s')
-",
-    );
-    assert!(own.contains("OWN celery.apps.worker INFO w1@box ready.\n"), "{own}");
-    assert!(own.contains("OWN celery.worker.strategy INFO Task proj.add["), "{own}");
-    assert!(own.contains("] succeeded in "), "{own}");
-    assert!(!shown.contains(" ready.") && !shown.contains("received"), "{shown}");
-}
-
-#[test]
 fn a_handler_that_is_added_gets_the_worker_s_lines_too() {
     let (shown, own) = logged(
         "
@@ -108,4 +93,23 @@ app.conf.update(worker_log_format='FORMAT %(levelname)s %(message)s', worker_log
 ",
     );
     assert!(shown.contains("FORMAT INFO w1@box ready.\n") && !shown.contains('\x1b'), "{shown:?}");
+}
+
+mod ci {
+    use super::*;
+
+    #[test]
+    fn receivers_of_setup_logging_get_everything() {
+        let (shown, own) = logged(
+            "
+@signals.setup_logging.connect
+def mine(**_):
+    logging.basicConfig(filename='own.log', level='INFO', format='OWN %(name)s %(levelname)s %(message)s')
+",
+        );
+        assert!(own.contains("OWN celery.apps.worker INFO w1@box ready.\n"), "{own}");
+        assert!(own.contains("OWN celery.worker.strategy INFO Task proj.add["), "{own}");
+        assert!(own.contains("] succeeded in "), "{own}");
+        assert!(!shown.contains(" ready.") && !shown.contains("received"), "{shown}");
+    }
 }

@@ -93,12 +93,6 @@ fn both_tasks_run_in_a_deploy() {
 }
 
 #[test]
-fn both_tasks_run_over_a_restart() {
-    let vhost = Vhost::new(rabbitmq());
-    both_tasks_run(vhost.url(), true);
-}
-
-#[test]
 fn a_task_that_is_requeued_and_replayed_runs_each_time() {
     let vhost = Vhost::new(rabbitmq());
     let shop = Shop::new(vhost.url());
@@ -121,5 +115,15 @@ fn the_process_of_a_task_notes_the_same_key_as_the_worker() {
         assert_eq!(text.lines().next(), text.lines().last(), "{pool}");
         stop(&worker);
         assert_eq!(shop.read(file), "", "the broker has the acknowledgement");
+    }
+}
+
+mod ci {
+    use super::*;
+
+    #[test]
+    fn both_tasks_run_over_a_restart() {
+        let vhost = Vhost::new(rabbitmq());
+        both_tasks_run(vhost.url(), true);
     }
 }

@@ -53,17 +53,6 @@ fn signals_of_the_main_process_reach_their_receivers() {
     );
 }
 
-#[test]
-fn a_cold_shutdown_is_told_before_and_not_after() {
-    let project = Project::without_servers(&format!("{APP}{RECEIVERS}"));
-    let vhost = Vhost::new(rabbitmq());
-    let worker = start(&project, &vhost.url());
-    assert_eq!(end(&worker, &[Signal::QUIT]), Some(0), "{}", worker.log());
-    let told = std::fs::read_to_string(project.dir.path().join("told")).unwrap();
-    assert!(told.contains("worker_shutting_down str ('SIGQUIT', 'Cold', 1)"), "{told}");
-    assert!(!told.contains("worker_shutdown"), "{told}");
-}
-
 /// A common liveness probe.
 const PROBE: &str = include_str!("../../scripts/python_signals_probe.py");
 
@@ -177,4 +166,19 @@ pub fn descendants(pid: u32) -> Vec<u32> {
         }
     }
     found
+}
+
+mod ci {
+    use super::*;
+
+    #[test]
+    fn a_cold_shutdown_is_told_before_and_not_after() {
+        let project = Project::without_servers(&format!("{APP}{RECEIVERS}"));
+        let vhost = Vhost::new(rabbitmq());
+        let worker = start(&project, &vhost.url());
+        assert_eq!(end(&worker, &[Signal::QUIT]), Some(0), "{}", worker.log());
+        let told = std::fs::read_to_string(project.dir.path().join("told")).unwrap();
+        assert!(told.contains("worker_shutting_down str ('SIGQUIT', 'Cold', 1)"), "{told}");
+        assert!(!told.contains("worker_shutdown"), "{told}");
+    }
 }

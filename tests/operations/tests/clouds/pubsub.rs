@@ -18,7 +18,7 @@ struct Emulated {
 impl Emulated {
     fn new() -> Option<Self> {
         let emulator = celeriac_testkit::pubsub()?;
-        let mut project = Project::on_redis(include_str!("apps/pubsub_app.py"));
+        let mut project = Project::on_redis(include_str!("../apps/pubsub_app.py"));
         project.broker = emulator.fresh_url();
         Some(Emulated { project, port: emulator.port() })
     }
@@ -79,7 +79,7 @@ fn a_mixed_cluster_shares_tasks_events_and_remote_control() {
     let _rust = site.mingled("-n rust@test -Q rust.jobs", "python@test");
     let _late = site.mingled("-n late@test", "rust@test");
 
-    assert_eq!(site.python(include_str!("apps/pubsub_cluster.py")), "rust@test python@test rust@test");
+    assert_eq!(site.python(include_str!("../apps/pubsub_cluster.py")), "rust@test python@test rust@test");
     eventually(DEADLINE, "gossip finds both other workers", || {
         let roster = site.celeriac("inspect -t 100 -d rust@test cluster");
         (roster.contains("python@test") && roster.contains("late@test")).then_some(())
@@ -90,7 +90,7 @@ fn a_mixed_cluster_shares_tasks_events_and_remote_control() {
 fn a_task_outlives_its_deadline() {
     let Some(site) = Emulated::new() else { return };
     let worker = site.worker(Program::Celeriac, "-n rust@test --prefetch-multiplier 1");
-    site.python(include_str!("apps/pubsub_lease.py"));
+    site.python(include_str!("../apps/pubsub_lease.py"));
     worker.wait_for_line("Pub/Sub: deleting message", DEADLINE);
 }
 
@@ -140,7 +140,9 @@ impl Secured {
     fn start() -> Self {
         let (project, tls) = (Project::on_redis(""), Tls::generate());
         let mut mock = project.any_command("python");
-        mock.args(["-c", include_str!("apps/pubsub_credentials.py")]).arg(tls.key()).arg(tls.certificate());
+        mock.args(["-c", include_str!("../apps/pubsub_credentials.py")])
+            .arg(tls.key())
+            .arg(tls.certificate());
         let mock = Process::start(&mock);
         let line = mock.wait_for_line("localhost:", DEADLINE);
         let (service, web) = line.trim().split_once(' ').unwrap();

@@ -17,7 +17,7 @@ struct OnSqs {
 
 impl OnSqs {
     fn new(settings: &str) -> Self {
-        let (mut project, moto) = (Project::on_redis(include_str!("apps/on_sqs.py")), Moto::start());
+        let (mut project, moto) = (Project::on_redis(include_str!("../apps/on_sqs.py")), Moto::start());
         project.broker = moto.url();
         project.variables.extend(moto.env());
         project.dir.write("settings.py", settings);
