@@ -11,7 +11,7 @@ use tokio::time::timeout;
 
 /// How long anything may take.
 pub const DEADLINE: Duration = Duration::from_secs(60);
-/// How long one question waits for a worker that may not have started yet.
+/// How long the first question waits for a worker that may not have started yet. Each further one waits longer.
 const ATTEMPT: Duration = Duration::from_millis(200);
 
 /// A worker in this process.
@@ -29,12 +29,13 @@ impl Running {
 
     /// Starts a worker with other settings and waits until it answers.
     pub async fn start_with(app: &App, settings: Settings) -> Result<Self> {
-        let control = app.control().destination([settings.hostname.clone()]).timeout(ATTEMPT);
+        let (node, mut patience) = (settings.hostname.clone(), ATTEMPT);
         let worker = app.worker_with(settings);
         let (shutdown, counters) = (worker.shutdown_handle(), worker.counters());
         let worker = tokio::spawn(worker.run());
         let answer = async {
-            while control.ping().await?.is_empty() {
+            while app.control().destination([node.clone()]).timeout(patience).ping().await?.is_empty() {
+                patience += ATTEMPT;
                 anyhow::ensure!(!worker.is_finished(), "the worker ended");
                 tokio::task::yield_now().await;
             }
