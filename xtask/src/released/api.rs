@@ -1,4 +1,4 @@
-//! Compares the API of every library crate with that of the last released version, by cargo-semver-checks.
+//! Compares the API of every library crate with those of the releases since 0.2.0, by cargo-semver-checks.
 //!
 //! By itself that program compiles all dependencies anew for each crate and version. So it is given rustdoc's JSON,
 //! which one build for each version makes.
@@ -10,7 +10,7 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 use celeriac_testkit::workspace_root;
 
-use super::build::{LATEST, checkout};
+use super::build::{COMMITS, checkout, has_ledgers};
 use crate::cargo::{cargo, output, run, succeeds};
 
 /// Checks each crate.
@@ -20,38 +20,48 @@ use crate::cargo::{cargo, output, run, succeeds};
 pub fn check() -> Result<()> {
     let is_installed = succeeds(&mut cargo(["semver-checks", "--version"]));
     ensure!(is_installed, "this needs cargo-semver-checks: cargo install cargo-semver-checks --locked");
-    let source = checkout(LATEST)?;
+    let current = folder("current");
+    describe(workspace_root(), &libraries(workspace_root())?, &current)?;
+    let mut broken = Vec::new();
+    for commit in COMMITS.into_iter().filter(|commit| has_ledgers(commit)) {
+        broken.extend(broken_since(commit, &current)?);
+    }
+    ensure!(broken.is_empty(), "not compatible: {}", broken.join(", "));
+    println!("the libraries are compatible with the releases since 0.2.0");
+    Ok(())
+}
+
+/// The libraries of a commit that break their users. `current` is the folder with this version's JSON.
+fn broken_since(commit: &str, current: &Path) -> Result<Vec<String>> {
+    let source = checkout(commit)?;
     let libraries = libraries(&source)?;
     // The JSON of a commit changes only with the toolchain.
     let rustdoc = output(Command::new("rustdoc").arg("--version"))?;
-    let released = folder(&format!("{LATEST}-{}", rustdoc.split(' ').nth(1).unwrap_or_default()));
+    let released = folder(&format!("{commit}-{}", rustdoc.split(' ').nth(1).unwrap_or_default()));
     if !libraries.iter().all(|library| released.join(json_name(library)).exists()) {
         describe(&source, &libraries, &released)?;
     }
-    let current = folder("current");
-    describe(workspace_root(), &libraries, &current)?;
     let mut broken = Vec::new();
     for library in &libraries {
         // With a new version number, the program would allow what the project does not.
         let mut compare = cargo(["semver-checks", "--release-type", "minor"]);
         compare.arg("--baseline-rustdoc").arg(released.join(json_name(library)));
         compare.arg("--current-rustdoc").arg(current.join(json_name(library)));
-        eprintln!("\n{library}");
+        eprintln!("\n{library} of {commit}");
         if !compare.status().context("cargo semver-checks")?.success() {
-            broken.push(library.as_str());
+            broken.push(format!("{library} with {commit}"));
         }
     }
-    ensure!(broken.is_empty(), "not compatible with {LATEST}: {}", broken.join(", "));
-    println!("the libraries are compatible with {LATEST}");
-    Ok(())
+    Ok(broken)
 }
 
-/// The names of the library crates in a workspace.
+/// The names of the library crates in a workspace, except the internal ones.
 fn libraries(workspace: &Path) -> Result<Vec<String>> {
     let mut names = Vec::new();
     for entry in fs::read_dir(workspace.join("crates"))? {
         let entry = entry?;
-        if entry.path().join("src/lib.rs").exists() {
+        let root = entry.path().join("src/lib.rs");
+        if root.exists() && !fs::read_to_string(root)?.contains("#![doc(hidden)]") {
             let folder = entry.file_name().to_string_lossy().into_owned();
             names.push(if folder == "celeriac" { folder } else { format!("celeriac-{folder}") });
         }
