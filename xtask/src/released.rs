@@ -20,6 +20,7 @@ use celeriac_testkit::{BUILT, workspace_root};
 
 pub use self::build::latest_command;
 use self::build::{COMMITS, HELLO, has_ledgers};
+use self::deployment::in_parallel;
 use crate::cargo::run;
 use crate::setup::setup;
 use crate::test;
@@ -68,14 +69,17 @@ pub fn released(args: &[&str]) -> Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Runs the program, which opens the files too, and its command line. Then it continues from the stored data.
+/// Runs the program, which opens the files too, and its command line. Meanwhile it continues from the stored data.
 fn short_form() -> Result<()> {
     let (python, current) = (setup()?, current()?);
     let program = current.join("celeriac-released");
-    run(&mut Command::new(&program))?;
-    command_line::check(&program)?;
-    let mut commits = COMMITS.into_iter().filter(|commit| has_ledgers(commit));
-    commits.try_for_each(|commit| stored::check(commit, &current, &python))
+    let mut names = vec!["program", "command line"];
+    names.extend(COMMITS.into_iter().filter(|commit| has_ledgers(commit)));
+    in_parallel(&names, |name| match name {
+        "program" => run(&mut Command::new(&program)),
+        "command line" => command_line::check(&program),
+        commit => stored::check(commit, &current, &python),
+    })
 }
 
 /// Builds the programs of this version, and returns their folder, which is that of xtask.

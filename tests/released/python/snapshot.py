@@ -1,10 +1,14 @@
-"""Saves the content of a broker in the current folder, or loads it from there. It knows no format of celeriac."""
+"""Saves the content of a broker in the current folder, or loads it from there.
+
+What expires gets its time anew at each load.
+"""
 
 import json
 import os
 import sqlite3
 import struct
 import sys
+import time
 from contextlib import closing
 from pathlib import Path
 
@@ -77,12 +81,22 @@ def load_amqp(queues):
                 channel.basic_publish(Message(text.encode(), **properties), routing_key=name)
 
 
+def save_sqlite():
+    for file in Path().glob("*.sqlite"):
+        with closing(sqlite3.connect(file)) as connection:
+            connection.execute("PRAGMA wal_checkpoint(TRUNCATE)")
+
+
+def load_sqlite():
+    """The broker deletes a recovery log that was not used for 14 days."""
+    with closing(sqlite3.connect("broker.sqlite")) as connection, connection:
+        connection.execute("UPDATE celeriac_queue SET used_at = ?", [int(time.time() * 1000)])
+
+
 def main():
     save, load = {"redis": (save_redis, load_redis), "amqp": (save_amqp, load_amqp)}.get(URL.split(":")[0], [None] * 2)
     if save is None:
-        for file in Path().glob("*.sqlite"):
-            with closing(sqlite3.connect(file)) as connection:
-                connection.execute("PRAGMA wal_checkpoint(TRUNCATE)")
+        {"save": save_sqlite, "load": load_sqlite}[sys.argv[1]]()
     elif sys.argv[1] == "save":
         FILE.write_text("[\n" + ",\n".join(map(json.dumps, save())) + "\n]\n")
     else:

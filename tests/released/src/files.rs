@@ -14,7 +14,7 @@ use crate::tasks::add;
 
 const FILES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/files");
 /// The released commits. Each has a folder in [`FILES`].
-const COMMITS: [&str; 3] = ["65e53c0", "e0cd147", "961b953"];
+const COMMITS: [&str; 4] = ["65e53c0", "e0cd147", "961b953", "57bf8830"];
 const NODE: &str = "w3@released";
 /// The revokes in the file are older than a worker keeps them by default.
 const CENTURY: Duration = Duration::from_secs(100 * 365 * 86_400);

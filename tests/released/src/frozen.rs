@@ -1,4 +1,4 @@
-//! Every exhaustive public type of the libraries as of commit 961b953, with all its fields or variants.
+//! Every exhaustive public type of the libraries as of commit 57bf8830, with all its fields or variants.
 //!
 //! Programs may write a full literal of such a struct, and match such an enum without a wildcard. These files do both, so
 //! they stop compiling when a type gains, loses or changes a member, or becomes `#[non_exhaustive]`. Undo that change

@@ -10,9 +10,9 @@ use celeriac_testkit::workspace_root;
 use crate::cargo::{cargo, run};
 
 /// The last commit that counts as released.
-pub const LATEST: &str = "961b953";
+const LATEST: &str = "57bf8830";
 /// All commits that count as released, oldest first.
-pub const COMMITS: [&str; 3] = ["65e53c0", "e0cd147", LATEST];
+pub const COMMITS: [&str; 4] = ["65e53c0", "e0cd147", "961b953", LATEST];
 
 /// A worker and a client, by its path in a folder of programs.
 pub const HELLO: &str = "examples/hello";
@@ -24,6 +24,11 @@ pub const CELERIAC: &str = "celeriac";
 /// Whether a commit has what came with version 0.2.0: ledgers, kept failures, the monitor and chords in SQLite.
 pub fn has_ledgers(commit: &str) -> bool {
     !COMMITS[..2].contains(&commit)
+}
+
+/// Whether a commit has what came with version 0.3.0: recovery, limits, exported settings and results in PostgreSQL.
+pub fn has_recovery(commit: &str) -> bool {
+    !COMMITS[..3].contains(&commit)
 }
 
 /// Unpacks a released version into `target/released/COMMIT`, anew.

@@ -63,11 +63,16 @@ impl<'a> Deployment<'a> {
         output(&Process::start(self.command(self.python).arg("-m").args(args)))
     }
 
-    /// A worker that is ready.
+    /// A worker in Rust that is ready.
     pub fn worker(&self, options: &str) -> Process {
+        self.worker_of(HELLO, "", options)
+    }
+
+    /// A worker of any program that is ready. The `global` options precede the command.
+    pub fn worker_of(&self, program: &str, global: &str, options: &str) -> Process {
         let worker = self.start(
-            HELLO,
-            &format!("worker -l info -n w@released --without-mingle --without-gossip {options}"),
+            program,
+            &format!("{global} worker -l info -n w@released --without-mingle --without-gossip {options}"),
         );
         worker.wait_for_line(" ready.", DEADLINE);
         worker
@@ -89,15 +94,20 @@ impl<'a> Deployment<'a> {
 
 /// Does something for all [`BROKERS`] at once.
 pub fn on_each_broker(work: impl Fn(&str) -> Result<()> + Sync) -> Result<()> {
-    let work = &work;
-    let outcomes = thread::scope(|scope| {
-        let threads = BROKERS.map(|broker| (broker, scope.spawn(move || work(broker))));
-        threads.map(|(broker, thread)| {
-            thread.join().unwrap_or_else(|_| Err(anyhow!("see above"))).context(broker)
-        })
+    in_parallel(&BROKERS, work)
+}
+
+/// Does something for each name on a thread of its own, and reports all failures.
+pub fn in_parallel(names: &[&str], work: impl Fn(&str) -> Result<()> + Sync) -> Result<()> {
+    let (work, mut errors) = (&work, Vec::new());
+    thread::scope(|scope| {
+        let threads: Vec<_> = names.iter().map(|name| (name, scope.spawn(move || work(name)))).collect();
+        for (name, thread) in threads {
+            if let Err(error) = thread.join().unwrap_or_else(|_| Err(anyhow!("see above"))) {
+                errors.push(format!("{name}: {error:#}"));
+            }
+        }
     });
-    let errors: Vec<_> =
-        outcomes.into_iter().filter_map(Result::err).map(|error| format!("{error:#}")).collect();
     ensure!(errors.is_empty(), "{}", errors.join("\n"));
     Ok(())
 }

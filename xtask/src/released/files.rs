@@ -92,7 +92,9 @@ impl Site<'_> {
 
     /// A worker that is killed while it runs one task and holds another, and tasks that nobody has taken.
     fn killed_worker(&self) -> Result<Expected> {
-        let worker = self.worker("w2@released", &["--concurrency", "1", "task_track_started=true"]);
+        // By default, a full worker of 0.3.0 reserves nothing.
+        let options = ["--concurrency", "1", "--prefetch-multiplier", "2", "task_track_started=true"];
+        let worker = self.worker("w2@released", &options);
         let interrupted = self.call(&["tasks.sleep", "--args", "[3600]"])?;
         self.wait_for("active", &interrupted);
         let held = self.call(&["tasks.echo", "--args", r#"["held"]"#])?;

@@ -3,7 +3,11 @@
 //! Each part has a function that a released version runs once, and one that checks this version against its outcome.
 //! The data must never expire.
 
+mod exported;
 mod history;
+mod limits;
+mod postgres;
+mod recovery;
 mod schedules;
 mod tasks;
 
@@ -14,32 +18,51 @@ use anyhow::{Context, Result};
 use celeriac_testkit::{rabbitmq, workspace_root};
 use serde_json::{Value, json};
 
+use super::build::has_recovery;
 use super::deployment::{BROKERS, Deployment, Server, on_each_broker};
 
 type Write = fn(&Deployment<'_>) -> Result<Value>;
 type Check = fn(&Deployment<'_>, &Value) -> Result<()>;
+/// A name, the brokers on which it runs, and its two functions.
+type Part = (&'static str, &'static [&'static str], Write, Check);
 
-/// Names, the brokers on which they run, and their two functions.
-const PARTS: [(&str, &[&str], Write, Check); 5] = [
+const SINCE_0_2: [Part; 5] = [
     ("history", &["sqlite"], history::write, history::check),
     ("chord", &["sqlite"], tasks::begin_chord, tasks::finish_chord),
     ("acknowledgement", &BROKERS, tasks::acknowledge, tasks::skip_acknowledged),
     ("failure", &BROKERS, tasks::keep_failure, tasks::retry_failure),
     ("schedules", &BROKERS, schedules::write, schedules::check),
 ];
+/// Those that kill a worker come last, so that the data is as a kill leaves it.
+const SINCE_0_3: [Part; 5] = [
+    ("exported settings", &["rabbitmq", "redis"], exported::write, exported::check),
+    ("chord in Celery's tables", &["rabbitmq"], postgres::begin_in_celery, postgres::finish),
+    ("chord in Django's tables", &["redis"], postgres::begin_in_django, postgres::finish),
+    ("limits", &["redis", "sqlite"], limits::write, limits::check),
+    ("recovery log", &BROKERS, recovery::write, recovery::check),
+];
 const EXPECTED: &str = "expected.json";
 /// Celery's schedule file is not among them, so that last runs can only come from a ledger.
-const FILES: [&str; 6] =
-    [EXPECTED, "broker.json", "broker.sqlite", "results.sqlite", "monitor.sqlite", "state.acknowledged"];
+const FILES: [&str; 9] = [
+    EXPECTED,
+    "broker.json",
+    "broker.sqlite",
+    "results.sqlite",
+    "monitor.sqlite",
+    "state.acknowledged",
+    "limits.sqlite",
+    exported::FILE,
+    postgres::DUMP,
+];
 
-/// Has the programs of a commit write its data again.
+/// Has the programs of a commit write its data again, and continue from it.
 ///
 /// # Errors
 /// When a program does not do its work.
 pub fn write(commit: &str, programs: &Path, python: &Path) -> Result<()> {
     on_each_broker(|broker| {
         let (site, mut expected) = (Deployment::new(broker, programs, python), json!({}));
-        for (name, _, write, _) in PARTS.into_iter().filter(|part| part.1.contains(&broker)) {
+        for (name, _, write, _) in parts(commit, broker) {
             expected[name] = write(&site).context(name)?;
         }
         site.folder.write(EXPECTED, format!("{expected:#}\n"));
@@ -50,7 +73,8 @@ pub fn write(commit: &str, programs: &Path, python: &Path) -> Result<()> {
         };
         site.script(&["snapshot", "save", &queues.to_string()])?;
         copy(site.folder.path(), &folder(commit, broker))
-    })
+    })?;
+    check(commit, programs, python)
 }
 
 /// Loads the data of a commit into each broker, and runs these programs on it.
@@ -63,11 +87,16 @@ pub fn check(commit: &str, programs: &Path, python: &Path) -> Result<()> {
         let expected: Value = serde_json::from_slice(&fs::read(stored.join(EXPECTED))?)?;
         copy(&stored, site.folder.path())?;
         site.script(&["snapshot", "load"])?;
-        for (name, _, _, check) in PARTS.into_iter().filter(|part| part.1.contains(&broker)) {
+        for (name, _, _, check) in parts(commit, broker) {
             check(&site, &expected[name]).with_context(|| format!("the {name} of {commit}"))?;
         }
         Ok(())
     })
+}
+
+fn parts(commit: &str, broker: &str) -> impl Iterator<Item = Part> {
+    let later = SINCE_0_3.into_iter().filter(move |_| has_recovery(commit));
+    SINCE_0_2.into_iter().chain(later).filter(move |part| part.1.contains(&broker))
 }
 
 fn folder(commit: &str, broker: &str) -> PathBuf {

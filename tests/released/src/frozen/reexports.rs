@@ -24,7 +24,7 @@ use celeriac::{
     ArgumentError as _, Call as _, CallOptions as _, Compression as _, Config as _, ConfigError as _,
     Exception as _, ExchangeKind as _, Expires as _, ExtraConfig as _, Failure as _, GossipMode as _,
     Map as _, NativeTask as _, Next as _, PublishRetryPolicy as _, Queue as _, QueueKind as _, Rate as _,
-    RateError as _, Registry as _, Replaced as _, RetryOptions as _, Run as _, SendError as _,
+    RateError as _, Registry as _, Replaced as _, RetryOptions as _, Route as _, Run as _, SendError as _,
     Serializer as _, Settings as _, Shutdown as _, ShutdownHandle as _, Signature as _, State as _,
     Task as _, TaskError as _, TaskMeta as _, TaskOptions as _, Value as _, ValueError as _, Worker as _,
     WorkerError as _, from_value as _, state as _, task as _, to_value as _, types as _,

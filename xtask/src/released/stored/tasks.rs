@@ -9,22 +9,31 @@ use serde_json::{Value, json};
 use crate::released::build::{CELERIAC, HELLO};
 use crate::released::deployment::{DEADLINE, Deployment, keeps_fields, stop};
 
-const RESULTS: &str = "result_backend=sqlite:results.sqlite result_expires=None";
+const RESULTS: &str = "sqlite:results.sqlite";
 const WITH_STATE: &str = "-Q again --statedb state";
 const KEEP_FOR_A_CENTURY: &str = "celeriac_keep_failed=true celeriac_failed_max_age=3153600000";
 
-/// One part is counted, and the other waits in its queue.
 pub fn begin_chord(site: &Deployment<'_>) -> Result<Value> {
+    begin_chord_in(site, RESULTS, "None")
+}
+
+pub fn finish_chord(site: &Deployment<'_>, expected: &Value) -> Result<()> {
+    finish_chord_in(site, RESULTS, expected)
+}
+
+/// One part is counted, and the other waits in its queue. A broker can have only one such chord.
+pub fn begin_chord_in(site: &Deployment<'_>, store: &str, expires: &str) -> Result<Value> {
     site.script(&["shop", "send_chord"])?;
-    let worker = site.worker(&format!("-Q early {RESULTS}"));
+    let worker = site.worker(&format!("-Q early result_backend={store} result_expires={expires}"));
     worker.wait_for_line("[early-part] succeeded", DEADLINE);
     stop(&worker)?;
     Ok(json!([3, 7]))
 }
 
-pub fn finish_chord(site: &Deployment<'_>, expected: &Value) -> Result<()> {
-    let worker = site.worker(&format!("-Q late {RESULTS}"));
-    let result = site.run(HELLO, "--result-backend sqlite:results.sqlite result body")?;
+pub fn finish_chord_in(site: &Deployment<'_>, store: &str, expected: &Value) -> Result<()> {
+    let worker = site.worker(&format!("-Q late result_backend={store} result_expires=None"));
+    worker.wait_for_line("[body] succeeded", DEADLINE);
+    let result = site.run(HELLO, &format!("--result-backend {store} result body"))?;
     ensure!(*expected == serde_json::from_str::<Value>(&result)?, "the body got {result}");
     stop(&worker)
 }

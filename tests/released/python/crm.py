@@ -1,0 +1,31 @@
+"""An app with a limited task. As a script it calls the task once for each argument.
+
+The stored data has keys that derive from the task's name, options and arguments, so none of these may change.
+"""
+
+import os
+import sys
+import time
+from pathlib import Path
+
+from celery import Celery
+
+BROKER = os.environ["CELERY_BROKER_URL"]
+
+app = Celery("crm")
+app.conf.task_default_queue = "crm"
+app.conf.celeriac_limits_url = BROKER if BROKER.startswith("redis") else "sqlite:limits.sqlite"
+
+
+@app.task(acks_late=True, concurrency_limit=1, concurrency_key="crm:{account}", global_rate_limit="100/s", unique=True)
+def sync(account, label, fields):
+    with Path("started").open("a") as file:
+        print(label, file=file)
+    while not Path("proceed").exists():
+        time.sleep(0.05)
+    return label
+
+
+if __name__ == "__main__":
+    for label in sys.argv[1:]:
+        sync.delay(7, label, fields={"tags": ["ä", 1.5, None, True], "active": False})
