@@ -265,6 +265,9 @@ mod pages {
     #[doc = include_str!("../../../README.md")]
     struct Readme;
 
+    #[doc = include_str!("../../macros/src/task.md")]
+    struct TaskAttribute;
+
     #[doc = include_str!("../../../docs/guides/rust.md")]
     struct Rust;
 

@@ -91,6 +91,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("celeriac-chatter", &["celeriac"]),
     ("celeriac-load", &["celeriac"]),
     ("celeriac-state-load", &["celeriac-cluster", "celeriac-protocol"]),
+    ("celeriac-macro-errors", &[]),
     ("celeriac-operations", &[]),
     (
         "celeriac-released",
