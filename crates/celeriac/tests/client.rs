@@ -119,7 +119,7 @@ async fn failures_come_back_with_class_and_text() {
     };
     let told = |kind: &str, module: &str, text: &str| (kind.to_owned(), module.to_owned(), text.to_owned());
     assert_eq!(failure(fail::new("no".to_owned())).await, told("ValueError", "builtins", "no"));
-    assert_eq!(failure(open::new()).await, told("Missing", "main.client", "no such file"));
+    assert_eq!(failure(open::new()).await, told("Missing", "quick.client", "no such file"));
     assert_eq!(failure(again::new()).await, told("KeyError", "builtins", "lost"));
     let (kind, module, _) = failure(TaskCall::new("tasks.odd")).await;
     assert_eq!((kind.as_str(), module.as_str()), ("EncodeError", "kombu.exceptions"));

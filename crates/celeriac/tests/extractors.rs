@@ -62,7 +62,7 @@ async fn tasks_share_state_and_callers_do_not_see_it() {
 #[test]
 fn missing_state_names_the_task_and_the_type() {
     let error = App::builder("test").task(named).state(Total::default()).build().unwrap_err().to_string();
-    assert!(error.contains("the task named takes State<main::extractors::Prefix>"), "{error}");
+    assert!(error.contains("the task named takes State<quick::extractors::Prefix>"), "{error}");
 }
 
 #[tokio::test]

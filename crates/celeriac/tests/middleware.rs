@@ -103,7 +103,10 @@ async fn a_missing_extension_fails_the_task() {
     let app = TestApp::new(App::builder("test").task(write)).unwrap();
     app.start_worker().await;
     let error = app.send(write::new(String::new())).await.unwrap().get().await.unwrap_err();
-    assert!(error.to_string().ends_with("has no extension of type main::middleware::Transaction"), "{error}");
+    assert!(
+        error.to_string().ends_with("has no extension of type quick::middleware::Transaction"),
+        "{error}"
+    );
 }
 
 #[tokio::test(start_paused = true)]

@@ -65,12 +65,12 @@ async fn functions_can_be_run_here_and_now() {
 #[test]
 fn names_are_paths_with_dots() {
     assert_eq!(add().name(), "tasks.add");
-    assert_eq!(nothing().name(), "main.tasks.nothing");
+    assert_eq!(nothing().name(), "quick.tasks.nothing");
     mod inner {
         #[celeriac::task]
         pub(super) fn job() {}
     }
-    assert_eq!(inner::job().name(), "main.tasks.inner.job");
+    assert_eq!(inner::job().name(), "quick.tasks.inner.job");
 }
 
 #[celeriac::task]

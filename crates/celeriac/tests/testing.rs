@@ -27,32 +27,6 @@ fn app() -> TestApp {
 }
 
 #[tokio::test(start_paused = true)]
-async fn weeks_of_countdowns_and_retries_pass_in_all_queues() {
-    let (app, other, start) = (app(), app(), Instant::now());
-    let result = app.send(sign_up::new("Ada".to_owned()).priority(3)).await.unwrap();
-    tokio::time::sleep(DAY).await;
-    assert_eq!((app.sent().len(), result.ready().await), (1, Ok(false)));
-
-    app.run_until_idle().await;
-    let days = start.elapsed().as_secs_f64() / DAY.as_secs_f64();
-    assert!((33.0..33.001).contains(&days), "{days}");
-    let sent = app.sent();
-    let sent: Vec<_> =
-        sent.iter().map(|sent| (&*sent.task, sent.queue.as_deref(), sent.countdown, sent.retries)).collect();
-    let mail = Some("mail");
-    assert_eq!(
-        sent,
-        [
-            ("sign_up", Some("celery"), None, 0),
-            ("remind", mail, Some(30 * DAY), 0),
-            ("remind", mail, Some(DAY), 1)
-        ]
-    );
-    assert_eq!(app.assert_sent(sign_up::new("Ada".to_owned())).priority, Some(3));
-    assert_eq!(other.sent(), []);
-}
-
-#[tokio::test(start_paused = true)]
 async fn calls_expire_by_the_paused_clock() {
     let app = app();
     let result = app.send(remind::new(String::new()).countdown(2 * DAY).expires(DAY)).await.unwrap();
@@ -87,4 +61,36 @@ async fn a_revoke_counts_also_before_the_worker_starts() {
     result.revoke(&app).await.unwrap();
     app.run_until_idle().await;
     assert_eq!(result.state().await, Ok(celeriac::State::Revoked));
+}
+
+mod long {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn weeks_of_countdowns_and_retries_pass_in_all_queues() {
+        let (app, other, start) = (app(), app(), Instant::now());
+        let result = app.send(sign_up::new("Ada".to_owned()).priority(3)).await.unwrap();
+        tokio::time::sleep(DAY).await;
+        assert_eq!((app.sent().len(), result.ready().await), (1, Ok(false)));
+
+        app.run_until_idle().await;
+        let days = start.elapsed().as_secs_f64() / DAY.as_secs_f64();
+        assert!((33.0..33.001).contains(&days), "{days}");
+        let sent = app.sent();
+        let sent: Vec<_> = sent
+            .iter()
+            .map(|sent| (&*sent.task, sent.queue.as_deref(), sent.countdown, sent.retries))
+            .collect();
+        let mail = Some("mail");
+        assert_eq!(
+            sent,
+            [
+                ("sign_up", Some("celery"), None, 0),
+                ("remind", mail, Some(30 * DAY), 0),
+                ("remind", mail, Some(DAY), 1)
+            ]
+        );
+        assert_eq!(app.assert_sent(sign_up::new("Ada".to_owned())).priority, Some(3));
+        assert_eq!(other.sent(), []);
+    }
 }

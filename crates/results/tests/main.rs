@@ -12,5 +12,4 @@ mod python;
 mod redis;
 mod rpc;
 mod runtimes;
-mod sqlite;
 mod write_queue;

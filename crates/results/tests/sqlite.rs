@@ -1,3 +1,6 @@
+//! The embedded store.
+#![expect(clippy::unwrap_used, reason = "a test that fails panics")]
+
 use std::sync::Arc;
 use std::time::Duration;
 

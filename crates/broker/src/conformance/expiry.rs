@@ -65,6 +65,9 @@ pub async fn unused_queues_expire(fixture: &impl Fixture) {
     declare_queue(&connection, used.clone()).await;
     let mut consumer = Consumer::new(&connection, Prefetch::Session(1), &[&used.name]).await;
     declare_queue(&connection, unused.clone()).await;
+    let brief = Queue { expires: Some(Duration::from_millis(200)), ..Queue::new(fixture.name("brief")) };
+    declare_queue(&connection, brief.clone()).await;
+    until_unroutable(&connection, &brief.name).await;
     until_unroutable(&connection, &unused.name).await;
     send(&connection, &used.name, "still there").await;
     assert_eq!(consumer.bodies(1).await, ["still there"]);

@@ -1,6 +1,6 @@
 //! The rows that a worker writes are those of a Python worker.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use celeriac_protocol::result::Extended;
 use celeriac_protocol::{State, TaskHeaders, TaskMeta, Value};
@@ -27,42 +27,6 @@ async fn the_admin_shows_what_the_caller_has_allowed() {
 }
 
 #[tokio::test]
-async fn an_id_can_be_used_again_and_takes_one_primary_key() {
-    for (layout, table) in
-        [(Layout::Django, "django_celery_results_taskresult"), (Layout::Celery, "celery_taskmeta")]
-    {
-        let database = layout.fresh_database();
-        let store = open(&layout.url(&postgres().url(&database)));
-        let (headers, reply_to) = (TaskHeaders::new("report", "id"), ReplyTo::default());
-        let started = TaskMeta::started("id", 1, "w@host");
-        let success = |value: i64| TaskMeta::success("id", value);
-        // The server learns only the age of the run, so a statement that is delayed makes it begin later.
-        let before = Instant::now().checked_sub(Duration::from_secs(60)).unwrap();
-        let age = format!("UPDATE {table} SET date_done = date_done - interval '1 hour'");
-        for (meta, first_run, is_old, expected) in [
-            (&success(1), Some(before), false, State::Success),
-            // Another delivery has succeeded during this run.
-            (&started, Some(before), false, State::Success),
-            (&started, None, true, State::Success),
-            (&started, Some(before), true, State::Started),
-            (&success(2), Some(before), false, State::Success),
-            (&success(3), None, false, State::Success),
-        ] {
-            if is_old {
-                postgres().sql(&database, &age);
-            }
-            let mut report = Report::new(&headers, &reply_to, true);
-            report.first_run = first_run;
-            store.report(meta, report).await.unwrap();
-            assert_eq!(store.fetch("id").await.unwrap().state, expected);
-        }
-        assert_eq!(store.fetch("id").await.unwrap().result, 3.into());
-        store.store(&TaskMeta::success("next", 1), None).await.unwrap();
-        assert_eq!(postgres().sql(&database, &format!("SELECT max(id) FROM {table}")), "2");
-    }
-}
-
-#[tokio::test]
 async fn progress_does_not_wait_for_a_server_that_is_away() {
     let store = open(&format!("db+postgresql://user@127.0.0.1:{}/none", free_port()));
     let (headers, reply_to) = (&TaskHeaders::new("report", "id"), &ReplyTo::default());
@@ -70,4 +34,42 @@ async fn progress_does_not_wait_for_a_server_that_is_away() {
     report.in_outage = InOutage::IsHeldInMemory;
     let reported = timeout(DEADLINE, store.report(&TaskMeta::pending("id"), report)).await.unwrap();
     assert!(reported.unwrap_err().is_recoverable());
+}
+
+mod long {
+    use super::*;
+
+    #[tokio::test]
+    async fn an_id_can_be_used_again_and_takes_one_primary_key() {
+        for (layout, table) in
+            [(Layout::Django, "django_celery_results_taskresult"), (Layout::Celery, "celery_taskmeta")]
+        {
+            let database = layout.fresh_database();
+            let store = open(&layout.url(&postgres().url(&database)));
+            let (headers, reply_to) = (TaskHeaders::new("report", "id"), ReplyTo::default());
+            let started = TaskMeta::started("id", 1, "w@host");
+            let (success, before) = (|value: i64| TaskMeta::success("id", value), Instant::now());
+            let age = format!("UPDATE {table} SET date_done = date_done - interval '1 hour'");
+            for (meta, first_run, is_old, expected) in [
+                (&success(1), Some(before), false, State::Success),
+                // Another delivery has succeeded during this run.
+                (&started, Some(before), false, State::Success),
+                (&started, None, true, State::Success),
+                (&started, Some(before), true, State::Started),
+                (&success(2), Some(before), false, State::Success),
+                (&success(3), None, false, State::Success),
+            ] {
+                if is_old {
+                    postgres().sql(&database, &age);
+                }
+                let mut report = Report::new(&headers, &reply_to, true);
+                report.first_run = first_run;
+                store.report(meta, report).await.unwrap();
+                assert_eq!(store.fetch("id").await.unwrap().state, expected);
+            }
+            assert_eq!(store.fetch("id").await.unwrap().result, 3.into());
+            store.store(&TaskMeta::success("next", 1), None).await.unwrap();
+            assert_eq!(postgres().sql(&database, &format!("SELECT max(id) FROM {table}")), "2");
+        }
+    }
 }
