@@ -5,11 +5,15 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::{Mutex, PoisonError};
 
-/// Set by `cargo xtask test`, which has built every binary and example: nothing is built again.
+/// Set by `cargo xtask test`, which has built the programs of its tier: nothing is built again.
 pub const BUILT: &str = "CELERIAC_TEST_BUILT";
 
-/// The features of every debug build. Another selection would have cargo compile much of the workspace again.
+/// The features of the cloud brokers.
 pub const FEATURES: &str = "--features=celeriac-cli/gcpubsub,celeriac-cli/sqs";
+/// The packages of most debug builds. Another selection would have cargo compile much of the workspace again.
+pub const WITHOUT_CLOUDS: &[&str] = &["--workspace", "--exclude=celeriac-gcpubsub", "--exclude=celeriac-sqs"];
+/// All packages. The libraries of the cloud brokers take minutes to compile.
+pub const WITH_CLOUDS: &[&str] = &["--workspace", FEATURES];
 
 /// The root folder of the workspace.
 pub fn workspace_root() -> &'static Path {
@@ -50,16 +54,17 @@ pub fn as_cargo(mut cargo: Command) -> Command {
 
 fn built(kind: &str, name: &str, path: &Path) -> PathBuf {
     static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
-    if env::var_os(BUILT).is_none() || !path.exists() {
+    if env::var_os(BUILT).is_none() {
         let _turn = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
         let mut cargo = cargo();
-        cargo.args(["build", "--quiet", "--workspace", FEATURES, "--tests", kind, name]);
+        cargo.args(["build", "--quiet", "--tests", kind, name]).args(WITH_CLOUDS);
         if profile_dir().ends_with("release") {
             cargo.arg("--release");
         }
         let status = cargo.status().expect("cargo");
         assert!(status.success(), "cargo build {kind} {name}: {status}");
     }
+    assert!(path.exists(), "the tier of this test does not build {name}");
     path.to_owned()
 }
 

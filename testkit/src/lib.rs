@@ -27,10 +27,13 @@ mod sentinels;
 mod shared;
 mod skip;
 mod temp;
+mod tier;
 mod tls;
 
 pub use amqp::{AmqpProbe, Field, Queue, TaskMessage};
-pub use artifact::{BUILT, FEATURES, as_cargo, cargo, cargo_bin, example_bin, workspace_root};
+pub use artifact::{
+    BUILT, FEATURES, WITH_CLOUDS, WITHOUT_CLOUDS, as_cargo, cargo, cargo_bin, example_bin, workspace_root,
+};
 pub use celery::CeleryWorker;
 pub use flower::Flower;
 pub use management::Vhost;
@@ -51,4 +54,5 @@ pub use sentinels::Sentinels;
 pub use shared::{SharedServers, moto, postgres, pubsub, rabbitmq, redis, redis_cluster};
 pub use skip::{SKIPPED, skip};
 pub use temp::{TempDir, unique_name};
+pub use tier::QUICK;
 pub use tls::Tls;

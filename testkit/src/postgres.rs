@@ -10,6 +10,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use crate::poll::poll;
+use crate::tier::refuse_in_quick_tier;
 use crate::{Process, Python, Signal, TempDir, Tls, eventually, free_port, unique_name};
 
 /// The superuser, and its password.
@@ -58,6 +59,7 @@ impl Postgres {
     }
 
     fn launch(tls: Option<&Tls>) -> Self {
+        refuse_in_quick_tier("PostgreSQL");
         let (port, dir) = (free_port(), server_dir());
         let data = dir.path().join("data");
         let mut initdb = unprivileged(program("initdb"), &dir);

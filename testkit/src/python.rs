@@ -28,11 +28,7 @@ impl Python {
     pub fn find() -> Self {
         let own = || workspace_root().join(".venv/bin/python");
         let path = env::var_os("CELERIAC_TEST_PYTHON").map_or_else(own, PathBuf::from);
-        assert!(
-            path.exists(),
-            "{} does not exist: run `cargo xtask setup`, or the tests by `cargo xtask test`",
-            path.display()
-        );
+        assert!(path.exists(), "{} does not exist: run `cargo xtask setup`", path.display());
         Self { path }
     }
 

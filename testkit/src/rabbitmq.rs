@@ -16,6 +16,7 @@ use serde_json::Value;
 pub use self::cluster::RabbitMqCluster;
 pub use self::installation::{RABBITMQ, rabbitmq_root};
 use crate::management::{http, request};
+use crate::tier::refuse_in_quick_tier;
 use crate::{Process, Signal, TempDir, Tls, Totals, Vhost, eventually, free_port};
 
 /// A start takes minutes beside several compilers. A server that ends is noticed at once.
@@ -65,6 +66,7 @@ struct Identity {
 
 impl Identity {
     fn new(name: &str, port: u16, flags: &'static str) -> Self {
+        refuse_in_quick_tier("RabbitMQ");
         let epmd_port = free_port();
         let mut epmd = Command::new("epmd");
         epmd.args(["-address", "127.0.0.1", "-port", &epmd_port.to_string()]);

@@ -11,6 +11,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 pub use self::traffic::RedisTraffic;
+use crate::tier::refuse_in_quick_tier;
 use crate::{Process, Signal, TempDir, eventually, free_port};
 
 const DATABASES: u32 = 1000;
@@ -55,6 +56,7 @@ impl Redis {
     /// # Panics
     /// As [`start`](Self::start).
     pub fn start_with(options: &[&str]) -> Self {
+        refuse_in_quick_tier("Redis");
         let (port, dir) = (free_port(), TempDir::new());
         let extra: Vec<_> = options.iter().map(|option| (*option).to_owned()).collect();
         let server = Mutex::new(Process::start(&command(port, &dir, &extra)));

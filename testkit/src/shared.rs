@@ -1,8 +1,8 @@
 //! The servers that tests share. Each test is a process, so `cargo xtask test` starts the slow ones and passes their ports.
 //! Without it, a process starts its own, which die with it.
 
+use std::env;
 use std::sync::OnceLock;
-use std::{env, thread};
 
 use crate::{Moto, Postgres, Pubsub, RabbitMq, Redis, RedisCluster};
 
@@ -16,30 +16,39 @@ const PUBSUB: &str = "CELERIAC_TEST_PUBSUB_PORT";
 #[derive(Debug)]
 pub struct SharedServers {
     rabbitmq: RabbitMq,
-    others: Option<(RedisCluster, Moto, Option<Pubsub>)>,
     postgres: Option<Postgres>,
+    redis_cluster: Option<RedisCluster>,
+    moto: Option<Moto>,
+    pubsub: Option<Pubsub>,
 }
 
 impl SharedServers {
-    /// Starts RabbitMQ, and with `all` also the servers that few tests use.
-    pub fn start(all: bool) -> Self {
-        let others =
-            thread::spawn(move || all.then(|| (RedisCluster::start(), start_moto(), Pubsub::launch())));
-        let postgres = thread::spawn(move || all.then(start_postgres));
-        SharedServers {
-            rabbitmq: RabbitMq::start(),
-            others: others.join().expect("the shared servers"),
-            postgres: postgres.join().expect("the shared PostgreSQL"),
-        }
+    /// Starts RabbitMQ.
+    pub fn start() -> Self {
+        Self { rabbitmq: RabbitMq::start(), postgres: None, redis_cluster: None, moto: None, pubsub: None }
+    }
+
+    /// Starts PostgreSQL too.
+    pub fn with_postgres(self) -> Self {
+        Self { postgres: Some(start_postgres()), ..self }
+    }
+
+    /// Starts a Redis Cluster too.
+    pub fn with_redis_cluster(self) -> Self {
+        Self { redis_cluster: Some(RedisCluster::start()), ..self }
+    }
+
+    /// Starts moto too, and the emulator of Pub/Sub if it is installed.
+    pub fn with_clouds(self) -> Self {
+        Self { moto: Some(start_moto()), pubsub: Pubsub::launch(), ..self }
     }
 
     /// The environment variables by which tests find them.
     pub fn variables(&self) -> Vec<(&'static str, String)> {
         let mut all = vec![(RABBITMQ, vec![self.rabbitmq.port(), self.rabbitmq.management_port()])];
-        if let Some((cluster, moto, pubsub)) = &self.others {
-            all.extend([(REDIS_CLUSTER, cluster.ports()), (MOTO, vec![moto.port()])]);
-            all.extend(pubsub.iter().map(|pubsub| (PUBSUB, vec![pubsub.port()])));
-        }
+        all.extend(self.redis_cluster.iter().map(|cluster| (REDIS_CLUSTER, cluster.ports())));
+        all.extend(self.moto.iter().map(|moto| (MOTO, vec![moto.port()])));
+        all.extend(self.pubsub.iter().map(|pubsub| (PUBSUB, vec![pubsub.port()])));
         all.extend(self.postgres.iter().map(|postgres| (POSTGRES, vec![postgres.port()])));
         let joined = |ports: Vec<u16>| ports.iter().map(u16::to_string).collect::<Vec<_>>().join(",");
         all.into_iter().map(|(name, ports)| (name, joined(ports))).collect()

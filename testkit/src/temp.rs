@@ -48,17 +48,20 @@ impl TempDir {
         fs::write(&path, content).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
         path
     }
+
+    /// Keeps the folder after the end of this process, and returns where it is now.
+    pub fn keep(&self) -> PathBuf {
+        // Under another name, or the next test process would sweep it away.
+        let name = self.path.file_name().unwrap_or_default().to_string_lossy();
+        let kept = self.path.with_file_name(name.replace(PREFIX, "celeriac-kept-"));
+        if fs::rename(&self.path, &kept).is_ok() { kept } else { self.path.clone() }
+    }
 }
 
 impl Drop for TempDir {
     fn drop(&mut self) {
         if thread::panicking() {
-            // Under another name, or the next test process would sweep it away.
-            let kept = self.path.with_file_name(
-                self.path.file_name().unwrap_or_default().to_string_lossy().replace(PREFIX, "celeriac-kept-"),
-            );
-            let shown = if fs::rename(&self.path, &kept).is_ok() { &kept } else { &self.path };
-            eprintln!("kept {}", shown.display());
+            eprintln!("kept {}", self.keep().display());
         } else {
             let _ = fs::remove_dir_all(&self.path);
         }

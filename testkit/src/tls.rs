@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use crate::TempDir;
+use crate::tier::refuse_in_quick_tier;
 
 /// The usual key, as `openssl req -newkey` takes it.
 const KEY: &str = "ec -pkeyopt ec_paramgen_curve:prime256v1";
@@ -22,6 +23,7 @@ impl Tls {
     /// # Panics
     /// When it is not installed.
     pub fn generate() -> Self {
+        refuse_in_quick_tier("openssl");
         let tls = Self { dir: TempDir::new() };
         tls.openssl(&format!(
             "req -x509 -newkey {KEY} -nodes -keyout ca.key -out ca.pem -days 30 -subj /CN=celeriac-test-authority \

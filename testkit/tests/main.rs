@@ -12,6 +12,7 @@ use celeriac_testkit::{
 };
 
 const DEADLINE: Duration = Duration::from_secs(60);
+const PARK: &str = "CELERIAC_TEST_PARK";
 
 /// A zombie that waits for its reaper counts as gone.
 fn gone(pid: u32) -> bool {
@@ -153,6 +154,9 @@ fn a_temporary_folder_is_removed() {
 #[test]
 #[ignore] // No test: another one starts it as a process.
 fn park_with_servers() {
+    if env::var_os(PARK).is_none() {
+        return;
+    }
     // From a thread that ends: the servers must outlive it.
     let server = thread::spawn(RabbitMq::start).join().unwrap();
     let other = Redis::start();
@@ -165,7 +169,7 @@ fn park_with_servers() {
 #[test]
 fn servers_die_with_a_killed_test() {
     let mut command = Command::new(env::current_exe().unwrap());
-    command.args(["--exact", "park_with_servers", "--ignored", "--nocapture"]);
+    command.args(["--exact", "park_with_servers", "--ignored", "--nocapture"]).env(PARK, "1");
     let test = Process::start(&command);
     let line = test.wait_for_line("pids ", 3 * DEADLINE);
     let pids: Vec<u32> = line.split(' ').filter_map(|word| word.parse().ok()).collect();

@@ -20,7 +20,7 @@ use crate::bench::table::print;
 use crate::broker::Broker;
 use crate::cloud::Cloud;
 use crate::setup::setup;
-use crate::test::build;
+use crate::test::{build, build_with_clouds};
 
 const USAGE: &str = "usage: cargo xtask chaos [--minutes N] [--tasks N] [--times N] [--seed N] [--only FAULT,...] \
                      [--broker rabbitmq|rabbitmq-cluster|redis|pubsub|sqs] [--again SECONDS] [--delay MICROSECONDS]";
@@ -125,7 +125,11 @@ pub fn chaos(args: &[&str]) -> Result<ExitCode> {
     }
     let plan = Plan::parse(args)?;
     let python = setup()?;
-    build()?;
+    if plan.brokers.iter().any(|name| Cloud::NAMES.contains(name)) {
+        build_with_clouds()?;
+    } else {
+        build()?;
+    }
     println!("--seed {}", plan.seed);
     let deadline = Instant::now() + Duration::from_secs(plan.minutes * 60);
     let is_good = if plan.is_on_cluster() {

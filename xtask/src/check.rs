@@ -6,16 +6,16 @@ mod tool;
 use std::process::Command;
 
 use anyhow::{Context, Result};
-use celeriac_testkit::FEATURES;
+use celeriac_testkit::WITH_CLOUDS;
 
 use self::tool::tool;
-use crate::cargo::{cargo, run, succeeds};
+use crate::cargo::{beside, cargo, run, succeeds};
 use crate::lint::lint;
 
-/// Checks formatting, clippy, documentation, [`lint`], Python and licences.
+/// Checks formatting, clippy, the manual, [`lint`], Python and licences.
 ///
 /// # Errors
-/// At the first that fails.
+/// When one of them fails.
 pub fn check() -> Result<()> {
     for (program, component) in [("fmt", "rustfmt"), ("clippy", "clippy")] {
         if !succeeds(&mut cargo([program, "--version"])) {
@@ -25,12 +25,25 @@ pub fn check() -> Result<()> {
     }
     run(&mut cargo(["fmt", "--all", "--", "--check"]))?;
     lint()?;
-    python::python()?;
-    run(tool("python")?.args(["-m", "xtask.docs"]))?;
-    run(&mut cargo(["clippy", "--workspace", FEATURES, "--all-targets", "--quiet", "--", "-D", "warnings"]))?;
-    let mut doc = cargo(["doc", "--workspace", FEATURES, "--no-deps", "--quiet"]);
-    run(doc.env("RUSTDOCFLAGS", "-D warnings"))?;
-    deny()
+    let mut clippy = cargo(["clippy", "--all-targets", "--quiet"]);
+    clippy.args(WITH_CLOUDS).args(["--", "-D", "warnings"]);
+    let (clippy, others) = beside(
+        || run(&mut clippy),
+        || {
+            python::python()?;
+            run(tool("python")?.args(["-m", "xtask.docs"]))?;
+            deny()
+        },
+    );
+    clippy.and(others)
+}
+
+/// Builds the API documentation.
+///
+/// # Errors
+/// When rustdoc warns.
+pub fn rustdoc() -> Result<()> {
+    run(cargo(["doc", "--no-deps", "--quiet"]).args(WITH_CLOUDS).env("RUSTDOCFLAGS", "-D warnings"))
 }
 
 /// Checks licences, sources and duplicates.

@@ -6,13 +6,15 @@ mod cycles;
 mod features;
 mod graph;
 mod length;
+mod tiers;
 
 use anyhow::{Result, ensure};
 use celeriac_testkit::workspace_root;
 
 use graph::Graph;
 
-/// Checks the dependencies between crates, import cycles between files, the purity of the cores and the length of files.
+/// Checks the dependencies between crates, import cycles between files, the purity of the cores, the length of files,
+/// and that every test has a tier.
 ///
 /// # Errors
 /// Lists everything that is wrong; warnings are only printed.
@@ -22,6 +24,7 @@ pub fn lint() -> Result<()> {
     wrong.extend(features::check()?);
     wrong.extend(clippy::check(workspace_root()));
     wrong.extend(cycles::check(workspace_root())?);
+    wrong.extend(tiers::check(workspace_root(), graph.members().flat_map(|package| &package.targets))?);
     let lengths = length::check(workspace_root())?;
     wrong.extend(lengths.wrong);
     for warning in &lengths.warnings {
@@ -31,6 +34,6 @@ pub fn lint() -> Result<()> {
         eprintln!("lint: error: {error}");
     }
     ensure!(wrong.is_empty(), "{} rules are broken", wrong.len());
-    eprintln!("lint: the arrows, the imports, the cores and the lengths hold");
+    eprintln!("lint: the arrows, the imports, the cores, the tiers and the lengths hold");
     Ok(())
 }

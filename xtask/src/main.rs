@@ -7,18 +7,22 @@ mod cargo;
 mod chaos;
 mod check;
 mod cloud;
+mod demo;
 mod dist;
 mod files;
 mod kills;
 mod lint;
 mod neighbours;
+mod openssl;
 mod parity;
 mod publishable;
 mod released;
 mod runs;
 mod setup;
+mod snippets;
 mod test;
 mod tutorial;
+mod verify;
 mod wheel;
 
 use std::env;
@@ -28,12 +32,14 @@ use std::process::{Command, ExitCode};
 use anyhow::{Result, bail};
 
 const USAGE: &str = "\
-cargo xtask demo           builds the command without optimization, and runs its demo (--monitor, --help)
-cargo xtask setup          install what the tests need: Debian packages (as root) and a Python venv
-cargo xtask test           setup, then the quick tests on real servers; --all: the slow ones too (--help)
-cargo xtask check          formatting, clippy, documentation, lint, licences
-cargo xtask lint           who may depend on whom, and the length of files
-cargo xtask ci             check, then test --all
+cargo xtask demo           builds the command without optimization, installs Celery, and runs the demo (--monitor, --help)
+cargo xtask test           the quick tests, which need no server; --ci, --long: the other tiers (--help)
+cargo xtask ci             runs .ci/run: what must pass before a change is merged
+cargo xtask verify         the long checks, in steps; it resumes after an interruption (--help)
+cargo xtask setup          installs what the tests on servers need: Debian packages (as root) and a Python venv
+cargo xtask check          formatting, lint, ruff, mypy, the manual, clippy, licences; --rustdoc: the API documentation
+cargo xtask lint           who may depend on whom, the length of files, and that every test has a tier
+cargo xtask snippets       runs the snippets of the manual
 cargo xtask browser        the monitor's pages in Chromium; --screenshots: also replaces the pictures of the manual
 cargo xtask chaos          kills, restarts and cuts off workers and brokers, and counts lost and repeated tasks (--minutes N)
 cargo xtask chaos --beat   the same for three schedulers on each broker, and counts missing and repeated runs (--times N)
@@ -67,12 +73,11 @@ fn main() -> ExitCode {
     }
 }
 
-/// Compiling OpenSSL takes minutes. This starts the task again, so that all builds below it make the same choice.
+/// Starts the task again with the variables for OpenSSL, so that all builds below it make the same choice.
 fn prefer_system_openssl(args: &[&str]) -> Result<()> {
-    const VARIABLE: &str = "OPENSSL_NO_VENDOR";
-    let has_openssl = || cargo::succeeds(Command::new("pkg-config").args(["--atleast-version=3", "openssl"]));
-    if env::var_os(VARIABLE).is_none() && has_openssl() {
-        bail!(Command::new(env::current_exe()?).args(args).env(VARIABLE, "1").exec());
+    let variables = openssl::variables()?;
+    if !variables.is_empty() {
+        bail!(Command::new(env::current_exe()?).args(args).envs(variables).exec());
     }
     Ok(())
 }
@@ -80,19 +85,16 @@ fn prefer_system_openssl(args: &[&str]) -> Result<()> {
 fn run(args: &[&str]) -> Result<ExitCode> {
     prefer_system_openssl(args)?;
     match args {
-        ["demo", args @ ..] => {
-            let mut demo = cargo::cargo(["run", "--profile=demo", "--package=celeriac-cli", "--", "demo"]);
-            Err(demo.args(args).current_dir(env::current_dir()?).exec().into())
-        }
+        ["demo", args @ ..] => demo::demo(args),
         ["neighbours", args @ ..] => neighbours::neighbours(args).map(|()| ExitCode::SUCCESS),
         ["setup"] => setup::setup().map(|_| ExitCode::SUCCESS),
         ["test", args @ ..] => test::test(args),
         ["check"] => check::check().map(|()| ExitCode::SUCCESS),
+        ["check", "--rustdoc"] => check::rustdoc().map(|()| ExitCode::SUCCESS),
         ["lint"] => lint::lint().map(|()| ExitCode::SUCCESS),
-        ["ci"] => {
-            check::check()?;
-            test::test(&["--all"])
-        }
+        ["ci"] => Err(Command::new(celeriac_testkit::workspace_root().join(".ci/run")).exec().into()),
+        ["verify", args @ ..] => verify::verify(args),
+        ["snippets"] => snippets::snippets().map(|()| ExitCode::SUCCESS),
         ["browser", args @ ..] => browser::browser(args),
         ["chaos", args @ ..] => chaos::chaos(args),
         ["kills", args @ ..] => kills::kills(args),

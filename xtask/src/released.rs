@@ -18,8 +18,8 @@ use std::process::{Command, ExitCode};
 use anyhow::{Context, Result, bail};
 use celeriac_testkit::{BUILT, workspace_root};
 
-pub use self::build::latest_command;
 use self::build::{COMMITS, HELLO, has_ledgers};
+pub use self::build::{LATEST, command_of};
 use self::deployment::in_parallel;
 use crate::cargo::run;
 use crate::setup::setup;

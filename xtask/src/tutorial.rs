@@ -3,16 +3,17 @@
 //! The `rust` blocks of the page are `src/main.rs`. Its `sh` blocks run in their order, and a `text` block is the output
 //! of the block before it. Only the git URL and the port are replaced.
 
-use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
+use std::{env, fs};
 
 use anyhow::{Context, Result, bail, ensure};
-use celeriac_testkit::{Process, Signal, TempDir, example_bin, free_port, workspace_root};
+use celeriac_testkit::{Process, Signal, TempDir, free_port, workspace_root};
 
 use crate::cargo::output;
 use crate::setup::need;
+use crate::test::build;
 
 const PAGE: &str = "docs/guides/tutorial-rust.md";
 /// What stands on the page for the reader's checkout.
@@ -32,7 +33,10 @@ const STOP_TIME: Duration = Duration::from_secs(30);
 pub fn tutorial(args: &[&str]) -> Result<()> {
     let prebuilt = match args {
         [] => None,
-        ["--prebuilt"] => Some(example_bin("tutorial")),
+        ["--prebuilt"] => {
+            build()?;
+            Some(env::current_exe()?.with_file_name("examples/tutorial"))
+        }
         _ => bail!("usage: cargo xtask tutorial [--prebuilt]"),
     };
     need(&[("curl", "curl")])?;

@@ -13,10 +13,9 @@ use serde_json::Value;
 use self::site::{ENTRIES, FROZEN, Fault, Site, now};
 use crate::bench::table::print;
 use crate::broker::Broker;
-use crate::released::latest_command;
+use crate::released::{LATEST, command_of};
 
-pub const USAGE: &str =
-    "cargo xtask chaos --beat [--times N] [--broker rabbitmq|redis|sqlite] [--again SECONDS]";
+pub const USAGE: &str = "cargo xtask chaos --beat [--times N] [--broker rabbitmq|redis|sqlite] [--again SECONDS] [--released COMMIT]";
 const HEAD: [&str; 8] = [
     "",
     "faults",
@@ -34,15 +33,17 @@ const HEAD: [&str; 8] = [
 /// When the arguments are wrong, or a scheduler does not recover.
 pub fn play(args: &[&str], python: &Path) -> Result<bool> {
     let (mut times, mut brokers, mut limit) = (100, vec!["rabbitmq", "redis", "sqlite"], 10.0);
+    let mut commit = LATEST;
     for pair in args.chunks(2) {
         match pair {
+            ["--released", value] => commit = value,
             ["--times", value] => times = value.parse().context("--times")?,
             ["--again", value] => limit = value.parse().context("--again")?,
             ["--broker", value] if brokers.contains(value) => brokers = vec![value],
             _ => bail!("usage: {USAGE}"),
         }
     }
-    let released = &latest_command()?;
+    let released = &command_of(commit)?;
     let outcomes = thread::scope(|scope| {
         let rounds: Vec<_> = brokers
             .iter()

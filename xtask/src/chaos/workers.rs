@@ -15,10 +15,9 @@ use serde_json::Value;
 use crate::bench::table::print;
 use crate::broker::Broker;
 use crate::cargo::output;
-use crate::released::latest_command;
+use crate::released::{LATEST, command_of};
 
-pub const USAGE: &str =
-    "cargo xtask chaos --workers [--tasks N] [--times N] [--broker rabbitmq|redis|sqlite]";
+pub const USAGE: &str = "cargo xtask chaos --workers [--tasks N] [--times N] [--broker rabbitmq|redis|sqlite] [--released COMMIT]";
 const COUNTS: [&str; 6] = ["starts", "verdicts", "excused", "open", "late failed", "early twice"];
 const READY: Duration = Duration::from_secs(120);
 /// The seconds of a task on average, and the processes of all five workers.
@@ -41,15 +40,17 @@ struct Plan<'a> {
 /// When the arguments are wrong, or a worker does not start.
 pub fn play(args: &[&str], python: &Path) -> Result<bool> {
     let (mut tasks, mut times, mut brokers) = (2000, 50, vec!["rabbitmq", "redis", "sqlite"]);
+    let mut commit = LATEST;
     for pair in args.chunks(2) {
         match pair {
             ["--tasks", value] => tasks = value.parse().context("--tasks")?,
+            ["--released", value] => commit = value,
             ["--times", value] => times = value.parse().context("--times")?,
             ["--broker", value] if brokers.contains(value) => brokers = vec![value],
             _ => bail!("usage: {USAGE}"),
         }
     }
-    let plan = Plan { tasks, times, python, released: &latest_command()? };
+    let plan = Plan { tasks, times, python, released: &command_of(commit)? };
     let rounds = brokers.iter().flat_map(|name| [(*name, true), (name, false)]);
     let outcomes = thread::scope(|scope| {
         let rounds = rounds.filter(|(name, kills)| *kills || *name != "sqlite");

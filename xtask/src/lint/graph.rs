@@ -1,6 +1,7 @@
 //! The packages and who depends on whom, from `cargo metadata`.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 use std::process::Command;
 
 use anyhow::{Context, Result};
@@ -19,6 +20,27 @@ pub struct Package {
     pub normal: BTreeSet<String>,
     /// Ids of what only its tests and examples need.
     pub dev: BTreeSet<String>,
+    /// The targets whose tests cargo runs.
+    pub targets: Vec<Target>,
+}
+
+/// A library, a program or an integration test.
+#[derive(Debug)]
+pub struct Target {
+    pub name: String,
+    /// Cargo's word for it, such as `lib` or `test`.
+    pub kind: String,
+    pub root: PathBuf,
+}
+
+impl Target {
+    fn parse(target: &Value) -> Option<Self> {
+        Some(Target {
+            name: target["name"].as_str()?.to_owned(),
+            kind: target["kind"][0].as_str()?.to_owned(),
+            root: target["src_path"].as_str()?.into(),
+        })
+    }
 }
 
 /// All packages by id.
@@ -64,10 +86,12 @@ impl Graph {
         let mut packages = BTreeMap::new();
         for package in metadata["packages"].as_array()? {
             let text = |key: &str| package[key].as_str().map(str::to_owned);
+            let tested = package["targets"].as_array()?.iter().filter(|target| target["test"] == true);
             let parsed = Package {
                 name: text("name")?,
                 manifest: text("manifest_path")?,
                 member: members.contains(&package["id"].as_str()),
+                targets: tested.map(Target::parse).collect::<Option<_>>()?,
                 ..Package::default()
             };
             packages.insert(text("id")?, parsed);

@@ -11,15 +11,14 @@ use anyhow::{Context, Result, ensure};
 use celeriac_testkit::workspace_root;
 
 use super::build::{COMMITS, checkout, has_ledgers};
-use crate::cargo::{cargo, output, run, succeeds};
+use crate::cargo::{cargo, output, run};
+use crate::setup::semver_checks;
 
 /// Checks each crate.
 ///
 /// # Errors
-/// When cargo-semver-checks is not installed, or after all crates if one of them breaks its users.
+/// When cargo-semver-checks cannot be installed, or after all crates if one of them breaks its users.
 pub fn check() -> Result<()> {
-    let is_installed = succeeds(&mut cargo(["semver-checks", "--version"]));
-    ensure!(is_installed, "this needs cargo-semver-checks: cargo install cargo-semver-checks --locked");
     let current = folder("current");
     describe(workspace_root(), &libraries(workspace_root())?, &current)?;
     let mut broken = Vec::new();
@@ -44,7 +43,8 @@ fn broken_since(commit: &str, current: &Path) -> Result<Vec<String>> {
     let mut broken = Vec::new();
     for library in &libraries {
         // With a new version number, the program would allow what the project does not.
-        let mut compare = cargo(["semver-checks", "--release-type", "minor"]);
+        let mut compare = semver_checks()?;
+        compare.args(["--release-type", "minor"]);
         compare.arg("--baseline-rustdoc").arg(released.join(json_name(library)));
         compare.arg("--current-rustdoc").arg(current.join(json_name(library)));
         eprintln!("\n{library} of {commit}");

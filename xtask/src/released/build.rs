@@ -10,7 +10,7 @@ use celeriac_testkit::workspace_root;
 use crate::cargo::{cargo, run};
 
 /// The last commit that counts as released.
-const LATEST: &str = "57bf8830";
+pub const LATEST: &str = "57bf8830";
 /// All commits that count as released, oldest first.
 pub const COMMITS: [&str; 4] = ["65e53c0", "e0cd147", "961b953", LATEST];
 
@@ -92,10 +92,11 @@ pub fn programs(commit: &str) -> Result<PathBuf> {
     Ok(folder)
 }
 
-/// The command of the last released version.
+/// The command of a released version since 0.2.0.
 ///
 /// # Errors
 /// When it does not compile.
-pub fn latest_command() -> Result<PathBuf> {
-    Ok(programs(LATEST)?.join(CELERIAC))
+pub fn command_of(commit: &str) -> Result<PathBuf> {
+    ensure!(has_ledgers(commit), "{commit} is older than 0.2.0");
+    Ok(programs(commit)?.join(CELERIAC))
 }

@@ -1,0 +1,68 @@
+//! The steps of `verify`. Those that use the build of `.ci/run` come first, and those that take hours last.
+
+/// Tasks of `cargo xtask` that have one outcome and one log.
+pub struct Step {
+    pub name: &'static str,
+    pub purpose: &'static str,
+    /// Spaces separate the arguments.
+    pub commands: &'static [&'static str],
+    pub variables: &'static [(&'static str, &'static str)],
+}
+
+pub const STEPS: &[Step] = &[
+    Step::new("tests", "the tests of the tier long", &["test --long"]),
+    Step::new("snippets", "the snippets of the manual, and the requests of the Rust tutorial", &["snippets", "tutorial --prebuilt"]),
+    Step::new("wheel", "what pip installs", &["wheel --debug"]),
+    Step::new("browser", "the monitor in Chromium, behind nginx, and its alerts", &["browser"]),
+    Step::new("parity", "each situation on Celery's worker and on ours", &["parity", "parity --only results --without-fast-paths"]),
+    Step::new(
+        "chaos",
+        "the faults that lose most if something is wrong, with time for a slow machine",
+        &[
+            "chaos --tasks 1000 --times 2 --only worker-killed,disconnected,broker-killed --again 40",
+            "chaos --limits --tasks 1000 --times 1 --broker rabbitmq --again 60",
+            "chaos --beat --times 8 --again 50",
+        ],
+    ),
+    Step::new(
+        "newest-versions",
+        "clusters and unchanged apps with the newest Celery and RabbitMQ",
+        &[
+            "test -E package(celeriac-amqp)&kind(test)",
+            "test --python",
+            "test cluster:: countdown:: hosted::features hosted::frameworks redis::chords report:: check:: \
+             nodes_and_their_options results_messages_and_log_lines messages_are_those_of_celery \
+             versions_and_apps_silence a_class_with_a_file",
+        ],
+    )
+    .with(&[("CELERIAC_TEST_CELERY", "5.7.0"), ("CELERIAC_TEST_RABBITMQ", "4")]),
+    Step::new(
+        "oldest-version",
+        "unchanged apps with the oldest Celery",
+        &["test hosted::features hosted::frameworks results_messages_and_log_lines messages_are_those_of_celery \
+           a_class_with_a_file"],
+    )
+    .with(&[("CELERIAC_TEST_CELERY", "5.3.6")]),
+    Step::new("tutorial", "the Rust tutorial in a new project that depends on the last commit", &["tutorial"]),
+    Step::new("neighbours", "the crate beside others that link native libraries", &["neighbours"]),
+    Step::new("clouds", "SQS and Pub/Sub on their emulators", &["test --clouds"]),
+    Step::new("rustdoc", "the API documentation and its tests", &["check --rustdoc", "test --doc"]),
+    Step::new("released-api", "the API of each library against the releases", &["released --api"]),
+    Step::new("released-cluster", "workers and schedulers beside those of each release", &["released --cluster"]),
+    // The step `browser` runs its own, and the macros ignore only what is written for another compiler.
+    Step::new("ignored", "the tests that are marked `ignore`", &["test --run-ignored=only -E !test(a_browser)&!package(celeriac-macro-errors)"]),
+    Step::new("chaos-faults", "every fault ten times, on RabbitMQ and Redis", &["chaos --minutes 300"]),
+    Step::new("chaos-cluster", "kills and partitions in a cluster of RabbitMQ", &["chaos --minutes 300 --broker rabbitmq-cluster"]),
+    Step::new("chaos-features", "long runs for dead workers, limits and schedulers, beside 0.2.0", &["chaos --workers --released 961b953", "chaos --limits", "chaos --beat --released 961b953"]),
+    Step::new("kills", "workers that are killed 100 times under load", &["kills --rounds 100"]),
+];
+
+impl Step {
+    const fn new(name: &'static str, purpose: &'static str, commands: &'static [&'static str]) -> Self {
+        Step { name, purpose, commands, variables: &[] }
+    }
+
+    const fn with(self, variables: &'static [(&'static str, &'static str)]) -> Self {
+        Step { variables, ..self }
+    }
+}
