@@ -19,8 +19,6 @@ concurrency:
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 env:
-  CARGO_INCREMENTAL: "0"
-  CARGO_PROFILE_DEV_DEBUG: none
   # Pinned, because each new version brings new lints.
   RUSTUP_TOOLCHAIN: "1.95.0"
 
@@ -31,16 +29,14 @@ defaults:
 jobs:
   test:
     runs-on: ubuntu-24.04
-    timeout-minutes: 120
-    # The tests install Debian's packages and bootstrap a Debian for RabbitMQ 4, as root.
+    timeout-minutes: 90
+    # The tests install Debian's packages, as root.
     container:
       image: rust:1.95.0-bookworm
       options: --init --privileged --shm-size 2g
     steps:
       - uses: actions/checkout@v7
         with:
-          # `cargo xtask released` builds earlier commits.
-          fetch-depth: 0
           persist-credentials: false
       - name: Prepare the container
         run: |
