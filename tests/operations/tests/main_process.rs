@@ -174,6 +174,29 @@ sys.exit(3)";
     wait_for_the_end(&project);
 }
 
+#[test]
+fn the_death_of_either_process_ends_the_worker_and_loses_no_task() {
+    for (pool, is_main) in [("prefork", true), ("prefork", false), ("threads", true), ("threads", false)] {
+        let project = project();
+        let options = [&OPTIONS[..], &["-P", pool, "--prefetch-multiplier", "4"]].concat();
+        let worker = project.worker(Program::Celeriac, &options);
+        run(
+            &project,
+            "early.apply_async(task_id='early'); late.apply_async(task_id='late'); next_note(); next_note()",
+        );
+        run(&project, "price.apply_async(task_id='waiting')");
+        worker.wait_for_line("proj.price[waiting] received", DEADLINE);
+        kill("-KILL", &[if is_main { worker.id().to_string() } else { messenger(&project) }]);
+        assert!(!worker.wait(DEADLINE).success());
+        wait_for_the_end(&project);
+        project.dir.write("go", "");
+        let worker = project.worker(Program::Celeriac, &options);
+        let results = "print([app.AsyncResult(id).get(PATIENCE) for id in ('late', 'waiting')])";
+        assert_eq!(run(&project, results), "['done', 'old']", "{pool} {is_main}");
+        assert!(!worker.log().contains("early[early] succeeded"), "{pool} {is_main}: {}", worker.log());
+    }
+}
+
 mod ci {
     use super::*;
 
@@ -199,30 +222,6 @@ mod ci {
             worker.signal(Signal::TERM);
             assert!(worker.wait(DEADLINE).success(), "{}", worker.log());
             assert!(processes(&project).is_empty());
-        }
-    }
-
-    #[test]
-    fn the_death_of_either_process_ends_the_worker_and_loses_no_task() {
-        for (pool, is_main) in [("prefork", true), ("prefork", false), ("threads", true), ("threads", false)]
-        {
-            let project = project();
-            let options = [&OPTIONS[..], &["-P", pool, "--prefetch-multiplier", "4"]].concat();
-            let worker = project.worker(Program::Celeriac, &options);
-            run(
-                &project,
-                "early.apply_async(task_id='early'); late.apply_async(task_id='late'); next_note(); next_note()",
-            );
-            run(&project, "price.apply_async(task_id='waiting')");
-            worker.wait_for_line("proj.price[waiting] received", DEADLINE);
-            kill("-KILL", &[if is_main { worker.id().to_string() } else { messenger(&project) }]);
-            assert!(!worker.wait(DEADLINE).success());
-            wait_for_the_end(&project);
-            project.dir.write("go", "");
-            let worker = project.worker(Program::Celeriac, &options);
-            let results = "print([app.AsyncResult(id).get(PATIENCE) for id in ('late', 'waiting')])";
-            assert_eq!(run(&project, results), "['done', 'old']", "{pool} {is_main}");
-            assert!(!worker.log().contains("early[early] succeeded"), "{pool} {is_main}: {}", worker.log());
         }
     }
 }

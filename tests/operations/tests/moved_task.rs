@@ -188,6 +188,57 @@ fn the_options_of_sqlalchemy_reach_the_url() {
     assert!(file.contains("/shop?sslmode=verify-full"), "{file}");
 }
 
+/// The steps of `docs/guides/move-a-task.md`.
+#[test]
+fn a_task_of_a_django_project_moves_to_rust_and_back() {
+    let (server, database) = (postgres(), postgres().fresh_django_database());
+    let url = server.url(&database);
+    let (user, password) = url.split(['/', '@']).nth(2).unwrap().split_once(':').unwrap();
+    let mut project = Project::at("", redis().fresh_url(), String::new())
+        .with("PGHOST", "127.0.0.1")
+        .with("PGPORT", server.port().to_string())
+        .with("PGDATABASE", &database)
+        .with("PGUSER", user)
+        .with("PGPASSWORD", password);
+    project.app = "catalog";
+    output(project.any_command("cp").arg("-r").arg(workspace_root().join("examples/catalog/.")).arg("."));
+    let search = || {
+        let found = output(project.any_command("python").args(["duplicates.py", "60"]));
+        let workers = "WITH gone AS (DELETE FROM django_celery_results_taskresult RETURNING *) \
+                       SELECT worker, count(*) FROM gone WHERE task_name LIKE '%similar' AND status = 'SUCCESS' GROUP BY 1";
+        (
+            found.split(' ').next().unwrap().parse::<u32>().unwrap(),
+            server.sql(&database, workers).trim().to_owned(),
+        )
+    };
+    let python = || project.worker(Program::Celeriac, &["-n", "python@test", "-c", "2", "--without-mingle"]);
+
+    let worker = python();
+    let (duplicates, ran) = search();
+    assert!(duplicates > 0 && ran == "python@test|8", "{duplicates} {ran}");
+    stop(&worker);
+
+    let settings = std::fs::read_to_string(project.folder.join("catalog/settings.py")).unwrap();
+    let route = r#"CELERY_TASK_ROUTES = {"catalog.tasks.similar": {"queue": "rust"}}"#;
+    project.dir.write("catalog/settings.py", format!("{settings}{route}\n"));
+    assert!(!export(&project).stderr.contains("Not exported"));
+    let mut command = project.any_command(example_bin("catalog"));
+    command.args("--config celeriac.json worker -l info -n rust@test".split(' '));
+    let (rust, worker) = (start(command.env("CELERIAC_RESULT_PASSWORD", password), " ready."), python());
+    assert_eq!(search(), (duplicates, "rust@test|8".to_owned()));
+
+    stop(&rust);
+    output(&project.line(Program::Celeriac, "control add_consumer rust -d python@test -t 60"));
+    assert_eq!(search(), (duplicates, "python@test|8".to_owned()));
+    project.python(TWICE);
+    stop(&worker);
+
+    project.dir.write("catalog/settings.py", settings);
+    let worker = python();
+    assert_eq!(search(), (duplicates, "python@test|8".to_owned()));
+    stop(&worker);
+}
+
 mod ci {
     use super::*;
 
@@ -211,58 +262,6 @@ mod ci {
         }
         stop(&python);
         runtime.shutdown_background();
-    }
-
-    /// The steps of `docs/guides/move-a-task.md`.
-    #[test]
-    fn a_task_of_a_django_project_moves_to_rust_and_back() {
-        let (server, database) = (postgres(), postgres().fresh_django_database());
-        let url = server.url(&database);
-        let (user, password) = url.split(['/', '@']).nth(2).unwrap().split_once(':').unwrap();
-        let mut project = Project::at("", redis().fresh_url(), String::new())
-            .with("PGHOST", "127.0.0.1")
-            .with("PGPORT", server.port().to_string())
-            .with("PGDATABASE", &database)
-            .with("PGUSER", user)
-            .with("PGPASSWORD", password);
-        project.app = "catalog";
-        output(project.any_command("cp").arg("-r").arg(workspace_root().join("examples/catalog/.")).arg("."));
-        let search = || {
-            let found = output(project.any_command("python").args(["duplicates.py", "60"]));
-            let workers = "WITH gone AS (DELETE FROM django_celery_results_taskresult RETURNING *) \
-                           SELECT worker, count(*) FROM gone WHERE task_name LIKE '%similar' AND status = 'SUCCESS' GROUP BY 1";
-            (
-                found.split(' ').next().unwrap().parse::<u32>().unwrap(),
-                server.sql(&database, workers).trim().to_owned(),
-            )
-        };
-        let python =
-            || project.worker(Program::Celeriac, &["-n", "python@test", "-c", "2", "--without-mingle"]);
-
-        let worker = python();
-        let (duplicates, ran) = search();
-        assert!(duplicates > 0 && ran == "python@test|8", "{duplicates} {ran}");
-        stop(&worker);
-
-        let settings = std::fs::read_to_string(project.folder.join("catalog/settings.py")).unwrap();
-        let route = r#"CELERY_TASK_ROUTES = {"catalog.tasks.similar": {"queue": "rust"}}"#;
-        project.dir.write("catalog/settings.py", format!("{settings}{route}\n"));
-        assert!(!export(&project).stderr.contains("Not exported"));
-        let mut command = project.any_command(example_bin("catalog"));
-        command.args("--config celeriac.json worker -l info -n rust@test".split(' '));
-        let (rust, worker) = (start(command.env("CELERIAC_RESULT_PASSWORD", password), " ready."), python());
-        assert_eq!(search(), (duplicates, "rust@test|8".to_owned()));
-
-        stop(&rust);
-        output(&project.line(Program::Celeriac, "control add_consumer rust -d python@test -t 60"));
-        assert_eq!(search(), (duplicates, "python@test|8".to_owned()));
-        project.python(TWICE);
-        stop(&worker);
-
-        project.dir.write("catalog/settings.py", settings);
-        let worker = python();
-        assert_eq!(search(), (duplicates, "python@test|8".to_owned()));
-        stop(&worker);
     }
 
     #[test]
