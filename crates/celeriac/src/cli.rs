@@ -149,12 +149,17 @@ fn execute(app: App, parsed: Parsed) -> Result<ExitCode, Error> {
         }
         return Ok(ExitCode::SUCCESS);
     }
-    let builder = overrides::global(AppBuilder::from(&app), &global)?;
+    let mut builder = overrides::global(AppBuilder::from(&app), &global)?;
     if let Command::Worker(worker) = command {
         return worker::run(builder, &global, &options, &worker.settings);
     }
     if let Command::Beat(beat) = command {
         return beat::run(builder, beat, global.flag("no-color"));
+    }
+    // The environment of a Python app may name a store that only Python can open.
+    let uses_results = matches!(command, Command::Call(_) | Command::Result(_) | Command::Graph { .. });
+    if !uses_results && global.value::<String>("result-backend").is_none() {
+        builder = builder.result_backend("disabled://");
     }
     let app = builder.build()?;
     runtime::client()?.block_on(async {
