@@ -150,6 +150,8 @@ async fn no_evicted_key_makes_redis_hang() {
     let redis = Redis::start();
     for evicted in ["groups", "lanes", "sources", "clock", "entry:a2", "lane:a", "holders:a", "leases"] {
         redis.cli(&["FLUSHALL"]);
+        // The store is a day old.
+        redis.cli(&["HSET", "celeriac.limits.clock", "version", "1", "time", "86400", "lease", "86400"]);
         let mut worker = Worker::new(&Store::new(&redis.url(0)).unwrap(), 2, 0);
         worker.send("a1 a2 b1 b2 b3 b4").await;
         worker.take(1).await;

@@ -45,6 +45,12 @@ local clock = call('HMGET', CLOCK, 'version', 'wall', 'time', 'lease', 'serial')
 if clock[1] and tonumber(clock[1]) > C.version then
   return redis.error_reply('ERR a newer version of celeriac has written these keys')
 end
+-- If Redis has evicted it, it goes on from the latest times in other keys. From 0, tasks would wait for the store's age.
+if not clock[1] then
+  local function latest(key) return tonumber(call('ZRANGE', P .. key, -1, -1, 'WITHSCORES')[2]) or 0 end
+  clock[3], clock[4] = latest('stored'), math.max(0, latest('leases') - C.lease)
+  for _, source in ipairs(call('HKEYS', P .. 'sources')) do clock[3] = math.max(clock[3], latest('ready:' .. source)) end
+end
 local time = call('TIME')
 local wall = time[1] + time[2] / 1e6
 local step = math.max(0, wall - (tonumber(clock[2]) or wall))
