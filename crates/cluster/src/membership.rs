@@ -48,8 +48,10 @@
 //!   a second watcher the leader reports its own departure.
 //! - **the leader dies**: the second watcher misses its heartbeats, takes over, and declares it lost, as soon as
 //!   any other member would be.
-//! - **leader and second watcher die together**: the followers miss the beats for 6 s. Then they look for the
-//!   leader one after the other, in the order of the roster, and the first one that finds none begins a new term.
+//! - **leader and second watcher die together**: when the beat is overdue, one follower listens to all heartbeats
+//!   and calls the roll. After 6 s without a beat it looks for the leader, and begins a new term if it finds none;
+//!   the others would follow in the order of the roster. Members that gave no sign of life are lost 4 s after the
+//!   call, and less than 10 s after their death.
 //! - **a new leader knows less than the one before**: callbacks and logs hear of absent members only after
 //!   the new leader had 6.5 s to hear them ([`notification_log`]).
 //! - **the connection is lost**: roster, number and term remain. A worker that led waits for beats like the
@@ -77,7 +79,7 @@
 //! |---|---|
 //! | [`failure_detector`] | when a member is lost: `SUSPICION_TIMEOUT` and `lost_members` |
 //! | [`leadership`], [`role`] | the transitions between leader and follower |
-//! | [`follower`] | when a leader is silent, and whose turn it is to replace it |
+//! | [`follower`] | when a leader is silent, who calls the roll, and whose turn it is to replace it |
 //! | [`leader`] | beats, changes in batches, watchers, answers to requests |
 //! | [`terms`] | which beats are accepted |
 //! | [`members`], [`roster`] | the members, and how changes apply |

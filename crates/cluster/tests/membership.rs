@@ -12,6 +12,7 @@ mod elections;
 mod failover;
 mod faults;
 mod hostile;
+mod joint;
 mod large;
 mod life;
 mod mixed;

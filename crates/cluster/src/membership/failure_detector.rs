@@ -5,6 +5,8 @@
 //! [`FailureDetector::lost_members`]. (Workers with classic gossip decide for themselves, in
 //! `Members::remove_dead` of `gossip/members.rs`.)
 //!
+//! A worker that replaces all watchers has no such records. It goes by its roll call ([`Attendance`]).
+//!
 //! Nobody concludes from a silence that it may have caused itself:
 //! - A watcher judges others only while its own heartbeat comes back through the same queue in time
 //!   ([`EchoMonitor`]).
@@ -17,6 +19,7 @@
 //! sender's newest `worker-online` or `worker-offline` is therefore ignored, and replayed heartbeats can add
 //! a member but never extend a deadline.
 
+mod attendance;
 mod duplicates;
 mod echo;
 mod offline_log;
@@ -34,6 +37,7 @@ use super::roster::Roster;
 use crate::heart::INTERVAL;
 use crate::reconnect_grace::ReconnectGrace;
 use crate::state::Drift;
+use attendance::Attendance;
 use duplicates::DuplicateHostnames;
 use echo::{EchoMonitor, Health};
 use offline_log::OfflineLog;
@@ -68,6 +72,7 @@ pub(super) struct FailureDetector {
     claimed: f64,
     /// When this worker last learned that a member is gone.
     last_departure: f64,
+    attendance: Attendance,
     offline: OfflineLog,
     duplicates: DuplicateHostnames,
     /// The hostnames whose clock drift was reported.
@@ -110,12 +115,14 @@ impl FailureDetector {
     /// The events of all workers no longer arrive.
     pub(super) fn stop(&mut self) {
         self.echo.stop();
+        self.attendance.end();
         self.members = HashMap::new();
     }
 
     /// Starts all deadlines again: nobody has been silent for longer than since now.
     pub(super) fn restart(&mut self, now: f64) {
         self.silent_since = now;
+        self.attendance.end();
     }
 
     /// This worker is connected again after `away` seconds. Others may still be reconnecting.
@@ -133,7 +140,7 @@ impl FailureDetector {
             |member: &Member| self.reconnect_grace.is_running(now) && !self.has_heard(&member.hostname);
         let is_lost = |member: &&Arc<Member>| {
             member.hostname != cx.local.hostname
-                && self.is_silent(member, now)
+                && (self.is_silent(member, now) || self.attendance.is_absent(member, &self.echo, now))
                 && !may_be_reconnecting(member)
         };
         roster.iter().filter(is_lost).cloned().collect()
@@ -166,9 +173,14 @@ impl FailureDetector {
     /// Whether this worker receives its own heartbeats well enough to judge others. After a gap, others'
     /// heartbeats may be missing as well, so that all deadlines start again.
     fn can_judge(&mut self, cx: &Context<'_>) -> bool {
-        match self.echo.check(cx.local.heartbeat_interval(), cx.now.steady) {
+        let (interval, now) = (cx.local.heartbeat_interval(), cx.now.steady);
+        if self.echo.is_overdue(interval, now) {
+            self.attendance.end();
+        }
+        match self.echo.check(interval, now) {
             Health::Deaf => return false,
-            Health::Recovered => self.restart(cx.now.steady),
+            // The wait for the first echo is such a gap too, but does not end a roll call.
+            Health::Recovered => self.silent_since = now,
             Health::Good => {}
         }
         true
@@ -187,7 +199,7 @@ impl FailureDetector {
         }
         if self.echo.on_echo(event.timestamp, cx.now) {
             // Everything before the first echo may have been a replay.
-            self.restart(cx.now.steady);
+            self.silent_since = cx.now.steady;
         }
         true
     }
@@ -204,6 +216,9 @@ impl FailureDetector {
         let Some(sender) = Member::from_event(event) else { return Observation::Unchanged };
         if self.offline.is_before(event, sender.incarnation) {
             return Observation::Unchanged;
+        }
+        if self.may_be_recent(event, cx.now) {
+            self.attendance.excuse(&event.hostname);
         }
         let Some(known) = roster.member(&event.hostname).cloned() else {
             let is_new = is_leader && !self.is_outdated(event, &sender, roster, cx.now);
@@ -361,6 +376,7 @@ impl FailureDetector {
 
     fn forget(&mut self, hostname: &str) {
         self.members.remove(hostname);
+        self.attendance.excuse(hostname);
         self.drifted.remove(hostname);
     }
 }

@@ -1,8 +1,10 @@
 //! A worker that follows a leader, or looks for one.
 //!
 //! A follower compares its roster with each beat and asks for a snapshot when it missed a change. When the
-//! beats stop, it looks for the leader and takes its place if there is none (see `takeover.rs`).
+//! beats stop, it looks for the leader and takes its place if there is none (see `takeover.rs`). Shortly
+//! before, one follower begins to find out who is alive (see `roll_call.rs`).
 
+mod roll_call;
 mod search;
 mod takeover;
 
@@ -18,6 +20,7 @@ use super::random::Random;
 use super::roster::Roster;
 use super::terms::Terms;
 use crate::node_id::NodeId;
+use roll_call::RollCall;
 use search::{Search, Step};
 
 /// A leader is silent after this many of its beat intervals without a beat.
@@ -40,6 +43,7 @@ pub(super) struct Follower {
     /// Seconds between the leader's beats.
     interval: f64,
     search: Search,
+    roll_call: RollCall,
     /// When to ask for a snapshot.
     snapshot_due: Option<f64>,
     /// Until then the leader is new: members that its roster lacks are not reported as gone.
@@ -68,6 +72,7 @@ impl Follower {
             last_beat: now,
             interval,
             search: Search::new(now),
+            roll_call: RollCall::default(),
             snapshot_due: None,
             hold: 0.0,
             had_certain_leader: false,
@@ -77,23 +82,29 @@ impl Follower {
 
     /// Starts the leader's deadline again. A worker that has never had a leader looks for one at once.
     pub(super) fn restart(&mut self, now: f64, is_first: bool) {
-        self.last_beat = now;
+        self.expect_beat(now);
         self.search.set(if is_first { Step::Waiting(now) } else { Step::Idle });
     }
 
     /// The broker accepts messages again: beats may have waited. A probe that is under way has its own
     /// deadline.
     pub(super) fn on_unblocked(&mut self, now: f64) {
-        self.last_beat = now;
+        self.expect_beat(now);
         if matches!(self.search.step(), Step::Waiting(_)) && self.leader.is_some() {
             self.search.set(Step::Idle);
         }
     }
 
-    /// When [`Follower::look_for_leader`] or [`Follower::ask_for_snapshot`] is due. A worker that is leaving
-    /// looks for no leader.
+    /// The wait for the next beat begins.
+    fn expect_beat(&mut self, now: f64) {
+        self.last_beat = now;
+        self.roll_call = RollCall::default();
+    }
+
+    /// When [`Follower::look_for_leader`], [`Follower::call_roll`] or [`Follower::ask_for_snapshot`] is due. A
+    /// worker that is leaving looks for no leader.
     pub(super) fn next_timeout(&self, is_leaving: bool) -> f64 {
-        let search = if is_leaving { f64::MAX } else { self.search_timeout() };
+        let search = if is_leaving { f64::MAX } else { self.search_timeout().min(self.roll_call_timeout()) };
         [self.snapshot_due, self.check_due].into_iter().flatten().fold(search, f64::min)
     }
 
@@ -179,7 +190,7 @@ impl Follower {
             sure: beat.sure,
             watchers: beat.watchers.clone(),
         });
-        self.last_beat = now;
+        self.expect_beat(now);
         self.interval = beat.interval;
         self.had_certain_leader |= beat.sure;
         self.search.set(Step::Idle);
@@ -244,6 +255,7 @@ impl Follower {
         if members.roster.hostname(change.node).is_none() {
             // The leader has announced that it stops: nobody needs to wait for its silence.
             self.last_beat = now - self.interval * LEADER_TIMEOUT - EPSILON;
+            self.roll_call.skip();
             self.snapshot_due = None;
         }
         Ok(())

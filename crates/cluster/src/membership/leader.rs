@@ -125,7 +125,7 @@ impl Leader {
     ) {
         let now = cx.now.steady;
         if self.check_due <= now {
-            self.check_due = now + CHECK_INTERVAL;
+            self.check_due = now + members.detector.check_interval(now);
             self.remove_lost(members, cx);
             self.greet(members, cx);
         }

@@ -157,6 +157,7 @@ impl Leadership {
             self.step_down(cx);
         }
         self.terms.follow(beat.term);
+        members.detector.end_roll_call();
         if is_new_leader {
             members.hold_reports(cx);
         }
@@ -217,7 +218,11 @@ impl Leadership {
         follower.ask_for_snapshot(&mut self.random, cx);
         follower.watch_leader(members, cx);
         revocations.tick(follower.leader_key(), cx);
+        let calls = follower.call_roll(members, cx);
         let claims = follower.look_for_leader(members, &self.terms, &mut self.random, cx);
+        if calls {
+            self.subscribe(Subscriptions { events: true, ..self.subscriptions }, members, cx);
+        }
         if claims {
             self.claim(members, revocations, cx);
         }
@@ -328,14 +333,15 @@ impl Leadership {
         }
     }
 
-    /// A request for the roster.
-    pub(super) fn on_ask(&mut self, node: NodeId, members: &Members, cx: &mut Context<'_>) {
+    /// A request for the roster, or the answer to a roll call.
+    pub(super) fn on_ask(&mut self, node: NodeId, members: &mut Members, cx: &mut Context<'_>) {
+        members.detector.on_answer(node, &members.roster);
         if let Role::Leader(leader) = &mut self.role {
             leader.on_ask(node, members, &self.terms, cx);
         }
     }
 
-    /// The question whether there is a leader.
+    /// The question whether there is a leader. To a follower it is a part of a roll call.
     pub(super) fn on_probe(
         &mut self,
         node: NodeId,
@@ -343,10 +349,12 @@ impl Leadership {
         revocations: &mut RevocationSync,
         cx: &mut Context<'_>,
     ) {
-        if let Role::Leader(leader) = &mut self.role
-            && members.detector.hears_itself(cx)
-        {
-            leader.beat(Key::Node(node), members, &mut self.terms, revocations, cx);
+        match &mut self.role {
+            Role::Follower(follower) => follower.on_probe(node, members, &mut self.random, cx),
+            Role::Leader(leader) if members.detector.hears_itself(cx) => {
+                leader.beat(Key::Node(node), members, &mut self.terms, revocations, cx);
+            }
+            Role::Leader(_) => {}
         }
     }
 

@@ -11,6 +11,7 @@
 //! | `snapshot` | `node.<id>` | a leader that yields → the winner | the same |
 //! | `ask` | `node.<id>` | any → leader | request for a snapshot |
 //! | `probe` | `lead`, mandatory | any → leader | question whether there is a leader; the answer is a beat |
+//! | `probe` | `node.<id>`, then `all.change` | follower → itself, then all | roll call when a beat is overdue; followers answer with `ask` |
 //! | `compare` | `node.<id>`; `lead`, `watchers` at the start | any → leader or watcher | digests of the sender's revocations, by bucket |
 //! | `revokes` | `node.<id>`; `all.change` when many ask | leader or watcher → the worker that asked | the revocations of buckets that differ, in pages |
 //! | `delta` | `node.<id>`, `lead`; `all.change` | any → leader; leader → all | revocations that the receiver did not know |
@@ -77,12 +78,12 @@ pub enum Message {
     Change(Change),
     /// The whole roster.
     Snapshot(Snapshot),
-    /// A request for a [`Snapshot`].
+    /// A request for a [`Snapshot`], or the answer to a roll call.
     Ask {
         /// The sender.
         node: NodeId,
     },
-    /// The question whether there is a leader.
+    /// The question whether there is a leader. Sent to all, it is a roll call.
     Probe {
         /// The sender.
         node: NodeId,

@@ -24,6 +24,8 @@ pub struct Sim {
     pub now: f64,
     pub random: Random,
     pub faults: Faults,
+    /// Until then the broker routes nothing.
+    pub stalled_until: f64,
     pub processes: Vec<Process>,
     pub settings: Settings,
     pub count: Count,
@@ -135,6 +137,7 @@ impl Sim {
             now: 0.0,
             random: Random::new(seed),
             faults,
+            stalled_until: 0.0,
             processes: Vec::new(),
             settings: Settings { watchers: 2, beat: 5.0, heartbeat: 2.0 },
             count: Count::default(),
@@ -250,6 +253,7 @@ impl Sim {
             What::Start(_) => {}
             What::Tick(process) => self.tick(process),
             What::Heart(process) => self.heart(process),
+            What::Arrive { .. } if self.now < self.stalled_until => self.at(self.stalled_until, what),
             What::Arrive { from, parcel, mandatory } => self.arrive(from, parcel, mandatory),
             What::Deliver { to, session, parcel } => self.deliver(to, session, parcel),
             What::Confirm { to, session, returned } => self.confirm(to, session, returned),

@@ -73,8 +73,22 @@ impl EchoMonitor {
 
     /// Whether the own heartbeats come back in time for a leader. Before it listens nothing can come back.
     pub(super) fn can_lead(&self, interval: f64, now: f64) -> bool {
-        let Some(since) = self.since else { return true };
-        now - self.sent.unwrap_or(since.steady) <= interval + LEAD_MAX_DELAY
+        self.silence(now) <= interval + LEAD_MAX_DELAY
+    }
+
+    /// Whether an own heartbeat should have come back by now, and has not.
+    pub(super) fn is_overdue(&self, interval: f64, now: f64) -> bool {
+        self.silence(now) > interval + JUDGE_MAX_DELAY
+    }
+
+    /// The age of the last heartbeat that came back, or else that of the subscription.
+    fn silence(&self, now: f64) -> f64 {
+        self.since().map_or(0.0, |since| now - self.sent.unwrap_or(since))
+    }
+
+    /// When the subscription became active.
+    pub(super) fn since(&self) -> Option<f64> {
+        self.since.map(|since| since.steady)
     }
 
     pub(super) fn is_listening(&self) -> bool {

@@ -9,6 +9,7 @@ use crate::membership::failure_detector::CHECK_INTERVAL;
 use crate::membership::members::Members;
 use crate::membership::random::Random;
 use crate::membership::terms::Terms;
+use crate::node_id::NodeId;
 
 /// The longest delay before a worker that found no leader at its start asks again, in seconds.
 const MAX_BACKOFF: f64 = 3.0;
@@ -112,19 +113,34 @@ impl Follower {
         false
     }
 
+    /// This worker calls the roll so late that it is waiting for its turn already.
+    pub(super) fn advance_turn(&mut self, now: f64) {
+        if let Step::Waiting(until) = self.search.step() {
+            self.search.set(Step::Waiting(until.min(now + RANK_DELAY * self.successors().len() as f64)));
+        }
+    }
+
+    /// The watchers beside the leader.
+    fn successors(&self) -> &[NodeId] {
+        self.leader.as_ref().and_then(|leader| leader.watchers.get(1..)).unwrap_or_default()
+    }
+
     /// Seconds until it is our turn to look for a silent leader. The watchers go first, because they know who
-    /// is alive, then the first ranks of the roster, one after the other. The many others must not come all at
-    /// once when these do not, nor before a slow broker has told so many workers who leads.
+    /// is alive, then the worker that calls the roll, then the first ranks of the roster, one after the other.
+    /// The many others must not come all at once when these do not, nor before a slow broker has told so many
+    /// workers who leads.
     fn search_delay(&self, members: &Members, random: &mut Random, cx: &Context<'_>) -> f64 {
         let roster = &members.roster;
         let silent = self.leader.as_ref().map(|leader| leader.node);
         let size = roster.len() as f64;
         let last = 2.0 + (size / 200.0).min(4.0) + random.below((size / 50.0).max(2.0));
-        let watchers = self.leader.as_ref().and_then(|leader| leader.watchers.get(1..)).unwrap_or_default();
+        let watchers = self.successors();
         match roster.member(&cx.local.hostname) {
             Some(_) if members.can_watch(cx) => {
                 let rank = watchers.iter().position(|node| *node == cx.local.id());
-                let rank = rank.unwrap_or_else(|| watchers.len() + roster.rank(&cx.local.hostname, silent));
+                let rank = rank.or(self.roll_call.is_ours().then_some(watchers.len()));
+                let before = watchers.len() + usize::from(self.roll_call.is_anothers());
+                let rank = rank.unwrap_or_else(|| before + roster.rank(&cx.local.hostname, silent));
                 last.min(RANK_DELAY * rank as f64)
             }
             Some(_) => last,

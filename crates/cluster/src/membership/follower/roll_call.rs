@@ -1,0 +1,133 @@
+//! The roll call: when a beat is overdue, one follower begins to find out who is alive.
+//!
+//! All watchers may have died with the leader. A successor that began to listen only after its takeover would
+//! report them too late, so a follower listens from the moment that the beat is overdue. That changes nothing
+//! in the cluster, and the next beat ends it.
+//!
+//! | step | ends when | next step |
+//! |---|---|---|
+//! | idle | the beat is overdue: the follower sends a `probe` to itself | testing |
+//! | testing | the probe comes back, so that no beat is waiting in the mailbox | waiting |
+//! | waiting | its random delay is over: it listens to all heartbeats, and sends a `probe` to all | calling |
+//! | idle, testing, waiting | another follower calls first | passed |
+//!
+//! The others answer a call with `ask`. Both messages exist in all versions, whose followers ignore them.
+//! The caller is the first after the watchers to replace the leader.
+
+use super::Follower;
+use crate::membership::context::Context;
+use crate::membership::members::Members;
+use crate::membership::message::{Key, Message};
+use crate::membership::random::Random;
+use crate::node_id::NodeId;
+
+/// A beat is overdue after this many of the leader's intervals.
+const OVERDUE: f64 = 1.05;
+/// The longest delay before a call on a fast broker, in seconds.
+const MAX_DELAY: f64 = 0.4;
+/// On a slow broker it is this many round trips: the first call has to reach the others before they call.
+const ROUND_TRIPS: f64 = 5.0;
+/// The most calls that a follower answers between two beats.
+const MAX_ANSWERS: usize = 8;
+
+/// A follower's part in the roll call since the last beat.
+#[derive(Debug, Default)]
+pub(super) struct RollCall {
+    step: Step,
+    answers: usize,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq)]
+enum Step {
+    #[default]
+    Idle,
+    /// With the time when the probe was sent.
+    Testing(f64),
+    /// With the time of our call.
+    Waiting(f64),
+    Calling,
+    /// Another follower calls.
+    Passed,
+    /// This worker has no reason to call, or could not lead.
+    Skipped,
+}
+
+impl RollCall {
+    pub(super) fn skip(&mut self) {
+        self.step = Step::Skipped;
+    }
+
+    pub(super) fn is_ours(&self) -> bool {
+        self.step == Step::Calling
+    }
+
+    pub(super) fn is_anothers(&self) -> bool {
+        self.step == Step::Passed
+    }
+}
+
+impl Follower {
+    /// Goes on with the roll call. Returns whether this worker calls now: then it has to listen to all
+    /// heartbeats.
+    pub(in crate::membership) fn call_roll(&mut self, members: &mut Members, cx: &mut Context<'_>) -> bool {
+        let (now, node) = (cx.now.steady, cx.local.id());
+        if self.roll_call_timeout() > now {
+            return false;
+        }
+        if !members.can_watch(cx) || !members.roster.has(&cx.local.hostname, node) {
+            self.roll_call.skip();
+        } else if self.roll_call.step == Step::Idle {
+            self.roll_call.step = Step::Testing(now);
+            cx.send(Key::Node(node), Message::Probe { node });
+        } else if members.detector.begin_roll_call(&members.roster, cx) {
+            self.roll_call.step = Step::Calling;
+            self.advance_turn(now);
+            cx.send(Key::Change, Message::Probe { node });
+            return true;
+        } else {
+            self.roll_call.skip();
+        }
+        false
+    }
+
+    /// Handles a probe: our own that came back, or another follower's call.
+    pub(in crate::membership) fn on_probe(
+        &mut self,
+        node: NodeId,
+        members: &Members,
+        random: &mut Random,
+        cx: &mut Context<'_>,
+    ) {
+        let (now, call) = (cx.now.steady, &mut self.roll_call);
+        // A watcher replaces the leader before any other caller, so it cannot leave the call to one.
+        let is_watching = members.detector.is_listening();
+        if node == cx.local.id() {
+            if let Step::Testing(sent) = call.step {
+                let longest = if is_watching { 0.0 } else { MAX_DELAY.max(ROUND_TRIPS * (now - sent)) };
+                call.step = Step::Waiting(now + longest * late_share(members.roster.len(), random));
+            }
+        } else if call.answers < MAX_ANSWERS && members.roster.hostname(node).is_some() {
+            call.answers += 1;
+            cx.send(Key::Node(node), Message::Ask { node: cx.local.id() });
+            if !is_watching && !call.is_ours() && now - self.last_beat >= self.interval {
+                call.step = Step::Passed;
+            }
+        }
+    }
+
+    /// When [`Follower::call_roll`] is due.
+    pub(super) fn roll_call_timeout(&self) -> f64 {
+        match self.roll_call.step {
+            Step::Idle if self.leader.is_some() => self.last_beat + self.interval * OVERDUE,
+            Step::Waiting(until) => until,
+            _ => f64::MAX,
+        }
+    }
+}
+
+/// A random number from 0 to 1 whose density grows exponentially. However many of `size` members are alive,
+/// few draw a number close to the smallest. Turns by rank would take too long when most are dead.
+fn late_share(size: usize, random: &mut Random) -> f64 {
+    let size = size.max(2) as f64;
+    (1.0 + random.below(size - 1.0)).log(size)
+}
