@@ -81,9 +81,14 @@ fn survivors_that_stall_during_the_takeover_are_not_lost() {
         let mut sim = run.settled(size, Faults::NONE);
         run_past_beat(&mut sim, PHASES[0]);
         kill(&sim.watchers(), &mut sim, DEATHS[run.seed as usize % 2]);
-        sim.run(run.random.between(4.0, 9.0));
-        for place in sim.here() {
-            if run.random.chance(0.5) {
+        sim.run(run.random.between(4.0, 6.0));
+        // The worst moment is just before a heartbeat. Those that listen go on, so that they judge.
+        let mut others = sim.here();
+        others.sort_by(|one, other| sim.processes[*one].heart_at.total_cmp(&sim.processes[*other].heart_at));
+        others.retain(|place| !sim.processes[*place].is_paused);
+        for place in others {
+            sim.run_until(sim.processes[place].heart_at - 0.001);
+            if !sim.processes[place].wanted.events {
                 sim.pause(place, 2.29);
             }
         }
