@@ -44,7 +44,7 @@ pub use poll::eventually;
 pub use port::free_port;
 pub use postgres::{PgBouncer, Postgres};
 pub use process::{Process, Signal};
-pub use proxy::Proxy;
+pub use proxy::{Proxy, ProxyConnection};
 pub use pubsub::Pubsub;
 pub use python::{PYAPP, Python};
 pub use rabbitmq::{RABBITMQ, RabbitMq, RabbitMqCluster, rabbitmq_root};

@@ -3,8 +3,8 @@
 use std::fmt;
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, Shutdown, TcpListener, TcpStream};
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc};
+use std::sync::atomic::{AtomicBool, AtomicU16, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -20,9 +20,35 @@ pub struct Proxy {
 /// Returns what the client gets for some bytes of the server, or `None` to break the connection.
 type Edit = dyn FnMut(&[u8]) -> Option<Vec<u8>> + Send;
 
+/// One connection through a proxy.
+#[derive(Debug)]
+pub struct ProxyConnection {
+    sockets: [TcpStream; 2],
+    is_held: AtomicBool,
+}
+
+impl ProxyConnection {
+    /// Holds back what either side says, and its end too, or lets that pass again.
+    pub fn hold(&self, is_held: bool) {
+        self.is_held.store(is_held, Ordering::Relaxed);
+    }
+
+    /// Breaks it. What was held back is lost.
+    pub fn cut(&self) {
+        self.sockets.iter().for_each(|socket| drop(socket.shutdown(Shutdown::Both)));
+        self.hold(false);
+    }
+
+    fn is_held(&self) -> bool {
+        self.is_held.load(Ordering::Relaxed)
+    }
+}
+
 #[derive(Default)]
 struct Network {
-    sockets: Mutex<Vec<TcpStream>>,
+    /// The server's port; 0 when the proxy is closed.
+    target: AtomicU16,
+    connections: Mutex<Vec<Weak<ProxyConnection>>>,
     edit: Mutex<Option<Box<Edit>>>,
     is_stalled: AtomicBool,
     /// How long answers are on their way.
@@ -30,8 +56,8 @@ struct Network {
 }
 
 impl Network {
-    fn sockets(&self) -> MutexGuard<'_, Vec<TcpStream>> {
-        self.sockets.lock().unwrap_or_else(PoisonError::into_inner)
+    fn connections(&self) -> MutexGuard<'_, Vec<Weak<ProxyConnection>>> {
+        self.connections.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn edit(&self) -> MutexGuard<'_, Option<Box<Edit>>> {
@@ -39,12 +65,14 @@ impl Network {
     }
 
     /// Passes on what one side says, until either side ends.
-    fn pass(&self, mut from: TcpStream, mut to: TcpStream, is_answer: bool) {
+    fn pass(&self, connection: &ProxyConnection, is_answer: bool) {
+        let [near, far] = &connection.sockets;
+        let (mut from, mut to) = if is_answer { (far, near) } else { (near, far) };
         let mut buffer = vec![0; 64 << 10];
         let late =
             (is_answer && !self.delay.is_zero()).then(|| to.try_clone().ok().map(send_later)).flatten();
         while let Ok(count @ 1..) = from.read(&mut buffer) {
-            while self.is_stalled.load(Ordering::Relaxed) {
+            while self.is_stalled.load(Ordering::Relaxed) || connection.is_held() {
                 thread::sleep(LOOK);
             }
             let bytes = buffer.get(..count).unwrap_or_default();
@@ -59,6 +87,9 @@ impl Network {
                 None if to.write_all(bytes).is_err() => break,
                 None => {}
             }
+        }
+        while connection.is_held() {
+            thread::sleep(LOOK);
         }
         let _ = from.shutdown(Shutdown::Both);
         // As on a network, a server gets all that a client has sent before its end.
@@ -109,18 +140,21 @@ impl Proxy {
     fn listen(port: u16, target: u16, network: Network) -> Self {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).expect("a free port");
         let (port, network) = (listener.local_addr().expect("its address").port(), Arc::new(network));
+        network.target.store(target, Ordering::Relaxed);
         let accepting = network.clone();
         thread::spawn(move || {
             for near in listener.incoming().flatten() {
+                let target @ 1.. = accepting.target.load(Ordering::Relaxed) else { return };
                 // While the server is away, the client learns it at once.
                 let Ok(far) = TcpStream::connect((Ipv4Addr::LOCALHOST, target)) else { continue };
                 // Small requests would wait 40 ms for each other.
                 let _ = (near.set_nodelay(true), far.set_nodelay(true));
-                let [Ok(near_too), Ok(far_too)] = [near.try_clone(), far.try_clone()] else { continue };
-                accepting.sockets().extend([near.try_clone(), far.try_clone()].into_iter().flatten());
-                let (up, down) = (accepting.clone(), accepting.clone());
-                thread::spawn(move || up.pass(near, far, false));
-                thread::spawn(move || down.pass(far_too, near_too, true));
+                let connection = Arc::new(ProxyConnection { sockets: [near, far], is_held: false.into() });
+                accepting.connections().push(Arc::downgrade(&connection));
+                for is_answer in [false, true] {
+                    let (network, connection) = (accepting.clone(), connection.clone());
+                    thread::spawn(move || network.pass(&connection, is_answer));
+                }
             }
         });
         Proxy { port, network }
@@ -131,11 +165,26 @@ impl Proxy {
         self.port
     }
 
+    /// The open connections, oldest first.
+    pub fn connections(&self) -> Vec<Arc<ProxyConnection>> {
+        self.network.connections().iter().filter_map(Weak::upgrade).collect()
+    }
+
     /// Breaks all connections; new ones can be made.
     pub fn cut(&self) {
-        for socket in self.network.sockets().drain(..) {
-            let _ = socket.shutdown(Shutdown::Both);
-        }
+        self.connections().iter().for_each(|connection| connection.cut());
+    }
+
+    /// Leads new connections to another port.
+    pub fn redirect(&self, target: u16) {
+        self.network.target.store(target, Ordering::Relaxed);
+    }
+
+    /// Stops listening, which a dropped proxy does not.
+    pub fn close(&self) {
+        self.redirect(0);
+        let _ = TcpStream::connect((Ipv4Addr::LOCALHOST, self.port));
+        self.cut();
     }
 
     /// Replaces the server's bytes by what `edit` returns for them. `None` breaks that connection.

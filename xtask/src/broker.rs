@@ -67,23 +67,30 @@ impl Broker {
         if let Broker::Cloud(cloud) = self { cloud.env(port) } else { Vec::new() }
     }
 
-    /// Ends it in order, and starts it again.
+    /// Ends it in order.
+    pub fn stop(&self) {
+        match self {
+            Broker::RabbitMq(server) => server.stop(),
+            Broker::Redis(server) => server.stop(),
+            Broker::Cloud(_) => unreachable!("an emulator would lose its messages"),
+        }
+    }
+
+    pub fn kill(&self) {
+        match self {
+            Broker::RabbitMq(server) => server.kill(),
+            Broker::Redis(server) => server.kill(),
+            Broker::Cloud(_) => unreachable!("an emulator would lose its messages"),
+        }
+    }
+
+    /// Starts it again, and stops it first if it runs.
     pub fn restart(&self) {
         match self {
             Broker::RabbitMq(server) => server.restart(),
             Broker::Redis(server) => server.restart(),
             Broker::Cloud(_) => unreachable!("an emulator would lose its messages"),
         }
-    }
-
-    /// The same, but it is killed.
-    pub fn kill(&self) {
-        match self {
-            Broker::RabbitMq(server) => server.kill(),
-            Broker::Redis(server) => server.kill(),
-            Broker::Cloud(cloud) => cloud.process().kill(),
-        }
-        self.restart();
     }
 
     /// Has it find that it has no memory left, or that it has enough again.
@@ -97,24 +104,6 @@ impl Broker {
                 drop(server.cli(&["CONFIG", "SET", "maxmemory", if is_full { "1" } else { "0" }]));
             }
             Broker::Cloud(_) => unreachable!("an emulator has no memory limit"),
-        }
-    }
-
-    /// How many tasks are in the queue, those that the worker holds too.
-    pub fn tasks(&self) -> usize {
-        match self {
-            Broker::RabbitMq(server) => {
-                let queues =
-                    server.ctl(&["list_queues", "--quiet", "--no-table-headers", "name", "messages"]);
-                let count = |line: &str| line.strip_prefix("celery\t")?.trim().parse().ok();
-                queues.lines().find_map(count).unwrap_or_default()
-            }
-            Broker::Redis(server) => {
-                let is_task = |lease: &&str| !lease.is_empty() && !lease.contains("celeriac.recovery.");
-                let held = server.cli(&["HVALS", "unacked"]).lines().filter(is_task).count();
-                held + server.cli(&["LLEN", "celery"]).trim().parse::<usize>().unwrap_or_default()
-            }
-            Broker::Cloud(cloud) => cloud.tasks(),
         }
     }
 

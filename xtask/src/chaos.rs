@@ -1,200 +1,120 @@
-//! Has things go wrong while tasks run, and counts from outside which of them are lost or run twice.
+//! Plays deployments with faults, and judges from outside what becomes of their tasks.
+//!
+//! | module | job |
+//! |---|---|
+//! | `plan` | a deployment, drawn from a seed or fixed as a scenario |
+//! | `play` | runs it on real servers, with `app.py` |
+//! | `history` | what its tasks and the driver have noted |
+//! | `judge` | the rules, without I/O |
+//! | `trial` | the replay with Celery's workers, and the report |
+//! | `beat` | faults of schedulers, which run no tasks |
 
 mod beat;
-mod cluster;
-mod fault;
-mod limits;
-mod round;
-mod site;
-mod workers;
+mod history;
+mod judge;
+mod options;
+mod plan;
+mod play;
+mod trial;
 
 use std::path::Path;
 use std::process::ExitCode;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::sync::Mutex;
+use std::{env, panic, thread};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Result, anyhow};
 
-use self::fault::Fault;
-use self::round::{Outcome, Round};
-use crate::bench::table::print;
-use crate::broker::Broker;
+use self::options::Options;
+use self::plan::{Deployment, Program};
+use self::play::Programs;
+use self::trial::{Trial, try_out};
 use crate::cloud::Cloud;
+use crate::released::command_of;
 use crate::setup::setup;
 use crate::test::{build, build_with_clouds};
 
-const USAGE: &str = "usage: cargo xtask chaos [--minutes N] [--tasks N] [--times N] [--seed N] [--only FAULT,...] \
-                     [--broker rabbitmq|rabbitmq-cluster|redis|pubsub|sqs] [--again SECONDS] [--delay MICROSECONDS]";
-const HEAD: [&str; 9] = [
-    "",
-    "faults",
-    "late lost",
-    "early twice",
-    "early lost",
-    "late twice",
-    "results lost: early, late, chains, chords",
-    "again after",
-    "MiB: first, half, last",
-];
-
-struct Plan {
-    minutes: u64,
-    tasks: usize,
-    /// How often each fault happens in a round.
-    times: u32,
-    seed: u64,
-    /// So soon after each fault, the worker is to run new tasks.
-    again: Duration,
-    /// What the network adds to each round trip of the worker.
-    delay: Duration,
-    faults: Vec<Fault>,
-    node_faults: Vec<cluster::Fault>,
-    brokers: Vec<&'static str>,
-}
-
-impl Plan {
-    fn parse(args: &[&str]) -> Result<Self> {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        let (faults, brokers) = (Fault::ALL.to_vec(), Broker::NAMES.to_vec());
-        let mut plan = Plan {
-            minutes: 60,
-            tasks: 10_000,
-            times: 10,
-            seed: now.subsec_nanos().into(),
-            again: Duration::from_secs(2),
-            delay: Duration::from_millis(1),
-            faults,
-            node_faults: cluster::Fault::ALL.to_vec(),
-            brokers,
-        };
-        for pair in args.chunks(2) {
-            match pair {
-                ["--minutes", value] => plan.minutes = value.parse().context("--minutes")?,
-                ["--tasks", value] => plan.tasks = value.parse().context("--tasks")?,
-                ["--times", value] => plan.times = value.parse().context("--times")?,
-                ["--again", value] => plan.again = Duration::from_secs(value.parse().context("--again")?),
-                ["--delay", value] => plan.delay = Duration::from_micros(value.parse().context("--delay")?),
-                ["--seed", value] => plan.seed = value.parse().context("--seed")?,
-                // A name that is not known leaves none, which is told below.
-                ["--only", names] => {
-                    let faults: Option<_> = names.split(',').map(Fault::from_name).collect();
-                    plan.faults = faults.unwrap_or_default();
-                    let faults: Option<_> = names.split(',').map(cluster::Fault::from_name).collect();
-                    plan.node_faults = faults.unwrap_or_default();
-                }
-                ["--broker", value] => {
-                    let names = Broker::NAMES.into_iter().chain(Cloud::NAMES).chain([cluster::NAME]);
-                    plan.brokers = names.filter(|name| name == value).collect();
-                }
-                _ => bail!(
-                    "{USAGE}\n       {}\n       {}\n       {}",
-                    beat::USAGE,
-                    limits::USAGE,
-                    workers::USAGE
-                ),
-            }
-        }
-        let has_faults =
-            if plan.is_on_cluster() { !plan.node_faults.is_empty() } else { !plan.faults.is_empty() };
-        if !has_faults || plan.brokers.is_empty() {
-            let names = Fault::ALL.map(Fault::name).join(", ");
-            let of_nodes = cluster::Fault::ALL.map(cluster::Fault::name).join(", ");
-            bail!("{USAGE}\nfaults: {names}\nfaults of {}: {of_nodes}", cluster::NAME);
-        }
-        Ok(plan)
-    }
-
-    fn is_on_cluster(&self) -> bool {
-        self.brokers == [cluster::NAME]
-    }
-}
-
-/// Injects each fault on each broker, as far as there is time, and prints what became of the tasks.
+/// Fails if a deployment has a violation that nothing excuses, or cannot be played.
 ///
 /// # Errors
-/// When a server or a worker does not start.
+/// When the arguments are wrong, or something does not compile.
 pub fn chaos(args: &[&str]) -> Result<ExitCode> {
-    if let [form @ ("--beat" | "--limits" | "--workers"), args @ ..] = args {
+    let has_passed = if let ["--beat", args @ ..] = args {
         let python = setup()?;
         build()?;
-        let play = match *form {
-            "--beat" => beat::play,
-            "--limits" => limits::play,
-            _ => workers::play,
-        };
-        return Ok(if play(args, &python)? { ExitCode::SUCCESS } else { ExitCode::FAILURE });
-    }
-    let plan = Plan::parse(args)?;
-    let python = setup()?;
-    if plan.brokers.iter().any(|name| Cloud::NAMES.contains(name)) {
-        build_with_clouds()?;
+        beat::play(args, &python)?
     } else {
-        build()?;
-    }
-    println!("--seed {}", plan.seed);
-    let deadline = Instant::now() + Duration::from_secs(plan.minutes * 60);
-    let is_good = if plan.is_on_cluster() {
-        let Plan { tasks, times, seed, .. } = plan;
-        cluster::play(&cluster::Plan { faults: &plan.node_faults, tasks, times, seed }, &python, deadline)?
-    } else {
-        play(&plan, &python, deadline)?
+        let options = Options::parse(args)?;
+        if options.only_lists {
+            options.deployments.iter().for_each(|deployment| println!("{deployment}"));
+            return Ok(ExitCode::SUCCESS);
+        }
+        summarize(&try_all(&options, &programs(&options)?))
     };
-    Ok(if is_good { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    Ok(if has_passed { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-/// Returns whether all outcomes are as they must be.
-fn play(plan: &Plan, python: &Path, deadline: Instant) -> Result<bool> {
-    let (mut rows, mut is_good) = (Vec::new(), true);
-    for name in &plan.brokers {
-        let broker = Broker::start(name);
-        if let Broker::Cloud(cloud) = &broker {
-            cloud.mark_redeliveries();
+fn programs(Options { deployments, program, released, .. }: &Options) -> Result<Programs> {
+    let python = setup()?;
+    let tested = match program {
+        Some(path) if Path::new(path).is_file() => Path::new(path).canonicalize()?,
+        Some(commit) => command_of(commit)?,
+        None => {
+            let has_clouds = deployments.iter().any(|deployment| Cloud::NAMES.contains(&deployment.broker));
+            if has_clouds { build_with_clouds() } else { build() }?;
+            env::current_exe()?.with_file_name("celeriac")
         }
-        for fault in &plan.faults {
-            let title = format!("{}, {}", broker.title(), fault.name());
-            if !fault.applies_to(&broker) {
-                println!("{title}: not applicable");
-                continue;
+    };
+    let mut workers = deployments.iter().flat_map(|deployment| &deployment.workers);
+    let released = match workers.any(|worker| worker.program == Program::Released) {
+        true => command_of(released)?,
+        false => tested.clone(),
+    };
+    Ok(Programs { celery: python.with_file_name("celery"), python, tested, released })
+}
+
+fn try_all<'a>(options: &'a Options, programs: &Programs) -> Vec<(&'a Deployment, Result<Trial>)> {
+    let (queue, trials) = (Mutex::new(options.deployments.iter()), Mutex::new(Vec::new()));
+    let work = || {
+        while let Some(deployment) = queue.lock().ok().and_then(|mut queue| queue.next()) {
+            // The testkit panics when a server fails.
+            let trial = panic::catch_unwind(|| try_out(deployment, programs));
+            let trial = trial.unwrap_or_else(|_| Err(anyhow!("a server has failed")));
+            match &trial {
+                Ok(trial) => println!("{}", trial.report),
+                Err(error) => println!("{deployment}\n  FAILED to play: {error:#}"),
             }
-            if Instant::now() > deadline {
-                println!("{title}: no time left");
-                continue;
-            }
-            let round = Round {
-                fault: *fault,
-                tasks: plan.tasks,
-                times: plan.times,
-                seed: plan.seed,
-                limit: plan.again,
-                delay: plan.delay,
-            };
-            let outcome = round.play(&broker, python)?;
-            let row = row(title, &outcome);
-            println!("{}", row.join("  "));
-            rows.push(row);
-            is_good &= outcome.is_good();
+            trials
+                .lock()
+                .iter_mut()
+                .zip([trial])
+                .for_each(|(trials, trial)| trials.push((deployment, trial)));
+        }
+    };
+    thread::scope(|scope| (0..options.at_once).for_each(|_| drop(scope.spawn(work))));
+    trials.into_inner().unwrap_or_default()
+}
+
+/// Returns whether all have passed.
+fn summarize(trials: &[(&Deployment, Result<Trial>)]) -> bool {
+    let played = || trials.iter().filter_map(|(_, trial)| trial.as_ref().ok());
+    println!(
+        "\n{} deployments, {} starts of tasks. {} had a listed price, and {} a violation that Celery's workers have too.",
+        trials.len(),
+        played().map(|trial| trial.starts).sum::<usize>(),
+        played().filter(|trial| !trial.listed.is_empty()).count(),
+        played().filter(|trial| !trial.shared.is_empty()).count(),
+    );
+    let mut failed = 0;
+    for (Deployment { name, .. }, trial) in trials {
+        let faults: Vec<_> = match trial {
+            Ok(trial) => trial.unexcused.iter().map(ToString::to_string).collect(),
+            Err(_) => vec!["it could not be played".to_owned()],
+        };
+        if !faults.is_empty() {
+            println!("{name}: {}", faults.join("; "));
+            failed += 1;
         }
     }
-    println!();
-    print(&HEAD, &rows);
-    Ok(is_good)
-}
-
-fn row(title: String, outcome: &Outcome) -> Vec<String> {
-    let [early, late] = outcome.tallies;
-    let again =
-        outcome.again.iter().max().map_or("-".to_owned(), |time| format!("{:.2} s", time.as_secs_f64()));
-    let last = outcome.memory.len().saturating_sub(1);
-    let memory = [0, last / 2, last]
-        .map(|at| outcome.memory.get(at).map_or("-".to_owned(), |size| format!("{size:.1}")));
-    vec![
-        title,
-        outcome.again.len().to_string(),
-        late.lost.to_string(),
-        early.repeated.to_string(),
-        early.lost.to_string(),
-        late.repeated.to_string(),
-        outcome.missing.map(|count| count.to_string()).join(", "),
-        again,
-        memory.join(", "),
-    ]
+    println!("{} passed, {failed} failed", trials.len() - failed);
+    failed == 0
 }

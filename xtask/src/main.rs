@@ -10,7 +10,6 @@ mod cloud;
 mod demo;
 mod dist;
 mod files;
-mod kills;
 mod lint;
 mod neighbours;
 mod openssl;
@@ -41,10 +40,8 @@ cargo xtask check          formatting, lint, ruff, mypy, the manual, clippy, lic
 cargo xtask lint           who may depend on whom, the length of files, and that every test has a tier
 cargo xtask snippets       runs the snippets of the manual
 cargo xtask browser        the monitor's pages in Chromium; --screenshots: also replaces the pictures of the manual
-cargo xtask chaos          kills, restarts and cuts off workers and brokers, and counts lost and repeated tasks (--minutes N)
-cargo xtask chaos --beat   the same for three schedulers on each broker, and counts missing and repeated runs (--times N)
-cargo xtask chaos --workers  kills workers with long tasks, and counts workflows that never end (--tasks N)
-cargo xtask kills          a worker killed 1,000 times under load, with RabbitMQ and with Redis (--rounds N)
+cargo xtask chaos          plays generated deployments with faults, and fails where celeriac does worse than Celery (--help)
+cargo xtask chaos --beat   faults for three schedulers on each broker, and counts missing and repeated runs (--times N)
 cargo xtask parity         what becomes of tasks with celeriac and with Celery, side by side (--help)
 cargo xtask released       programs, files and workers of the released versions work with this one (--api, --help)
 cargo xtask tutorial       follows the Rust tutorial outside the checkout, with the last commit as its git dependency;
@@ -97,7 +94,6 @@ fn run(args: &[&str]) -> Result<ExitCode> {
         ["snippets"] => snippets::snippets().map(|()| ExitCode::SUCCESS),
         ["browser", args @ ..] => browser::browser(args),
         ["chaos", args @ ..] => chaos::chaos(args),
-        ["kills", args @ ..] => kills::kills(args),
         ["parity", args @ ..] => parity::parity(args),
         ["released", args @ ..] => released::released(args),
         ["tutorial", args @ ..] => tutorial::tutorial(args).map(|()| ExitCode::SUCCESS),

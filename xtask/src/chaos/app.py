@@ -1,111 +1,190 @@
-"""The tasks of the chaos suite. They write down in a file that they run, whatever becomes of their worker."""
+"""The app of a deployment, and its client. Tasks note in a file what they do, whatever becomes of their worker."""
 
 from __future__ import annotations
 
 import contextlib
+import json
 import os
+import random
 import select
 import sys
 import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from typing import Any
+from uuid import UUID
 
-import workflows
-from celery import Celery
+import redis
+from celery import Celery, chain, chord
+from celery._state import _set_task_join_will_block
+from kombu import Exchange, Queue
 from kombu.utils import functional
-from redis.exceptions import OutOfMemoryError
 
-app = Celery("app", broker=os.environ["BROKER"], backend=os.environ.get("BACKEND"))
-app.conf.update(broker_connection_retry_on_startup=True, task_ignore_result=True, broker_heartbeat=4)
-# A short task that two kills happen to hit would wait for a minute.
-app.conf.celeriac_recovery_backoff = 0
-# A task that gives up sending the next one ends its chain, whatever the worker does.
-app.conf.task_publish_retry_policy = {"max_retries": None, "interval_start": 0.1, "interval_max": 0.2}
-# kombu gives up at the second refusal of a full Redis, whatever `max_retries` is.
-app.conf.task_publish_retry_policy["retry_errors"] = (OutOfMemoryError,)
-# What RabbitMQ has not confirmed may be lost with it, whatever the worker does.
-app.conf.broker_transport_options = {"confirm_publish": True}
-if os.environ["BROKER"].startswith("gcpubsub"):
-    app.conf.broker_transport_options = {"ack_deadline_seconds": 10}
-elif os.environ["BROKER"].startswith("sqs"):
-    app.conf.broker_transport_options = {"visibility_timeout": 10, "wait_time_seconds": 1}
-is_cluster = ";" in os.environ["BROKER"]
-if is_cluster:
-    app.conf.update(task_default_queue_type="quorum", task_default_exchange_type="topic")
-    app.conf.update(control_queue_exclusive=True, event_queue_exclusive=True)
-notes = os.open(os.path.join(os.environ["FILES"], "runs"), os.O_CREAT | os.O_WRONLY | os.O_APPEND)
+PLAN = json.loads(Path("plan.json").read_text())
+BROKER = os.environ["BROKER"]
+NOTES = os.open("notes", os.O_CREAT | os.O_WRONLY | os.O_APPEND)
+
+if "LD_PRELOAD" in os.environ:
+    # Where the clock is faked, `time.sleep` fails. kombu sleeps between its retries, and celeriac while it waits.
+    for module in filter(None, (time, functional, sys.modules.get("celeriac.wire"))):
+        vars(module)["sleep"] = lambda seconds: select.select([], [], [], seconds)
 
 
-def sleep(seconds: float) -> None:
-    """Where the clock is faked, `time.sleep` fails."""
-    select.select([], [], [], seconds)
+def note(*words: Any) -> None:
+    os.write(NOTES, " ".join(map(str, (*words, time.monotonic()))).encode() + b"\n")
 
 
-# kombu sleeps between its retries, and celeriac while it waits for a store or for the claim of a chord.
-for module in filter(None, (time, functional, sys.modules.get("celeriac.wire"))):
-    vars(module)["sleep"] = sleep
+def work(task: Any, number: int, seconds: float, retries: int, key: int | None) -> int:
+    run = (number, task.request.retries, os.environ["LIFE"], os.getpid())
+    note("start", *run)
+    time.sleep(seconds)
+    note("end", *run)
+    if task.request.retries < retries:
+        raise task.retry(countdown=PLAN["retry_after"], max_retries=None)
+    return number
 
 
-@app.task
-def early(number: int) -> None:
-    os.write(notes, b"e%08d\n" % number)
+def errback(request: Any, error: Any = None, traceback: Any = None, *, number: int) -> None:
+    note("errback", number, type(error).__name__)
 
 
-# Without the second option, a task fails for good when its process is killed.
-@app.task(acks_late=True, reject_on_worker_lost=True)
-def late(number: int) -> None:
-    # Some take long enough for a fault to find them half done. They count when they are done.
-    if number % 100 == 1 or is_cluster:
-        sleep(0.3 if is_cluster else 0.05)
-    os.write(notes, b"l%08d\n" % number)
+def make_app(store: int, queues: list[str]) -> Celery:
+    """It has the tasks of these queues, and the result store with this number."""
+    app = Celery("tasks", broker=BROKER, backend=os.environ.get("BACKEND", "").replace("NUMBER", str(store)) or None)
+    app.conf.update(broker_connection_retry_on_startup=True, broker_connection_max_retries=None)
+    # A task that gives up sending the next one ends its chain, whatever the worker does. kombu gives up at the second
+    # refusal of a full Redis unless it is told otherwise.
+    retry_errors = (redis.exceptions.OutOfMemoryError,)
+    app.conf.task_publish_retry_policy = {"max_retries": None, "interval_max": 0.2, "retry_errors": retry_errors}
+    app.conf.broker_transport_options = {
+        # What RabbitMQ has not confirmed may be lost with it, whatever the worker does.
+        "amqp": {"confirm_publish": True},
+        "gcpubsub": {"ack_deadline_seconds": 10},
+        "sqs": {"visibility_timeout": 10, "wait_time_seconds": 1},
+    }.get(BROKER.split(":")[0], {})
+    if PLAN["has_quorum_queues"]:
+        app.conf.update(task_default_queue_type="quorum", task_default_exchange_type="topic")
+        app.conf.update(control_queue_exclusive=True, event_queue_exclusive=True)
+        quorum = {"x-queue-type": "quorum"}
+        app.conf.task_queues = [Queue(name, Exchange(name, "topic"), name, queue_arguments=quorum) for name in queues]
+        app.conf.task_create_missing_queue_type = "quorum"
+        app.conf.task_create_missing_queue_exchange_type = "topic"
+    app.conf.update(PLAN["settings"] or {})
+    # Without the second option, a task fails for good when its process is killed.
+    late = {"acks_late": True, "reject_on_worker_lost": True}
+    kinds: dict[str, dict[str, Any]] = {"early": {}, "late": late}
+    if "CELERIAC_LIMITS_URL" in os.environ:
+        kinds["limited"] = {**late, "concurrency_limit": 1, "concurrency_key": "key:{key}"}
+    for queue in queues:
+        app.task(name=f"{queue}.errback", shared=False, ignore_result=True)(errback)
+        for kind, options in kinds.items():
+            for suffix, ignore in (("", False), (".ignored", True)):
+                app.task(name=f"{queue}.{kind}{suffix}", bind=True, shared=False, ignore_result=ignore, **options)(work)
+    return app
 
 
-def with_workflows(first: int, count: int) -> list[int]:
-    """The numbers that also have tasks with results, a chain and a chord."""
-    return [number for number in range(first, first + count) if number % 10 == 0 and app.conf.result_backend]
+def id_of(number: int) -> str:
+    return str(UUID(int=random.Random(number).getrandbits(128), version=4))
 
 
-def send(first: int, count: int) -> None:
-    """Sends both in turn, by one connection."""
-    numbers = set(with_workflows(first, count))
-    with app.producer_pool.acquire(block=True) as producer:
-        for number in range(first, first + count):
-            (early, late)[number % 2].apply_async((number,), producer=producer)
-            workflows.send({number} & numbers)
-    # Google's client publishes on daemon threads, and kombu does not wait for them.
-    while publishing := [thread for thread in threading.enumerate() if "Commit" in thread.name]:
-        if publishing[0].is_alive():
-            publishing[0].join()
+class Client:
+    """The commands of the driver. It reaches the servers without a proxy."""
 
+    def __init__(self) -> None:
+        self.calls = json.loads(Path("calls.json").read_text())
+        self.apps = [make_app(store, PLAN["queues"]) for store in range(2)]
+        self.apps[0].set_default()
 
-def consume_anew() -> None:
-    """Has the worker leave its queue, and consume it again."""
-    for command in (app.control.cancel_consumer, app.control.add_consumer):
-        if not command("celery", reply=True, timeout=10, limit=1):
-            raise SystemExit("the worker does not answer")
+    def signature(self, number: int) -> Any:
+        call = self.calls[number]
+        app, queue = self.apps[call["store"]], call["queue"]
+        task = app.tasks[call["task"]].si(number, call["seconds"], call["retries"], call["key"])
+        task.set(task_id=id_of(number), queue=queue, **{name: value for name, value in call["options"].items() if value})
+        return task.on_error(app.tasks[f"{queue}.errback"].s(number=number).set(queue=queue))
 
+    def prepare(self) -> None:
+        """Creates the tables of SQLAlchemy, which fails if two processes do it at once."""
+        for app in self.apps:
+            if app.conf.result_backend:
+                app.backend.get_task_meta(id_of(0))
+        if BROKER.startswith("sqla"):
+            with self.apps[0].connection() as connection:
+                for name in PLAN["queues"]:
+                    connection.default_channel.queue_declare(name)
 
-def roll_call(workers: int) -> None:
-    """Fails unless so many workers answer a ping and send heartbeats."""
-    heard: set[str] = set()
-    with app.connection() as connection:
-        queue = app.events.Receiver(connection, routing_key="worker.heartbeat").queue
-        with connection.Consumer([queue], callbacks=[lambda event, _: heard.add(event["hostname"])], no_ack=True):
-            end = time.monotonic() + 5
-            while len(heard) < workers and time.monotonic() < end:
-                with contextlib.suppress(TimeoutError):
-                    connection.drain_events(timeout=1)
-    answers = app.control.ping(timeout=5, limit=workers)
-    if len(heard) < workers or len(answers) < workers:
-        raise SystemExit(f"heartbeats from {sorted(heard)}, answers from {answers}")
+    def send(self, step: int) -> None:
+        def send_job(job: tuple[bool, int, int]) -> None:
+            is_chord, first, end = job
+            *before, last = map(self.signature, range(first, end))
+            last.app.set_current()
+            (chord(before, last, app=last.app) if is_chord else chain(*before, last) if before else last).delay()
+
+        _set_task_join_will_block(True)  # or this client would subscribe to every result
+        # One thread would wait for each confirmation, and no backlog would form.
+        with ThreadPoolExecutor(4 if BROKER.startswith("amqp") else 1) as threads:
+            list(threads.map(send_job, json.loads(Path(f"jobs-{step}.json").read_text())))
+        # Google's client publishes on daemon threads, and kombu does not wait for them.
+        while publishing := [thread for thread in threading.enumerate() if "Commit" in thread.name]:
+            if publishing[0].is_alive():
+                publishing[0].join()
+        note("sent", step)
+
+    def forget(self) -> None:
+        """Forgets results as soon as they are stored. It runs until it is killed."""
+        numbers = {id_of(number): number for number, call in enumerate(self.calls) if call["is_forgotten"]}
+        while True:
+            with contextlib.suppress(redis.RedisError):
+                listener = self.apps[0].backend.client.pubsub(ignore_subscribe_messages=True)
+                listener.psubscribe("celery-task-meta-*")
+                for message in listener.listen():
+                    meta = json.loads(message["data"])
+                    if meta["status"] == "SUCCESS" and meta["task_id"] in numbers:
+                        self.apps[self.calls[numbers[meta["task_id"]]]["store"]].backend.forget(meta["task_id"])
+            time.sleep(0.1)
+
+    def collect(self) -> None:
+        """Notes the stored states, and empties the broker of the calls that it still has."""
+        for number, call in enumerate(self.calls):
+            if not call["task"].endswith(".ignored"):
+                note("state", number, self.apps[call["store"]].backend.get_task_meta(id_of(number))["status"])
+        if not BROKER.startswith(("amqp", "redis")):
+            return
+        with self.apps[0].connection() as connection:
+            channel, left = connection.default_channel, []
+            if BROKER.startswith("redis"):
+                left = [json.loads(lease)[0]["headers"] for lease in channel.client.hvals("unacked")]
+            for name in PLAN["queues"]:
+                queue = self.apps[0].amqp.queues[name](channel)
+                queue.declare()
+                while message := queue.get():
+                    left.append(message.headers)
+        numbers = {id_of(number): number for number in range(len(self.calls))}
+        for number in {numbers[headers["id"]] for headers in left if (headers or {}).get("id") in numbers}:
+            note("left", number)
+
+    def consume_anew(self) -> None:
+        """Has the worker leave its queue, and consume it again."""
+        for command in (self.apps[0].control.cancel_consumer, self.apps[0].control.add_consumer):
+            if not command("celery", reply=True, timeout=10, limit=1):
+                raise SystemExit("the worker does not answer")
+
+    def roll_call(self, workers: int) -> None:
+        """Fails unless so many workers answer a ping and send heartbeats."""
+        app, heard = self.apps[0], set()
+        with app.connection() as connection:
+            queue = app.events.Receiver(connection, routing_key="worker.heartbeat").queue
+            with connection.Consumer([queue], callbacks=[lambda event, _: heard.add(event["hostname"])], no_ack=True):
+                end = time.monotonic() + 5
+                while len(heard) < workers and time.monotonic() < end:
+                    with contextlib.suppress(TimeoutError):
+                        connection.drain_events(timeout=1)
+        answers = app.control.ping(timeout=5, limit=workers)
+        if len(heard) < workers or len(answers) < workers:
+            raise SystemExit(f"heartbeats from {sorted(heard)}, answers from {answers}")
 
 
 if __name__ == "__main__":
-    command, *numbers = sys.argv[1:]
-    if command == "send":
-        send(*map(int, numbers))
-    elif command == "missing":
-        workflows.print_missing(with_workflows(*map(int, numbers)))
-    elif command == "roll_call":
-        roll_call(*map(int, numbers))
-    else:
-        consume_anew()
+    getattr(Client(), sys.argv[1])(*map(int, sys.argv[2:]))
+else:
+    app = make_app(int(os.environ["STORE"]), os.environ["CODE"].split(","))

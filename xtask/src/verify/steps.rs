@@ -19,8 +19,8 @@ pub const STEPS: &[Step] = &[
         "chaos",
         "the faults that lose most if something is wrong, with time for a slow machine",
         &[
-            "chaos --tasks 1000 --times 2 --only worker-killed,disconnected,broker-killed --again 40",
-            "chaos --limits --tasks 1000 --times 1 --broker rabbitmq --again 60",
+            "chaos --scenario worker-killed,disconnected,broker-killed --tasks 1000 --times 2 --idle 40",
+            "chaos --scenario limits --tasks 1000 --times 1 --broker rabbitmq --idle 60",
             "chaos --beat --times 8 --again 50",
         ],
     ),
@@ -51,10 +51,10 @@ pub const STEPS: &[Step] = &[
     Step::new("released-cluster", "workers and schedulers beside those of each release", &["released --cluster"]),
     // The step `browser` runs its own, and the macros ignore only what is written for another compiler.
     Step::new("ignored", "the tests that are marked `ignore`", &["test --run-ignored=only -E !test(a_browser)&!package(celeriac-macro-errors)"]),
-    Step::new("chaos-faults", "every fault ten times, on RabbitMQ and Redis", &["chaos --minutes 300"]),
-    Step::new("chaos-cluster", "kills and partitions in a cluster of RabbitMQ", &["chaos --minutes 300 --broker rabbitmq-cluster"]),
-    Step::new("chaos-features", "long runs for dead workers, limits and schedulers, beside 0.2.0", &["chaos --workers --released 961b953", "chaos --limits", "chaos --beat --released 961b953"]),
-    Step::new("kills", "workers that are killed 100 times under load", &["kills --rounds 100"]),
+    Step::new("chaos-seeds", "50 deployments from new seeds", &["chaos --seeds 50"]),
+    Step::new("chaos-scenarios", "every scenario at its full size, beside 0.2.0", &["chaos --scenario all --released 961b953"]),
+    Step::new("chaos-beat", "a long run for schedulers, beside 0.2.0", &["chaos --beat --released 961b953"]),
+    Step::new("kills", "workers that are killed 100 times under load", &["test hosted::kills"]).with(&[("CELERIAC_TEST_KILLS", "100")]),
 ];
 
 impl Step {

@@ -1,0 +1,118 @@
+//! Every task runs and has its right outcome, and a worker ends when it is told to.
+
+use super::{AFTERMATH, Judge, LOST_AFTER, Rule, Violation};
+use crate::chaos::history::{NEVER, Run, Span};
+use crate::chaos::plan::{Kept, Kind, Target};
+
+/// The seconds after SIGTERM and its last task in which a worker has to exit.
+const EXIT: f64 = 20.0;
+/// The seconds after which recovery covers a task, with a margin.
+const COVERED: f64 = 1.5;
+
+impl Judge<'_> {
+    /// The calls that have to run to their end, and have not.
+    pub fn open_calls(&self) -> impl Iterator<Item = usize> {
+        (0..self.deployment.calls.len()).filter(|call| self.is_owed(*call) && !self.is_over(*call))
+    }
+
+    /// A kill can lose an early task between its acknowledgement and its start: one for each slot that was between tasks.
+    pub(super) fn losses(&self) -> Vec<Violation> {
+        let mut allowed = self.slots_killed_between_tasks();
+        let judge = |call: usize| {
+            if self.history.left.contains(&call) {
+                return Some(Rule::Unfinished.of(call));
+            }
+            let is_allowed = allowed > 0 && !self.deployment.calls[call].is_late;
+            allowed -= usize::from(is_allowed);
+            (!is_allowed).then(|| Rule::Lost.of(call))
+        };
+        self.open_calls().filter_map(judge).collect()
+    }
+
+    pub(super) fn outcome(&self, number: usize) -> Option<Violation> {
+        let (call, runs) = (&self.deployment.calls[number], self.history.runs_of(number));
+        let state = self.history.states.get(&number).map(String::as_str);
+        let has_failed = self.history.errbacks.contains_key(&number) || state == Some("FAILURE");
+        if !runs.iter().all(|run| self.is_tested(run.life)) {
+            return None;
+        }
+        if self.is_interrupted(number) {
+            let is_covered = |run: &Run| run.end == NEVER && self.span(number, run).seconds() > COVERED;
+            let needs_verdict = self.deployment.demands.verdicts && runs.iter().any(is_covered);
+            return (needs_verdict && !has_failed).then(|| Rule::NoResult.of(number));
+        }
+        let success = self.success(number)?;
+        if has_failed && !call.after.clone().any(|before| self.history.errbacks.contains_key(&before)) {
+            let is_listed = self.was_silent(success, LOST_AFTER);
+            return Some(Violation { is_listed, ..Rule::WrongFailure.of(number) });
+        }
+        let is_missing = call.result == Kept::Stored && state != Some("SUCCESS");
+        (is_missing && !self.has_lost_results()).then(|| Rule::NoResult.of(number))
+    }
+
+    pub(super) fn exits(&self) -> impl Iterator<Item = Violation> {
+        let is_wrong = |number: &usize| {
+            let life = &self.history.lives[*number];
+            let runs =
+                self.history.runs.iter().flat_map(|(call, runs)| runs.iter().map(move |run| (*call, run)));
+            let ends = runs.filter(|(_, run)| run.life == *number).map(|(call, run)| self.span(call, run).1);
+            let has_crashed = life.stopped == NEVER && !life.is_killed;
+            has_crashed || self.calm(*number, Span(ends.fold(life.stopped, f64::max), life.ended)) > EXIT
+        };
+        let lives = (0..self.history.lives.len()).filter(|life| self.is_tested(*life));
+        lives.filter(is_wrong).map(|_| Violation { rule: Rule::Exit, call: None, is_listed: false })
+    }
+
+    fn success(&self, call: usize) -> Option<&Run> {
+        let last = self.deployment.calls[call].retries;
+        self.history.runs_of(call).iter().find(|run| run.attempt == last && run.end < NEVER)
+    }
+
+    /// Whether it is an early task whose process was killed.
+    fn is_interrupted(&self, call: usize) -> bool {
+        !self.deployment.calls[call].is_late
+            && self.history.runs_of(call).iter().any(|run| self.is_cut_short(run))
+    }
+
+    fn is_over(&self, call: usize) -> bool {
+        let has_hung = self.deployment.calls[call].hangs && !self.history.runs_of(call).is_empty();
+        has_hung || self.success(call).is_some() || self.is_interrupted(call)
+    }
+
+    fn is_owed(&self, number: usize) -> bool {
+        let call = &self.deployment.calls[number];
+        let deletes =
+            |step: usize| self.deployment.steps[step].faults.iter().any(|one| one.kind == Kind::DeleteQueue);
+        let is_deleted = (call.step..self.deployment.steps.len()).any(deletes);
+        let goes_on = |before| {
+            self.success(before).is_some()
+                && !self.is_interrupted(before)
+                && !self.history.errbacks.contains_key(&before)
+        };
+        let is_chord_lost = call.after.len() > 1 && self.has_lost_results();
+        let is_spared = !is_deleted || self.history.left.contains(&number);
+        is_spared && !is_chord_lost && call.after.clone().all(goes_on)
+    }
+
+    fn has_lost_results(&self) -> bool {
+        self.deployment.faults().any(|fault| (fault.kind, fault.target) == (Kind::Rollback, Target::Store))
+    }
+
+    fn slots_killed_between_tasks(&self) -> usize {
+        let runs = || self.history.runs.values().flatten();
+        let turns_over = |life: usize, at: f64| {
+            runs().any(|run| {
+                run.life == life && [run.start, run.end].iter().any(|one| (at - one).abs() < AFTERMATH)
+            })
+        };
+        let lives = self.history.lives.iter().enumerate();
+        let killed = lives.filter(|(number, life)| life.is_killed && turns_over(*number, life.ended));
+        let slots = killed.map(|(number, life)| {
+            let busy = runs().filter(|run| {
+                run.life == number && run.end == NEVER && self.history.death(run) == life.ended
+            });
+            self.deployment.workers[life.worker].concurrency.saturating_sub(busy.count())
+        });
+        slots.sum::<usize>() + self.history.killed.len()
+    }
+}

@@ -1,0 +1,85 @@
+//! No task runs more often than its acknowledgement allows.
+
+use std::collections::BTreeMap;
+
+use super::{AFTERMATH, Judge, LOST_AFTER, Rule, Violation};
+use crate::chaos::history::{Run, Span};
+
+/// The seconds before a fault whose acknowledgements a broker may forget, and those for which a message may have waited.
+const FORGOTTEN: f64 = 10.0;
+const PREFETCHED: f64 = 30.0;
+/// The seconds of a permit's lease.
+const PERMIT: f64 = 10.0;
+
+impl Judge<'_> {
+    pub(super) fn repeats(&self) -> Vec<Violation> {
+        let mut found = Vec::new();
+        for (&call, runs) in &self.history.runs {
+            for (at, second) in runs.iter().enumerate() {
+                let Some(first) = runs[..at].iter().rfind(|run| run.attempt == second.attempt) else {
+                    continue;
+                };
+                let are_tested = self.is_tested(first.life) && self.is_tested(second.life);
+                if are_tested && !self.may_be_sent_twice(call, second.attempt) {
+                    let is_listed = [first, second].iter().any(|run| self.was_silent(run, LOST_AFTER));
+                    found.extend(
+                        self.repeat(call, first, second).map(|rule| Violation { is_listed, ..rule.of(call) }),
+                    );
+                }
+            }
+        }
+        found
+    }
+
+    fn repeat(&self, number: usize, first: &Run, second: &Run) -> Option<Rule> {
+        let (call, span) = (&self.deployment.calls[number], self.span(number, first));
+        if !call.is_late {
+            return Some(Rule::EarlyTwice);
+        }
+        if second.start < span.1 {
+            let has_lost_permit =
+                call.key.is_some() && [first, second].iter().any(|run| self.was_silent(run, PERMIT));
+            return (!has_lost_permit).then_some(Rule::BesideItself);
+        }
+        let exposed = Span(span.0 - PREFETCHED, span.1 + FORGOTTEN);
+        let is_disturbed = self.faults_of(first.life).any(|(_, fault)| fault.overlaps(exposed));
+        let has_cause = self.is_cut_short(first) || is_disturbed && !self.deployment.demands.once;
+        (!has_cause).then_some(Rule::Repeated)
+    }
+
+    /// A task sends its successor twice if it runs twice itself, or if the broker's confirmation is lost.
+    fn may_be_sent_twice(&self, call: usize, attempt: usize) -> bool {
+        self.senders(call, attempt).into_iter().any(|(sender, run)| {
+            let sending = Span(run.end, run.end + AFTERMATH);
+            self.history.runs_of(sender).iter().filter(|other| other.attempt == run.attempt).count() > 1
+                || self.outages_of(run.life).any(|(_, outage)| outage.overlaps(sending))
+        })
+    }
+
+    /// A holder that is frozen beyond its lease loses its permit.
+    pub(super) fn overlaps_of_keys(&self) -> Vec<Violation> {
+        let mut found = Vec::new();
+        for runs in self.runs_by_key().values() {
+            for (at, (call, run)) in runs.iter().enumerate() {
+                let is_beside = |(other, earlier): &(usize, &Run)| {
+                    run.start < self.span(*other, earlier).1
+                        && ![run, earlier].iter().any(|run| self.was_silent(run, PERMIT))
+                };
+                found.extend(runs[..at].iter().any(is_beside).then(|| Rule::OverLimit.of(*call)));
+            }
+        }
+        found
+    }
+
+    /// In the order of their starts.
+    pub(super) fn runs_by_key(&self) -> BTreeMap<usize, Vec<(usize, &Run)>> {
+        let mut keys = BTreeMap::<_, Vec<_>>::new();
+        for (&call, runs) in &self.history.runs {
+            if let Some(key) = self.deployment.calls[call].key {
+                keys.entry(key).or_default().extend(runs.iter().map(|run| (call, run)));
+            }
+        }
+        keys.values_mut().for_each(|runs| runs.sort_by(|one, other| one.1.start.total_cmp(&other.1.start)));
+        keys
+    }
+}

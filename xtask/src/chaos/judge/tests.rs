@@ -1,0 +1,114 @@
+use super::*;
+use crate::chaos::history::Life;
+use crate::chaos::plan::{Call, Demands, Kept, Step, Worker};
+
+/// Two workers with one slot each, from 0 s to 1,000 s, and one call that is sent at 0 s.
+struct Case {
+    deployment: Deployment,
+    history: History,
+}
+
+impl Case {
+    fn new(is_late: bool, notes: &[&str]) -> Self {
+        let deployment = Deployment {
+            workers: vec![Worker { program: Program::Tested, concurrency: 1, queues: vec![0] }; 2],
+            calls: vec![Call { is_late, result: Kept::Ignored, ..Call::default() }],
+            steps: vec![Step::default()],
+            demands: Demands { idle: 15.0, ..Demands::default() },
+            ..Deployment::default()
+        };
+        let life = |worker| Life { worker, ready: 0.0, stopped: 1000.0, ended: 1001.0, is_killed: false };
+        let mut history = History { lives: vec![life(0), life(1)], ..History::default() };
+        ["sent 0 0"].iter().chain(notes).for_each(|line| history.note(line).unwrap());
+        Case { deployment, history }
+    }
+
+    fn fault(mut self, kind: Kind, from: f64, seconds: f64) -> Self {
+        self.history.faults.push((Fault::new(kind, Target::Worker(0), seconds), Span(from, from + seconds)));
+        if kind == Kind::Kill {
+            self.history.lives[0] =
+                Life { worker: 0, ready: 0.0, stopped: NEVER, ended: from, is_killed: true };
+        }
+        self
+    }
+
+    fn with(mut self, change: impl FnOnce(&mut Deployment, &mut History)) -> Self {
+        change(&mut self.deployment, &mut self.history);
+        self
+    }
+
+    /// The rules that it breaks, apart from the listed prices.
+    fn broken(&self) -> Vec<Rule> {
+        let all = Judge { deployment: &self.deployment, history: &self.history }.violations();
+        all.into_iter().filter(|one| !one.is_listed).map(|one| one.rule).collect()
+    }
+}
+
+const ONCE: [&str; 2] = ["start 0 0 0 10 1", "end 0 0 0 10 9"];
+const TWICE: [&str; 4] = [ONCE[0], ONCE[1], "start 0 0 1 11 20", "end 0 0 1 11 28"];
+const BESIDE: [&str; 4] = [ONCE[0], "start 0 0 1 11 5", ONCE[1], "end 0 0 1 11 13"];
+
+#[test]
+fn a_task_has_to_end_unless_it_is_early_and_killed() {
+    assert_eq!(Case::new(false, &ONCE).broken(), []);
+    assert_eq!(Case::new(false, &[]).fault(Kind::Kill, 5.0, 0.0).broken(), [Rule::Lost]);
+    assert_eq!(Case::new(false, &["left 0 0"]).broken(), [Rule::Unfinished]);
+    assert_eq!(Case::new(false, &ONCE[..1]).fault(Kind::Kill, 5.0, 0.0).broken(), []);
+    assert_eq!(Case::new(true, &ONCE[..1]).fault(Kind::Kill, 5.0, 0.0).broken(), [Rule::Lost]);
+    let stored = Case::new(false, &ONCE).with(|plan, _| plan.calls[0].result = Kept::Stored);
+    assert_eq!(stored.broken(), [Rule::NoResult]);
+}
+
+#[test]
+fn only_a_silence_beyond_lost_after_excuses_an_early_repeat_or_an_overlap() {
+    assert_eq!(Case::new(false, &TWICE).fault(Kind::Stall, 2.0, 20.0).broken(), [Rule::EarlyTwice]);
+    assert_eq!(Case::new(true, &BESIDE).fault(Kind::Stall, 2.0, 20.0).broken(), [Rule::BesideItself]);
+    assert_eq!(Case::new(true, &BESIDE).fault(Kind::Drop, 2.0, 75.0).broken(), [Rule::BesideItself]);
+    assert_eq!(Case::new(true, &BESIDE).fault(Kind::Stall, 2.0, 75.0).broken(), []);
+}
+
+#[test]
+fn a_late_task_runs_again_only_after_a_fault() {
+    assert_eq!(Case::new(true, &TWICE).broken(), [Rule::Repeated]);
+    let cut = Case::new(true, &TWICE).fault(Kind::Cut, 2.0, 0.0);
+    assert_eq!(cut.broken(), []);
+    assert_eq!(cut.with(|plan, _| plan.demands.once = true).broken(), [Rule::Repeated]);
+}
+
+#[test]
+fn a_success_has_no_errback_unless_its_process_dies_with_it() {
+    let case = || Case::new(false, &[ONCE[0], ONCE[1], "errback 0 WorkerLostError 70"]);
+    assert_eq!(case().fault(Kind::Drop, 2.0, 75.0).broken(), [Rule::WrongFailure]);
+    assert_eq!(case().fault(Kind::Kill, 12.0, 0.0).broken(), [Rule::WrongFailure]);
+    assert_eq!(case().fault(Kind::Kill, 9.1, 0.0).broken(), []);
+}
+
+#[test]
+fn a_task_waits_beside_a_free_slot_only_for_its_countdown_a_fault_or_a_dead_machine() {
+    let case = || Case::new(true, &["start 0 0 1 11 70", "end 0 0 1 11 71"]);
+    assert_eq!(case().broken(), [Rule::IdleSlot]);
+    assert_eq!(case().with(|plan, _| plan.calls[0].countdown = 60.0).broken(), []);
+    assert_eq!(case().fault(Kind::Stall, 2.0, 58.0).broken(), []);
+    assert_eq!(case().fault(Kind::Kill, 2.0, 0.0).broken(), [Rule::IdleSlot]);
+    assert_eq!(case().fault(Kind::Kill, 2.0, 0.0).with(|plan, _| plan.are_apart = true).broken(), []);
+}
+
+#[test]
+fn a_worker_exits_after_sigterm_and_only_then() {
+    assert_eq!(
+        Case::new(false, &ONCE).with(|_, history| history.lives[1].ended = 1030.0).broken(),
+        [Rule::Exit]
+    );
+    assert_eq!(
+        Case::new(false, &ONCE).with(|_, history| history.lives[1].stopped = NEVER).broken(),
+        [Rule::Exit]
+    );
+}
+
+#[test]
+fn tasks_of_one_key_overlap_only_beside_a_frozen_holder() {
+    let case = Case::new(true, &[ONCE[0], "start 1 0 1 11 5", ONCE[1], "end 1 0 1 11 13"])
+        .with(|plan, _| plan.calls = vec![Call { key: Some(0), ..plan.calls[0].clone() }; 2]);
+    assert_eq!(case.broken(), [Rule::OverLimit]);
+    assert_eq!(case.fault(Kind::Freeze, 2.0, 13.0).broken(), []);
+}

@@ -1,0 +1,82 @@
+//! The command line of `cargo xtask chaos`.
+
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use anyhow::{Context, Result, bail, ensure};
+
+use super::plan::{Deployment, SCENARIOS, Size, generate, scenarios};
+use crate::released::LATEST;
+
+const USAGE: &str = "\
+usage: cargo xtask chaos [--seed N[,N...]] [--seeds COUNT]    deployments from these seeds on; by default 10 new ones
+       cargo xtask chaos --scenario all|NAME[,NAME...] [--broker NAME] [--tasks N] [--times N] [--idle SECONDS]
+options: --at-once N                so many deployments run at once
+         --program PATH|COMMIT      the worker to judge, instead of a debug build
+         --released COMMIT          the release that runs beside it in some scenarios
+         --list                     prints the deployments, and plays none";
+
+pub struct Options<'a> {
+    pub deployments: Vec<Deployment>,
+    pub at_once: usize,
+    pub program: Option<&'a str>,
+    pub released: &'a str,
+    pub only_lists: bool,
+}
+
+impl<'a> Options<'a> {
+    /// # Errors
+    /// With the usage.
+    pub fn parse(args: &[&'a str]) -> Result<Self> {
+        let names: Vec<_> = SCENARIOS.iter().map(|(name, ..)| *name).collect();
+        let usage = || format!("{USAGE}\nscenarios: {}\n{}", names.join(", "), super::beat::USAGE);
+        Self::read(args).map_err(|error| anyhow::anyhow!("{error:#}\n{}", usage()))
+    }
+
+    fn read(mut args: &[&'a str]) -> Result<Self> {
+        let mut options =
+            Options { deployments: vec![], at_once: 0, program: None, released: LATEST, only_lists: false };
+        let (mut seeds, mut count, mut names, mut size) = (None, None, None, Size::default());
+        while let [name, rest @ ..] = args {
+            if *name == "--list" {
+                (options.only_lists, args) = (true, rest);
+                continue;
+            }
+            let [value, rest @ ..] = rest else { bail!("{name} is no option, or lacks its value") };
+            match *name {
+                "--seed" => seeds = Some(value.split(',').map(str::parse).collect::<Result<Vec<u64>, _>>()?),
+                "--seeds" => count = Some(value.parse()?),
+                "--scenario" => names = Some(*value),
+                "--broker" => {
+                    let mut all = SCENARIOS.iter().flat_map(|(_, brokers, _)| *brokers);
+                    size.broker = Some(all.find(|one| *one == value).context("there is no such broker")?);
+                }
+                "--tasks" => size.tasks = Some(value.parse()?),
+                "--times" => size.times = Some(value.parse()?),
+                "--idle" => size.idle = Some(value.parse()?),
+                "--at-once" => options.at_once = value.parse()?,
+                "--program" => options.program = Some(value),
+                "--released" => options.released = value,
+                _ => bail!("{name} is no option"),
+            }
+            args = rest;
+        }
+        if let Some(names) = names {
+            for name in names.split(',') {
+                let mut chosen = SCENARIOS.iter().filter(|one| ["all", one.0].contains(&name)).peekable();
+                ensure!(chosen.peek().is_some(), "there is no scenario {name}");
+                options.deployments.extend(chosen.flat_map(|scenario| scenarios(scenario, size)));
+            }
+            ensure!(!options.deployments.is_empty(), "no such scenario runs on this broker");
+        } else {
+            let count = count.unwrap_or(if seeds.is_some() { 1 } else { 10 });
+            let seeds = seeds.unwrap_or(vec![SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs()]);
+            options.deployments =
+                seeds.iter().flat_map(|first| *first..first + count).map(generate).collect();
+        }
+        if options.at_once == 0 {
+            // A generated deployment mostly waits. A scenario keeps the machine busy, and measures pauses.
+            options.at_once = if names.is_some() { 1 } else { 5 };
+        }
+        Ok(options)
+    }
+}

@@ -1,0 +1,153 @@
+//! Plays a deployment on real servers, and returns its history.
+
+mod faults;
+mod files;
+mod network;
+mod servers;
+mod site;
+
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use celeriac_testkit::Process;
+
+use self::site::Site;
+use super::history::{History, NEVER, now};
+use super::judge::{Judge, LOST_AFTER};
+use super::plan::{Deployment, Kept, Kind, Step, Target};
+
+/// When nothing is noted for so many seconds, nothing more will happen: a silence and a back-off have passed.
+const QUIET: f64 = 150.0;
+/// The seconds for which a step waits for a further start.
+const STEP_QUIET: f64 = 10.0;
+/// The seconds after the last task in which a repeat would show.
+const LINGER: f64 = 12.0;
+/// The seconds that a client, a start of all workers, or a roll call may take.
+const DEADLINE: f64 = 300.0;
+/// The seconds after the last SIGTERM until SIGKILL.
+const GRACE: f64 = 40.0;
+
+/// The programs of a deployment.
+#[derive(Clone)]
+pub struct Programs {
+    pub python: PathBuf,
+    pub tested: PathBuf,
+    pub celery: PathBuf,
+    pub released: PathBuf,
+}
+
+/// What a deployment has left.
+pub struct Played {
+    pub history: History,
+    /// The first worker's memory after each step, in MiB.
+    pub memory: Vec<f64>,
+}
+
+/// Leaves the notes and the logs of the workers in a folder.
+///
+/// # Errors
+/// When a client fails, or the workers do not start.
+pub fn play(deployment: &Deployment, programs: &Programs, logs: &Path) -> Result<Played> {
+    let (site, is_over) = (Site::start(deployment, programs)?, AtomicBool::new(false));
+    let memory = thread::scope(|scope| {
+        scope.spawn(|| {
+            while !is_over.load(Ordering::Relaxed) {
+                site.supervise();
+                sleep(0.1);
+            }
+        });
+        let outcome = scope.spawn(|| run(&site)).join();
+        is_over.store(true, Ordering::Relaxed);
+        outcome.unwrap_or_else(|_| Err(anyhow::anyhow!("a server has failed")))
+    });
+    site.save_logs(logs)?;
+    Ok(Played { memory: memory?, history: std::mem::take(&mut *site.history()?) })
+}
+
+fn run(site: &Site) -> Result<Vec<f64>> {
+    let (deployment, begun) = (site.deployment, now());
+    let ready = |history: &History| history.lives.iter().filter(|life| life.ready < NEVER).count();
+    while ready(&*site.history()?) < deployment.workers.len() {
+        ensure!(now() < begun + DEADLINE && site.history()?.lives.len() < 20, "the workers do not start");
+        sleep(0.1);
+    }
+    let forgets = deployment.calls.iter().any(|call| call.result == Kept::Forgotten);
+    let _caller = forgets.then(|| site.client(&["forget"]));
+    let mut memory = Vec::new();
+    for (number, step) in deployment.steps.iter().enumerate() {
+        play_step(site, number, step)?;
+        memory.extend(site.memory());
+    }
+    // A verdict on a worker that has gone comes after its silence.
+    let has_departures = deployment.faults().any(|fault| matches!(fault.kind, Kind::Kill | Kind::Deploy));
+    let verdicts = now() + if has_departures && deployment.are_apart { LOST_AFTER } else { 0.0 };
+    wait(site, QUIET, 0.5, |history| Judge { deployment, history }.open_calls().next().is_none())?;
+    sleep((verdicts - now()).max(0.0) + LINGER);
+    thread::scope(|scope| {
+        (0..deployment.workers.len())
+            .for_each(|worker| drop(scope.spawn(move || site.stop(worker, GRACE, false))));
+    });
+    finish(&site.client(&["collect"]))?;
+    Ok(memory)
+}
+
+fn play_step(site: &Site, number: usize, step: &Step) -> Result<()> {
+    let before = site.history()?.starts;
+    let client = (!step.jobs.is_empty()).then(|| site.client(&["send", &number.to_string()]));
+    let is_sent = |history: &History| client.is_none() || history.sent.contains_key(&number);
+    // A client that meets a fault would not know which calls the broker has.
+    if step.faults.iter().any(|fault| !matches!(fault.target, Target::Worker(_) | Target::Connection(..))) {
+        client.iter().try_for_each(finish)?;
+    }
+    let has_begun = |history: &History| history.starts >= before + step.starts;
+    wait(site, DEADLINE, 0.01, |history| has_begun(history) || is_sent(history))?;
+    wait(site, STEP_QUIET, 0.01, has_begun)?;
+    sleep(step.pause);
+    thread::scope(|scope| {
+        let faults: Vec<_> =
+            step.faults.iter().map(|fault| scope.spawn(|| faults::inject(site, *fault))).collect();
+        faults
+            .into_iter()
+            .try_for_each(|fault| fault.join().unwrap_or_else(|cause| std::panic::resume_unwind(cause)))
+    })?;
+    client.iter().try_for_each(finish)?;
+    let (over, workers) = (now(), site.deployment.workers.len().to_string());
+    while site.deployment.demands.roll_call
+        && let Err(error) = finish(&site.client(&["roll_call", &workers]))
+    {
+        ensure!(now() < over + site.deployment.demands.idle, error);
+    }
+    Ok(())
+}
+
+/// Waits until something is true, or no task has started for so many seconds.
+fn wait(site: &Site, quiet: f64, pause: f64, is_enough: impl Fn(&History) -> bool) -> Result<()> {
+    let (mut starts, mut since) = (0, now());
+    loop {
+        let history = site.history()?;
+        if std::mem::replace(&mut starts, history.starts) != starts {
+            since = now();
+        }
+        if is_enough(&history) || now() > since + quiet {
+            return Ok(());
+        }
+        drop(history);
+        sleep(pause);
+    }
+}
+
+fn finish(client: &Process) -> Result<()> {
+    ensure!(
+        client.wait(Duration::from_secs_f64(DEADLINE)).success(),
+        "a client has failed:\n{}",
+        client.log()
+    );
+    Ok(())
+}
+
+fn sleep(seconds: f64) {
+    thread::sleep(Duration::from_secs_f64(seconds));
+}

@@ -1,0 +1,57 @@
+//! Writes the app of a deployment, and what it reads.
+
+use celeriac_testkit::TempDir;
+use serde_json::{Value, json};
+
+use crate::chaos::plan::{Call, Deployment, Kept, RETRY_AFTER, TIME_LIMIT};
+
+pub fn write(deployment: &Deployment) -> TempDir {
+    let files = TempDir::new();
+    let plan = json!({
+        "queues": (0..deployment.queues).map(queue_name).collect::<Value>(),
+        "has_quorum_queues": deployment.has_quorum_queues,
+        "settings": deployment.settings,
+        "retry_after": RETRY_AFTER,
+    });
+    let calls: Value = deployment.calls.iter().map(|call| describe(deployment, call)).collect();
+    files.write("app.py", include_str!("../app.py"));
+    files.write("plan.json", plan.to_string());
+    files.write("calls.json", calls.to_string());
+    files.write("notes", "");
+    files.write("clock", "+0");
+    for (number, step) in deployment.steps.iter().enumerate() {
+        let jobs: Value =
+            step.jobs.iter().map(|job| json!([job.is_chord, job.calls.start, job.calls.end])).collect();
+        files.write(&format!("jobs-{number}.json"), jobs.to_string());
+    }
+    files
+}
+
+pub fn queue_name(queue: usize) -> String {
+    if queue == 0 { "celery".to_owned() } else { format!("q{queue}") }
+}
+
+/// The number of the result store of a queue's app.
+pub fn store_of(deployment: &Deployment, queue: usize) -> u8 {
+    (deployment.second_app == Some(queue)).into()
+}
+
+fn describe(deployment: &Deployment, call: &Call) -> Value {
+    let kind = match call.key {
+        Some(_) => "limited",
+        None if call.is_late => "late",
+        None => "early",
+    };
+    let (queue, suffix) =
+        (queue_name(call.queue), if call.result == Kept::Ignored { ".ignored" } else { "" });
+    json!({
+        "task": format!("{queue}.{kind}{suffix}"),
+        "queue": queue,
+        "store": store_of(deployment, call.queue),
+        "seconds": if call.hangs { 3600.0 } else { call.seconds },
+        "retries": call.retries,
+        "key": call.key,
+        "is_forgotten": call.result == Kept::Forgotten,
+        "options": {"countdown": call.countdown, "time_limit": call.hangs.then_some(TIME_LIMIT)},
+    })
+}

@@ -1,0 +1,122 @@
+//! The broker, the result store and the store of limits of a deployment.
+
+use std::path::Path;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use celeriac_testkit::{RabbitMqCluster, Redis, eventually};
+use serde_json::json;
+
+use super::sleep;
+use crate::broker::Broker;
+use crate::chaos::plan::{Deployment, Store, Target};
+
+/// Nodes notice a partition within 10 s instead of 75 s, and the one that is alone closes its connections.
+const CLUSTER: &str = "net_ticktime = 8\ncluster_partition_handling = pause_minority\n";
+
+/// A broker that is a file has no server.
+pub struct Servers {
+    pub cluster: Option<RabbitMqCluster>,
+    broker: Mutex<Option<Broker>>,
+    store: Mutex<Option<Broker>>,
+    limits: Mutex<Option<Broker>>,
+    has_sql_store: bool,
+}
+
+/// Where the servers are reached.
+pub struct Ports {
+    pub broker: Vec<u16>,
+    pub store: Option<u16>,
+}
+
+impl Servers {
+    pub fn start(deployment: &Deployment) -> Self {
+        let cluster = (deployment.broker == "rabbitmq-cluster").then(|| RabbitMqCluster::start(3, CLUSTER));
+        let broker = match deployment.broker {
+            "rabbitmq-cluster" | "sqlite" => None,
+            "redis" => Some(redis()),
+            name => Some(Broker::start(name)),
+        };
+        let rabbitmq = match &broker {
+            Some(Broker::RabbitMq(server)) => Some(&**server),
+            Some(Broker::Cloud(cloud)) => {
+                cloud.mark_redeliveries();
+                None
+            }
+            _ => cluster.as_ref().map(|cluster| &cluster.nodes()[0]),
+        };
+        if let Some((server, policy)) = rabbitmq.zip(deployment.policy.as_ref()) {
+            server
+                .put("policies/%2F/all", &json!({"pattern": "", "apply-to": "queues", "definition": policy}));
+        }
+        Servers {
+            cluster,
+            broker: broker.into(),
+            store: (deployment.store == Store::Redis).then(redis).into(),
+            limits: deployment.calls.iter().any(|call| call.key.is_some()).then(redis).into(),
+            has_sql_store: deployment.store == Store::Sql,
+        }
+    }
+
+    /// A fault holds the lock of its server.
+    pub fn server(&self, target: Target) -> MutexGuard<'_, Option<Broker>> {
+        let server = match target {
+            Target::Store => &self.store,
+            Target::Limits => &self.limits,
+            _ => &self.broker,
+        };
+        server.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub fn ports(&self) -> Ports {
+        let nodes = self.cluster.iter().flat_map(RabbitMqCluster::nodes).map(|node| node.port());
+        let port = |target| self.server(target).as_ref().map(Broker::port);
+        Ports { broker: nodes.chain(port(Target::Broker)).collect(), store: port(Target::Store) }
+    }
+
+    /// The variables that lead `app.py` to the servers by these ports. It replaces `NUMBER` by that of its store.
+    pub fn variables(&self, ports: &Ports, files: &Path) -> Vec<(&'static str, String)> {
+        let (server, files) = (self.server(Target::Broker), files.display());
+        let mut variables = match (&*server, &ports.broker[..]) {
+            (Some(server), &[port]) => [vec![("BROKER", server.url(port))], server.env(port)].concat(),
+            (_, []) => vec![("BROKER", format!("sqla+sqlite:///{files}/broker.db"))],
+            (_, ports) => {
+                let urls: Vec<_> =
+                    ports.iter().map(|port| format!("amqp://guest:guest@127.0.0.1:{port}//")).collect();
+                vec![("BROKER", urls.join(";"))]
+            }
+        };
+        variables.extend(ports.store.map(|port| ("BACKEND", format!("redis://127.0.0.1:{port}/NUMBER"))));
+        variables.extend(
+            self.has_sql_store.then(|| ("BACKEND", format!("db+sqlite:///{files}/resultsNUMBER.db"))),
+        );
+        variables.extend(
+            self.server(Target::Limits).iter().map(|one| ("CELERIAC_LIMITS_URL", one.url(one.port()))),
+        );
+        variables
+    }
+}
+
+/// A Redis that waits for a busy disk would answer late, and lose writes when it is killed.
+fn redis() -> Broker {
+    Broker::Redis(Redis::start_without_fsync())
+}
+
+/// Kills a Redis, and returns a replica that lacks its last seconds.
+pub fn fail_over(master: &Redis, lost_seconds: f64) -> Redis {
+    let replica = Redis::start_without_fsync();
+    master.cli(&["CONFIG", "SET", "repl-diskless-sync-delay", "0"]);
+    replica.cli(&["REPLICAOF", "127.0.0.1", &master.port().to_string()]);
+    eventually(Duration::from_secs(60), "the replica has the data", || {
+        let info = replica.cli(&["INFO"]);
+        let signs = ["master_link_status:up", "aof_rewrite_in_progress:0", "aof_rewrite_scheduled:0"];
+        signs.iter().all(|sign| info.contains(sign)).then_some(())
+    });
+    if lost_seconds > 0.0 {
+        replica.cli(&["REPLICAOF", "NO", "ONE"]);
+        sleep(lost_seconds);
+    }
+    master.kill();
+    replica.cli(&["REPLICAOF", "NO", "ONE"]);
+    replica
+}

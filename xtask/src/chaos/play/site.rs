@@ -1,0 +1,240 @@
+//! The processes of a deployment. A worker that exits is started again, as a supervisor would.
+
+use std::fs::{self, File};
+use std::io::{BufRead, BufReader};
+use std::path::Path;
+use std::process::Command;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use anyhow::Result;
+use celeriac_testkit::{Marked, Process, Signal, TempDir};
+
+use super::files::{self, queue_name, store_of};
+use super::network::Network;
+use super::servers::Servers;
+use super::{Programs, sleep};
+use crate::bench::cpu;
+use crate::chaos::history::{History, Life, NEVER, now};
+use crate::chaos::plan::{Deployment, Kind, Program, Worker};
+
+/// The variable by which the processes of a life are found.
+const MARK: &str = "CELERIAC_CHAOS";
+/// Debian's `faketime`; the loader knows the folder.
+const FAKETIME: &str = "/usr/$LIB/faketime/libfaketimeMT.so.1";
+/// Runs a command under a host name of its own. A new namespace clears the signal at the parent's death.
+const APART: [&str; 6] = [
+    "--user",
+    "--map-root-user",
+    "--uts",
+    "sh",
+    "-c",
+    r#"hostname "$0" && exec setpriv --pdeathsig KILL "$@""#,
+];
+
+/// The order of the fields is that of their end.
+pub struct Site<'a> {
+    pub deployment: &'a Deployment,
+    programs: &'a Programs,
+    /// One for each life.
+    processes: Mutex<Vec<Arc<Process>>>,
+    /// The life of each worker. A fault takes it out before it ends it.
+    current: Vec<Mutex<Option<usize>>>,
+    /// The variables of each worker. No fault changes them.
+    variables: Vec<Vec<(&'static str, String)>>,
+    pub networks: Vec<Network>,
+    pub servers: Servers,
+    history: Mutex<History>,
+    /// The file of the notes, and its unfinished line.
+    notes: Mutex<(BufReader<File>, String)>,
+    pub files: TempDir,
+}
+
+impl<'a> Site<'a> {
+    pub fn start(deployment: &'a Deployment, programs: &'a Programs) -> Result<Self> {
+        let (files, servers) = (files::write(deployment), Servers::start(deployment));
+        let (workers, delay) = (0..deployment.workers.len(), Duration::from_micros(deployment.delay));
+        let networks: Vec<_> = workers.clone().map(|worker| Network::new(&servers, worker, delay)).collect();
+        let site = Site {
+            deployment,
+            programs,
+            processes: Mutex::default(),
+            current: workers.clone().map(|_| Mutex::default()).collect(),
+            variables: networks
+                .iter()
+                .map(|network| servers.variables(&network.ports(), files.path()))
+                .collect(),
+            networks,
+            servers,
+            history: Mutex::default(),
+            notes: Mutex::new((BufReader::new(File::open(files.path().join("notes"))?), String::new())),
+            files,
+        };
+        super::finish(&site.client(&["prepare"]))?;
+        workers.for_each(|worker| site.start_worker(worker));
+        Ok(site)
+    }
+
+    /// All that has happened up to now.
+    pub fn history(&self) -> Result<MutexGuard<'_, History>> {
+        let (mut history, (file, line)) = (lock(&self.history), &mut *lock(&self.notes));
+        while file.read_line(line)? > 0 && line.ends_with('\n') {
+            history.note(std::mem::take(line).trim_end())?;
+        }
+        Ok(history)
+    }
+
+    /// Starts a command of `app.py`.
+    pub fn client(&self, args: &[&str]) -> Process {
+        let mut client = Command::new(&self.programs.python);
+        client.arg("app.py").args(args).current_dir(self.files.path());
+        let mut ports = self.servers.ports();
+        if args == ["forget"] {
+            // It outlasts a failover.
+            ports.store = self.networks.last().and_then(|network| network.ports().store);
+        }
+        Process::start(client.envs(self.servers.variables(&ports, self.files.path())))
+    }
+
+    pub fn start_worker(&self, worker: usize) {
+        let mut processes = lock(&self.processes);
+        let life = processes.len();
+        lock(&self.history).lives.push(Life {
+            worker,
+            ready: NEVER,
+            stopped: NEVER,
+            ended: NEVER,
+            is_killed: false,
+        });
+        processes.push(Arc::new(Process::start(&self.command(worker, life))));
+        drop(processes);
+        *lock(&self.current[worker]) = Some(life);
+    }
+
+    /// The life of a worker, and its main process.
+    pub fn worker(&self, worker: usize) -> Option<(usize, Arc<Process>)> {
+        let life = *lock(&self.current[worker]);
+        life.map(|life| (life, lock(&self.processes)[life].clone()))
+    }
+
+    /// The same, and nobody else starts its successor.
+    pub fn take(&self, worker: usize) -> Option<(usize, Arc<Process>)> {
+        let life = lock(&self.current[worker]).take();
+        life.map(|life| (life, lock(&self.processes)[life].clone()))
+    }
+
+    /// Notes which workers have become ready, and replaces those that have exited.
+    pub fn supervise(&self) {
+        for worker in 0..self.current.len() {
+            let Some((life, process)) = self.worker(worker) else { continue };
+            let is_starting = lock(&self.history).lives[life].ready == NEVER;
+            if is_starting && process.log().contains(" ready.") {
+                lock(&self.history).lives[life].ready = now();
+            }
+            if process.exit_status().is_some()
+                && lock(&self.current[worker]).take_if(|one| *one == life).is_some()
+            {
+                self.end(life, &process, false);
+                self.start_worker(worker);
+            }
+        }
+    }
+
+    /// Sends SIGTERM, and SIGKILL after so many seconds.
+    pub fn stop(&self, worker: usize, grace: f64, is_replaced: bool) {
+        let Some((life, process)) = self.take(worker) else { return };
+        let stopped = now();
+        lock(&self.history).lives[life].stopped = stopped;
+        process.signal(Signal::TERM);
+        if is_replaced {
+            self.start_worker(worker);
+        }
+        while process.exit_status().is_none() && now() < stopped + grace {
+            sleep(0.05);
+        }
+        self.end(life, &process, process.exit_status().is_none());
+    }
+
+    /// Kills what is left of a life.
+    pub fn end(&self, life: usize, process: &Process, is_killed: bool) {
+        let ended = now();
+        process.kill();
+        self.processes_of(life).into_iter().for_each(Marked::kill);
+        let life = &mut lock(&self.history).lives[life];
+        (life.ended, life.is_killed) = (ended, is_killed);
+    }
+
+    pub fn processes_of(&self, life: usize) -> Vec<Marked> {
+        Marked::find(MARK, &self.mark(life))
+    }
+
+    pub fn memory(&self) -> Option<f64> {
+        cpu::resident(self.worker(0)?.1.id())
+    }
+
+    pub fn save_logs(&self, folder: &Path) -> Result<()> {
+        fs::create_dir_all(folder)?;
+        for (life, process) in lock(&self.processes).iter().enumerate() {
+            let worker = lock(&self.history).lives[life].worker;
+            fs::write(folder.join(format!("w{worker}-{life}.log")), process.log())?;
+        }
+        Ok(fs::copy(self.files.path().join("notes"), folder.join("notes")).map(drop)?)
+    }
+
+    fn mark(&self, life: usize) -> String {
+        format!("{}/{life}", self.files.path().display())
+    }
+
+    fn command(&self, worker: usize, life: usize) -> Command {
+        let (deployment, name) = (self.deployment, format!("w{worker}-{life}"));
+        let Worker { program, concurrency, queues } = &deployment.workers[worker];
+        let program = match program {
+            Program::Tested => &self.programs.tested,
+            Program::Celery => &self.programs.celery,
+            Program::Released => &self.programs.released,
+        };
+        let mut command = Command::new(if deployment.are_apart { Path::new("unshare") } else { program });
+        if deployment.are_apart {
+            command.args(APART).arg(&name).arg(program);
+        }
+        let names = |queues: &[usize]| queues.iter().copied().map(queue_name).collect::<Vec<_>>().join(",");
+        let store = store_of(deployment, queues[0]);
+        let has_code = |queue: &usize| match deployment.has_partial_code {
+            true => queues.contains(queue),
+            false => store_of(deployment, *queue) == store,
+        };
+        let code: Vec<_> = (0..deployment.queues).filter(has_code).collect();
+        command.args([
+            "-A",
+            "app",
+            "worker",
+            "-l",
+            "info",
+            "-n",
+            &format!("{name}@%h"),
+            "-Q",
+            &names(queues),
+        ]);
+        command.args(["-P", deployment.pool, "-c", &concurrency.to_string()]).current_dir(self.files.path());
+        if deployment.has_statedb {
+            command.args(["--statedb", &format!("state{worker}")]);
+        }
+        command
+            .envs(self.variables[worker].iter().cloned())
+            .env("CODE", names(&code))
+            .env("STORE", store.to_string());
+        command.env("LIFE", life.to_string()).env(MARK, self.mark(life));
+        command.env("CELERY_WORKER_EXECUTABLE", &self.programs.python).env("C_FORCE_ROOT", "1");
+        if deployment.faults().any(|fault| matches!(fault.kind, Kind::SetClock(_))) {
+            command.env("LD_PRELOAD", FAKETIME).env("FAKETIME_DONT_FAKE_MONOTONIC", "1");
+            command
+                .env("FAKETIME_TIMESTAMP_FILE", self.files.path().join("clock"))
+                .env("FAKETIME_CACHE_DURATION", "1");
+        }
+        command
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
