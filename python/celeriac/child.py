@@ -220,6 +220,7 @@ class Worker(billiard_pool.Worker):
             exitcode = billiard_pool.EX_FAILURE if exc else billiard_pool.EX_OK
         try:
             self.say_goodbye(exitcode, exc)
+            guards.finish()
             self.on_exit(pid, exitcode)
             for stream in (sys.__stdout__, sys.__stderr__):
                 stream.flush()

@@ -7,6 +7,7 @@ Its whole worker has died (`crates/worker/src/recovery.rs`), or its child has se
 from __future__ import annotations
 
 from contextlib import nullcontext
+from types import SimpleNamespace
 from typing import Any
 
 from celery import states
@@ -16,7 +17,7 @@ from celery.utils.log import get_logger
 from kombu.exceptions import KombuError, OperationalError
 
 from . import lost
-from .guards import chords, outage
+from .guards import chords, held, reachability
 
 #: The action that says that the task has failed now.
 FAILED = ("ack",)
@@ -32,9 +33,9 @@ def carry_out(worker: Any, name: str, task_id: str, call: tuple[Any, ...], reaso
     except Exception as error:
         if isinstance(error, OperationalError):  # the broker
             raise
-        if outage.can_be_asked(backend):
+        if reachability.can_be_asked(backend):
             stores = not (call[0].get("ignore_result") or getattr(task, "ignore_result", False))
-            if not outage.can_read(backend) or (
+            if not reachability.can_read(backend) or (
                 stores and stored(backend, task_id)["status"] not in states.READY_STATES
             ):
                 raise
@@ -47,7 +48,7 @@ def fail(worker: Any, actions: Any, task: Any, task_id: str, call: tuple[Any, ..
     """Returns false for a task that had ended."""
     backend = (task or worker.app).backend
     chords.install(backend)
-    meta = stored(backend, task_id) if outage.can_be_asked(backend) else {}
+    meta = stored(backend, task_id) if reachability.can_be_asked(backend) else {}
     context, is_readable = context_of(worker.app, call)
     # This failure itself is repeated: the worker that stored it may have died before it called the errbacks.
     if meta.get("status") in states.READY_STATES and repr(meta["result"]) != repr(error):
@@ -55,7 +56,8 @@ def fail(worker: Any, actions: Any, task: Any, task_id: str, call: tuple[Any, ..
             backend.on_chord_part_return(context, meta["status"], meta["result"])
         return False
     if task and is_readable:
-        request = lost.request_of(worker, actions, task.name, *call)
+        dead = SimpleNamespace(app=worker.app, hostname=call[0]["hostname"])
+        request = lost.request_of(dead, actions, task.name, *call)
         with lost.last_delivery(task) if task.acks_late else nullcontext():
             lost.failed(request, error)
     else:  # another version of the app had the task
@@ -64,30 +66,33 @@ def fail(worker: Any, actions: Any, task: Any, task_id: str, call: tuple[Any, ..
     return True
 
 
-def confirm(worker: Any, name: str, task_id: str, call: tuple[Any, ...]) -> bool:
-    """Whether the success that a child has sent is stored. If so, does what the child would do next."""
-    from .fast import deferred, redis_results  # other apps need not have redis-py
+def confirm(worker: Any, name: str, task_id: str, call: tuple[Any, ...]) -> bool | None:
+    """Whether the success that a child has sent has arrived. If so, does what the child would do next.
+
+    Returns `None` if only the result is missing, which its caller may have forgotten.
+    """
+    from .fast import redis_results  # other apps need not have redis-py
 
     task = worker.app.tasks[name]
-    meta = stored(task.backend, task_id)
-    if meta["status"] != states.SUCCESS:
-        return False
-    context, _ = context_of(worker.app, call)
-    if context.chord:
-        chords.install(task.backend)
-        context.called_directly = False
-        if task.backend.client.exists(redis_results.last_part_key(task.backend, context)):
-            # The child may have a connection that this process cannot open now, and Celery would fail the chord.
-            with worker.app.producer_or_acquire() as producer:
-                producer.connection.default_channel  # noqa: B018
-        with deferred.as_current(task, context):
-            if not redis_results.complete_chord(task.backend, context, meta["result"]):
-                raise BlockingIOError("the child is counting this part")
+    backend, (context, _) = task.backend, context_of(worker.app, call)
+    is_stored = stored(backend, task_id)["status"] == states.SUCCESS
+    if not context.chord:
+        return is_stored or None
+    if not (last_part := backend.client.get(redis_results.last_part_key(backend, context))):
+        return is_stored or not redis_results.awaits_part(backend, context)
+    chords.install(backend)
+    context.called_directly = False
+    # The child may have a connection that this process cannot open now, and Celery would fail the chord.
+    with worker.app.producer_or_acquire() as producer:
+        producer.connection.default_channel  # noqa: B018
+    with held.as_current(task, context):
+        if not redis_results.complete_chord(backend, context, backend.decode(last_part)[3]):
+            raise BlockingIOError("the child is counting this part")
     return True
 
 
 def has_ended(backend: Any, task_id: str) -> bool:
-    return outage.can_be_asked(backend) and stored(backend, task_id)["status"] in states.READY_STATES
+    return reachability.can_be_asked(backend) and stored(backend, task_id)["status"] in states.READY_STATES
 
 
 def stored(backend: Any, task_id: str) -> Any:

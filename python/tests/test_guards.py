@@ -1,33 +1,95 @@
 """What the guards do with backends other than Redis."""
 
+import threading
 import unittest
+from contextlib import ExitStack
+from functools import partial
 from types import SimpleNamespace
 from unittest import mock
 from uuid import uuid4
 
-from celeriac.guards import chords, outage
+from celeriac.guards import chords, held, outage, reachability
 from celery.exceptions import BackendStoreError, WorkerLostError
 
 
+class OperationalError(Exception):
+    pass
+
+
 class Outage(unittest.TestCase):
-    def insist(self, call, probe=ConnectionError, connection=None):
-        backend = SimpleNamespace(get_task_meta=mock.Mock(side_effect=probe))
-        with mock.patch.multiple(outage, PAUSE=0, get_logger=mock.Mock(), django_connection=lambda _: connection):
-            return outage.Outage().insist(backend, call)
+    def setUp(self):
+        self.outage, self.logger, self.stored, self.is_up = outage.Outage(), mock.Mock(), {}, threading.Event()
+        self.outage.reset(mock.Mock())
+        self.backend = SimpleNamespace(get_task_meta=self.read)
+        task = mock.Mock(request=SimpleNamespace(id="id", args=(), kwargs={}))
+        context = ExitStack()
+        self.addCleanup(context.close)
+        context.enter_context(mock.patch.multiple(held, PAUSE=0, EXIT_TIMEOUT=100, get_logger=lambda _: self.logger))
+        context.enter_context(mock.patch.multiple(outage, OUTAGE=self.outage, MAX_WAIT=100, get_logger=mock.Mock()))
+        context.enter_context(held.as_current(task, task.request))
+        self.addCleanup(self.recover)
+
+    def read(self, task_id, cache=False):
+        if not self.is_up.is_set():
+            raise ConnectionError
+        return {"status": self.stored.get(task_id, "PENDING")}
+
+    def store(self, task_id, state):
+        def write(backend, task_id, result, state):
+            self.read(task_id)
+            self.stored[task_id] = state
+
+        outage.store_result(self.backend, partial(write, self.backend, task_id, None, state))
+
+    def recover(self):
+        self.is_up.set()
+        self.outage.held.finish()
 
     def test_a_call_is_repeated_while_the_store_is_away(self):
         wrapped = BackendStoreError("no retries are left")
         wrapped.__cause__ = ConnectionError()
-        self.assertEqual(self.insist(mock.Mock(side_effect=[wrapped, *[ConnectionError] * 50, "stored"])), "stored")
+        call = mock.Mock(side_effect=[wrapped, *[ConnectionError] * 50, "stored"])
+        self.assertEqual(self.outage.insist(self.backend, call), "stored")
 
-    def test_a_write_that_a_readable_store_refuses_fails(self):
-        call = mock.Mock(side_effect=[*[ConnectionError] * 50, "stored"])
-        self.assertRaises(ConnectionError, self.insist, call, probe=None)
+    def test_tasks_wait_only_at_the_start_of_an_outage(self):
+        call = mock.Mock(side_effect=ConnectionError)
+        with mock.patch.object(outage, "time", mock.Mock(monotonic=lambda: 50 * call.call_count)):
+            self.assertRaises(ConnectionError, self.outage.insist, self.backend, call)
+            self.assertEqual(call.call_count, 3)
+            self.assertRaises(ConnectionError, self.outage.insist, self.backend, call)
+            self.assertEqual(call.call_count, 4)
+
+    def test_held_states_are_stored_in_order_and_replace_no_final_one(self):
+        self.stored["retried"], counted = "FAILURE", []
+        for task_id, state in [("id", "STARTED"), ("id", "SUCCESS"), ("retried", "RETRY"), ("long", "STARTED")]:
+            self.store(task_id, state)
+        self.outage.write_once(self.backend, lambda: counted.append(self.stored.get("id")))
+        self.recover()
+        self.assertEqual(self.stored, {"id": "SUCCESS", "retried": "FAILURE", "long": "STARTED"})
+        self.assertEqual((counted, self.outage.held.bytes, self.outage.waiting), (["SUCCESS"], 0, 0))
+
+    def test_a_write_beyond_the_limit_fails_and_the_exit_names_lost_ones(self):
+        with mock.patch.multiple(held, MAX_WRITES=2, EXIT_TIMEOUT=0):
+            for state in ["PROGRESS"] * 5 + ["SUCCESS"]:
+                self.store("id", state)
+            self.assertRaises(ConnectionError, self.store, "other", "SUCCESS")
+            self.outage.held.finish()
+        self.logger.error.assert_called_once()
+
+    def test_a_write_that_a_readable_store_refuses_is_given_up(self):
+        self.is_up.set()
+        self.outage.write(self.backend, mock.Mock(side_effect=[*[ConnectionError] * 50, "stored"]), None)
+        self.recover()
+        self.logger.exception.assert_called_once()
 
     def test_other_errors_and_those_in_a_transaction_fail_at_once(self):
-        self.assertRaises(KeyError, self.insist, mock.Mock(side_effect=[KeyError, "stored"]))
-        call = mock.Mock(side_effect=[ConnectionError, "stored"])
-        self.assertRaises(ConnectionError, self.insist, call, connection=mock.Mock(in_atomic_block=True))
+        permanent = map(OperationalError, ("no such table: celery_taskmeta", "FATAL: password authentication failed"))
+        cases = [(error, None) for error in (KeyError(), *permanent)]
+        for error, connection in [*cases, (ConnectionError(), mock.Mock(in_atomic_block=True))]:
+            with mock.patch.object(reachability, "django_connection", return_value=connection):
+                call = mock.Mock(side_effect=[error, error, "stored"])
+                self.assertRaises(type(error), self.outage.insist, self.backend, call)
+                self.assertRaises(type(error), self.outage.write, self.backend, call, None)
 
 
 class Counter(unittest.TestCase):

@@ -10,7 +10,6 @@ from __future__ import annotations
 import sys
 from collections import deque
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
 from functools import partial
 from time import monotonic, monotonic_ns
 from typing import Any, NamedTuple
@@ -23,6 +22,7 @@ from celery.app import trace
 from celery.backends.redis import RedisBackend
 
 from .. import answers, limits, versions, wire
+from ..guards.held import as_current
 from ..guards.outage import OUTAGE
 from ..receivers import has_receivers_of_app
 from . import redis_results as results
@@ -84,7 +84,7 @@ class Deferred:
         backend, task, page, now = self.backend, _task_stack.top, self.page, monotonic()
         if not (is_stored and page[limits.MAY_DEFER] and self.paused_until < now < self.heard + TRUST):
             return False
-        if not (0 <= monotonic_ns() - page[limits.SINCE] < SHORT and is_usual(request)):
+        if OUTAGE.held.writes or not (0 <= monotonic_ns() - page[limits.SINCE] < SHORT and is_usual(request)):
             return False
         if not (self.is_unobserved(task) and results.is_stock(backend, self.path)):
             return False
@@ -173,7 +173,7 @@ class Deferred:
             with as_current(task, request):
                 try:
                     if outcome == results.STORED:
-                        OUTAGE.insist(self.backend, partial(self.complete_chord, request, result))
+                        OUTAGE.write(self.backend, partial(self.complete_chord, request, result), result)
                     elif request.chord and outcome is None:
                         results.finish_unanswered_part(self.backend, request, result)
                     else:
@@ -187,18 +187,6 @@ class Deferred:
     def complete_chord(self, request: Any, result: Any) -> None:
         while not results.complete_chord(self.backend, request, result):
             wire.sleep(0.01)
-
-
-@contextmanager
-def as_current(task: Any, request: Any) -> Iterator[None]:
-    """A chord's body gets its parent, root and priority from the current task."""
-    _task_stack.push(task)
-    task.request_stack.push(request)
-    try:
-        yield
-    finally:
-        task.request_stack.pop()
-        _task_stack.pop()
 
 
 def is_usual(request: Any) -> bool:

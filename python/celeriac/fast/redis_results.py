@@ -19,6 +19,7 @@ from kombu.exceptions import EncodeError
 from kombu.utils.encoding import bytes_to_str, str_to_bytes
 
 from .. import versions
+from ..guards.outage import OUTAGE
 from . import sentry
 from .path import FastPath, Unavailable, replace, require_stock
 from .redis_script import Script, Unanswered
@@ -29,7 +30,7 @@ LARGE = 1 << 20
 #: The first key has the result. The arguments are its value, its lifetime, and whether it replaces an older value:
 #: 0 for none, 1 for any, 2 for one that is plainly no success.
 #: A part of a chord adds the keys of the parts, of their added number and of the size, and the part with its index.
-#: The last part is not counted here: Celery does that, and sends the chord's body. A fifth key is set if that is due.
+#: The last part is not counted here: Celery does that, and sends the chord's body. A fifth key then gets the part.
 #: The right to `STRLEN` is optional. Asking first keeps a denial out of the server's log.
 STORE = Script(f"""
     local may = ARGV[3] ~= '1' and (not redis.acl_check_cmd or redis.acl_check_cmd('STRLEN', KEYS[1]))
@@ -44,7 +45,7 @@ STORE = Script(f"""
     if not KEYS[2] then return KEYS[1] .. 's' end
     local size, added = tonumber(redis.call('GET', KEYS[4])), tonumber(redis.call('GET', KEYS[3])) or 0
     if size and redis.call('ZCOUNT', KEYS[2], '-inf', '+inf') + 1 >= size + added then
-        if KEYS[5] then redis.call('SETEX', KEYS[5], 86400, '') end
+        if KEYS[5] then redis.call('SETEX', KEYS[5], 86400, ARGV[4]) end
         return KEYS[1] .. 's'
     end
     redis.call('ZADD', KEYS[2], ARGV[5], ARGV[4])
@@ -100,7 +101,8 @@ def install(backend: Any, path: FastPath) -> None:
         self: Any, task_id: Any, result: Any, request: Any = None, store_result: bool = True, state: str = "SUCCESS"
     ) -> None:
         is_part = store_result and state == states.SUCCESS and getattr(request, "chord", None)
-        if not (is_part and applies(self, path) and finish_part(self, path, task_id, result, request)):
+        may_finish = is_part and not OUTAGE.held.writes and applies(self, path)
+        if not (may_finish and finish_part(self, path, task_id, result, request)):
             original_mark(self, task_id, result, request, store_result, state)
 
     original_store = replace(RedisBackend, _store_result)
@@ -176,17 +178,28 @@ def finish_part(backend: Any, path: FastPath, task_id: Any, result: Any, request
 
 
 def finish_unanswered_part(backend: Any, request: Any, result: Any) -> None:
+    def count() -> None:
+        part = part_of(backend, request, backend.encode_result(result, states.SUCCESS))
+        # Counted again beside the last part, it would send the body a second time.
+        if part is None or backend.client.zscore(part[0][0], part[1][0]) is None:
+            backend.on_chord_part_return(request, states.SUCCESS, result)
+
     backend.store_result(request.id, result, states.SUCCESS, request=request)
-    part = part_of(backend, request, backend.encode_result(result, states.SUCCESS))
-    # Counted again beside the last part, it would send the body a second time.
-    if part is None or backend.client.zscore(part[0][0], part[1][0]) is None:
-        backend.on_chord_part_return(request, states.SUCCESS, result)
+    OUTAGE.write(backend, count, None)
 
 
 def last_part_key(backend: Any, request: Any) -> bytes:
-    """The key that exists while a deferred last part is stored and not counted."""
+    """The key that has a deferred last part while it is stored and not counted."""
     key: bytes = backend.get_key_for_group(request.group, f".last.{request.id}")
     return key
+
+
+def awaits_part(backend: Any, request: Any) -> bool:
+    """Whether the chord is open, and has not counted this part."""
+    parts, size = (backend.get_key_for_group(request.group, suffix) for suffix in (".j", ".s"))
+    with backend.client.pipeline() as pipeline:
+        is_open, counted = pipeline.exists(size).zcount(parts, request.group_index, request.group_index).execute()
+    return bool(is_open and not counted)
 
 
 def complete_chord(backend: Any, request: Any, result: Any) -> bool:

@@ -18,6 +18,11 @@ def install(app: Any, messenger: wire.Packets, page: Any = None) -> None:
         outage.install(app.backend, messenger, page)
 
 
+def finish() -> None:
+    """The process is about to exit."""
+    outage.OUTAGE.held.finish()
+
+
 def trace_job(name: str, task_id: Any, request: dict[str, Any], *body: Any) -> Any:
     """Celery's `fast_trace_task`, which is looked up late because instrumentation libraries replace it."""
     if request.get("eta"):

@@ -1,80 +1,111 @@
-"""Lets a task wait while the result store is unreachable, where Celery would fail it.
+"""Lets tasks run while the result store is unreachable, where Celery would fail them or lose their results.
 
-The task keeps its slot. So the pool bounds the results that wait, and further tasks stay with the broker.
+A state or a part of a chord is held (`held.py`), and its task goes on. A task that needs an answer of the store waits for
+the first seconds of an outage, and then gets the error as in Celery.
 """
 
 from __future__ import annotations
 
 import os
-import sys
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Hashable, Iterator
 from contextlib import contextmanager, suppress
 from functools import partial
 from typing import Any
-from uuid import UUID
 
+from celery import states
 from celery._state import _task_stack
 from celery.utils.log import get_logger
+from celery.utils.serialization import strtobool
+from kombu.exceptions import EncodeError
 
 from .. import limits, wire
 from ..fast.path import replace
+from ..own_settings import own_setting
+from . import held
+from .reachability import can_be_asked, can_read, is_in_transaction, is_outage
 
-#: The errors of a connection, by the names that the libraries of stores give them.
-UNREACHABLE = frozenset(
-    (
-        "ConnectionError",
-        "ConnectionFailure",
-        "InterfaceError",
-        "NoHostAvailable",
-        "OperationalError",
-        "ReadOnlyError",
-        "TimeoutError",
-    )
-)
-#: After so many errors of a store that can be read, it is the write that can never succeed.
-MAX_REFUSALS = 5
-#: The pause between two attempts, in seconds.
-PAUSE = 1.0
+#: For so many seconds of an outage, tasks wait in their slots.
+MAX_WAIT = 10.0
 #: The start of a task whose time limits pause (`crates/python/src/pool/interrupt.rs`).
 PAUSED = 2**63
+
+Call = Callable[[], Any]
 
 
 class Outage:
     """Repeats the calls of one process, and tells the messenger while any of them waits."""
 
     def __init__(self) -> None:
-        self.messenger: wire.Packets | None = None
-        self.page: Any = None
-        self.waiting = 0
-        self.lock = threading.Lock()
+        self.is_installed = False
+        self.reset()
 
-    def insist(self, backend: Any, call: Callable[[], Any]) -> Any:
-        try:
+    def reset(self, messenger: wire.Packets | None = None, page: Any = None) -> None:
+        """Without a messenger, every call is made once."""
+        self.messenger, self.page = messenger, page
+        self.waiting = 0
+        #: When tasks stop waiting for the current outage.
+        self.deadline: float | None = None
+        self.lock = threading.Lock()
+        self.held = held.HeldWrites(self.count)
+
+    def applies(self) -> bool:
+        return self.messenger is not None and not self.held.is_own_thread()
+
+    def insist(self, backend: Any, call: Call) -> Any:
+        """For a call whose answer the task needs."""
+        while True:
+            try:
+                answer, self.deadline = call(), None
+                return answer
+            except Exception as error:
+                if not (self.applies() and is_outage(backend, error)) or time.monotonic() >= self.notice(error):
+                    raise
+            with self.pausing_time_limits():
+                time.sleep(held.PAUSE)
+                can_read(backend)  # which replaces Django's connection
+
+    def write(self, backend: Any, call: Call, value: Any, later: Call | None = None, key: Hashable = None) -> Any:
+        """For a call of the current task that stores this value, and can be repeated. `later` stands in for it then."""
+        if not self.applies() or _task_stack.top is None:
             return call()
+        if self.must_queue(backend):
+            return None if self.held.add(write_of(backend, later or call, value), key) else call()
+        try:
+            answer, self.deadline = call(), None
         except Exception as error:
-            # A transaction has ended with its connection, and only the task can leave it.
-            if not is_unreachable(error) or getattr(django_connection(backend), "in_atomic_block", False):
+            if not (is_outage(backend, error) and self.held.add(write_of(backend, later or call, value), key)):
                 raise
-            reason = repr(error)
-        with self.waiting_for(reason):
-            refusals = 0
-            while True:
-                refusals = refusals + 1 if can_read(backend) else 0
-                time.sleep(PAUSE)
-                try:
-                    return call()
-                except Exception as error:
-                    if refusals >= MAX_REFUSALS or not is_unreachable(error):
-                        raise
+            self.notice(error)
+            return None
+        return answer
+
+    def write_once(self, backend: Any, call: Call) -> Any:
+        """For a call that cannot be repeated, and has to follow the held writes of its task."""
+        must_follow = self.applies() and self.held.has_write_of(_task_stack.top.request)
+        is_held = must_follow and self.held.add(write_of(backend, call, None)._replace(is_repeatable=False))
+        return None if is_held else call()
+
+    def must_queue(self, backend: Any) -> bool:
+        """It would overtake an earlier write of its task. Any other gets Celery's attempts, since memory is no store."""
+        if not self.held.writes or is_in_transaction(backend):
+            return False
+        return self.held.has_write_of(_task_stack.top.request)
+
+    def notice(self, error: Exception) -> float:
+        """Returns the deadline."""
+        if (deadline := self.deadline) is None:
+            deadline = self.deadline = time.monotonic() + MAX_WAIT
+            get_logger("celery.worker").error("The result store is unreachable, so results wait for it: %r", error)
+        return deadline
 
     @contextmanager
-    def waiting_for(self, reason: str) -> Iterator[None]:
+    def pausing_time_limits(self) -> Iterator[None]:
         page, begun = self.page, time.monotonic_ns()
         if page is not None:
             since, page[limits.SINCE] = page[limits.SINCE], PAUSED
-        self.count(1, reason)
+        self.count(1)
         try:
             yield
         finally:
@@ -82,67 +113,67 @@ class Outage:
                 page[limits.SINCE] = since + time.monotonic_ns() - begun
             self.count(-1)
 
-    def count(self, change: int, reason: str = "") -> None:
+    def count(self, change: int) -> None:
         with self.lock:
             self.waiting += change
-            if self.waiting == 1 and reason:
-                get_logger("celery.worker").error("The result store is unreachable, so tasks wait for it: %s", reason)
             if self.messenger:
-                with suppress(OSError):  # the worker has ended, or a task has forked this process
+                with suppress(OSError):  # the worker has ended
                     self.messenger.send(("outage", self.waiting > 0))
 
 
 OUTAGE = Outage()
-# The page of the process that forks is not that of its copy.
-os.register_at_fork(after_in_child=lambda: setattr(OUTAGE, "page", None))
+# A process that a task forks has neither the page nor the thread.
+os.register_at_fork(after_in_child=OUTAGE.reset)
 
 
 def install(backend: Any, messenger: wire.Packets, page: Any) -> None:
-    is_installed = OUTAGE.messenger is not None
-    OUTAGE.messenger, OUTAGE.page = messenger, page
-    if is_installed or not can_be_asked(backend):
+    setting = own_setting(backend.app, "celeriac_hold_results")
+    if not (setting is None or strtobool(setting or False)) or not can_be_asked(backend):
         return
-    # Other stores count the parts of a chord in a way that cannot be repeated.
-    counting = ["on_chord_part_return"] if getattr(backend, "_chord_zset", False) else []
-    for name in ("store_result", "save_group", "set_chord_size", "on_task_call", *counting):
-        guard(type(backend), name)
+    OUTAGE.reset(messenger, page)
+    if OUTAGE.is_installed:
+        return
+    OUTAGE.is_installed = True
+    guard(type(backend), "store_result", store_result)
+    guard(type(backend), "on_chord_part_return", count_part)
+    for name in ("save_group", "set_chord_size", "on_task_call"):
+        guard(type(backend), name, OUTAGE.insist)
 
 
-def guard(cls: type, name: str) -> None:
+def guard(cls: type, name: str, perform: Callable[[Any, partial[Any]], Any]) -> None:
     def method(backend: Any, *args: Any, **kwargs: Any) -> Any:
         # Outside of a task, this is the main process, which has to answer the messenger.
         if _task_stack.top is None:
             return original(backend, *args, **kwargs)
-        return OUTAGE.insist(backend, partial(original, backend, *args, **kwargs))
+        return perform(backend, partial(original, backend, *args, **kwargs))
 
     method.__name__ = name
     original = replace(cls, method)
 
 
-def can_be_asked(backend: Any) -> bool:
-    """Whether the backend has a store in which a worker can read results."""
-    return {"DisabledBackend", "RPCBackend"}.isdisjoint(cls.__name__ for cls in type(backend).__mro__)
+def store_result(backend: Any, call: partial[Any]) -> Any:
+    given = dict(zip(("self", "task_id", "result", "state"), call.args), **call.keywords)
+    task_id, is_final = given.get("task_id"), given.get("state") in states.READY_STATES
+
+    def later() -> None:
+        # A retry may have ended on another worker meanwhile.
+        if is_final or backend.get_task_meta(task_id, cache=False)["status"] not in states.READY_STATES:
+            try:
+                call()
+            except EncodeError as error:
+                if given.get("state") != states.SUCCESS:
+                    raise
+                backend.mark_as_failure(task_id, error, request=given.get("request"))
+
+    return OUTAGE.write(backend, call, given.get("result"), later, None if is_final else str(task_id))
 
 
-def is_unreachable(error: BaseException) -> bool:
-    """Celery wraps the error when its own retries are over."""
-    names = {cls.__name__ for one in (error, error.__cause__) for cls in type(one).__mro__}
-    return not UNREACHABLE.isdisjoint(names) and "AuthenticationError" not in names
+def count_part(backend: Any, call: Call) -> Any:
+    """Only Redis counts the parts of a chord in a way that can be repeated."""
+    is_repeatable = getattr(backend, "_chord_zset", False)
+    return OUTAGE.write(backend, call, None) if is_repeatable else OUTAGE.write_once(backend, call)
 
 
-def django_connection(backend: Any) -> Any:
-    """That of django-celery-results, or `None` for another backend."""
-    if not (hasattr(backend, "TaskModel") and "django.db" in sys.modules):
-        return None
-    return sys.modules["django.db"].connections[backend.TaskModel._default_manager.db]
-
-
-def can_read(backend: Any) -> bool:
-    try:
-        # Django replaces a broken connection only between tasks.
-        if connection := django_connection(backend):
-            connection.close_if_unusable_or_obsolete()
-        backend.get_task_meta(str(UUID(int=0)), cache=False)
-    except Exception as error:
-        return not is_unreachable(error)
-    return True
+def write_of(backend: Any, call: Call, value: Any) -> held.Write:
+    task = _task_stack.top
+    return held.Write(backend, task, task.request, call, held.size_of(value, task.request.args, task.request.kwargs))

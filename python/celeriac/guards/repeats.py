@@ -15,7 +15,8 @@ from celery.canvas import maybe_signature
 from celery.utils.saferepr import saferepr
 
 from ..answers import StoredAsRevoked
-from .outage import OUTAGE, can_be_asked
+from .outage import OUTAGE
+from .reachability import can_be_asked
 
 #: The header of a chain's step whose predecessor may have run twice.
 AGAIN = "celeriac_again"
@@ -38,9 +39,9 @@ def is_random(task_id: Any) -> bool:
 
 
 def stored(task: Any, task_id: Any) -> dict[str, Any]:
-    """What the store has, or nothing if it cannot say. A task that stores results waits for an unreachable one."""
+    """What the store has, or nothing if it cannot say. A task that stores results waits for a short outage."""
     try:
-        if not can_be_asked(task.backend):
+        if not can_be_asked(task.backend) or (task.ignore_result and OUTAGE.held.is_store_down):
             return {}
         read = partial(task.backend.get_task_meta, task_id, cache=False)
         meta: dict[str, Any] = read() if task.ignore_result else OUTAGE.insist(task.backend, read)

@@ -12,7 +12,7 @@ from celery import signals
 from celery.utils.log import worker_logger
 from celery.utils.serialization import strtobool
 
-from .. import process
+from .. import guards, process
 from ..live_stacks import REPORTER
 from ..messenger import link
 from ..own_settings import own_setting
@@ -37,6 +37,7 @@ class Loop:
         try:
             end = self.serve() if self.set_up() else Exit(self.worker.exitcode)
         finally:
+            guards.finish()
             self.worker.runner.close()
             self.requests.processes.kill_all()
             REPORTER.stop()

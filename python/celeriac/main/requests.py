@@ -153,7 +153,7 @@ class Requests:
     def on_verdict(self, reason: str, name: str, task_id: str, *call: Any) -> Any:
         return verdict.carry_out(self.worker, name, task_id, call, reason)
 
-    def on_confirm(self, name: str, task_id: str, *call: Any) -> bool:
+    def on_confirm(self, name: str, task_id: str, *call: Any) -> bool | None:
         return verdict.confirm(self.worker, name, task_id, call)
 
     def on_ended(self, name: str, task_id: str) -> bool:

@@ -128,6 +128,20 @@ fn a_chord_goes_on_although_the_task_behind_its_last_part_is_long_or_crashes() {
 }
 
 #[test]
+fn forgotten_results_repeat_no_task_and_stop_no_chord() {
+    let project = project(true);
+    project.in_app("send_chord(forgetting.s())");
+    let (worker, _network) = worker(&project, SLOW, |_| {});
+    worker.wait_for_line("WorkerLostError", DEADLINE);
+    eventually(DEADLINE, "the acknowledgements", || (!leases(&project).contains("proj.quick")).then_some(()));
+    stop(&worker);
+    assert_eq!(
+        (project.in_app("print(bodies())").as_str(), project.notes("quick").len()),
+        ("[[[1, 2, 3]]]", 8)
+    );
+}
+
+#[test]
 fn a_result_replaces_the_state_that_its_sender_has_stored_before_the_next_task_starts() {
     let project = project(false);
     let ids = project.in_app(

@@ -228,8 +228,10 @@ impl MainProcess {
     }
 
     /// Whether the store has the success of a task whose child has not confirmed it. Its chord goes on then.
-    pub(crate) async fn confirm(&self, call: &Call<'_>) -> Result<bool, HostError> {
-        Ok(self.ask(|seq| messages::confirm(seq, call)).await?.is_true())
+    /// `None` if the store cannot tell.
+    pub(crate) async fn confirm(&self, call: &Call<'_>) -> Result<Option<bool>, HostError> {
+        let answer = self.ask(|seq| messages::confirm(seq, call)).await?;
+        Ok((answer != Value::Null).then(|| answer.is_true()))
     }
 
     /// Whether the store has a final state of a task.

@@ -6,8 +6,8 @@
 //! | runs a long job | the main process finds the result in the store, or else the second answer after that job |
 //! | has died | the main process finds the result |
 //!
-//! If the result of a dead child is missing, a late task runs again and a part of a group is lost with its process. Any
-//! other task counts as succeeded: its caller has far more likely forgotten the result than the store lost it at that moment.
+//! A missing result proves nothing, because its caller may have forgotten it, so the task counts as succeeded. Only a chord
+//! shows that a write has not arrived. Its part is then lost with the child, or the chord would wait for ever.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -23,7 +23,9 @@ use crate::task_call::TaskCall;
 
 /// How often the pause between two attempts doubles.
 const MAX_DOUBLINGS: u32 = 7;
-/// After so many attempts, the result of a dead child is not on its way any more.
+/// After so many attempts, a missing result counts as forgotten. They end before recovery would record the task as running.
+const MISSES: u32 = 2;
+/// After so many attempts, the part of a dead child is not on its way any more.
 const ATTEMPTS: u32 = 5;
 
 /// Asks the main process about overdue results, until all are confirmed.
@@ -41,7 +43,7 @@ pub async fn look_up_overdue(
             let settings = &tracker.parts.settings;
             let is_stored = match TaskCall::new(&held.request.info, &settings.hostname, &settings.accept) {
                 Ok(call) => main.confirm(&call.as_call()).await,
-                Err(_) => Ok(false),
+                Err(_) => Ok(None),
             };
             conclude(&tracker, &mut state.lock(), token, held, is_stored);
             turn();
@@ -73,30 +75,24 @@ fn conclude(
     state: &mut State,
     token: Token,
     held: HeldRequest,
-    is_stored: Result<bool, HostError>,
+    is_stored: Result<Option<bool>, HostError>,
 ) {
     let Some(mut task) = state.unconfirmed.tasks.remove(&token) else { return };
-    let (info, has_died) = (held.request.info.clone(), state.processes.get(task.child).is_none());
+    let has_died = state.processes.get(task.child).is_none();
     match is_stored {
         _ if task.is_final => tracker.settle(held, task.answer),
-        Ok(true) => tracker.settle(held, task.answer),
-        Ok(false) if has_died && task.attempts >= ATTEMPTS => {
-            let text = "Worker exited prematurely: the result has not reached the store.";
-            tracing::warn!("The process of {} has died, and its result is lost or forgotten", info.label());
-            match (info.policy.acks_late, &info.headers.group) {
-                (true, _) => state.submit(held),
-                (false, Some(_)) => tracker.settler.settle_soon(held, Unfinished::Lost(text.to_owned())),
-                (false, None) => tracker.settle(held, task.answer),
-            }
+        Ok(Some(true)) => tracker.settle(held, task.answer),
+        Ok(None) if task.attempts >= MISSES => tracker.settle(held, task.answer),
+        Ok(Some(false)) if has_died && task.attempts >= ATTEMPTS => {
+            let text = "Worker exited prematurely: the result has not reached its chord.";
+            tracker.settler.settle_soon(held, Unfinished::Lost(text.to_owned()));
         }
-        Ok(false) | Err(HostError::Refused(_)) => {
+        Ok(_) | Err(HostError::Refused(_)) => {
             task.attempts += 1;
             (task.held, task.due) =
                 (Some(held), Instant::now() + PATIENCE * (1 << task.attempts.min(MAX_DOUBLINGS)));
             state.unconfirmed.tasks.insert(token, task);
         }
-        // The main process has gone. A late task is delivered again.
-        Err(_) if info.policy.acks_late => {}
-        Err(_) => info.progress.abandon(),
+        Err(_) => tracker.settler.give_up_confirming(held, task.answer),
     }
 }

@@ -11,7 +11,7 @@ use super::kind::Kind;
 use super::requests::HeldRequest;
 use super::settle;
 use super::unfinished::Unfinished;
-use crate::host::{About, Action, HostError, Lost, MainProcess};
+use crate::host::{About, Action, Answer, HostError, Lost, MainProcess};
 use crate::task_call::TaskCall;
 
 /// Settles requests with the help of the main process.
@@ -99,6 +99,17 @@ impl MainSettler {
             } else {
                 self.settle(held, Unfinished::Cancelled).await;
             }
+        }
+    }
+
+    /// The worker ends before the store has confirmed a success. A late task is delivered again. Another worker looks up
+    /// the part of a group, whose chord may wait for it.
+    pub fn give_up_confirming(&self, mut held: HeldRequest, answer: Answer) {
+        let info = held.request.info.clone();
+        match (info.policy.acks_late, &info.headers.group) {
+            (true, _) => {}
+            (false, Some(_)) => info.progress.abandon(),
+            (false, None) => settle::answered(&self.parts, &mut held.request, answer, Map::new()),
         }
     }
 

@@ -55,10 +55,7 @@ impl Unconfirmed {
         !self.tasks.is_empty() && !std::mem::replace(&mut self.is_watched, true)
     }
 
-    /// The worker ends at once. Another worker looks their results up.
-    pub fn abandon(&mut self) {
-        let held = self.tasks.drain().filter_map(|(_, task)| task.held);
-        held.filter(|held| !held.request.info.policy.acks_late)
-            .for_each(|held| held.request.info.progress.abandon());
+    pub fn take_all(&mut self) -> Vec<(HeldRequest, Answer)> {
+        self.tasks.drain().filter_map(|(_, task)| Some((task.held?, task.answer))).collect()
     }
 }

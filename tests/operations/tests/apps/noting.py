@@ -32,6 +32,18 @@ def long(self, name):
 
 
 @app.task
+def forgetting():
+    """Does what the callers of the earlier tasks would, on a connection of its own."""
+    store = type(app.backend.client).from_url(os.environ["BACKEND"])
+    with open("quick.notes") as notes:
+        keys = [app.backend.get_key_for_task(line.strip()) for line in notes]
+    while not store.exists(keys[-1]):
+        time.sleep(0.001)
+    store.delete(*keys)
+    crashing()
+
+
+@app.task
 def crashing():
     os.kill(os.getpid(), signal.SIGKILL)
 

@@ -1,13 +1,13 @@
 //! An outage of the result store, and the memory of failed tasks.
 
-use celeriac_testkit::Redis;
+use celeriac_testkit::{Redis, eventually};
 
-use super::{APP, watch_for};
+use super::APP;
 use crate::health::monitored::{Language, Monitored};
-use crate::project::{Project, stop};
+use crate::project::{DEADLINE, Program, Project, stop};
 
 #[test]
-fn tasks_wait_for_the_store_beyond_their_time_limits() {
+fn tasks_run_during_an_outage_and_their_results_follow() {
     let store = Redis::start();
     let mut project = Project::on_rabbitmq(APP);
     project.backend = store.url(0);
@@ -18,13 +18,34 @@ fn tasks_wait_for_the_store_beyond_their_time_limits() {
     ["running", "0", "1", "2"].into_iter().for_each(|name| project.release(name));
     project.in_app("for name in '012': send_without_store('limited', name)");
     worker.wait_for("/readyz", 503, "the result store is unreachable");
-    watch_for(6);
-    assert_eq!(project.notes("0"), [""; 0]);
+    ["0", "1", "2"].into_iter().for_each(|name| drop(project.wait_for_notes(name, 2)));
     store.restart();
     assert_eq!(project.in_app("print({outcome(id) for id in ['running', *'012']})"), "{'SUCCESS str'}");
     worker.wait_for("/readyz", 200, "ok");
     stop(&worker.process);
     assert_eq!(project.notes("running"), ["began", "ended"]);
+}
+
+#[test]
+fn a_chord_outlasts_an_outage_and_a_shutdown_does_not_wait_for_one() {
+    for pool in ["prefork", "threads", "gevent"] {
+        let store = Redis::start();
+        let mut project = Project::on_rabbitmq(APP);
+        project.backend = store.url(0);
+        let worker = project.worker(Program::Celeriac, &["-P", pool, "-c", "2", "--without-mingle"]);
+        project.in_app("chord([early.s('part'), late.s('part')], echo.s().set(task_id='body')).delay()");
+        project.wait_for_notes("part", 2);
+        store.stop();
+        project.release("part");
+        eventually(DEADLINE, "both", || (worker.log().matches("succeeded in").count() == 2).then_some(()));
+        store.restart();
+        assert_eq!(project.outcome("body"), "SUCCESS list");
+        store.stop();
+        project.in_app("send_without_store('echo', 'last')");
+        worker.wait_for_line("echo[last] succeeded", DEADLINE);
+        stop(&worker);
+        assert!(worker.log().contains("The result of echo[last] is lost"), "{}", worker.log());
+    }
 }
 
 #[test]

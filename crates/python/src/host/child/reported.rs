@@ -13,7 +13,7 @@ const MAX_GROWN: usize = 256;
 pub struct Reported {
     /// For each fast path `on`, or `off` with the reason (`python/celeriac/fast`).
     pub fast_paths: Map,
-    /// Whether one of its tasks waits for the result store (`python/celeriac/guards/outage.py`).
+    /// Whether one of its tasks or results waits for the result store (`python/celeriac/guards/outage.py`).
     pub has_outage: bool,
     /// Whether it was told to measure, and the bytes by which jobs have changed its size (`python/celeriac/growth.py`).
     pub is_measuring: bool,

@@ -85,7 +85,8 @@ impl Cancellation {
             }
             tokio::time::sleep(CHECK_INTERVAL).await;
         }
-        shared.lock().unconfirmed.abandon();
+        let unconfirmed = shared.lock().unconfirmed.take_all();
+        unconfirmed.into_iter().for_each(|(held, answer)| self.settler.give_up_confirming(held, answer));
         let rest = shared.lock().requests.remove_all();
         self.settler.cancelled_at_shutdown(rest.filter(|held| held.is_started)).await;
     }

@@ -1,0 +1,69 @@
+"""Tells an outage of the result store from its other errors."""
+
+from __future__ import annotations
+
+import re
+import sys
+from typing import Any
+from uuid import UUID
+
+#: The errors of a connection, by the names that the libraries of stores give them.
+UNREACHABLE = frozenset(
+    (
+        "ConnectionError",
+        "ConnectionFailure",
+        "InterfaceError",
+        "NoHostAvailable",
+        "OperationalError",
+        "ReadOnlyError",
+        "TimeoutError",
+    )
+)
+#: SQLite, PostgreSQL and MySQL raise `OperationalError` for these too, and libpq gives no code for a failed login.
+PERMANENT = re.compile(
+    "no such (table|column)|has no column|readonly database|authentication failed|no password supplied|pg_hba"
+    "|does not exist|access denied|command denied|unknown (database|column)",
+    re.IGNORECASE,
+)
+
+
+def can_be_asked(backend: Any) -> bool:
+    """Whether the backend has a store in which a worker can read results."""
+    return {"DisabledBackend", "RPCBackend"}.isdisjoint(cls.__name__ for cls in type(backend).__mro__)
+
+
+def is_unreachable(error: BaseException) -> bool:
+    """Celery wraps the error when its own retries are over."""
+    errors = (error, error.__cause__)
+    names = {cls.__name__ for one in errors for cls in type(one).__mro__}
+    if UNREACHABLE.isdisjoint(names) or "AuthenticationError" in names:
+        return False
+    # SQLAlchemy's own text has the parameters, which may say anything.
+    return not any(PERMANENT.search(str(getattr(one, "orig", one))) for one in errors)
+
+
+def is_outage(backend: Any, error: BaseException) -> bool:
+    """A transaction has ended with its connection, and only the task can leave it."""
+    return is_unreachable(error) and not is_in_transaction(backend)
+
+
+def is_in_transaction(backend: Any) -> bool:
+    return bool(getattr(django_connection(backend), "in_atomic_block", False))
+
+
+def django_connection(backend: Any) -> Any:
+    """That of django-celery-results, or `None` for another backend."""
+    if not (hasattr(backend, "TaskModel") and "django.db" in sys.modules):
+        return None
+    return sys.modules["django.db"].connections[backend.TaskModel._default_manager.db]
+
+
+def can_read(backend: Any) -> bool:
+    try:
+        # Django replaces a broken connection only between tasks.
+        if connection := django_connection(backend):
+            connection.close_if_unusable_or_obsolete()
+        backend.get_task_meta(str(UUID(int=0)), cache=False)
+    except Exception as error:
+        return not is_unreachable(error)
+    return True
