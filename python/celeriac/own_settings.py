@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from typing import Any
 
-#: Those that the worker's messenger acts on.
+#: Those that the worker's messenger acts on, or `check` reports.
 OWN = (
     "celeriac_gossip",
     "celeriac_gossip_watchers",
@@ -16,8 +16,10 @@ OWN = (
     "celeriac_failed_max_count",
     "celeriac_failed_max_size",
     "celeriac_failed_max_age",
+    "celeriac_hold_results",
     "celeriac_limits_url",
     "celeriac_lost_after",
+    "celeriac_recovery",
     "celeriac_recovery_backoff",
 )
 BEAT = ("celeriac_beat_catch_up", "celeriac_beat_name", "celeriac_beat_separate", "celeriac_beat_standalone")

@@ -58,6 +58,11 @@ impl Link {
         self.ended.borrow().clone().map_or(Ok(()), Err)
     }
 
+    /// The client library knows of the end a moment before [`ended`](Self::ended) does.
+    pub fn is_open(&self) -> bool {
+        self.client.is_open()
+    }
+
     /// Opens a channel. This has to run on the I/O thread.
     pub async fn open_channel(
         &self,
@@ -104,11 +109,20 @@ impl Link {
         }
     }
 
-    /// Waits until the broker has read all that was sent so far, which it shows by opening a channel.
+    /// Waits until the broker has read all that was sent so far.
     pub async fn until_read(&self) {
-        if !self.has_published.load(Relaxed) {
-            return;
+        if self.has_published.load(Relaxed) {
+            self.round_trip().await;
         }
+    }
+
+    /// The interval of heartbeats that both sides have agreed on.
+    pub fn heartbeat(&self) -> Duration {
+        Duration::from_secs(self.client.heartbeat().max(1).into())
+    }
+
+    /// Waits until the broker has opened a channel, or the connection has failed.
+    pub async fn round_trip(&self) {
         let (answer, mut answers) = mpsc::channel(1);
         // The answer may get lost as well. The pauses grow, since each question takes a channel while an alarm lasts.
         let mut pause = GRACE;

@@ -10,6 +10,7 @@
 //! ```
 
 mod callbacks;
+mod claim;
 mod consumed_queues;
 mod consumers;
 mod consuming_channel;
@@ -20,8 +21,11 @@ mod exact;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use celeriac_broker::{Error, Event, ExactPrefetch, Inbox, Prefetch, Session, Settlement, Subscription};
+use celeriac_broker::{
+    Claim, Error, Event, ExactPrefetch, Inbox, Prefetch, Session, Settlement, Subscription,
+};
 use tokio::sync::mpsc;
+use tokio::time::Instant;
 
 use self::callbacks::Callbacks;
 use self::consumed_queues::ConsumedQueues;
@@ -32,7 +36,7 @@ use crate::link::Link;
 use crate::single_active_queues::SingleActiveQueues;
 
 /// A handle to a session, which closes when the handle is dropped.
-pub(crate) struct AmqpSession(Arc<ConsumingChannel>);
+pub(crate) struct AmqpSession(Arc<ConsumingChannel>, Arc<Claim>);
 
 impl AmqpSession {
     /// Opens a session, whose channel has this link.
@@ -59,8 +63,11 @@ impl AmqpSession {
                 let _ = events.send(Event::Lost(error));
             }
         });
+        let claim = Arc::<Claim>::default();
+        claim.extend(Instant::now() + claim::term(&link));
+        io::spawn(claim::keep(Arc::downgrade(&claim), link.clone()));
         let channel = ConsumingChannel::new(channel, link, events, queues, single_active, limit, last_tag);
-        Ok((AmqpSession(Arc::new(channel)), inbox))
+        Ok((AmqpSession(Arc::new(channel), claim), inbox))
     }
 }
 
@@ -120,6 +127,10 @@ impl Session for AmqpSession {
         let (channel, queue) = (self.0.clone(), queue.to_owned());
         io::run(async move { Ok(Some(channel.count(&queue).await.map_err(as_loss)?.consumers as usize)) })
             .await
+    }
+
+    fn claim(&self) -> Option<Arc<Claim>> {
+        Some(self.1.clone())
     }
 
     async fn close(&self) {

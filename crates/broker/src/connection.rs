@@ -135,6 +135,25 @@ pub trait Connection: Send + Sync {
         Ok(None)
     }
 
+    /// Leaves a mark that a restart of the broker erases. `None` for a broker that erases transient messages then, or
+    /// that has no server.
+    ///
+    /// # Errors
+    /// Those of [`publish`](Self::publish).
+    #[doc(hidden)]
+    async fn mark(&self) -> Result<Option<String>, Error> {
+        Ok(None)
+    }
+
+    /// Whether the broker still has a [`mark`](Self::mark).
+    ///
+    /// # Errors
+    /// [`Error::Lost`].
+    #[doc(hidden)]
+    async fn has_mark(&self, _mark: &str) -> Result<bool, Error> {
+        Ok(true)
+    }
+
     /// Waits until the connection is lost or closed, and returns the reason.
     async fn closed(&self) -> Error;
 

@@ -17,6 +17,7 @@
 
 mod address;
 mod capabilities;
+mod claim;
 #[cfg(any(test, feature = "conformance"))]
 #[allow(clippy::unwrap_used, reason = "a property that fails panics")]
 pub mod conformance;
@@ -34,6 +35,8 @@ pub mod ledger;
 pub mod memory;
 mod old_names;
 mod prefetch;
+#[doc(hidden)]
+pub mod presence;
 mod publisher_connection;
 mod routing;
 mod session;
@@ -44,6 +47,8 @@ pub mod url;
 
 pub use address::{Address, Published};
 pub use capabilities::{Capabilities, StandardFeature};
+#[doc(hidden)]
+pub use claim::Claim;
 pub use connection::Connection;
 pub use death::{Death, DeathReason};
 pub use delivery::{Delivery, Event, Inbox, Settlement};
@@ -55,6 +60,8 @@ pub use old_names::*;
 pub use prefetch::{ExactPrefetch, Prefetch};
 pub use publisher_connection::PublisherConnection;
 pub use session::Session;
+#[doc(hidden)]
+pub use session::{AskUnsettled, Unsettled};
 pub use subscription::{Offset, Subscription};
 pub use topology::{Binding, Exchange, ExchangeKind, Queue, QueueKind, Topology};
 pub use transport::Transport;

@@ -138,6 +138,12 @@ impl PublisherConnection {
         }
     }
 
+    /// Has the next call open another connection. Calls under way keep theirs. Returns false if none was open.
+    #[doc(hidden)]
+    pub fn replace(&self) -> bool {
+        self.open.try_lock().is_ok_and(|mut open| open.take().is_some())
+    }
+
     /// Closes the connection. The next call opens another one.
     pub async fn close(&self) {
         let open = self.open.lock().await.take();

@@ -4,7 +4,22 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 
-use crate::{Error, ExactPrefetch, Prefetch, Settlement, Subscription};
+use crate::{Claim, Error, ExactPrefetch, Prefetch, Settlement, Subscription};
+
+/// The deliveries of a lost session that must not go back to their queues, by their tags.
+#[doc(hidden)]
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct Unsettled {
+    /// Their acknowledgements may not have reached the broker.
+    pub acknowledged: Vec<u64>,
+    /// Their tasks still run. They are in ascending order.
+    pub held: Vec<u64>,
+}
+
+/// Says which they are now.
+#[doc(hidden)]
+pub type AskUnsettled = Arc<dyn Fn() -> Unsettled + Send + Sync>;
 
 /// A consumer of one or more queues.
 ///
@@ -94,6 +109,16 @@ pub trait Session: Send + Sync {
     async fn consumers(&self, _queue: &str) -> Result<Option<usize>, Error> {
         Ok(None)
     }
+
+    /// For how long the deliveries are this session's for certain. Without a claim, that is until it reports its loss.
+    #[doc(hidden)]
+    fn claim(&self) -> Option<Arc<Claim>> {
+        None
+    }
+
+    /// Has the transport's next connection keep and settle the deliveries of this lost session, if the broker allows that.
+    #[doc(hidden)]
+    fn hand_over(&self, _unsettled: AskUnsettled) {}
 
     /// Stops consuming. Unsettled deliveries return to their queues. Closing it again has no effect.
     async fn close(&self);

@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 
@@ -91,6 +92,16 @@ pub trait Transport: Send + Sync + fmt::Debug {
     /// # Errors
     /// [`Error::Connect`] or [`Error::AccessRefused`].
     async fn connect(&self) -> Result<Arc<dyn Connection>, Error>;
+
+    /// Opens the connection of a worker. Where clients decide that, others take its deliveries only after this silence, or
+    /// when its death is certain.
+    ///
+    /// # Errors
+    /// Those of [`connect`](Transport::connect).
+    #[doc(hidden)]
+    async fn connect_for_tasks(&self, _lost_after: Duration) -> Result<Arc<dyn Connection>, Error> {
+        self.connect().await
+    }
 
     /// Whether its connections can [`hold`](Connection::hold) ledgers. By default, they cannot.
     fn has_ledgers(&self) -> bool {

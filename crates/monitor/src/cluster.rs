@@ -206,7 +206,12 @@ impl Cluster {
             .workers
             .get(&event.hostname)
             .is_some_and(|worker| event.timestamp < worker.left + GRACE && !worker.is_online());
-        if has_left || !matches!(event.subject(), "received" | "started" | "succeeded" | "failed") {
+        let own = event.fields.get("celeriac").and_then(Value::as_map);
+        let is_by_another = own.is_some_and(|own| own.get("reported_by").is_some());
+        if has_left
+            || is_by_another
+            || !matches!(event.subject(), "received" | "started" | "succeeded" | "failed")
+        {
             return;
         }
         let Some(worker) = self.heard(&event.hostname, now) else { return };

@@ -164,7 +164,7 @@ impl CeleryPool {
     /// Sends a request to its strategy. Returns false if it is not to run any more.
     fn hand_over(&self, state: &mut State, token: Token) -> bool {
         let Some(info) = state.requests.info(token) else { return false };
-        let is_void = state.requests.get(token).is_some_and(|held| held.request.is_void());
+        let is_void = state.requests.get(token).is_some_and(|held| !held.request.may_start());
         let revocation = self.parts.revokes.check(&info, Utc::now());
         let settings = &self.parts.settings;
         let call = TaskCall::new(&info, &settings.hostname, &settings.accept);

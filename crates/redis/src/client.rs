@@ -2,6 +2,7 @@
 
 mod calls;
 mod connect;
+mod marks;
 mod permissions;
 
 use std::io;

@@ -22,6 +22,7 @@ use crate::endpoint::Endpoint;
 use crate::fanout::FanoutSubscriptions;
 use crate::lock::lock;
 use crate::owner;
+use crate::owner::carried;
 use crate::reply::number;
 use crate::session::RedisSession;
 
@@ -135,11 +136,24 @@ impl Connection for RedisConnection {
         RedisCandidate::new(self.publisher.clone(), name, Purpose::Storage).peek().await.map(Some)
     }
 
+    async fn mark(&self) -> Result<Option<String>, Error> {
+        self.state.check()?;
+        self.state.client.mark().await.map(Some)
+    }
+
+    async fn has_mark(&self, mark: &str) -> Result<bool, Error> {
+        self.state.check()?;
+        self.state.client.has_mark(mark).await
+    }
+
     async fn closed(&self) -> Error {
         self.state.closed().await
     }
 
     async fn close(&self) {
+        if carried::carries(&self.state) && carried::settle(&self.state, true).await.is_err() {
+            self.state.abandon_leases();
+        }
         self.state.close().await;
     }
 }

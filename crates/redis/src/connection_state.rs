@@ -25,25 +25,30 @@
 //!   without heartbeats instead: other workers then reap it and requeue them.
 //! - **Lost**: the socket is closed or silent, a heartbeat or a script has failed for good, or other workers have
 //!   reaped this owner. All sessions end with the error. The next connection of the same transport reaps the lost
-//!   owner at once; without one, other workers do when they miss its heartbeats.
+//!   owner at once; without one, other workers do after the silence that its name allows.
 //!
 //! For callers a connection has ended as soon as it is closing, closed or lost. No state has a timeout of its own:
 //! each answer of Redis may take as long as `socket_timeout`, after which the connection is lost.
 
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
-use celeriac_broker::Error;
+use celeriac_broker::{Claim, Error};
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::task::JoinHandle;
-use uuid::Uuid;
+use tokio::time::Instant;
 
 use crate::client::RedisClient;
-use crate::endpoint::Endpoint;
+use crate::endpoint::{Endpoint, LostSession};
 use crate::lock::lock;
+use crate::owner_name;
 use crate::session_registry::SessionRegistry;
 use crate::signals::EndReason;
+
+/// For how long after a request that Redis has answered a worker may start tasks. No version reaps an owner that soon.
+const CLAIM: Duration = Duration::from_secs(5);
 
 /// A connection, as its sessions and its background tasks share it.
 pub(crate) struct ConnectionState {
@@ -57,6 +62,8 @@ pub(crate) struct ConnectionState {
     pub runtime: &'static Handle,
     /// Shared by all connections of the transport.
     pub lost_owners: watch::Sender<Vec<String>>,
+    pub lost_sessions: Arc<Mutex<Vec<LostSession>>>,
+    pub claim: Arc<Claim>,
     phase: watch::Sender<Phase>,
     /// Held while this connection registers as an owner.
     registration: tokio::sync::Mutex<()>,
@@ -90,12 +97,14 @@ impl ConnectionState {
     /// The state of a connection that has just been opened.
     pub fn new(endpoint: &Endpoint, client: RedisClient, runtime: &'static Handle) -> Self {
         ConnectionState {
-            owner: format!("{}{}", client.keys.namespace.owner_prefix, Uuid::new_v4().simple()),
+            owner: owner_name::create(client.keys.namespace.owner_prefix, endpoint.lost_after),
             client,
             sessions: SessionRegistry::default(),
             holder_changed: Notify::new(),
             runtime,
             lost_owners: endpoint.lost_owners.clone(),
+            lost_sessions: endpoint.lost_sessions.clone(),
+            claim: Arc::default(),
             phase: watch::Sender::new(Phase::Open),
             registration: tokio::sync::Mutex::default(),
             owner_tasks: Mutex::default(),
@@ -109,6 +118,11 @@ impl ConnectionState {
     /// The reason why it has ended.
     pub fn check(&self) -> Result<(), Error> {
         self.phase.borrow().end_reason().map_or(Ok(()), Err)
+    }
+
+    /// Redis has found this owner registered, in answer to a request of that time.
+    pub fn confirm_claim(&self, asked: Instant) {
+        self.claim.extend(asked + CLAIM);
     }
 
     /// Waits until the connection ends, and returns why.
@@ -204,6 +218,9 @@ impl ConnectionState {
     }
 
     fn note_lost(&self) {
+        for session in lock(&self.lost_sessions).iter_mut() {
+            session.carrier.take_if(|carrier| *carrier == self.owner);
+        }
         self.lost_owners.send_modify(|lost| lost.push(self.owner.clone()));
     }
 

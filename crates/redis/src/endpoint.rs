@@ -1,8 +1,12 @@
-use std::sync::Arc;
+use std::fmt;
 use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
+use celeriac_broker::AskUnsettled;
 use celeriac_redis_client::Target;
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 use crate::keys::Keys;
 
@@ -15,4 +19,26 @@ pub(crate) struct Endpoint {
     pub is_polling_logged: Arc<AtomicBool>,
     /// The owner names of connections that could not take leave. Any other one requeues what they held.
     pub lost_owners: watch::Sender<Vec<String>>,
+    /// It takes over the leases of these before that (`owner/carried.rs`).
+    pub lost_sessions: Arc<Mutex<Vec<LostSession>>>,
+    /// Set for the connection of a worker.
+    pub lost_after: Option<Duration>,
+}
+
+/// A session whose tasks may still run, or whose last acknowledgements may not have arrived.
+#[derive(Clone)]
+pub(crate) struct LostSession {
+    /// What precedes the tags of its leases. There are several while it is not certain that a renaming has arrived.
+    pub prefixes: Vec<String>,
+    pub unsettled: AskUnsettled,
+    /// The owner that has its leases now.
+    pub carrier: Option<String>,
+    /// Their tags, and when they were renewed.
+    pub carried: Option<(Vec<u64>, Instant)>,
+}
+
+impl fmt::Debug for LostSession {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.prefixes.fmt(f)
+    }
 }

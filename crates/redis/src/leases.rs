@@ -15,10 +15,21 @@ use crate::keys::Keys;
 use crate::namespace::owner_of;
 use crate::reply::{bytes, number};
 
+/// How many leases one call ends. ElastiCache Serverless takes at most 3,999 arguments.
+pub(crate) const MAX_ENDED: usize = 2000;
 /// How many messages one script requeues.
 const BATCH: usize = 100;
 /// How many bytes of an unreadable lease are logged.
 const LOGGED_BYTES: usize = 200;
+
+/// Deletes leases with their messages.
+pub(crate) async fn end(client: &RedisClient, tags: &[String]) -> Result<(), Error> {
+    for tags in tags.chunks(MAX_ENDED) {
+        client.query(redis::cmd("HDEL").arg(client.keys.unacked()).arg(tags)).await?;
+        client.query(redis::cmd("ZREM").arg(client.keys.unacked_index()).arg(tags)).await?;
+    }
+    Ok(())
+}
 
 /// Puts leased messages back into their queues, so that the first one is served first. With `limit`, only leases that
 /// were last renewed before it. Returns how many messages were requeued.

@@ -31,6 +31,7 @@ mod lock;
 mod namespace;
 mod options;
 mod owner;
+mod owner_name;
 mod reply;
 mod scripts;
 mod session;

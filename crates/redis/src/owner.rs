@@ -3,8 +3,10 @@
 //! An owner sends regular heartbeats ([`heartbeat`]). Every other owner sees when heartbeats stop; one of them
 //! reaps the dead owner ([`reaper`]): its messages are requeued, and the queues that go with it are deleted. Python
 //! workers send no heartbeats; their messages are requeued after the visibility timeout ([`sweeper`]). Owners of
-//! another namespace are judged by their leases ([`foreign`]).
+//! another namespace are judged by their leases ([`foreign`]). A worker that connects again keeps the leases of its
+//! running tasks ([`carried`]).
 
+pub(crate) mod carried;
 mod foreign;
 mod heartbeat;
 pub(crate) mod reaper;

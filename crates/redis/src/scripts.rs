@@ -18,6 +18,7 @@ pub(crate) struct Script {
 /// All scripts, for the keys of one connection.
 #[derive(Debug)]
 pub(crate) struct Scripts {
+    pub carry_leases: Script,
     pub commit: Script,
     pub declare: Script,
     pub doctor: Script,
@@ -70,6 +71,7 @@ impl Scripts {
             plain(&format!("{EVEN_WHEN_FULL}{code}"), &[&[owners], keys].concat())
         };
         Scripts {
+            carry_leases: always(lua!("carry_leases"), &[unacked, index]),
             commit: plain(lua!("routing", "publishing", "commit"), &[queues, exchanges]),
             declare: always(lua!("queues", "declare"), &[queues, exchanges]),
             doctor: always(lua!("queues", "doctor"), &[queues, unacked, index]),

@@ -22,16 +22,19 @@ mod task;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use celeriac_broker::{Error, Inbox, Prefetch, Session, Settlement, Subscription};
+use celeriac_broker::{AskUnsettled, Claim, Error, Inbox, Prefetch, Session, Settlement, Subscription};
 use tokio::sync::{mpsc, oneshot};
 
 use self::command::{Command, Reply};
 use self::consumer::Consumer;
 use crate::connection_state::ConnectionState;
+use crate::endpoint::LostSession;
 use crate::fanout::FanoutSubscriptions;
+use crate::lock::lock;
 
 /// A handle to a session, which closes when the handle is dropped.
 pub(crate) struct RedisSession {
+    id: u64,
     commands: mpsc::UnboundedSender<Command>,
     connection: Arc<ConnectionState>,
 }
@@ -45,8 +48,9 @@ impl RedisSession {
         let (sender, inbox) = mpsc::unbounded_channel();
         let (commands, receiver) = mpsc::unbounded_channel();
         let consumer = Consumer::new(connection.clone(), fanout.clone(), prefetch, sender);
+        let id = consumer.id;
         connection.runtime.spawn(task::run(consumer, receiver));
-        (RedisSession { commands, connection: connection.clone() }, inbox)
+        (RedisSession { id, commands, connection: connection.clone() }, inbox)
     }
 
     /// Sends a command and waits for the answer. The command is carried out even when the caller stops waiting.
@@ -82,6 +86,20 @@ impl Session for RedisSession {
 
     async fn settle(&self, settlements: &[Settlement]) -> Result<(), Error> {
         self.send(|reply| Command::Settle(settlements.to_vec(), reply)).await
+    }
+
+    fn claim(&self) -> Option<Arc<Claim>> {
+        Some(self.connection.claim.clone())
+    }
+
+    fn hand_over(&self, unsettled: AskUnsettled) {
+        let prefixes = vec![format!("{}.{}.", self.connection.owner, self.id)];
+        lock(&self.connection.lost_sessions).push(LostSession {
+            prefixes,
+            unsettled,
+            carrier: None,
+            carried: None,
+        });
     }
 
     async fn close(&self) {

@@ -13,9 +13,13 @@ pub(crate) struct SessionRegistry {
 }
 
 impl SessionRegistry {
-    /// Adds a session. Ids are never reused, since the tags of leases contain them.
+    /// Ids are never reused, since the tags of leases contain them.
+    pub fn next_id(&self) -> u64 {
+        self.last_id.fetch_add(1, Ordering::Relaxed) + 1
+    }
+
     pub fn add(&self) -> (u64, Arc<Signals>) {
-        let id = self.last_id.fetch_add(1, Ordering::Relaxed) + 1;
+        let id = self.next_id();
         let signals = Arc::<Signals>::default();
         lock(&self.sessions).insert(id, signals.clone());
         (id, signals)

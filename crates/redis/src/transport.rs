@@ -41,7 +41,9 @@ impl RedisTransport {
         target.prefix().clone_into(&mut options.global_keyprefix);
         let keys = Arc::new(Keys::new(options, target.database(), target.is_sentinel()));
         let (is_polling_logged, lost_owners) = (Arc::default(), tokio::sync::watch::Sender::default());
-        Ok(RedisTransport { endpoint: Endpoint { target, keys, is_polling_logged, lost_owners } })
+        let (lost_sessions, lost_after) = (Arc::default(), None);
+        let endpoint = Endpoint { target, keys, is_polling_logged, lost_owners, lost_sessions, lost_after };
+        Ok(RedisTransport { endpoint })
     }
 
     /// Takes user and password from `ask` instead of the URL, like kombu's `credential_provider`. It is called for
@@ -108,6 +110,12 @@ impl Transport for RedisTransport {
 
     async fn connect(&self) -> Result<Arc<dyn Connection>, Error> {
         Ok(Arc::new(RedisConnection::open(&self.endpoint).await?))
+    }
+
+    async fn connect_for_tasks(&self, lost_after: Duration) -> Result<Arc<dyn Connection>, Error> {
+        // Celery's workers take the messages then in any case.
+        let lost_after = Some(lost_after.min(self.endpoint.keys.options.visibility_timeout));
+        Ok(Arc::new(RedisConnection::open(&Endpoint { lost_after, ..self.endpoint.clone() }).await?))
     }
 
     async fn is_reachable(&self) -> bool {

@@ -333,3 +333,71 @@ async fn an_open_connection_requeues_what_another_one_of_its_transport_held() {
     ask(server, database(&url), &["ZADD", "celeriac.owners", "0", owner.trim()]);
     assert_eq!(body(&next(&mut inbox).await), "m");
 }
+
+#[tokio::test]
+async fn the_next_connection_settles_what_a_lost_one_has_started() {
+    let server = celeriac_testkit::redis();
+    let url = server.fresh_url();
+    let victim = format!("settles-later-{}", database(&url));
+    let transport = transport(&named(&url, &victim));
+    let connection = transport.connect_for_tasks(DEADLINE).await.unwrap();
+    declare(&connection, "q").await;
+    for task in ["ended", "succeeds", "returns", "waiting"] {
+        send(&connection, "q", task).await;
+    }
+    let (session, mut inbox) = consume(&connection, Prefetch::Session(4), &["q"]).await;
+    let [ended, succeeds, returns] =
+        [next(&mut inbox).await.tag, next(&mut inbox).await.tag, next(&mut inbox).await.tag];
+    next(&mut inbox).await;
+    cut_off(server, &victim);
+    connection.closed().await;
+    let (tags, seen) = tokio::sync::watch::channel((vec![ended], vec![succeeds, returns]));
+    session.hand_over(std::sync::Arc::new(move || {
+        let mut unsettled = celeriac_broker::Unsettled::default();
+        (unsettled.acknowledged, unsettled.held) = seen.borrow().clone();
+        unsettled
+    }));
+    let connection = transport.connect_for_tasks(DEADLINE).await.unwrap();
+    let (_session, mut inbox) = consume(&connection, Prefetch::Session(4), &["q"]).await;
+    assert_eq!(body(&next(&mut inbox).await), "waiting");
+    assert_eq!(ask(server, database(&url), &["HLEN", "unacked"]), "3");
+    tags.send_replace((vec![ended, succeeds], vec![]));
+    assert_eq!(body(&next(&mut inbox).await), "returns");
+    assert_eq!(ask(server, database(&url), &["HLEN", "unacked"]), "2");
+}
+
+#[tokio::test]
+async fn a_worker_that_is_cut_off_keeps_its_messages_and_loses_its_claim() {
+    let server = celeriac_testkit::redis();
+    let url = server.fresh_url();
+    let victim = format!("keeps-{}", database(&url));
+    let transport = transport(&named(&url, &victim));
+    let worker = transport.connect_for_tasks(10 * DEADLINE).await.unwrap();
+    declare(&worker, "q").await;
+    send(&worker, "q", "m").await;
+    let (session, mut inbox) = consume(&worker, Prefetch::Session(1), &["q"]).await;
+    next(&mut inbox).await;
+    cut_off(server, &victim);
+    // A client that falls silent later shows when the worker would have been reaped.
+    let client = transport.connect().await.unwrap();
+    let _registered = client.open_session(Prefetch::Unlimited).await.unwrap();
+    cut_off(server, &victim);
+    let peer = connect(&url).await;
+    let _reaping = peer.open_session(Prefetch::Unlimited).await.unwrap();
+    celeriac_testkit::eventually(DEADLINE, "the end of the client and of the claim", || {
+        (owners(server, database(&url)).len() < 3 && !session.claim().unwrap().holds()).then_some(())
+    });
+    assert_eq!(ask(server, database(&url), &["HLEN", "unacked"]), "1");
+}
+
+#[tokio::test]
+async fn a_restart_erases_a_mark_although_all_keys_survive() {
+    let server = celeriac_testkit::Redis::start();
+    let before = connect(&server.url(0)).await;
+    let mark = before.mark().await.unwrap().unwrap();
+    assert_eq!((before.has_mark(&mark).await, before.mark().await), (Ok(true), Ok(Some(mark.clone()))));
+    server.restart();
+    let after = connect(&server.url(0)).await;
+    let next = after.mark().await.unwrap().unwrap();
+    assert_eq!((after.has_mark(&mark).await, after.has_mark(&next).await), (Ok(false), Ok(true)));
+}

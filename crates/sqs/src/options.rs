@@ -17,8 +17,9 @@ use self::values::{UNKNOWN, flag, host_label, seconds, whole};
 use crate::limits::{MAX_BYTES, MAX_VISIBILITY};
 use crate::names::{FIFO, is_fifo};
 
-/// The default of `lease_seconds`, unless `visibility_timeout` is shorter.
-const LEASE: u32 = 60;
+/// The default of `lease_seconds`, unless `visibility_timeout` is shorter. Half of it is always left, so a lease outlasts
+/// a silence of the default `celeriac_lost_after`.
+const LEASE: u32 = 120;
 
 /// The options. They contain secrets, so they do not implement `Debug`.
 #[derive(Default)]

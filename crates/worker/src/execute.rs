@@ -32,7 +32,7 @@ mod time_limits;
 mod tracer;
 
 pub(crate) use self::autoscaler::Autoscaler;
-pub use self::backend::{Backend, Dismissal};
+pub use self::backend::{Backend, Dismissal, Loss};
 pub(crate) use self::executor::ExecutorFactory;
 pub use self::executor::{Executor, ExecutorContext, HostedExecutor, PoolStats};
 pub(crate) use self::native::NativeExecutor;

@@ -60,9 +60,9 @@ pub use broker::topology::{ClusterExchange, ControlSettings, EventSettings, Queu
 pub use cluster::members_with_load;
 pub use cluster::traffic::ClusterTraffic;
 pub use error::{GraphError, SendError, WorkerError};
-#[doc(hidden)]
-pub use execute::Dismissal;
 pub use execute::{Backend, Executor, ExecutorContext, HostedExecutor, PoolStats};
+#[doc(hidden)]
+pub use execute::{Dismissal, Loss};
 #[doc(hidden)]
 pub use limits::disobeying;
 pub use observe::counters::{Counters, TaskState};

@@ -13,13 +13,13 @@
 //! | record | when a task has run for 0.6 s, and again every 5 minutes and after a reconnect. That of an early task has its message. |
 //! | heartbeat | every 2 s while a worker has records, and when a task ends. It closes the records that it does not list. |
 //! | question | before a redelivered late task starts. It is that task's record too. |
-//! | return | when late tasks go back to their queues before their start. Their redelivery is then no death. |
+//! | return | when late tasks go back to their queues. Their redelivery is then no death. |
 //! | tick | by the judge to itself, while a worker is overdue or a question is open |
 //!
 //! | record | its worker is | an early task | a question about a late task |
 //! |---|---|---|---|
 //! | open | heard | runs | waits |
-//! | open | gone, or silent | fails after `celeriac_lost_after`, or sooner if gone | counts a death after 5 s |
+//! | open | gone, or silent | fails after `celeriac_lost_after`, or sooner if gone | counts a death then, unless the worker was shutting down |
 //! | abandoned | without its main process, or for an early task shutting down cold | fails | counts a death |
 //! | finished after the broker took the message back | | | is only acknowledged |
 //!
@@ -28,28 +28,33 @@
 //! | The broker is away, blocked or behind, or the judge pauses. | Silence grows only when a tick returns, by at most 4 s. |
 //! | The judge dies or reconnects. | The next one counts from zero. |
 //! | A worker reconnects or drains. | It writes by its publishing connection. |
+//! | That connection is silent, or none opens. | It is replaced after 5 s, or the consuming one stands in. |
+//! | A task ends while the broker is down, and its worker exits. | The restart erases the last heartbeat or its mark, so the outcome is unknown. |
+//! | It is cut off instead. | It leaves a file in the temporary folder, which tells a judge on its machine the same. |
 //! | The broker loses a heartbeat. | The next one lists all open records. |
 //! | Nobody answers a question in 10 s. | The task runs, unless it ran elsewhere within 2 minutes. None is asked about for a minute. |
 //!
 //! | file | job |
 //! |---|---|
 //! | `entry` | what is written to the log |
+//! | `describe` | what a record says about a request |
 //! | `log` | the queue, and this worker's access to it |
 //! | `records` | which of this worker's tasks the log knows |
 //! | `reporter` | writes them to the log |
 //! | `asker` | asks about a redelivered task, for `consume/gate.rs` |
 //! | `reader` | takes the role of the judge when the log has none |
 //! | `judge` | decides, without I/O |
-//! | `verdict` | fails a task |
-//! | `presence` | shows for certain that a worker of this machine has ended |
+//! | `verdict` | fails a task, or reports that its outcome is unknown |
+//! | `referrals` | takes the verdicts that the judge of another service cannot pass |
 
 mod asker;
+mod describe;
 mod entry;
 mod judge;
 mod log;
-mod presence;
 mod reader;
 mod records;
+mod referrals;
 mod reporter;
 mod settings;
 mod verdict;
@@ -58,6 +63,7 @@ pub(crate) use self::asker::Asker;
 pub(crate) use self::entry::Answer;
 pub(crate) use self::log::RecoveryLog;
 pub(crate) use self::reader::judge_when_needed;
+pub(crate) use self::referrals::take_referrals;
 pub(crate) use self::reporter::report_during;
 pub use self::settings::RecoverySettings;
 pub(crate) use self::verdict::fail_lost;

@@ -62,6 +62,12 @@ impl Request {
         self.ack.is_void()
     }
 
+    /// Whether no other worker can have its message. An executor drops any other request instead of starting it.
+    #[doc(hidden)]
+    pub fn may_start(&self) -> bool {
+        self.ack.is_claimed()
+    }
+
     /// Whether it is acknowledged late, and comes again after the loss of the broker.
     #[doc(hidden)]
     pub fn needs_broker(&self) -> bool {

@@ -42,7 +42,7 @@ use crate::observe::counters::Counters;
 use crate::observe::events::Observer;
 use crate::observe::health::{Health, Monitor};
 use crate::publish::Producer;
-use crate::recovery::{judge_when_needed, report_during};
+use crate::recovery::{judge_when_needed, report_during, take_referrals};
 use crate::settings::Settings;
 use crate::task::Registry;
 
@@ -344,6 +344,7 @@ async fn with_recovery<T>(consumer: &Arc<Consumer>, life: impl Future<Output = T
             biased;
             outcome = life => outcome,
             never = Box::pin(judge_when_needed(consumer, log)) => match never {},
+            never = Box::pin(take_referrals(consumer, log)) => match never {},
         }
     };
     report_during(consumer, log, Box::pin(judging)).await

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use celeriac_broker::{Error, Queue, Topology, Transport};
+use celeriac_broker::{Claim, Error, Queue, Topology, Transport};
 use celeriac_protocol::{State, Value};
 use celeriac_results::ResultStore;
 use celeriac_worker::{Call, Consumer, Counters, Shutdown, Step, TaskOptions, WorkerError};
@@ -245,6 +245,21 @@ async fn a_queue_that_is_being_deleted_is_declared_again() {
     let worker = rig.start_on(Arc::new(Shim::deleting(rig.transport.clone())));
     assert_eq!(rig.result("a").await.state, State::Success);
     worker.end(Shutdown::Warm).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_held_task_starts_only_under_a_claim() {
+    let ((gate, gated), claim) = (Gate::task(false), Arc::<Claim>::default());
+    let rig = Rig::new().with(gated);
+    gate.go.send_replace(true);
+    rig.send("a", Call::new("gated", Vec::new())).await;
+    let worker = rig.start_on(Arc::new(Shim::with_claim(rig.transport.clone(), claim.clone())));
+    tokio::time::sleep(Duration::from_secs(5)).await;
+    assert_eq!(gate.runs.load(Ordering::Relaxed), 0);
+    claim.extend(Instant::now() + Duration::from_secs(5));
+    assert_eq!(rig.result("a").await.state, State::Success);
+    worker.end(Shutdown::Warm).await.unwrap();
+    assert_eq!(gate.runs.load(Ordering::Relaxed), 1);
 }
 
 #[tokio::test(start_paused = true)]

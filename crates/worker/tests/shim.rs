@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use celeriac_broker::{
-    Address, Binding, Capabilities, Connection, Error, Inbox, MemoryTransport, Prefetch, Published, Session,
-    Settlement, Subscription, Topology, Transport,
+    Address, Binding, Capabilities, Claim, Connection, Error, Inbox, MemoryTransport, Prefetch, Published,
+    Session, Settlement, Subscription, Topology, Transport,
 };
 use celeriac_protocol::Message;
 use tokio::sync::watch;
@@ -33,6 +33,7 @@ struct Faults {
     is_full: bool,
     seen: Mutex<Vec<String>>,
     sessions: AtomicUsize,
+    claim: Option<Arc<Claim>>,
 }
 
 /// An operation that the broker refuses.
@@ -50,6 +51,12 @@ impl Shim {
     /// Confirms the first subscription to the queue `celery`, but never delivers to it.
     pub fn forgetful(inner: MemoryTransport) -> Self {
         let faults = Faults { forgets: true.into(), ..Faults::default() };
+        Shim { inner, faults: Arc::new(faults) }
+    }
+
+    /// Its sessions have this claim, and take a moment to settle.
+    pub fn with_claim(inner: MemoryTransport, claim: Arc<Claim>) -> Self {
+        let faults = Faults { claim: Some(claim), lags: true.into(), ..Faults::default() };
         Shim { inner, faults: Arc::new(faults) }
     }
 
@@ -269,6 +276,10 @@ impl Session for ShimSession {
     async fn set_prefetch(&self, prefetch: Prefetch) -> Result<(), Error> {
         self.faults.see(format!("{prefetch:?}"));
         self.inner.set_prefetch(prefetch).await
+    }
+
+    fn claim(&self) -> Option<Arc<Claim>> {
+        self.faults.claim.clone()
     }
 
     fn counts_by_queue(&self) -> bool {

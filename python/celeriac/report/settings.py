@@ -86,8 +86,10 @@ READERS: dict[str, Reader] = {
     "celeriac_failed_max_count": KEPT,
     "celeriac_failed_max_size": KEPT,
     "celeriac_failed_max_age": SECONDS,
+    "celeriac_hold_results": spelled_flag,
     "celeriac_limits_url": text,
     "celeriac_lost_after": SECONDS,
+    "celeriac_recovery": spelled_flag,
     "celeriac_recovery_backoff": SECONDS,
 }
 

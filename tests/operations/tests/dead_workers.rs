@@ -1,5 +1,6 @@
 //! Every task ends, also when its worker dies or its result store is away.
 
+mod evidence;
 mod poison;
 mod repeats;
 mod store;

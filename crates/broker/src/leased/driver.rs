@@ -12,7 +12,7 @@ use super::outbox::Change;
 use super::queue::{Demand, DemandId, Leased, LeasedQueue};
 use super::slots::SlotTable;
 use super::source::Source;
-use crate::{Error, Event, Prefetch, Settlement, Subscription};
+use crate::{Claim, Error, Event, Prefetch, Settlement, Subscription};
 
 /// Why the connection has ended; `None` while it is open.
 pub(super) type Ended = watch::Sender<Option<Error>>;
@@ -48,6 +48,7 @@ pub(super) struct Driver {
     counter: u64,
     /// Whether any queue counts deliveries. The handle of the session reads it.
     pub counts_deliveries: Arc<AtomicBool>,
+    pub claim: Arc<Claim>,
 }
 
 impl Driver {
@@ -61,6 +62,7 @@ impl Driver {
             supplied,
             counter: 0,
             counts_deliveries: Arc::default(),
+            claim: Arc::default(),
         }
     }
 
@@ -144,6 +146,8 @@ impl Driver {
         self.table.sources.values_mut().for_each(|source| source.advance(now));
         let counts = self.table.sources.values().any(|source| source.queue.counts_deliveries());
         self.counts_deliveries.store(counts, Ordering::Relaxed);
+        let terms = self.table.sources.values().map(Source::certain_term);
+        self.claim.extend(now + terms.min().unwrap_or_default());
         while let Some(delivery) = self.table.next_delivery(now) {
             let _ = self.events.send(Event::Delivery(delivery));
         }

@@ -9,7 +9,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use super::driver::Command;
 use super::queue::LeasedQueues;
-use crate::{Error, Prefetch, Session, Settlement, Subscription};
+use crate::{Claim, Error, Prefetch, Session, Settlement, Subscription};
 
 pub(super) struct LeasedSession {
     pub transport: &'static str,
@@ -17,6 +17,7 @@ pub(super) struct LeasedSession {
     pub queues: Arc<dyn LeasedQueues>,
     pub commands: mpsc::UnboundedSender<Command>,
     pub counts_deliveries: Arc<AtomicBool>,
+    pub claim: Arc<Claim>,
     /// The task holds the receiver.
     pub running: watch::Sender<()>,
 }
@@ -56,6 +57,10 @@ impl Session for LeasedSession {
 
     fn counts_deliveries(&self) -> bool {
         self.counts_deliveries.load(Ordering::Relaxed)
+    }
+
+    fn claim(&self) -> Option<Arc<Claim>> {
+        Some(self.claim.clone())
     }
 
     async fn settle(&self, settlements: &[Settlement]) -> Result<(), Error> {

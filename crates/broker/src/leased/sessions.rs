@@ -47,7 +47,7 @@ impl Sessions {
         let running = watch::Sender::new(());
         let guards = (running.subscribe(), self.running.subscribe());
         let driver = Driver::new(prefetch, events);
-        let counts_deliveries = driver.counts_deliveries.clone();
+        let (counts_deliveries, claim) = (driver.counts_deliveries.clone(), driver.claim.clone());
         let driver = driver.run(received, self.ended.clone(), self.close_timeout);
         self.runtime.spawn(async move {
             driver.await;
@@ -55,7 +55,8 @@ impl Sessions {
         });
         let (runtime, queues) = (self.runtime.clone(), self.queues.clone());
         let transport = self.transport;
-        let session = LeasedSession { transport, runtime, queues, commands, counts_deliveries, running };
+        let session =
+            LeasedSession { transport, runtime, queues, commands, counts_deliveries, claim, running };
         Ok((Arc::new(session), inbox))
     }
 

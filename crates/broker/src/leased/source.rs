@@ -118,6 +118,11 @@ impl Source {
         !self.is_subscribed && self.slots == 0 && self.demands.is_empty() && self.leases.outbox.is_idle()
     }
 
+    /// For how long after [`advance`](Self::advance) all leases hold. One that is being extended may have ended.
+    pub fn certain_term(&self) -> Duration {
+        if self.leases.outbox.has(Change::Extend) { Duration::ZERO } else { self.limits.lease / 2 }
+    }
+
     /// When [`advance`](Self::advance) has something to do.
     pub fn deadline(&self) -> Option<Instant> {
         let reservations = self.demands.values().filter_map(|demand| demand.reserved_until);

@@ -17,6 +17,8 @@ struct Scripted {
     batches: tokio::sync::Mutex<mpsc::UnboundedReceiver<Vec<Leased>>>,
     log: Mutex<Vec<String>>,
     counts_deliveries: bool,
+    /// Extensions stall while a test holds it.
+    network: tokio::sync::Mutex<()>,
 }
 
 #[async_trait]
@@ -59,6 +61,7 @@ impl LeasedQueue for Scripted {
     }
 
     async fn extend(&self, receipts: &[String], lease: Duration) -> Result<(), Error> {
+        drop(self.network.lock().await);
         self.log.lock().unwrap().push(format!("{lease:?} {}", receipts.join(" ")));
         Ok(())
     }
@@ -79,7 +82,12 @@ impl Scene {
 
     async fn with(prefetch: u16, counts_deliveries: bool) -> Self {
         let (batches, receiver) = mpsc::unbounded_channel();
-        let queue = Arc::new(Scripted { batches: receiver.into(), log: Mutex::default(), counts_deliveries });
+        let queue = Arc::new(Scripted {
+            batches: receiver.into(),
+            log: Mutex::default(),
+            counts_deliveries,
+            network: ().into(),
+        });
         let sessions =
             Sessions::new("test", Handle::current(), Arc::new(queue.clone()), Duration::from_secs(5));
         let (session, inbox) = sessions.open(Prefetch::Session(prefetch)).unwrap();
@@ -123,6 +131,21 @@ async fn a_lease_is_extended_until_it_is_settled() {
     assert_eq!(scene.calls_within(20).await, "60s a1");
     scene.session.settle(&[Settlement::Ack(1)]).await.unwrap();
     assert_eq!(scene.calls_within(600).await, "delete a1");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_claim_ends_before_a_lease_whose_extension_stalls() {
+    let scene = Scene::new(1).await;
+    scene.supply("a1").await;
+    let claim = scene.session.claim().unwrap();
+    sleep(Duration::from_secs(600)).await;
+    assert!(claim.holds());
+    let stall = scene.queue.network.lock().await;
+    sleep(Duration::from_secs(50)).await;
+    assert!(!claim.holds());
+    drop(stall);
+    sleep(Duration::from_millis(1)).await;
+    assert!(claim.holds());
 }
 
 #[tokio::test(start_paused = true)]

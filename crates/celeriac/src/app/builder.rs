@@ -302,7 +302,11 @@ impl AppBuilder {
         }
         let broker = transport.display_url();
         producer = producer
-            .recover(RecoverySettings::new(&app_id(&name, &config.task_default_queue), &extra))
+            .recover(RecoverySettings::new(
+                &app_id(&name, &config.task_default_queue),
+                Some(&config.result_backend),
+                &extra,
+            ))
             .keep_failed(&extra)
             .map_err(|error| ConfigError::Broker { url: broker, reason: error.to_string() })?;
         extra.show_in(&mut settings);

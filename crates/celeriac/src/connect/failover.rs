@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use async_trait::async_trait;
 use celeriac_broker::description::Description;
@@ -33,7 +34,7 @@ impl Failover {
     /// The first connection that opens.
     async fn first(
         &self,
-        connect: fn(&dyn Transport) -> Connecting<'_>,
+        connect: impl Fn(&dyn Transport) -> Connecting<'_>,
     ) -> Result<Arc<dyn Connection>, Error> {
         let mut tried = 1;
         loop {
@@ -86,6 +87,10 @@ impl Transport for Failover {
 
     async fn connect(&self) -> Result<Arc<dyn Connection>, Error> {
         self.first(|transport| transport.connect()).await
+    }
+
+    async fn connect_for_tasks(&self, lost_after: Duration) -> Result<Arc<dyn Connection>, Error> {
+        self.first(|transport| transport.connect_for_tasks(lost_after)).await
     }
 
     async fn connect_for_ledgers(&self) -> Result<Arc<dyn Connection>, Error> {

@@ -25,6 +25,14 @@ fn a_silent_worker_is_lost_and_then_forgotten() {
 }
 
 #[test]
+fn a_failure_that_another_worker_reports_is_no_sign_of_life() {
+    let (mut cluster, mut failed) = (Cluster::default(), event("task-failed", 1, 100.0, 0));
+    failed.fields.insert("celeriac", Map::from_iter([("reported_by", Value::from("judge"))]));
+    cluster.on_task_event(&mut failed, 100.0);
+    assert!(cluster.workers.is_empty());
+}
+
+#[test]
 fn a_gap_loses_nobody() {
     let mut cluster = Cluster::default();
     cluster.on_worker_event(&event("worker-online", 1, 100.0, 0), 100.0);

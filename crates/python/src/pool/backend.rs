@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use celeriac_protocol::{Map, TaskMessage, Value, repr};
-use celeriac_worker::{Backend, Dismissal, ExecutorContext, Origin, Request, Revocation};
+use celeriac_worker::{Backend, Dismissal, ExecutorContext, Loss, Origin, Request, Revocation};
 
 use super::main_settler::MainSettler;
 use super::requests::Requests;
@@ -33,14 +33,11 @@ pub struct AppBackend<R> {
     pub spares_running: bool,
 }
 
-impl<R> AppBackend<R> {
-    fn send_events(&self, actions: Vec<Action>) {
-        for action in actions {
-            if let Action::Event { kind, fields } = action {
-                self.parts.events.send(kind, fields);
-            }
-        }
-    }
+fn events(actions: Vec<Action>) -> impl Iterator<Item = (String, Map)> {
+    actions.into_iter().filter_map(|action| match action {
+        Action::Event { kind, fields } => Some((kind, fields)),
+        _ => None,
+    })
 }
 
 #[async_trait]
@@ -79,7 +76,7 @@ impl<R: HoldsRequests> Backend for AppBackend<R> {
             Err(error) => Err(HostError::Refused(error.to_string())),
         };
         match stored {
-            Ok(actions) => self.send_events(actions),
+            Ok(actions) => events(actions).for_each(|(kind, fields)| self.parts.events.send(kind, fields)),
             Err(error) => tracing::error!("{}[{}] is not registered: {error}", headers.task, headers.id),
         }
     }
@@ -92,13 +89,14 @@ impl<R: HoldsRequests> Backend for AppBackend<R> {
         self.main.control("revoke", &arguments).await.map(drop).map_err(|error| error.to_string())
     }
 
-    async fn lost(&self, message: &TaskMessage, origin: &Origin, reason: &str) -> Result<bool, String> {
+    async fn lost(&self, message: &TaskMessage, loss: Loss<'_>) -> Result<bool, String> {
         let (settings, TaskMessage { headers, properties, body }) = (&self.parts.settings, message);
-        let call = TaskCall::of(headers, properties, body, origin, &settings.hostname, &settings.accept);
+        let call = TaskCall::of(headers, properties, body, loss.origin, loss.worker, &settings.accept);
         let call = call.map_err(|error| error.to_string())?;
-        let actions = self.main.verdict(&call.as_call(), reason).await.map_err(|error| error.to_string())?;
+        let actions =
+            self.main.verdict(&call.as_call(), loss.reason).await.map_err(|error| error.to_string())?;
         let has_failed = actions.contains(&Action::Ack);
-        self.send_events(actions);
+        events(actions).for_each(|(kind, fields)| self.parts.events.send_for(loss.worker, kind, fields));
         Ok(has_failed)
     }
 

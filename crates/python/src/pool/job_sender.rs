@@ -65,7 +65,7 @@ impl JobSender {
             return None;
         };
         let info = held.request.info.clone();
-        if held.request.is_void() {
+        if !held.request.may_start() {
             state.requests.remove(token);
             forget(state);
             return None;

@@ -8,8 +8,9 @@ use celeriac_broker::Error;
 use super::queries::{PAGE, Queries, texts};
 use super::report::{Holder, Life, MAX_ENTRIES, Repair, Report};
 use crate::namespace::owner_of;
+use crate::owner_name::allowed_silence;
 
-/// An owner is dead after so many seconds without a heartbeat, as in `common.lua`.
+/// An owner is dead after so many seconds without a heartbeat, as in `common.lua`, unless its name allows more.
 const DEAD_AFTER: f64 = 9.0;
 
 pub(super) async fn examine(queries: &Queries, report: &mut Report) -> Result<(), Error> {
@@ -26,7 +27,8 @@ pub(super) async fn examine(queries: &Queries, report: &mut Report) -> Result<()
         .collect();
     let silence = |last_seen: &str| now - last_seen.parse::<f64>().unwrap_or(0.0) / 1000.0;
     for (owner, last_seen) in &owners {
-        let (is_dead, seconds) = (silence(last_seen) > DEAD_AFTER, silence(last_seen));
+        let seconds = silence(last_seen);
+        let is_dead = seconds > DEAD_AFTER.max(allowed_silence(owner).as_secs_f64());
         let (count, oldest) = held.remove(&Some((*owner).to_owned())).unwrap_or_default();
         if is_dead {
             let text = format!(

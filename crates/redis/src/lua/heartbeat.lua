@@ -1,5 +1,5 @@
 -- Sends a heartbeat. ARGV: the owner, whether it is its first. Returns whether any owner is late, and the owners whose last
--- heartbeat is too old, each with its time; nothing when others have reaped this owner.
+-- heartbeat is too old, each with its time and its age; nothing when others have reaped this owner.
 -- This is most of what an idle worker costs, so it usually runs only three commands.
 local me, now, silent = ARGV[1], millis(), {}
 -- An owner is late when it may be silent at the next heartbeat (`heartbeat.rs`).
@@ -13,7 +13,7 @@ for at = 1, #late, 2 do
         silent = {}
         break
     elseif last_seen <= now - DEAD then
-        silent[#silent + 1] = { owner, late[at + 1] }
+        silent[#silent + 1] = { owner, late[at + 1], now - last_seen }
     end
 end
 if redis.pcall('ZADD', OWNERS, 'XX', 'CH', now, me) ~= 1 then

@@ -1,7 +1,7 @@
 //! Requeues the messages of dead owners of other namespaces, whose heartbeats this user may not be able to read.
 //!
 //! An owner of any version renews some of its leases at least every 10 s. One whose newest lease is still the same
-//! two sweeps later counts as dead. Its queues stay until an owner of its own namespace reaps it.
+//! two sweeps later counts as dead, once it is older than its name allows. Its queues stay until an owner of its own namespace reaps it.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -14,7 +14,10 @@ use crate::client::RedisClient;
 use crate::connection_state::ConnectionState;
 use crate::leases::{leases_of, requeue, scan};
 use crate::namespace::owner_of;
+use crate::owner_name::allowed_silence;
 
+/// The seconds for which an owner may have lived after its last renewal.
+const RENEWAL: f64 = 10.0;
 /// How many sweeps lie between the two scans of the leases.
 const SWEEPS_BETWEEN_SCANS: u32 = 2;
 /// After a scan that took more calls than this, all owners together pause for a second a call.
@@ -48,7 +51,13 @@ impl LeaseSnapshot {
             return Ok(Some(self));
         }
         let (newest, _) = newest_leases(&connection.client).await?;
-        for (owner, time) in newest.iter().filter(|(owner, time)| self.newest.get(*owner) == Some(time)) {
+        let now = connection.client.query(&redis::cmd("TIME")).await?;
+        let (now, _): (f64, f64) = redis::from_redis_value(now).unwrap_or_default();
+        let is_dead = |owner: &str, time: &f64| {
+            self.newest.get(owner) == Some(time)
+                && now - time - RENEWAL >= allowed_silence(owner).as_secs_f64()
+        };
+        for (owner, time) in newest.iter().filter(|(owner, time)| is_dead(owner, time)) {
             let leases = leases_of(&connection.client, owner).await?;
             match requeue(connection, leases, Some(&time.to_string())).await {
                 Ok(0) => {}

@@ -10,15 +10,16 @@ use std::time::Duration;
 use celeriac_broker::Error;
 use redis::{Cmd, Value};
 use tokio::sync::mpsc;
-use tokio::time::{Instant, MissedTickBehavior, interval_at};
+use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep};
 
 use super::heartbeat::SilentOwners;
 use super::redis_lock::RedisLock;
-use super::shared_queues;
 use super::sweeper::{self, Sweeper};
+use super::{carried, shared_queues};
 use crate::connection_state::ConnectionState;
 use crate::error::is_temporary;
 use crate::leases::{leases_of, requeue};
+use crate::owner_name::is_worker;
 
 /// How long one owner may reap others alone.
 const REAP_LOCK_EXPIRES: Duration = Duration::from_secs(10);
@@ -36,6 +37,7 @@ pub(super) async fn run(connection: Weak<ConnectionState>, mut reports: mpsc::Re
     lost.mark_changed();
     let (mut sweeper, mut denied) = (Sweeper::new(), HashMap::new());
     loop {
+        let carries = connection.upgrade().is_some_and(|connection| carried::carries(&connection));
         let dead = tokio::select! {
             report = reports.recv() => match report {
                 Some(dead) => dead,
@@ -44,6 +46,14 @@ pub(super) async fn run(connection: Weak<ConnectionState>, mut reports: mpsc::Re
             Ok(()) = lost.changed() => {
                 let Some(connection) = connection.upgrade() else { return };
                 reap_lost_connections(&connection).await;
+                continue;
+            }
+            () = sleep(carried::LOOK), if carries => {
+                let Some(connection) = connection.upgrade() else { return };
+                if let Err(error) = carried::settle(&connection, false).await {
+                    tracing::debug!("the leases of a lost connection are settled later: {error}");
+                    sleep(carried::LOOK * 20).await;
+                }
                 continue;
             }
             _ = sweeps.tick() => SilentOwners::new(),
@@ -73,7 +83,13 @@ fn warn_of_temporary(error: &Error) {
 
 /// Reaps the lost connections of this process at once: other workers would wait for their heartbeats first.
 async fn reap_lost_connections(connection: &ConnectionState) {
-    let lost = connection.lost_owners.borrow().clone();
+    let mut lost = connection.lost_owners.borrow().clone();
+    if !is_worker(&connection.owner) {
+        // A worker hands over its last acknowledgements before it connects again.
+        lost.retain(|owner| !is_worker(owner));
+    } else if let Err(Error::Lost(_)) = carried::settle(connection, false).await {
+        return;
+    }
     for owner in lost {
         if let Err(error) = reap_lost(connection, &owner).await {
             tracing::debug!("what a lost connection held comes back later: {error}");

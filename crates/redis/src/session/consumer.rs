@@ -27,7 +27,7 @@ use crate::signals::Signals;
 
 pub(super) struct Consumer {
     connection: Arc<ConnectionState>,
-    id: u64,
+    pub id: u64,
     pub signals: Arc<Signals>,
     inbox: mpsc::UnboundedSender<Event>,
     pub queues: ConsumedQueues,

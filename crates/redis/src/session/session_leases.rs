@@ -6,18 +6,16 @@ use std::sync::Arc;
 use bytes::Bytes;
 use celeriac_broker::{Envelope, Error};
 use redis::Value;
+use tokio::time::Instant;
 
 use super::claim::Claim;
 use super::held::{ConsumedQueue, HeldDeliveries};
 use crate::connection_state::ConnectionState;
 use crate::error::is_temporary;
-use crate::leases;
 use crate::leases::format::json_string;
+use crate::leases::{self, MAX_ENDED};
 use crate::options::Order;
 use crate::reply::{array, number};
-
-/// How many leases one script ends. ElastiCache Serverless takes at most 3,999 arguments.
-const MAX_ENDED: usize = 2000;
 
 /// Takes, renews and ends leases. A delivery's tag is the last part of its lease's tag.
 pub(super) struct SessionLeases {
@@ -95,9 +93,14 @@ impl SessionLeases {
             }
             call
         });
+        let asked = Instant::now();
         let answer = call.await?;
         if answer == Value::Nil {
             return Err(self.connection.reaped());
+        }
+        // Only a fetch checks that the owner is registered.
+        if !queues.is_empty() {
+            self.connection.confirm_claim(asked);
         }
         Batch::read(answer).ok_or_else(|| Error::Lost("unexpected reply from Redis".to_owned()))
     }

@@ -60,6 +60,13 @@ impl AckHandle {
         }
     }
 
+    /// Whether the message is this worker's for certain.
+    pub(crate) fn is_claimed(&self) -> bool {
+        let has_lapsed =
+            matches!(&self.0, Kind::Session(Tagged { acks: Some(acks), .. }) if acks.has_lapsed());
+        !has_lapsed && !self.is_void()
+    }
+
     /// Acknowledges the delivery.
     pub(crate) fn ack(&mut self) {
         match &mut self.0 {

@@ -1,10 +1,10 @@
 //! Sends the settlements of a session to the broker, many together in few frames.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
-use celeriac_broker::{Error, ExactPrefetch, Session};
+use celeriac_broker::{Claim, Error, ExactPrefetch, Session};
 use tokio::sync::{Notify, watch};
 
 use super::limit::Limit;
@@ -29,6 +29,7 @@ pub(crate) struct SessionAcks {
     slots: Option<Arc<Notify>>,
     /// The session is lost: the broker delivers every message again.
     void: AtomicBool,
+    claim: OnceLock<Arc<Claim>>,
 }
 
 #[derive(Clone)]
@@ -49,6 +50,7 @@ impl SessionAcks {
             limit: watch::Sender::new(WantedLimit { limit, is_applied: true }),
             slots,
             void: AtomicBool::new(false),
+            claim: OnceLock::new(),
         })
     }
 
@@ -62,8 +64,18 @@ impl SessionAcks {
     }
 
     /// Whether the session is lost.
-    pub(super) fn is_void(&self) -> bool {
+    pub(crate) fn is_void(&self) -> bool {
         self.void.load(Ordering::Relaxed)
+    }
+
+    /// Whether the broker may have given the deliveries to others, although no loss is reported yet.
+    pub(super) fn has_lapsed(&self) -> bool {
+        self.claim.get().is_some_and(|claim| !claim.holds())
+    }
+
+    /// Hands the deliveries of a lost session to its transport, which settles them as their tasks end.
+    pub(crate) fn hand_over(self: Arc<Self>, session: &dyn Session) {
+        session.hand_over(Arc::new(move || self.tags().unsettled()));
     }
 
     /// Whether tasks that run after their acknowledgement are counted.
@@ -128,11 +140,14 @@ impl SessionAcks {
         self.flush.notify_one();
     }
 
-    /// Gives a session its exact limit, if it has one, before it subscribes.
+    /// Takes a session's claim and gives it its exact limit, if it has these, before it subscribes.
     ///
     /// # Errors
     /// When the session is lost.
     pub(crate) async fn begin(&self, session: &dyn Session) -> Result<(), Error> {
+        if let Some(claim) = session.claim() {
+            self.claim.get_or_init(|| claim);
+        }
         self.flush_now();
         self.send(session, 0, &mut None).await
     }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use celeriac_broker::Settlement;
+use celeriac_broker::{Settlement, Unsettled};
 
 /// The deliveries of one session by tag. A pure state machine.
 ///
@@ -18,6 +18,8 @@ pub(super) struct DeliveryTags {
     held: BTreeSet<u64>,
     /// Tags to acknowledge with the next flush.
     done: BTreeSet<u64>,
+    /// The acknowledged tags of the last flush.
+    flushed: Vec<u64>,
     /// Rejections and requeues for the next flush.
     refused: Vec<Settlement>,
     /// The number of tasks that are acknowledged and have not ended, if they are counted.
@@ -80,13 +82,24 @@ impl DeliveryTags {
         let limit = self.held.first().map_or(self.seen_below, |held| self.seen_below.min(*held));
         let later = self.done.split_off(&limit);
         settlements.extend(self.done.last().map(|last| Settlement::AckThrough(*last)));
+        self.flushed.clear();
+        self.flushed.extend(&self.done);
         if later.len() < scattered {
             self.done = later;
         } else {
             settlements.extend(later.iter().map(|tag| Settlement::Ack(*tag)));
+            self.flushed.extend(later);
             self.done.clear();
         }
         settlements
+    }
+
+    /// The held tags, and the acknowledged ones of the last flush and since then.
+    pub(super) fn unsettled(&self) -> Unsettled {
+        let mut unsettled = Unsettled::default();
+        unsettled.acknowledged.extend(self.flushed.iter().chain(&self.done));
+        unsettled.held.extend(&self.held);
+        unsettled
     }
 }
 
@@ -98,6 +111,18 @@ mod tests {
         let mut tags = DeliveryTags::new();
         delivered.iter().for_each(|tag| tags.deliver(*tag));
         tags
+    }
+
+    #[test]
+    fn only_acknowledged_tags_since_the_flush_before_the_last_are_unconfirmed() {
+        let mut tags = tags(&[1, 2, 3, 4, 5, 6]);
+        tags.ack(1);
+        tags.flush(0);
+        tags.refuse(2, true);
+        [3, 5].iter().for_each(|tag| tags.ack(*tag));
+        tags.flush(0);
+        tags.ack(6);
+        assert_eq!((tags.unsettled().acknowledged, tags.unsettled().held), (vec![3, 5, 6], vec![4]));
     }
 
     #[test]

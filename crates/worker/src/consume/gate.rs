@@ -14,6 +14,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::base::backoff::{Backoff, random};
 use crate::base::lock::lock;
+use crate::execute::Loss;
 use crate::recovery::{Answer, Asker, RecoveryLog, fail_lost};
 use crate::request::{Request, RequestInfo};
 use crate::worker::consumer::Consumer;
@@ -52,6 +53,8 @@ struct Line {
 struct Waiting {
     in_turn: VecDeque<Box<Request>>,
     aside: VecDeque<Aside>,
+    /// Whether the last turn went to a task aside. Many of them would otherwise take all turns.
+    was_aside: bool,
 }
 
 /// A task that runs on another worker.
@@ -168,11 +171,13 @@ impl Keeper {
     fn next(&self) -> Result<(Arc<RequestInfo>, Option<Instant>), Duration> {
         let (mut waiting, mut answered) = (lock(&self.line.waiting), None);
         let pause = waiting.aside.front().map(|aside| aside.due.saturating_duration_since(Instant::now()));
-        if pause == Some(Duration::ZERO)
+        let may_jump = !std::mem::take(&mut waiting.was_aside) || waiting.in_turn.is_empty();
+        if may_jump
+            && pause == Some(Duration::ZERO)
             && let Some(aside) = waiting.aside.pop_front()
         {
             waiting.in_turn.push_front(aside.request);
-            answered = Some(aside.answered);
+            (answered, waiting.was_aside) = (Some(aside.answered), true);
         }
         self.line.is_closed.store(!waiting.in_turn.is_empty(), Ordering::Release);
         waiting.in_turn.front().map(|request| (request.info.clone(), answered)).ok_or(pause.unwrap_or(LINGER))
@@ -281,9 +286,10 @@ impl Keeper {
 
 /// Fails a task after its last attempt, and has its message dead-lettered.
 async fn fail(consumer: Arc<Consumer>, mut request: Box<Request>, deaths: u32) {
-    let (info, worker) = (request.info.clone(), Some(consumer.hostname()));
+    let (info, worker) = (request.info.clone(), consumer.hostname());
     let reason = format!("Worker exited prematurely: {deaths} workers have died with this task.");
-    while !fail_lost(&consumer, info.message(), &info.origin, &reason, worker).await {
+    let loss = Loss { origin: &info.origin, worker, reason: &reason };
+    while !fail_lost(&consumer, info.message(), loss, true).await {
         sleep(Duration::from_secs(5)).await;
         if request.is_void() {
             return;

@@ -80,7 +80,4 @@ pub(super) fn give_back(consumer: &Consumer, submitter: &Submitter, acks: &Sessi
     acks.gather(|| submitter.discard_ready());
     returned.retain(|info: &Arc<RequestInfo>| info.progress.end().is_some() && !info.is_settled());
     tracing::debug!("{} tasks would wait for a slot, and return to their queues", returned.len());
-    if let Some(log) = &consumer.recovery {
-        log.note_returned(&returned);
-    }
 }

@@ -27,8 +27,8 @@ pub(super) struct Sessions(Mutex<Vec<Open>>);
 struct Open {
     session: Arc<dyn Session>,
     acks: Arc<SessionAcks>,
-    /// Sends the settlements.
-    flusher: JoinHandle<()>,
+    /// Sends the settlements, and returns whether all have arrived.
+    flusher: JoinHandle<bool>,
 }
 
 impl Sessions {
@@ -41,9 +41,7 @@ impl Sessions {
     ) {
         let (flushed, flushing) = (session.clone(), acks.clone());
         let flusher = tokio::spawn(async move {
-            if let Err(error) = flushing.run(&*flushed).await {
-                reporter.report(error);
-            }
+            flushing.run(&*flushed).await.map_err(|error| reporter.report(error)).is_ok()
         });
         lock(&self.0).push(Open { session, acks, flusher });
     }
@@ -89,12 +87,16 @@ impl Sessions {
 impl Open {
     async fn end(mut self) -> (Arc<dyn Session>, Arc<SessionAcks>) {
         self.acks.end();
-        if tokio::time::timeout(PATIENCE, &mut self.flusher).await.is_err() {
+        let flushed = tokio::time::timeout(PATIENCE, &mut self.flusher).await;
+        if flushed.is_err() {
             tracing::warn!(
                 "The broker is not accepting acknowledgements: the unacknowledged tasks will be delivered \
                  again"
             );
             self.flusher.abort();
+        }
+        if self.acks.is_void() || !matches!(flushed, Ok(Ok(true))) {
+            self.acks.clone().hand_over(&*self.session);
         }
         self.acks.void();
         (self.session, self.acks)

@@ -34,6 +34,18 @@ impl Dismissal {
     }
 }
 
+/// Where and why a task was lost.
+#[derive(Debug, Clone, Copy)]
+#[non_exhaustive]
+pub struct Loss<'a> {
+    /// Where its message came from.
+    pub origin: &'a Origin,
+    /// The worker that ran it, which results and events name.
+    pub worker: &'a str,
+    /// The text of its `WorkerLostError`.
+    pub reason: &'a str,
+}
+
 /// Stores and reports what the worker decides about a task without running it. Celery's main process uses
 /// `task.backend` for that; for tasks in Python, only Python can do it.
 #[async_trait]
@@ -56,7 +68,7 @@ pub trait Backend: Send + Sync {
     /// Fails a task of a dead worker with `WorkerLostError`. Returns false if it had a final state, and an error if
     /// another attempt may succeed.
     #[doc(hidden)]
-    async fn lost(&self, _message: &TaskMessage, _origin: &Origin, _reason: &str) -> Result<bool, String> {
+    async fn lost(&self, _message: &TaskMessage, _loss: Loss<'_>) -> Result<bool, String> {
         Ok(true)
     }
 

@@ -172,8 +172,8 @@ impl Shared {
 async fn runner(shared: Arc<Shared>, tracer: Arc<Tracer>, mut cancelled: watch::Receiver<()>) {
     let queue = &shared.queue;
     while let Some((request, _counted)) = queue.pop(|| shared.is_surplus()).await {
-        if request.is_void() {
-            // Its connection is lost: it is delivered again.
+        if !request.may_start() {
+            // It is delivered again.
             drop(request);
             continue;
         }

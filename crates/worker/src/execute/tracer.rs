@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use async_trait::async_trait;
 use celeriac_protocol::codec::Accept;
@@ -12,7 +13,7 @@ use celeriac_protocol::{
 use celeriac_results::{Error, InOutage, Report, ResultStore, Retry};
 use chrono::Utc;
 
-use super::backend::{Backend, Dismissal};
+use super::backend::{Backend, Dismissal, Loss};
 use crate::failed::Failed;
 use crate::observe::counters::Counters;
 use crate::observe::events::Dispatcher;
@@ -21,6 +22,9 @@ use crate::publish::canvas::{Chords, Ended, Received, after_failure, describe_fa
 use crate::request::revokes::{Revocation, Revokes};
 use crate::request::{Origin, Request, RequestInfo, log_unregistered, reply_to};
 use crate::task::Environment;
+
+/// How long a task keeps its slot for a store that is away. Celery's retries on Redis take 20 s.
+const MAX_WAIT: Duration = Duration::from_secs(25);
 
 /// The services that native tasks need around their code (`celery/app/trace.py`, `build_tracer`).
 pub(crate) struct Tracer {
@@ -139,7 +143,20 @@ impl Tracer {
         Some(error)
     }
 
-    async fn write(&self, meta: &TaskMeta, report: Report<'_>) -> Result<(), Error> {
+    async fn write(&self, meta: &TaskMeta, mut report: Report<'_>) -> Result<(), Error> {
+        if let Ok(stored) = tokio::time::timeout(MAX_WAIT, self.wait_for_store(meta, report)).await {
+            return stored;
+        }
+        self.retrying.store(false, Ordering::Relaxed);
+        report.in_outage = InOutage::IsHeldInMemory;
+        // An error would have a task run again that has ended.
+        if let Err(error) = self.store.report(meta, report).await {
+            tracing::error!("The result of {}[{}] is lost: {error}", report.headers.task, meta.id);
+        }
+        Ok(())
+    }
+
+    async fn wait_for_store(&self, meta: &TaskMeta, report: Report<'_>) -> Result<(), Error> {
         if report.in_outage != InOutage::Fails {
             return self.store.report(meta, report).await;
         }
@@ -252,7 +269,8 @@ impl Backend for Tracer {
         mark_revoked(&self.store, id).await.map_err(|error| error.to_string())
     }
 
-    async fn lost(&self, message: &TaskMessage, origin: &Origin, reason: &str) -> Result<bool, String> {
+    async fn lost(&self, message: &TaskMessage, loss: Loss<'_>) -> Result<bool, String> {
+        let Loss { origin, worker, reason } = loss;
         let TaskMessage { headers, properties, body } = message;
         let (stores_errors, reply) = (!headers.ignore_result, properties.reply_to.as_deref());
         let ended = Ended { headers, reply_to: reply, again: true, settled: false, stores_errors };
@@ -271,7 +289,9 @@ impl Backend for Tracer {
         }
         let fields = [("uuid", headers.id.as_str().into()), ("exception", exception.repr().into())];
         let meta = TaskMeta::failure(&headers.id, exception, None);
-        let stored = TaskMeta { extended: self.extended_by_body(headers, origin, body), ..meta.clone() };
+        let extended = self.extended_by_body(headers, origin, body);
+        let extended = extended.map(|extended| Extended { worker: Some(worker.to_owned()), ..extended });
+        let stored = TaskMeta { extended, ..meta.clone() };
         let reply_to = reply_to(headers, properties);
         let report = Report::new(headers, &reply_to, false);
         if stores_errors && self.store(stored, report).await.is_some_and(|error| error.is_recoverable()) {
@@ -280,7 +300,7 @@ impl Backend for Tracer {
         self.end_workflow(ended, body, &meta).await;
         let errbacks = body.decode(&self.accept).map(|body| body.embed.errbacks).unwrap_or_default();
         self.call_errbacks(headers, origin, body, &meta, errbacks).await;
-        self.events.send("task-failed", Map::from_iter(fields));
+        self.events.send_for(worker, "task-failed", Map::from_iter(fields));
         Ok(true)
     }
 

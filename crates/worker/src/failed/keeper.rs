@@ -61,16 +61,17 @@ impl Keeper {
         size <= self.max_size
     }
 
-    /// Returns when the broker has the copy, or it is logged why not.
-    pub(crate) async fn keep(&self, message: TaskMessage, failed: Failed<'_>) {
+    /// Returns when the broker has the copy, or it is logged why not. Returns false if another attempt may succeed.
+    pub(crate) async fn keep(&self, message: TaskMessage, failed: Failed<'_>) -> bool {
         let Failed { queue, worker, exception, traceback } = failed;
         let label = format!("{}[{}]", message.headers.name(), message.headers.id);
         let size = message.body.data.len();
         if !self.accepts(size) {
             let limit = self.max_size;
-            return tracing::warn!(
+            tracing::warn!(
                 "Task {label} is not kept: it has {size} bytes, and celeriac_failed_max_size is {limit}"
             );
+            return true;
         }
         let exception = true_exception(exception, traceback);
         let [queue, worker, exception, traceback] = [queue, worker, exception, traceback].map(str::to_owned);
@@ -85,13 +86,15 @@ impl Keeper {
             failed,
             expires,
         };
-        match timeout(KEEP_TIMEOUT, self.store.add(task)).await {
+        let added = timeout(KEEP_TIMEOUT, self.store.add(task)).await;
+        match &added {
             Ok(Ok(())) => self.added.notify_one(),
             Ok(Err(error)) => tracing::error!("Task {label} is not kept: {error}"),
             Err(_) => {
                 tracing::error!("Task {label} may not be kept: no answer from the broker in {KEEP_TIMEOUT:?}")
             }
         }
+        added.is_ok_and(|added| !added.is_err_and(|error| error.is_recoverable()))
     }
 
     /// Deletes the oldest tasks whenever there are too many, and expired ones from time to time.
@@ -111,6 +114,13 @@ impl Keeper {
                 Ok(Err(error)) => tracing::warn!("Cannot delete old failed tasks: {error}"),
                 Err(_) => self.added.notify_one(),
             }
+        }
+    }
+
+    /// Enforces the limits for a keeper that does not run [`enforce_limits`](Self::enforce_limits).
+    pub(crate) async fn trim_once(&self) {
+        if let Ok(Err(error)) = timeout(KEEP_TIMEOUT, self.trim(false, &mut Plateau::default())).await {
+            tracing::warn!("Cannot delete old failed tasks: {error}");
         }
     }
 

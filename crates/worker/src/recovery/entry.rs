@@ -19,6 +19,8 @@ pub(super) enum Entry {
         serial: u64,
         answer: Answer,
     },
+    /// Only the queue of referrals has these.
+    Case(Box<Case>),
 }
 
 /// A task that a worker has started, or is about to. It replaces an earlier record with the same serial number.
@@ -28,7 +30,7 @@ pub(super) struct Record {
     pub worker: String,
     pub serial: u64,
     pub hostname: String,
-    /// Where others can see whether the worker exists (`presence.rs`).
+    /// Where others can see whether the worker exists (`celeriac_broker::presence`).
     pub place: Option<String>,
     /// The worker's `celeriac_lost_after`, in milliseconds.
     pub lost_after: Option<u64>,
@@ -66,6 +68,29 @@ pub(super) struct Early {
     pub envelope: String,
     /// False if its arguments were too large, and are left out.
     pub is_whole: bool,
+    /// Workers before 0.4.0 do not say it, and their judges keep no heartbeats.
+    #[serde(default)]
+    pub needs: Option<Needs>,
+}
+
+/// What a worker must have to fail a task.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub(super) struct Needs {
+    /// A hash of the result store's URL.
+    pub store: String,
+    /// The names of the errbacks whose code the task's own worker has.
+    pub tasks: Vec<String>,
+}
+
+/// An early task whose worker the judge has found dead.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub(super) struct Case {
+    pub hostname: String,
+    pub task: Early,
+    /// False if its end may have gone unrecorded.
+    pub is_unfinished: bool,
+    /// In seconds since 1970.
+    pub decided: u64,
 }
 
 /// A task whose message the broker delivers again.
@@ -77,14 +102,16 @@ pub(super) struct Late {
     pub message: Option<String>,
     /// How many workers have died with it before.
     pub deaths: u32,
-    /// Whether it fails if this worker dies too.
+    /// Whether it fails if this worker dies too. Only the judges of 0.3.0 need it.
     pub is_last: bool,
     /// The queue for an [`Answer`], if the worker waits for one before it starts the task.
     pub reply_to: Option<String>,
 }
 
 /// Shows that a worker lives, and closes its records up to `newest` that it does not list.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+///
+/// The last one also shows that the broker has not restarted since: RabbitMQ would have erased it, and Redis its mark.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct Heartbeat {
     pub worker: String,
     /// Counts up, because a reconnect may change the order.
@@ -92,6 +119,11 @@ pub(super) struct Heartbeat {
     pub newest: u64,
     /// In ascending order.
     pub open: Vec<u64>,
+    #[serde(default)]
+    pub mark: Option<String>,
+    /// Whether the worker shuts down. If it is killed then, no task is to blame.
+    #[serde(default)]
+    pub is_draining: bool,
 }
 
 /// What other workers have done with a redelivered task.
@@ -104,6 +136,13 @@ pub(crate) enum Answer {
     Running,
     /// One has run it to its end.
     Finished,
+}
+
+impl Entry {
+    /// Whether it has to survive a restart of the broker. Of the heartbeats, only a worker's last one does.
+    pub(super) fn is_persistent(&self) -> bool {
+        !matches!(self, Entry::Heartbeat(heartbeat) if !(heartbeat.is_draining && heartbeat.open.is_empty()))
+    }
 }
 
 impl Heartbeat {

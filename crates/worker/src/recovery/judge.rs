@@ -13,10 +13,10 @@ use tokio::time::Instant;
 
 use super::entry::{Answer, Early, Heartbeat, Late, Record, State, Task, pulse};
 
-/// The silence after which a redelivered task need not wait for its last worker. Without this judge, it would not wait at all.
-const PATIENCE: Duration = Duration::from_secs(5);
-/// The silence that ends a last attempt if `celeriac_lost_after` is off.
-const LAST_PATIENCE: Duration = Duration::from_secs(60);
+/// The silence after which a redelivered task starts if `celeriac_lost_after` is off.
+const PATIENCE: Duration = Duration::from_secs(60);
+/// How long the log keeps the heartbeat of a worker without open records. Its next record may come without a new one.
+const HEARTBEAT_KEPT: Duration = Duration::from_secs(5);
 /// For how many seconds a record is kept that needs no verdict, and one whose verdict cannot be carried out.
 const KEPT: u64 = 900;
 const RETRIED: u64 = 86_400;
@@ -53,6 +53,7 @@ pub(super) enum Decision {
         id: RecordId,
         hostname: String,
         task: Early,
+        evidence: Evidence,
     },
     Answer {
         queue: String,
@@ -61,15 +62,28 @@ pub(super) enum Decision {
     },
 }
 
+/// Whether the log would show the end of a task.
+#[derive(Debug, PartialEq)]
+pub(super) enum Evidence {
+    Complete,
+    /// It would if the broker still has this mark.
+    IfMarked(String),
+    Incomplete,
+}
+
 struct Worker {
     records: BTreeMap<u64, Held>,
     heartbeat: Option<Heartbeat>,
+    /// The tag of that heartbeat, while it stays in the log for the next judge.
+    heartbeat_tag: Option<u64>,
     /// When its last entry was read.
     heard: Instant,
     /// The silence so far, and up to when it is counted.
     silence: Duration,
     counted: Instant,
     is_gone: bool,
+    /// Whether its process was seen while it was silent.
+    was_cut_off: bool,
 }
 
 struct Held {
@@ -115,9 +129,9 @@ impl Judge {
         true
     }
 
-    /// Takes a heartbeat. It is acknowledged after the records that it closes, so that none outlasts it.
+    /// Takes a heartbeat. The one before it is acknowledged after the records that it closes.
     pub(super) fn heartbeat(&mut self, tag: u64, heartbeat: Heartbeat, now: Instant) {
-        let name = heartbeat.worker.clone();
+        let (name, mut outdated) = (heartbeat.worker.clone(), Some(tag));
         let is_newer = |worker: &&mut Worker| {
             worker.heartbeat.as_ref().is_none_or(|last| last.number < heartbeat.number)
         };
@@ -125,17 +139,21 @@ impl Judge {
             let closed = worker.records.iter().filter(|(_, held)| heartbeat.closes(&held.record));
             let closed: Vec<_> = closed.map(|(serial, _)| (name.clone(), *serial)).collect();
             worker.heartbeat = Some(heartbeat);
+            outdated = worker.heartbeat_tag.replace(tag);
             closed.iter().for_each(|id| self.remove(id));
         }
-        self.settled.push(tag);
+        self.settled.extend(outdated);
     }
 
     /// Returns whether a tick is needed. Deaths are noted before it, so that it returns after the worker's last entry.
-    pub(super) fn prepare_tick(&mut self, now: Instant, is_gone: impl Fn(&Record) -> bool) -> bool {
+    pub(super) fn prepare_tick(&mut self, now: Instant, is_gone: impl Fn(&Record) -> Option<bool>) -> bool {
         let is_due = |worker: &Worker| worker.records.values().any(|held| worker.needs_tick(held, now));
         let is_needed = self.has_questions() || self.workers.values().any(is_due);
         for worker in self.workers.values_mut().filter(|_| is_needed) {
-            worker.is_gone = worker.records.values().next().is_some_and(|held| is_gone(&held.record));
+            let Some(Held { record, .. }) = worker.records.values().next() else { continue };
+            let is_gone = is_gone(record);
+            worker.is_gone = is_gone == Some(true);
+            worker.was_cut_off |= is_gone == Some(false) && worker.silence > pulse(lost_after(record));
         }
         is_needed
     }
@@ -147,15 +165,15 @@ impl Judge {
             let pulse = pulse(worker.records.values().next().and_then(|held| lost_after(&held.record)));
             worker.silence += (now - std::mem::replace(&mut worker.counted, now)).min(2 * pulse);
             let due = worker.records.iter().filter(|(_, held)| worker.awaits_verdict(held, now));
-            let due: Vec<u64> = due.map(|(serial, _)| *serial).take(MAX_VERDICTS - self.verdicts).collect();
-            for serial in due {
+            let due = due.map(|(serial, held)| (*serial, worker.evidence(&held.record)));
+            for (serial, evidence) in due.take(MAX_VERDICTS - self.verdicts).collect::<Vec<_>>() {
                 if let Some(Held {
                     record: Record { task: Task::Early(task), hostname, .. }, verdict, ..
                 }) = worker.records.get_mut(&serial)
                 {
                     (*verdict, self.verdicts) = (Verdict::Running, self.verdicts + 1);
                     let (id, hostname, task) = ((name.clone(), serial), hostname.clone(), task.clone());
-                    decisions.push(Decision::Fail { id, hostname, task });
+                    decisions.push(Decision::Fail { id, hostname, task, evidence });
                 }
             }
         }
@@ -189,16 +207,18 @@ impl Judge {
             expired.extend(old.map(|(serial, _)| (name.clone(), *serial)));
         }
         expired.iter().for_each(|id| self.remove(id));
+        for worker in self.workers.values_mut().filter(|worker| now - worker.heard >= HEARTBEAT_KEPT) {
+            if worker.records.values().all(|held| held.record.state != State::Open) {
+                self.settled.extend(worker.heartbeat_tag.take());
+            }
+        }
         self.workers.retain(|_, worker| !worker.records.is_empty() || now - worker.heard < REMEMBERED);
     }
 
     /// It changes nothing, because the next judge answers the same questions again.
     fn answer(&self, asker: &str, asked: &Late) -> Answer {
         let (mut deaths, mut is_running, mut first_deaths) = (0, false, 0);
-        let is_returned =
-            self.workers.values().flat_map(|worker| worker.records.values()).any(
-                |held| matches!(&held.record.task, Task::Returned(calls) if calls.contains(&asked.call)),
-            );
+        let is_returned = self.workers.values().any(|worker| worker.has_returned(&asked.call));
         for (_, worker) in self.workers.iter().filter(|(name, _)| *name != asker) {
             for Held { record, .. } in worker.records.values() {
                 let Task::Late(late) = &record.task else { continue };
@@ -209,6 +229,7 @@ impl Judge {
                     }
                     State::Finished => {}
                     State::Open if !worker.is_gone && worker.silence < patience(record) => is_running = true,
+                    State::Open if worker.is_draining() => {}
                     // These workers have taken the return for a death.
                     State::Open | State::Abandoned if is_returned && late.deaths <= 1 => first_deaths += 1,
                     State::Open | State::Abandoned => deaths = deaths.max(late.deaths.saturating_add(1)),
@@ -227,9 +248,19 @@ impl Judge {
             return None;
         }
         let (records, silence) = (BTreeMap::new(), Duration::ZERO);
-        let new = Worker { records, heartbeat: None, heard: now, silence, counted: now, is_gone: false };
+        let new = Worker {
+            records,
+            heartbeat: None,
+            heartbeat_tag: None,
+            heard: now,
+            silence,
+            counted: now,
+            is_gone: false,
+            was_cut_off: false,
+        };
         let worker = self.workers.entry(name.to_owned()).or_insert(new);
-        (worker.heard, worker.silence, worker.counted, worker.is_gone) = (now, silence, now, false);
+        (worker.heard, worker.silence, worker.counted) = (now, silence, now);
+        (worker.is_gone, worker.was_cut_off) = (false, false);
         Some(worker)
     }
 
@@ -242,6 +273,29 @@ impl Judge {
 }
 
 impl Worker {
+    fn is_draining(&self) -> bool {
+        self.heartbeat.as_ref().is_some_and(|heartbeat| heartbeat.is_draining)
+    }
+
+    /// A kill during a shutdown is a deploy, and returns its tasks.
+    fn has_returned(&self, call: &String) -> bool {
+        self.records.values().any(|Held { record, .. }| match &record.task {
+            Task::Returned(calls) => calls.contains(call),
+            Task::Late(late) => late.call == *call && record.state == State::Open && self.is_draining(),
+            Task::Early(_) => false,
+        })
+    }
+
+    fn evidence(&self, record: &Record) -> Evidence {
+        match (&record.task, &self.heartbeat) {
+            _ if record.state == State::Abandoned => Evidence::Complete,
+            _ if self.is_gone && self.was_cut_off => Evidence::Incomplete,
+            (_, Some(Heartbeat { mark: Some(mark), .. })) => Evidence::IfMarked(mark.clone()),
+            (Task::Early(Early { needs: Some(_), .. }), None) => Evidence::Incomplete,
+            _ => Evidence::Complete,
+        }
+    }
+
     /// Whether its early task has to fail.
     fn has_lost(&self, record: &Record) -> bool {
         let lost_after = lost_after(record);
@@ -285,10 +339,7 @@ fn lost_after(record: &Record) -> Option<Duration> {
 
 /// The silence after which nothing more is to be learned about a record by waiting.
 fn patience(record: &Record) -> Duration {
-    match &record.task {
-        Task::Late(late) if !late.is_last => PATIENCE,
-        _ => lost_after(record).unwrap_or(LAST_PATIENCE),
-    }
+    lost_after(record).unwrap_or(PATIENCE)
 }
 
 fn size(record: &Record) -> usize {

@@ -1,32 +1,32 @@
 //! The app's log, and this worker's access to it.
 
+use std::fs::File;
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
-use celeriac_broker::{Address, Envelope, Error, Published, PublisherConnection};
-use celeriac_protocol::codec::{Accept, Serializer};
-use celeriac_protocol::{Body, Message, TaskMessage, from_value, to_value};
+use celeriac_broker::presence::{self, Presence};
+use celeriac_broker::{Address, Error, Published, PublisherConnection, Topology};
+use celeriac_protocol::{Message, from_value, to_value};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 use uuid::Uuid;
-use xxhash_rust::xxh3::{Xxh3, xxh3_64};
+use xxhash_rust::xxh3::xxh3_64;
 
-use super::entry::{Early, Entry, Late, Record, State, Task};
-use super::presence::{self, Presence};
+use super::describe::{early, late, needs};
+use super::entry::{Entry, Record, State, Task};
 use super::records::Records;
-use super::settings::RecoverySettings;
+use super::settings::{RecoverySettings, declaration};
 use crate::base::lock::lock;
 use crate::base::wall;
 use crate::broker::connection::BrokerConnection;
 use crate::broker::topology::ClusterExchange;
-use crate::request::RequestInfo;
+use crate::request::{RequestInfo, TaskEntries};
 use crate::settings::Settings;
 
-/// The largest body that a record has with its arguments.
-const MAX_BODY: usize = 1 << 20;
-/// The most returned tasks that an entry names.
-const MAX_RETURNED: usize = 4096;
+/// For how long TCP goes on sending what a replaced connection has written.
+const STRAGGLING: Duration = Duration::from_secs(900);
 /// How long an entry may take. A later one may still arrive, and must not wait behind it.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a worker does without the log after the broker has denied it. The broker logs each attempt.
@@ -48,9 +48,12 @@ pub(crate) struct RecoveryLog {
     /// Notified when the judge may have gone. Until `alert_until`, the worker checks that often.
     pub(super) alerted: Notify,
     pub(super) alert_until: Mutex<Instant>,
-    /// Locked while this worker is the judge.
-    pub(crate) judging: tokio::sync::Mutex<()>,
+    /// Shared while this worker may pass verdicts.
+    pub(crate) judging: tokio::sync::RwLock<()>,
     publisher: Arc<PublisherConnection>,
+    /// When the publisher's connection was last replaced, and the least time until the next is.
+    replacement: Mutex<(Option<Instant>, Duration)>,
+    tasks: Arc<TaskEntries>,
     /// Entries are signed and accepted like the messages of gossip.
     format: ClusterExchange,
     worker_settings: Arc<Settings>,
@@ -68,6 +71,7 @@ impl RecoveryLog {
         publisher: &Arc<PublisherConnection>,
         format: ClusterExchange,
         worker_settings: Arc<Settings>,
+        tasks: Arc<TaskEntries>,
     ) -> Self {
         if format.is_separate() {
             // A judge would delete the entries that it does not accept.
@@ -85,7 +89,9 @@ impl RecoveryLog {
             wanted: Notify::new(),
             alerted: Notify::new(),
             alert_until: Mutex::new(Instant::now()),
-            judging: tokio::sync::Mutex::new(()),
+            judging: tokio::sync::RwLock::new(()),
+            replacement: Mutex::new((None, WRITE_TIMEOUT)),
+            tasks,
             publisher,
             format,
             worker_settings,
@@ -125,9 +131,21 @@ impl RecoveryLog {
         }
     }
 
-    /// Whether the worker of a record has ended for certain.
-    pub(super) fn is_gone(&self, record: &Record) -> bool {
-        record.place.is_some() && record.place == self.place && Presence::claim(&record.worker).is_some()
+    /// Whether the worker of a record has ended; `None` if that cannot be seen from here.
+    pub(super) fn is_gone(&self, record: &Record) -> Option<bool> {
+        (record.place.is_some() && record.place == self.place)
+            .then(|| Presence::claim(&record.worker).is_some())
+    }
+
+    /// Tells the workers of this machine that the log lacks the ends of this worker's last tasks.
+    pub(super) fn leave_unrecorded(&self) {
+        if let Err(error) = File::create_new(unrecorded(&self.worker)) {
+            tracing::debug!("cannot leave a note for the next worker: {error}");
+        }
+    }
+
+    pub(super) fn has_left_unrecorded(&self, worker: &str) -> bool {
+        unrecorded(worker).exists()
     }
 
     /// The record of a task. `None` if JSON cannot represent its headers.
@@ -140,21 +158,18 @@ impl RecoveryLog {
     ) -> Option<Entry> {
         let task = match info.policy.acks_late {
             true => Task::Late(late(info, self.worker_settings.max_deliveries, reply_to)),
-            false => Task::Early(early(info, &self.worker_settings.accept)?),
+            false => {
+                let accept = &self.worker_settings.accept;
+                Task::Early(early(info, accept, needs(info, accept, &self.settings.store, &self.tasks))?)
+            }
         };
         Some(self.entry(serial, state, task))
     }
 
-    /// Writes that these tasks were returned before their start. If that fails, they count as having died once.
-    pub(crate) fn note_returned(self: &Arc<Self>, returned: &[Arc<RequestInfo>]) {
-        let late = returned.iter().filter(|info| info.policy.acks_late && !info.origin.redelivered);
-        let calls: Vec<String> = late.take(MAX_RETURNED).map(|info| call(info)).collect();
-        if calls.is_empty() || self.is_denied() {
-            return;
-        }
+    /// The record of calls that have gone back to their queues.
+    pub(super) fn returned(&self, calls: Vec<String>) -> Entry {
         let serial = self.records().serial();
-        let (log, entry) = (self.clone(), self.entry(serial, State::Finished, Task::Returned(calls)));
-        tokio::spawn(async move { log.write(&entry).await });
+        self.entry(serial, State::Finished, Task::Returned(calls))
     }
 
     fn entry(&self, serial: u64, state: State, task: Task) -> Entry {
@@ -173,23 +188,76 @@ impl RecoveryLog {
 
     /// Appends an entry, and returns when the broker has it.
     pub(super) async fn write(&self, entry: &Entry) -> Result<(), Error> {
-        let (queue, topology) = (&self.settings.queue, self.settings.log(&*self.broker.transport));
-        let written = async {
-            let mut message = self.encode(entry).await?;
-            message.properties.delivery_mode = Some(2);
-            let address = Address::queue(queue).mandatory();
-            let publish = || self.publisher.publish_to(&topology, &address, message.clone());
-            if again_if_lost(publish).await? == Published::Returned {
+        if let Entry::Case(_) = entry {
+            return self.in_time(self.publish(&self.settings.referrals(), entry)).await;
+        }
+        self.in_time(self.publish(&self.settings.queue, entry))
+            .await
+            .inspect_err(|error| self.notice(error))?;
+        self.has_written.store(true, Ordering::Relaxed);
+        lock(&self.replacement).1 = WRITE_TIMEOUT;
+        Ok(())
+    }
+
+    /// See [`Connection::mark`](celeriac_broker::Connection::mark).
+    pub(super) async fn mark(&self) -> Result<Option<String>, Error> {
+        let mark = || async {
+            let connection = self.publisher.connection().await?;
+            let mark = connection.mark().await;
+            self.publisher.notice(&connection, &mark).await;
+            mark
+        };
+        self.in_time(again_if_lost(mark)).await
+    }
+
+    /// Whether a replaced connection may still deliver a record that has been closed since.
+    pub(super) fn may_have_stragglers(&self) -> bool {
+        lock(&self.replacement).0.is_some_and(|at| at.elapsed() < STRAGGLING)
+    }
+
+    pub(super) fn topology(&self, queue: &str) -> Topology {
+        Topology { queues: vec![declaration(queue, &*self.broker.transport)], ..Topology::default() }
+    }
+
+    /// RabbitMQ logs an error for each question about a queue that does not exist.
+    pub(super) fn must_declare(&self) -> bool {
+        self.broker.transport.name() == "amqp"
+    }
+
+    async fn publish(&self, queue: &str, entry: &Entry) -> Result<(), Error> {
+        let (topology, address) = (self.topology(queue), Address::queue(queue).mandatory());
+        let mut message = self.encode(entry).await?;
+        message.properties.delivery_mode = Some(if entry.is_persistent() { 2 } else { 1 });
+        // A broker at its limit of connections, or with a new password, still hears the one that consumes.
+        if !matches!(timeout(WRITE_TIMEOUT / 2, self.publisher.connection()).await, Ok(Ok(_)))
+            && let Ok(consuming) = self.broker.current()
+        {
+            return consuming.publish(&address, message).await.map(drop);
+        }
+        match again_if_lost(|| self.publisher.publish_to(&topology, &address, message.clone())).await {
+            Ok(Published::Returned) => {
                 // Somebody has deleted the queue, or the broker has lost it.
                 self.publisher.connection().await?.declare(&topology).await?;
-                self.publisher.publish(&address, message).await?;
+                self.publisher.publish(&address, message).await.map(drop)
             }
-            self.has_written.store(true, Ordering::Relaxed);
-            Ok(())
-        };
-        let late = || Error::NotAccepted(format!("no answer in {WRITE_TIMEOUT:?}"));
-        let written = timeout(WRITE_TIMEOUT, written).await.unwrap_or_else(|_| Err(late()));
-        written.inspect_err(|error| self.notice(error))
+            published => published.map(drop),
+        }
+    }
+
+    /// Replaces a connection that does not answer, because a firewall may have forgotten it.
+    async fn in_time<T>(&self, call: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
+        let outcome = timeout(WRITE_TIMEOUT, call).await;
+        outcome.unwrap_or_else(|_| {
+            let (last, pause) = &mut *lock(&self.replacement);
+            if last.is_none_or(|at| at.elapsed() >= *pause) && self.publisher.replace() {
+                tracing::warn!(
+                    "The broker has not answered for {WRITE_TIMEOUT:?}: publishing by a new connection"
+                );
+                // During an alarm, RabbitMQ blocks each new connection too, and keeps them all.
+                (*last, *pause) = (Some(Instant::now()), *pause * 2);
+            }
+            Err(Error::NotAccepted(format!("no answer in {WRITE_TIMEOUT:?}")))
+        })
     }
 
     /// Sends an answer. Its worker asks again, or starts the task, if that fails.
@@ -212,50 +280,14 @@ impl RecoveryLog {
     }
 }
 
+fn unrecorded(worker: &str) -> PathBuf {
+    std::env::temp_dir().join(format!("celeriac-unrecorded-{:016x}", xxh3_64(worker.as_bytes())))
+}
+
 /// The publisher notices only at its next message that its connection is lost. An entry that arrives twice does no harm.
-async fn again_if_lost<F: Future<Output = Result<Published, Error>>>(
-    publish: impl Fn() -> F,
-) -> Result<Published, Error> {
+async fn again_if_lost<T, F: Future<Output = Result<T, Error>>>(publish: impl Fn() -> F) -> Result<T, Error> {
     match publish().await {
         Err(Error::Lost(_)) => publish().await,
         published => published,
     }
-}
-
-fn call(info: &RequestInfo) -> String {
-    let mut call = Xxh3::new();
-    for part in [info.headers.id.as_bytes(), &info.headers.retries.to_le_bytes(), &info.body.data] {
-        call.update(part);
-    }
-    format!("{:032x}", call.digest128())
-}
-
-fn late(info: &RequestInfo, max_deliveries: Option<u32>, reply_to: Option<&str>) -> Late {
-    Late {
-        call: call(info),
-        message: info.key.map(|key| key.to_string()),
-        // A task that kills its worker within a second leaves no record at its first delivery.
-        deaths: info.fatal_deliveries().max(info.origin.redelivered.into()),
-        is_last: info.is_last_attempt(max_deliveries),
-        reply_to: reply_to.map(str::to_owned),
-    }
-}
-
-fn early(info: &RequestInfo, accept: &Accept) -> Option<Early> {
-    let (mut task, is_whole) = (info.message(), info.body.data.len() <= MAX_BODY);
-    if !is_whole {
-        let embed = info.body.decode(accept).map(|body| body.embed).unwrap_or_default();
-        let serializer = Serializer::from_content_type(&info.body.content_type).unwrap_or_default();
-        let with = |embed| {
-            TaskMessage::new(task.headers.clone(), &Body { embed, ..Body::default() }, serializer, None).ok()
-        };
-        task.body = with(embed)
-            .filter(|task| task.body.data.len() <= MAX_BODY)
-            .or_else(|| with(Default::default()))?
-            .body;
-    }
-    let (exchange, routing_key) = (info.origin.exchange.clone(), info.origin.routing_key.clone());
-    let envelope = Envelope { message: task.into_message(), exchange, routing_key, ..Envelope::default() };
-    let envelope = String::from_utf8(envelope.encode().ok()?).ok()?;
-    Some(Early { queue: info.origin.queue.to_string(), envelope, is_whole })
 }

@@ -15,7 +15,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 use uuid::Uuid;
 
 use super::entry::Entry;
-use super::judge::{Decision, Judge, RecordId};
+use super::judge::{Decision, Evidence, Judge, RecordId};
 use super::log::{ALERT, RecoveryLog};
 use super::verdict;
 use crate::base::backoff::random;
@@ -70,22 +70,17 @@ async fn look(
     declared: &mut Option<u64>,
 ) -> Result<(), Error> {
     let (number, connection) = (log.broker.reconnects(), log.broker.current()?);
-    let is_amqp = log.broker.transport.name() == "amqp";
-    // RabbitMQ logs an error for each question about a queue that does not exist.
-    if is_amqp && *declared != Some(number) {
-        connection.declare(&log.settings.log(&*log.broker.transport)).await?;
+    if log.must_declare() && *declared != Some(number) {
+        connection.declare(&log.topology(&log.settings.queue)).await?;
         *declared = Some(number);
     }
     match connection.queue_len(&log.settings.queue).await {
         Ok(0) => Ok(()),
         Ok(_) => {
-            let _judging = log.judging.lock().await;
-            if !is_amqp {
-                return take_turn(consumer, log, &*connection).await;
-            }
-            // On the usual connection, RabbitMQ would take minutes to notice that the judge is frozen or cut off.
+            let _judging = log.judging.read().await;
+            // The usual connection would keep the records for a minute or more when the judge is frozen or cut off.
             let connection = log.broker.transport.connect_for_ledgers().await?;
-            let outcome = take_turn(consumer, log, &*connection).await;
+            let outcome = take_turn(consumer, log, &connection).await;
             connection.close().await;
             outcome
         }
@@ -100,7 +95,7 @@ async fn look(
 async fn take_turn(
     consumer: &Arc<Consumer>,
     log: &Arc<RecoveryLog>,
-    connection: &dyn Connection,
+    connection: &Arc<dyn Connection>,
 ) -> Result<(), Error> {
     let (session, inbox) = connection.open_session(Prefetch::Unlimited).await?;
     let subscription = Subscription { exclusive: true, ..Subscription::new(&log.settings.queue) };
@@ -108,9 +103,20 @@ async fn take_turn(
         Ok(()) => {
             let (judge, verdicts, sending) = (Judge::default(), JoinSet::new(), JoinSet::new());
             let (tick, heard, complaints) = (None, Instant::now(), 0);
-            Turn { consumer, log, session: &*session, judge, tick, heard, complaints, verdicts, sending }
-                .run(inbox)
-                .await
+            Turn {
+                consumer,
+                log,
+                connection,
+                session: &*session,
+                judge,
+                tick,
+                heard,
+                complaints,
+                verdicts,
+                sending,
+            }
+            .run(inbox)
+            .await
         }
         Err(Error::AccessRefused { reason, .. }) if reason.contains("exclusive use") => Ok(()),
         Err(error) => Err(error),
@@ -123,6 +129,7 @@ async fn take_turn(
 struct Turn<'a> {
     consumer: &'a Arc<Consumer>,
     log: &'a Arc<RecoveryLog>,
+    connection: &'a Arc<dyn Connection>,
     session: &'a dyn Session,
     judge: Judge,
     /// The tick that is on its way.
@@ -187,7 +194,7 @@ impl Turn<'_> {
                 self.tick = None;
                 self.judge.ticked(self.heard).into_iter().for_each(|decision| self.carry_out(decision));
             }
-            Ok(Entry::Tick(_) | Entry::Answer { .. }) => {}
+            Ok(Entry::Tick(_) | Entry::Answer { .. } | Entry::Case(_)) => {}
             Err(error) => self.complain(&error),
         }
         self.judge.settled.push(tag);
@@ -223,9 +230,11 @@ impl Turn<'_> {
     fn carry_out(&mut self, decision: Decision) {
         let (consumer, log) = (self.consumer.clone(), self.log.clone());
         match decision {
-            Decision::Fail { id, hostname, task } => {
+            Decision::Fail { id, hostname, task, evidence } => {
+                let evidence = if log.has_left_unrecorded(&id.0) { Evidence::Incomplete } else { evidence };
+                let (connection, case) = (self.connection.clone(), (hostname, task, evidence));
                 self.verdicts
-                    .spawn(async move { (id, verdict::fail_recorded(&consumer, &hostname, task).await) });
+                    .spawn(async move { (id, verdict::pass(&consumer, &log, &*connection, case).await) });
             }
             Decision::Answer { queue, serial, answer } => {
                 self.sending.spawn(async move {

@@ -10,7 +10,7 @@ use super::entry::{Heartbeat, State};
 use crate::request::{End, RequestInfo};
 
 /// How often a record is written again. The judge holds it unacknowledged, which RabbitMQ allows for 30 minutes.
-const RENEWAL: Duration = Duration::from_secs(300);
+pub(super) const RENEWAL: Duration = Duration::from_secs(300);
 
 /// The records that are open, or whose last state is not written yet.
 #[derive(Default)]
@@ -54,18 +54,12 @@ impl Records {
         self.by_serial.is_empty()
     }
 
-    /// Closes the records of which the log needs no more, and returns those that have to be written. `is_store_behind`
-    /// says that results wait in memory, and would die with this worker.
-    pub(super) fn update(&mut self, is_store_behind: bool) -> Vec<(u64, State, Arc<RequestInfo>)> {
+    /// Closes the records of which the log needs no more, and returns those that have to be written.
+    pub(super) fn update(&mut self) -> Vec<(u64, State, Arc<RequestInfo>)> {
         let (mut due, before) = (Vec::new(), self.by_serial.len());
         self.by_serial.retain(|serial, Own { info, written }| {
             let state = match info.progress.end() {
                 None => State::Open,
-                Some(End::Orderly)
-                    if is_store_behind && info.progress.has_result() && !info.policy.ignore_result =>
-                {
-                    State::Open
-                }
                 Some(End::Orderly) => return false,
                 Some(End::Abandoned) => State::Abandoned,
                 Some(End::Unacknowledged) => State::Finished,
@@ -93,6 +87,12 @@ impl Records {
     pub(super) fn heartbeat(&mut self, worker: &str) -> Heartbeat {
         self.heartbeats += 1;
         let open = self.by_serial.keys().copied().collect();
-        Heartbeat { worker: worker.to_owned(), number: self.heartbeats, newest: self.newest, open }
+        Heartbeat {
+            worker: worker.to_owned(),
+            number: self.heartbeats,
+            newest: self.newest,
+            open,
+            ..Heartbeat::default()
+        }
     }
 }

@@ -12,17 +12,22 @@ use futures_util::{StreamExt, stream};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::entry::{Entry, pulse};
+use super::describe::call;
+use super::entry::{Entry, Heartbeat, pulse};
 use super::log::RecoveryLog;
+use super::records::RENEWAL;
 use crate::base::wall;
 use crate::request::{End, RequestInfo, Stage};
 use crate::worker::consumer::Consumer;
+use crate::worker::shutdown::Shutdown;
 
 /// The seconds after which a task gets a record, and the pause between two looks. Together they stay below a second.
 const MIN_AGE: f64 = 0.6;
 const PAUSE: Duration = Duration::from_millis(200);
 /// How many records wait for the broker at once.
 const IN_FLIGHT: usize = 64;
+/// The most returned tasks that an entry names.
+const MAX_RETURNED: usize = 4096;
 /// How long a worker that ends tries to close its records.
 const LAST_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -39,7 +44,12 @@ pub(crate) async fn report_during<T>(
         reconnects: 0,
         closings: 0,
         has_told_denial: false,
-        heartbeat_at: Instant::now(),
+        heartbeat_at: None,
+        was_draining: false,
+        mark: None,
+        marked_at: None,
+        returns: Vec::new(),
+        are_returns_due: false,
     };
     let mut life = pin!(life);
     let outcome = loop {
@@ -56,8 +66,11 @@ pub(crate) async fn report_during<T>(
     };
     if timeout(LAST_TIMEOUT, last).await.is_err() {
         tracing::warn!(
-            "The broker is not responding: the last tasks count as lost unless they have a result"
+            "The broker is not responding: other workers do not learn that the last tasks have ended"
         );
+        if log.records().closings != reporter.closings {
+            log.leave_unrecorded();
+        }
     }
     outcome
 }
@@ -70,7 +83,13 @@ struct Reporter<'a> {
     reconnects: u64,
     /// `Records::closings` at the last heartbeat that was written.
     closings: u64,
-    heartbeat_at: Instant,
+    heartbeat_at: Option<Instant>,
+    was_draining: bool,
+    mark: Option<String>,
+    marked_at: Option<Instant>,
+    /// The late calls that have gone back to their queues.
+    returns: Vec<String>,
+    are_returns_due: bool,
     has_told_denial: bool,
 }
 
@@ -84,12 +103,10 @@ impl Reporter<'_> {
             if !self.write().await {
                 return sleep(PAUSE * 5).await;
             }
-            let wake = match self.log.records().is_empty() {
-                true => next,
-                false => next.min(self.heartbeat_at + pulse(self.log.settings.lost_after)),
-            };
+            let heartbeat_at = self.heartbeat_at.filter(|_| !self.log.records().is_empty());
+            let wake = heartbeat_at.map_or(next, |at| next.min(at + pulse(self.log.settings.lost_after)));
             tokio::select! {
-                Some(info) = self.ended.recv() => self.open_if_needed(info),
+                Some(info) = self.ended.recv() => self.note_end(info),
                 () = tokio::time::sleep_until(wake) => {}
             }
             if Instant::now() >= next {
@@ -110,8 +127,11 @@ impl Reporter<'_> {
         }
     }
 
-    fn open_if_needed(&self, info: Arc<RequestInfo>) {
-        if !info.progress.is_recorded() && info.progress.end() != Some(End::Orderly) {
+    fn note_end(&mut self, info: Arc<RequestInfo>) {
+        if info.is_first_return() && self.returns.len() < MAX_RETURNED {
+            self.returns.push(call(&info));
+            self.are_returns_due = true;
+        } else if !info.progress.is_recorded() && info.progress.end() != Some(End::Orderly) {
             self.log.records().open(info, false);
         }
     }
@@ -119,16 +139,22 @@ impl Reporter<'_> {
     /// Returns whether the log is up to date, or cannot be used at all.
     async fn write(&mut self) -> bool {
         while let Ok(info) = self.ended.try_recv() {
-            self.open_if_needed(info);
+            self.note_end(info);
         }
         let log = self.log;
         if std::mem::replace(&mut self.reconnects, log.broker.reconnects()) != self.reconnects {
             log.records().doubt();
+            (self.marked_at, self.are_returns_due) = (None, !self.returns.is_empty());
         }
         if log.is_denied() && log.has_written() {
             return false;
         }
-        let due = log.records().update(self.consumer.store.is_behind());
+        let due = log.records().update();
+        // It comes first, because the judge takes a record without a heartbeat for a sign of a restart.
+        if !self.write_heartbeat().await {
+            return false;
+        }
+        self.write_returns().await;
         if !due.is_empty() && log.is_denied() && !std::mem::replace(&mut self.has_told_denial, true) {
             let queue = &log.settings.queue;
             tracing::info!(
@@ -159,27 +185,54 @@ impl Reporter<'_> {
         while are_written && let Some(is_over) = written.next().await {
             are_written = is_over;
         }
-        drop(written); // they may hold the connection's lock
-        self.write_heartbeat().await && are_written
+        are_written
+    }
+
+    /// One attempt for each connection is enough: without this record, the tasks count as having died once.
+    async fn write_returns(&mut self) {
+        if std::mem::take(&mut self.are_returns_due)
+            && (self.log.is_denied()
+                || self.log.write(&self.log.returned(self.returns.clone())).await.is_ok())
+        {
+            self.returns.clear();
+        }
     }
 
     async fn write_heartbeat(&mut self) -> bool {
-        let log = self.log;
+        let (log, is_draining) = (self.log, self.consumer.shutdown.current() != Shutdown::No);
+        if !self.is_heartbeat_due(is_draining) {
+            return true;
+        }
+        let is_useless = log.is_denied() && !log.has_written();
+        if !is_useless && self.marked_at.is_none_or(|at| at.elapsed() > RENEWAL) {
+            match log.mark().await {
+                Err(error) if error.is_recoverable() => {}
+                mark => (self.mark, self.marked_at) = (mark.ok().flatten(), Some(Instant::now())),
+            }
+        }
         let (heartbeat, closings) = {
             let mut records = log.records();
-            let is_due = self.heartbeat_at.elapsed() >= pulse(log.settings.lost_after) && !records.is_empty();
-            if !is_due && records.closings == self.closings {
-                return true;
-            }
-            (records.heartbeat(&log.worker), records.closings)
+            (
+                Heartbeat { mark: self.mark.clone(), is_draining, ..records.heartbeat(&log.worker) },
+                records.closings,
+            )
         };
-        self.heartbeat_at = Instant::now();
-        let is_written =
-            log.is_denied() && !log.has_written() || log.write(&Entry::Heartbeat(heartbeat)).await.is_ok();
+        let (now, is_written) =
+            (Instant::now(), is_useless || log.write(&Entry::Heartbeat(heartbeat)).await.is_ok());
         if is_written {
-            self.closings = closings;
+            (self.heartbeat_at, self.closings, self.was_draining) = (Some(now), closings, is_draining);
             log.wanted.notify_one();
         }
         is_written
+    }
+
+    fn is_heartbeat_due(&self, is_draining: bool) -> bool {
+        let (records, lost_after) = (self.log.records(), self.log.settings.lost_after);
+        let is_older = |age| self.heartbeat_at.is_none_or(|at| at.elapsed() >= age);
+        match records.is_empty() {
+            _ if records.closings != self.closings => true,
+            true => self.log.may_have_stragglers() && lost_after.is_some_and(|silence| is_older(silence / 3)),
+            false => is_older(pulse(lost_after)) || is_draining != self.was_draining,
+        }
     }
 }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use celeriac_broker::url::sanitize;
 use celeriac_broker::{Queue, Topology, Transport};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -21,37 +22,51 @@ pub struct RecoverySettings {
     pub(crate) lost_after: Option<Duration>,
     /// The delay of a task's second recovery.
     pub(crate) backoff: Duration,
+    /// A hash of the result store's URL, without its password.
+    pub(crate) store: String,
+    pub(crate) config: ExtraConfig,
 }
 
 impl RecoverySettings {
-    /// The settings of the app with this id.
-    pub fn new(app: &str, config: &ExtraConfig) -> Self {
+    /// The settings of the app with this id and this `result_backend`.
+    pub fn new(app: &str, store: Option<&str>, config: &ExtraConfig) -> Self {
         let readable: String = app.chars().filter(char::is_ascii_alphanumeric).take(40).collect();
         let lost_after = Some(config.celeriac_lost_after).filter(|silence| !silence.is_zero());
         RecoverySettings {
             queue: format!("celeriac.recovery.{readable}.{:016x}", xxh3_64(app.as_bytes())),
             lost_after: lost_after.map(|silence| silence.clamp(Duration::from_secs(1), UNUSED)),
             backoff: config.celeriac_recovery_backoff.min(UNUSED),
+            store: format!("{:016x}", xxh3_64(sanitize(store.unwrap_or_default(), "").as_bytes())),
+            config: config.clone(),
         }
     }
 
-    /// Whether a broker can have the log: it has exclusive consumers, and outlasts a worker.
-    pub fn suits(transport: &dyn Transport) -> bool {
-        transport.has_ledgers() && transport.capabilities().durable
+    /// Whether the log is on, and a broker can have it: it has exclusive consumers, and outlasts a worker.
+    pub fn suits(&self, transport: &dyn Transport) -> bool {
+        self.config.celeriac_recovery && transport.has_ledgers() && transport.capabilities().durable
     }
 
-    /// The log.
-    pub fn log(&self, transport: &dyn Transport) -> Topology {
-        let mut queue = harmless(Queue { expires: Some(UNUSED), ..Queue::new(&self.queue) });
-        if transport.capabilities().quorum_queues {
-            // A quorum queue has no exclusive consumers.
-            queue.arguments.insert("x-queue-type", "classic");
-        }
-        Topology { queues: vec![queue], ..Topology::default() }
+    /// The log and the queue of referrals.
+    pub fn queues(&self, transport: &dyn Transport) -> Topology {
+        let queues = [&self.queue, &self.referrals()].map(|name| declaration(name, transport));
+        Topology { queues: queues.into(), ..Topology::default() }
+    }
+
+    pub(super) fn referrals(&self) -> String {
+        format!("{}.referred", self.queue)
     }
 
     /// The queue in which a worker gets the judge's answers. `id` is random.
     pub fn answers(id: &str) -> Topology {
         Topology { queues: vec![own_queue(&format!("celeriac.{id}"))], ..Topology::default() }
     }
+}
+
+pub(super) fn declaration(name: &str, transport: &dyn Transport) -> Queue {
+    let mut queue = harmless(Queue { expires: Some(UNUSED), ..Queue::new(name) });
+    if transport.capabilities().quorum_queues {
+        // A quorum queue has no exclusive consumers, and keeps transient messages.
+        queue.arguments.insert("x-queue-type", "classic");
+    }
+    queue
 }

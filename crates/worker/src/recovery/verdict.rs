@@ -1,48 +1,99 @@
-//! Fails a task whose worker has died, as if only its process had.
+//! Fails a task whose worker has died, as if only its process had, or reports that its outcome is unknown.
 
-use celeriac_broker::Envelope;
+use celeriac_broker::{Connection, Envelope};
 use celeriac_protocol::{TaskMessage, repr};
 
-use super::entry::Early;
-use crate::failed::Failed;
+use super::entry::{Case, Early, Entry};
+use super::judge::Evidence;
+use super::log::RecoveryLog;
+use crate::base::wall;
+use crate::execute::Loss;
+use crate::failed::{Failed, Keeper};
 use crate::request::{Origin, label};
 use crate::worker::consumer::Consumer;
 
-/// Fails the task of a record. Returns false if that has to be tried again.
-pub(super) async fn fail_recorded(consumer: &Consumer, hostname: &str, task: Early) -> bool {
-    let read =
-        Envelope::decode(task.envelope.into()).map_err(|error| error.to_string()).and_then(|envelope| {
-            let Envelope { message, exchange, routing_key, .. } = envelope;
-            let origin = Origin { exchange, routing_key, queue: task.queue.into(), redelivered: false };
-            let message = TaskMessage::decode(message, &consumer.settings.accept);
-            Ok((message.map_err(|error| error.to_string())?, origin))
-        });
+/// For how many seconds a case waits for a worker of its own service.
+const REFERRED: u64 = 86_400;
+
+/// What a worker has made of a case.
+#[derive(PartialEq)]
+pub(super) enum Outcome {
+    Closed,
+    TryAgain,
+    /// It lacks the task's result store or the code of its errbacks.
+    NotCompetent,
+}
+
+/// Carries out a decision of the judge, or refers it to other workers. Returns false if that has to be tried again.
+pub(super) async fn pass(
+    consumer: &Consumer,
+    log: &RecoveryLog,
+    connection: &dyn Connection,
+    (hostname, task, evidence): (String, Early, Evidence),
+) -> bool {
+    let is_unfinished = match evidence {
+        Evidence::Complete => Ok(true),
+        Evidence::IfMarked(mark) => connection.has_mark(&mark).await,
+        Evidence::Incomplete => Ok(false),
+    };
+    let Ok(is_unfinished) = is_unfinished else { return false };
+    let case = Case { hostname, task, is_unfinished, decided: wall::now() as u64 };
+    match carry_out(consumer, log, &case).await {
+        Outcome::NotCompetent => {
+            let Case { hostname, task: Early { queue, .. }, .. } = &case;
+            tracing::warn!("{hostname} is gone: a worker of the queue {queue} has to end its task");
+            log.write(&Entry::Case(Box::new(case))).await.is_ok()
+        }
+        outcome => outcome == Outcome::Closed,
+    }
+}
+
+pub(super) async fn carry_out(consumer: &Consumer, log: &RecoveryLog, case: &Case) -> Outcome {
+    let Case { hostname, task, .. } = case;
+    let is_overdue = (wall::now() as u64).saturating_sub(case.decided) > REFERRED;
+    let read = read(consumer, task);
+    let name = read.as_ref().ok().map(|(message, _)| &*message.headers.task);
+    let is_competent = is_competent(consumer, log, task, name);
+    if !is_competent && !is_overdue {
+        return Outcome::NotCompetent;
+    }
     let (message, origin) = match read {
         Ok(read) => read,
         Err(error) => {
             tracing::error!("Cannot read a task that {hostname} has left behind: {error}");
-            return true;
+            return Outcome::Closed;
         }
     };
-    let reason = format!("Worker exited prematurely: {hostname} is gone.");
-    fail_lost(consumer, message, &origin, &reason, task.is_whole.then_some(hostname)).await
+    let (headers, backend) = (&message.headers, &consumer.pool.backend);
+    // A task with a final state is not failed, but its chord may still wait for it.
+    if is_competent && (case.is_unfinished || backend.has_ended(&headers.task, &headers.id).await) {
+        let reason = &format!("Worker exited prematurely: {hostname} is gone.");
+        let loss = Loss { origin: &origin, worker: hostname, reason };
+        let is_stored = fail_lost(consumer, message, loss, task.is_whole).await;
+        return if is_stored { Outcome::Closed } else { Outcome::TryAgain };
+    }
+    let why = if is_competent {
+        "its end may have gone unrecorded"
+    } else {
+        "no worker has its store and errbacks"
+    };
+    report_unknown(consumer, log, case, message, &format!("{hostname} is gone, and {why}")).await
 }
 
-/// Stores and reports the failure, unless the task has a final state. With `kept_for`, the name of its worker, the message
-/// is kept for a retry. Returns false if the result store is unavailable.
+/// Stores and reports the failure, unless the task has a final state. A message that `is_whole` is kept for a retry.
+/// Returns false if the result store is unavailable.
 pub(crate) async fn fail_lost(
     consumer: &Consumer,
     message: TaskMessage,
-    origin: &Origin,
-    reason: &str,
-    kept_for: Option<&str>,
+    loss: Loss<'_>,
+    is_whole: bool,
 ) -> bool {
-    let label = label(&message.headers);
-    match consumer.pool.backend.lost(&message, origin, reason).await {
+    let (label, Loss { origin, worker, reason }) = (label(&message.headers), loss);
+    match consumer.pool.backend.lost(&message, loss).await {
         Ok(false) => tracing::info!("Task {label} had ended before its worker did"),
         Ok(true) => {
             tracing::error!("Task {label} is lost: {reason}");
-            if let Some((keeper, worker)) = consumer.producer.keeper.as_ref().zip(kept_for) {
+            if let Some(keeper) = consumer.producer.keeper.as_ref().filter(|_| is_whole) {
                 let exception = &format!("WorkerLostError({})", repr::value(&reason.into()));
                 keeper.keep(message, Failed { queue: &origin.queue, worker, exception, traceback: "" }).await;
             }
@@ -53,4 +104,44 @@ pub(crate) async fn fail_lost(
         }
     }
     true
+}
+
+/// Only an operator can decide, so the copy does not depend on `celeriac_keep_failed`.
+async fn report_unknown(
+    consumer: &Consumer,
+    log: &RecoveryLog,
+    case: &Case,
+    message: TaskMessage,
+    reason: &str,
+) -> Outcome {
+    let label = label(&message.headers);
+    tracing::error!("The outcome of task {label} is unknown: {reason}. See `celeriac failed list`.");
+    let Some(store) = consumer.producer.failed_store().ok().filter(|_| case.task.is_whole) else {
+        tracing::warn!("Task {label} is not kept: its arguments were too large to be recorded");
+        return Outcome::Closed;
+    };
+    let keeper = Keeper::new(store, consumer.producer.app.clone(), &log.settings.config);
+    let exception = &format!("OutcomeUnknown({})", repr::value(&reason.into()));
+    let failed = Failed { queue: &case.task.queue, worker: &case.hostname, exception, traceback: "" };
+    if !keeper.keep(message, failed).await {
+        return Outcome::TryAgain;
+    }
+    keeper.trim_once().await;
+    Outcome::Closed
+}
+
+/// A consumer of the task's queue stores results where its callers look, by whatever URL.
+fn is_competent(consumer: &Consumer, log: &RecoveryLog, task: &Early, name: Option<&str>) -> bool {
+    let (has, needs) = (|name: &str| consumer.tasks.get(name).is_some(), task.needs.as_ref());
+    let has_store = consumer.queues.lock().iter().any(|queue| queue.name() == task.queue)
+        || name.is_some_and(has) && needs.is_none_or(|needs| needs.store == log.settings.store);
+    has_store && needs.is_none_or(|needs| needs.tasks.iter().all(|name| has(name)))
+}
+
+fn read(consumer: &Consumer, task: &Early) -> Result<(TaskMessage, Origin), String> {
+    let envelope = Envelope::decode(task.envelope.clone().into()).map_err(|error| error.to_string())?;
+    let Envelope { message, exchange, routing_key, .. } = envelope;
+    let origin = Origin { exchange, routing_key, queue: task.queue.as_str().into(), redelivered: false };
+    let message = TaskMessage::decode(message, &consumer.settings.accept);
+    Ok((message.map_err(|error| error.to_string())?, origin))
 }

@@ -7,6 +7,7 @@
 use celeriac_protocol::{Map, TaskHeaders, Value};
 
 use super::info::RequestInfo;
+use super::progress::{End, Stage};
 
 /// The header with the number of deliveries that ended with a death.
 const COUNT: &str = "celeriac_deliveries";
@@ -66,6 +67,15 @@ impl RequestInfo {
     /// The number of deliveries of its message that ended with the crash of a process.
     pub fn fatal_deliveries(&self) -> u32 {
         header(&self.headers, COUNT).and_then(|count| count.as_i64()?.try_into().ok()).unwrap_or(0)
+    }
+
+    /// Whether it is a late task whose first delivery this worker has given back, which would look like a death.
+    pub(crate) fn is_first_return(&self) -> bool {
+        let is_returned = !self.is_settled() && self.progress.end() == Some(End::Orderly);
+        self.policy.acks_late
+            && is_returned
+            && !self.origin.redelivered
+            && self.progress.stage() != Stage::Scheduled
     }
 
     /// Whether no other task may run on its worker beside it.

@@ -178,7 +178,7 @@ impl Drop for Listing {
             false => self.returned(),
         }
         progress.dropped();
-        if (progress.is_recorded() || progress.end() != Some(End::Orderly))
+        if (progress.is_recorded() || progress.end() != Some(End::Orderly) || self.info.is_first_return())
             && let Some(ends) = self.requests.ends.get()
         {
             let _ = ends.send(self.info.clone()); // the worker has ended

@@ -28,7 +28,7 @@ pub struct Progress {
     /// The seconds that its process has measured, as the bits of a float; zero if it has not.
     runtime: AtomicU32,
     pub(crate) acknowledged: AtomicBool,
-    /// [`RESULT`], [`ABANDONED`], [`RETRIED`], or 0 for any other.
+    /// [`ABANDONED`], [`RETRIED`], or 0 for any other.
     outcome: AtomicU8,
     /// Whether it was acknowledged late, and after its connection was lost.
     has_lost_ack: AtomicBool,
@@ -36,9 +36,8 @@ pub struct Progress {
     is_recorded: AtomicBool,
 }
 
-const RESULT: u8 = 1;
-const ABANDONED: u8 = 2;
-const RETRIED: u8 = 3;
+const ABANDONED: u8 = 1;
+const RETRIED: u8 = 2;
 
 /// How a worker's part in a request has ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -110,7 +109,6 @@ impl Progress {
     /// It has an outcome after all.
     pub(super) fn conclude(&self, state: TaskState) {
         let outcome = match state {
-            TaskState::Succeeded | TaskState::Failed => RESULT,
             TaskState::Retried => RETRIED,
             _ => 0,
         };
@@ -120,11 +118,6 @@ impl Progress {
     /// Whether it has sent a retry.
     pub(crate) fn is_retried(&self) -> bool {
         self.outcome.load(Ordering::Relaxed) == RETRIED
-    }
-
-    /// Whether it has succeeded or failed.
-    pub(crate) fn has_result(&self) -> bool {
-        self.outcome.load(Ordering::Relaxed) == RESULT
     }
 
     pub(super) fn lose_ack(&self) {

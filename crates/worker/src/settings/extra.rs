@@ -37,7 +37,9 @@ settings! {
         celeriac_failed_max_age: Duration = Duration::from_secs(14 * 86_400), Celeriac;
         /// URL of the Redis or the SQLite file in which limited tasks wait; none means that cluster-wide limits have no effect.
         celeriac_limits_url: Option<String> = None, Celeriac "see [limits](../guides/limits.md)";
-        /// The silence after which the running tasks of a worker fail; with 0, they fail only if its death is certain.
+        /// Whether workers record their long tasks with the broker, so that others end or recover them after a death.
+        celeriac_recovery: bool = true, Celeriac "see [dead workers](../guides/dead-workers.md)";
+        /// The silence after which others fail or take the tasks of a worker; with 0, they do only if its death is certain.
         celeriac_lost_after: Duration = Duration::from_secs(60), Celeriac "see [dead workers](../guides/dead-workers.md)";
         /// How long a late-acknowledged task waits after a second worker has died with it. It doubles with each further one.
         celeriac_recovery_backoff: Duration = Duration::from_secs(60), Celeriac "see [dead workers](../guides/dead-workers.md#poison-tasks)";

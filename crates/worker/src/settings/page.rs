@@ -39,6 +39,8 @@ In a Rust program, celeriac honours every setting of the first two tables. In a 
 /// Only the Python processes read these settings, so no struct declares them.
 const OF_PYTHON: &str = "| `celeriac_fast_paths` | true | true or false | Replace slow functions of Celery in the processes \
                           that run tasks. | celeriac: see [fast paths](fast-paths.md) |\n\
+                          | `celeriac_hold_results` | true | true or false | Hold results in memory while the result store \
+                          is unreachable. | celeriac: see [results](results.md#when-the-store-is-unavailable) |\n\
                           | `celeriac_live_stacks` | true | true or false | Start a thread in each process that runs tasks, \
                           which reports their stacks. | celeriac: see [stuck tasks](../guides/troubleshooting.md#a-task-is-stuck) |\n";
 

@@ -22,7 +22,7 @@ use crate::observe::counters::Counters;
 use crate::observe::events::{Dispatcher, DispatcherSettings, EventFormat, Observer};
 use crate::publish::Producer;
 use crate::publish::canvas::{Accumulate, Chords, Unlock};
-use crate::recovery::{RecoveryLog, RecoverySettings};
+use crate::recovery::RecoveryLog;
 use crate::request::revokes::{RevokedResults, Revokes};
 use crate::request::{HeldRequests, TaskEntries};
 use crate::settings::{GossipMode, Settings};
@@ -88,10 +88,18 @@ impl Assembly {
             (Some(&broker), self.producer.publisher()),
             (second_broker.as_ref(), self.producer.control_publisher()),
         ];
+        let tasks = Arc::new(task_entries(&self.registry, &settings));
         let recovery = brokers.into_iter().find_map(|(broker, publisher)| {
-            let broker = broker.filter(|broker| RecoverySettings::suits(&*broker.transport))?.clone();
             let recovery = self.producer.recovery.clone()?;
-            Some(Arc::new(RecoveryLog::new(recovery, broker, publisher, exchange(), settings.clone())))
+            let broker = broker.filter(|broker| recovery.suits(&*broker.transport))?.clone();
+            Some(Arc::new(RecoveryLog::new(
+                recovery,
+                broker,
+                publisher,
+                exchange(),
+                settings.clone(),
+                tasks.clone(),
+            )))
         });
         let cluster = Cluster::new(heart, exchange());
         Consumer {
@@ -101,7 +109,7 @@ impl Assembly {
             second_broker,
             queues: Arc::new(ConsumedQueues::new(settings.task_queues())),
             pool,
-            tasks: Arc::new(task_entries(&self.registry, &settings)),
+            tasks,
             requests: HeldRequests::new(acknowledged),
             revokes,
             revoked_results: RevokedResults::default(),

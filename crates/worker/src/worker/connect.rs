@@ -1,6 +1,7 @@
 //! The step that opens the connection for consuming.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use celeriac_broker::{Connection, Error};
@@ -9,6 +10,7 @@ use tokio::task::JoinHandle;
 use super::consumer::Consumer;
 use super::step::Step;
 use crate::broker::connection::BrokerConnection;
+use crate::settings::ExtraConfig;
 
 /// Opens a connection, by default to the broker of the tasks, and reports its loss.
 #[derive(Default)]
@@ -40,7 +42,10 @@ impl Step for Connect {
 
     async fn start(&mut self, consumer: &Arc<Consumer>) -> Result<(), Error> {
         let broker = if self.is_for_control { consumer.control_broker() } else { &consumer.broker };
-        let connection = broker.transport.connect().await?;
+        let connection = match self.is_for_control {
+            true => broker.transport.connect().await?,
+            false => broker.transport.connect_for_tasks(lost_after(consumer)).await?,
+        };
         tracing::info!("Connected to {}", broker.transport.display_url());
         if !self.is_for_control {
             consumer.requests.acknowledged.reconnected();
@@ -58,5 +63,12 @@ impl Step for Connect {
             broker.close_mailboxes().await;
             connection.close().await;
         }
+    }
+}
+
+fn lost_after(consumer: &Consumer) -> Duration {
+    match &consumer.producer.recovery {
+        Some(recovery) => recovery.lost_after.unwrap_or(Duration::MAX),
+        None => ExtraConfig::default().celeriac_lost_after,
     }
 }

@@ -150,7 +150,7 @@ async fn drain_and_stop(
     executor.cancel().await;
     if let Some(log) = &consumer.recovery {
         // The judge needs the connection to finish its verdicts.
-        drop(tokio::time::timeout(STORE_TIMEOUT, log.judging.lock()).await);
+        drop(tokio::time::timeout(STORE_TIMEOUT, log.judging.write()).await);
     }
     let is_connected = was_connected && consumer.broker.lost().now_or_never().is_none();
     blueprint.stop().await;

@@ -36,11 +36,13 @@ fn settings(control_url: &str) -> Map<String, Value> {
         "celeriac_gossip": "classic",
         "celeriac_gossip_beat": 1.5,
         "celeriac_gossip_watchers": 3,
+        "celeriac_hold_results": false,
         "celeriac_keep_failed": true,
         "celeriac_limits_url": "sqlite:limits.db",
         "celeriac_live_stacks": false,
         "celeriac_lost_after": 90.5,
         "celeriac_max_deliveries": 4,
+        "celeriac_recovery": false,
         "celeriac_recovery_backoff": 2.5,
     });
     serde_json::from_value(settings).unwrap()

@@ -150,7 +150,7 @@ pub fn producer(report: &Report, credentials: &failover::AskApp) -> anyhow::Resu
     }
     let extra = report.extra_config()?;
     producer
-        .recover(RecoverySettings::new(&report.app_id(), &extra))
+        .recover(RecoverySettings::new(&report.app_id(), report.text("result_backend"), &extra))
         .keep_failed(&extra)
         .context("celeriac_keep_failed")
 }

@@ -143,6 +143,16 @@ impl Dispatcher {
         }
     }
 
+    /// The same in the name of a dead worker. `celeriac.reported_by` tells monitors that it is no sign of life.
+    #[doc(hidden)]
+    pub fn send_for(&self, worker: &str, kind: impl Into<Cow<'static, str>>, mut fields: Map) {
+        let kind = kind.into();
+        if self.sends(group_from(&kind)) {
+            fields.insert("celeriac", Map::from_iter([("reported_by", Value::from(&*self.hostname))]));
+            self.push(Event { hostname: worker.to_owned(), ..self.event(kind, fields) });
+        }
+    }
+
     /// Sends an event of a task. `fill` adds further fields.
     pub fn task(&self, kind: &'static str, info: &RequestInfo, fill: impl FnOnce(&mut Map)) {
         if !self.wants_tasks() || !info.task.sends_events() {

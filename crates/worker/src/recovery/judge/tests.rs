@@ -1,4 +1,5 @@
 use super::*;
+use crate::recovery::entry::Needs;
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -7,12 +8,19 @@ struct Court {
     judge: Judge,
     now: Instant,
     gone: Vec<&'static str>,
+    is_on_their_machine: bool,
     tag: u64,
 }
 
 impl Court {
     fn new() -> Self {
-        Court { judge: Judge::default(), now: Instant::now(), gone: Vec::new(), tag: 0 }
+        Court {
+            judge: Judge::default(),
+            now: Instant::now(),
+            gone: Vec::new(),
+            is_on_their_machine: false,
+            tag: 0,
+        }
     }
 
     fn record(&mut self, record: Record) -> u64 {
@@ -23,13 +31,17 @@ impl Court {
 
     fn heartbeat(&mut self, worker: &str, number: u64, newest: u64, open: &[u64]) -> u64 {
         self.tag += 1;
-        let heartbeat = Heartbeat { worker: worker.into(), number, newest, open: open.into() };
+        let heartbeat =
+            Heartbeat { worker: worker.into(), number, newest, open: open.into(), ..Heartbeat::default() };
         self.judge.heartbeat(self.tag, heartbeat, self.now);
         self.tag
     }
 
     fn tick(&mut self) -> Vec<Decision> {
-        match self.judge.prepare_tick(self.now, |record| self.gone.contains(&&*record.worker)) {
+        let is_gone = |record: &Record| {
+            Some(self.gone.contains(&&*record.worker)).filter(|is_gone| *is_gone || self.is_on_their_machine)
+        };
+        match self.judge.prepare_tick(self.now, is_gone) {
             true => self.judge.ticked(self.now),
             false => Vec::new(),
         }
@@ -43,6 +55,16 @@ impl Court {
         })
     }
 
+    /// The evidence against the task of the worker `a`, which dies now.
+    fn evidence(&mut self) -> Evidence {
+        self.gone.push("a");
+        self.now += 4 * SECOND;
+        match self.tick().pop() {
+            Some(Decision::Fail { evidence, .. }) => evidence,
+            other => panic!("{other:?}"),
+        }
+    }
+
     fn ask(&mut self, serial: u64) -> Answer {
         self.record(question(serial));
         match &self.tick()[..] {
@@ -53,7 +75,12 @@ impl Court {
 }
 
 fn early(worker: &str, serial: u64) -> Record {
-    let task = Task::Early(Early { queue: "celery".into(), envelope: "{}".into(), is_whole: true });
+    let task = Task::Early(Early {
+        queue: "celery".into(),
+        envelope: "{}".into(),
+        is_whole: true,
+        needs: Some(Needs::default()),
+    });
     let (worker, hostname) = (worker.into(), "same@name".into());
     Record {
         worker,
@@ -146,10 +173,10 @@ fn a_heartbeat_closes_only_its_own_workers_older_records_in_any_order() {
     let mut court = Court::new();
     let [closed, ..] =
         [("a", 1), ("a", 2), ("a", 4), ("b", 1)].map(|(name, serial)| court.record(early(name, serial)));
-    let heartbeat = court.heartbeat("a", 2, 3, &[2]);
+    court.heartbeat("a", 2, 3, &[2]);
     let outdated = court.heartbeat("a", 1, 9, &[]);
     let overtaken = court.record(early("a", 3));
-    assert_eq!(court.judge.settled, [closed, heartbeat, outdated, overtaken]);
+    assert_eq!(court.judge.settled, [closed, outdated, overtaken]);
 }
 
 #[test]
@@ -165,12 +192,13 @@ fn an_abandoned_task_fails_at_once_and_again_until_that_is_stored() {
 }
 
 #[test]
-fn a_redelivered_task_waits_while_its_worker_is_heard() {
+fn a_redelivered_task_waits_until_its_worker_counts_as_dead() {
     let mut court = Court::new();
     assert_eq!(court.ask(1), Answer::Deaths(0));
     court.record(late("a", 0, State::Open));
     assert_eq!(court.ask(2), Answer::Running);
-    assert_eq!(court.seconds_to_verdict(5), None);
+    assert_eq!((court.seconds_to_verdict(59), court.ask(6)), (None, Answer::Running));
+    court.now += SECOND;
     assert_eq!([court.ask(3), court.ask(4)], [Answer::Deaths(1); 2]);
     court.record(late("a", 0, State::Finished));
     assert_eq!(court.ask(5), Answer::Finished);
@@ -217,4 +245,54 @@ fn records_beyond_the_limit_are_dropped() {
     court.judge.bytes = MAX_BYTES;
     assert!(!court.judge.record(7, early("a", 1), court.now));
     assert_eq!((&court.judge.settled[..], court.judge.workers.len()), (&[7][..], 0));
+}
+
+#[test]
+fn a_kill_during_a_shutdown_is_no_death() {
+    let mut court = Court::new();
+    for (worker, deaths) in [("a", 0), ("b", 1), ("c", 1)] {
+        court.record(late(worker, deaths, State::Open));
+        let heartbeat = Heartbeat { worker: worker.into(), is_draining: true, ..Heartbeat::default() };
+        court.judge.heartbeat(0, heartbeat, court.now);
+    }
+    assert_eq!(court.ask(1), Answer::Running);
+    court.gone.extend(["a", "b", "c", "d"]);
+    assert_eq!(court.ask(2), Answer::Deaths(0));
+    court.record(late("d", 1, State::Open));
+    assert_eq!(court.ask(3), Answer::Deaths(1));
+}
+
+#[test]
+fn the_last_heartbeat_stays_in_the_log_as_long_as_a_record_does() {
+    let mut court = Court::new();
+    let first = court.heartbeat("a", 1, 1, &[1]);
+    let record = court.record(early("a", 1));
+    court.judge.expire(court.now + 30 * SECOND, 0);
+    assert!(court.judge.settled.is_empty());
+    let last = court.heartbeat("a", 2, 1, &[]);
+    court.judge.expire(court.now + 2 * SECOND, 0);
+    assert_eq!(court.judge.settled, [record, first]);
+    court.judge.expire(court.now + HEARTBEAT_KEPT, 0);
+    assert_eq!(court.judge.settled, [record, first, last]);
+}
+
+#[test]
+fn evidence_is_incomplete_after_a_restart_and_for_a_worker_that_was_cut_off() {
+    let evidence = |mark: Option<Option<&str>>, silent_life| {
+        let mut court = Court { is_on_their_machine: true, ..Court::new() };
+        court.record(early("a", 1));
+        if let Some(mark) = mark.map(|mark| mark.map(str::to_owned)) {
+            court.judge.heartbeat(
+                0,
+                Heartbeat { worker: "a".into(), mark, ..Heartbeat::default() },
+                court.now,
+            );
+        }
+        assert_eq!(court.seconds_to_verdict(silent_life), None);
+        court.evidence()
+    };
+    assert_eq!(evidence(Some(None), 2), Evidence::Complete);
+    assert_eq!(evidence(Some(Some("mark")), 2), Evidence::IfMarked("mark".into()));
+    assert_eq!(evidence(None, 2), Evidence::Incomplete);
+    assert_eq!(evidence(Some(None), 10), Evidence::Incomplete);
 }

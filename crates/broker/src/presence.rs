@@ -8,31 +8,34 @@ use std::os::unix::net::UnixDatagram;
 use xxhash_rust::xxh3::xxh3_128;
 
 /// This worker's socket.
-pub(super) struct Presence {
+#[derive(Debug)]
+pub struct Presence {
     _socket: UnixDatagram,
 }
 
 impl Presence {
     /// Fails while another process has the name, and where there are no such sockets.
     #[cfg(target_os = "linux")]
-    pub(super) fn claim(worker: &str) -> Option<Self> {
+    pub fn claim(worker: &str) -> Option<Self> {
         use std::os::linux::net::SocketAddrExt;
 
         let name = std::os::unix::net::SocketAddr::from_abstract_name(format!("celeriac.{worker}")).ok()?;
         UnixDatagram::bind_addr(&name).ok().map(|socket| Presence { _socket: socket })
     }
 
+    /// There are no such sockets here.
     #[cfg(not(target_os = "linux"))]
-    pub(super) fn claim(_worker: &str) -> Option<Self> {
+    pub fn claim(_worker: &str) -> Option<Self> {
         None
     }
 }
 
 /// Identifies the processes that see the same names. Machines that start from one snapshot differ only in their name.
-pub(super) fn place() -> Option<String> {
+pub fn place() -> Option<String> {
     let boot = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?;
     let namespace = std::fs::read_link("/proc/self/ns/net").ok()?;
-    let place = format!("{boot} {} {}", namespace.display(), crate::settings::host());
+    let host = std::fs::read_to_string("/proc/sys/kernel/hostname").ok()?;
+    let place = format!("{boot} {} {}", namespace.display(), host.trim_end());
     Some(format!("{:032x}", xxh3_128(place.as_bytes())))
 }
 
@@ -42,7 +45,7 @@ mod tests {
 
     #[test]
     fn a_name_is_free_only_without_its_worker() {
-        let worker = uuid::Uuid::new_v4().to_string();
+        let worker = format!("test-{}", std::process::id());
         let presence = Presence::claim(&worker).unwrap();
         assert!(Presence::claim(&worker).is_none());
         drop(presence);

@@ -1,0 +1,40 @@
+//! Keeps the claim of a session on its deliveries.
+//!
+//! RabbitMQ takes them back only with the connection, after two intervals without a heartbeat. A running client gives
+//! the connection up by then, so only a process that was frozen has to ask.
+
+use std::sync::Weak;
+use std::time::Duration;
+
+use celeriac_broker::Claim;
+use tokio::time::{Instant, sleep};
+
+use crate::link::Link;
+
+/// The last heartbeat may be half an interval old when the process freezes.
+pub(super) fn term(link: &Link) -> Duration {
+    link.heartbeat() * 3 / 2
+}
+
+/// Extends the claim until it is dropped or the connection ends.
+pub(super) async fn keep(claim: Weak<Claim>, link: Link) {
+    let extending = async {
+        while let Some(claim) = claim.upgrade() {
+            let now = Instant::now();
+            if !claim.holds() {
+                link.round_trip().await;
+            }
+            if !link.is_open() {
+                return;
+            }
+            claim.extend(now + term(&link));
+            drop(claim);
+            sleep(Duration::from_secs(5).min(term(&link) / 6)).await;
+        }
+    };
+    tokio::select! {
+        biased;
+        _ = link.ended() => {}
+        () = extending => {}
+    }
+}

@@ -1,0 +1,37 @@
+//! For how long a session can count on its deliveries.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use tokio::time::Instant;
+
+/// The time up to which the broker gives the deliveries of a session to nobody else.
+///
+/// A process that was frozen or cut off learns of its lost session only later, and must start nothing meanwhile.
+#[derive(Debug)]
+pub struct Claim {
+    created: Instant,
+    /// In milliseconds since `created`.
+    until: AtomicU64,
+}
+
+impl Default for Claim {
+    fn default() -> Self {
+        Claim { created: Instant::now(), until: AtomicU64::new(0) }
+    }
+}
+
+impl Claim {
+    /// Lets it hold at least up to this time.
+    pub fn extend(&self, until: Instant) {
+        self.until.fetch_max(self.millis(until), Ordering::Relaxed);
+    }
+
+    /// Whether it holds now.
+    pub fn holds(&self) -> bool {
+        self.millis(Instant::now()) < self.until.load(Ordering::Relaxed)
+    }
+
+    fn millis(&self, at: Instant) -> u64 {
+        at.saturating_duration_since(self.created).as_millis().try_into().unwrap_or(u64::MAX)
+    }
+}

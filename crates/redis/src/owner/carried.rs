@@ -1,0 +1,85 @@
+//! Carries the leases of a worker's lost sessions over to its next connection.
+//!
+//! Requeued with the rest, a task that has ended would run again, and one that still runs would start beside itself.
+
+use std::time::Duration;
+
+use celeriac_broker::{Error, Unsettled};
+use tokio::time::Instant;
+
+use crate::connection_state::ConnectionState;
+use crate::endpoint::LostSession;
+use crate::leases;
+use crate::lock::lock;
+
+/// The time between two looks whether a carried task has ended.
+pub(super) const LOOK: Duration = Duration::from_millis(50);
+const RENEWAL: Duration = Duration::from_secs(10);
+
+/// Whether this connection carries any leases.
+pub(crate) fn carries(connection: &ConnectionState) -> bool {
+    lock(&connection.lost_sessions).iter().any(|session| session.carrier.as_ref() == Some(&connection.owner))
+}
+
+/// Takes over the lost sessions that no connection carries, and settles what they have settled since. A connection that
+/// `is_closing` requeues what they still hold.
+///
+/// # Errors
+/// When Redis fails. Another call continues the work.
+pub(crate) async fn settle(connection: &ConnectionState, is_closing: bool) -> Result<(), Error> {
+    for session in adopt(connection) {
+        let Unsettled { acknowledged, mut held, .. } = (session.unsettled)();
+        if is_closing {
+            held.clear();
+        }
+        let pause = RENEWAL.min(connection.client.keys.options.visibility_timeout / 4);
+        if session.carried.as_ref().is_some_and(|(tags, at)| *tags == held && at.elapsed() < pause) {
+            continue;
+        }
+        update(connection, &session, &acknowledged, &held).await?;
+        let mut sessions = lock(&connection.lost_sessions);
+        if let Some(at) = sessions.iter().position(|other| other.prefixes.last() == session.prefixes.last()) {
+            sessions[at].prefixes.drain(..session.prefixes.len() - 1);
+            if held.is_empty() {
+                sessions.remove(at);
+            } else {
+                sessions[at].carried = Some((held, Instant::now()));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Returns all sessions that this connection carries.
+fn adopt(connection: &ConnectionState) -> Vec<LostSession> {
+    let (mut sessions, owner) = (lock(&connection.lost_sessions), &connection.owner);
+    for session in
+        sessions.iter_mut().filter(|session| session.carrier.is_none() && connection.check().is_ok())
+    {
+        session.prefixes.push(format!("{owner}.{}.", connection.sessions.next_id()));
+        (session.carrier, session.carried) = (Some(owner.clone()), None);
+    }
+    sessions.iter().filter(|session| session.carrier.as_ref() == Some(owner)).cloned().collect()
+}
+
+async fn update(
+    connection: &ConnectionState,
+    LostSession { prefixes, carried, .. }: &LostSession,
+    acknowledged: &[u64],
+    held: &[u64],
+) -> Result<(), Error> {
+    let (client, Some(own)) = (&connection.client, prefixes.last()) else { return Ok(()) };
+    for prefix in prefixes {
+        let ended: Vec<_> = acknowledged.iter().map(|tag| format!("{prefix}{tag}")).collect();
+        leases::end(client, &ended).await?;
+        let pairs: Vec<_> =
+            held.iter().flat_map(|tag| [format!("{prefix}{tag}"), format!("{own}{tag}")]).collect();
+        for pairs in pairs.chunks(leases::MAX_ENDED) {
+            client.call(&client.scripts.carry_leases, |call| call.arg(pairs)).await?;
+        }
+    }
+    let before = carried.iter().flat_map(|(tags, _)| tags);
+    let returned = before.filter(|tag| held.binary_search(tag).is_err()).map(|tag| format!("{own}{tag}"));
+    // The acknowledged ones are gone by now.
+    leases::requeue(connection, returned.collect(), None).await.map(drop)
+}

@@ -1,0 +1,70 @@
+//! The name of an owner. That of a worker tells all others when they may take its messages.
+//!
+//! ```text
+//! celeriac-RANDOM                         after 6 s of silence: clients, and workers before 0.4.0
+//! celeriac-PLACE-PROCESS-NUMBER-SECONDS   after so many seconds, or once a connection of that place misses the process
+//! ```
+
+use std::sync::LazyLock;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use celeriac_broker::presence::{self, Presence};
+use uuid::Uuid;
+
+/// The hex digits of a place and of a process. Every lease has the name in its tag.
+const DIGITS: usize = 16;
+
+/// A closed connection proves no death, so the presence lasts as long as the process.
+static PROCESS: LazyLock<(String, Option<Presence>)> = LazyLock::new(|| {
+    let (high, low) = Uuid::new_v4().as_u64_pair();
+    let id = format!("{:016x}", high ^ low);
+    let presence = Presence::claim(&id);
+    (id, presence)
+});
+
+/// A new name. With `lost_after`, it is that of a worker.
+pub(crate) fn create(prefix: &str, lost_after: Option<Duration>) -> String {
+    static CONNECTIONS: AtomicU64 = AtomicU64::new(0);
+    let Some(lost_after) = lost_after else { return format!("{prefix}{}", Uuid::new_v4().simple()) };
+    let (process, presence) = &*PROCESS;
+    let place = presence.as_ref().and(place()).unwrap_or_default();
+    let number = CONNECTIONS.fetch_add(1, Ordering::Relaxed);
+    format!("{prefix}{place}-{process}-{number}-{}", lost_after.as_secs())
+}
+
+pub(crate) fn is_worker(owner: &str) -> bool {
+    parse(owner).is_some()
+}
+
+/// The silence that an owner may keep beyond the usual one: none, unless it is a worker that may be alive.
+pub(crate) fn allowed_silence(owner: &str) -> Duration {
+    let is_gone = |at: &str, process| place().as_deref() == Some(at) && Presence::claim(process).is_some();
+    parse(owner)
+        .filter(|(at, process, _)| !is_gone(at, process))
+        .map_or(Duration::ZERO, |(.., silence)| silence)
+}
+
+fn parse(owner: &str) -> Option<(&str, &str, Duration)> {
+    let [_, place, process, _, seconds] = owner.split('-').collect::<Vec<_>>()[..] else { return None };
+    Some((place, process, Duration::from_secs(seconds.parse().ok()?)))
+}
+
+fn place() -> Option<String> {
+    Some(presence::place()?.get(..DIGITS)?.to_owned())
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_worker_that_may_be_alive_gets_its_time() {
+        let minute = Duration::from_secs(60);
+        let alive = create("celeriac-", Some(minute));
+        let gone = alive.replace(&PROCESS.0, "0");
+        let elsewhere = gone.replace(&place().unwrap(), "0");
+        let names = [alive, elsewhere, gone, create("celeriac-", None), "----x".to_owned()];
+        assert_eq!(names.map(|name| allowed_silence(&name).as_secs()), [60, 60, 0, 0, 0]);
+    }
+}

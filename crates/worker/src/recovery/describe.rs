@@ -1,0 +1,78 @@
+//! Describes a request for its record.
+
+use std::collections::BTreeSet;
+
+use celeriac_broker::Envelope;
+use celeriac_protocol::codec::{Accept, Serializer};
+use celeriac_protocol::{Body, TaskMessage, Value};
+use xxhash_rust::xxh3::Xxh3;
+
+use super::entry::{Early, Late, Needs};
+use crate::request::{RequestInfo, TaskEntries};
+
+/// The largest body that a record has with its arguments.
+const MAX_BODY: usize = 1 << 20;
+
+pub(super) fn call(info: &RequestInfo) -> String {
+    let mut call = Xxh3::new();
+    for part in [info.headers.id.as_bytes(), &info.headers.retries.to_le_bytes(), &info.body.data] {
+        call.update(part);
+    }
+    format!("{:032x}", call.digest128())
+}
+
+pub(super) fn late(info: &RequestInfo, max_deliveries: Option<u32>, reply_to: Option<&str>) -> Late {
+    Late {
+        call: call(info),
+        message: info.key.map(|key| key.to_string()),
+        // A task that kills its worker within a second leaves no record at its first delivery. One with an ETA has far
+        // more likely returned while it waited.
+        deaths: info.fatal_deliveries().max((info.origin.redelivered && info.headers.eta.is_none()).into()),
+        is_last: info.is_last_attempt(max_deliveries),
+        reply_to: reply_to.map(str::to_owned),
+    }
+}
+
+pub(super) fn early(info: &RequestInfo, accept: &Accept, needs: Needs) -> Option<Early> {
+    let (mut task, is_whole) = (info.message(), info.body.data.len() <= MAX_BODY);
+    if !is_whole {
+        let embed = info.body.decode(accept).map(|body| body.embed).unwrap_or_default();
+        let serializer = Serializer::from_content_type(&info.body.content_type).unwrap_or_default();
+        let with = |embed| {
+            TaskMessage::new(task.headers.clone(), &Body { embed, ..Body::default() }, serializer, None).ok()
+        };
+        task.body = with(embed)
+            .filter(|task| task.body.data.len() <= MAX_BODY)
+            .or_else(|| with(Default::default()))?
+            .body;
+    }
+    let (exchange, routing_key) = (info.origin.exchange.clone(), info.origin.routing_key.clone());
+    let envelope = Envelope { message: task.into_message(), exchange, routing_key, ..Envelope::default() };
+    let envelope = String::from_utf8(envelope.encode().ok()?).ok()?;
+    Some(Early { queue: info.origin.queue.to_string(), envelope, is_whole, needs: Some(needs) })
+}
+
+/// Celery calls an errback in the process that stores the failure if that has its code, and else sends it only the id.
+pub(super) fn needs(info: &RequestInfo, accept: &Accept, store: &str, known: &TaskEntries) -> Needs {
+    let mut tasks = BTreeSet::new();
+    match info.body.decode_lazily(accept) {
+        Ok(Body { embed, .. }) => {
+            tasks.extend(embed.errbacks.into_iter().map(|errback| errback.task));
+            let errbacks = match embed.chord.as_ref().and_then(|body| body.options.get("link_error")) {
+                Some(Value::List(errbacks)) => errbacks.iter().collect(),
+                errback => Vec::from_iter(errback),
+            };
+            tasks.extend(
+                errbacks
+                    .iter()
+                    .filter_map(|errback| Some(errback.as_map()?.get("task")?.as_str()?.to_owned())),
+            );
+        }
+        // Only Python reads this body. A worker with the task is the most likely to have its errbacks.
+        Err(_) => tasks.extend([info.headers.task.clone()]),
+    }
+    Needs {
+        store: store.to_owned(),
+        tasks: tasks.into_iter().filter(|name| known.get(name).is_some()).collect(),
+    }
+}

@@ -1,0 +1,86 @@
+//! A task fails only if it has not ended, and only in its own service.
+
+use celeriac_testkit::{RabbitMq, Redis, Signal, eventually, redis};
+
+use super::{APP, on_each_broker, wait_for_records};
+use crate::project::{DEADLINE, Program, Project, output, redis_cli, start, stop};
+
+/// The worker exits after its task has ended, and cannot tell the log.
+fn ends_while_the_broker_is_down(broker: String, stop_broker: impl Fn(), start_broker: impl Fn()) {
+    let project = Project::at(APP, broker, redis().fresh_url()).with("CELERIAC_KEEP_FAILED", "false");
+    let worker = project.twin("1");
+    project.in_app("quiet.apply_async(['task'], task_id='charge', link_error=errback.s('task'))");
+    wait_for_records(&worker, 1);
+    stop_broker();
+    project.release("task");
+    project.wait_for_notes("task", 2);
+    stop(&worker);
+    start_broker();
+    let next = project.twin("1");
+    next.wait_for_line("The outcome of task quiet[charge] is unknown", DEADLINE);
+    eventually(DEADLINE, "the copy", || {
+        project
+            .run(Program::Celeriac, &["-A", "proj", "failed", "list"])
+            .stdout
+            .contains("OutcomeUnknown")
+            .then_some(())
+    });
+    stop(&next);
+    assert_eq!(project.notes("task"), ["began", "ended"]);
+}
+
+#[test]
+fn the_outcome_is_unknown_after_a_restart_of_rabbitmq() {
+    let server = RabbitMq::start_plain();
+    ends_while_the_broker_is_down(server.url(), || server.stop(), || server.restart());
+}
+
+#[test]
+fn the_outcome_is_unknown_after_a_restart_of_redis() {
+    let server = Redis::start();
+    ends_while_the_broker_is_down(server.url(0), || server.stop(), || server.restart());
+}
+
+#[test]
+fn the_outcome_is_unknown_after_a_worker_has_stopped_while_it_was_cut_off() {
+    let server = redis();
+    let (broker, proxy) = crate::project::behind_proxy(&server.fresh_url(), std::time::Duration::ZERO);
+    let cut_off = || {
+        proxy.redirect(celeriac_testkit::free_port());
+        proxy.cut();
+    };
+    ends_while_the_broker_is_down(broker, cut_off, || proxy.redirect(server.port()));
+}
+
+#[test]
+fn another_service_leaves_the_verdict_to_the_next_worker_of_the_queue() {
+    on_each_broker(|project| {
+        let other_store = redis().fresh_url();
+        let killed = project.twin("1");
+        project.in_app("early.apply_async(['task'], task_id='task', link_error=errback.s('task'))");
+        wait_for_records(&killed, 1);
+        killed.kill();
+        let mut other = project.line(Program::Celeriac, "worker -l info -c 1 -Q mail --without-mingle");
+        let other = start(other.env("CELERY_RESULT_BACKEND", &other_store), "has to end its task");
+        stop(&other);
+        let next =
+            project.worker(Program::Celeriac, &["-c", "1", "--without-mingle", "result_extended=true"]);
+        assert_eq!(project.wait_for_notes("task", 2), ["began", "WorkerLostError"]);
+        assert_eq!(project.in_app("print(app.AsyncResult('task').worker)"), "twin@box");
+        stop(&next);
+        assert_eq!(redis_cli(&other_store, &["DBSIZE"]).trim(), "0");
+        assert!(output(&project.line(Program::Celeriac, "failed list")).contains("WorkerLostError"));
+    });
+}
+
+#[test]
+fn without_recovery_nothing_is_recorded() {
+    let project = Project::on_redis(APP).with("CELERIAC_RECOVERY", "false");
+    let worker = project.twin("1");
+    project.in_app("early.delay('task')");
+    project.wait_for_notes("task", 1);
+    // This records every running task before the worker exits.
+    worker.signal(Signal::QUIT);
+    worker.wait(DEADLINE);
+    assert_eq!(redis_cli(&project.broker, &["KEYS", "*recovery*"]).trim(), "");
+}
