@@ -76,7 +76,8 @@ const BENCHMARKS: [Benchmark; 19] = [
         "the same events for Flower and for the monitor, which keeps so many tasks"),
     ("chatter", "--sizes 10,40,100,300,1000 --stream 10,100 --classic 10,40,100,300 --python 10,20,40 --signed 100 \
                  --seconds 30 --redis-seconds 240 --minutes-loaded 0 --out docs/reference", chatter::chatter,
-        "idle clusters of these sizes, and deaths in them; it writes data and a plot. `--only redis`: one idle worker"),
+        "idle clusters of these sizes, and deaths in them; it writes data and a plot. `--only redis`: one idle worker; \
+         `--only recovery`: its messages and connections"),
 ];
 
 /// All benchmarks, with the defaults of their options.

@@ -1,10 +1,11 @@
 //! What an idle cluster of N workers says, as real processes on one RabbitMQ, and what happens when some of them die.
-//! Also what one idle worker asks of Redis.
+//! Also what one idle worker asks of Redis, and what recovery costs.
 
 mod faults;
 mod idle_redis;
 mod log;
 mod plan;
+mod recovery;
 mod report;
 mod rest;
 pub mod swarm;
@@ -36,6 +37,9 @@ pub fn chatter(options: &Options) -> Result<()> {
     let (plan, celeriac) = (&Plan::new(options)?, build_release()?);
     if plan.redis_seconds > 0 {
         idle_redis::measure(&celeriac, SETTLE, Duration::from_secs(plan.redis_seconds))?;
+    }
+    if plan.has_recovery {
+        recovery::measure(&celeriac)?;
     }
     let (mut rows, mut failed) = (Vec::new(), Vec::new());
     for (system, size) in plan.clusters() {

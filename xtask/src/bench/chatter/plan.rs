@@ -45,6 +45,8 @@ pub struct Plan {
     pub seconds: u64,
     /// How long idle workers on Redis are counted; 0 leaves them out.
     pub redis_seconds: u64,
+    /// Whether the messages and connections of recovery are counted.
+    pub has_recovery: bool,
     /// How long the largest watch cluster runs with all cores busy.
     pub minutes_loaded: u64,
     /// Where the plot and its data go, from the workspace's root.
@@ -53,7 +55,7 @@ pub struct Plan {
 
 impl Plan {
     pub fn new(options: &Options) -> Result<Self> {
-        let parts = options.select(vec!["clusters", "redis"], |part| part)?;
+        let parts = options.select(vec!["clusters", "redis", "recovery"], |part| part)?;
         let of = |name| match parts.contains(&"clusters") {
             true => sizes(&options.get::<String>(name)?),
             false => Ok(Vec::new()),
@@ -68,6 +70,7 @@ impl Plan {
             ],
             seconds: options.get("--seconds")?,
             redis_seconds: if parts.contains(&"redis") { options.get("--redis-seconds")? } else { 0 },
+            has_recovery: parts.contains(&"recovery"),
             minutes_loaded: options.get("--minutes-loaded")?,
             out: options.get("--out")?,
         })
