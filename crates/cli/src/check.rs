@@ -9,11 +9,13 @@
 //! | `broker`, `tls`, `rights`, `rabbitmq`, `limits` | whether the brokers allow that |
 //! | `cluster_limits` | the store of limits, and workers that do not obey them |
 //! | `store` | the result store and the fast paths |
+//! | `defaults` | the defaults that differ from Celery's |
 //! | `findings`, `output` | the result, as text or as JSON |
 
 mod app;
 mod broker;
 mod cluster_limits;
+mod defaults;
 mod findings;
 mod limits;
 pub mod options;
@@ -81,12 +83,14 @@ fn check(words: &[String], at: usize, source: Source) -> Result<ExitCode, Stop> 
 async fn examine(options: &Options, source: Source, findings: &mut Findings) -> Result<(), NotLoaded> {
     let warnings = app::collect_warnings();
     let process = AppProcess::start(options, source).await?;
-    if let Some(worker) = app::examine(&process, &options.given, findings) {
-        broker::examine(&worker, &process, findings).await;
-        cluster_limits::examine(&worker, &process, findings).await;
+    let worker = app::examine(&process, &options.given, findings);
+    if let Some(worker) = &worker {
+        broker::examine(worker, &process, findings).await;
+        cluster_limits::examine(worker, &process, findings).await;
     }
     // Last, because the library of a store may block the process for good.
     store::examine(&process, findings).await;
+    worker.iter().for_each(|worker| defaults::list(worker, &process, findings));
     for line in warnings.try_iter() {
         findings.about(Area::App, None).warning("settings", line);
     }

@@ -93,10 +93,17 @@ fn roles(worker: &Worker, process: &AppProcess, findings: &mut Findings) -> Vec<
     match (uses::recovering(worker, &*transport), on_control) {
         (Some(recovering), _) => read.uses.push(recovering),
         (None, Some((recovering, control))) => control.uses.push(recovering),
-        (None, None) if transport.capabilities().durable => findings
-            .about(Area::Broker, Some(&transport.display_url()))
-            .warning(uses::DEAD_WORKERS, "on this broker, the tasks of a worker that dies stay unfinished")
-            .advise("Set celeriac_control_url to RabbitMQ, Redis or SQLite to have them recovered."),
+        (None, None)
+            if transport.capabilities().durable && report.flag("celeriac_recovery") != Some(false) =>
+        {
+            findings
+                .about(Area::Broker, Some(&transport.display_url()))
+                .warning(
+                    uses::DEAD_WORKERS,
+                    "on this broker, the tasks of a worker that dies stay unfinished",
+                )
+                .advise("Set celeriac_control_url to RabbitMQ, Redis or SQLite to have them recovered.")
+        }
         (None, None) => {}
     }
     let broadcasts = uses::broadcasts(worker, &**control.as_ref().map_or(&transport, |(_, second)| second));

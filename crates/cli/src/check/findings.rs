@@ -17,6 +17,7 @@ pub enum Area {
     ControlBroker,
     LimitStore,
     ResultStore,
+    Defaults,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

@@ -45,6 +45,7 @@ fn heading(finding: &Finding) -> String {
         Area::ControlBroker => "Control broker",
         Area::LimitStore => "Store of limits",
         Area::ResultStore => "Result store",
+        Area::Defaults => "Defaults that differ from Celery's",
     };
     finding.server.as_ref().map_or_else(|| area.to_owned(), |server| format!("{area} {}", clean(server)))
 }

@@ -130,9 +130,9 @@ pub fn keeping(worker: &Worker) -> Option<Use> {
 
 /// What workers do to recover the tasks of dead ones, if this broker can.
 pub fn recovering(worker: &Worker, transport: &dyn Transport) -> Option<Use> {
-    let config = worker.report.extra_config().ok().filter(|_| RecoverySettings::suits(transport))?;
+    let recovery = RecoverySettings::new(&worker.report.app_id(), None, &worker.report.extra_config().ok()?);
     let advice = "Grant them, or the tasks of a worker that dies stay unfinished, as with Celery.";
-    let log = RecoverySettings::new(&worker.report.app_id(), &config).log(transport);
+    let log = recovery.suits(transport).then(|| recovery.queues(transport))?;
     let recover = Use::new(DEAD_WORKERS, Status::Warning, advice);
     let recover = recover.listening(log).listening(RecoverySettings::answers(RANDOM));
     Some(Use { sends: recover.consumes.iter().map(Address::queue).collect(), ..recover })

@@ -139,6 +139,20 @@ while message := channel.basic_get('celery', no_ack=True):
 }
 
 #[test]
+fn only_the_defaults_that_apply_are_listed() {
+    let (app, url) = (App::new(), celeriac_testkit::redis().fresh_url());
+    let count = |settings: &str| {
+        let source = format!("app.task(name='late', acks_late=True)(add.run)\napp.conf.update({settings})");
+        let checked = app.check(&source, &format!("-b {url} --result-backend {url}"), "--strict");
+        checked.expect(0, &[]);
+        checked.lines().filter(|line| line.starts_with("ok defaults")).count()
+    };
+    let all_off = "celeriac_recovery=False, celeriac_lost_after=0, celeriac_hold_results=False, \
+                   worker_prefetch_multiplier=4, celeriac_fast_paths=False";
+    assert_eq!(["", "celeriac_recovery_backoff=0", all_off].map(count), [7, 6, 0]);
+}
+
+#[test]
 fn certificates_and_silent_servers_are_reported() {
     let (app, tls, stranger, port) = (App::new(), Tls::generate(), Tls::generate(), free_port().to_string());
     let [certificate, key] = [tls.certificate(), tls.key()].map(|path| path.display().to_string());
