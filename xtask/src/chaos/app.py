@@ -18,6 +18,7 @@ from uuid import UUID
 import redis
 from celery import Celery, chain, chord
 from celery._state import _set_task_join_will_block
+from celery.exceptions import Reject
 from kombu import Exchange, Queue
 from kombu.utils import functional
 
@@ -41,7 +42,11 @@ def work(task: Any, number: int, seconds: float, retries: int, key: int | None) 
     time.sleep(seconds)
     note("end", *run)
     if task.request.retries < retries:
-        raise task.retry(countdown=PLAN["retry_after"], max_retries=None)
+        try:
+            task.retry(countdown=PLAN["retry_after"])
+        except Reject as error:  # the retry was not sent, and no errback says so
+            errback(task.request, error, number=number)
+            raise
     return number
 
 

@@ -16,11 +16,11 @@ use celeriac_testkit::Process;
 
 use self::site::Site;
 use super::history::{History, NEVER, now};
-use super::judge::{Judge, LOST_AFTER};
+use super::judge::{Judge, LOST_AFTER, Rule};
 use super::plan::{Deployment, Kept, Kind, Step, Target};
 
-/// When nothing is noted for so many seconds, nothing more will happen: a silence and a back-off have passed.
-const QUIET: f64 = 150.0;
+/// When no task starts for so many seconds, none will. RabbitMQ forwards a delayed message again 180 s after a crash.
+const QUIET: f64 = 200.0;
 /// The seconds for which a step waits for a further start.
 const STEP_QUIET: f64 = 10.0;
 /// The seconds after the last task in which a repeat would show.
@@ -42,15 +42,15 @@ pub struct Programs {
 /// What a deployment has left.
 pub struct Played {
     pub history: History,
-    /// The first worker's memory after each step, in MiB.
+    /// The first worker's memory in each step, in MiB.
     pub memory: Vec<f64>,
 }
 
-/// Leaves the notes and the logs of the workers in a folder.
+/// Leaves the notes and the logs of the workers in a folder. A replay ends when it has broken all `sought` rules.
 ///
 /// # Errors
 /// When a client fails, or the workers do not start.
-pub fn play(deployment: &Deployment, programs: &Programs, logs: &Path) -> Result<Played> {
+pub fn play(deployment: &Deployment, programs: &Programs, logs: &Path, sought: &[Rule]) -> Result<Played> {
     let (site, is_over) = (Site::start(deployment, programs)?, AtomicBool::new(false));
     let memory = thread::scope(|scope| {
         scope.spawn(|| {
@@ -59,7 +59,7 @@ pub fn play(deployment: &Deployment, programs: &Programs, logs: &Path) -> Result
                 sleep(0.1);
             }
         });
-        let outcome = scope.spawn(|| run(&site)).join();
+        let outcome = scope.spawn(|| run(&site, sought)).join();
         is_over.store(true, Ordering::Relaxed);
         outcome.unwrap_or_else(|_| Err(anyhow::anyhow!("a server has failed")))
     });
@@ -67,7 +67,7 @@ pub fn play(deployment: &Deployment, programs: &Programs, logs: &Path) -> Result
     Ok(Played { memory: memory?, history: std::mem::take(&mut *site.history()?) })
 }
 
-fn run(site: &Site) -> Result<Vec<f64>> {
+fn run(site: &Site, sought: &[Rule]) -> Result<Vec<f64>> {
     let (deployment, begun) = (site.deployment, now());
     let ready = |history: &History| history.lives.iter().filter(|life| life.ready < NEVER).count();
     while ready(&*site.history()?) < deployment.workers.len() {
@@ -76,15 +76,27 @@ fn run(site: &Site) -> Result<Vec<f64>> {
     }
     let forgets = deployment.calls.iter().any(|call| call.result == Kept::Forgotten);
     let _caller = forgets.then(|| site.client(&["forget"]));
+    let has_found = |history: &History| {
+        let is_broken =
+            |rule: &Rule| Judge { deployment, history }.repeats().iter().any(|one| one.rule == *rule);
+        !sought.is_empty() && sought.iter().all(is_broken)
+    };
     let mut memory = Vec::new();
     for (number, step) in deployment.steps.iter().enumerate() {
-        play_step(site, number, step)?;
-        memory.extend(site.memory());
+        memory.extend(play_step(site, number, step)?);
+        if has_found(&*site.history()?) {
+            return Ok(memory);
+        }
     }
     // A verdict on a worker that has gone comes after its silence.
     let has_departures = deployment.faults().any(|fault| matches!(fault.kind, Kind::Kill | Kind::Deploy));
     let verdicts = now() + if has_departures && deployment.are_apart { LOST_AFTER } else { 0.0 };
-    wait(site, QUIET, 0.5, |history| Judge { deployment, history }.open_calls().next().is_none())?;
+    wait(site, QUIET, 0.5, |history| {
+        has_found(history) || Judge { deployment, history }.open_calls().next().is_none()
+    })?;
+    if has_found(&*site.history()?) {
+        return Ok(memory);
+    }
     sleep((verdicts - now()).max(0.0) + LINGER);
     thread::scope(|scope| {
         (0..deployment.workers.len())
@@ -94,7 +106,8 @@ fn run(site: &Site) -> Result<Vec<f64>> {
     Ok(memory)
 }
 
-fn play_step(site: &Site, number: usize, step: &Step) -> Result<()> {
+/// Returns the memory of the first worker before the faults.
+fn play_step(site: &Site, number: usize, step: &Step) -> Result<Option<f64>> {
     let before = site.history()?.starts;
     let client = (!step.jobs.is_empty()).then(|| site.client(&["send", &number.to_string()]));
     let is_sent = |history: &History| client.is_none() || history.sent.contains_key(&number);
@@ -106,6 +119,7 @@ fn play_step(site: &Site, number: usize, step: &Step) -> Result<()> {
     wait(site, DEADLINE, 0.01, |history| has_begun(history) || is_sent(history))?;
     wait(site, STEP_QUIET, 0.01, has_begun)?;
     sleep(step.pause);
+    let memory = site.memory();
     thread::scope(|scope| {
         let faults: Vec<_> =
             step.faults.iter().map(|fault| scope.spawn(|| faults::inject(site, *fault))).collect();
@@ -120,7 +134,7 @@ fn play_step(site: &Site, number: usize, step: &Step) -> Result<()> {
     {
         ensure!(now() < over + site.deployment.demands.idle, error);
     }
-    Ok(())
+    Ok(memory)
 }
 
 /// Waits until something is true, or no task has started for so many seconds.

@@ -8,6 +8,7 @@ use crate::chaos::plan::{Kept, Kind, Target};
 const EXIT: f64 = 20.0;
 /// The seconds after which recovery covers a task, with a margin.
 const COVERED: f64 = 1.5;
+const WORKER_LOST: &str = "WorkerLostError";
 
 impl Judge<'_> {
     /// The calls that have to run to their end, and have not.
@@ -41,10 +42,12 @@ impl Judge<'_> {
             let needs_verdict = self.deployment.demands.verdicts && runs.iter().any(is_covered);
             return (needs_verdict && !has_failed).then(|| Rule::NoResult.of(number));
         }
-        let success = self.success(number)?;
+        let success = self.success(number).filter(|_| !self.has_failed_to_send(number))?;
         if has_failed && !call.after.clone().any(|before| self.history.errbacks.contains_key(&before)) {
             let is_listed = self.was_silent(success, LOST_AFTER);
-            return Some(Violation { is_listed, ..Rule::WrongFailure.of(number) });
+            let is_verdict = self.errors(number).any(|(error, _)| error == WORKER_LOST);
+            let rule = if is_verdict { Rule::WrongVerdict } else { Rule::WrongFailure };
+            return Some(Violation { is_listed, ..rule.of(number) });
         }
         let is_missing = call.result == Kept::Stored && state != Some("SUCCESS");
         (is_missing && !self.has_lost_results()).then(|| Rule::NoResult.of(number))
@@ -74,9 +77,23 @@ impl Judge<'_> {
             && self.history.runs_of(call).iter().any(|run| self.is_cut_short(run))
     }
 
+    fn errors(&self, call: usize) -> impl Iterator<Item = &(String, f64)> {
+        self.history.errbacks.get(&call).into_iter().flatten()
+    }
+
+    /// kombu does not survive every outage of Redis, whatever its retry policy says. That is no matter of the worker.
+    fn has_failed_to_send(&self, call: usize) -> bool {
+        let faults = self.history.runs_of(call).iter().flat_map(|run| self.outages_of(run.life));
+        faults.filter(|(fault, _)| fault.target == Target::Broker && !self.deployment.demands.is_strict).any(
+            |(_, outage)| {
+                self.errors(call).any(|(error, at)| error != WORKER_LOST && outage.overlaps(Span(*at, *at)))
+            },
+        )
+    }
+
     fn is_over(&self, call: usize) -> bool {
         let has_hung = self.deployment.calls[call].hangs && !self.history.runs_of(call).is_empty();
-        has_hung || self.success(call).is_some() || self.is_interrupted(call)
+        has_hung || self.success(call).is_some() || self.is_interrupted(call) || self.has_failed_to_send(call)
     }
 
     fn is_owed(&self, number: usize) -> bool {

@@ -12,7 +12,8 @@ const PREFETCHED: f64 = 30.0;
 const PERMIT: f64 = 10.0;
 
 impl Judge<'_> {
-    pub(super) fn repeats(&self) -> Vec<Violation> {
+    /// These are certain before a history is complete.
+    pub fn repeats(&self) -> Vec<Violation> {
         let mut found = Vec::new();
         for (&call, runs) in &self.history.runs {
             for (at, second) in runs.iter().enumerate() {

@@ -78,9 +78,17 @@ fn a_late_task_runs_again_only_after_a_fault() {
 #[test]
 fn a_success_has_no_errback_unless_its_process_dies_with_it() {
     let case = || Case::new(false, &[ONCE[0], ONCE[1], "errback 0 WorkerLostError 70"]);
-    assert_eq!(case().fault(Kind::Drop, 2.0, 75.0).broken(), [Rule::WrongFailure]);
-    assert_eq!(case().fault(Kind::Kill, 12.0, 0.0).broken(), [Rule::WrongFailure]);
+    assert_eq!(case().fault(Kind::Drop, 2.0, 75.0).broken(), [Rule::WrongVerdict]);
+    assert_eq!(case().fault(Kind::Kill, 12.0, 0.0).broken(), [Rule::WrongVerdict]);
     assert_eq!(case().fault(Kind::Kill, 9.1, 0.0).broken(), []);
+}
+
+#[test]
+fn a_task_may_fail_to_send_only_while_the_broker_is_away() {
+    let case = Case::new(false, &[ONCE[0], ONCE[1], "errback 0 OperationalError 10"]);
+    assert_eq!(case.broken(), [Rule::WrongFailure]);
+    let restart = (Fault::new(Kind::Restart, Target::Broker, 5.0), Span(8.0, 13.0));
+    assert_eq!(case.with(|_, history| history.faults.push(restart)).broken(), []);
 }
 
 #[test]

@@ -169,7 +169,9 @@ impl<'a> Site<'a> {
     }
 
     pub fn memory(&self) -> Option<f64> {
-        cpu::resident(self.worker(0)?.1.id())
+        let (life, process) = self.worker(0)?;
+        let is_ready = lock(&self.history).lives[life].ready < NEVER;
+        cpu::resident(process.id()).filter(|_| is_ready)
     }
 
     pub fn save_logs(&self, folder: &Path) -> Result<()> {
