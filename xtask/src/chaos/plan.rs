@@ -233,9 +233,18 @@ impl fmt::Display for Deployment {
             write!(f, "\n  worker {number}: {program:?}, {concurrency} slots, queues {queues:?}")?;
         }
         for (number, Step { starts, pause, faults, .. }) in self.steps.iter().enumerate() {
-            let calls = self.calls.iter().filter(|call| call.step == number).count();
+            let count = |is: fn(&Call) -> bool| {
+                self.calls.iter().filter(|call| call.step == number && is(call)).count()
+            };
+            let [calls, late] = [count(|_| true), count(|call| call.is_late)];
+            let [forgotten, hanging] =
+                [count(|call| call.result == Kept::Forgotten), count(|call| call.hangs)];
             let faults = faults.iter().map(Fault::to_string).collect::<Vec<_>>().join(", ");
-            write!(f, "\n  step {number}: {calls} calls; {pause:.1} s after {starts} starts: {faults}")?;
+            write!(
+                f,
+                "\n  step {number}: {calls} calls ({late} late, {forgotten} forgotten, {hanging} hang)"
+            )?;
+            write!(f, "; {pause:.1} s after {starts} starts: {faults}")?;
         }
         Ok(())
     }

@@ -155,9 +155,9 @@ impl Generator {
         self.deployment.send(false, [call]);
     }
 
-    /// Short calls of one kind, and among them some that exceed their time limit.
+    /// Short or empty calls of one kind, and among them some that exceed their time limit.
     fn burst(&mut self, slots: usize) {
-        let (model, seconds) = (self.call(), self.dice.seconds(0.002, 0.015));
+        let (model, seconds) = (self.call(), self.dice.seconds(-0.007, 0.015).max(0.0));
         let (is_spread, hangs) =
             (self.dice.chance(50), self.deployment.pool == "prefork" && self.dice.chance(40));
         let count = self.dice.count(30, 80) * slots;
