@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import itertools
 import json
 import os
 import random
@@ -83,9 +84,9 @@ def make_app(store: int, queues: list[str]) -> Celery:
         kinds["limited"] = {**late, "concurrency_limit": 1, "concurrency_key": "key:{key}"}
     for queue in queues:
         app.task(name=f"{queue}.errback", shared=False, ignore_result=True)(errback)
-        for kind, options in kinds.items():
-            for suffix, ignore in (("", False), (".ignored", True)):
-                app.task(name=f"{queue}.{kind}{suffix}", bind=True, shared=False, ignore_result=ignore, **options)(work)
+        for kind, length, suffix in itertools.product(kinds, ("short", "long"), ("", ".ignored")):
+            name = f"{queue}.{kind}.{length}{suffix}"
+            app.task(name=name, bind=True, shared=False, ignore_result=bool(suffix), **kinds[kind])(work)
     return app
 
 

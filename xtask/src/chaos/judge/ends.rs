@@ -42,9 +42,9 @@ impl Judge<'_> {
             let needs_verdict = self.deployment.demands.verdicts && runs.iter().any(is_covered);
             return (needs_verdict && !has_failed).then(|| Rule::NoResult.of(number));
         }
-        let success = self.success(number).filter(|_| !self.has_failed_to_send(number))?;
+        self.success(number).filter(|_| !self.has_failed_to_send(number))?;
         if has_failed && !call.after.clone().any(|before| self.history.errbacks.contains_key(&before)) {
-            let is_listed = self.was_silent(success, LOST_AFTER);
+            let is_listed = runs.iter().any(|run| self.was_silent(run, LOST_AFTER));
             let is_verdict = self.errors(number).any(|(error, _)| error == WORKER_LOST);
             let rule = if is_verdict { Rule::WrongVerdict } else { Rule::WrongFailure };
             return Some(Violation { is_listed, ..rule.of(number) });

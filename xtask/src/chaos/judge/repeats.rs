@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use super::{AFTERMATH, Judge, LOST_AFTER, Rule, Violation};
 use crate::chaos::history::{Run, Span};
+use crate::chaos::plan::Target;
 
-/// The seconds before a fault whose acknowledgements a broker may forget, and those for which a message may have waited.
+/// The seconds before its fault whose acknowledgements a broker may forget.
 const FORGOTTEN: f64 = 10.0;
-const PREFETCHED: f64 = 30.0;
 /// The seconds of a permit's lease.
 const PERMIT: f64 = 10.0;
 
@@ -42,8 +42,10 @@ impl Judge<'_> {
                 call.key.is_some() && [first, second].iter().any(|run| self.was_silent(run, PERMIT));
             return (!has_lost_permit).then_some(Rule::BesideItself);
         }
-        let exposed = Span(span.0 - PREFETCHED, span.1 + FORGOTTEN);
-        let is_disturbed = self.faults_of(first.life).any(|(_, fault)| fault.overlaps(exposed));
+        let is_disturbed = self.outages_of(first.life).any(|(fault, outage)| {
+            let is_of_broker = matches!(fault.target, Target::Broker | Target::Node(_));
+            outage.overlaps(Span(span.0, span.1 + if is_of_broker { FORGOTTEN } else { AFTERMATH }))
+        });
         let has_cause = self.is_cut_short(first) || is_disturbed && !self.deployment.demands.once;
         (!has_cause).then_some(Rule::Repeated)
     }

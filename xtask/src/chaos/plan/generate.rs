@@ -87,8 +87,10 @@ impl Generator {
     fn step(&mut self, is_long: bool) {
         self.deployment.steps.push(Step::default());
         let (first, slots) = (self.deployment.calls.len(), self.fewest_slots());
-        for number in 0..self.dice.count(1, slots.div_ceil(2)) {
-            let seconds = if is_long && number < 2 { LONG_TASK } else { self.dice.seconds(5.0, 30.0) };
+        let long_tasks = self.dice.count(1, slots.div_ceil(2));
+        // A long fault should find a long task on its worker.
+        for _ in 0..if is_long { self.deployment.workers.len() } else { long_tasks } {
+            let seconds = if is_long { LONG_TASK } else { self.dice.seconds(5.0, 30.0) };
             let call = Call { seconds, ..self.call() };
             self.deployment.send(false, [call]);
         }
@@ -97,7 +99,8 @@ impl Generator {
             self.burst(slots);
         }
         let starts = self.dice.count(1, (self.deployment.calls.len() - first) / 2);
-        let pause = self.dice.pick(&[0.0, 4.0]) * self.dice.seconds(0.0, 1.0);
+        let pause =
+            self.dice.pick(&[0.0, 4.0]) * self.dice.seconds(0.0, 1.0) + if is_long { 2.0 } else { 0.0 };
         let mut faults = self.faults(is_long);
         if self.dice.chance(30) {
             let more = self.faults(false);

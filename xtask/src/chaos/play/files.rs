@@ -44,8 +44,10 @@ fn describe(deployment: &Deployment, call: &Call) -> Value {
     };
     let (queue, suffix) =
         (queue_name(call.queue), if call.result == Kept::Ignored { ".ignored" } else { "" });
+    // A worker sends jobs ahead only for a task whose calls it has measured as short.
+    let length = if call.seconds < 0.1 { "short" } else { "long" };
     json!({
-        "task": format!("{queue}.{kind}{suffix}"),
+        "task": format!("{queue}.{kind}.{length}{suffix}"),
         "queue": queue,
         "store": store_of(deployment, call.queue),
         "seconds": if call.hangs { 3600.0 } else { call.seconds },
