@@ -1,7 +1,7 @@
 """Lets tasks run while the result store is unreachable, where Celery would fail them or lose their results.
 
-A state or a part of a chord is held (`held.py`), and its task goes on. A task that needs an answer of the store waits for
-the first seconds of an outage, and then gets the error as in Celery.
+A state or a part of a chord is held (`held.py`), and its task goes on. A task that needs an answer of the store waits
+for the first seconds of an outage, and then gets the error as in Celery.
 """
 
 from __future__ import annotations
@@ -88,7 +88,7 @@ class Outage:
         return None if is_held else call()
 
     def must_queue(self, backend: Any) -> bool:
-        """It would overtake an earlier write of its task. Any other gets Celery's attempts, since memory is no store."""
+        """It would overtake an earlier write of its task. Any other gets Celery's attempts: a kill loses memory."""
         if not self.held.writes or is_in_transaction(backend):
             return False
         return self.held.has_write_of(_task_stack.top.request)

@@ -106,7 +106,8 @@ class Client:
         call = self.calls[number]
         app, queue = self.apps[call["store"]], call["queue"]
         task = app.tasks[call["task"]].si(number, call["seconds"], call["retries"], call["key"])
-        task.set(task_id=id_of(number), queue=queue, **{name: value for name, value in call["options"].items() if value})
+        options = {name: value for name, value in call["options"].items() if value}
+        task.set(task_id=id_of(number), queue=queue, **options)
         return task.on_error(app.tasks[f"{queue}.errback"].s(number=number).set(queue=queue))
 
     def prepare(self) -> None:

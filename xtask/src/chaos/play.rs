@@ -6,16 +6,15 @@ mod network;
 mod servers;
 mod site;
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
-use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use celeriac_testkit::Process;
 
-use self::site::Site;
-use super::history::{History, NEVER, now};
+pub use self::site::Programs;
+use self::site::{DEADLINE, Site, finish};
+use super::history::{History, NEVER, now, sleep};
 use super::judge::{Judge, LOST_AFTER, Rule};
 use super::plan::{Deployment, Kept, Kind, Step, Target};
 
@@ -25,19 +24,8 @@ const QUIET: f64 = 200.0;
 const STEP_QUIET: f64 = 10.0;
 /// The seconds after the last task in which a repeat would show.
 const LINGER: f64 = 12.0;
-/// The seconds that a client, a start of all workers, or a roll call may take.
-const DEADLINE: f64 = 300.0;
 /// The seconds after the last SIGTERM until SIGKILL.
 const GRACE: f64 = 40.0;
-
-/// The programs of a deployment.
-#[derive(Clone)]
-pub struct Programs {
-    pub python: PathBuf,
-    pub tested: PathBuf,
-    pub celery: PathBuf,
-    pub released: PathBuf,
-}
 
 /// What a deployment has left.
 pub struct Played {
@@ -151,17 +139,4 @@ fn wait(site: &Site, quiet: f64, pause: f64, is_enough: impl Fn(&History) -> boo
         drop(history);
         sleep(pause);
     }
-}
-
-fn finish(client: &Process) -> Result<()> {
-    ensure!(
-        client.wait(Duration::from_secs_f64(DEADLINE)).success(),
-        "a client has failed:\n{}",
-        client.log()
-    );
-    Ok(())
-}
-
-fn sleep(seconds: f64) {
-    thread::sleep(Duration::from_secs_f64(seconds));
 }

@@ -23,6 +23,7 @@ mod attendance;
 mod duplicates;
 mod echo;
 mod offline_log;
+mod roll_call;
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;

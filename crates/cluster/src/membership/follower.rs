@@ -4,6 +4,7 @@
 //! beats stop, it looks for the leader and takes its place if there is none (see `takeover.rs`). Shortly
 //! before, one follower begins to find out who is alive (see `roll_call.rs`).
 
+mod call_state;
 mod roll_call;
 mod search;
 mod takeover;
@@ -20,7 +21,7 @@ use super::random::Random;
 use super::roster::Roster;
 use super::terms::Terms;
 use crate::node_id::NodeId;
-use roll_call::RollCall;
+use call_state::RollCall;
 use search::{Search, Step};
 
 /// A leader is silent after this many of its beat intervals without a beat.

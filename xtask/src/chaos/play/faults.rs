@@ -4,11 +4,10 @@ use anyhow::{Context, Result, bail, ensure};
 use celeriac_testkit::Signal;
 
 use super::servers::fail_over;
-use super::site::Site;
-use super::{finish, sleep};
+use super::site::{Site, finish};
 use crate::bench::cpu;
 use crate::broker::Broker;
-use crate::chaos::history::{NEVER, Span, now};
+use crate::chaos::history::{NEVER, Span, now, sleep};
 use crate::chaos::plan::{Fault, Kind, Target};
 
 /// The seconds that a rollback loses.

@@ -7,8 +7,8 @@ use std::time::Duration;
 use celeriac_testkit::{RabbitMqCluster, Redis, eventually};
 use serde_json::json;
 
-use super::sleep;
 use crate::broker::Broker;
+use crate::chaos::history::sleep;
 use crate::chaos::plan::{Deployment, Store, Target};
 
 /// Nodes notice a partition within 10 s instead of 75 s, and the one that is alone closes its connections.

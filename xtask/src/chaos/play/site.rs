@@ -2,22 +2,23 @@
 
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use celeriac_testkit::{Marked, Process, Signal, TempDir};
 
 use super::files::{self, queue_name, store_of};
 use super::network::Network;
 use super::servers::Servers;
-use super::{Programs, sleep};
 use crate::bench::cpu;
-use crate::chaos::history::{History, Life, NEVER, now};
+use crate::chaos::history::{History, Life, NEVER, now, sleep};
 use crate::chaos::plan::{Deployment, Kind, Program, Worker};
 
+/// The seconds that a client, or the start of all workers, may take.
+pub const DEADLINE: f64 = 300.0;
 /// The variable by which the processes of a life are found.
 const MARK: &str = "CELERIAC_CHAOS";
 /// Debian's `faketime`; the loader knows the folder.
@@ -31,6 +32,15 @@ const APART: [&str; 6] = [
     "-c",
     r#"hostname "$0" && exec setpriv --pdeathsig KILL "$@""#,
 ];
+
+/// The programs of a deployment.
+#[derive(Clone)]
+pub struct Programs {
+    pub python: PathBuf,
+    pub tested: PathBuf,
+    pub celery: PathBuf,
+    pub released: PathBuf,
+}
 
 /// The order of the fields is that of their end.
 pub struct Site<'a> {
@@ -70,7 +80,7 @@ impl<'a> Site<'a> {
             notes: Mutex::new((BufReader::new(File::open(files.path().join("notes"))?), String::new())),
             files,
         };
-        super::finish(&site.client(&["prepare"]))?;
+        finish(&site.client(&["prepare"]))?;
         workers.for_each(|worker| site.start_worker(worker));
         Ok(site)
     }
@@ -235,6 +245,13 @@ impl<'a> Site<'a> {
         }
         command
     }
+}
+
+/// Waits for the success of a client.
+pub fn finish(client: &Process) -> Result<()> {
+    let status = client.wait(Duration::from_secs_f64(DEADLINE));
+    ensure!(status.success(), "a client has failed:\n{}", client.log());
+    Ok(())
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

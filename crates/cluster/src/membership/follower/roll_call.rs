@@ -15,6 +15,7 @@
 //! The caller is the first after the watchers to replace the leader.
 
 use super::Follower;
+use super::call_state::Step;
 use crate::membership::context::Context;
 use crate::membership::members::Members;
 use crate::membership::message::{Key, Message};
@@ -29,42 +30,6 @@ const MAX_DELAY: f64 = 0.4;
 const ROUND_TRIPS: f64 = 5.0;
 /// The most calls that a follower answers between two beats.
 const MAX_ANSWERS: usize = 8;
-
-/// A follower's part in the roll call since the last beat.
-#[derive(Debug, Default)]
-pub(super) struct RollCall {
-    step: Step,
-    answers: usize,
-}
-
-#[derive(Debug, Clone, Copy, Default, PartialEq)]
-enum Step {
-    #[default]
-    Idle,
-    /// With the time when the probe was sent.
-    Testing(f64),
-    /// With the time of our call.
-    Waiting(f64),
-    Calling,
-    /// Another follower calls.
-    Passed,
-    /// This worker has no reason to call, or could not lead.
-    Skipped,
-}
-
-impl RollCall {
-    pub(super) fn skip(&mut self) {
-        self.step = Step::Skipped;
-    }
-
-    pub(super) fn is_ours(&self) -> bool {
-        self.step == Step::Calling
-    }
-
-    pub(super) fn is_anothers(&self) -> bool {
-        self.step == Step::Passed
-    }
-}
 
 impl Follower {
     /// Goes on with the roll call. Returns whether this worker calls now: then it has to listen to all

@@ -1,0 +1,54 @@
+//! Begins and ends a roll call, and notes its answers.
+
+use celeriac_protocol::Event;
+
+use super::attendance::{Attendance, ROLL_CALL_TIMEOUT};
+use super::{CHECK_INTERVAL, FailureDetector};
+use crate::heart::INTERVAL;
+use crate::membership::config::Time;
+use crate::membership::context::Context;
+use crate::membership::roster::Roster;
+use crate::node_id::NodeId;
+
+/// Seconds between two checks while a roll call is about to be decided, which has little time to spare.
+const ROLL_CALL_CHECK_INTERVAL: f64 = 0.05;
+/// Seconds after subscribing in which a stream replays old events, unless it is slow.
+const REPLAY_TIME: f64 = 0.25;
+
+impl FailureDetector {
+    /// Awaits a sign of life from each member that this worker has not heard. Returns whether there is one.
+    pub(in crate::membership) fn begin_roll_call(&mut self, roster: &Roster, cx: &Context<'_>) -> bool {
+        let others = roster.iter().map(|member| &member.hostname).filter(|name| **name != cx.local.hostname);
+        let unheard = others.filter(|hostname| !self.has_heard(hostname));
+        self.attendance = Attendance::new(cx.now.steady, unheard.cloned().collect());
+        self.attendance.is_open()
+    }
+
+    /// A node has sent a request, which is the answer to a roll call.
+    pub(in crate::membership) fn on_answer(&mut self, node: NodeId, roster: &Roster) {
+        if self.attendance.is_open()
+            && let Some(hostname) = roster.hostname(node)
+        {
+            self.attendance.excuse(&hostname);
+        }
+    }
+
+    /// Another worker leads, and decides who is lost.
+    pub(in crate::membership) fn end_roll_call(&mut self) {
+        self.attendance.end();
+    }
+
+    /// Seconds until a leader has to ask for [`FailureDetector::lost_members`] again.
+    pub(in crate::membership) fn check_interval(&self, now: f64) -> f64 {
+        let end = self.attendance.since(&self.echo).map(|since| since + ROLL_CALL_TIMEOUT * INTERVAL);
+        let is_near = end.is_some_and(|end| (end - now).abs() <= CHECK_INTERVAL);
+        if is_near { ROLL_CALL_CHECK_INTERVAL } else { CHECK_INTERVAL }
+    }
+
+    /// Whether an event may have been sent since we listen. Its timestamp alone would not do: clocks differ.
+    pub(super) fn may_be_recent(&self, event: &Event, now: Time) -> bool {
+        !self.is_replay()
+            || now.wall - event.timestamp < INTERVAL
+            || self.echo.since().is_some_and(|since| now.steady - since > REPLAY_TIME)
+    }
+}

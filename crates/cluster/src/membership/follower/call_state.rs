@@ -1,0 +1,37 @@
+//! How far a follower is in a roll call (`roll_call.rs`).
+
+/// A follower's part in the roll call since the last beat.
+#[derive(Debug, Default)]
+pub(super) struct RollCall {
+    pub(super) step: Step,
+    pub(super) answers: usize,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq)]
+pub(super) enum Step {
+    #[default]
+    Idle,
+    /// With the time when the probe was sent.
+    Testing(f64),
+    /// With the time of our call.
+    Waiting(f64),
+    Calling,
+    /// Another follower calls.
+    Passed,
+    /// This worker has no reason to call, or could not lead.
+    Skipped,
+}
+
+impl RollCall {
+    pub(super) fn skip(&mut self) {
+        self.step = Step::Skipped;
+    }
+
+    pub(super) fn is_ours(&self) -> bool {
+        self.step == Step::Calling
+    }
+
+    pub(super) fn is_anothers(&self) -> bool {
+        self.step == Step::Passed
+    }
+}
