@@ -151,7 +151,7 @@ impl Connection for RedisConnection {
     }
 
     async fn close(&self) {
-        if carried::carries(&self.state) && carried::settle(&self.state, true).await.is_err() {
+        if carried::carries(&self.state) && carried::give_up(&self.state).await.is_err() {
             self.state.abandon_leases();
         }
         self.state.close().await;

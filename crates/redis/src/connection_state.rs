@@ -63,6 +63,8 @@ pub(crate) struct ConnectionState {
     /// Shared by all connections of the transport.
     pub lost_owners: watch::Sender<Vec<String>>,
     pub lost_sessions: Arc<Mutex<Vec<LostSession>>>,
+    /// Held while this connection settles some of them.
+    pub carrying: tokio::sync::Mutex<()>,
     pub claim: Arc<Claim>,
     phase: watch::Sender<Phase>,
     /// Held while this connection registers as an owner.
@@ -104,6 +106,7 @@ impl ConnectionState {
             runtime,
             lost_owners: endpoint.lost_owners.clone(),
             lost_sessions: endpoint.lost_sessions.clone(),
+            carrying: tokio::sync::Mutex::default(),
             claim: Arc::default(),
             phase: watch::Sender::new(Phase::Open),
             registration: tokio::sync::Mutex::default(),

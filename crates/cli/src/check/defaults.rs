@@ -42,7 +42,7 @@ const SQS_LEASES: Row = Row {
 };
 const HELD_RESULTS: Row = Row {
     gain: "Results outlast an outage of the result store.",
-    price: "They take memory. A task that needs an answer of the store waits up to 10 s.",
+    price: "They wait in memory, where a kill loses them. A task that needs the store waits up to 10 s more.",
     switch: "`celeriac_hold_results = False`",
 };
 const PREFETCHING: Row = Row {

@@ -21,12 +21,25 @@ pub(crate) fn carries(connection: &ConnectionState) -> bool {
     lock(&connection.lost_sessions).iter().any(|session| session.carrier.as_ref() == Some(&connection.owner))
 }
 
-/// Takes over the lost sessions that no connection carries, and settles what they have settled since. A connection that
-/// `is_closing` requeues what they still hold.
+/// Takes over the lost sessions that no connection carries, and settles what they have settled since.
 ///
 /// # Errors
 /// When Redis fails. Another call continues the work.
-pub(crate) async fn settle(connection: &ConnectionState, is_closing: bool) -> Result<(), Error> {
+pub(super) async fn settle(connection: &ConnectionState) -> Result<(), Error> {
+    settle_all(connection, false).await
+}
+
+/// The same for a connection that closes. It requeues what they still hold.
+///
+/// # Errors
+/// When Redis fails.
+pub(crate) async fn give_up(connection: &ConnectionState) -> Result<(), Error> {
+    settle(connection).await?;
+    settle_all(connection, true).await
+}
+
+async fn settle_all(connection: &ConnectionState, is_closing: bool) -> Result<(), Error> {
+    let _only_one = connection.carrying.lock().await;
     for session in adopt(connection) {
         let Unsettled { acknowledged, mut held, .. } = (session.unsettled)();
         if is_closing {

@@ -50,10 +50,7 @@ pub(super) async fn run(connection: Weak<ConnectionState>, mut reports: mpsc::Re
             }
             () = sleep(carried::LOOK), if carries => {
                 let Some(connection) = connection.upgrade() else { return };
-                if let Err(error) = carried::settle(&connection, false).await {
-                    tracing::debug!("the leases of a lost connection are settled later: {error}");
-                    sleep(carried::LOOK * 20).await;
-                }
+                reap_lost_connections(&connection).await;
                 continue;
             }
             _ = sweeps.tick() => SilentOwners::new(),
@@ -87,8 +84,9 @@ async fn reap_lost_connections(connection: &ConnectionState) {
     if !is_worker(&connection.owner) {
         // A worker hands over its last acknowledgements before it connects again.
         lost.retain(|owner| !is_worker(owner));
-    } else if let Err(Error::Lost(_)) = carried::settle(connection, false).await {
-        return;
+    } else if let Err(error) = carried::settle(connection).await {
+        tracing::debug!("the leases of a lost connection are settled later: {error}");
+        return sleep(carried::LOOK * 20).await;
     }
     for owner in lost {
         if let Err(error) = reap_lost(connection, &owner).await {

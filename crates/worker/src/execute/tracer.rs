@@ -12,6 +12,7 @@ use celeriac_protocol::{
 };
 use celeriac_results::{Error, InOutage, Report, ResultStore, Retry};
 use chrono::Utc;
+use tokio::time::timeout;
 
 use super::backend::{Backend, Dismissal, Loss};
 use crate::failed::Failed;
@@ -144,14 +145,16 @@ impl Tracer {
     }
 
     async fn write(&self, meta: &TaskMeta, mut report: Report<'_>) -> Result<(), Error> {
-        if let Ok(stored) = tokio::time::timeout(MAX_WAIT, self.wait_for_store(meta, report)).await {
+        let limit = if self.retry.always { Duration::MAX } else { MAX_WAIT };
+        if let Ok(stored) = timeout(limit, self.wait_for_store(meta, report)).await {
             return stored;
         }
         self.retrying.store(false, Ordering::Relaxed);
         report.in_outage = InOutage::IsHeldInMemory;
         // An error would have a task run again that has ended.
-        if let Err(error) = self.store.report(meta, report).await {
-            tracing::error!("The result of {}[{}] is lost: {error}", report.headers.task, meta.id);
+        if !matches!(timeout(MAX_WAIT / 5, self.store.report(meta, report)).await, Ok(Ok(()))) {
+            let (task, id) = (&report.headers.task, &meta.id);
+            tracing::error!("The result of {task}[{id}] is lost: the result store is unreachable");
         }
         Ok(())
     }

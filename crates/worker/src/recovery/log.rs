@@ -232,6 +232,7 @@ impl RecoveryLog {
         if !matches!(timeout(WRITE_TIMEOUT / 2, self.publisher.connection()).await, Ok(Ok(_)))
             && let Ok(consuming) = self.broker.current()
         {
+            consuming.declare(&topology).await?;
             return consuming.publish(&address, message).await.map(drop);
         }
         match again_if_lost(|| self.publisher.publish_to(&topology, &address, message.clone())).await {
