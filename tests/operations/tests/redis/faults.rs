@@ -17,12 +17,11 @@ fn a_killed_worker_s_tasks_run_elsewhere() {
     });
     victim.signal(Signal::KILL);
     victim.wait(DEADLINE);
-    let leases = redis_cli(&project.broker, &["HLEN", "unacked"]);
     let other = project.ours("other", &options);
     let script =
         format!("for id in '{}'.split():\n    assert app.AsyncResult(id).get(timeout=60) == 15", ids.trim());
     project.client(&script);
-    assert!(other.log().contains(&format!("is gone: {leases} messages")), "{}", other.log());
+    assert!(other.log().contains("is gone: 4 messages"), "{}", other.log());
     eventually(DEADLINE, "nothing is held", || (held() == 0).then_some(()));
 }
 
