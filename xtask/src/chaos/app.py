@@ -40,6 +40,8 @@ def note(*words: Any) -> None:
 def work(task: Any, number: int, seconds: float, retries: int, key: int | None) -> int:
     run = (number, task.request.retries, os.environ["LIFE"], os.getpid())
     note("start", *run)
+    while os.path.exists("gate"):
+        time.sleep(0.01)
     time.sleep(seconds)
     note("end", *run)
     if task.request.retries < retries:
@@ -83,9 +85,9 @@ def make_app(store: int, queues: list[str]) -> Celery:
     if "CELERIAC_LIMITS_URL" in os.environ:
         kinds["limited"] = {**late, "concurrency_limit": 1, "concurrency_key": "key:{key}"}
     for queue in queues:
-        app.task(name=f"{queue}.errback", shared=False, ignore_result=True)(errback)
+        app.task(name=f"on_{queue}.errback", shared=False, ignore_result=True)(errback)
         for kind, length, suffix in itertools.product(kinds, ("short", "long"), ("", ".ignored")):
-            name = f"{queue}.{kind}.{length}{suffix}"
+            name = f"on_{queue}.{kind}.{length}{suffix}"
             app.task(name=name, bind=True, shared=False, ignore_result=bool(suffix), **kinds[kind])(work)
     return app
 
@@ -108,7 +110,7 @@ class Client:
         task = app.tasks[call["task"]].si(number, call["seconds"], call["retries"], call["key"])
         options = {name: value for name, value in call["options"].items() if value}
         task.set(task_id=id_of(number), queue=queue, **options)
-        return task.on_error(app.tasks[f"{queue}.errback"].s(number=number).set(queue=queue))
+        return task.on_error(app.tasks[f"on_{queue}.errback"].s(number=number).set(queue=queue))
 
     def prepare(self) -> None:
         """Creates the tables of SQLAlchemy, which fails if two processes do it at once."""

@@ -97,11 +97,15 @@ fn run(site: &Site, sought: &[Rule]) -> Result<Vec<f64>> {
 /// Returns the memory of the first worker before the faults.
 fn play_step(site: &Site, number: usize, step: &Step) -> Result<Option<f64>> {
     let before = site.history()?.starts;
+    // A client that meets a fault would not know which calls the broker has. So it ends first, and tasks wait for that.
+    let hits_servers =
+        step.faults.iter().any(|fault| !matches!(fault.target, Target::Worker(_) | Target::Connection(..)));
+    let gate = (hits_servers && !step.jobs.is_empty()).then(|| site.files.write("gate", ""));
     let client = (!step.jobs.is_empty()).then(|| site.client(&["send", &number.to_string()]));
     let is_sent = |history: &History| client.is_none() || history.sent.contains_key(&number);
-    // A client that meets a fault would not know which calls the broker has.
-    if step.faults.iter().any(|fault| !matches!(fault.target, Target::Worker(_) | Target::Connection(..))) {
+    if let Some(gate) = gate {
         client.iter().try_for_each(finish)?;
+        std::fs::remove_file(gate)?;
     }
     let has_begun = |history: &History| history.starts >= before + step.starts;
     wait(site, DEADLINE, 0.01, |history| has_begun(history) || is_sent(history))?;

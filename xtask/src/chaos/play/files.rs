@@ -47,7 +47,7 @@ fn describe(deployment: &Deployment, call: &Call) -> Value {
     // A worker sends jobs ahead only for a task whose calls it has measured as short.
     let length = if call.seconds < 0.1 { "short" } else { "long" };
     json!({
-        "task": format!("{queue}.{kind}.{length}{suffix}"),
+        "task": format!("on_{queue}.{kind}.{length}{suffix}"),
         "queue": queue,
         "store": store_of(deployment, call.queue),
         "seconds": if call.hangs { 3600.0 } else { call.seconds },
