@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from typing import Any
 
-#: Those that the worker's messenger acts on, or `check` reports.
+#: Those that the worker's messenger acts on.
 OWN = (
     "celeriac_gossip",
     "celeriac_gossip_watchers",
@@ -16,14 +16,15 @@ OWN = (
     "celeriac_failed_max_count",
     "celeriac_failed_max_size",
     "celeriac_failed_max_age",
-    "celeriac_hold_results",
     "celeriac_limits_url",
-    "celeriac_lost_after",
     "celeriac_recovery",
+    "celeriac_lost_after",
     "celeriac_recovery_backoff",
 )
+#: Those that it is told, because `check` needs one more.
+REPORTED = (*OWN, "celeriac_hold_results")
 BEAT = ("celeriac_beat_catch_up", "celeriac_beat_name", "celeriac_beat_separate", "celeriac_beat_standalone")
-ALL = (*OWN, *BEAT, "celeriac_fast_paths", "celeriac_live_stacks")
+ALL = (*REPORTED, *BEAT, "celeriac_fast_paths", "celeriac_live_stacks")
 
 
 def with_type(argument: str) -> str:

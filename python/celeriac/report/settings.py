@@ -8,7 +8,7 @@ from celery.app.defaults import NAMESPACES, SETTING_KEYS, flatten
 from celery.app.utils import HIDDEN_SETTINGS
 from celery.utils.serialization import strtobool
 
-from ..own_settings import OWN, own_setting
+from ..own_settings import REPORTED, own_setting
 from .values import (
     LARGEST,
     LIMIT,
@@ -98,8 +98,8 @@ def setting_facts(app: Any, notes: Notes) -> dict[str, Any]:
     """Every setting by its new name, and the names of those that are set and of those that are secret."""
     # Attributes, since some are properties that look at the environment, too.
     conf = {name: getattr(app.conf, name, None) for name in sorted(SETTING_KEYS)}
-    conf.update((name, own_setting(app, name)) for name in OWN)
-    changed = {*app.conf.without_defaults(), *(name for name in OWN if conf[name] is not None)}
+    conf.update((name, own_setting(app, name)) for name in REPORTED)
+    changed = {*app.conf.without_defaults(), *(name for name in REPORTED if conf[name] is not None)}
     return {
         "conf": normalised(conf, READERS, notes),
         "changed": sorted(name for name in conf if name in changed),
