@@ -11,15 +11,17 @@ pub struct Network {
     /// One for each node.
     pub broker: Vec<Proxy>,
     pub store: Option<Proxy>,
+    /// Celery's code fails a chord whose connection to the store breaks, which a strict scenario would not excuse.
+    spares_store: bool,
 }
 
 impl Network {
     /// The workers of a cluster begin with different nodes.
-    pub fn new(servers: &Servers, worker: usize, delay: Duration) -> Self {
+    pub fn new(servers: &Servers, worker: usize, delay: Duration, spares_store: bool) -> Self {
         let (Ports { mut broker, store }, proxy) = (servers.ports(), |port| Proxy::with_delay(port, delay));
         let first = worker % broker.len().max(1);
         broker.rotate_left(first);
-        Network { broker: broker.into_iter().map(proxy).collect(), store: store.map(proxy) }
+        Network { broker: broker.into_iter().map(proxy).collect(), store: store.map(proxy), spares_store }
     }
 
     pub fn ports(&self) -> Ports {
@@ -29,8 +31,9 @@ impl Network {
         }
     }
 
+    /// Those that faults hit.
     pub fn proxies(&self) -> impl Iterator<Item = &Proxy> {
-        self.broker.iter().chain(&self.store)
+        self.broker.iter().chain(self.store.iter().filter(|_| !self.spares_store))
     }
 
     /// All open connections, or the one to the broker that a number chooses.
@@ -43,6 +46,6 @@ impl Network {
 
 impl Drop for Network {
     fn drop(&mut self) {
-        self.proxies().for_each(Proxy::close);
+        self.broker.iter().chain(&self.store).for_each(Proxy::close);
     }
 }

@@ -64,7 +64,10 @@ impl<'a> Site<'a> {
     pub fn start(deployment: &'a Deployment, programs: &'a Programs) -> Result<Self> {
         let (files, servers) = (files::write(deployment), Servers::start(deployment));
         let (workers, delay) = (0..deployment.workers.len(), Duration::from_micros(deployment.delay));
-        let networks: Vec<_> = workers.clone().map(|worker| Network::new(&servers, worker, delay)).collect();
+        let networks: Vec<_> = workers
+            .clone()
+            .map(|worker| Network::new(&servers, worker, delay, deployment.demands.is_strict))
+            .collect();
         let site = Site {
             deployment,
             programs,
