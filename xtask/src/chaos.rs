@@ -77,7 +77,7 @@ fn try_all<'a>(options: &'a Options, programs: &Programs) -> Vec<(&'a Deployment
     let work = || {
         while let Some(deployment) = queue.lock().ok().and_then(|mut queue| queue.next()) {
             // The testkit panics when a server fails.
-            let trial = panic::catch_unwind(|| try_out(deployment, programs));
+            let trial = panic::catch_unwind(|| try_out(deployment, programs, options.replays));
             let trial = trial.unwrap_or_else(|_| Err(anyhow!("a server has failed")));
             match &trial {
                 Ok(trial) => println!("{}", trial.report),

@@ -32,6 +32,13 @@ if "LD_PRELOAD" in os.environ:
     for module in filter(None, (time, functional, sys.modules.get("celeriac.wire"))):
         vars(module)["sleep"] = lambda seconds: select.select([], [], [], seconds)
 
+if os.environ.get("BACKEND", "").startswith("db+"):
+    from sqlalchemy import Engine, event
+
+    # Tasks that wait for a busy disk and for the lock of the file would look like idle slots.
+    PRAGMAS = "PRAGMA synchronous = OFF; PRAGMA journal_mode = WAL"
+    event.listen(Engine, "connect", lambda connection, _: connection.executescript(PRAGMAS))
+
 
 def note(*words: Any) -> None:
     os.write(NOTES, " ".join(map(str, (*words, time.monotonic()))).encode() + b"\n")
@@ -46,7 +53,8 @@ def work(task: Any, number: int, seconds: float, retries: int, key: int | None) 
     note("end", *run)
     if task.request.retries < retries:
         try:
-            task.retry(countdown=PLAN["retry_after"])
+            # With delayed delivery, Celery would send it to the default queue.
+            task.retry(countdown=PLAN["retry_after"], queue=task.name.split(".")[0].removeprefix("on_"))
         except Reject as error:  # the retry was not sent, and no errback says so
             errback(task.request, error, number=number)
             raise
@@ -71,6 +79,8 @@ def make_app(store: int, queues: list[str]) -> Celery:
         "gcpubsub": {"ack_deadline_seconds": 10},
         "sqs": {"visibility_timeout": 10, "wait_time_seconds": 1},
     }.get(BROKER.split(":")[0], {})
+    # The first connection of a process does not follow the retry policy, and would give up after 4 s.
+    app.conf.broker_transport_options.update({"connect_retries_timeout": 3600} if BROKER.startswith("amqp") else {})
     if PLAN["has_quorum_queues"]:
         app.conf.update(task_default_queue_type="quorum", task_default_exchange_type="topic")
         app.conf.update(control_queue_exclusive=True, event_queue_exclusive=True)
@@ -162,15 +172,17 @@ class Client:
         with self.apps[0].connection() as connection:
             channel, left = connection.default_channel, []
             if BROKER.startswith("redis"):
-                left = [json.loads(lease)[0]["headers"] for lease in channel.client.hvals("unacked")]
+                leases = channel.client.hgetall("unacked").items()
+                left = [(json.loads(lease)[0]["headers"], not tag.startswith(b"celeriac")) for tag, lease in leases]
             for name in PLAN["queues"]:
                 queue = self.apps[0].amqp.queues[name](channel)
                 queue.declare()
                 while message := queue.get():
-                    left.append(message.headers)
+                    left.append((message.headers, False))
         numbers = {id_of(number): number for number in range(len(self.calls))}
-        for number in {numbers[headers["id"]] for headers in left if (headers or {}).get("id") in numbers}:
-            note("left", number)
+        for headers, is_with_celery in left:
+            if (headers or {}).get("id") in numbers:
+                note("leased" if is_with_celery else "left", numbers[headers["id"]])
 
     def consume_anew(self) -> None:
         """Has the worker leave its queue, and consume it again."""

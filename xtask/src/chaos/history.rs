@@ -26,6 +26,8 @@ pub struct History {
     /// The states in the result store at the end, and the calls that were still with the broker.
     pub states: BTreeMap<usize, String>,
     pub left: BTreeSet<usize>,
+    /// Those of them that a worker of Celery has leased. They return after the visibility timeout.
+    pub leased: BTreeSet<usize>,
     pub lives: Vec<Life>,
     /// The processes that were killed while their worker lived on, and when.
     pub killed: Vec<(u32, f64)>,
@@ -91,6 +93,10 @@ impl History {
             ["sent", step, at] => drop(self.sent.insert(step.parse()?, at.parse()?)),
             ["state", number, state, _] => drop(self.states.insert(number.parse()?, state.to_owned())),
             ["left", number, _] => drop(self.left.insert(number.parse()?)),
+            ["leased", number, _] => {
+                self.left.insert(number.parse()?);
+                self.leased.insert(number.parse()?);
+            }
             _ => bail!("{line:?} is no note"),
         }
         Ok(())

@@ -44,6 +44,14 @@ pub struct Violation {
     pub is_listed: bool,
 }
 
+/// What a violation of Celery's workers has to share with one that it excuses.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Symptom {
+    rule: Rule,
+    /// For a loss, whether the task is late, and who has sent it. A broker that loses data spares some kinds.
+    loss: Option<(bool, &'static str)>,
+}
+
 pub struct Judge<'a> {
     pub deployment: &'a Deployment,
     pub history: &'a History,
@@ -54,8 +62,21 @@ impl Judge<'_> {
     pub fn violations(&self) -> Vec<Violation> {
         let mut found = [self.losses(), self.repeats(), self.overlaps_of_keys(), self.idle_slots()].concat();
         found.extend((0..self.deployment.calls.len()).filter_map(|call| self.outcome(call)));
-        found.extend(self.exits());
+        found.extend(self.exits().chain(self.coming_repeats()));
         found
+    }
+
+    pub fn symptom(&self, &Violation { rule, call, .. }: &Violation) -> Symptom {
+        let loss = call.filter(|_| rule == Rule::Lost).map(|number| {
+            let call = &self.deployment.calls[number];
+            let sender = match call.after.len() {
+                0 if self.history.runs_of(number).iter().all(|run| run.end == NEVER) => "the client",
+                0 | 1 => "a task",
+                _ => "a chord",
+            };
+            (call.is_late, sender)
+        });
+        Symptom { rule, loss }
     }
 
     fn is_tested(&self, life: usize) -> bool {
@@ -125,6 +146,16 @@ fn ends_a_process(fault: &Fault) -> bool {
 impl Rule {
     fn of(self, call: usize) -> Violation {
         Violation { rule: self, call: Some(call), is_listed: false }
+    }
+}
+
+impl fmt::Display for Symptom {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}", self.rule)?;
+        if let Some((is_late, sender)) = self.loss {
+            write!(f, " ({}, from {sender})", if is_late { "late" } else { "early" })?;
+        }
+        Ok(())
     }
 }
 

@@ -11,6 +11,7 @@ const USAGE: &str = "\
 usage: cargo xtask chaos [--seed N[,N...]] [--seeds COUNT]    deployments from these seeds on; by default 10 new ones
        cargo xtask chaos --scenario all|NAME[,NAME...] [--broker NAME] [--tasks N] [--times N] [--idle SECONDS]
 options: --at-once N                so many deployments run at once
+         --replays N                how often Celery's workers may try to show a violation too; by default 3
          --program PATH|COMMIT      the worker to judge, instead of a debug build
          --released COMMIT          the release that runs beside it in some scenarios
          --list                     prints the deployments, and plays none";
@@ -18,6 +19,7 @@ options: --at-once N                so many deployments run at once
 pub struct Options<'a> {
     pub deployments: Vec<Deployment>,
     pub at_once: usize,
+    pub replays: usize,
     pub program: Option<&'a str>,
     pub released: &'a str,
     pub only_lists: bool,
@@ -33,8 +35,14 @@ impl<'a> Options<'a> {
     }
 
     fn read(mut args: &[&'a str]) -> Result<Self> {
-        let mut options =
-            Options { deployments: vec![], at_once: 0, program: None, released: LATEST, only_lists: false };
+        let mut options = Options {
+            deployments: vec![],
+            at_once: 0,
+            replays: 3,
+            program: None,
+            released: LATEST,
+            only_lists: false,
+        };
         let (mut seeds, mut count, mut names, mut size) = (None, None, None, Size::default());
         while let [name, rest @ ..] = args {
             if *name == "--list" {
@@ -54,6 +62,7 @@ impl<'a> Options<'a> {
                 "--times" => size.times = Some(value.parse()?),
                 "--idle" => size.idle = Some(value.parse()?),
                 "--at-once" => options.at_once = value.parse()?,
+                "--replays" => options.replays = value.parse()?,
                 "--program" => options.program = Some(value),
                 "--released" => options.released = value,
                 _ => bail!("{name} is no option"),

@@ -15,7 +15,7 @@ use anyhow::{Result, ensure};
 pub use self::site::Programs;
 use self::site::{DEADLINE, Site, finish};
 use super::history::{History, NEVER, now, sleep};
-use super::judge::{Judge, LOST_AFTER, Rule};
+use super::judge::{Judge, LOST_AFTER, Symptom};
 use super::plan::{Deployment, Kept, Kind, Step, Target};
 
 /// When no task starts for so many seconds, none will. RabbitMQ forwards a delayed message again 180 s after a crash.
@@ -34,11 +34,11 @@ pub struct Played {
     pub memory: Vec<f64>,
 }
 
-/// Leaves the notes and the logs of the workers in a folder. A replay ends when it has broken all `sought` rules.
+/// Leaves the notes and the logs of the workers in a folder. A replay ends when it has shown all that is `sought`.
 ///
 /// # Errors
 /// When a client fails, or the workers do not start.
-pub fn play(deployment: &Deployment, programs: &Programs, logs: &Path, sought: &[Rule]) -> Result<Played> {
+pub fn play(deployment: &Deployment, programs: &Programs, logs: &Path, sought: &[Symptom]) -> Result<Played> {
     let (site, is_over) = (Site::start(deployment, programs)?, AtomicBool::new(false));
     let memory = thread::scope(|scope| {
         scope.spawn(|| {
@@ -55,7 +55,7 @@ pub fn play(deployment: &Deployment, programs: &Programs, logs: &Path, sought: &
     Ok(Played { memory: memory?, history: std::mem::take(&mut *site.history()?) })
 }
 
-fn run(site: &Site, sought: &[Rule]) -> Result<Vec<f64>> {
+fn run(site: &Site, sought: &[Symptom]) -> Result<Vec<f64>> {
     let (deployment, begun) = (site.deployment, now());
     let ready = |history: &History| history.lives.iter().filter(|life| life.ready < NEVER).count();
     while ready(&*site.history()?) < deployment.workers.len() {
@@ -65,9 +65,9 @@ fn run(site: &Site, sought: &[Rule]) -> Result<Vec<f64>> {
     let forgets = deployment.calls.iter().any(|call| call.result == Kept::Forgotten);
     let _caller = forgets.then(|| site.client(&["forget"]));
     let has_found = |history: &History| {
-        let is_broken =
-            |rule: &Rule| Judge { deployment, history }.repeats().iter().any(|one| one.rule == *rule);
-        !sought.is_empty() && sought.iter().all(is_broken)
+        let judge = Judge { deployment, history };
+        let is_shown = |symptom: &Symptom| judge.repeats().iter().any(|one| judge.symptom(one) == *symptom);
+        !sought.is_empty() && sought.iter().all(is_shown)
     };
     let mut memory = Vec::new();
     for (number, step) in deployment.steps.iter().enumerate() {

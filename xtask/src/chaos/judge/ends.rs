@@ -20,8 +20,10 @@ impl Judge<'_> {
     pub(super) fn losses(&self) -> Vec<Violation> {
         let mut allowed = self.slots_killed_between_tasks();
         let judge = |call: usize| {
-            if self.history.left.contains(&call) {
-                return Some(Rule::Unfinished.of(call));
+            // A sender that the broker delivers again sends it again.
+            let mut sources = self.deployment.calls[call].after.clone().chain([call]);
+            if let Some(left) = sources.rfind(|one| self.history.left.contains(one)) {
+                return (!self.history.leased.contains(&left)).then(|| Rule::Unfinished.of(call));
             }
             let is_allowed = allowed > 0 && !self.deployment.calls[call].is_late;
             allowed -= usize::from(is_allowed);

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::{AFTERMATH, Judge, LOST_AFTER, Rule, Violation};
 use crate::chaos::history::{Run, Span};
-use crate::chaos::plan::Target;
+use crate::chaos::plan::{Kind, Target};
 
 /// The seconds before its fault whose acknowledgements a broker may forget.
 const FORGOTTEN: f64 = 10.0;
@@ -32,6 +32,24 @@ impl Judge<'_> {
         found
     }
 
+    /// An early task whose acknowledgement is rolled back starts again, with Celery's workers an hour later.
+    pub(super) fn coming_repeats(&self) -> impl Iterator<Item = Violation> {
+        let is_rolled_back = |run: &Run| {
+            self.faults_of(run.life).any(|(fault, span)| {
+                fault.kind == Kind::Rollback && span.overlaps(Span(run.start, run.start))
+            })
+        };
+        let has_run = move |number: &usize| {
+            let call = &self.deployment.calls[*number];
+            let is_last =
+                |run: &Run| run.attempt == call.retries && self.is_tested(run.life) && is_rolled_back(run);
+            !call.is_late
+                && self.history.runs_of(*number).iter().any(is_last)
+                && !self.may_be_sent_twice(*number, call.retries)
+        };
+        self.history.left.iter().copied().filter(has_run).map(|call| Rule::EarlyTwice.of(call))
+    }
+
     fn repeat(&self, number: usize, first: &Run, second: &Run) -> Option<Rule> {
         let (call, span) = (&self.deployment.calls[number], self.span(number, first));
         if !call.is_late {
@@ -46,7 +64,13 @@ impl Judge<'_> {
             let is_of_broker = matches!(fault.target, Target::Broker | Target::Node(_));
             outage.overlaps(Span(span.0, span.1 + if is_of_broker { FORGOTTEN } else { AFTERMATH }))
         });
-        let has_cause = self.is_cut_short(first) || is_disturbed && !self.deployment.demands.once;
+        // A worker cannot tell whether the new Redis has what the task has sent to the old one.
+        let is_provisional = self.deployment.broker == "redis"
+            && self.outages_of(first.life).any(|(fault, outage)| {
+                matches!(fault.kind, Kind::Restart | Kind::Kill) && (outage.0 - span.1).abs() < AFTERMATH
+            });
+        let has_cause =
+            self.is_cut_short(first) || is_provisional || is_disturbed && !self.deployment.demands.once;
         (!has_cause).then_some(Rule::Repeated)
     }
 

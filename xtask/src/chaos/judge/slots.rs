@@ -6,6 +6,8 @@ use crate::chaos::plan::{Kept, RETRY_AFTER, Target};
 
 /// The seconds beyond `celeriac_lost_after` in which a silent worker is found.
 const NOTICED: f64 = 15.0;
+/// The seconds after which RabbitMQ forwards a delayed message again, if a fault has interrupted that.
+const FORWARDED: f64 = 185.0;
 
 impl Judge<'_> {
     pub(super) fn idle_slots(&self) -> Vec<Violation> {
@@ -32,7 +34,7 @@ impl Judge<'_> {
                     wasted.iter().any(|span| self.is_too_long(*span))
                 };
                 let holders = call.key.and_then(|key| keys.get(&key)).into_iter().flatten();
-                if is_left_without(self.hindrances(number))
+                if is_left_without(self.hindrances(number, run.attempt))
                     && is_left_without(holders.map(|(call, run)| self.span(*call, run)).collect())
                 {
                     let is_listed = !is_left_without(self.waits_for_dead_workers(number));
@@ -77,12 +79,23 @@ impl Judge<'_> {
     }
 
     /// The faults during which a call may wait. One that ignores its result does not need the store.
-    fn hindrances(&self, number: usize) -> Vec<Span> {
-        let needs_store = self.deployment.calls[number].result != Kept::Ignored;
+    fn hindrances(&self, number: usize, attempt: usize) -> Vec<Span> {
+        let call = &self.deployment.calls[number];
+        let needs_store = call.result != Kept::Ignored;
+        let (due, delay) =
+            (self.due(number, attempt), if attempt == 0 { call.countdown } else { RETRY_AFTER });
+        let is_delayed_in = |span: &Span| {
+            self.deployment.has_quorum_queues && delay > 0.0 && span.overlaps(Span(due - delay, due))
+        };
         let faults = self.history.faults.iter().filter(|(fault, _)| !ends_a_process(fault));
         faults
             .filter(|(fault, _)| needs_store || fault.target != Target::Store)
-            .map(|(_, span)| *span)
+            .map(|(fault, span)| match fault.target {
+                Target::Broker | Target::Node(_) if is_delayed_in(span) => {
+                    Span(span.0, span.1 + FORWARDED + delay)
+                }
+                _ => *span,
+            })
             .collect()
     }
 

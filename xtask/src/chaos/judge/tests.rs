@@ -52,6 +52,7 @@ const BESIDE: [&str; 4] = [ONCE[0], "start 0 0 1 11 5", ONCE[1], "end 0 0 1 11 1
 fn a_task_has_to_end_unless_it_is_early_and_killed() {
     assert_eq!(Case::new(false, &ONCE).broken(), []);
     assert_eq!(Case::new(false, &[]).fault(Kind::Kill, 5.0, 0.0).broken(), [Rule::Lost]);
+    assert_eq!(Case::new(false, &["leased 0 0"]).broken(), []);
     assert_eq!(Case::new(false, &["left 0 0"]).broken(), [Rule::Unfinished]);
     assert_eq!(Case::new(false, &ONCE[..1]).fault(Kind::Kill, 5.0, 0.0).broken(), []);
     assert_eq!(Case::new(true, &ONCE[..1]).fault(Kind::Kill, 5.0, 0.0).broken(), [Rule::Lost]);
@@ -119,4 +120,32 @@ fn tasks_of_one_key_overlap_only_beside_a_frozen_holder() {
         .with(|plan, _| plan.calls = vec![Call { key: Some(0), ..plan.calls[0].clone() }; 2]);
     assert_eq!(case.broken(), [Rule::OverLimit]);
     assert_eq!(case.fault(Kind::Freeze, 2.0, 13.0).broken(), []);
+}
+
+#[test]
+fn a_sender_that_is_left_with_the_broker_runs_again_and_so_loses_nothing() {
+    let chain = |is_late, notes| {
+        Case::new(is_late, notes)
+            .with(|plan, _| plan.calls.push(Call { after: 0..1, ..plan.calls[0].clone() }))
+    };
+    let left = [ONCE[0], ONCE[1], "left 0 0"];
+    assert_eq!(chain(true, &ONCE).broken(), [Rule::Lost]);
+    assert_eq!(chain(true, &left).broken(), [Rule::Unfinished]);
+    assert_eq!(
+        chain(false, &left).fault(Kind::Rollback, 0.0, 2.0).broken(),
+        [Rule::Unfinished, Rule::EarlyTwice]
+    );
+}
+
+#[test]
+fn a_loss_excuses_only_one_of_its_kind() {
+    let symptom = |is_late, notes| {
+        let Case { deployment, history } =
+            &Case::new(is_late, notes).with(|plan, _| plan.calls[0].retries = 1);
+        let judge = Judge { deployment, history };
+        judge.symptom(&judge.violations()[0]).to_string()
+    };
+    assert_eq!(symptom(false, &[]), "a task is lost (early, from the client)");
+    assert_eq!(symptom(false, &ONCE), "a task is lost (early, from a task)");
+    assert_eq!(symptom(true, &ONCE), "a task is lost (late, from a task)");
 }
