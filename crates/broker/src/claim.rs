@@ -12,23 +12,35 @@ pub struct Claim {
     created: Instant,
     /// In milliseconds since `created`.
     until: AtomicU64,
+    /// The last tag that it does not cover.
+    forfeited: AtomicU64,
 }
 
 impl Default for Claim {
     fn default() -> Self {
-        Claim { created: Instant::now(), until: AtomicU64::new(0) }
+        Claim { created: Instant::now(), until: AtomicU64::new(0), forfeited: AtomicU64::new(0) }
     }
 }
 
 impl Claim {
     /// Lets it hold at least up to this time.
     pub fn extend(&self, until: Instant) {
-        self.until.fetch_max(self.millis(until), Ordering::Relaxed);
+        self.until.fetch_max(self.millis(until), Ordering::Release);
     }
 
     /// Whether it holds now.
     pub fn holds(&self) -> bool {
-        self.millis(Instant::now()) < self.until.load(Ordering::Relaxed)
+        self.millis(Instant::now()) < self.until.load(Ordering::Acquire)
+    }
+
+    /// Whether it holds now for the delivery with this tag.
+    pub fn covers(&self, tag: u64) -> bool {
+        self.holds() && tag > self.forfeited.load(Ordering::Relaxed)
+    }
+
+    /// Gives up the deliveries up to this tag for good.
+    pub(crate) fn forfeit(&self, tag: u64) {
+        self.forfeited.fetch_max(tag, Ordering::Relaxed);
     }
 
     fn millis(&self, at: Instant) -> u64 {

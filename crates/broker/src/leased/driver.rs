@@ -46,6 +46,7 @@ pub(super) struct Driver {
     supplied: mpsc::UnboundedReceiver<(DemandId, Vec<Leased>)>,
     /// Numbers sources and demands.
     counter: u64,
+    last_tag: u64,
     /// Whether any queue counts deliveries. The handle of the session reads it.
     pub counts_deliveries: Arc<AtomicBool>,
     pub claim: Arc<Claim>,
@@ -61,6 +62,7 @@ impl Driver {
             supplies,
             supplied,
             counter: 0,
+            last_tag: 0,
             counts_deliveries: Arc::default(),
             claim: Arc::default(),
         }
@@ -143,12 +145,19 @@ impl Driver {
     fn act(&mut self) {
         let now = Instant::now();
         self.table.sources.retain(|_, source| !source.is_finished());
-        self.table.sources.values_mut().for_each(|source| source.advance(now));
+        for source in self.table.sources.values_mut() {
+            if source.take_expiry(now) {
+                self.claim.forfeit(self.last_tag);
+                source.leases.release_undelivered(now);
+            }
+            source.advance(now);
+        }
         let counts = self.table.sources.values().any(|source| source.queue.counts_deliveries());
         self.counts_deliveries.store(counts, Ordering::Relaxed);
         let terms = self.table.sources.values().map(Source::certain_term);
         self.claim.extend(now + terms.min().unwrap_or_default());
         while let Some(delivery) = self.table.next_delivery(now) {
+            self.last_tag = delivery.tag;
             let _ = self.events.send(Event::Delivery(delivery));
         }
         for (&key, source) in &mut self.table.sources {

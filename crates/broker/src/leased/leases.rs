@@ -96,11 +96,13 @@ impl Leases {
         }
     }
 
-    /// Extends the leases of at least this age.
-    pub fn extend(&mut self, age: Duration, now: Instant) {
-        for lease in self.by_id.values_mut().filter(|lease| lease.since + age <= now) {
-            lease.since = now;
+    /// Extends the leases of at least this age. Returns when the oldest one began.
+    pub fn extend(&mut self, age: Duration, now: Instant) -> Option<Instant> {
+        let due = self.by_id.values_mut().filter(|lease| lease.since + age <= now);
+        due.map(|lease| {
             self.outbox.push(Change::Extend, lease.receipt.clone());
-        }
+            std::mem::replace(&mut lease.since, now)
+        })
+        .min()
     }
 }

@@ -33,6 +33,8 @@ pub(super) struct Source {
     pub leases: Leases,
     demands: HashMap<u64, OpenDemand>,
     next_renewal: Instant,
+    /// When the first of the leases ends that are being extended.
+    expiry: Option<Instant>,
 }
 
 struct OpenDemand {
@@ -56,6 +58,7 @@ impl Source {
             leases: Leases::default(),
             demands: HashMap::new(),
             next_renewal: now,
+            expiry: None,
         }
     }
 
@@ -123,6 +126,12 @@ impl Source {
         if self.leases.outbox.has(Change::Extend) { Duration::ZERO } else { self.limits.lease / 2 }
     }
 
+    /// Whether the extensions that have just ended came too late. Brokers accept some for a message that another consumer
+    /// has by then.
+    pub fn take_expiry(&mut self, now: Instant) -> bool {
+        !self.leases.outbox.has(Change::Extend) && self.expiry.take().is_some_and(|expiry| expiry <= now)
+    }
+
     /// When [`advance`](Self::advance) has something to do.
     pub fn deadline(&self) -> Option<Instant> {
         let reservations = self.demands.values().filter_map(|demand| demand.reserved_until);
@@ -147,7 +156,8 @@ impl Source {
                 self.leases.deleted.age();
             }
             if !self.leases.outbox.has(Change::Extend) {
-                self.leases.extend(self.limits.lease / 3, now);
+                let oldest = self.leases.extend(self.limits.lease / 3, now);
+                self.expiry = oldest.map(|since| since + self.limits.lease);
             }
         }
     }

@@ -149,6 +149,19 @@ async fn the_claim_ends_before_a_lease_whose_extension_stalls() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_freeze_beyond_the_lease_forfeits_what_was_delivered_before() {
+    for (seconds, is_covered) in [(59, true), (61, false)] {
+        let scene = Scene::new(2).await;
+        scene.supply("a1").await;
+        tokio::time::advance(Duration::from_secs(seconds)).await;
+        assert_eq!(scene.calls_within(1).await, "60s a1");
+        scene.supply("b1").await;
+        let claim = scene.session.claim().unwrap();
+        assert_eq!([claim.covers(1), claim.covers(2)], [is_covered, true]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn messages_without_a_slot_are_released_in_batches() {
     let scene = Scene::new(1).await;
     scene.supply("a1 b1 c1 d1").await;
