@@ -199,7 +199,7 @@ impl Interrupts {
             tracing::warn!("{} was at:\n  {}", info.label(), frames.join("\n  "));
         }
         if !self.kind.is_shared() {
-            delivery::end_job(state, id, token);
+            delivery::end_job(state, id, token, delivery::UNWIND_TIMEOUT);
             self.settle(state, token, Unfinished::TimedOut(limit));
         } else if let Some(held) = state.requests.get_mut(token) {
             held.timed_out = Some(Box::new(limit)); // settled by its answer, see `interrupted`

@@ -23,6 +23,8 @@ pub struct HeldRequest {
     pub request: Box<Request>,
     /// A child has started it.
     pub is_started: bool,
+    /// A cold shutdown has interrupted it, and waits whether it reaches an outcome.
+    pub is_unwinding: bool,
     /// It runs as a coroutine and was revoked with this signal.
     pub revoked_by: Option<i32>,
     /// It runs as a coroutine and was interrupted at this hard time limit, as Python shows it.
@@ -46,6 +48,7 @@ impl Requests {
         HeldRequest {
             request,
             is_started: false,
+            is_unwinding: false,
             revoked_by: None,
             timed_out: None,
             findings: Map::new(),

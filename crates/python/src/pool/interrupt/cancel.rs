@@ -10,7 +10,7 @@
 //!   │                      │                                                     │
 //!   ├─ cold shutdown ─────▶│ all tasks, again and again until all children       │
 //!   │                      │ have exited                                         │
-//!   │                      ├─ as above; threads are abandoned ──────────────────▶│
+//!   │                      ├─ as above, 3 s if early; threads are abandoned ────▶│
 //!   │                      ├─ ("exit",) ────────────────────────────────────────▶│
 //!   │                      ├─ after 5 s: SIGKILL ───────────────────────────────▶│
 //! ```
@@ -30,6 +30,8 @@ use crate::pool::unfinished::Unfinished;
 
 /// How long the children may take to exit at a cold shutdown before they are killed.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long an early task may take there to send its retry. Without an outcome, another worker fails it.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(3);
 /// How often a cold shutdown checks whether the last child has exited.
 const CHECK_INTERVAL: Duration = Duration::from_millis(5);
 
@@ -91,25 +93,38 @@ impl Cancellation {
         self.settler.cancelled_at_shutdown(rest.filter(|held| held.is_started)).await;
     }
 
-    /// Whether this answer is that of a coroutine which began while all were cancelled. It is ignored, so that
-    /// [`cancel_all`](Self::cancel_all) settles the request like the others.
+    /// Whether this answer is that of a coroutine which began while all were cancelled, or of a task that has only unwound.
+    /// It is ignored, so that [`cancel_all`](Self::cancel_all) settles the request like the others.
     pub fn ignores(&self, state: &State, answer: &Answer) -> bool {
+        if state.is_closed && state.requests.get(answer.token).is_some_and(|held| held.is_unwinding) {
+            return matches!(answer.state, AnswerState::Exit | AnswerState::Internal);
+        }
         state.is_closed && self.kind.is_cooperative() && answer.state == AnswerState::Ignore
     }
 
-    /// Interrupts the running tasks that `is_affected` is true of, and returns their requests.
+    /// Interrupts the running tasks that `is_affected` is true of, and returns the requests that need no answer.
     fn cancel_running(&self, state: &mut State, is_affected: impl Fn(&Request) -> bool) -> Vec<HeldRequest> {
         let mut cancelled = Vec::new();
         for id in state.processes.ids() {
             let mut coroutines = Vec::new();
             for token in state.processes.running(id).into_iter().map(|running| running.token) {
                 state.started(id, token, true);
-                if !state.requests.get(token).is_some_and(|held| is_affected(&held.request)) {
+                let held = state.requests.get_mut(token);
+                let Some(held) = held.filter(|held| !held.is_unwinding && is_affected(&held.request)) else {
                     continue;
-                }
+                };
+                let may_retry = !held.request.info.policy.acks_late
+                    && !self.kind.runs_in_main_process()
+                    && !self.kind.is_shared();
+                held.is_unwinding = may_retry;
                 match self.kind {
                     Kind::Prefork | Kind::Spawn | Kind::Solo => {
-                        delivery::end_job(state, id, token);
+                        delivery::end_job(
+                            state,
+                            id,
+                            token,
+                            if may_retry { RETRY_TIMEOUT } else { delivery::UNWIND_TIMEOUT },
+                        );
                         if let Some(process) = state.processes.get_mut(id) {
                             process.is_interrupted = true;
                         }
@@ -117,7 +132,9 @@ impl Cancellation {
                     Kind::Asyncio => coroutines.push(token),
                     Kind::Threads => {}
                 }
-                cancelled.extend(state.requests.remove(token));
+                if !may_retry {
+                    cancelled.extend(state.requests.remove(token));
+                }
             }
             if self.kind.is_cooperative() {
                 // The process gives back the jobs that it has not begun. One that begins at this moment is cancelled, too.

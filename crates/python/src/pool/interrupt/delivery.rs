@@ -7,7 +7,7 @@ use crate::pool::job::{ChildId, Token};
 use crate::pool::state::State;
 
 /// How long a process has to unwind its task before it is killed.
-const UNWIND_TIMEOUT: Duration = Duration::from_millis(100);
+pub const UNWIND_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// Sends a signal that the process heeds only while it runs this job. Every signal but `USR1` ends a forked process, too.
 pub fn signal(state: &mut State, id: ChildId, token: Token, signal: Signal) {
@@ -21,7 +21,7 @@ pub fn signal(state: &mut State, id: ChildId, token: Token, signal: Signal) {
 }
 
 /// Ends a job. A forked process ends with it, together with its process group, and its other jobs go to other children.
-pub fn end_job(state: &mut State, id: ChildId, token: Token) {
+pub fn end_job(state: &mut State, id: ChildId, token: Token, timeout: Duration) {
     keep_permit(state, id, token);
     state.take_back(id);
     let Some(child) = state.processes.get(id) else { return };
@@ -29,7 +29,7 @@ pub fn end_job(state: &mut State, id: ChildId, token: Token) {
         let _ = child.signal(Signal::TERM, token); // it may have ended by itself
     }
     if !child.is_main_process() {
-        state.scheduler.kill_at(id, Instant::now() + UNWIND_TIMEOUT);
+        state.scheduler.kill_at(id, Instant::now() + timeout);
     }
 }
 
