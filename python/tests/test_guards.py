@@ -59,6 +59,10 @@ class Outage(unittest.TestCase):
             self.assertRaises(ConnectionError, self.outage.insist, self.backend, call)
             self.assertEqual(call.call_count, 4)
 
+    def test_a_task_gets_the_error_of_its_own_update_state(self):
+        with mock.patch.object(outage, "MAX_WAIT", 0):
+            self.assertRaises(ConnectionError, self.store, "id", "PROGRESS")
+
     def test_held_states_are_stored_in_order_and_replace_no_final_one(self):
         self.stored["retried"], counted = "FAILURE", []
         for task_id, state in [("id", "STARTED"), ("id", "SUCCESS"), ("retried", "RETRY"), ("long", "STARTED")]:

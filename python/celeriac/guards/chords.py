@@ -86,14 +86,25 @@ def guard_redis(cls: type) -> None:
         chord, size_key = request.chord, self.get_key_for_group(request.group, ".s")
         request.chord = body = maybe_signature(chord, app=self.app)
         send = body.delay
-        # The size is deleted together with the results. While it exists, they were all there when they were read.
-        body.delay = lambda results: send(results) if self.client.get(size_key) else None
+
+        def delay(results: Any) -> None:
+            # The size is deleted together with the results. While it exists, they were all there when they were read.
+            if self.client.get(size_key):
+                send(results)
+            body.is_sent = True
+
+        body.delay = delay
         try:
             return original(self, request, state, result, *args, **kwargs)
         finally:
             del body.delay
             request.chord = chord
 
+    def chord_error_from_stack(self: Any, callback: Any, *args: Any, **kwargs: Any) -> Any:
+        """Celery fails a body that it has sent if it cannot delete the parts afterwards."""
+        return None if getattr(callback, "is_sent", False) else original_error(self, callback, *args, **kwargs)
+
+    original_error = replace(cls, chord_error_from_stack)
     original = replace(cls, on_chord_part_return)
 
 

@@ -154,6 +154,9 @@ def guard(cls: type, name: str, perform: Callable[[Any, partial[Any]], Any]) -> 
 def store_result(backend: Any, call: partial[Any]) -> Any:
     given = dict(zip(("self", "task_id", "result", "state"), call.args), **call.keywords)
     task_id, is_final = given.get("task_id"), given.get("state") in states.READY_STATES
+    if not is_final and given.get("state") not in (states.STARTED, states.RETRY):
+        # The task's own `update_state`. It may retry on the error, which is safer than a result in memory.
+        return OUTAGE.insist(backend, call)
 
     def later() -> None:
         # A retry may have ended on another worker meanwhile.
