@@ -8,7 +8,7 @@ from celery.exceptions import Ignore, Reject, Retry
 from celery.utils.serialization import get_pickled_exception
 from kombu.utils.encoding import safe_repr, safe_str
 
-from . import versions, wire
+from . import sends, versions, wire
 
 #: Longer texts are cut, so that every answer fits into a packet; what the tracer has stored is whole.
 TEXT = 28 * 1024
@@ -36,9 +36,14 @@ def answer(token, returned, value, since, rss, exit_state="exit"):
     return token, state, runtime, cut(first), cut(second), rss
 
 
+def doubt(since: int) -> tuple[bool, ...]:
+    """The end of an answer, which says that a message of the job may be lost."""
+    return (True,) if sends.last_unconfirmed > since else ()
+
+
 def sent(answer: tuple[Any, ...]) -> tuple[Any, ...]:
     """The same answer for a job whose result is not confirmed yet (`fast/deferred.py`)."""
-    return (*answer[:4], "sent", answer[5]) if answer[1] == "ok" else answer
+    return (*answer[:4], "sent", *answer[5:]) if answer[1] == "ok" else answer
 
 
 def stored(token: int) -> tuple[Any, ...]:

@@ -71,6 +71,8 @@ class Jobs:
         self.answers = deque()
         self.since = 0
         self.begun = 0
+        #: When the last job began. The time on the page moves while its limits pause.
+        self.began = 0
         self.exit_state = exit_state
         self.deferred = None
         self.growth = Growth(packets)
@@ -135,7 +137,7 @@ class Jobs:
             self.flush()
             self.since = now
         self.begun += 1
-        page[limits.SINCE] = now
+        page[limits.SINCE] = self.began = now
         page[limits.RUNNING] = token
         page[limits.BEGUN] = self.begun
 
@@ -155,6 +157,7 @@ class Jobs:
         if self.measured:
             self.growth.end(token, self.measured)
         answer = answers.answer(token, returned, value, page[limits.SINCE], self.rss(), self.exit_state)
+        answer += answers.doubt(self.began)
         self.answers.append(answers.sent(answer) if self.deferred and self.deferred.token == token else answer)
 
     def flush(self, *_):

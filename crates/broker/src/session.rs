@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 
-use crate::{Claim, Error, ExactPrefetch, Prefetch, Settlement, Subscription};
+use crate::{Claim, Delivery, Error, ExactPrefetch, Prefetch, Settlement, Subscription};
 
 /// The deliveries of a lost session that must not go back to their queues, by their tags.
 #[doc(hidden)]
@@ -13,6 +13,8 @@ use crate::{Claim, Error, ExactPrefetch, Prefetch, Settlement, Subscription};
 pub struct Unsettled {
     /// Their acknowledgements may not have reached the broker.
     pub acknowledged: Vec<u64>,
+    /// The same, but they go back if the server has been replaced: it may lack what their tasks have written.
+    pub provisional: Vec<u64>,
     /// Their tasks still run. They are in ascending order.
     pub held: Vec<u64>,
 }
@@ -115,6 +117,17 @@ pub trait Session: Send + Sync {
     fn claim(&self) -> Option<Arc<Claim>> {
         None
     }
+
+    /// Whether a restart or a failover may undo what the broker has confirmed.
+    #[doc(hidden)]
+    fn may_roll_back(&self) -> bool {
+        false
+    }
+
+    /// Takes copies of deliveries before [`hand_over`](Self::hand_over), if the session is lost and can tell later which of
+    /// them the broker has forgotten.
+    #[doc(hidden)]
+    fn keep_copies(&self, _deliveries: &mut dyn Iterator<Item = Delivery>) {}
 
     /// Has the transport's next connection keep and settle the deliveries of this lost session, if the broker allows that.
     #[doc(hidden)]

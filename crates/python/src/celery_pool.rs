@@ -171,6 +171,8 @@ impl CeleryPool {
         if let (false, None, Ok(call)) = (is_void, &revocation, &call)
             && self.main.task(token, &call.as_call()).is_ok()
         {
+            // Celery's pool does not say what a task has sent.
+            info.progress.doubt();
             return true;
         }
         let Some(mut held) = state.requests.remove(token).filter(|_| !is_void) else { return false };

@@ -48,7 +48,7 @@ use crate::session_registry::SessionRegistry;
 use crate::signals::EndReason;
 
 /// For how long after a request that Redis has answered a worker may start tasks. No version reaps an owner that soon.
-const CLAIM: Duration = Duration::from_secs(5);
+pub(crate) const CLAIM: Duration = Duration::from_secs(5);
 
 /// A connection, as its sessions and its background tasks share it.
 pub(crate) struct ConnectionState {
@@ -66,6 +66,10 @@ pub(crate) struct ConnectionState {
     /// Held while this connection settles some of them.
     pub carrying: tokio::sync::Mutex<()>,
     pub claim: Arc<Claim>,
+    /// The silence after which others may reap a worker.
+    lost_after: Duration,
+    /// For a worker, the mark of its server (`client/marks.rs`).
+    pub mark: Option<String>,
     phase: watch::Sender<Phase>,
     /// Held while this connection registers as an owner.
     registration: tokio::sync::Mutex<()>,
@@ -97,7 +101,12 @@ impl Phase {
 
 impl ConnectionState {
     /// The state of a connection that has just been opened.
-    pub fn new(endpoint: &Endpoint, client: RedisClient, runtime: &'static Handle) -> Self {
+    pub fn new(
+        endpoint: &Endpoint,
+        client: RedisClient,
+        mark: Option<String>,
+        runtime: &'static Handle,
+    ) -> Self {
         ConnectionState {
             owner: owner_name::create(client.keys.namespace.owner_prefix, endpoint.lost_after),
             client,
@@ -108,6 +117,8 @@ impl ConnectionState {
             lost_sessions: endpoint.lost_sessions.clone(),
             carrying: tokio::sync::Mutex::default(),
             claim: Arc::default(),
+            lost_after: endpoint.lost_after.unwrap_or_default(),
+            mark,
             phase: watch::Sender::new(Phase::Open),
             registration: tokio::sync::Mutex::default(),
             owner_tasks: Mutex::default(),
@@ -126,6 +137,11 @@ impl ConnectionState {
     /// Redis has found this owner registered, in answer to a request of that time.
     pub fn confirm_claim(&self, asked: Instant) {
         self.claim.extend(asked + CLAIM);
+    }
+
+    /// The same for the request after one that was slow. No task would start if Redis is always so slow.
+    pub fn confirm_claim_again(&self, asked: Instant) {
+        self.claim.extend(asked + term(asked.elapsed(), self.lost_after));
     }
 
     /// Waits until the connection ends, and returns why.
@@ -179,7 +195,7 @@ impl ConnectionState {
 
     /// Registered → Lost, because other workers have reaped this owner and requeued what it held. Returns the error.
     pub fn reaped(&self) -> Error {
-        let reason = "this connection missed its heartbeats for too long, so its messages were requeued";
+        let reason = "this connection missed its heartbeats for too long, so its messages were requeued, or Redis has lost its data";
         let error = Error::Lost(reason.to_owned());
         self.lose(error.clone());
         error
@@ -243,5 +259,23 @@ impl ConnectionState {
 
     fn stop_owner_tasks(&self) {
         lock(&self.owner_tasks).iter().for_each(JoinHandle::abort);
+    }
+}
+
+/// For how long after a request its answer confirms the claim.
+fn term(latency: Duration, lost_after: Duration) -> Duration {
+    CLAIM + latency.min((lost_after / 2).saturating_sub(CLAIM))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_slow_answer_confirms_the_claim_unless_others_may_reap_its_owner() {
+        let seconds = |(latency, lost_after)| {
+            term(Duration::from_secs(latency), Duration::from_secs(lost_after)).as_secs()
+        };
+        assert_eq!([(0, 60), (20, 60), (70, 60), (20, 1)].map(seconds), [5, 25, 30, 5]);
     }
 }

@@ -3,7 +3,7 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use celeriac_broker::AskUnsettled;
+use celeriac_broker::{AskUnsettled, Delivery};
 use celeriac_redis_client::Target;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -31,6 +31,10 @@ pub(crate) struct LostSession {
     /// What precedes the tags of its leases. There are several while it is not certain that a renaming has arrived.
     pub prefixes: Vec<String>,
     pub unsettled: AskUnsettled,
+    /// The server's mark when the session connected.
+    pub mark: Option<String>,
+    /// Those that are not compared with their leases yet (`owner/forgotten.rs`).
+    pub copies: Arc<Mutex<Vec<Arc<Delivery>>>>,
     /// The owner that has its leases now.
     pub carrier: Option<String>,
     /// Their tags, and when they were renewed.

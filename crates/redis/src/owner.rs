@@ -4,10 +4,11 @@
 //! reaps the dead owner ([`reaper`]): its messages are requeued, and the queues that go with it are deleted. Python
 //! workers send no heartbeats; their messages are requeued after the visibility timeout ([`sweeper`]). Owners of
 //! another namespace are judged by their leases ([`foreign`]). A worker that connects again keeps the leases of its
-//! running tasks ([`carried`]).
+//! running tasks ([`carried`]), and restores the countdowns that Redis has lost ([`forgotten`]).
 
 pub(crate) mod carried;
 mod foreign;
+mod forgotten;
 mod heartbeat;
 pub(crate) mod reaper;
 mod redis_lock;
@@ -19,12 +20,31 @@ use std::sync::Arc;
 use celeriac_broker::Error;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
+use tokio::time::Instant;
 
-use crate::connection_state::ConnectionState;
+use crate::connection_state::{CLAIM, ConnectionState};
 
 /// Makes a connection an owner, unless it is one.
 pub(crate) async fn register(connection: &Arc<ConnectionState>) -> Result<(), Error> {
     connection.register(start(connection)).await
+}
+
+/// Confirms the claim by the answer to a fetch. A slow answer may be outdated, so the owner asks again.
+///
+/// # Errors
+/// [`Error::Lost`], also when others have reaped the owner meanwhile.
+pub(crate) async fn confirm_fetch(connection: &ConnectionState, asked: Instant) -> Result<(), Error> {
+    connection.confirm_claim(asked);
+    if asked.elapsed() > CLAIM / 2 {
+        let asked = Instant::now();
+        match heartbeat::send(connection, false).await {
+            Ok(_) => connection.confirm_claim_again(asked),
+            Err(error @ Error::Lost(_)) => return Err(error),
+            // The fetched messages are leased, and return to their queues without a claim.
+            Err(_) => {}
+        }
+    }
+    Ok(())
 }
 
 /// Sends the first heartbeat, and starts the tasks of an owner.

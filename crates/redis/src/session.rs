@@ -19,10 +19,12 @@ mod renewal;
 mod session_leases;
 mod task;
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use async_trait::async_trait;
-use celeriac_broker::{AskUnsettled, Claim, Error, Inbox, Prefetch, Session, Settlement, Subscription};
+use celeriac_broker::{
+    AskUnsettled, Claim, Delivery, Error, Inbox, Prefetch, Session, Settlement, Subscription,
+};
 use tokio::sync::{mpsc, oneshot};
 
 use self::command::{Command, Reply};
@@ -37,6 +39,7 @@ pub(crate) struct RedisSession {
     id: u64,
     commands: mpsc::UnboundedSender<Command>,
     connection: Arc<ConnectionState>,
+    copies: Arc<Mutex<Vec<Arc<Delivery>>>>,
 }
 
 impl RedisSession {
@@ -50,7 +53,7 @@ impl RedisSession {
         let consumer = Consumer::new(connection.clone(), fanout.clone(), prefetch, sender);
         let id = consumer.id;
         connection.runtime.spawn(task::run(consumer, receiver));
-        (RedisSession { id, commands, connection: connection.clone() }, inbox)
+        (RedisSession { id, commands, connection: connection.clone(), copies: Arc::default() }, inbox)
     }
 
     /// Sends a command and waits for the answer. The command is carried out even when the caller stops waiting.
@@ -92,11 +95,24 @@ impl Session for RedisSession {
         Some(self.connection.claim.clone())
     }
 
+    fn may_roll_back(&self) -> bool {
+        true
+    }
+
+    fn keep_copies(&self, deliveries: &mut dyn Iterator<Item = Delivery>) {
+        // A live session may still requeue them.
+        if self.connection.check().is_err() {
+            lock(&self.copies).extend(deliveries.map(Arc::new));
+        }
+    }
+
     fn hand_over(&self, unsettled: AskUnsettled) {
         let prefixes = vec![format!("{}.{}.", self.connection.owner, self.id)];
         lock(&self.connection.lost_sessions).push(LostSession {
             prefixes,
             unsettled,
+            mark: self.connection.mark.clone(),
+            copies: self.copies.clone(),
             carrier: None,
             carried: None,
         });

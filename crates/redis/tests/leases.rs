@@ -401,3 +401,31 @@ async fn a_restart_erases_a_mark_although_all_keys_survive() {
     let next = after.mark().await.unwrap().unwrap();
     assert_eq!((after.has_mark(&mark).await, after.has_mark(&next).await), (Ok(false), Ok(true)));
 }
+
+#[tokio::test]
+async fn a_provisional_acknowledgement_counts_unless_redis_has_restarted() {
+    for (restarts, first) in [(false, "waiting"), (true, "ended")] {
+        let server = celeriac_testkit::Redis::start();
+        let transport = transport(&named(&server.url(0), "victim"));
+        let connection = transport.connect_for_tasks(DEADLINE).await.unwrap();
+        declare(&connection, "q").await;
+        send(&connection, "q", "ended").await;
+        send(&connection, "q", "waiting").await;
+        let (session, mut inbox) = consume(&connection, Prefetch::Session(2), &["q"]).await;
+        let [ended, _] = [next(&mut inbox).await.tag, next(&mut inbox).await.tag];
+        if restarts {
+            server.restart()
+        } else {
+            cut_off(&server, "victim")
+        }
+        connection.closed().await;
+        session.hand_over(std::sync::Arc::new(move || {
+            let mut unsettled = celeriac_broker::Unsettled::default();
+            unsettled.provisional.push(ended);
+            unsettled
+        }));
+        let connection = transport.connect_for_tasks(DEADLINE).await.unwrap();
+        let (_session, mut inbox) = consume(&connection, Prefetch::Session(1), &["q"]).await;
+        assert_eq!(body(&next(&mut inbox).await), first);
+    }
+}

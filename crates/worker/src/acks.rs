@@ -5,6 +5,7 @@
 //! remembers the last ones and recognizes a message that is delivered again although its task has run.
 
 mod change_log;
+mod doubt;
 mod handle;
 mod history;
 mod journal;
@@ -14,6 +15,7 @@ mod redelivered;
 mod session;
 mod tags;
 
+pub(crate) use self::doubt::Doubt;
 pub(crate) use self::handle::{AckHandle, Receipt};
 pub(crate) use self::history::AckHistory;
 pub(crate) use self::journal::acknowledgement_line;

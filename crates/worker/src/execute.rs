@@ -6,6 +6,7 @@
 //!                 └──────▶ outcome.rs, retry.rs  success, failure, retry: callbacks, result, settlement
 //!                             ├──▶ finisher.rs   frees the slot of a short task before its result is stored
 //!                             └──▶ tracer.rs     stores results and reports revoked tasks
+//!                                     └──▶ writer.rs, overdue.rs   wait for a store that is away, in the slot and after it
 //! ```
 //!
 //! `run_steps` in `run.rs` names the steps. Their order is the one of `celery/app/trace.py`: callbacks are sent before
@@ -22,6 +23,7 @@ mod finisher;
 mod load;
 mod native;
 mod outcome;
+mod overdue;
 mod pool;
 mod repeats;
 mod retry;
@@ -30,6 +32,7 @@ mod run_queue;
 mod threads;
 mod time_limits;
 mod tracer;
+mod writer;
 
 pub(crate) use self::autoscaler::Autoscaler;
 pub use self::backend::{Backend, Dismissal, Loss};
@@ -41,3 +44,4 @@ pub(crate) use self::threads::Threads;
 pub(crate) use self::tracer::Tracer;
 #[cfg(test)]
 pub(crate) use self::tracer::mark_revoked;
+pub(crate) use self::writer::Writer;

@@ -19,6 +19,8 @@ mod task_entry;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use celeriac_broker::Delivery;
+
 pub(crate) use self::deaths::{condemn, dead_letter_reason, with_deaths};
 pub(crate) use self::delivery::{forget_delay, read};
 pub(crate) use self::held::{HeldRequests, Listing, Recognized};
@@ -30,7 +32,7 @@ pub(crate) use self::progress::{End, Termination};
 pub use self::progress::{Progress, Stage};
 pub(crate) use self::task_entry::TaskEntries;
 pub use self::task_entry::TaskEntry;
-use crate::acks::AckHandle;
+use crate::acks::{AckHandle, Doubt};
 
 /// A task that was received and has not ended. If it is dropped before it is settled, its delivery goes back
 /// to its queue.
@@ -55,6 +57,13 @@ impl Request {
     /// Drops everything but the right to settle the delivery.
     pub(crate) fn into_ack_handle(self) -> AckHandle {
         self.ack
+    }
+
+    /// A copy of its delivery, if that has come from the broker.
+    pub(crate) fn delivery(&self) -> Option<Delivery> {
+        let Origin { exchange, routing_key, queue, redelivered } = self.info.origin.clone();
+        let (tag, message) = (self.ack.tag()?, self.info.message().into_message());
+        Some(Delivery { tag, redelivered, exchange, routing_key, queue, message })
     }
 
     /// Whether its connection is lost: the broker delivers the message again, whatever is settled here.
@@ -101,13 +110,30 @@ impl Request {
     }
 
     /// Handles further deliveries of its message: the one that has arrived, and those that may follow.
-    fn ack_others(&self) {
+    fn ack_others(&mut self) {
         if !self.info.progress.acknowledged.swap(true, Ordering::Relaxed) {
-            self.listing.acknowledged(self.is_void());
+            match self.doubt() {
+                Some(doubt) => self.ack.set_doubt(doubt),
+                None => self.listing.acknowledged(self.is_void()),
+            }
         }
         if let Some(mut ack) = self.info.redelivered.settle() {
             ack.ack();
         }
+    }
+
+    /// A task that ends after a reconnect is never doubted. Otherwise one that outlasts `consumer_timeout` would repeat for ever.
+    fn doubt(&self) -> Option<Doubt> {
+        let doubt = match self.info.progress.is_doubtful() {
+            true => Some(Doubt::Outcome),
+            false => (self.may_roll_back() && !self.is_void()).then_some(Doubt::Rollback),
+        };
+        doubt.filter(|_| self.needs_broker() && !self.listing.has_reconnected())
+    }
+
+    /// Whether its broker may lose what it has confirmed.
+    pub(crate) fn may_roll_back(&self) -> bool {
+        self.ack.may_roll_back()
     }
 
     /// Returns its delivery to the queue, or rejects it, which sends it to a dead-letter exchange if there is

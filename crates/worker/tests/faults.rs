@@ -8,7 +8,7 @@ use async_trait::async_trait;
 use celeriac_broker::{Claim, Error, Queue, Topology, Transport};
 use celeriac_protocol::{State, Value};
 use celeriac_results::ResultStore;
-use celeriac_worker::{Call, Consumer, Counters, Shutdown, Step, TaskOptions, WorkerError};
+use celeriac_worker::{Call, Consumer, Counters, Shutdown, Step, TaskError, TaskOptions, WorkerError};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -276,5 +276,23 @@ async fn a_stalled_consumer_reconnects() {
         );
         assert_eq!(log.count(&line), 1, "{log}");
     }
+    worker.end(Shutdown::Warm).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_late_task_that_fails_during_an_outage_runs_again() {
+    let (rig, runs) = (Rig::new(), Arc::new(AtomicU32::new(0)));
+    let (transport, options) =
+        (rig.transport.clone(), TaskOptions { acks_late: Some(true), ..TaskOptions::default() });
+    let rig = rig.with(task("cut_off", options, move |_, _| {
+        let halted = (runs.fetch_add(1, Ordering::Relaxed) == 0).then(|| transport.halt());
+        async move { halted.map_or(Ok(Value::Null), |()| Err(TaskError::new("OSError", "no network"))) }
+    }));
+    rig.send(RANDOM, Call::new("cut_off", Vec::new())).await;
+    let worker = rig.start();
+    assert_eq!(rig.result(RANDOM).await.state, State::Failure);
+    rig.transport.resume();
+    eventually("its success", || async { (rig.result(RANDOM).await.state == State::Success).then_some(()) })
+        .await;
     worker.end(Shutdown::Warm).await.unwrap();
 }

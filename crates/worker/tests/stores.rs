@@ -11,6 +11,7 @@ use celeriac_worker::{Call, Shutdown, TaskOptions};
 use tokio::sync::RwLock;
 use tokio::time::sleep;
 
+use crate::log::Log;
 use crate::support::{Rig, echo, failure, ints, task};
 
 /// A store that refuses some results, unless it may write them later, and some parts of chords.
@@ -65,6 +66,7 @@ impl ResultStore for Away {
     }
 
     async fn fetch(&self, id: &str) -> Result<TaskMeta, Error> {
+        let _open = self.stall.read().await;
         self.inner.fetch(id).await
     }
 
@@ -79,6 +81,7 @@ impl ResultStore for Away {
     async fn chord_part(&self, part: &ChordPart<'_>) -> Result<Option<ChordHeader>, Error> {
         self.again.lock().unwrap().push(part.again);
         self.answers(&self.parts)?;
+        let _open = self.stall.read().await;
         self.inner.chord_part(part).await
     }
 
@@ -243,4 +246,32 @@ async fn a_result_that_the_store_cannot_hold_fails_its_task() {
     assert!(kind == "EncodeError" && text.contains("it is unfit"), "{kind}: {text}");
     assert_eq!(rig.result("errback").await.result, "a".into());
     worker.end(Shutdown::Warm).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_long_outage_holds_up_neither_other_tasks_nor_a_shutdown_and_a_chord_outlasts_it() {
+    for (ignores_result, comes_back) in [(false, true), (true, true), (false, false)] {
+        let (log, mut rig) = (Log::record(), Rig::new().with(echo()));
+        (rig.settings.task_acks_late, rig.settings.concurrency) = (true, 1);
+        let store = Arc::new(Away::new(rig.store.clone()));
+        let (stall, worker) = (store.stall.write().await, rig.start_storing(store.clone()));
+        rig.store.set_chord_size("g", 1).await.unwrap();
+        let (mut part, mut other) = (Call::new("echo", ints(&[7])), Call::new("echo", Vec::new()));
+        let options = [("task_id", "body".into())].into_iter().collect();
+        part.embed.chord = Some(Signature { options, ..Signature::new("echo", Vec::new()) });
+        part.options.group_id = Some("g".to_owned());
+        (part.options.ignore_result, other.options.ignore_result) = (Some(ignores_result), Some(true));
+        rig.send("part", part).await;
+        rig.send("other", other).await;
+        sleep(Duration::from_secs(30)).await;
+        assert_eq!(worker.counters.succeeded.value(), 2);
+        if comes_back {
+            sleep(Duration::from_secs(600)).await;
+            drop(stall);
+            assert_eq!(rig.result("body").await.result, ints(&[7]).into());
+            assert_eq!(rig.store.fetch("part").await.unwrap().state.is_ready(), !ignores_result);
+        }
+        worker.end(Shutdown::Warm).await.unwrap();
+        assert_eq!(log.count("of echo[part] is lost"), if comes_back { 0 } else { 2 });
+    }
 }

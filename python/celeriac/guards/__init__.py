@@ -8,11 +8,12 @@ from typing import Any
 from celery.app import trace
 
 from .. import wire
-from . import chords, errbacks, memory, outage, repeats
+from . import chords, errbacks, memory, outage, publishing, repeats
 
 
 def install(app: Any, messenger: wire.Packets, page: Any = None) -> None:
     """Guards the backend in a process that runs tasks. With a `page`, a task's time limits pause during an outage."""
+    publishing.install()
     with suppress(Exception):  # the backend cannot be created, which the first task reports
         chords.install(app.backend)
         outage.install(app.backend, messenger, page)

@@ -14,12 +14,15 @@ from celery.app import trace
 from celery.canvas import maybe_signature
 from celery.utils.saferepr import saferepr
 
+from .. import sends
 from ..answers import StoredAsRevoked
 from .outage import OUTAGE
 from .reachability import can_be_asked
 
 #: The header of a chain's step whose predecessor may have run twice.
 AGAIN = "celeriac_again"
+#: The states that only a worker stores.
+ARRIVED = states.READY_STATES | {states.STARTED, states.RETRY}
 
 
 def is_redelivered(request: dict[str, Any]) -> bool:
@@ -67,7 +70,7 @@ def decoded(body: Any, content_type: str | None, content_encoding: str | None) -
     return body, None, None
 
 
-def success(task: Any, task_id: Any, following: Any) -> dict[str, Any]:
+def success(task: Any, task_id: Any, following: Any, needs_arrival: bool) -> dict[str, Any]:
     """The stored success of a step that has sent the following one, or nothing.
 
     Any other is that of an earlier call with this id, or the task has stored it by `update_state`.
@@ -77,6 +80,8 @@ def success(task: Any, task_id: Any, following: Any) -> dict[str, Any]:
         next_id = None if following.get("subtask_type") else following.get("options", {}).get("task_id")
         if not meta.get("children") or str(next_id or "") not in repr(meta["children"]):
             return {}
+        if needs_arrival and not (next_id and stored(task, next_id).get("status") in ARRIVED):
+            return {}
     return meta if meta.get("status") == states.SUCCESS else {}
 
 
@@ -85,7 +90,8 @@ def continue_once(name: str, task_id: Any, request: dict[str, Any], embed: dict[
     task, chain = task_of(name), embed.get("chain")
     if not (chain or AGAIN in request) or embed.get("chord") or task.ignore_result or not is_random(task_id):
         return None
-    if meta := success(task, task_id, chain[-1] if chain else None):
+    needs_arrival = bool(task.acks_late) and is_redelivered(request) and not sends.are_durable(task.app)
+    if meta := success(task, task_id, chain[-1] if chain else None, needs_arrival):
         trace.logger.info("Task %s[%s] has succeeded before, so it does not run again", name, task_id)
         return 0, saferepr(meta.get("result"), task.resultrepr_maxsize), 0.0
     if chain and (task.acks_late or AGAIN in request):
@@ -95,7 +101,7 @@ def continue_once(name: str, task_id: Any, request: dict[str, Any], embed: dict[
         def send_once(*args: Any, **options: Any) -> Any:
             if not step.subtask_type:
                 options["headers"] = {**(step.options.get("headers") or {}), AGAIN: True}
-            return None if success(task, task_id, step) else send(*args, **options)
+            return None if success(task, task_id, step, needs_arrival) else send(*args, **options)
 
         step.apply_async = send_once
     return None

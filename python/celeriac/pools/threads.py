@@ -109,7 +109,8 @@ class Threads(InMainProcess):
             returned, value = False, ExceptionInfo()
         if os.getpid() != self.pid:  # the task has forked, and the copy has returned
             os._exit(0)
-        packets: list[bytes] = answers.packets([answers.answer(token, returned, value, since, 0, "internal")])
+        answer = answers.answer(token, returned, value, since, 0, "internal") + answers.doubt(since)
+        packets: list[bytes] = answers.packets([answer])
         return packets
 
     def close(self) -> None:

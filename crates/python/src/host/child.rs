@@ -252,8 +252,8 @@ impl Child {
     /// The answers that it holds back while it runs a job, even if that job is in C code or has crashed. They may arrive
     /// as a message as well, before or after this call.
     pub fn held_answers(&self) -> Vec<Answer> {
-        match self.page.held_packet().ok().flatten().map(|packet| Message::read(&loads(&packet)?)) {
-            Some(Ok(Message::Done(answers))) => answers,
+        match self.page.held_packet().ok().flatten().map(|packet| self.read(&packet)) {
+            Some(Ok(Some(Message::Done(answers)))) => answers,
             _ => Vec::new(),
         }
     }

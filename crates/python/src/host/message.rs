@@ -109,7 +109,7 @@ impl Answer {
     }
 
     fn read(answer: &Value) -> Option<Self> {
-        let [token, state, runtime, text, second, rss] = answer.as_list()? else { return None };
+        let [token, state, runtime, text, second, rss, ..] = answer.as_list()? else { return None };
         let second = second.as_str()?;
         let state = match state.as_str()? {
             "ok" => AnswerState::Ok,

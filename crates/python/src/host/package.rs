@@ -25,6 +25,7 @@ macro_rules! files {
 const FILES: &[(&str, &[u8])] = files! {
     "__init__.py" "__main__.py" "amqp_fields.py" "answers.py" "application.py" "bootstrap.py" "carried.py" "child.py" "limits.py"
     "logs.py" "lost.py" "notes.py" "options.py" "plain.py" "process.py" "request.py" "serializer.py" "spawn.py" "statedb.py"
+    "sends.py"
     "growth.py" "live_stacks.py" "module_path.py" "own_settings.py" "receivers.py" "stacks.py" "verdict.py" "versions.py" "wire.py"
     "beat/__init__.py" "beat/command.py" "beat/embedded.py" "beat/entries.py" "beat/leased.py"
     "beat/producer.py" "beat/schedule_file.py" "beat/service.py" "beat/shared.py" "beat/start.py"
@@ -35,7 +36,7 @@ const FILES: &[(&str, &[u8])] = files! {
     "fast/amqp_properties.py" "fast/redis_script.py" "fast/reprs.py" "fast/deferred.py"
     "fast/redis_pipeline.py" "fast/sentry.py"
     "guards/__init__.py" "guards/chords.py" "guards/errbacks.py" "guards/held.py" "guards/memory.py" "guards/outage.py"
-    "guards/reachability.py" "guards/repeats.py"
+    "guards/publishing.py" "guards/reachability.py" "guards/repeats.py"
     "main/__init__.py" "main/loop.py" "main/process_signals.py" "main/requests.py"
     "main/state.py" "main/worker.py"
     "messenger/__init__.py" "messenger/calls.py" "messenger/link.py" "messenger/program.py"

@@ -124,6 +124,9 @@ impl ChildTracker {
         if let Some(bytes) = state.processes.get(id).and_then(|child| child.reported().take_growth(token)) {
             held.findings.insert("growth", bytes);
         }
+        if state.processes.get(id).is_some_and(|child| child.reported().doubtful.remove(&token)) {
+            held.request.info.progress.doubt();
+        }
         match answer.is_unconfirmed() {
             true => state.unconfirmed.insert(id, held, answer),
             false => self.settle(held, answer),

@@ -7,6 +7,7 @@ use std::time::Duration;
 use celeriac_broker::{Error, Unsettled};
 use tokio::time::Instant;
 
+use super::forgotten;
 use crate::connection_state::ConnectionState;
 use crate::endpoint::LostSession;
 use crate::leases;
@@ -41,13 +42,19 @@ pub(crate) async fn give_up(connection: &ConnectionState) -> Result<(), Error> {
 async fn settle_all(connection: &ConnectionState, is_closing: bool) -> Result<(), Error> {
     let _only_one = connection.carrying.lock().await;
     for session in adopt(connection) {
-        let Unsettled { acknowledged, mut held, .. } = (session.unsettled)();
+        forgotten::restore(connection, &session).await?;
+        let Unsettled { mut acknowledged, provisional, mut held, .. } = (session.unsettled)();
         if is_closing {
             held.clear();
         }
         let pause = RENEWAL.min(connection.client.keys.options.visibility_timeout / 4);
         if session.carried.as_ref().is_some_and(|(tags, at)| *tags == held && at.elapsed() < pause) {
             continue;
+        }
+        if let Some(mark) = session.mark.as_ref().filter(|_| !provisional.is_empty())
+            && connection.client.has_mark(mark).await?
+        {
+            acknowledged.extend(provisional);
         }
         update(connection, &session, &acknowledged, &held).await?;
         let mut sessions = lock(&connection.lost_sessions);

@@ -15,6 +15,7 @@ use crate::error::is_temporary;
 use crate::leases::format::json_string;
 use crate::leases::{self, MAX_ENDED};
 use crate::options::Order;
+use crate::owner;
 use crate::reply::{array, number};
 
 /// Takes, renews and ends leases. A delivery's tag is the last part of its lease's tag.
@@ -100,7 +101,7 @@ impl SessionLeases {
         }
         // Only a fetch checks that the owner is registered.
         if !queues.is_empty() {
-            self.connection.confirm_claim(asked);
+            owner::confirm_fetch(&self.connection, asked).await?;
         }
         Batch::read(answer).ok_or_else(|| Error::Lost("unexpected reply from Redis".to_owned()))
     }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use super::doubt::Doubt;
 use super::session::SessionAcks;
 use super::tags::DeliveryTags;
 
@@ -28,13 +29,14 @@ struct Tagged {
     tag: u64,
     /// Whether it is acknowledged, and counts as running.
     is_done: bool,
+    doubt: Option<Doubt>,
 }
 
 impl SessionAcks {
     /// Registers a delivery, and returns its handle.
     pub(crate) fn deliver(self: &Arc<Self>, tag: u64) -> AckHandle {
         self.tags().deliver(tag);
-        AckHandle(Kind::Session(Tagged { acks: Some(self.clone()), tag, is_done: false }))
+        AckHandle(Kind::Session(Tagged { acks: Some(self.clone()), tag, is_done: false, doubt: None }))
     }
 }
 
@@ -45,6 +47,10 @@ impl AckHandle {
 
     pub(crate) fn is_from_broker(&self) -> bool {
         matches!(self.0, Kind::Session(_))
+    }
+
+    pub(crate) fn tag(&self) -> Option<u64> {
+        if let Kind::Session(tagged) = &self.0 { Some(tagged.tag) } else { None }
     }
 
     /// See [`Receipt::keep`].
@@ -63,8 +69,20 @@ impl AckHandle {
     /// Whether the message is this worker's for certain.
     pub(crate) fn is_claimed(&self) -> bool {
         let has_lapsed =
-            matches!(&self.0, Kind::Session(Tagged { acks: Some(acks), .. }) if acks.has_lapsed());
+            matches!(&self.0, Kind::Session(Tagged { acks: Some(acks), tag, .. }) if acks.has_lapsed(*tag));
         !has_lapsed && !self.is_void()
+    }
+
+    /// Whether its broker may lose what it has confirmed.
+    pub(crate) fn may_roll_back(&self) -> bool {
+        matches!(&self.0, Kind::Session(Tagged { acks: Some(acks), .. }) if acks.may_roll_back())
+    }
+
+    /// Qualifies the acknowledgement that follows.
+    pub(crate) fn set_doubt(&mut self, doubt: Doubt) {
+        if let Kind::Session(tagged) = &mut self.0 {
+            tagged.doubt = Some(doubt);
+        }
     }
 
     /// Acknowledges the delivery.
@@ -95,12 +113,13 @@ impl AckHandle {
 
 impl Tagged {
     fn ack(&mut self) {
+        let doubt = self.doubt;
         let Some(acks) = self.acks.as_ref().filter(|acks| acks.counts_running()) else {
-            return self.settle(|tags, tag| tags.ack(tag));
+            return self.settle(|tags, tag| tags.ack(tag, doubt));
         };
         if !std::mem::replace(&mut self.is_done, true) {
             acks.with_tags(|tags| {
-                tags.ack(self.tag);
+                tags.ack(self.tag, doubt);
                 tags.running += 1;
             });
         }

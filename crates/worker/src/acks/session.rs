@@ -30,6 +30,7 @@ pub(crate) struct SessionAcks {
     /// The session is lost: the broker delivers every message again.
     void: AtomicBool,
     claim: OnceLock<Arc<Claim>>,
+    may_roll_back: AtomicBool,
 }
 
 #[derive(Clone)]
@@ -51,6 +52,7 @@ impl SessionAcks {
             slots,
             void: AtomicBool::new(false),
             claim: OnceLock::new(),
+            may_roll_back: AtomicBool::new(false),
         })
     }
 
@@ -68,9 +70,19 @@ impl SessionAcks {
         self.void.load(Ordering::Relaxed)
     }
 
-    /// Whether the broker may have given the deliveries to others, although no loss is reported yet.
-    pub(super) fn has_lapsed(&self) -> bool {
-        self.claim.get().is_some_and(|claim| !claim.holds())
+    /// Whether the broker may have given a delivery to others, although no loss is reported yet.
+    pub(super) fn has_lapsed(&self, tag: u64) -> bool {
+        self.claim.get().is_some_and(|claim| !claim.covers(tag))
+    }
+
+    /// Whether the broker has confirmed the session's claim recently.
+    pub(crate) fn has_claim(&self) -> bool {
+        self.claim.get().is_none_or(|claim| claim.holds())
+    }
+
+    /// See [`Session::may_roll_back`].
+    pub(super) fn may_roll_back(&self) -> bool {
+        self.may_roll_back.load(Ordering::Relaxed)
     }
 
     /// Hands the deliveries of a lost session to its transport, which settles them as their tasks end.
@@ -145,6 +157,7 @@ impl SessionAcks {
     /// # Errors
     /// When the session is lost.
     pub(crate) async fn begin(&self, session: &dyn Session) -> Result<(), Error> {
+        self.may_roll_back.store(session.may_roll_back(), Ordering::Relaxed);
         if let Some(claim) = session.claim() {
             self.claim.get_or_init(|| claim);
         }

@@ -1,8 +1,10 @@
 //! Decides which deliveries can be settled now, with as few frames as possible.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use celeriac_broker::{Settlement, Unsettled};
+
+use super::doubt::Doubt;
 
 /// The deliveries of one session by tag. A pure state machine.
 ///
@@ -17,9 +19,9 @@ pub(super) struct DeliveryTags {
     /// Delivered tags that nobody has settled yet.
     held: BTreeSet<u64>,
     /// Tags to acknowledge with the next flush.
-    done: BTreeSet<u64>,
+    done: BTreeMap<u64, Option<Doubt>>,
     /// The acknowledged tags of the last flush.
-    flushed: Vec<u64>,
+    flushed: Vec<(u64, Option<Doubt>)>,
     /// Rejections and requeues for the next flush.
     refused: Vec<Settlement>,
     /// The number of tasks that are acknowledged and have not ended, if they are counted.
@@ -45,9 +47,9 @@ impl DeliveryTags {
         }
     }
 
-    pub(super) fn ack(&mut self, tag: u64) {
+    pub(super) fn ack(&mut self, tag: u64, doubt: Option<Doubt>) {
         if self.held.remove(&tag) {
-            self.done.insert(tag);
+            self.done.insert(tag, doubt);
         }
     }
 
@@ -81,15 +83,14 @@ impl DeliveryTags {
         let mut settlements = std::mem::take(&mut self.refused);
         let limit = self.held.first().map_or(self.seen_below, |held| self.seen_below.min(*held));
         let later = self.done.split_off(&limit);
-        settlements.extend(self.done.last().map(|last| Settlement::AckThrough(*last)));
+        settlements.extend(self.done.keys().next_back().map(|last| Settlement::AckThrough(*last)));
         self.flushed.clear();
-        self.flushed.extend(&self.done);
+        self.flushed.extend(std::mem::take(&mut self.done));
         if later.len() < scattered {
             self.done = later;
         } else {
-            settlements.extend(later.iter().map(|tag| Settlement::Ack(*tag)));
+            settlements.extend(later.keys().map(|tag| Settlement::Ack(*tag)));
             self.flushed.extend(later);
-            self.done.clear();
         }
         settlements
     }
@@ -97,7 +98,13 @@ impl DeliveryTags {
     /// The held tags, and the acknowledged ones of the last flush and since then.
     pub(super) fn unsettled(&self) -> Unsettled {
         let mut unsettled = Unsettled::default();
-        unsettled.acknowledged.extend(self.flushed.iter().chain(&self.done));
+        for (tag, doubt) in self.flushed.iter().copied().chain(self.done.clone()) {
+            match doubt {
+                None => unsettled.acknowledged.push(tag),
+                Some(Doubt::Rollback) => unsettled.provisional.push(tag),
+                Some(Doubt::Outcome) => {}
+            }
+        }
         unsettled.held.extend(&self.held);
         unsettled
     }
@@ -116,19 +123,19 @@ mod tests {
     #[test]
     fn only_acknowledged_tags_since_the_flush_before_the_last_are_unconfirmed() {
         let mut tags = tags(&[1, 2, 3, 4, 5, 6]);
-        tags.ack(1);
+        tags.ack(1, None);
         tags.flush(0);
         tags.refuse(2, true);
-        [3, 5].iter().for_each(|tag| tags.ack(*tag));
+        [3, 5].iter().for_each(|tag| tags.ack(*tag, None));
         tags.flush(0);
-        tags.ack(6);
+        tags.ack(6, None);
         assert_eq!((tags.unsettled().acknowledged, tags.unsettled().held), (vec![3, 5, 6], vec![4]));
     }
 
     #[test]
     fn consecutive_acknowledgements_are_one_settlement() {
         let mut tags = tags(&[1, 2, 3, 4]);
-        [2, 1, 3].iter().for_each(|tag| tags.ack(*tag));
+        [2, 1, 3].iter().for_each(|tag| tags.ack(*tag, None));
         assert_eq!(tags.flush(0), [Settlement::AckThrough(3)]);
         assert_eq!(tags.flush(0), []);
     }
@@ -136,32 +143,32 @@ mod tests {
     #[test]
     fn nothing_is_acknowledged_past_a_held_delivery() {
         let mut tags = tags(&[1, 2, 3, 4]);
-        [1, 3, 4].iter().for_each(|tag| tags.ack(*tag));
+        [1, 3, 4].iter().for_each(|tag| tags.ack(*tag, None));
         assert_eq!(tags.flush(0), [Settlement::AckThrough(1), Settlement::Ack(3), Settlement::Ack(4)]);
-        tags.ack(2);
+        tags.ack(2, None);
         assert_eq!(tags.flush(0), [Settlement::AckThrough(2)]);
     }
 
     #[test]
     fn nothing_is_acknowledged_past_a_missing_delivery() {
         let mut tags = tags(&[1, 3]);
-        [1, 3].iter().for_each(|tag| tags.ack(*tag));
+        [1, 3].iter().for_each(|tag| tags.ack(*tag, None));
         assert_eq!(tags.flush(0), [Settlement::AckThrough(1), Settlement::Ack(3)]);
         tags.deliver(2);
         tags.deliver(4);
-        tags.ack(4);
+        tags.ack(4, None);
         assert_eq!(tags.flush(0), [Settlement::Ack(4)]);
-        tags.ack(2);
+        tags.ack(2, None);
         assert_eq!(tags.flush(0), [Settlement::AckThrough(2)]);
     }
 
     #[test]
     fn few_scattered_acknowledgements_wait_for_the_gap_to_close() {
         let mut tags = tags(&[1, 2, 3, 4]);
-        [3, 4].iter().for_each(|tag| tags.ack(*tag));
+        [3, 4].iter().for_each(|tag| tags.ack(*tag, None));
         assert_eq!(tags.flush(3), []);
         assert_eq!(tags.pending(), 2);
-        [1, 2].iter().for_each(|tag| tags.ack(*tag));
+        [1, 2].iter().for_each(|tag| tags.ack(*tag, None));
         assert_eq!(tags.flush(3), [Settlement::AckThrough(4)]);
         assert_eq!(tags.pending(), 0);
     }
@@ -171,8 +178,8 @@ mod tests {
         let mut tags = tags(&[1, 2, 3]);
         tags.refuse(2, true);
         tags.refuse(3, false);
-        tags.ack(1);
-        tags.ack(2);
+        tags.ack(1, None);
+        tags.ack(2, None);
         let expected = [Settlement::Requeue(2), Settlement::Reject(3), Settlement::AckThrough(1)];
         assert_eq!(tags.flush(0), expected);
     }

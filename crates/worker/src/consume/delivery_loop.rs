@@ -34,6 +34,8 @@ const BATCH: usize = 256;
 const WAKE: Duration = Duration::from_millis(5);
 /// The longest wait for an ETA before the wall clock is read again: it may be set.
 const CLOCK_CHECK: Duration = Duration::from_secs(60);
+/// How often a task that is due looks whether the broker answers again.
+const CLAIM_CHECK: Duration = Duration::from_millis(100);
 /// The time between two uses of queues that may have no consumer.
 const KEEP_ALIVE: Duration = Duration::from_secs(10);
 
@@ -146,6 +148,7 @@ impl DeliveryLoop {
             self.parts.receiver.reap();
             if let Err(error) = outcome {
                 self.sessions.void();
+                self.session.keep_copies(&mut self.eta.copies());
                 self.parts.reporter.report(error);
                 return;
             }
@@ -172,14 +175,16 @@ impl DeliveryLoop {
             self.parts.submitter.discard_waiting();
             admission.end(&mut self.parts.receiver, &self.parts.submitter).await;
         }
+        self.session.keep_copies(&mut self.eta.copies());
         self.give_back();
         self.parts.receiver.finish().await;
     }
 
     /// Waits until a task can start, by its ETA or its limits, or the prefetch limit may change.
     async fn next_due(&self) {
+        let least = if self.acks.has_claim() { Duration::ZERO } else { CLAIM_CHECK };
         let wait = |due: DateTime<Utc>| {
-            (due - self.parts.receiver.now()).to_std().unwrap_or_default().min(CLOCK_CHECK)
+            (due - self.parts.receiver.now()).to_std().unwrap_or_default().clamp(least, CLOCK_CHECK)
         };
         let eta = self.eta.next_due().map(|due| Instant::now() + wait(due));
         let update = self.window.next_update();
@@ -194,7 +199,10 @@ impl DeliveryLoop {
     /// Submits the tasks that are due, and adapts the prefetch limit to the held tasks. Tasks that wait for
     /// their rate limit count for it, as in Celery: a worker must not collect them.
     async fn adapt(&mut self) -> Result<(), Error> {
-        while let Some(request) = self.eta.pop_due(self.parts.receiver.now()) {
+        // Without a claim they would be dropped, and the broker may come back without them.
+        while self.acks.has_claim()
+            && let Some(request) = self.eta.pop_due(self.parts.receiver.now())
+        {
             request.info.progress.set_stage(Stage::Reserved);
             let is_limited = is_limited(&request.info.task, &self.parts.consumer.settings);
             self.submit(request, is_limited, true).await;

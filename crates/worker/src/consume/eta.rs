@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use celeriac_broker::Delivery;
 use chrono::{DateTime, Utc};
 
 use super::schedule::Schedule;
@@ -74,6 +75,11 @@ impl EtaTasks {
             in_memory -= 1;
         }
         had_none && self.parked.len() > 0
+    }
+
+    /// The deliveries of the tasks in memory.
+    pub(super) fn copies(&self) -> impl Iterator<Item = Delivery> {
+        self.requests.iter().filter_map(|request| request.delivery())
     }
 
     /// The changes since the last call.

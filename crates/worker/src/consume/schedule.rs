@@ -25,6 +25,10 @@ impl<T> Schedule<T> {
         self.next += 1;
     }
 
+    pub(super) fn iter(&self) -> impl Iterator<Item = &T> {
+        self.items.values()
+    }
+
     /// When the next item is due.
     pub(super) fn next_due(&self) -> Option<DateTime<Utc>> {
         self.items.first_key_value().map(|((due, _), _)| *due)

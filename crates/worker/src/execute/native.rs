@@ -131,6 +131,7 @@ impl Executor for NativeExecutor {
             let _ = runner.await;
         }
         self.discard_waiting();
+        self.tracer.writer.finish().await;
     }
 
     /// Does nothing: native tasks have no processes to restart and no modules to reload.

@@ -69,7 +69,7 @@ impl Running {
         let runtime = self.started.elapsed();
         self.info.record_runtime(runtime.as_secs_f64());
         if self.may_be_repeated() {
-            repeats::continue_once(tracer, &self.info, &mut self.embed).await;
+            repeats::continue_once(tracer, &self.request, &mut self.embed).await;
         }
         let mut embed = std::mem::take(&mut self.embed);
         let followed = after_success(&tracer.chords.sender(self.headers()), &mut embed, &value).await;
@@ -106,7 +106,7 @@ impl Running {
         }
         // Boxed, so that the futures of all other tasks stay small.
         if let Some(meta) = part
-            && !Box::pin(tracer.chords.end_task(ended(&self.info), self.embed.chord.take(), &meta)).await
+            && !Box::pin(tracer.writer.end_part(ended(&self.info), self.embed.chord.take(), &meta)).await
         {
             return self.reject(tracer, true);
         }
@@ -189,8 +189,8 @@ impl Running {
         }
         let Embed { errbacks, chain, chord, .. } = std::mem::take(&mut self.embed);
         let ended = ended(&self.info);
-        self.undone = !(tracer.chords.end_task(ended, chord, &meta).await
-            && tracer.chords.abandon(ended, chain, &meta).await);
+        self.undone = !(tracer.writer.end_part(ended, chord, &meta).await
+            && tracer.writer.abandon(ended, chain, &meta).await);
         if self.undone {
             return event;
         }

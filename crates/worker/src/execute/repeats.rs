@@ -5,13 +5,15 @@
 //! A chain's step sends the next one and then stores its result. If it is delivered again after that, it would start the
 //! rest of the chain a second time. So it is skipped if its result is stored. Without a result, it may still have sent the
 //! next step. It then marks the one that it sends, and a marked step stops as soon as its twin has succeeded.
+//!
+//! A broker may lose the next step together with the acknowledgement. There, a late step also needs a state of the next one.
 
 use std::time::Duration;
 
 use celeriac_protocol::{Embed, Map, State, TaskMeta, Value, repr};
 
 use super::tracer::Tracer;
-use crate::request::RequestInfo;
+use crate::request::{Request, RequestInfo};
 
 /// The header of a chain's step whose predecessor may have run twice.
 const AGAIN: &str = "celeriac_again";
@@ -22,7 +24,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 pub(super) async fn is_revoked(tracer: &Tracer, info: &RequestInfo) -> bool {
     info.headers.eta.is_some()
         && (info.origin.redelivered || info.key.is_some())
-        && stored(tracer, info).await.is_some_and(|meta| {
+        && stored(tracer, &info.headers.id).await.is_some_and(|meta| {
             meta.state == State::Revoked && meta.exception().is_none_or(|reason| reason.text() != "expired")
         })
 }
@@ -36,10 +38,15 @@ pub(super) fn may_be_repeated(info: &RequestInfo, embed: &Embed) -> bool {
 }
 
 /// A success that has not sent the next step is that of an earlier call with this id.
-pub(super) async fn has_succeeded(tracer: &Tracer, info: &RequestInfo, embed: &Embed) -> bool {
+pub(super) async fn has_succeeded(tracer: &Tracer, request: &Request, embed: &Embed) -> bool {
+    let info = &request.info;
     let next = embed.chain.last().filter(|next| next.subtask_type.is_none());
     let next = next.and_then(|next| next.options.get("task_id")?.as_str());
-    stored(tracer, info).await.is_some_and(|TaskMeta { state, children, .. }| {
+    let needs_arrival = info.policy.acks_late && info.origin.redelivered && request.may_roll_back();
+    if needs_arrival && !embed.chain.is_empty() && !has_arrived(tracer, next).await {
+        return false;
+    }
+    stored(tracer, &info.headers.id).await.is_some_and(|TaskMeta { state, children, .. }| {
         let has_sent =
             !children.is_empty() && repr::value(&children.into()).contains(next.unwrap_or_default());
         state == State::Success && (has_sent || embed.chain.is_empty())
@@ -47,11 +54,12 @@ pub(super) async fn has_succeeded(tracer: &Tracer, info: &RequestInfo, embed: &E
 }
 
 /// Marks the next step of a task that [may be repeated](may_be_repeated), or drops it if the twin has sent it.
-pub(super) async fn continue_once(tracer: &Tracer, info: &RequestInfo, embed: &mut Embed) {
+pub(super) async fn continue_once(tracer: &Tracer, request: &Request, embed: &mut Embed) {
+    let info = &request.info;
     if embed.chain.is_empty() || !(info.policy.acks_late || is_marked(info)) {
         return;
     }
-    if has_succeeded(tracer, info, embed).await {
+    if has_succeeded(tracer, request, embed).await {
         embed.chain.clear();
     } else if let Some(next) = embed.chain.last_mut().filter(|next| next.subtask_type.is_none()) {
         let mut headers = match next.options.remove("headers") {
@@ -63,11 +71,18 @@ pub(super) async fn continue_once(tracer: &Tracer, info: &RequestInfo, embed: &m
     }
 }
 
+/// Whether a worker has stored a state of this task.
+async fn has_arrived(tracer: &Tracer, id: Option<&str>) -> bool {
+    let Some(id) = id else { return false };
+    let state = stored(tracer, id).await.map(|meta| meta.state);
+    state.is_some_and(|state| state.is_ready() || matches!(state, State::Started | State::Retry))
+}
+
 fn is_marked(info: &RequestInfo) -> bool {
     info.headers.other.get(AGAIN).is_some()
 }
 
-async fn stored(tracer: &Tracer, info: &RequestInfo) -> Option<TaskMeta> {
+async fn stored(tracer: &Tracer, id: &str) -> Option<TaskMeta> {
     // Boxed, so that the futures of all other tasks stay small.
-    Box::pin(tokio::time::timeout(TIMEOUT, tracer.stored(&info.headers.id))).await.ok()?.ok()?
+    Box::pin(tokio::time::timeout(TIMEOUT, tracer.stored(id))).await.ok()?.ok()?
 }

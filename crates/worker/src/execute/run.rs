@@ -45,7 +45,7 @@ async fn run_steps(span: OptionalSpan, tracer: &Tracer, finisher: &Finisher, req
         Ok(code) => running.add_middleware(code),
         Err(error) => return running.reject_arguments(tracer, error).await,
     };
-    if running.may_be_repeated() && repeats::has_succeeded(tracer, &running.info, &running.embed).await {
+    if running.may_be_repeated() && repeats::has_succeeded(tracer, &running.request, &running.embed).await {
         return running.skip();
     }
     // Blocking code runs at once, and its first state must follow `STARTED`.

@@ -1,8 +1,6 @@
 //! Stores results, and reports tasks that were revoked or cancelled.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
 use async_trait::async_trait;
 use celeriac_protocol::codec::Accept;
@@ -10,11 +8,11 @@ use celeriac_protocol::result::{Exception, Extended};
 use celeriac_protocol::{
     Body, EncodedBody, Map, Signature, State, TaskHeaders, TaskMessage, TaskMeta, Value, repr, time,
 };
-use celeriac_results::{Error, InOutage, Report, ResultStore, Retry};
+use celeriac_results::{Error, Report, ResultStore};
 use chrono::Utc;
-use tokio::time::timeout;
 
 use super::backend::{Backend, Dismissal, Loss};
+use super::writer::Writer;
 use crate::failed::Failed;
 use crate::observe::counters::Counters;
 use crate::observe::events::Dispatcher;
@@ -24,9 +22,6 @@ use crate::request::revokes::{Revocation, Revokes};
 use crate::request::{Origin, Request, RequestInfo, log_unregistered, reply_to};
 use crate::task::Environment;
 
-/// How long a task keeps its slot for a store that is away. Celery's retries on Redis take 20 s.
-const MAX_WAIT: Duration = Duration::from_secs(25);
-
 /// The services that native tasks need around their code (`celery/app/trace.py`, `build_tracer`).
 pub(crate) struct Tracer {
     pub(crate) hostname: Arc<str>,
@@ -34,9 +29,7 @@ pub(crate) struct Tracer {
     pub(crate) pid: u32,
     pub(crate) accept: Accept,
     pub(crate) result_extended: bool,
-    pub(crate) retry: Retry,
-    /// Whether the last attempt to store a result has found the store unavailable, and is repeated.
-    pub(crate) retrying: AtomicBool,
+    pub(crate) writer: Writer,
     pub(crate) store: Arc<dyn ResultStore>,
     pub(crate) chords: Chords,
     pub(crate) producer: Arc<Producer>,
@@ -75,12 +68,12 @@ impl Tracer {
     /// Passes the end of a task that has no outcome of its own to its chord and to the rest of its chain.
     async fn end_workflow(&self, ended: Ended<'_>, body: &EncodedBody, meta: &TaskMeta) {
         if let Ok(body) = body.decode(&self.accept) {
-            self.chords.end_task(ended, body.embed.chord, meta).await;
+            self.writer.end_part(ended, body.embed.chord, meta).await;
             // An earlier delivery that has succeeded has sent the next step.
             let has_succeeded =
                 async || self.store.fetch(&meta.id).await.is_ok_and(|meta| meta.state == State::Success);
             if !(body.embed.chain.is_empty() || ended.again && has_succeeded().await) {
-                self.chords.abandon(ended, body.embed.chain, meta).await;
+                self.writer.abandon(ended, body.embed.chain, meta).await;
             }
         }
     }
@@ -139,40 +132,9 @@ impl Tracer {
             meta.other = headers.stamps.clone();
             meta.other.insert("stamped_headers", stamped_headers(headers));
         }
-        let error = self.write(&meta, report).await.err()?;
+        let error = self.writer.write(&meta, report).await.err()?;
         tracing::error!("Cannot store the result of {}[{}]: {error}", headers.task, headers.id);
         Some(error)
-    }
-
-    async fn write(&self, meta: &TaskMeta, mut report: Report<'_>) -> Result<(), Error> {
-        let limit = if self.retry.always { Duration::MAX } else { MAX_WAIT };
-        if let Ok(stored) = timeout(limit, self.wait_for_store(meta, report)).await {
-            return stored;
-        }
-        self.retrying.store(false, Ordering::Relaxed);
-        report.in_outage = InOutage::IsHeldInMemory;
-        // An error would have a task run again that has ended.
-        if !matches!(timeout(MAX_WAIT / 5, self.store.report(meta, report)).await, Ok(Ok(()))) {
-            let (task, id) = (&report.headers.task, &meta.id);
-            tracing::error!("The result of {task}[{id}] is lost: the result store is unreachable");
-        }
-        Ok(())
-    }
-
-    async fn wait_for_store(&self, meta: &TaskMeta, report: Report<'_>) -> Result<(), Error> {
-        if report.in_outage != InOutage::Fails {
-            return self.store.report(meta, report).await;
-        }
-        let attempt = || async {
-            let stored = self.store.report(meta, report).await;
-            if stored.as_ref().is_err_and(Error::is_recoverable) {
-                self.retrying.store(true, Ordering::Relaxed);
-            }
-            stored
-        };
-        let stored = self.retry.insist(&meta.id, attempt).await;
-        self.retrying.store(false, Ordering::Relaxed);
-        stored
     }
 
     /// The stored state of a task; `None` if the store cannot say.
@@ -308,7 +270,7 @@ impl Backend for Tracer {
     }
 
     fn has_outage(&self) -> bool {
-        self.retrying.load(Ordering::Relaxed) || self.store.is_behind()
+        self.writer.has_outage()
     }
 }
 

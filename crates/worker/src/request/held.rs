@@ -153,6 +153,12 @@ impl Listing {
         self.requests.returned.add(&self.info.headers);
     }
 
+    /// Whether the worker has connected again since the first delivery of an unsettled request.
+    pub(super) fn has_reconnected(&self) -> bool {
+        let redelivered = &self.info.redelivered;
+        redelivered.is_held() || !redelivered.is_open_on(self.requests.acknowledged.connection())
+    }
+
     /// Adds its message to the history of acknowledgements; `is_lost` says that its connection is lost.
     pub(crate) fn acknowledged(&self, is_lost: bool) {
         let Some(key) = self.info.key else { return };

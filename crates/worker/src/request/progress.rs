@@ -28,16 +28,18 @@ pub struct Progress {
     /// The seconds that its process has measured, as the bits of a float; zero if it has not.
     runtime: AtomicU32,
     pub(crate) acknowledged: AtomicBool,
-    /// [`ABANDONED`], [`RETRIED`], or 0 for any other.
+    /// [`ABANDONED`], [`RETRIED`], [`SUCCEEDED`], or 0 for any other.
     outcome: AtomicU8,
     /// Whether it was acknowledged late, and after its connection was lost.
     has_lost_ack: AtomicBool,
+    is_doubtful: AtomicBool,
     is_dropped: AtomicBool,
     is_recorded: AtomicBool,
 }
 
 const ABANDONED: u8 = 1;
 const RETRIED: u8 = 2;
+const SUCCEEDED: u8 = 3;
 
 /// How a worker's part in a request has ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -110,9 +112,27 @@ impl Progress {
     pub(super) fn conclude(&self, state: TaskState) {
         let outcome = match state {
             TaskState::Retried => RETRIED,
+            TaskState::Succeeded => SUCCEEDED,
             _ => 0,
         };
         self.outcome.store(outcome, Ordering::Relaxed);
+        if matches!(state, TaskState::Failed) {
+            self.doubt();
+        }
+    }
+
+    /// Says that a fault of the broker may have spoiled this run (`acks/doubt.rs`).
+    #[doc(hidden)]
+    pub fn doubt(&self) {
+        self.is_doubtful.store(true, Ordering::Relaxed);
+    }
+
+    pub(super) fn is_doubtful(&self) -> bool {
+        self.is_doubtful.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn has_succeeded(&self) -> bool {
+        self.outcome.load(Ordering::Relaxed) == SUCCEEDED
     }
 
     /// Whether it has sent a retry.

@@ -16,6 +16,7 @@ use crate::broker::topology::{ClusterExchange, Codec, ControlSettings};
 use crate::cluster::traffic::ClusterTraffic;
 use crate::execute::{
     Autoscaler, ExecutorContext, ExecutorFactory, HostedExecutor, NativeExecutor, Pool, Threads, Tracer,
+    Writer,
 };
 use crate::limits::Limiter;
 use crate::observe::counters::Counters;
@@ -224,11 +225,10 @@ impl Assembly {
         let settings = &shared.settings;
         let tracer = Arc::new(Tracer {
             pid: std::process::id(),
-            retrying: Default::default(),
             hostname: settings.hostname.as_str().into(),
             accept: settings.accept.clone(),
             result_extended: settings.result_extended,
-            retry: settings.result_retry,
+            writer: Writer::new(self.chords(settings)),
             store: self.store.clone(),
             environment: Arc::new(self.registry.environment.clone()),
             chords: self.chords(settings),

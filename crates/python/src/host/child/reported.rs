@@ -1,6 +1,6 @@
 //! What a child reports besides its jobs.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 
 use celeriac_protocol::{Map, Value};
 
@@ -8,6 +8,8 @@ use crate::host::message::{parts, unsigned};
 
 /// The most jobs whose growth waits for their answers.
 const MAX_GROWN: usize = 256;
+/// More answers than a packet has. One that arrives twice leaves its token behind.
+const MAX_DOUBTFUL: usize = 4096;
 
 #[derive(Debug, Default)]
 pub struct Reported {
@@ -18,10 +20,12 @@ pub struct Reported {
     /// Whether it was told to measure, and the bytes by which jobs have changed its size (`python/celeriac/growth.py`).
     pub is_measuring: bool,
     grown: VecDeque<(u64, i64)>,
+    /// The jobs whose messages may not have reached the broker (`python/celeriac/sends.py`).
+    pub doubtful: BTreeSet<u64>,
 }
 
 impl Reported {
-    /// Returns whether the message is one of these reports.
+    /// Returns whether the message is nothing but a report.
     pub fn take_in(&mut self, message: &Value) -> bool {
         match parts(message) {
             Some(("paths", [Value::Map(states)])) => self.fast_paths.clone_from(states),
@@ -30,9 +34,23 @@ impl Reported {
                 self.grown.truncate(MAX_GROWN - 1);
                 self.grown.push_front((unsigned(token).unwrap_or(0), *bytes));
             }
+            Some(("done", [Value::List(answers)])) => {
+                answers.iter().for_each(|answer| self.note_doubt(answer));
+                return false;
+            }
             _ => return false,
         }
         true
+    }
+
+    /// The released type `Answer` has no field for it.
+    fn note_doubt(&mut self, answer: &Value) {
+        if let Some([token, .., Value::Bool(true)]) = answer.as_list() {
+            if self.doubtful.len() >= MAX_DOUBTFUL {
+                self.doubtful.pop_first();
+            }
+            self.doubtful.extend(unsigned(token));
+        }
     }
 
     pub fn take_growth(&mut self, token: u64) -> Option<i64> {

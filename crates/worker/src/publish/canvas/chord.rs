@@ -32,6 +32,7 @@ const RENEWAL: Duration = Duration::from_millis(CHORD_CLAIM.as_millis() as u64 /
 const MAX_SUSPENSION: Duration = Duration::from_secs(30);
 
 /// Counts the parts of chords.
+#[derive(Clone)]
 pub(crate) struct Chords {
     pub(crate) producer: Arc<Producer>,
     pub(crate) store: Arc<dyn ResultStore>,
