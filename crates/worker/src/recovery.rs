@@ -11,7 +11,7 @@
 //! | entry | written |
 //! |---|---|
 //! | record | when a task has run for 0.6 s, and again every 5 minutes and after a reconnect. That of an early task has its message. |
-//! | heartbeat | every 2 s while a worker has records, and when a task ends. It closes the records that it does not list. |
+//! | heartbeat | every 2 s while a worker has records, and when a task ends, unless it is late and succeeds. It closes the records that it does not list. |
 //! | question | before a redelivered late task starts. It is that task's record too. |
 //! | return | when late tasks go back to their queues. Their redelivery is then no death. |
 //! | tick | by the judge to itself, while a worker is overdue or a question is open |
@@ -31,6 +31,7 @@
 //! | That connection is silent, or none opens. | It is replaced after 5 s, or the consuming one stands in. |
 //! | A task ends while the broker is down, and its worker exits. | The restart erases the last heartbeat or its mark, so the outcome is unknown. |
 //! | It is cut off instead. | It leaves a file in the temporary folder, which tells a judge on its machine the same. |
+//! | The broker is full instead. | The judge's ticks are refused too, so the outcome is unknown. Without a judge, the worker removes its records. |
 //! | The broker loses a heartbeat. | The next one lists all open records. |
 //! | Nobody answers a question in 10 s. | The task runs, unless it ran elsewhere within 2 minutes. None is asked about for a minute. |
 //!
@@ -41,6 +42,8 @@
 //! | `log` | the queue, and this worker's access to it |
 //! | `records` | which of this worker's tasks the log knows |
 //! | `reporter` | writes them to the log |
+//! | `unrecorded` | the file of a worker that could not write its last entries |
+//! | `withdrawal` | removes the records of such a worker |
 //! | `asker` | asks about a redelivered task, for `consume/gate.rs` |
 //! | `reader` | takes the role of the judge when the log has none |
 //! | `judge` | decides, without I/O |
@@ -57,7 +60,9 @@ mod records;
 mod referrals;
 mod reporter;
 mod settings;
+mod unrecorded;
 mod verdict;
+mod withdrawal;
 
 pub(crate) use self::asker::Asker;
 pub(crate) use self::entry::Answer;

@@ -84,6 +84,8 @@ struct Worker {
     is_gone: bool,
     /// Whether its process was seen while it was silent.
     was_cut_off: bool,
+    /// Whether the broker has refused entries meanwhile.
+    was_refused: bool,
 }
 
 struct Held {
@@ -156,6 +158,11 @@ impl Judge {
             worker.was_cut_off |= is_gone == Some(false) && worker.silence > pulse(lost_after(record));
         }
         is_needed
+    }
+
+    /// The broker has not taken a tick, so it may not have taken a worker's last heartbeat either.
+    pub(super) fn tick_refused(&mut self) {
+        self.workers.values_mut().for_each(|worker| worker.was_refused = true);
     }
 
     /// A tick has come back.
@@ -257,10 +264,11 @@ impl Judge {
             counted: now,
             is_gone: false,
             was_cut_off: false,
+            was_refused: false,
         };
         let worker = self.workers.entry(name.to_owned()).or_insert(new);
         (worker.heard, worker.silence, worker.counted) = (now, silence, now);
-        (worker.is_gone, worker.was_cut_off) = (false, false);
+        (worker.is_gone, worker.was_cut_off, worker.was_refused) = (false, false, false);
         Some(worker)
     }
 
@@ -289,7 +297,7 @@ impl Worker {
     fn evidence(&self, record: &Record) -> Evidence {
         match (&record.task, &self.heartbeat) {
             _ if record.state == State::Abandoned => Evidence::Complete,
-            _ if self.is_gone && self.was_cut_off => Evidence::Incomplete,
+            _ if self.was_refused || self.is_gone && self.was_cut_off => Evidence::Incomplete,
             (_, Some(Heartbeat { mark: Some(mark), .. })) => Evidence::IfMarked(mark.clone()),
             (Task::Early(Early { needs: Some(_), .. }), None) => Evidence::Incomplete,
             _ => Evidence::Complete,

@@ -1,7 +1,5 @@
 //! The app's log, and this worker's access to it.
 
-use std::fs::File;
-use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
@@ -137,17 +135,6 @@ impl RecoveryLog {
             .then(|| Presence::claim(&record.worker).is_some())
     }
 
-    /// Tells the workers of this machine that the log lacks the ends of this worker's last tasks.
-    pub(super) fn leave_unrecorded(&self) {
-        if let Err(error) = File::create_new(unrecorded(&self.worker)) {
-            tracing::debug!("cannot leave a note for the next worker: {error}");
-        }
-    }
-
-    pub(super) fn has_left_unrecorded(&self, worker: &str) -> bool {
-        unrecorded(worker).exists()
-    }
-
     /// The record of a task. `None` if JSON cannot represent its headers.
     pub(super) fn record(
         &self,
@@ -279,10 +266,6 @@ impl RecoveryLog {
     pub(super) async fn read(&self, message: &Message) -> Result<Entry, String> {
         from_value(self.format.decode_value(message).await?).map_err(|error| error.to_string())
     }
-}
-
-fn unrecorded(worker: &str) -> PathBuf {
-    std::env::temp_dir().join(format!("celeriac-unrecorded-{:016x}", xxh3_64(worker.as_bytes())))
 }
 
 /// The publisher notices only at its next message that its connection is lost. An entry that arrives twice does no harm.

@@ -17,7 +17,7 @@ use uuid::Uuid;
 use super::entry::Entry;
 use super::judge::{Decision, Evidence, Judge, RecordId};
 use super::log::{ALERT, RecoveryLog};
-use super::verdict;
+use super::{unrecorded, verdict};
 use crate::base::backoff::random;
 use crate::base::lock::lock;
 use crate::base::wall;
@@ -137,8 +137,8 @@ struct Turn<'a> {
     heard: Instant,
     complaints: u64,
     verdicts: JoinSet<(RecordId, bool)>,
-    /// Ticks and answers. Each returns its id if it is a tick that the broker cannot take at the moment.
-    sending: JoinSet<Option<String>>,
+    /// Ticks and answers. Each returns its id and its error if it is a tick that the broker cannot take at the moment.
+    sending: JoinSet<Option<(String, Error)>>,
 }
 
 impl Turn<'_> {
@@ -214,7 +214,7 @@ impl Turn<'_> {
             self.tick = Some((id.clone(), Instant::now()));
             self.sending.spawn(async move {
                 let written = log.write(&Entry::Tick(id.clone())).await;
-                written.is_err_and(|error| error.is_recoverable()).then_some(id)
+                written.err().filter(Error::is_recoverable).map(|error| (id, error))
             });
         }
     }
@@ -222,8 +222,11 @@ impl Turn<'_> {
     /// It will not come back, and questions would wait for its timeout.
     fn forget_refused_tick(&mut self) {
         while let Some(sent) = self.sending.try_join_next() {
-            let refused = sent.ok().flatten();
-            self.tick.take_if(|(id, _)| Some(&*id) == refused.as_ref());
+            let Ok(Some((refused, error))) = sent else { continue };
+            self.tick.take_if(|(id, _)| *id == refused);
+            if matches!(error, Error::NotAccepted(_)) {
+                self.judge.tick_refused();
+            }
         }
     }
 
@@ -231,7 +234,7 @@ impl Turn<'_> {
         let (consumer, log) = (self.consumer.clone(), self.log.clone());
         match decision {
             Decision::Fail { id, hostname, task, evidence } => {
-                let evidence = if log.has_left_unrecorded(&id.0) { Evidence::Incomplete } else { evidence };
+                let evidence = if unrecorded::exists(&id.0) { Evidence::Incomplete } else { evidence };
                 let (connection, case) = (self.connection.clone(), (hostname, task, evidence));
                 self.verdicts
                     .spawn(async move { (id, verdict::pass(&consumer, &log, &*connection, case).await) });

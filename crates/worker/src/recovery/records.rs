@@ -20,6 +20,8 @@ pub(super) struct Records {
     heartbeats: u64,
     /// Grows whenever the log may have a record that is closed here.
     pub(super) closings: u64,
+    /// The same for late tasks that have succeeded. Their records fail nothing, so they wait for the next pulse.
+    has_leftovers: bool,
 }
 
 struct Own {
@@ -50,17 +52,22 @@ impl Records {
         }
     }
 
+    /// Whether the log needs no further pulse.
     pub(super) fn is_empty(&self) -> bool {
-        self.by_serial.is_empty()
+        self.by_serial.is_empty() && !self.has_leftovers
     }
 
     /// Closes the records of which the log needs no more, and returns those that have to be written.
     pub(super) fn update(&mut self) -> Vec<(u64, State, Arc<RequestInfo>)> {
         let (mut due, before) = (Vec::new(), self.by_serial.len());
+        let mut acknowledged = 0;
         self.by_serial.retain(|serial, Own { info, written }| {
             let state = match info.progress.end() {
                 None => State::Open,
-                Some(End::Orderly) => return false,
+                Some(End::Orderly) => {
+                    acknowledged += usize::from(info.policy.acks_late && info.progress.has_succeeded());
+                    return false;
+                }
                 Some(End::Abandoned) => State::Abandoned,
                 Some(End::Unacknowledged) => State::Finished,
             };
@@ -68,7 +75,8 @@ impl Records {
             due.extend((!is_known).then(|| (*serial, state, info.clone())));
             state == State::Open || !is_known
         });
-        self.closings += u64::from(self.by_serial.len() < before);
+        self.closings += u64::from(self.by_serial.len() + acknowledged < before);
+        self.has_leftovers |= acknowledged > 0;
         due
     }
 
@@ -76,6 +84,10 @@ impl Records {
         if let Some(own) = self.by_serial.get_mut(&serial) {
             own.written = Some((state, Instant::now()));
         }
+    }
+
+    pub(super) fn has_leftovers(&self) -> bool {
+        self.has_leftovers
     }
 
     /// Has everything written again: a broker that restarts may lose both entries and their acknowledgements.
@@ -86,6 +98,7 @@ impl Records {
 
     pub(super) fn heartbeat(&mut self, worker: &str) -> Heartbeat {
         self.heartbeats += 1;
+        self.closings += u64::from(std::mem::take(&mut self.has_leftovers));
         let open = self.by_serial.keys().copied().collect();
         Heartbeat {
             worker: worker.to_owned(),

@@ -16,6 +16,8 @@ use super::describe::call;
 use super::entry::{Entry, Heartbeat, pulse};
 use super::log::RecoveryLog;
 use super::records::RENEWAL;
+use super::unrecorded;
+use super::withdrawal::withdraw_records;
 use crate::base::wall;
 use crate::request::{End, RequestInfo, Stage};
 use crate::worker::consumer::Consumer;
@@ -45,6 +47,7 @@ pub(crate) async fn report_during<T>(
         closings: 0,
         has_told_denial: false,
         heartbeat_at: None,
+        looked_at: None,
         was_draining: false,
         mark: None,
         marked_at: None,
@@ -69,7 +72,8 @@ pub(crate) async fn report_during<T>(
             "The broker is not responding: other workers do not learn that the last tasks have ended"
         );
         if log.records().closings != reporter.closings {
-            log.leave_unrecorded();
+            unrecorded::leave(&log.worker);
+            withdraw_records(log).await;
         }
     }
     outcome
@@ -84,6 +88,7 @@ struct Reporter<'a> {
     /// `Records::closings` at the last heartbeat that was written.
     closings: u64,
     heartbeat_at: Option<Instant>,
+    looked_at: Option<Instant>,
     was_draining: bool,
     mark: Option<String>,
     marked_at: Option<Instant>,
@@ -221,7 +226,13 @@ impl Reporter<'_> {
             (Instant::now(), is_useless || log.write(&Entry::Heartbeat(heartbeat)).await.is_ok());
         if is_written {
             (self.heartbeat_at, self.closings, self.was_draining) = (Some(now), closings, is_draining);
-            log.wanted.notify_one();
+            // Each look for a judge is a request to the broker.
+            if self.looked_at.is_none_or(|at| now - at >= pulse(log.settings.lost_after))
+                || log.records().is_empty()
+            {
+                self.looked_at = Some(now);
+                log.wanted.notify_one();
+            }
         }
         is_written
     }
@@ -230,7 +241,7 @@ impl Reporter<'_> {
         let (records, lost_after) = (self.log.records(), self.log.settings.lost_after);
         let is_older = |age| self.heartbeat_at.is_none_or(|at| at.elapsed() >= age);
         match records.is_empty() {
-            _ if records.closings != self.closings => true,
+            _ if records.closings != self.closings || is_draining && records.has_leftovers() => true,
             true => self.log.may_have_stragglers() && lost_after.is_some_and(|silence| is_older(silence / 3)),
             false => is_older(pulse(lost_after)) || is_draining != self.was_draining,
         }

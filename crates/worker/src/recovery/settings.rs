@@ -10,7 +10,7 @@ use crate::broker::topology::{harmless, own_queue};
 use crate::settings::ExtraConfig;
 
 /// How long the broker keeps the log of an app without workers.
-const UNUSED: Duration = Duration::from_secs(14 * 86_400);
+pub(super) const UNUSED: Duration = Duration::from_secs(14 * 86_400);
 
 /// How the workers of an app recover each other's tasks.
 #[doc(hidden)]

@@ -20,12 +20,13 @@ const QUIET: [&str; 3] = ["--without-gossip", "--without-mingle", "--without-hea
 /// Runs short tasks and then long ones, on Celery's workers and on celeriac's with and without recovery.
 pub fn measure(celeriac: &Path) -> Result<()> {
     let setups = [
-        ("Celery", None, ""),
-        ("celeriac", Some(celeriac), "true"),
-        ("without recovery", Some(celeriac), "false"),
+        ("Celery", None, "", false),
+        ("celeriac", Some(celeriac), "true", false),
+        ("with acks_late", Some(celeriac), "true", true),
+        ("without recovery", Some(celeriac), "false", false),
     ];
     let mut rows = Vec::new();
-    for (name, program, recovery) in setups {
+    for (name, program, recovery, is_late) in setups {
         let (server, mut workers) = (RabbitMq::start_counted(), Vec::new());
         for number in 0..WORKERS {
             let mut command = celery(program);
@@ -41,6 +42,7 @@ pub fn measure(celeriac: &Path) -> Result<()> {
                 &format!("w{number}@bench"),
             ]);
             command.args(QUIET).env("BROKER", server.url()).env("CELERIAC_RECOVERY", recovery);
+            command.env("ACKS_LATE", if is_late { "1" } else { "0" });
             workers.push(start_until_ready(&command)?.0);
         }
         let costs = ["0.1", "1.5"].map(|seconds| run(&server, &workers, seconds));

@@ -296,3 +296,17 @@ fn evidence_is_incomplete_after_a_restart_and_for_a_worker_that_was_cut_off() {
     assert_eq!(evidence(None, 2), Evidence::Incomplete);
     assert_eq!(evidence(Some(None), 10), Evidence::Incomplete);
 }
+
+#[test]
+fn a_refused_tick_leaves_the_outcome_unknown_until_the_worker_is_heard() {
+    for (is_heard, expected) in [(false, Evidence::Incomplete), (true, Evidence::Complete)] {
+        let mut court = Court::new();
+        court.heartbeat("a", 1, 1, &[1]);
+        court.record(early("a", 1));
+        court.judge.tick_refused();
+        if is_heard {
+            court.heartbeat("a", 2, 1, &[1]);
+        }
+        assert_eq!(court.evidence(), expected);
+    }
+}

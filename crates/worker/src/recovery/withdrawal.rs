@@ -1,0 +1,43 @@
+//! Takes the records of ended tasks out of the log, for a worker that exits while the broker takes no messages.
+//!
+//! A full broker still delivers, and takes acknowledgements. If the log has a judge, that one sees the refusals itself.
+
+use std::time::Duration;
+
+use celeriac_broker::{Connection, Error, Event, Prefetch, Settlement, Subscription};
+use tokio::time::timeout;
+
+use super::entry::Entry;
+use super::log::RecoveryLog;
+
+/// The silence that ends the log, and how long all of this may take.
+const QUIET: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(4);
+
+pub(super) async fn withdraw_records(log: &RecoveryLog) {
+    let attempt = async {
+        let connection = log.broker.transport.connect_for_ledgers().await?;
+        let outcome = acknowledge_closed(log, &*connection).await;
+        connection.close().await;
+        outcome
+    };
+    if let Ok(Err(error)) = timeout(TIMEOUT, attempt).await {
+        tracing::debug!("cannot withdraw the last records: {error}");
+    }
+}
+
+async fn acknowledge_closed(log: &RecoveryLog, connection: &dyn Connection) -> Result<(), Error> {
+    let last = log.records().heartbeat(&log.worker);
+    let (session, mut inbox) = connection.open_session(Prefetch::Unlimited).await?;
+    session.subscribe(&Subscription { exclusive: true, ..Subscription::new(&log.settings.queue) }).await?;
+    while let Ok(Some(Event::Delivery(delivery))) = timeout(QUIET, inbox.recv()).await {
+        if let Ok(Entry::Record(record)) = log.read(&delivery.message).await
+            && record.worker == last.worker
+            && last.closes(&record)
+        {
+            session.settle(&[Settlement::Ack(delivery.tag)]).await?;
+        }
+    }
+    session.close().await;
+    Ok(())
+}
