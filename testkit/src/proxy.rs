@@ -180,6 +180,11 @@ impl Proxy {
         self.network.target.store(target, Ordering::Relaxed);
     }
 
+    /// The port that new connections lead to.
+    pub fn target(&self) -> u16 {
+        self.network.target.load(Ordering::Relaxed)
+    }
+
     /// Stops listening, which a dropped proxy does not.
     pub fn close(&self) {
         self.redirect(0);

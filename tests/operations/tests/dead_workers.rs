@@ -1,6 +1,8 @@
 //! Every task ends, also when its worker dies or its result store is away.
 
+mod doubts;
 mod evidence;
+mod forgotten;
 mod poison;
 mod repeats;
 mod store;

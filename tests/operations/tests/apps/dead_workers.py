@@ -1,5 +1,7 @@
 """Tasks that outlive, or take down, their workers. They note what they do in files, and wait for others."""
 
+import base64
+import json
 import os
 import signal
 import time
@@ -84,6 +86,32 @@ def boastful(self, name):
     return hold(name)
 
 
+@app.task(name="connected", acks_late=True)
+def connected(name):
+    """Sending its next step needs no answer of the broker."""
+    with app.producer_pool.acquire(block=True) as producer:
+        producer.maybe_declare(app.amqp.queues["celery"])
+    return hold(name)
+
+
+@app.task(name="resuming", bind=True)
+def resuming(self, name):
+    try:
+        return hold(name)
+    except SystemExit:
+        raise self.retry(countdown=0) from None
+
+
+@app.task(name="last_part")
+def last_part():
+    """The store fails when the body is sent, so the parts cannot be deleted."""
+
+    def fail(*_):
+        raise ConnectionError
+
+    type(app.backend.client.pipeline()).delete = fail
+
+
 @app.task(name="part", acks_late=True)
 def part(name):
     hold(name)
@@ -136,3 +164,12 @@ def outcome(task_id):
     while not result.ready():
         time.sleep(0.05)
     return f"{result.state} {type(result.result).__name__}"
+
+
+def kinds_in_recovery_log():
+    """The kinds of its entries on Redis, whether or not they are leased."""
+    with app.connection() as connection:
+        client = connection.default_channel.client
+        entries = [json.loads(one) for key in client.keys("celeriac.recovery.*") for one in client.lrange(key, 0, -1)]
+        entries += [json.loads(lease)[0] for lease in client.hvals("unacked")]
+    return {kind for entry in entries for kind in json.loads(base64.b64decode(entry["body"]))}

@@ -2,7 +2,7 @@
 
 use celeriac_testkit::{RabbitMq, Redis, Signal, eventually, redis};
 
-use super::{APP, on_each_broker, wait_for_records};
+use super::{APP, on_each_broker, on_each_server, wait_for_records};
 use crate::project::{DEADLINE, Program, Project, output, redis_cli, start, stop};
 
 /// The worker exits after its task has ended, and cannot tell the log.
@@ -83,4 +83,50 @@ fn without_recovery_nothing_is_recorded() {
     worker.signal(Signal::QUIT);
     worker.wait(DEADLINE);
     assert_eq!(redis_cli(&project.broker, &["KEYS", "*recovery*"]).trim(), "");
+}
+
+#[test]
+fn a_worker_that_gets_no_further_connection_reports_by_the_one_that_consumes() {
+    on_each_server(|mut project| {
+        let (broker, proxy) = crate::project::behind_proxy(&project.broker, std::time::Duration::ZERO);
+        let direct = std::mem::replace(&mut project.broker, broker);
+        let line = "worker -c 1 -l debug --without-mingle --without-gossip --without-heartbeat";
+        let worker = start(&project.line(Program::Celeriac, line), " ready.");
+        project.broker = direct;
+        proxy.redirect(celeriac_testkit::free_port());
+        project.in_app("early.delay('task')");
+        wait_for_records(&worker, 1);
+    });
+}
+
+#[test]
+fn a_task_that_retries_itself_at_a_cold_shutdown_does_not_fail() {
+    let project = Project::on_rabbitmq(APP);
+    let worker = project.twin("2");
+    project.in_app(
+        "for task in resuming, early: task.apply_async([task.name], link_error=errback.s(task.name))",
+    );
+    wait_for_records(&worker, 2);
+    worker.signal(Signal::QUIT);
+    worker.wait(DEADLINE);
+    let next = project.twin("1");
+    assert_eq!(project.wait_for_notes("early", 2), ["began", "WorkerLostError"]);
+    project.release("resuming");
+    project.wait_for_notes("resuming", 3);
+    stop(&next);
+    assert_eq!(project.notes("resuming"), ["began", "began", "ended"]);
+}
+
+#[test]
+fn a_worker_that_exits_while_redis_is_full_leaves_no_record_of_an_ended_task() {
+    let server = Redis::start();
+    let project = Project::at(APP, server.url(0), redis().fresh_url());
+    let worker = project.twin("1");
+    project.in_app("quiet.delay('task')");
+    wait_for_records(&worker, 1);
+    server.cli(&["CONFIG", "SET", "maxmemory", "1"]);
+    project.release("task");
+    stop(&worker);
+    server.cli(&["CONFIG", "SET", "maxmemory", "0"]);
+    assert_eq!(project.in_app("print(kinds_in_recovery_log() - {'heartbeat', 'tick'})"), "set()");
 }

@@ -49,6 +49,15 @@ fn a_chord_outlasts_an_outage_and_a_shutdown_does_not_wait_for_one() {
 }
 
 #[test]
+fn a_chord_whose_body_is_sent_does_not_fail_with_the_store() {
+    let project = Project::on_rabbitmq(APP);
+    let _worker = project.twin("1");
+    project.release("body");
+    project.in_app("chord([echo.s(), last_part.s()], early.si('body').on_error(errback.s('body'))).delay()");
+    assert_eq!(project.wait_for_notes("body", 2), ["began", "ended"]);
+}
+
+#[test]
 fn failed_tasks_release_their_variables() {
     let project = Project::on_rabbitmq(APP);
     let _worker = project.twin("1");
