@@ -42,7 +42,7 @@ const SQS_LEASES: Row = Row {
 };
 const HELD_RESULTS: Row = Row {
     gain: "Results outlast an outage of the result store.",
-    price: "They wait in memory, where a kill loses them. A task that needs the store waits up to 10 s more.",
+    price: "They wait in memory, and end with their process. A task that needs the store waits up to 10 s more.",
     switch: "`celeriac_hold_results = False`",
 };
 const PREFETCHING: Row = Row {
@@ -54,6 +54,11 @@ const FAST_PATHS: Row = Row {
     gain: "Short tasks do not wait for Redis to confirm their results.",
     price: "A late acknowledgement follows some milliseconds later.",
     switch: "`celeriac_fast_paths = False`",
+};
+const SIGTERM: Row = Row {
+    gain: "Tasks run on when SIGTERM reaches all processes of a worker.",
+    price: "A task that would retry itself at that signal runs until its end, or until the kill.",
+    switch: "`REMAP_SIGTERM=SIGQUIT`",
 };
 
 /// Call it when the fast paths are known.
@@ -74,6 +79,7 @@ pub fn list(worker: &Worker, process: &AppProcess, findings: &mut Findings) {
         .text("result_backend")
         .is_some_and(|url| !["", "rpc", "disabled"].contains(&url.split(':').next().unwrap_or_default()));
     let has_own_pool = !report.uses_celery_pool();
+    let is_remapped = std::env::var("REMAP_SIGTERM").is_ok_and(|name| name == "SIGQUIT");
     let rows = [
         (RECOVERY, recovers && are_late.contains(&false)),
         (WAITING, recovers && are_late.contains(&true)),
@@ -83,6 +89,7 @@ pub fn list(worker: &Worker, process: &AppProcess, findings: &mut Findings) {
         (HELD_RESULTS, has_own_pool && has_store && report.flag("celeriac_hold_results") != Some(false)),
         (PREFETCHING, has_own_pool && report.worker.prefetch_is_open),
         (FAST_PATHS, findings.fast_paths.get("redis_results").is_some_and(|state| state == "on")),
+        (SIGTERM, has_own_pool && report.worker.pool == "prefork" && !is_remapped),
     ];
     let mut about = findings.about(Area::Defaults, None);
     for (Row { gain, price, switch }, _) in rows.into_iter().filter(|(_, applies)| *applies) {
@@ -99,7 +106,8 @@ mod tests {
     #[test]
     fn the_manual_has_the_same_rows() {
         let page = include_str!("../../../../docs/reference/defaults.md");
-        let rows = [RECOVERY, WAITING, BACKOFF, LEASES, SQS_LEASES, HELD_RESULTS, PREFETCHING, FAST_PATHS];
+        let rows =
+            [RECOVERY, WAITING, BACKOFF, LEASES, SQS_LEASES, HELD_RESULTS, PREFETCHING, FAST_PATHS, SIGTERM];
         let rows = rows.map(|Row { gain, price, switch }| format!("| {gain} | {price} | {switch} |"));
         assert_eq!(page.lines().filter(|line| line.starts_with('|')).skip(2).collect::<Vec<_>>(), rows);
     }
