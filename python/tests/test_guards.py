@@ -74,7 +74,7 @@ class Outage(unittest.TestCase):
 
     def test_a_write_beyond_the_limit_fails_and_the_exit_names_lost_ones(self):
         with mock.patch.multiple(held, MAX_WRITES=2, EXIT_TIMEOUT=0):
-            for state in ["PROGRESS"] * 5 + ["SUCCESS"]:
+            for state in ["STARTED"] * 5 + ["SUCCESS"]:
                 self.store("id", state)
             self.assertRaises(ConnectionError, self.store, "other", "SUCCESS")
             self.outage.held.finish()
