@@ -17,7 +17,7 @@ use anyhow::{Error, Result, bail};
 use celeriac_testkit::{Process, workspace_root};
 
 use super::options::Options;
-use super::programs::build_release;
+use super::programs::{build_as_pip, build_release};
 use faults::{crash, elect, kill_watchers};
 use plan::Plan;
 use plan::System;
@@ -34,7 +34,9 @@ const CANDIDATES: usize = 40;
 /// # Errors
 /// When a program does not build, or some cluster did not do what it must.
 pub fn chatter(options: &Options) -> Result<()> {
-    let (plan, celeriac) = (&Plan::new(options)?, build_release()?);
+    let plan = &Plan::new(options)?;
+    // Only the clusters need the programs of `benches`, whose build takes much longer.
+    let celeriac = if plan.clusters().next().is_some() { build_release() } else { build_as_pip() }?;
     if plan.redis_seconds > 0 {
         idle_redis::measure(&celeriac, SETTLE, Duration::from_secs(plan.redis_seconds))?;
     }
