@@ -149,7 +149,8 @@ fn only_the_defaults_that_apply_are_listed() {
     };
     let all_off = "celeriac_recovery=False, celeriac_lost_after=0, celeriac_hold_results=False, \
                    worker_prefetch_multiplier=4, celeriac_fast_paths=False";
-    assert_eq!(["", "celeriac_recovery_backoff=0", all_off].map(count), [7, 6, 0]);
+    // No setting switches the row of SIGTERM off.
+    assert_eq!(["", "celeriac_recovery_backoff=0", all_off].map(count), [8, 7, 1]);
 }
 
 #[test]
