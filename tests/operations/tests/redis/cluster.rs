@@ -39,7 +39,7 @@ fn they_know_each_other() {
     two.wait_for_line("py@test left", DEADLINE);
     two.signal(Signal::TERM);
     assert_eq!(two.wait(DEADLINE).code(), Some(0), "{}", two.log());
-    // The next worker removes what the dead one held. Declared exchanges and queues remain.
+    // The next worker removes what the dead one held. Declarations remain, and the mark until it expires.
     let three = project.ours("three", &[]);
     eventually(DEADLINE, "only one is there", || {
         (redis_cli(&project.broker, &["ZCARD", "celeriac.owners"]) == "1").then_some(())
@@ -51,7 +51,7 @@ fn they_know_each_other() {
         !key.starts_with("_kombu.binding") && key != "celeriac.swept" && key != "celeriac.aired"
     });
     left.sort();
-    assert_eq!(left, ["celeriac.bound.celery", "celeriac.exchanges", "celeriac.queues"]);
+    assert_eq!(left, ["celeriac.bound.celery", "celeriac.exchanges", "celeriac.mark", "celeriac.queues"]);
     assert_eq!(redis_cli(&project.broker, &["HKEYS", "celeriac.queues"]), "celery");
 }
 
