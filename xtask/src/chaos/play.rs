@@ -16,7 +16,7 @@ pub use self::site::Programs;
 use self::site::{DEADLINE, Site, finish};
 use super::history::{History, NEVER, now, sleep};
 use super::judge::{Judge, LOST_AFTER, Symptom};
-use super::plan::{Deployment, Kept, Kind, Step, Target};
+use super::plan::{Deployment, Kept, Kind, Program, Step, Target};
 
 /// When no task starts for so many seconds, none will. RabbitMQ forwards a delayed message again 180 s after a crash.
 const QUIET: f64 = 200.0;
@@ -87,8 +87,11 @@ fn run(site: &Site, sought: &[Symptom]) -> Result<Vec<f64>> {
     }
     sleep((verdicts - now()).max(0.0) + LINGER);
     thread::scope(|scope| {
-        (0..deployment.workers.len())
-            .for_each(|worker| drop(scope.spawn(move || site.stop(worker, GRACE, false))));
+        for (number, worker) in deployment.workers.iter().enumerate() {
+            // At its exit, Celery's worker would requeue the leases that show who has stranded a task.
+            let grace = if worker.program == Program::Celery { 0.0 } else { GRACE };
+            scope.spawn(move || site.stop(number, grace, false));
+        }
     });
     finish(&site.client(&["collect"]))?;
     Ok(memory)
