@@ -19,6 +19,7 @@ from celery.app.utils import Settings
 from celery.exceptions import SoftTimeLimitExceeded
 from celery.utils.log import ColorFormatter
 from celery.utils.saferepr import saferepr
+from celery.utils.threads import Local, _LocalStack
 from kombu.utils.objects import cached_property
 
 TEXTS = ["", "a b", "it's", 'a "b"', "\\", "\n", "é😀", "\ud800", "%s{}", "x" * 30, "word " * 60]
@@ -35,6 +36,17 @@ def value(dice, depth):
 
 def new_path():
     return FastPath(lambda: None)
+
+
+def restore_after(test, members):
+    for owner, name in members.items():
+        test.addCleanup(setattr, owner, name, getattr(owner, name))
+
+
+def install_lookups(test):
+    restore_after(test, {Context: "_get_custom_headers", Celery: "now", Settings: "find_value_for_key"})
+    restore_after(test, {cached_property: "__get__", _LocalStack: "top"})
+    lookups.install(None, new_path())
 
 
 class Values(unittest.TestCase):
@@ -85,12 +97,33 @@ class Values(unittest.TestCase):
             return repr(headers), app.now().tzinfo, type(app.now()), settings, cached
 
         before, expected = app.now(), seen()
-        replaced = {Context: "_get_custom_headers", Celery: "now", Settings: "find_value_for_key"}
-        for owner, name in {**replaced, cached_property: "__get__"}.items():
-            self.addCleanup(setattr, owner, name, getattr(owner, name))
-        lookups.install(app, new_path())
+        install_lookups(self)
         self.assertEqual(seen(), expected)
         self.assertTrue(before <= app.now() <= datetime.now(before.tzinfo))
+
+
+class CurrentRequest(unittest.TestCase):
+    def test_each_thread_sees_the_top_of_its_own_stack(self):
+        def seen():
+            stack, tops = _LocalStack(), []
+            for thread, item in [(1, "a"), (1, "b"), (2, None), (2, "c"), (1, None), (1, None)]:
+                stack.__ident_func__ = partial(int, thread)
+                stack.push(item) if item else stack.pop()
+                tops.append(stack.top)
+            stack.push("d").clear()
+            return [*tops, stack.top]
+
+        expected = seen()
+        install_lookups(self)
+        self.assertEqual(seen(), expected)
+
+    def test_the_apps_own_storage_is_asked(self):
+        install_lookups(self)
+        stack = _LocalStack()
+        with mock.patch.object(Local, "__getattr__", lambda *_: ["patched"]):
+            self.assertEqual(stack.top, "patched")
+        stack._local = mock.Mock(stack=["own"])
+        self.assertEqual(stack.top, "own")
 
 
 class Patches(unittest.TestCase):

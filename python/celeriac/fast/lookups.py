@@ -1,4 +1,4 @@
-"""What Celery looks up for every task: the request's own headers, the time, the name of a setting, cached values."""
+"""What Celery looks up for every task: its request and own headers, the time, the name of a setting, cached values."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ from typing import Any
 from celery.app import base, defaults
 from celery.app.task import Context
 from celery.app.utils import Settings
+from celery.utils.threads import Local, _LocalStack
 from kombu.utils.objects import cached_property
 
 from .path import FastPath, Unavailable, replace, require_stock
@@ -22,15 +23,20 @@ def install(app: Any, path: FastPath) -> None:
     require_stock(base.Celery, "now")
     require_stock(Settings, "find_option", "find_value_for_key", "get_by_parts")
     require_stock(cached_property, "__get__")
+    require_stock(Local, "__getattr__")
+    require_stock(_LocalStack.top, "fget")
     if base.datetime is not datetime or datetime.__module__ != "datetime":
         raise Unavailable("the clock is patched")
     path.bypasses(base, "datetime", "to_utc")
     attributes = vars(Context)
+    usual_names = HEADERS.union(attributes)
 
     def _get_custom_headers(self: Any, *args: Any, **kwargs: Any) -> Any:
         if path.state != "on":
             return original_headers(self, *args, **kwargs)
         headers = dict(*args, **kwargs)
+        if usual_names.issuperset(headers):
+            return None
         own = headers.keys() - attributes - HEADERS
         return {name: value for name, value in headers.items() if name in own} if own else None
 
@@ -49,9 +55,21 @@ def install(app: Any, path: FastPath) -> None:
             pass
         return original_get(self, instance, owner)
 
+    def top(self: Any) -> Any:
+        """The current task or request. Celery reaches it by `__getattr__`, which follows a failed lookup."""
+        local = self._local
+        if type(local) is Local and Local.__getattr__ is original_getattr:
+            try:
+                return local.__storage__[local.__ident_func__()]["stack"][-1]
+            except LookupError:
+                return None
+        return original_top(self)
+
     original_headers, original_now = replace(Context, _get_custom_headers), replace(base.Celery, now)
     original_find, original_get = replace(Settings, find_value_for_key), cached_property.__get__
     cached_property.__get__ = __get__
+    original_getattr, original_top = Local.__getattr__, _LocalStack.top.fget
+    _LocalStack.top = property(top)
 
 
 @lru_cache(maxsize=64)
