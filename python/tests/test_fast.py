@@ -10,8 +10,10 @@ from functools import partial, wraps
 from unittest import mock
 
 import amqp
+import redis
 from celeriac.fast import amqp_properties, log_line, lookups, reprs
 from celeriac.fast.path import FastPath, Unavailable
+from celeriac.fast.redis_script import Script
 from celery import Celery
 from celery.app import trace
 from celery.app.task import Context
@@ -82,6 +84,13 @@ class Values(unittest.TestCase):
             plain += "application_headers" in properties
             self.assertEqual(data, amqp.Message(**properties)._serialize_properties())
         self.assertGreater(plain, 200)
+
+    def test_a_command_is_redis_pys(self):
+        words = [b"key", b"%b\r\n" * 30, b"", b"86400", b"2"]
+        for keys in (words[:1], words[:2]):
+            for arguments in (words[1:3], words[1:4], words[1:]):
+                expected = redis.Connection().pack_command("EVAL", "return 1 % 2", len(keys), *keys, *arguments)
+                self.assertEqual(Script("return 1 % 2").command(keys, arguments), b"".join(expected))
 
     def test_headers_times_settings_and_cached_values_are_celerys(self):
         app = Celery(set_as_current=False, config_source={"timezone": "Asia/Kolkata"})

@@ -10,6 +10,8 @@ from typing import Any
 
 import redis
 
+ONE_KEY = b"*7\r\n%b$1\r\n1\r\n" + b"$%d\r\n%b\r\n" * 4
+
 
 class Unanswered(Exception):
     """The connection has failed. The script may have run."""
@@ -22,6 +24,9 @@ class Script:
         self.head = bulks([b"EVAL", " ".join(source.split()).encode()])
 
     def command(self, keys: list[bytes], arguments: list[bytes]) -> bytes:
+        if len(keys) == 1 and len(arguments) == 3:  # a result outside of a chord
+            (key,), (first, second, third) = keys, arguments
+            return ONE_KEY % (self.head, len(key), key, len(first), first, len(second), second, len(third), third)
         words = [b"%d" % len(keys), *keys, *arguments]
         return b"*%d\r\n%b%b" % (2 + len(words), self.head, bulks(words))
 
