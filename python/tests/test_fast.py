@@ -4,6 +4,7 @@ import io
 import logging
 import random
 import unittest
+from copy import copy
 from datetime import datetime
 from decimal import Decimal
 from functools import partial, wraps
@@ -11,7 +12,7 @@ from unittest import mock
 
 import amqp
 import redis
-from celeriac.fast import amqp_properties, log_line, lookups, reprs
+from celeriac.fast import amqp_properties, log_line, lookups, publishing, reprs
 from celeriac.fast.path import FastPath, Unavailable
 from celeriac.fast.redis_script import Script
 from celery import Celery
@@ -22,6 +23,7 @@ from celery.exceptions import SoftTimeLimitExceeded
 from celery.utils.log import ColorFormatter
 from celery.utils.saferepr import saferepr
 from celery.utils.threads import Local, _LocalStack
+from kombu import Exchange, Producer, Queue, abstract
 from kombu.utils.objects import cached_property
 
 TEXTS = ["", "a b", "it's", 'a "b"', "\\", "\n", "é😀", "\ud800", "%s{}", "x" * 30, "word " * 60]
@@ -133,6 +135,26 @@ class CurrentRequest(unittest.TestCase):
             self.assertEqual(stack.top, "patched")
         stack._local = mock.Mock(stack=["own"])
         self.assertEqual(stack.top, "own")
+
+
+class Exchanges(unittest.TestCase):
+    def install(self):
+        restore_after(self, {Producer: "maybe_declare", abstract.Object: "__copy__"})
+        restore_after(self, {amqp.serialization.GenericContent: "_serialize_properties"})
+        publishing.install(Celery(set_as_current=False), new_path())
+
+    def test_a_copy_is_kombus(self):
+        entities = [Exchange(""), Exchange("", channel=object()), type("Own", (Exchange,), {})(""), Queue("q")]
+        entities += [Exchange(**{name: one}) for name, _ in Exchange.attrs for one in ("transient", 0, 1, ())]
+        expected = [(type(one), repr(vars(one))) for one in map(copy, entities)]
+        self.install()
+        copy(Exchange("")).name = "changed"
+        self.assertEqual([(type(one), repr(vars(one))) for one in map(copy, entities)], expected)
+
+    def test_a_later_patch_is_called(self):
+        self.install()
+        with mock.patch.object(Exchange, "as_dict", lambda _: {"name": "patched"}):
+            self.assertEqual(copy(Exchange("")).name, "patched")
 
 
 class Patches(unittest.TestCase):

@@ -1,12 +1,14 @@
-"""Saves the two largest costs of a message that a task sends. The connection, confirms and retries stay kombu's."""
+"""Saves the largest costs of a message that a task sends. The connection, confirms and retries stay kombu's."""
 
 from __future__ import annotations
 
+from copy import copy
+from operator import attrgetter
 from typing import Any
 
 import amqp
 from amqp import serialization
-from kombu import Producer, Queue, common, messaging
+from kombu import Exchange, Producer, Queue, abstract, common, messaging
 
 from .amqp_properties import NotPlain, serialize
 from .path import FastPath, Unavailable, replace, require_stock
@@ -20,6 +22,11 @@ def install(app: Any, path: FastPath) -> None:
     path.bypasses(messaging, "maybe_declare")
     path.bypasses(common, "_maybe_declare")
     path.bypasses(serialization, "dumps", "_write_table", "_write_item")
+    path.bypasses(Exchange, "__init__", "as_dict")
+    path.bypasses(abstract.Object, "__init__")
+    require_stock(Exchange, "__copy__")
+    default, settings_of = copy(Exchange("")), attrgetter(*dict(Exchange.attrs))
+    default_settings = settings_of(default)
 
     def maybe_declare(self: Any, entity: Any, *args: Any, **kwargs: Any) -> Any:
         """kombu copies the queue and its exchange before it finds that this connection has declared them."""
@@ -37,5 +44,14 @@ def install(app: Any, path: FastPath) -> None:
                 pass
         return original_serialize(self)
 
+    def __copy__(self: Any) -> Any:
+        """A producer copies its exchange each time it leaves the pool. That of Celery's producers is the default."""
+        if type(self) is Exchange and settings_of(self) == default_settings and path.runs():
+            exchange = object.__new__(Exchange)
+            vars(exchange).update(vars(default))
+            return exchange
+        return original_copy(self)
+
+    original_copy = replace(Exchange, __copy__)
     original_declare = replace(Producer, maybe_declare)
     original_serialize = replace(amqp.Message, _serialize_properties)
