@@ -13,7 +13,7 @@ use redis::Value;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 
-use crate::connection_state::ConnectionState;
+use crate::connection_state::{CLAIM, ConnectionState};
 use crate::error::is_temporary;
 use crate::owner_name::allowed_silence;
 
@@ -81,8 +81,11 @@ pub(super) async fn run(connection: Weak<ConnectionState>, dead: mpsc::Sender<Si
         if now < skips_until && !connection.sessions.is_any_busy() {
             continue;
         }
-        // Behind a large message an answer may be late. Redis gets the next heartbeat all the same.
-        let Ok(answer) = timeout(INTERVAL, send(&connection, false)).await else { continue };
+        // Behind a large message an answer may be late. Redis gets the next heartbeat all the same, and the late answer
+        // still confirms the claim.
+        let sender = connection.clone();
+        let sending = tokio::spawn(async move { timeout(CLAIM, send(&sender, false)).await });
+        let Ok(Ok(Ok(answer))) = timeout(INTERVAL, sending).await else { continue };
         match answer {
             Ok((is_any_late, silent)) => {
                 if !is_any_late {
