@@ -1,7 +1,7 @@
 //! Measures celeriac beside its peers, in one run: machines differ and are noisy, ratios hold.
 //!
-//! A benchmark is a line of [`BENCHMARKS`]. It lists its rows, and [`driver`] measures and prints them. Only `chatter`
-//! and `monitor` have reports of their own.
+//! A benchmark is a line of [`BENCHMARKS`]. It lists its rows, and [`driver`] measures and prints them. Only `chatter`,
+//! `shapes` and `monitor` have reports of their own.
 
 mod beat;
 mod chatter;
@@ -23,6 +23,7 @@ mod options;
 mod programs;
 mod redis_cluster;
 mod sender;
+mod shapes;
 mod sqlite;
 mod state;
 pub mod table;
@@ -36,12 +37,14 @@ use self::options::Options;
 type Benchmark = (&'static str, &'static str, fn(&Options) -> Result<()>, &'static str);
 
 #[rustfmt::skip]
-const BENCHMARKS: [Benchmark; 19] = [
+const BENCHMARKS: [Benchmark; 20] = [
     ("workloads", "--count 6000 --rounds 3 --delay 0", workloads::workloads,
         "Python apps with results, logs, events, Django and workflows; on Redis also Taskiq and Dramatiq. \
          `--delay` adds microseconds to each round trip"),
     ("fleet", "--rounds 1", fleet::fleet,
         "how long tasks of 0.1 s and 12 s wait among four workers, and how soon new workers help"),
+    ("shapes", "--seed 160 --count 30 --program -", shapes::shapes,
+        "how busy the slots are in random deployments; `--program` names another build"),
     ("limits", "--count 2000 --backlog 100000 --unlimited 20000 --rounds 3", limits::limits,
         "limits for the whole cluster: beside a lock with retries, a rate, a backlog under one key, tasks without limits"),
     ("hosted", "--count 40000 --rounds 3 --seconds 60", noop::hosted,

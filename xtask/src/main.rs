@@ -8,6 +8,7 @@ mod chaos;
 mod check;
 mod cloud;
 mod demo;
+mod dice;
 mod dist;
 mod files;
 mod lint;

@@ -1,6 +1,5 @@
 //! A deployment: its servers and workers, the tasks that it gets, and its faults. This is data only.
 
-mod dice;
 mod generate;
 mod scenarios;
 

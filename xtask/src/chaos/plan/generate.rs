@@ -2,8 +2,8 @@
 
 use serde_json::json;
 
-use super::dice::Dice;
 use super::{Call, Demands, Deployment, Fault, Kept, Kind, Program, Step, Store, Target, Worker};
+use crate::dice::Dice;
 
 /// Longer than a reconnect takes on a busy machine.
 const IDLE: f64 = 15.0;

@@ -2,8 +2,8 @@
 
 use serde_json::json;
 
-use super::dice::Dice;
 use super::{Call, Demands, Deployment, Fault, Kept, Kind, Program, Step, Store, Target, Worker};
+use crate::dice::Dice;
 
 const WORKER: Target = Target::Worker(0);
 const SERVERS: &[&str] = &["rabbitmq", "redis"];
@@ -183,6 +183,7 @@ fn limits(size: Size) -> Deployment {
     const LONG: f64 = 13.0;
     const SHORT: f64 = 3.0;
     let (tasks, times) = (size.tasks.unwrap_or(10_000), size.times.unwrap_or(3));
+    // A task that two kills happen to hit would wait for a minute. Generated deployments have the default.
     let settings = json!({"celeriac_recovery_backoff": 0});
     let mut deployment =
         Deployment { pool: "threads", settings, ..base(&[(Program::Tested, 40); 4], strict(15.0)) };
