@@ -6,7 +6,9 @@ import os
 import signal
 import sys
 from collections import deque
-from time import monotonic_ns
+from collections.abc import Callable
+from time import monotonic_ns, sleep
+from typing import Any
 from uuid import UUID
 
 from billiard import pool as billiard_pool
@@ -26,9 +28,12 @@ ACK, TASK, READY = billiard_pool.ACK, billiard_pool.TASK, billiard_pool.READY
 #: Answers wait for those of the same packet, unless these take longer than this (in nanoseconds).
 HOLD = 5_000_000
 
+#: The longest wait for an acknowledgement, in nanoseconds. Only a messenger that is frozen or gone takes so long.
+ACK_TIMEOUT = 2_000_000_000
+
 PAGE = 4096
 #: Where the copy of the held answers starts on the page.
-HELD_START = 72
+HELD_START = 80
 
 
 def page_of(fd):
@@ -84,12 +89,25 @@ class Jobs:
         while True:
             self.confirm()
             if job := self.take():
-                return TASK, (job[0], None, guards.trace_job, job[1:NOTE], {})
+                return TASK, (job[0], None, self.tracer(job[0]), job[1:NOTE], {})
             self.flush()
             try:
                 self.waiting = self.received(wait=not (self.deferred and self.deferred.is_due()))
             except BlockingIOError:
                 self.deferred.wait(self.packets.socket.fileno())
+
+    def tracer(self, token: int) -> Callable[..., Any]:
+        return self.trace_acknowledged if self.page[limits.UNACKNOWLEDGED] == token else guards.trace_job
+
+    def trace_acknowledged(self, *call: Any) -> Any:
+        """Runs the job once its early acknowledgement has left, so that no kill can make it run again."""
+        page = self.page
+        token = page[limits.RUNNING]
+        self.packets.send(("began", token, self.began))
+        while page[limits.UNACKNOWLEDGED] == token and (waited := monotonic_ns() - self.began) < ACK_TIMEOUT:
+            sleep(min(waited / 4e9, 0.005))
+            page[limits.SINCE] = monotonic_ns()  # its time limits begin afterwards
+        return guards.trace_job(*call)
 
     def confirm(self, wait: bool = False) -> None:
         """Adds the answers for results that the store has confirmed or refused."""

@@ -13,7 +13,7 @@ from billiard.exceptions import SoftTimeLimitExceeded, TimeLimitExceeded
 from celery.exceptions import Ignore
 
 #: The fields of the page that messenger and child share (`docs/internals/python-host.md`).
-RUNNING, SINCE, BEGUN, SIGNALLED, RECALLED, HELD, SIGNAL, MAY_DEFER, MEASURES = range(9)
+RUNNING, SINCE, BEGUN, SIGNALLED, RECALLED, HELD, SIGNAL, MAY_DEFER, MEASURES, UNACKNOWLEDGED = range(10)
 
 #: Signals that end a child, with the handler that billiard installs or without one.
 TERMINATING = (signal.SIGHUP, signal.SIGQUIT, signal.SIGTERM, signal.SIGUSR2)

@@ -16,7 +16,7 @@ use amqprs::connection::{Connection as Client, OpenConnectionArguments};
 use async_trait::async_trait;
 use celeriac_broker::ledger::{Ledger, Purpose, Rows};
 use celeriac_broker::{
-    Address, Binding, Connection, Error, Inbox, Prefetch, Published, QueueKind, Session, Topology,
+    Address, Binding, Connection, Error, Inbox, Prefetch, Published, QueueKind, QueueLoad, Session, Topology,
 };
 use celeriac_protocol::Message;
 use tokio::sync::watch;
@@ -24,11 +24,11 @@ use tokio::sync::watch;
 use self::callbacks::Callbacks;
 use self::channel_pool::ChannelPool;
 use crate::close_reason::{CloseReason, lost};
+use crate::declared_queues::DeclaredQueues;
 use crate::ledger::{Declared, alarm};
 use crate::link::Link;
 use crate::publish::{MaxMessageSize, Publishers};
 use crate::session::AmqpSession;
-use crate::single_active_queues::SingleActiveQueues;
 use crate::{convert, io, ledger};
 
 /// The first version of RabbitMQ that can refuse queues that are neither durable nor exclusive.
@@ -48,7 +48,7 @@ struct Inner {
     link: Link,
     channels: ChannelPool,
     publishers: Arc<Publishers>,
-    single_active: SingleActiveQueues,
+    declared: DeclaredQueues,
     /// Why the connection has ended; `None` while it is open.
     end: watch::Sender<Option<Error>>,
 }
@@ -67,8 +67,8 @@ impl AmqpConnection {
         let link = Link::new(client.clone(), close_reason, ended);
         let channels = ChannelPool::new(link.clone());
         let publishers = Arc::new(Publishers::new(link.clone(), max_message_size));
-        let single_active = SingleActiveQueues::default();
-        let inner = Inner { client, link, channels, publishers, single_active, end };
+        let declared = DeclaredQueues::default();
+        let inner = Inner { client, link, channels, publishers, declared, end };
         Ok(AmqpConnection(Arc::new(inner)))
     }
 }
@@ -88,11 +88,11 @@ async fn watch_end(client: Client, end: watch::Sender<Option<Error>>, close_reas
 }
 
 impl Inner {
-    async fn queue_len(&self, queue: &str) -> Result<u64, Error> {
+    async fn queue_load(&self, queue: &str) -> Result<QueueLoad, Error> {
         let channel = self.channels.take().await?;
-        let messages = channel.message_count(queue).await?;
+        let load = channel.count(queue).await?;
         self.channels.keep(channel);
-        Ok(messages)
+        Ok(load)
     }
 
     async fn purge(&self, queue: &str) -> Result<u64, Error> {
@@ -117,7 +117,7 @@ impl Connection for AmqpConnection {
     async fn declare(&self, topology: &Topology) -> Result<(), Error> {
         let topology = topology.clone();
         let inner = self.0.clone();
-        io::run(async move { declare::declare(&inner.channels, &inner.single_active, &topology).await }).await
+        io::run(async move { declare::declare(&inner.channels, &inner.declared, &topology).await }).await
     }
 
     fn shares_transient_queues(&self) -> bool {
@@ -137,14 +137,18 @@ impl Connection for AmqpConnection {
 
     async fn open_session(&self, prefetch: Prefetch) -> Result<(Arc<dyn Session>, Inbox), Error> {
         let (session, inbox) =
-            AmqpSession::open(self.0.link.of_channel(), self.0.single_active.clone(), prefetch).await?;
+            AmqpSession::open(self.0.link.of_channel(), self.0.declared.clone(), prefetch).await?;
         Ok((Arc::new(session), inbox))
     }
 
     async fn queue_len(&self, queue: &str) -> Result<u64, Error> {
+        Ok(self.queue_load(queue).await?.messages)
+    }
+
+    async fn queue_load(&self, queue: &str) -> Result<QueueLoad, Error> {
         let queue = queue.to_owned();
         let inner = self.0.clone();
-        io::run(async move { inner.queue_len(&queue).await }).await
+        io::run(async move { inner.queue_load(&queue).await }).await
     }
 
     async fn purge(&self, queue: &str) -> Result<u64, Error> {

@@ -5,6 +5,7 @@ use std::future::Future;
 use std::ops::Deref;
 
 use celeriac_broker::{Error, IoRuntime};
+use tokio::runtime::{Handle, RuntimeFlavor};
 
 /// The stack size in bytes that the thread needs. The client library reads nested header tables recursively,
 /// and one frame (128 KiB) can nest about 20,000 of them. Only pages that are used take memory.
@@ -35,6 +36,14 @@ pub(crate) async fn run<T: Send + 'static>(
 pub(crate) fn spawn(future: impl Future<Output = ()> + Send + 'static) {
     if let Ok(handle) = IO.handle() {
         handle.spawn(future);
+    }
+}
+
+/// Sends two requests in this order. Only on a single thread can the second leave before the first has its answer.
+pub(crate) async fn pipeline<A: Future, B: Future>(first: A, second: B) -> (A::Output, B::Output) {
+    match Handle::current().runtime_flavor() {
+        RuntimeFlavor::CurrentThread => futures_util::future::join(first, second).await,
+        _ => (first.await, second.await),
     }
 }
 

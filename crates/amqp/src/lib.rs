@@ -24,6 +24,7 @@
 mod close_reason;
 mod connection;
 mod convert;
+mod declared_queues;
 mod description;
 mod io;
 mod ledger;
@@ -32,7 +33,6 @@ mod lock;
 mod probe;
 mod publish;
 mod session;
-mod single_active_queues;
 #[cfg(feature = "tls")]
 mod tls;
 mod transport;

@@ -3,7 +3,7 @@
 //! RabbitMQ applies a prefetch limit to each consumer (`basic.qos` with `global` off). RabbitMQ 4.3 also
 //! treats a limit for the whole channel as one for each consumer that starts later. A session therefore has
 //! no limit for all its queues together, and changes the limit of a queue by starting and cancelling
-//! consumers: `consumers` decides which ones. For an exact limit, `exact` decides that before and after each settlement.
+//! consumers: `consumers` decides which ones. A worker decides by itself, and keeps one for each queue (`renew`).
 //!
 //! ```text
 //!  broker ─▶ client library ─▶ deliveries (one task for each consumer) ─▶ inbox
@@ -16,14 +16,11 @@ mod consumers;
 mod consuming_channel;
 mod credit;
 mod deliveries;
-mod exact;
 
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use celeriac_broker::{
-    Claim, Error, Event, ExactPrefetch, Inbox, Prefetch, Session, Settlement, Subscription,
-};
+use celeriac_broker::{Claim, Error, Event, Inbox, Prefetch, Session, Settlement, Subscription};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
@@ -31,9 +28,9 @@ use self::callbacks::Callbacks;
 use self::consumed_queues::ConsumedQueues;
 use self::consuming_channel::{ConsumingChannel, as_loss};
 use self::deliveries::LastTag;
+use crate::declared_queues::DeclaredQueues;
 use crate::io;
 use crate::link::Link;
-use crate::single_active_queues::SingleActiveQueues;
 
 /// A handle to a session, which closes when the handle is dropped.
 pub(crate) struct AmqpSession(Arc<ConsumingChannel>, Arc<Claim>);
@@ -42,7 +39,7 @@ impl AmqpSession {
     /// Opens a session, whose channel has this link.
     pub async fn open(
         link: Link,
-        single_active: SingleActiveQueues,
+        declared: DeclaredQueues,
         prefetch: Prefetch,
     ) -> Result<(Self, Inbox), Error> {
         let limit = limit(prefetch)?;
@@ -66,7 +63,7 @@ impl AmqpSession {
         let claim = Arc::<Claim>::default();
         claim.extend(Instant::now() + claim::term(&link));
         io::spawn(claim::keep(Arc::downgrade(&claim), link.clone()));
-        let channel = ConsumingChannel::new(channel, link, events, queues, single_active, limit, last_tag);
+        let channel = ConsumingChannel::new(channel, link, events, queues, declared, limit, last_tag);
         Ok((AmqpSession(Arc::new(channel), claim), inbox))
     }
 }
@@ -114,18 +111,17 @@ impl Session for AmqpSession {
         self.0.settle(settlements).await
     }
 
-    fn can_be_exact(&self) -> bool {
+    fn settles_without_round_trip(&self) -> bool {
         true
     }
 
-    async fn settle_exactly(&self, settlements: &[Settlement], limit: &ExactPrefetch) -> Result<(), Error> {
-        let (channel, settlements, limit) = (self.0.clone(), settlements.to_vec(), limit.clone());
-        io::run(async move { channel.settle_exactly(&settlements, limit).await.map_err(as_loss) }).await
+    fn can_renew(&self) -> bool {
+        true
     }
 
-    async fn consumers(&self, queue: &str) -> Result<Option<usize>, Error> {
-        let (channel, queue) = (self.0.clone(), queue.to_owned());
-        io::run(async move { Ok(Some(channel.count(&queue).await.map_err(as_loss)?.consumers as usize)) })
+    async fn renew(&self, queue: Arc<str>, prefetch: Prefetch, drains: bool) -> Result<(), Error> {
+        let channel = self.0.clone();
+        io::run(async move { channel.renew(queue, limit(prefetch).ok(), drains).await.map_err(as_loss) })
             .await
     }
 

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use celeriac_broker::{
-    Address, Connection, Delivery, Event, ExactPrefetch, Inbox, Prefetch, Queue, QueueKind, Session,
-    Settlement, Subscription, Topology,
+    Address, Connection, Delivery, Event, Inbox, Prefetch, Queue, QueueKind, Session, Settlement,
+    Subscription, Topology,
 };
 use celeriac_protocol::Message;
 use celeriac_testkit::Vhost;
@@ -128,30 +128,35 @@ async fn a_quorum_queue_delivers_once_and_in_order_while_its_consumers_change() 
     let (_vhost, connection) = vhost().await;
     declare(&connection, Queue { kind: QueueKind::Quorum, ..Queue::new("row") }).await;
     send(&connection, "row", 300).await;
-    let room_until = |last_tag| {
-        let mut limit = ExactPrefetch::default();
-        (limit.last_tag, limit.pausable, limit.for_others) = (last_tag, ["row".to_owned()].into(), 4);
-        limit
-    };
-    let (session, mut inbox) = connection.open_session(Prefetch::Queue(4)).await.unwrap();
-    session.settle_exactly(&[], &room_until(1)).await.unwrap();
-    session.subscribe(&Subscription::new("row")).await.unwrap();
-    session.set_prefetch(Prefetch::Queue(8)).await.unwrap();
+    let (session, mut inbox) = consume(&connection, "row", Prefetch::Queue(4)).await;
     for number in 0..300 {
         let delivery = next(&mut inbox).await;
         assert_eq!((&*delivery.message.body, delivery.redelivered), (number.to_string().as_bytes(), false));
-        let (ack, tag) = ([Settlement::Ack(delivery.tag)], delivery.tag);
-        // Each acknowledgement causes a delivery, and a lower limit or another kind of limit follows at once.
-        match number % 20 {
-            0..10 => session.settle(&ack).await.unwrap(),
-            _ => session.settle_exactly(&ack, &room_until(tag + 8)).await.unwrap(),
+        // Each acknowledgement causes a delivery, and a new consumer follows at once.
+        session.settle(&[Settlement::Ack(delivery.tag)]).await.unwrap();
+        if number % 10 == 9 {
+            session.renew("row".into(), Prefetch::Queue(1 + number % 7), true).await.unwrap();
         }
-        if number % 5 == 4 {
-            match number % 20 {
-                4 => session.set_prefetch(Prefetch::Queue(2)).await.unwrap(),
-                19 => session.set_prefetch(Prefetch::Queue(8)).await.unwrap(),
-                _ => session.settle_exactly(&[], &room_until(tag + 1)).await.unwrap(),
+    }
+    connection.close().await;
+}
+
+#[tokio::test]
+async fn a_renewed_queue_has_one_consumer_with_the_new_limit() {
+    let (_vhost, connection) = vhost().await;
+    for (name, auto_delete) in [("lasting", false), ("fleeting", true)] {
+        declare(&connection, Queue { auto_delete, ..Queue::new(name) }).await;
+        let (session, mut inbox) = consume(&connection, name, Prefetch::Queue(1)).await;
+        send(&connection, name, 10).await;
+        next(&mut inbox).await;
+        for (limit, left) in [(3, 6), (1, 5), (2, 3)] {
+            let queue = Arc::<str>::from(name);
+            session.renew(queue.clone(), Prefetch::Queue(limit), false).await.unwrap();
+            for _ in 0..limit {
+                assert!(Arc::ptr_eq(&next(&mut inbox).await.queue, &queue));
             }
+            let load = connection.queue_load(name).await.unwrap();
+            assert_eq!((load.messages, load.consumers), (left, 1), "{name}");
         }
     }
     connection.close().await;

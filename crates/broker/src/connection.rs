@@ -76,6 +76,15 @@ pub trait Connection: Send + Sync {
     /// [`StandardFeature::QueueLengths`](crate::StandardFeature::QueueLengths).
     async fn queue_len(&self, queue: &str) -> Result<u64, Error>;
 
+    /// The same with the number of its consumers, where sessions [can renew](Session::can_renew).
+    ///
+    /// # Errors
+    /// Those of [`queue_len`](Self::queue_len).
+    #[doc(hidden)]
+    async fn queue_load(&self, queue: &str) -> Result<crate::QueueLoad, Error> {
+        Ok(crate::QueueLoad { messages: self.queue_len(queue).await?, consumers: 0 })
+    }
+
     /// The next messages of a queue in the order of their delivery: at most `limit`, and fewer if they are large. It changes
     /// neither the queue nor a count of deliveries.
     ///

@@ -1,7 +1,5 @@
 //! How many deliveries a session may hold.
 
-use std::sync::Arc;
-
 /// The limit of unsettled deliveries. A delivery takes one slot until it is settled.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Prefetch {
@@ -32,25 +30,11 @@ impl Prefetch {
     }
 }
 
-/// A limit that holds for all queues of a session together, and may be zero. It is given in two ways, and a transport uses
-/// the one that suits it.
+/// What a broker says of a queue.
 #[doc(hidden)]
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct ExactPrefetch {
-    /// The most unsettled deliveries, without those that are exempt.
-    pub unsettled: u16,
-    /// The tag of the last delivery for which there is room.
-    pub last_tag: u64,
-    /// The queues that may be without a consumer for a while.
-    pub pausable: Arc<[String]>,
-    /// The limit of each other queue, where only that would keep the exact one.
-    pub for_others: u16,
-}
-
-impl ExactPrefetch {
-    /// For a transport that counts the deliveries of a session together.
-    pub fn prefetch(&self) -> Prefetch {
-        if self.unsettled == 0 { Prefetch::Nothing } else { Prefetch::Session(self.unsettled) }
-    }
+#[derive(Debug, Clone, Copy, Default)]
+pub struct QueueLoad {
+    /// Those that wait, without unsettled deliveries.
+    pub messages: u64,
+    pub consumers: usize,
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 
-use crate::{Claim, Delivery, Error, ExactPrefetch, Prefetch, Settlement, Subscription};
+use crate::{Claim, Delivery, Error, Prefetch, Settlement, Subscription};
 
 /// The deliveries of a lost session that must not go back to their queues, by their tags.
 #[doc(hidden)]
@@ -85,31 +85,50 @@ pub trait Session: Send + Sync {
     /// consumer.
     async fn settle(&self, settlements: &[Settlement]) -> Result<(), Error>;
 
-    /// Whether [`settle_exactly`](Self::settle_exactly) works although the transport has no
+    /// Whether [`settle`](Self::settle) returns without a round trip over a network.
+    #[doc(hidden)]
+    fn settles_without_round_trip(&self) -> bool {
+        false
+    }
+
+    /// Whether [`settle_within`](Self::settle_within) takes [`Prefetch::Nothing`] although the transport has no
     /// [`kept_places`](crate::Capabilities::kept_places).
     #[doc(hidden)]
     fn can_be_exact(&self) -> bool {
         false
     }
 
-    /// Settles deliveries without making more room than this limit allows. It holds until the next call or
-    /// [`set_prefetch`](Self::set_prefetch). Where limits apply to each queue, call it after deliveries too.
+    /// Changes the limit, and settles deliveries without making more room than that allows.
     ///
     /// # Errors
     /// Those of [`set_prefetch`](Self::set_prefetch) and [`settle`](Self::settle).
     #[doc(hidden)]
-    async fn settle_exactly(&self, settlements: &[Settlement], limit: &ExactPrefetch) -> Result<(), Error> {
-        self.set_prefetch(limit.prefetch()).await?;
+    async fn settle_within(&self, settlements: &[Settlement], limit: Prefetch) -> Result<(), Error> {
+        self.set_prefetch(limit).await?;
         if settlements.is_empty() { Ok(()) } else { self.settle(settlements).await }
     }
 
-    /// The number of consumers of a queue that this session consumes, if the broker tells it.
+    /// Has the requeueing of a delivery add this header, instead of marking the message as redelivered. Returns false if
+    /// the broker cannot do that.
+    #[doc(hidden)]
+    fn keep_fresh(&self, _tag: u64, _header: Option<(&'static str, u32)>) -> bool {
+        false
+    }
+
+    /// Whether it has [`renew`](Self::renew).
+    #[doc(hidden)]
+    fn can_renew(&self) -> bool {
+        false
+    }
+
+    /// Replaces the consumer of a queue by one with this limit, or by none. Earlier deliveries do not count for it, and its
+    /// own carry this very `queue`. With `drains`, the old one first gets what is in flight.
     ///
     /// # Errors
     /// [`Error::Lost`].
     #[doc(hidden)]
-    async fn consumers(&self, _queue: &str) -> Result<Option<usize>, Error> {
-        Ok(None)
+    async fn renew(&self, _queue: Arc<str>, _limit: Prefetch, _drains: bool) -> Result<(), Error> {
+        Err(Error::Unsupported { transport: "broker's", what: "replace a consumer" })
     }
 
     /// For how long the deliveries are this session's for certain. Without a claim, that is until it reports its loss.

@@ -90,7 +90,7 @@ pub struct PoolSettings {
 
 /// Runs requests in children, one at a time in each, or in the main process.
 ///
-/// A task that is acknowledged early is acknowledged when its child has started it. Until then it can be revoked, and it
+/// A task that is acknowledged early is acknowledged when its child begins it. Until then it can be revoked, and it
 /// comes again if the worker dies.
 pub struct Pool {
     kind: Kind,
@@ -197,6 +197,10 @@ impl Executor for Pool {
 
     fn discard_waiting(&self) {
         self.state.lock().discard_waiting();
+    }
+
+    fn take_waiting(&self) -> Vec<Box<Request>> {
+        self.state.lock().take_waiting().into_iter().map(|held| held.request).collect()
     }
 
     async fn idle(&self) {

@@ -137,7 +137,7 @@ impl Observer for Signals {
     }
 
     async fn received(&self, info: &RequestInfo) {
-        if !self.main.has_task_receivers().load(Ordering::Relaxed) {
+        if !self.minds_received() {
             return;
         }
         match TaskCall::new(info, &self.hostname, &self.accept) {
@@ -145,6 +145,10 @@ impl Observer for Signals {
             // The task fails for the same reason.
             Err(error) => tracing::debug!("no task_received for {}: {error}", info.label()),
         }
+    }
+
+    fn minds_received(&self) -> bool {
+        self.main.has_task_receivers().load(Ordering::Relaxed)
     }
 
     fn minds_rejected(&self) -> bool {

@@ -30,6 +30,7 @@
 //! For callers a connection has ended as soon as it is closing, closed or lost. No state has a timeout of its own:
 //! each answer of Redis may take as long as `socket_timeout`, after which the connection is lost.
 
+use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -56,6 +57,8 @@ pub(crate) struct ConnectionState {
     /// The name under which this connection holds leases.
     pub owner: String,
     pub sessions: SessionRegistry,
+    /// The leases that are about to be requeued without counting as delivered, each with the header that it gets.
+    pub fresh: Mutex<HashMap<String, Option<(&'static str, u32)>>>,
     /// Wakes a standby when the holder of a ledger has changed.
     pub holder_changed: Notify,
     /// What the tasks of this connection run on.
@@ -108,6 +111,7 @@ impl ConnectionState {
         runtime: &'static Handle,
     ) -> Self {
         ConnectionState {
+            fresh: Mutex::default(),
             owner: owner_name::create(client.keys.namespace.owner_prefix, endpoint.lost_after),
             client,
             sessions: SessionRegistry::default(),

@@ -8,10 +8,10 @@ pub(crate) mod large;
 use celeriac_broker::Error;
 use redis::{Cmd, Value};
 
-use self::format::RequeuedMessage;
+use self::format::{Mark, RequeuedMessage};
 use crate::client::RedisClient;
 use crate::connection_state::ConnectionState;
-use crate::keys::Keys;
+use crate::lock::lock;
 use crate::namespace::owner_of;
 use crate::reply::{bytes, number};
 
@@ -58,7 +58,7 @@ pub(crate) async fn requeue(
                 0
             }
             _ => {
-                let messages = read_all(client, &batch[..done], leases.into_iter().map(bytes));
+                let messages = read_all(connection, &batch[..done], leases.into_iter().map(bytes));
                 requeue_permitted(client, messages, limit, &mut failure).await?
             }
         };
@@ -70,7 +70,7 @@ pub(crate) async fn requeue(
     }
     // Each of these may take a while, so the others do not wait for them.
     for (tag, size) in large {
-        match requeue_large(client, &[tag], size, limit).await {
+        match requeue_large(connection, &[tag], size, limit).await {
             Ok(moved) => {
                 count += moved;
                 connection.sessions.lists_changed(None);
@@ -87,26 +87,26 @@ pub(crate) async fn requeue(
 }
 
 async fn requeue_large(
-    client: &RedisClient,
+    connection: &ConnectionState,
     tag: &[String],
     size: i64,
     limit: Option<&str>,
 ) -> Result<i64, Error> {
-    let socket = large::open_socket(client, size, 0).await?;
+    let socket = large::open_socket(&connection.client, size, 0).await?;
     let lease = large::fetch(&socket, &tag[0]).await?;
-    requeue_batch(&socket, &read_all(client, tag, [lease].into_iter()), limit).await
+    requeue_batch(&socket, &read_all(connection, tag, [lease].into_iter()), limit).await
 }
 
 /// A message with the tag of its lease.
 type Leased<'a> = (&'a String, RequeuedMessage);
 
 fn read_all<'a>(
-    client: &RedisClient,
+    connection: &ConnectionState,
     tags: &'a [String],
     leases: impl Iterator<Item = Option<Vec<u8>>>,
 ) -> Vec<Leased<'a>> {
     let messages = tags.iter().zip(leases).filter_map(|(tag, lease)| match lease {
-        Some(lease) => Some((tag, read(tag, &lease, &client.keys)?)),
+        Some(lease) => Some((tag, read(tag, &lease, connection)?)),
         // Only the index has this tag: the script removes it.
         None => Some((tag, RequeuedMessage::default())),
     });
@@ -161,8 +161,9 @@ async fn requeue_batch(
     Ok(number(&call.await?).unwrap_or(0))
 }
 
-fn read(tag: &str, lease: &[u8], keys: &Keys) -> Option<RequeuedMessage> {
-    let message = format::read(tag, lease, keys);
+fn read(tag: &str, lease: &[u8], connection: &ConnectionState) -> Option<RequeuedMessage> {
+    let mark = lock(&connection.fresh).remove(tag).map_or(Mark::Redelivered, Mark::Fresh);
+    let message = format::read(tag, lease, &connection.client.keys, mark);
     if message.is_none() {
         let start = String::from_utf8_lossy(lease.get(..LOGGED_BYTES).unwrap_or(lease));
         tracing::error!(tag, %start, "skipping a malformed lease");

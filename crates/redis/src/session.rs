@@ -25,6 +25,7 @@ use async_trait::async_trait;
 use celeriac_broker::{
     AskUnsettled, Claim, Delivery, Error, Inbox, Prefetch, Session, Settlement, Subscription,
 };
+use futures_util::future::try_join;
 use tokio::sync::{mpsc, oneshot};
 
 use self::command::{Command, Reply};
@@ -89,6 +90,15 @@ impl Session for RedisSession {
 
     async fn settle(&self, settlements: &[Settlement]) -> Result<(), Error> {
         self.send(|reply| Command::Settle(settlements.to_vec(), reply)).await
+    }
+
+    async fn settle_within(&self, settlements: &[Settlement], limit: Prefetch) -> Result<(), Error> {
+        // Together, so that the settlements do not wait behind the fetch that a higher limit causes.
+        try_join(self.set_prefetch(limit), self.settle(settlements)).await.map(drop)
+    }
+
+    fn keep_fresh(&self, tag: u64, header: Option<(&'static str, u32)>) -> bool {
+        self.commands.send(Command::KeepFresh(tag, header)).is_ok()
     }
 
     fn claim(&self) -> Option<Arc<Claim>> {

@@ -3,8 +3,8 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use celeriac_broker::ledger::{Ledger, Purpose, Rows, polled};
 use celeriac_broker::{
-    Address, Binding, Connection, Envelope, Error, ExactPrefetch, Inbox, Prefetch, Published, Session,
-    Settlement, Subscription, Topology,
+    Address, Binding, Connection, Envelope, Error, Inbox, Prefetch, Published, Session, Settlement,
+    Subscription, Topology,
 };
 use celeriac_protocol::Message;
 use tokio::sync::mpsc;
@@ -134,12 +134,22 @@ impl Session for SqliteSession {
         self.engine.run(move |tx| tx.settle(id, &settlements)).await
     }
 
+    fn settles_without_round_trip(&self) -> bool {
+        true
+    }
+
+    fn keep_fresh(&self, tag: u64, header: Option<(&'static str, u32)>) -> bool {
+        let id = self.id;
+        self.engine.run_detached(move |tx| tx.keep_fresh(id, tag, header));
+        true
+    }
+
     fn can_be_exact(&self) -> bool {
         true
     }
 
-    async fn settle_exactly(&self, settlements: &[Settlement], limit: &ExactPrefetch) -> Result<(), Error> {
-        let (id, settlements, prefetch) = (self.id, settlements.to_vec(), limit.prefetch());
+    async fn settle_within(&self, settlements: &[Settlement], limit: Prefetch) -> Result<(), Error> {
+        let (id, settlements, prefetch) = (self.id, settlements.to_vec(), limit);
         self.engine
             .run(move |tx| tx.set_prefetch(id, prefetch).and_then(|()| tx.settle(id, &settlements)))
             .await

@@ -5,7 +5,8 @@
 //! | folder | what happens to the task |
 //! |---|---|
 //! | `broker` | its queue is declared, and a connection delivers its message |
-//! | `consume` | it is received within the prefetch limit, and waits for its ETA and its rate limit |
+//! | `consume` | its message is read |
+//! | `dispatch` | it waits for its ETA, its rate limit and a slot, or is left to another worker |
 //! | `limits` | if it has limits, it waits in their store, and a worker with a free slot takes it |
 //! | `request` | the worker holds it as a [`Request`], which may be revoked |
 //! | `execute` | it runs within its time limits, and its outcome is stored or it is retried |
@@ -37,6 +38,7 @@ mod broker;
 mod cluster;
 mod consume;
 pub mod control;
+mod dispatch;
 mod error;
 mod execute;
 #[doc(hidden)]

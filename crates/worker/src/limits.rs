@@ -22,5 +22,5 @@ mod permits;
 
 pub(crate) use self::keeper::keep_during;
 pub(crate) use self::limiter::{Answer, Limiter, Round};
-pub(crate) use self::offer::{NoOffer, is_limited, offer, rule};
+pub(crate) use self::offer::{NoOffer, is_limited, offer, rank, rule};
 pub use self::others::disobeying;

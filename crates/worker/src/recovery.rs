@@ -44,13 +44,16 @@
 //! | `reporter` | writes them to the log |
 //! | `unrecorded` | the file of a worker that could not write its last entries |
 //! | `withdrawal` | removes the records of such a worker |
-//! | `asker` | asks about a redelivered task, for `consume/gate.rs` |
+//! | `asker` | asks about a redelivered task, for `consume/suspects.rs` |
 //! | `reader` | takes the role of the judge when the log has none |
 //! | `judge` | decides, without I/O |
 //! | `verdict` | fails a task, or reports that its outcome is unknown |
 //! | `referrals` | takes the verdicts that the judge of another service cannot pass |
 
 mod asker;
+#[cfg(test)]
+#[path = "../tests/simulation/court.rs"]
+pub(crate) mod court;
 mod describe;
 mod entry;
 mod judge;

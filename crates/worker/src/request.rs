@@ -4,6 +4,7 @@
 //! right to settle it. The [`HeldRequests`] list all that the worker holds, for remote control.
 //! `revokes` says whether a request may still run.
 
+mod announcement;
 mod deaths;
 mod delivery;
 mod ends;
@@ -21,11 +22,12 @@ use std::sync::atomic::Ordering;
 
 use celeriac_broker::Delivery;
 
+pub(crate) use self::announcement::Announced;
 pub(crate) use self::deaths::{condemn, dead_letter_reason, with_deaths};
 pub(crate) use self::delivery::{forget_delay, read};
 pub(crate) use self::held::{HeldRequests, Listing, Recognized};
 pub use self::info::{Origin, RequestInfo};
-pub(crate) use self::info::{label, reply_to};
+pub(crate) use self::info::{SendEvent, label, reply_to};
 pub(crate) use self::invalid::{log_invalid, log_unregistered};
 pub use self::policy::Policy;
 pub(crate) use self::progress::{End, Termination};
@@ -43,7 +45,7 @@ pub struct Request {
     #[deprecated(note = "renamed to info")]
     pub facts: Arc<RequestInfo>,
     /// The right to settle the delivery.
-    ack: AckHandle,
+    pub(crate) ack: AckHandle,
     /// The entry in the list of held requests.
     listing: Listing,
 }
@@ -52,11 +54,6 @@ impl Request {
     pub(crate) fn new(info: Arc<RequestInfo>, ack: AckHandle, listing: Listing) -> Box<Self> {
         #[allow(deprecated)]
         Box::new(Request { facts: info.clone(), info, ack, listing })
-    }
-
-    /// Drops everything but the right to settle the delivery.
-    pub(crate) fn into_ack_handle(self) -> AckHandle {
-        self.ack
     }
 
     /// A copy of its delivery, if that has come from the broker.
@@ -99,6 +96,23 @@ impl Request {
     pub fn ack_now(&mut self) {
         self.ack_others();
         self.ack.ack_now();
+    }
+
+    /// Waits until its acknowledgement has left for the broker, or for a second.
+    #[doc(hidden)]
+    pub fn until_ack_is_sent(&self) -> impl Future<Output = ()> + use<> {
+        self.ack.until_sent()
+    }
+
+    /// Says that its message comes again like a new one. That is neither an end nor a sign of a death.
+    pub(crate) fn forget(&mut self) {
+        self.info.progress.acknowledged.store(true, Ordering::Relaxed);
+        self.listing.is_moved = true;
+    }
+
+    /// Lets the history take the next delivery of its message for the first.
+    pub(crate) fn expect_again(&self) {
+        self.listing.expect_again();
     }
 
     /// Acknowledges its delivery after a copy of the message was sent. Its task has not run to its end, so this

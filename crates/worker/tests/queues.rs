@@ -108,56 +108,14 @@ fn late() -> (Arc<AtomicU32>, watch::Sender<bool>, impl NativeTask) {
     (started, go, task)
 }
 
-async fn send_late(rig: &Rig, id: &str, queue: &str) {
-    let mut call = Call::new("late", Vec::new());
-    call.options.queue = Some(queue.to_owned());
-    rig.send(id, call).await;
-}
-
 async fn until(started: &AtomicU32, count: u32) {
     eventually("the start", || async { (started.load(Ordering::Relaxed) == count).then_some(()) }).await;
-}
-
-/// The prefetch limit applies to each queue.
-#[tokio::test(start_paused = true)]
-async fn long_tasks_of_other_queues_go_to_a_free_worker() {
-    let (started, go, task) = late();
-    let mut rig = rig().with(task);
-    rig.transport = rig.transport.counting_by_queue();
-    rig.settings.queues.known.push(Queue::new("other").into());
-    (rig.settings.concurrency, rig.settings.prefetch_multiplier) = (1, 1);
-    let first = rig.start();
-    for queue in ["celery", "other"] {
-        send_late(&rig, queue, queue).await;
-    }
-    until(&started, 1).await;
-    rig.settings.hostname = "celery@second".to_owned();
-    let second = rig.start();
-    until(&started, 2).await;
-    // Both workers are busy: the other tasks stay in their queues until a slot is free.
-    for number in 0..4 {
-        send_late(&rig, &number.to_string(), if number % 2 == 0 { "celery" } else { "other" }).await;
-    }
-    for queue in ["celery", "other"] {
-        rig.wait_for_len(queue, 2).await;
-    }
-    tokio::time::sleep(Duration::from_secs(60)).await;
-    assert_eq!((rig.len("celery").await, rig.len("other").await), (2, 2));
-    assert_eq!([first.counters.received.value(), second.counters.received.value()], [1, 1]);
-    go.send_replace(true);
-    for id in ["celery", "other", "0", "1", "2", "3"] {
-        assert_eq!(rig.result(id).await.state, State::Success);
-    }
-    for worker in [first, second] {
-        worker.end(Shutdown::Warm).await.unwrap();
-    }
-    assert_eq!(started.load(Ordering::Relaxed), 6, "each has run once");
 }
 
 /// RabbitMQ drops a message that returns to a quorum queue too often. A queue may be one by the default of
 /// its virtual host: its messages then have a header with the number of deliveries.
 #[tokio::test(start_paused = true)]
-async fn a_task_returns_only_once_to_a_queue_that_counts_deliveries() {
+async fn no_task_returns_to_a_queue_that_has_turned_out_to_count_deliveries() {
     let (started, go, late) = late();
     let mut rig = rig().with(late);
     rig.settings.concurrency = 1;

@@ -61,7 +61,7 @@ class Solo(InMainProcess):
         try:
             try:
                 jobs.begin(token)
-                outcome = True, guards.trace_job(*job[1:NOTE])
+                outcome = True, jobs.tracer(token)(*job[1:NOTE])
             finally:
                 jobs.page[limits.RUNNING] = 0  # no interrupt comes from here on
         except Interrupted:  # the messenger knows the reason, and has it stored

@@ -37,7 +37,14 @@ fn worker(project: &Project, name: &str, options: &[&str]) -> Process {
     project.worker(Program::Celeriac, &[&["-n", &format!("{name}@h"), "--without-mingle"], options].concat())
 }
 
-/// The first worker gets two of four long tasks, and a second one the others at their first delivery.
+/// Stops workers, and counts the long tasks that they have logged as received.
+fn received(workers: &[Process]) -> usize {
+    workers.iter().for_each(stop);
+    let is_received = |line: &&str| line.contains("Task proj.long[") && line.ends_with("received");
+    workers.iter().map(|worker| worker.log().lines().filter(is_received).count()).sum()
+}
+
+/// The first worker gets two of four long tasks, and a second one the others.
 fn a_new_worker_gets_the_rest(project: &Project, kind: &str, options: &[&str]) {
     let options = [&["-c", "2"], options].concat();
     let first = worker(project, "first", &options);
@@ -46,15 +53,13 @@ fn a_new_worker_gets_the_rest(project: &Project, kind: &str, options: &[&str]) {
     let second = worker(project, "second", &options);
     let mut notes = project.wait_for_notes("long", 4);
     notes.sort();
-    assert_eq!(
-        notes,
-        ["a first@h False", "b first@h False", "c second@h False", "d second@h False"],
-        "{kind}"
-    );
+    // Only a classic queue marks the task that was next in line.
+    let next = if kind == "classic" { "c second@h True" } else { "c second@h False" };
+    assert_eq!(notes, ["a first@h False", "b first@h False", next, "d second@h False"], "{kind}");
     project.release("long");
     project.in_app("long.delay('e')");
     project.wait_for_notes("long", 5);
-    [first, second].iter().for_each(stop);
+    assert_eq!(received(&[first, second]), 5, "{kind}");
 }
 
 #[test]
@@ -82,7 +87,8 @@ fn several_queues_take_turns_for_each_free_process() {
     notes.sort();
     assert_eq!(notes, ["a busy@h False", "b busy@h False"]);
     let depth = |queue| project.vhost().queue(queue).map(|queue| queue.depth);
-    assert_eq!([depth("a"), depth("b")], [Some(3); 2]);
+    eventually(DEADLINE, "one more of each", || ([depth("a"), depth("b")] == [Some(2); 2]).then_some(()));
+    assert_eq!(["a", "b", "empty"].map(|queue| consumers(&project, queue)), [1; 3]);
     project.release("long");
     let notes = project.wait_for_notes("long", 8);
     assert!(notes.iter().all(|note| note.ends_with("False")), "{notes:?}");
@@ -140,19 +146,124 @@ fn a_single_worker_keeps_the_order_of_tasks_that_it_returns() {
         project.in_app("for name in 'efgh': long.delay(name)");
         // A quorum queue gets them back only for another consumer.
         if kind != "quorum" {
-            let idle =
+            let list =
                 || project.run(Program::Celeriac, &["-A", "proj", "inspect", "reserved", "--json"]).stdout;
-            eventually(DEADLINE, "their return", || idle().contains(r#""first@h": []"#).then_some(()));
+            let is_done = |list: String| {
+                list.contains("first@h")
+                    && list.matches("waits_for").count() == usize::from(kind == "classic")
+            };
+            eventually(DEADLINE, "their return", || is_done(list()).then_some(()));
         }
         project.release("long");
         let names: String = project.wait_for_notes("long", 8).iter().map(|note| &note[..1]).collect();
         assert_eq!(names, "abcdefgh", "{kind}");
-        stop(&first);
+        assert_eq!(received(&[first]), 8, "{kind}");
     });
+}
+
+#[test]
+fn countdowns_that_are_due_go_to_a_free_worker() {
+    on_each_queue("", |project, kind| {
+        let first = worker(project, "first", &["-c", "1"]);
+        project.in_app("for name in 'abcd': long.apply_async([name], countdown=2)");
+        project.wait_for_notes("long", 1);
+        let second = worker(project, "second", &["-c", "3"]);
+        let notes = project.wait_for_notes("long", 4);
+        assert!(notes[1..].iter().all(|note| note.ends_with(" second@h False")), "{kind}: {notes:?}");
+        project.release("long");
+        assert_eq!((received(&[first, second]), project.notes("long").len()), (4, 4), "{kind}");
+    });
+}
+
+#[test]
+fn with_a_multiplier_the_tasks_of_further_queues_go_to_a_free_worker() {
+    let project = Project::on_rabbitmq(APP).with("SETTINGS", r#"{"task_acks_late": true}"#);
+    project.in_app("for name in 'ab': long.apply_async([name], queue=name)");
+    let options = ["-c", "1", "--prefetch-multiplier", "1", "-Q", "a,b"];
+    let workers = ["first", "second"].map(|name| worker(&project, name, &options));
+    project.wait_for_notes("long", 2);
+    project.release("long");
+    assert_eq!(received(&workers), 2);
+}
+
+#[test]
+fn a_busy_worker_consumes_again_when_the_other_one_has_gone() {
+    let project = Project::on_rabbitmq(APP);
+    let busy = worker(&project, "busy", &["-c", "1"]);
+    project.in_app("long.delay('a'); quick.delay(1)");
+    project.wait_for_notes("long", 1);
+    let other = worker(&project, "other", &["-c", "1"]);
+    project.wait_for_notes("quick", 1);
+    stop(&other);
+    eventually(DEADLINE, "a consumer", || (consumers(&project, "celery") == 1).then_some(()));
+    project.release("long");
+    stop(&busy);
+}
+
+#[test]
+fn a_task_that_kills_its_worker_at_once_is_acknowledged() {
+    for pool in ["prefork", "solo"] {
+        let project = &Project::on_rabbitmq(APP).with("SETTINGS", r#"{"task_ignore_result": true}"#);
+        let first = worker(project, "first", &["-c", "1", "-P", pool]);
+        project.in_app(&format!("killing.delay({})", first.id()));
+        first.wait(DEADLINE);
+        let second = worker(project, "second", &["-c", "1"]);
+        project.in_app("quick.delay(1)");
+        project.wait_for_notes("quick", 1);
+        stop(&second);
+        assert_eq!(project.notes("killing").len(), 1, "{pool}");
+    }
+}
+
+#[test]
+fn a_revoked_task_is_not_passed_to_a_worker_that_has_missed_the_revoke() {
+    let project = Project::on_rabbitmq(APP);
+    let busy = worker(&project, "busy", &["-c", "1"]);
+    project.in_app("long.delay('a'); quick.apply_async([1], task_id='revoked')");
+    project.wait_for_notes("long", 1);
+    project.in_app("app.control.revoke('revoked', reply=True, limit=1, timeout=60)");
+    let other = worker(&project, "other", &["-c", "1"]);
+    busy.wait_for_line("Discarding revoked task", DEADLINE);
+    project.release("long");
+    [busy, other].iter().for_each(stop);
+    assert!(project.notes("quick").is_empty());
+}
+
+#[test]
+fn a_queue_that_drops_messages_gets_celery_s_count() {
+    let queue = "Queue('celery', queue_arguments={'x-message-ttl': 600_000})";
+    let project =
+        Project::on_rabbitmq(&format!("{APP}\nfrom kombu import Queue\napp.conf.task_queues = [{queue}]"));
+    project.in_app("for name in range(7): long.delay(name)");
+    let busy = worker(&project, "busy", &["-c", "1"]);
+    eventually(DEADLINE, "five tasks", || (project.vhost().queue("celery")?.depth == 2).then_some(()));
+    project.release("long");
+    stop(&busy);
+}
+
+fn consumers(project: &Project, queue: &str) -> usize {
+    let count =
+        format!("print(app.connection().channel().queue_declare({queue:?}, passive=True).consumer_count)");
+    project.in_app(&count).trim().parse().unwrap()
 }
 
 mod ci {
     use super::*;
+
+    #[test]
+    fn a_busy_worker_with_many_countdowns_has_one_consumer() {
+        let project = Project::on_rabbitmq(APP).with("SETTINGS", r#"{"task_ignore_result": true}"#);
+        let busy = worker(&project, "busy", &["-c", "1"]);
+        project
+            .in_app("for name in range(23): long.apply_async([name], countdown=3600 if name < 20 else None)");
+        project.wait_for_notes("long", 1);
+        eventually(DEADLINE, "the next in line", || {
+            (project.vhost().queue("celery")?.depth == 1).then_some(())
+        });
+        assert_eq!(consumers(&project, "celery"), 1);
+        project.release("long");
+        stop(&busy);
+    }
 
     #[test]
     fn a_busy_worker_leaves_long_tasks_to_a_new_one() {

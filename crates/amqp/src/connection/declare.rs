@@ -3,11 +3,11 @@
 use celeriac_broker::{Error, QueueKind, Topology};
 
 use super::channel_pool::ChannelPool;
-use crate::single_active_queues::SingleActiveQueues;
+use crate::declared_queues::DeclaredQueues;
 
 pub(super) async fn declare(
     channels: &ChannelPool,
-    single_active: &SingleActiveQueues,
+    declared: &DeclaredQueues,
     topology: &Topology,
 ) -> Result<(), Error> {
     let mut channel = channels.take().await?;
@@ -21,11 +21,11 @@ pub(super) async fn declare(
             {
                 tracing::debug!("the queue {} is used as it is: {reason}", queue.name);
                 channel = channels.take().await?;
-                channel.message_count(&queue.name).await?;
+                channel.count(&queue.name).await?;
             }
             declared => declared?,
         }
-        single_active.add(queue);
+        declared.add(queue);
     }
     for binding in topology.bindings.iter().filter(|binding| !binding.exchange.is_empty()) {
         channel.bind(binding).await?;

@@ -4,7 +4,7 @@ use amqprs::channel::{
     Channel, ExchangeBindArguments, ExchangeDeclareArguments, QueueBindArguments, QueueDeclareArguments,
     QueueDeleteArguments, QueuePurgeArguments,
 };
-use celeriac_broker::{Binding, Error, Exchange, Queue};
+use celeriac_broker::{Binding, Error, Exchange, Queue, QueueLoad};
 
 use crate::convert;
 use crate::io::OnIo;
@@ -40,12 +40,13 @@ impl OperationChannel {
     }
 
     /// The number of messages that wait in an existing queue.
-    pub async fn message_count(&self, queue: &str) -> Result<u64, Error> {
+    pub async fn count(&self, queue: &str) -> Result<QueueLoad, Error> {
         convert::check_short_string("the queue's name", queue)?;
         let mut arguments = QueueDeclareArguments::new(queue);
         arguments.passive(true);
         let found = self.link.ask("queue.declare", self.channel.queue_declare(arguments)).await?;
-        Ok(found.map_or(0, |(_, messages, _)| messages.into()))
+        let (_, messages, consumers) = found.unwrap_or_default();
+        Ok(QueueLoad { messages: messages.into(), consumers: consumers as usize })
     }
 
     /// Deletes the messages that wait in a queue, and returns their number.

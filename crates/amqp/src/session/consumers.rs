@@ -25,7 +25,7 @@ use super::deliveries::DeliverySorter;
 /// More slots than any limit, with space to add some of them.
 const UNLIMITED: usize = usize::MAX / 8;
 /// The number of consumers that are kept although tasks that wait for their ETA take all their slots.
-pub(super) const MAX_FULL_CONSUMERS: usize = 16;
+const MAX_FULL_CONSUMERS: usize = 16;
 
 /// The consumers of one queue.
 pub(super) struct Consumers {
@@ -35,8 +35,8 @@ pub(super) struct Consumers {
     /// Whether the queue should be consumed. It is true from the subscription until the broker ends a
     /// consumer.
     pub is_wanted: bool,
-    /// Whether `exact.rs` decides which consumers it has.
-    pub is_exact: bool,
+    /// Whether the caller decides which consumer it has.
+    pub is_renewed: bool,
     sorter: Arc<DeliverySorter>,
     running: Vec<Consumer>,
     /// The consumers that the broker has ended, each with the last tag of the channel at that time.
@@ -82,7 +82,7 @@ impl Consumers {
             subscription,
             is_single_active,
             is_wanted: false,
-            is_exact: false,
+            is_renewed: false,
             sorter,
             running,
             ended,
@@ -102,7 +102,7 @@ impl Consumers {
         if !self.is_wanted {
             return None;
         }
-        if self.is_exact {
+        if self.is_renewed {
             return self.cancel_settled();
         }
         // An exclusive queue allows one consumer, and two consumers of a stream would both receive all
@@ -158,8 +158,10 @@ impl Consumers {
         Some(Step::Start(u16::try_from(smallest - surplus).unwrap_or(u16::MAX)))
     }
 
-    pub fn running(&self) -> &[Consumer] {
-        &self.running
+    /// Leaves the limit to the caller. Returns the tag and the credit of its consumer, unless the broker has ended that.
+    pub fn renewing(&mut self) -> Option<Option<(String, Arc<Credit>)>> {
+        self.is_renewed = true;
+        self.is_wanted.then(|| self.running.first().map(|old| (old.tag.clone(), old.credit.clone())))
     }
 
     /// Also those that the broker has ended, which may deliver again.

@@ -1,17 +1,16 @@
-mod exactly;
-mod in_flight;
+mod renew;
 
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use amqprs::channel::{
     BasicAckArguments, BasicCancelArguments, BasicConsumeArguments, BasicNackArguments, BasicQosArguments,
     BasicRejectArguments, Channel,
 };
-use celeriac_broker::{Error, Event, ExactPrefetch, Settlement, Subscription};
-use tokio::sync::{Mutex, mpsc, oneshot};
+use celeriac_broker::{Error, Event, Settlement, Subscription};
+use futures_util::future::OptionFuture;
+use tokio::sync::{Mutex, RwLock, mpsc, oneshot};
 
 use super::consumed_queues::ConsumedQueues;
 use super::consumers::{Consumer, Consumers, Step};
@@ -19,23 +18,25 @@ use super::credit::Credit;
 use super::deliveries::{LastTag, forward};
 use crate::close_reason::lost;
 use crate::convert;
+use crate::declared_queues::DeclaredQueues;
 use crate::io::{self, OnIo};
 use crate::link::{Answer, Link, PATIENCE};
 use crate::lock::lock;
-use crate::single_active_queues::SingleActiveQueues;
 
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The channel of a session, with its consumers.
 pub(super) struct ConsumingChannel {
     /// `None` once the session is closed.
-    channel: Mutex<Option<OnIo<Channel>>>,
+    channel: RwLock<Option<OnIo<Channel>>>,
+    /// Held while settlements are sent, or must not be.
+    settling: Mutex<()>,
     link: Link,
     /// `None` once the session is closed. All other senders belong to the channel, so the inbox ends with the
     /// session.
     events: std::sync::Mutex<Option<mpsc::UnboundedSender<Event>>>,
     queues: ConsumedQueues,
-    single_active: SingleActiveQueues,
+    declared: DeclaredQueues,
     /// Held while consumers start or end.
     limits: Mutex<Limits>,
     next_consumer: AtomicU64,
@@ -49,14 +50,6 @@ struct Limits {
     /// The limit that the next consumer gets, once it is set on the channel. Until then, the server's
     /// `default_consumer_prefetch` applies.
     next: Option<u16>,
-    /// Replaces `wanted` for the queues that it names.
-    exact: Option<ExactPrefetch>,
-    /// The queues that the last exact limit has named. Others may be streams, or forbid counting their messages.
-    pausable: Arc<[String]>,
-    /// The queue that has delivered last under an exact limit. The others come first.
-    served: String,
-    /// When queues were found empty.
-    empty: HashMap<String, Instant>,
 }
 
 impl ConsumingChannel {
@@ -65,24 +58,18 @@ impl ConsumingChannel {
         link: Link,
         events: mpsc::UnboundedSender<Event>,
         queues: ConsumedQueues,
-        single_active: SingleActiveQueues,
+        declared: DeclaredQueues,
         limit: u16,
         last_tag: LastTag,
     ) -> Self {
         ConsumingChannel {
-            channel: Mutex::new(Some(OnIo::new(channel))),
+            channel: RwLock::new(Some(OnIo::new(channel))),
+            settling: Mutex::new(()),
             link,
             events: std::sync::Mutex::new(Some(events)),
             queues,
-            single_active,
-            limits: Mutex::new(Limits {
-                wanted: limit,
-                next: None,
-                exact: None,
-                pausable: Arc::default(),
-                served: String::new(),
-                empty: HashMap::new(),
-            }),
+            declared,
+            limits: Mutex::new(Limits { wanted: limit, next: None }),
             next_consumer: AtomicU64::new(1),
             last_tag,
         }
@@ -94,17 +81,18 @@ impl ConsumingChannel {
         method: &str,
         request: impl AsyncFnOnce(&Channel) -> Answer<T>,
     ) -> Result<T, Error> {
-        let mut slot = self.channel.lock().await;
+        let slot = self.channel.read().await;
         let channel = slot.as_deref().ok_or_else(closed)?;
         let error = tokio::select! {
             biased;
             answer = request(channel) => return answer.map_err(|error| self.link.reason.or(error)),
             error = self.link.overdue(PATIENCE, method) => error,
         };
-        *slot = None;
+        drop(slot);
         if let Some(events) = &*lock(&self.events) {
             let _ = events.send(Event::Lost(error.clone()));
         }
+        *self.channel.write().await = None;
         Err(error)
     }
 
@@ -113,40 +101,39 @@ impl ConsumingChannel {
         loop {
             let step = self.queues.lock().get(queue).and_then(|consumers| consumers.next_step(limits.wanted));
             match step {
-                Some(Step::Start(limit)) => drop(self.start(limits, queue, limit).await?),
+                Some(Step::Start(limit)) => self.start(limits, queue.into(), limit).await?,
                 Some(Step::Cancel(tag)) => self.cancel(queue, &tag).await?,
                 None => return Ok(()),
             }
         }
     }
 
-    async fn start(&self, limits: &mut Limits, queue: &str, limit: u16) -> Result<Arc<Credit>, Error> {
+    async fn start(&self, limits: &mut Limits, name: Arc<str>, limit: u16) -> Result<(), Error> {
+        let queue = &*name;
         let Some((subscription, sorter)) = self.queues.lock().get(queue).map(Consumers::starting) else {
-            return Ok(Arc::default());
+            return Ok(());
         };
         let tag = format!("celeriac-{}", self.next_consumer.fetch_add(1, Ordering::Relaxed));
         let mut arguments = BasicConsumeArguments::new(queue, &tag);
         arguments.exclusive(subscription.exclusive).auto_ack(subscription.no_ack);
         arguments.arguments(convert::consumer_arguments(&subscription)?);
         // No limit applies to a consumer without acknowledgements.
-        if limits.next != Some(limit) && !subscription.no_ack {
-            let arguments = BasicQosArguments::new(0, limit, false);
-            self.ask("basic.qos", async |channel| channel.basic_qos(arguments).await).await?;
-            limits.next = Some(limit);
-        }
         let events = lock(&self.events).clone().ok_or_else(closed)?;
-        let (tag, deliveries) =
-            self.ask("basic.consume", async |channel| channel.basic_consume_rx(arguments).await).await?;
+        let is_new = !subscription.no_ack && limits.next.replace(limit) != Some(limit);
+        let qos = BasicQosArguments::new(0, limit, false);
+        let qos = is_new.then(|| self.ask("basic.qos", async |channel| channel.basic_qos(qos).await));
+        let consume = self.ask("basic.consume", async |channel| channel.basic_consume_rx(arguments).await);
+        let (set, consumed) = io::pipeline(OptionFuture::from(qos), consume).await;
+        let (tag, deliveries) = set.transpose().and(consumed)?;
         let (draining, drained) = oneshot::channel();
-        let name: Arc<str> = queue.into();
         let credit = Arc::new(Credit::new(if subscription.no_ack { 0 } else { limit }));
         let consumer =
             Consumer { tag, queue: name.clone(), limit, exempt: 0, credit: credit.clone(), drained };
         if let Some(consumers) = self.queues.lock().get_mut(queue) {
             consumers.started(consumer);
         }
-        io::spawn(forward(deliveries, name, sorter, self.last_tag.clone(), credit.clone(), events, draining));
-        Ok(credit)
+        io::spawn(forward(deliveries, name, sorter, self.last_tag.clone(), credit, events, draining));
+        Ok(())
     }
 
     async fn cancel(&self, queue: &str, tag: &str) -> Result<(), Error> {
@@ -172,7 +159,7 @@ impl ConsumingChannel {
         convert::check_short_string("the queue's name", &subscription.queue)?;
         let queue = subscription.queue.clone();
         let mut limits = self.limits.lock().await;
-        let is_single_active = self.single_active.contains(&queue);
+        let is_single_active = self.declared.has_single_consumer(&queue);
         {
             let mut queues = self.queues.lock();
             let consumers = queues.entry(queue.clone());
@@ -180,11 +167,9 @@ impl ConsumingChannel {
             if std::mem::replace(&mut consumers.is_wanted, true) {
                 return Ok(());
             }
+            consumers.is_renewed = false;
         }
-        let started = match limits.exact.as_ref().is_some_and(|exact| exact.pausable.contains(&queue)) {
-            true => self.subscribe_exactly(&mut limits, &queue).await,
-            false => self.adapt(&mut limits, &queue).await,
-        };
+        let started = self.adapt(&mut limits, &queue).await;
         if started.is_err() {
             self.queues.lock().remove(&queue);
         }
@@ -202,21 +187,10 @@ impl ConsumingChannel {
 
     pub async fn set_limit(&self, wanted: u16) -> Result<(), Error> {
         let mut limits = self.limits.lock().await;
-        if limits.exact.is_some() || limits.wanted != wanted {
-            let deadline = Instant::now() + Self::MAX_WAIT;
-            self.wait_for_in_flight(&limits.pausable, |_| true, deadline).await.map_err(as_loss)?;
-        }
-        if limits.exact.take().is_some() {
-            self.pause_exactly(&[]).await?;
-        }
-        self.adapt_all(&mut limits, wanted).await.map_err(as_loss)
-    }
-
-    async fn adapt_all(&self, limits: &mut Limits, wanted: u16) -> Result<(), Error> {
         limits.wanted = wanted;
         let queues: Vec<String> = self.queues.lock().keys().cloned().collect();
         for queue in queues {
-            self.adapt(limits, &queue).await?;
+            self.adapt(&mut limits, &queue).await.map_err(as_loss)?;
         }
         Ok(())
     }
@@ -239,6 +213,7 @@ impl ConsumingChannel {
     }
 
     pub async fn settle(self: &Arc<Self>, settlements: &[Settlement]) -> Result<(), Error> {
+        let _settling = self.settling.lock().await;
         for consumer in self.queues.lock().values().flat_map(Consumers::all) {
             consumer.credit.settle(settlements);
         }
@@ -273,7 +248,7 @@ impl ConsumingChannel {
         lock(&self.events).take();
         let closing = async {
             // Held until the channel is closed, so that all other calls wait for that.
-            let mut slot = self.channel.lock().await;
+            let mut slot = self.channel.write().await;
             if let Some(channel) = slot.take().and_then(OnIo::into_inner) {
                 let this = self.clone();
                 let _ = io::run(async move { this.requeue_and_close(channel).await }).await;

@@ -14,8 +14,8 @@ pub(super) struct Credit {
     limit: usize,
     /// In ascending order.
     unsettled: Mutex<VecDeque<u64>>,
-    /// Each delivery sets it again, which wakes those who wait.
-    has_delivered: watch::Sender<bool>,
+    /// Wakes those who wait for a delivery.
+    has_delivered: watch::Sender<()>,
 }
 
 impl Credit {
@@ -24,22 +24,7 @@ impl Credit {
     }
 
     pub fn left(&self) -> usize {
-        self.after(&[])
-    }
-
-    /// What is left once these settlements are sent.
-    pub fn after(&self, settlements: &[Settlement]) -> usize {
-        let unsettled = lock(&self.unsettled);
-        if settlements.is_empty() {
-            return self.limit.saturating_sub(unsettled.len());
-        }
-        let mut unsettled = unsettled.clone();
-        remove(&mut unsettled, settlements);
-        self.limit.saturating_sub(unsettled.len())
-    }
-
-    pub fn has_delivered(&self) -> bool {
-        *self.has_delivered.borrow()
+        self.limit.saturating_sub(lock(&self.unsettled).len())
     }
 
     pub async fn until_spent(&self) {
@@ -49,7 +34,7 @@ impl Credit {
     pub fn spend(&self, tags: impl Iterator<Item = u64>) {
         if self.limit > 0 {
             lock(&self.unsettled).extend(tags);
-            self.has_delivered.send_replace(true);
+            self.has_delivered.send_replace(());
         }
     }
 

@@ -10,8 +10,8 @@ use super::session_state::{SessionState, session_closed};
 use super::state::State;
 use crate::ledger::{Ledger, Purpose, Rows, polled};
 use crate::{
-    Address, Binding, Connection, Error, ExactPrefetch, Inbox, Prefetch, Published, Session, Settlement,
-    Subscription, Topology,
+    Address, Binding, Connection, Error, Inbox, Prefetch, Published, Session, Settlement, Subscription,
+    Topology,
 };
 
 /// A connection; dropping it closes it.
@@ -149,9 +149,9 @@ impl Session for MemorySession {
         broker.set_prefetch(self.id, prefetch)
     }
 
-    async fn settle_exactly(&self, settlements: &[Settlement], limit: &ExactPrefetch) -> Result<(), Error> {
+    async fn settle_within(&self, settlements: &[Settlement], limit: Prefetch) -> Result<(), Error> {
         let mut broker = self.broker.lock();
-        broker.set_prefetch(self.id, limit.prefetch())?;
+        broker.set_prefetch(self.id, limit)?;
         broker.settle(self.id, settlements)
     }
 

@@ -207,6 +207,11 @@ impl Child {
         Ok(self.page.recall(token)?)
     }
 
+    /// Has it send [`Message::Began`] for this job, and wait until the next call with `None`.
+    pub(crate) fn set_unacknowledged(&self, token: Option<u64>) {
+        let _ = self.page.set_unacknowledged(token.unwrap_or(0)); // the child waits for a limited time
+    }
+
     /// Lets it answer twice for a job whose result is on its way to the store (`python/celeriac/fast/deferred.py`).
     pub(crate) fn allow_deferring(&self) {
         let _ = self.page.allow_deferring(); // otherwise it waits for the store

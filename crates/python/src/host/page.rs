@@ -17,13 +17,15 @@ const SIGNALLED: u64 = 24;
 const RECALLED: u64 = 32;
 /// The length of the copy of the answers that the child holds back, and where that copy starts. Written by the child.
 const HELD_LENGTH: u64 = 40;
-const HELD_START: u64 = 72;
+const HELD_START: u64 = 80;
 /// The number of the signal that the job is meant to get. Written by the parent.
 const SIGNAL: u64 = 48;
 /// Whether the child may answer before a result is confirmed. Written by the parent.
 const MAY_DEFER: u64 = 56;
 /// Whether the child measures the growth of its memory. Written by the parent.
 const MEASURES: u64 = 64;
+/// The job that waits until its acknowledgement has left. Written by the parent.
+const UNACKNOWLEDGED: u64 = 72;
 
 /// The job that a child runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -72,6 +74,10 @@ impl Page {
     /// Asks the child to give back this job and those behind it.
     pub fn recall(&self, token: u64) -> io::Result<()> {
         self.write(RECALLED, token)
+    }
+
+    pub fn set_unacknowledged(&self, token: u64) -> io::Result<()> {
+        self.write(UNACKNOWLEDGED, token)
     }
 
     pub fn allow_deferring(&self) -> io::Result<()> {

@@ -29,8 +29,7 @@ impl Announced {
         self.requests.pop_front().map(|(_, held)| held)
     }
 
-    /// Returns all requests to their queues.
-    pub fn clear(&mut self) {
-        self.requests.clear();
+    pub fn take_all(&mut self) -> impl Iterator<Item = HeldRequest> {
+        self.requests.drain(..).map(|(_, held)| held)
     }
 }

@@ -39,6 +39,17 @@ impl ChildTracker {
                 state.take_back(id);
                 state.scheduler.says_goodbye(id);
             }
+            Message::Began { token, .. } if !self.kind.is_shared() => {
+                state.started(id, token, true);
+                let sent = state.requests.get(token).map(|held| held.request.until_ack_is_sent());
+                let child = state.processes.get(id).cloned();
+                tokio::spawn(async move {
+                    if let Some(sent) = sent {
+                        sent.await;
+                    }
+                    child.inspect(|child| child.set_unacknowledged(None));
+                });
+            }
             Message::Began { token, since } => {
                 state.processes.began(id, token, since);
                 state.started(id, token, true);

@@ -33,6 +33,14 @@ impl JobSender {
         let Some(child) = state.processes.get(id).cloned() else { return };
         let now = Instant::now();
         child.set_measuring(self.parts.events.wants_tasks());
+        let first =
+            jobs.first().map(|job| job.token).filter(|token| state.scheduler.may_await_ack(id, *token));
+        if first
+            .and_then(|token| state.requests.get(token))
+            .is_some_and(|held| !held.request.info.policy.acks_late)
+        {
+            child.set_unacknowledged(first);
+        }
         let keeps_order = state.scheduler.keeps_order() && !jobs.is_empty();
         let sent =
             if keeps_order { child.send_packet(&jobs, &notes) } else { child.send_noting(&jobs, &notes) };

@@ -78,6 +78,11 @@ impl Scheduler {
         !self.kind.is_shared() && self.children.limit() == 1
     }
 
+    /// Whether a job has time for an exchange of messages before its start: it is no short job among others.
+    pub fn may_await_ack(&self, id: ChildId, token: Token) -> bool {
+        self.children.get(id).is_some_and(|child| child.may_await_ack == Some(token))
+    }
+
     /// The main process has forked a child.
     pub fn forked(&mut self, id: ChildId, now: Instant) {
         self.children.forked(id, &mut self.timers, now);

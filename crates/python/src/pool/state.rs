@@ -99,13 +99,21 @@ impl State {
 
     /// Gives back every request that no child has started.
     pub fn discard_waiting(&mut self) {
-        self.announced.clear();
+        self.take_waiting();
+    }
+
+    /// Removes these requests, in the order of their submission.
+    pub fn take_waiting(&mut self) -> Vec<HeldRequest> {
         for id in self.processes.ids() {
             self.take_back(id);
         }
-        for token in self.scheduler.discard_waiting() {
-            self.requests.remove(token);
-        }
+        let mut tokens = self.scheduler.discard_waiting();
+        tokens.sort_unstable();
+        tokens
+            .into_iter()
+            .filter_map(|token| self.requests.remove(token))
+            .chain(self.announced.take_all())
+            .collect()
     }
 
     /// Whether nothing runs any more: all children have exited, or the main process has answered its jobs.

@@ -19,8 +19,16 @@ pub(crate) struct RequeuedMessage {
     pub payload: Vec<u8>,
 }
 
-/// Reads a lease and marks its message as redelivered, as kombu does. `None` when it is not a lease.
-pub(crate) fn read(tag: &str, lease: &[u8], keys: &Keys) -> Option<RequeuedMessage> {
+/// What a requeued message says of its past.
+pub(crate) enum Mark {
+    /// `headers.redelivered` and `properties.delivery_info.redelivered`, as kombu sets them.
+    Redelivered,
+    /// At most this header.
+    Fresh(Option<(&'static str, u32)>),
+}
+
+/// Reads a lease and marks its message. `None` when it is not a lease.
+pub(crate) fn read(tag: &str, lease: &[u8], keys: &Keys, mark: Mark) -> Option<RequeuedMessage> {
     let inner = lease.strip_prefix(b"[")?;
     // celeriac leases any message, even one that is not JSON, so the end is found from behind.
     let end = match owner_of(tag).is_some() {
@@ -37,7 +45,7 @@ pub(crate) fn read(tag: &str, lease: &[u8], keys: &Keys) -> Option<RequeuedMessa
         exchange: name(exchange)?,
         routing_key: name(routing_key)?,
         step: keys.step(priority),
-        payload: mark_redelivered(payload),
+        payload: marked(payload, mark),
     })
 }
 
@@ -53,15 +61,19 @@ fn name(value: &Value) -> Option<String> {
     if value.is_null() { Some(String::new()) } else { value.as_str().map(str::to_owned) }
 }
 
-/// Sets `headers.redelivered` and `properties.delivery_info.redelivered`.
-fn mark_redelivered(payload: &[u8]) -> Vec<u8> {
+fn marked(payload: &[u8], mark: Mark) -> Vec<u8> {
     let at = |start, name| member(payload, start, name);
     let headers = at(0, "headers");
     let info = at(0, "properties").and_then(|properties| at(properties, "delivery_info"));
+    let (name, value, info) = match mark {
+        Mark::Redelivered => ("redelivered", "true".to_owned(), info),
+        Mark::Fresh(Some((name, value))) => (name, value.to_string(), None),
+        Mark::Fresh(None) => return payload.to_vec(),
+    };
     let mut places: Vec<usize> = [headers, info]
         .into_iter()
         .flatten()
-        .filter(|place| payload.get(*place) == Some(&b'{') && at(*place, "redelivered").is_none())
+        .filter(|place| payload.get(*place) == Some(&b'{') && at(*place, name).is_none())
         .map(|place| place + 1)
         .collect();
     places.sort_unstable();
@@ -70,7 +82,7 @@ fn mark_redelivered(payload: &[u8]) -> Vec<u8> {
     for place in places {
         let (before, after) = payload.split_at(place);
         marked.extend_from_slice(before.get(done..).unwrap_or_default());
-        marked.extend_from_slice(b"\"redelivered\": true");
+        marked.extend_from_slice(format!("\"{name}\": {value}").as_bytes());
         if after.trim_ascii_start().first() != Some(&b'}') {
             marked.extend_from_slice(b", ");
         }
@@ -155,7 +167,7 @@ mod tests {
     const PAYLOAD: &str = r#"{"body": "W10=", "content-encoding": "utf-8", "content-type": "application/json", "headers": {"n": 12345678901234567890, "e": [{"__type__": "own", "__value__": 1}], "delivery_info": {"x": "}\"{"}}, "properties": {"priority": 4, "odd": 1e400, "delivery_info": {"exchange": "x", "routing_key": "k"}, "body_encoding": "base64", "delivery_tag": "t"}}"#;
 
     fn read(tag: &str, lease: &str) -> Option<RequeuedMessage> {
-        super::read(tag, lease.as_bytes(), &Keys::new(Options::default(), 0, false))
+        super::read(tag, lease.as_bytes(), &Keys::new(Options::default(), 0, false), Mark::Redelivered)
     }
 
     #[test]

@@ -14,5 +14,6 @@ pub(super) enum Command {
     /// Leaves more or fewer deliveries of a queue out of the prefetch count.
     Exempt(Vec<(Arc<str>, isize)>, Reply),
     Settle(Vec<Settlement>, Reply),
+    KeepFresh(u64, Option<(&'static str, u32)>),
     Close(Reply),
 }

@@ -22,6 +22,7 @@ use super::session_leases::{Batch, SessionLeases, Taken};
 use crate::connection_state::ConnectionState;
 use crate::error::is_temporary;
 use crate::fanout::FanoutSubscriptions;
+use crate::lock::lock;
 use crate::options::Order;
 use crate::signals::Signals;
 
@@ -103,6 +104,12 @@ impl Consumer {
         self.held.settle(settlements, &mut self.pending);
         self.replies.push(reply);
         self.polling.is_due |= self.polling.has_skipped;
+    }
+
+    pub fn keep_fresh(&self, tag: u64, header: Option<(&'static str, u32)>) {
+        if self.held.is_leased(tag) {
+            lock(&self.connection.fresh).insert(self.leases.name(tag), header);
+        }
     }
 
     pub async fn renew_leases(&mut self) -> Result<(), Error> {

@@ -148,7 +148,11 @@ impl HeldDeliveries {
 
     /// The message of a lease was fetched. Returns whether the lease is still held.
     pub fn mark_fetched(&mut self, tag: u64) -> bool {
-        self.being_fetched.remove(&tag) && self.queues.values().any(|held| held.leased.contains(tag))
+        self.being_fetched.remove(&tag) && self.is_leased(tag)
+    }
+
+    pub fn is_leased(&self, tag: u64) -> bool {
+        self.queues.values().any(|held| held.leased.contains(tag))
     }
 
     /// The tags of all leases.

@@ -91,6 +91,10 @@ async fn execute(consumer: &mut Consumer, command: Option<Command>) -> Result<()
             consumer.settle(&settlements, reply);
             return Ok(());
         }
+        Some(Command::KeepFresh(tag, header)) => {
+            consumer.keep_fresh(tag, header);
+            return Ok(());
+        }
         Some(Command::Close(reply)) => return Err(End::Closed(Some(reply), None)),
         None => return Err(End::Closed(None, None)),
     };

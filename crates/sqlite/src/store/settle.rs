@@ -1,6 +1,6 @@
 use bytes::Bytes;
 use celeriac_broker::{Address, Death, DeathReason, Envelope, Settlement};
-use rusqlite::OptionalExtension;
+use rusqlite::{OptionalExtension, params};
 
 use super::{Effect, EncodedMessage, Transaction};
 use crate::lease::Lease;
@@ -35,6 +35,23 @@ impl Transaction<'_> {
             }
         }
         self.effects.push(Effect::Settled { session, tags });
+        Ok(())
+    }
+
+    /// Takes back the count of a delivery whose task will not start, and adds a header to its message.
+    pub fn keep_fresh(
+        &mut self,
+        session: u64,
+        tag: u64,
+        header: Option<(&str, u32)>,
+    ) -> Result<(), TransactionError> {
+        let Some(lease) = self.sessions.find(session)?.held.get(&tag) else { return Ok(()) };
+        let sql = "UPDATE celeriac_message SET deliveries = deliveries - 1 WHERE id = ?1 AND owner = ?2";
+        if let (1.., Some((name, value))) = (self.execute(sql, [lease.message, self.owner])?, header) {
+            let sql = "UPDATE kombu_message SET payload = json_set(payload, '$.headers.' || ?2, ?3) \
+                       WHERE id = ?1 AND json_valid(payload)";
+            self.execute(sql, params![lease.message, name, value])?;
+        }
         Ok(())
     }
 

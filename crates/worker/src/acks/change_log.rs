@@ -15,6 +15,8 @@ const CAPACITY: usize = 65_536;
 /// What happened to a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Change {
+    /// It is back in its queue as if it had never been delivered.
+    Returned,
     /// It was delivered for the first time. If its key is known, it has a twin.
     Delivered,
     /// It was acknowledged; `is_lost` says that its connection was lost by then.
@@ -88,6 +90,7 @@ impl ChangeLog {
             Change::Acknowledged { is_lost } if *is_lost || number < self.connected => Known::Unconfirmed,
             Change::Acknowledged { .. } => Known::Acknowledged,
             Change::Twin => Known::Twins,
+            Change::Returned => return None,
         })
     }
 
@@ -102,7 +105,10 @@ impl ChangeLog {
             let (key, change) = self.changes[position];
             let Some(earlier) = self.index.insert(key, number) else { continue };
             // Twins stay twins, whichever of them is acknowledged.
-            if change == Change::Delivered || self.known_at(earlier) == Some(Known::Twins) {
+            if self
+                .known_at(earlier)
+                .is_some_and(|known| change == Change::Delivered || known == Known::Twins)
+            {
                 self.changes[position].1 = Change::Twin;
             }
         }

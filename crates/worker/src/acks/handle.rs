@@ -2,12 +2,22 @@
 
 use std::sync::Arc;
 
+use futures_util::FutureExt;
+use futures_util::future::OptionFuture;
+
 use super::doubt::Doubt;
+use super::reports::Reports;
 use super::session::SessionAcks;
 use super::tags::DeliveryTags;
+use crate::dispatch::Ticket;
 
 /// The right to settle one delivery once. If it is dropped before that, the delivery goes back to its queue.
-pub(crate) struct AckHandle(Kind);
+pub(crate) struct AckHandle {
+    kind: Kind,
+    pub ticket: Ticket,
+    /// Set while the dispatch machine counts it.
+    reports: Option<Arc<Reports>>,
+}
 
 enum Kind {
     Session(Tagged),
@@ -25,10 +35,9 @@ pub(crate) trait Receipt: Send + Sync {
 
 /// A delivery of a session.
 struct Tagged {
-    acks: Option<Arc<SessionAcks>>,
+    acks: Arc<SessionAcks>,
     tag: u64,
-    /// Whether it is acknowledged, and counts as running.
-    is_done: bool,
+    is_settled: bool,
     doubt: Option<Doubt>,
 }
 
@@ -36,32 +45,45 @@ impl SessionAcks {
     /// Registers a delivery, and returns its handle.
     pub(crate) fn deliver(self: &Arc<Self>, tag: u64) -> AckHandle {
         self.tags().deliver(tag);
-        AckHandle(Kind::Session(Tagged { acks: Some(self.clone()), tag, is_done: false, doubt: None }))
+        AckHandle::new(Kind::Session(Tagged { acks: self.clone(), tag, is_settled: false, doubt: None }))
     }
 }
 
 impl AckHandle {
     pub(crate) fn of(receipt: impl Receipt + 'static) -> Self {
-        AckHandle(Kind::Other(Box::new(receipt)))
+        AckHandle::new(Kind::Other(Box::new(receipt)))
+    }
+
+    fn new(kind: Kind) -> Self {
+        AckHandle { kind, ticket: Ticket::default(), reports: None }
+    }
+
+    /// Has its settlement and its end reported.
+    pub(crate) fn track(&mut self, ticket: Ticket, reports: &Arc<Reports>) {
+        (self.ticket, self.reports) = (ticket, Some(reports.clone()));
+    }
+
+    fn session(&self) -> Option<&Arc<SessionAcks>> {
+        if let Kind::Session(tagged) = &self.kind { Some(&tagged.acks) } else { None }
     }
 
     pub(crate) fn is_from_broker(&self) -> bool {
-        matches!(self.0, Kind::Session(_))
+        matches!(self.kind, Kind::Session(_))
     }
 
     pub(crate) fn tag(&self) -> Option<u64> {
-        if let Kind::Session(tagged) = &self.0 { Some(tagged.tag) } else { None }
+        if let Kind::Session(tagged) = &self.kind { Some(tagged.tag) } else { None }
     }
 
     /// See [`Receipt::keep`].
     pub(crate) fn keep(&self) -> Option<Arc<dyn Send + Sync>> {
-        if let Kind::Other(receipt) = &self.0 { Some(receipt.keep()) } else { None }
+        if let Kind::Other(receipt) = &self.kind { Some(receipt.keep()) } else { None }
     }
 
     /// Whether the session is lost: the broker delivers the message again, whatever is settled here.
     pub(crate) fn is_void(&self) -> bool {
-        match &self.0 {
-            Kind::Session(tagged) => tagged.acks.as_ref().is_some_and(|acks| acks.is_void()),
+        match &self.kind {
+            Kind::Session(tagged) => !tagged.is_settled && tagged.acks.is_void(),
             Kind::Other(receipt) => receipt.is_void(),
         }
     }
@@ -69,105 +91,86 @@ impl AckHandle {
     /// Whether the message is this worker's for certain.
     pub(crate) fn is_claimed(&self) -> bool {
         let has_lapsed =
-            matches!(&self.0, Kind::Session(Tagged { acks: Some(acks), tag, .. }) if acks.has_lapsed(*tag));
+            matches!(&self.kind, Kind::Session(Tagged { acks, tag, .. }) if acks.has_lapsed(*tag));
         !has_lapsed && !self.is_void()
     }
 
     /// Whether its broker may lose what it has confirmed.
     pub(crate) fn may_roll_back(&self) -> bool {
-        matches!(&self.0, Kind::Session(Tagged { acks: Some(acks), .. }) if acks.may_roll_back())
+        self.session().is_some_and(|acks| acks.may_roll_back())
     }
 
     /// Qualifies the acknowledgement that follows.
     pub(crate) fn set_doubt(&mut self, doubt: Doubt) {
-        if let Kind::Session(tagged) = &mut self.0 {
+        if let Kind::Session(tagged) = &mut self.kind {
             tagged.doubt = Some(doubt);
         }
     }
 
     /// Acknowledges the delivery.
     pub(crate) fn ack(&mut self) {
-        match &mut self.0 {
-            Kind::Session(tagged) => tagged.ack(),
+        match &mut self.kind {
+            Kind::Session(tagged) => tagged.settle(|tags, tagged| tags.ack(tagged.tag, tagged.doubt)),
             Kind::Other(receipt) => receipt.ack(),
         }
+        self.report_settlement();
     }
 
     /// Acknowledges the delivery at once: what follows may take long or crash the process.
     pub(crate) fn ack_now(&mut self) {
-        match &mut self.0 {
-            Kind::Session(tagged) => tagged.ack_now(),
-            Kind::Other(receipt) => receipt.ack(),
-        }
+        self.ack();
+        self.session().inspect(|acks| acks.flush_now());
+    }
+
+    /// Waits until its settlement has left for the broker.
+    pub(crate) fn until_sent(&self) -> impl Future<Output = ()> + use<> {
+        OptionFuture::from(self.session().cloned().map(SessionAcks::until_sent)).map(drop)
     }
 
     /// Returns the delivery to its queue, or rejects it, which sends it to a dead-letter exchange if there is
     /// one.
     pub(crate) fn refuse(&mut self, requeue: bool) {
-        match &mut self.0 {
-            Kind::Session(tagged) => tagged.refuse(requeue),
+        match &mut self.kind {
+            Kind::Session(tagged) => tagged.settle(|tags, tagged| tags.refuse(tagged.tag, requeue)),
             Kind::Other(receipt) => receipt.refuse(requeue),
         }
+        self.report_settlement();
+    }
+
+    fn report_settlement(&mut self) {
+        if let Some((reports, report)) = self.reports.as_ref().zip(self.ticket.settle()) {
+            reports.push(report);
+            self.reports.take_if(|_| !report.goes_on);
+        }
+    }
+}
+
+impl Drop for AckHandle {
+    fn drop(&mut self) {
+        if let Kind::Session(tagged) = &mut self.kind {
+            tagged.settle(|tags, tagged| tags.refuse(tagged.tag, true));
+        }
+        self.reports.iter().for_each(|reports| reports.push(self.ticket.end()));
     }
 }
 
 impl Tagged {
-    fn ack(&mut self) {
-        let doubt = self.doubt;
-        let Some(acks) = self.acks.as_ref().filter(|acks| acks.counts_running()) else {
-            return self.settle(|tags, tag| tags.ack(tag, doubt));
-        };
-        if !std::mem::replace(&mut self.is_done, true) {
-            acks.with_tags(|tags| {
-                tags.ack(self.tag, doubt);
-                tags.running += 1;
-            });
-        }
-    }
-
-    fn ack_now(&mut self) {
-        let acks = self.acks.clone();
-        self.ack();
-        if let Some(acks) = acks {
-            acks.flush_now();
-        }
-    }
-
-    fn refuse(&mut self, requeue: bool) {
-        if !self.is_done {
-            self.settle(|tags, tag| tags.refuse(tag, requeue));
-        }
-    }
-
-    fn settle(&mut self, how: impl FnOnce(&mut DeliveryTags, u64)) {
-        if let Some(acks) = self.acks.take() {
-            acks.with_tags(|tags| how(tags, self.tag));
-            if let Some(freed) = acks.freed_after_loss() {
-                freed.notify_one();
-            }
-        }
-    }
-}
-
-impl Drop for Tagged {
-    fn drop(&mut self) {
-        match self.is_done {
-            true => self.settle(|tags, _| tags.running -= 1),
-            false => self.refuse(true),
+    fn settle(&mut self, how: impl FnOnce(&mut DeliveryTags, &Self)) {
+        if !std::mem::replace(&mut self.is_settled, true) {
+            self.acks.with_tags(|tags| how(tags, self));
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use celeriac_broker::{Prefetch, Settlement};
+    use celeriac_broker::Settlement;
 
     use super::*;
-    use crate::acks::Limit;
 
     #[test]
     fn a_dropped_handle_requeues_the_delivery() {
-        let acks = SessionAcks::new(Limit::Count(Prefetch::Session(1), 1), None);
+        let acks = Arc::<SessionAcks>::default();
         drop(acks.deliver(1));
         let mut second = acks.deliver(2);
         second.ack();

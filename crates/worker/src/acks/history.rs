@@ -88,6 +88,11 @@ impl AckHistory {
         log.push(key, Change::Delivered);
     }
 
+    /// Forgets a message that may come again without being marked as redelivered.
+    pub(crate) fn returned(&self, key: MessageKey) {
+        self.log().push(key, Change::Returned);
+    }
+
     /// Adds a redelivered message. Returns whether its task has run, in which case the caller acknowledges it again.
     pub(crate) fn redelivered(&self, key: MessageKey) -> bool {
         let known = self.log().find(key);

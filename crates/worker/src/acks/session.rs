@@ -1,20 +1,23 @@
 //! Sends the settlements of a session to the broker, many together in few frames.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use celeriac_broker::{Claim, Error, ExactPrefetch, Session};
+use celeriac_broker::{Claim, Error, Prefetch, Session};
+use futures_util::future::{maybe_done, poll_immediate};
 use tokio::sync::{Notify, watch};
 
-use super::limit::Limit;
 use super::tags::DeliveryTags;
 use crate::base::lock::lock;
 
 /// The longest time that an acknowledgement waits to be sent with others.
 const LINGER: Duration = Duration::from_millis(5);
+/// The longest time that a task waits for its acknowledgement to leave.
+const SEND_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The acknowledgements of one session. `acks/handle.rs` registers deliveries.
+#[derive(Default)]
 pub(crate) struct SessionAcks {
     tags: Mutex<DeliveryTags>,
     /// Sends all settlements now.
@@ -24,35 +27,25 @@ pub(crate) struct SessionAcks {
     end: Notify,
     /// The number of settlements that are sent without waiting for others.
     batch: AtomicUsize,
-    limit: watch::Sender<WantedLimit>,
-    /// If set, tasks that run after their acknowledgement are counted. Notified when a slot frees after the session closed.
-    slots: Option<Arc<Notify>>,
+    /// The prefetch limit, and whether the session has it.
+    limit: Mutex<Option<(Prefetch, bool)>>,
+    /// The number of the last flush that has left.
+    sent: watch::Sender<u64>,
     /// The session is lost: the broker delivers every message again.
     void: AtomicBool,
-    claim: OnceLock<Arc<Claim>>,
-    may_roll_back: AtomicBool,
-}
-
-#[derive(Clone)]
-struct WantedLimit {
-    limit: Limit,
-    is_applied: bool,
+    claim: Option<Arc<Claim>>,
+    may_roll_back: bool,
 }
 
 impl SessionAcks {
-    /// For a session that has this limit. With `slots`, it counts running tasks.
-    pub(crate) fn new(limit: Limit, slots: Option<Arc<Notify>>) -> Arc<Self> {
+    /// For a session that has this limit.
+    pub(crate) fn new(session: &dyn Session, limit: Prefetch) -> Arc<Self> {
+        let (limit, claim) = (Mutex::new(Some((limit, true))), session.claim());
         Arc::new(SessionAcks {
-            tags: Mutex::new(DeliveryTags::new()),
-            flush: Notify::new(),
-            soon: Notify::new(),
-            end: Notify::new(),
-            batch: AtomicUsize::new(limit.batch()),
-            limit: watch::Sender::new(WantedLimit { limit, is_applied: true }),
-            slots,
-            void: AtomicBool::new(false),
-            claim: OnceLock::new(),
-            may_roll_back: AtomicBool::new(false),
+            limit,
+            claim,
+            may_roll_back: session.may_roll_back(),
+            ..SessionAcks::default()
         })
     }
 
@@ -72,17 +65,17 @@ impl SessionAcks {
 
     /// Whether the broker may have given a delivery to others, although no loss is reported yet.
     pub(super) fn has_lapsed(&self, tag: u64) -> bool {
-        self.claim.get().is_some_and(|claim| !claim.covers(tag))
+        self.claim.as_ref().is_some_and(|claim| !claim.covers(tag))
     }
 
     /// Whether the broker has confirmed the session's claim recently.
     pub(crate) fn has_claim(&self) -> bool {
-        self.claim.get().is_none_or(|claim| claim.holds())
+        self.claim.as_ref().is_none_or(|claim| claim.holds())
     }
 
     /// See [`Session::may_roll_back`].
     pub(super) fn may_roll_back(&self) -> bool {
-        self.may_roll_back.load(Ordering::Relaxed)
+        self.may_roll_back
     }
 
     /// Hands the deliveries of a lost session to its transport, which settles them as their tasks end.
@@ -90,38 +83,17 @@ impl SessionAcks {
         session.hand_over(Arc::new(move || self.tags().unsettled()));
     }
 
-    /// Whether tasks that run after their acknowledgement are counted.
-    pub(crate) fn counts_running(&self) -> bool {
-        self.slots.is_some()
-    }
-
-    /// Whom to notify of a slot that frees after the session was lost.
-    pub(super) fn freed_after_loss(&self) -> Option<&Notify> {
-        self.slots.as_deref().filter(|_| self.is_void())
-    }
-
-    /// Has the session get this limit before the next settlements.
-    pub(crate) fn set_limit(&self, limit: Limit) {
-        if self.limit.borrow().limit != limit {
-            self.batch.store(limit.batch(), Ordering::Relaxed);
-            self.limit.send_replace(WantedLimit { limit, is_applied: false });
-            self.flush_now();
-        }
-    }
-
-    /// Waits until the session has the last limit.
-    pub(crate) async fn limit_is_applied(&self) {
-        let _ = self.limit.subscribe().wait_for(|wanted| wanted.is_applied).await;
+    /// Has the session get this limit with the next settlements, because each of them would make room.
+    pub(crate) fn set_limit(&self, prefetch: Prefetch, batch: usize) {
+        self.batch.store(batch, Ordering::Relaxed);
+        let mut limit = lock(&self.limit);
+        *limit = Some((prefetch, *limit == Some((prefetch, true))));
+        self.flush_now();
     }
 
     /// The number of deliveries that nobody has settled yet.
     pub(crate) fn held(&self) -> usize {
         self.tags().held()
-    }
-
-    /// The number of tasks that are acknowledged and have not ended, if they are counted.
-    pub(crate) fn running(&self) -> usize {
-        self.tags().running
     }
 
     /// Sends what `settle` settles together: a broker keeps the order of requeued messages only then.
@@ -139,8 +111,7 @@ impl SessionAcks {
             change(&mut tags);
             tags.pending()
         };
-        // Under an exact limit, the end of a task makes room without a settlement.
-        if pending.max(1) >= self.batch.load(Ordering::Relaxed) {
+        if pending >= self.batch.load(Ordering::Relaxed) {
             self.flush.notify_one();
         } else if pending == 1 {
             self.soon.notify_one();
@@ -152,17 +123,17 @@ impl SessionAcks {
         self.flush.notify_one();
     }
 
-    /// Takes a session's claim and gives it its exact limit, if it has these, before it subscribes.
-    ///
-    /// # Errors
-    /// When the session is lost.
-    pub(crate) async fn begin(&self, session: &dyn Session) -> Result<(), Error> {
-        self.may_roll_back.store(session.may_roll_back(), Ordering::Relaxed);
-        if let Some(claim) = session.claim() {
-            self.claim.get_or_init(|| claim);
-        }
+    /// Sends everything now, and waits until it has left.
+    pub(super) async fn until_sent(self: Arc<Self>) {
+        let before = {
+            let mut tags = self.tags();
+            tags.is_urgent = true;
+            tags.flushes
+        };
         self.flush_now();
-        self.send(session, 0, &mut None).await
+        let mut sent = self.sent.subscribe();
+        let _ =
+            tokio::time::timeout(SEND_TIMEOUT, sent.wait_for(|sent| *sent > before || self.is_void())).await;
     }
 
     /// Sends settlements until [`end`](Self::end) is called. It must not be dropped before: settlements that
@@ -171,18 +142,17 @@ impl SessionAcks {
     /// # Errors
     /// When the session is lost.
     pub(crate) async fn run(&self, session: &dyn Session) -> Result<(), Error> {
-        let mut sent = None;
         loop {
             let lingered = tokio::select! {
                 biased;
-                () = self.end.notified() => return self.send(session, 0, &mut sent).await,
+                () = self.end.notified() => return self.send(session, 0).await,
                 () = self.flush.notified() => false,
                 () = self.soon.notified() => {
                     tokio::time::timeout(LINGER, self.flush.notified()).await.is_err()
                 }
             };
             let scattered = if lingered { 0 } else { self.batch.load(Ordering::Relaxed).div_ceil(2) };
-            self.send(session, scattered, &mut sent).await?;
+            self.send(session, scattered).await?;
             if self.tags().pending() > 0 {
                 self.soon.notify_one();
             }
@@ -194,39 +164,36 @@ impl SessionAcks {
         self.end.notify_one();
     }
 
-    /// `sent` is the last exact limit, with the number of deliveries at that time.
-    async fn send(
-        &self,
-        session: &dyn Session,
-        scattered: usize,
-        sent: &mut Option<(ExactPrefetch, u64)>,
-    ) -> Result<(), Error> {
-        let WantedLimit { limit, is_applied } = self.limit.borrow().clone();
-        match &limit {
-            Limit::Count(prefetch, _) => {
-                if !is_applied {
-                    session.set_prefetch(*prefetch).await?;
-                    *sent = None;
-                }
-                let settlements = self.tags().flush(scattered);
-                if !settlements.is_empty() {
-                    session.settle(&settlements).await?;
-                }
+    /// Sends a new limit and the settlements.
+    pub(crate) async fn send(&self, session: &dyn Session, scattered: usize) -> Result<(), Error> {
+        let (settlements, number) = {
+            let mut tags = self.tags();
+            (tags.flush(scattered), tags.flushes)
+        };
+        let is_new = |(limit, is_applied): &mut (Prefetch, bool)| {
+            (!std::mem::replace(is_applied, true)).then_some(*limit)
+        };
+        let limit = lock(&self.limit).as_mut().and_then(is_new);
+        let sending = async {
+            match limit {
+                Some(limit) => session.settle_within(&settlements, limit).await,
+                None if settlements.is_empty() => Ok(()),
+                None => session.settle(&settlements).await,
             }
-            Limit::Exact(places) => {
-                let (settlements, now) = {
-                    let mut tags = self.tags();
-                    (tags.flush(0), (places.left_by(&tags), tags.delivered()))
-                };
-                if !settlements.is_empty() || sent.as_ref() != Some(&now) {
-                    session.settle_exactly(&settlements, &sent.insert(now).0).await?;
-                }
-            }
+        };
+        let mut sending = std::pin::pin!(maybe_done(sending));
+        // No task waits for the broker's answer. The transport writes while this yields.
+        if !session.settles_without_round_trip() {
+            poll_immediate(&mut sending).await;
+        } else {
+            (&mut sending).await
         }
-        if !is_applied {
-            self.limit.send_modify(|wanted| wanted.is_applied = wanted.limit == limit);
+        if self.sent.receiver_count() > 0 {
+            tokio::task::yield_now().await;
         }
-        Ok(())
+        self.sent.send_replace(number);
+        (&mut sending).await;
+        sending.take_output().unwrap_or(Ok(()))
     }
 }
 
@@ -270,7 +237,7 @@ mod tests {
     #[tokio::test]
     async fn the_end_waits_for_the_current_batch_and_sends_the_rest() {
         let session = Arc::new(Slow { settled: Mutex::default(), entered: Notify::new(), go: Notify::new() });
-        let acks = SessionAcks::new(Limit::Count(celeriac_broker::Prefetch::Session(1), 1), None);
+        let acks = SessionAcks::new(&*session, Prefetch::Session(1));
         let mut handles: Vec<_> = (1..=4).map(|tag| acks.deliver(tag)).collect();
         let flusher = tokio::spawn({
             let (acks, session) = (acks.clone(), session.clone());

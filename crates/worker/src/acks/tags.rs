@@ -12,8 +12,8 @@ use super::doubt::Doubt;
 /// received: with several queues, deliveries may arrive out of order.
 #[derive(Debug, Default)]
 pub(super) struct DeliveryTags {
-    /// All tags below this one were delivered.
-    seen_below: u64,
+    /// All tags up to this one were delivered.
+    seen: u64,
     /// Delivered tags above that one.
     seen_above: BTreeSet<u64>,
     /// Delivered tags that nobody has settled yet.
@@ -24,25 +24,22 @@ pub(super) struct DeliveryTags {
     flushed: Vec<(u64, Option<Doubt>)>,
     /// Rejections and requeues for the next flush.
     refused: Vec<Settlement>,
-    /// The number of tasks that are acknowledged and have not ended, if they are counted.
-    pub running: usize,
+    /// The number of flushes so far, and whether a task waits for the next one.
+    pub flushes: u64,
+    pub is_urgent: bool,
     /// While this is set, nothing is flushed.
     pub is_gathering: bool,
 }
 
 impl DeliveryTags {
-    pub(super) fn new() -> Self {
-        DeliveryTags { seen_below: 1, ..DeliveryTags::default() }
-    }
-
     pub(super) fn deliver(&mut self, tag: u64) {
         self.held.insert(tag);
-        if tag == self.seen_below {
-            self.seen_below += 1;
-            while self.seen_above.remove(&self.seen_below) {
-                self.seen_below += 1;
+        if tag == self.seen + 1 {
+            self.seen += 1;
+            while self.seen_above.remove(&(self.seen + 1)) {
+                self.seen += 1;
             }
-        } else if tag > self.seen_below {
+        } else if tag > self.seen {
             self.seen_above.insert(tag);
         }
     }
@@ -64,11 +61,6 @@ impl DeliveryTags {
         self.held.len()
     }
 
-    /// The number of deliveries so far.
-    pub(super) fn delivered(&self) -> u64 {
-        self.seen_below - 1 + self.seen_above.len() as u64
-    }
-
     /// The number of settlements that wait for the next flush.
     pub(super) fn pending(&self) -> usize {
         self.done.len() + self.refused.len()
@@ -80,13 +72,14 @@ impl DeliveryTags {
         if self.is_gathering {
             return Vec::new();
         }
+        self.flushes += 1;
         let mut settlements = std::mem::take(&mut self.refused);
-        let limit = self.held.first().map_or(self.seen_below, |held| self.seen_below.min(*held));
+        let limit = self.held.first().map_or(u64::MAX, |held| *held).min(self.seen + 1);
         let later = self.done.split_off(&limit);
         settlements.extend(self.done.keys().next_back().map(|last| Settlement::AckThrough(*last)));
         self.flushed.clear();
         self.flushed.extend(std::mem::take(&mut self.done));
-        if later.len() < scattered {
+        if !std::mem::take(&mut self.is_urgent) && later.len() < scattered {
             self.done = later;
         } else {
             settlements.extend(later.keys().map(|tag| Settlement::Ack(*tag)));
@@ -115,7 +108,7 @@ mod tests {
     use super::*;
 
     fn tags(delivered: &[u64]) -> DeliveryTags {
-        let mut tags = DeliveryTags::new();
+        let mut tags = DeliveryTags::default();
         delivered.iter().for_each(|tag| tags.deliver(*tag));
         tags
     }

@@ -20,12 +20,11 @@ use tokio::time::{Instant, sleep_until, timeout};
 use self::demand::Demand;
 use self::holders::Holders;
 use self::offers::{Offers, Pending};
-use super::prefetch::usual_count;
-use super::receive::{Received, Receiver};
-use super::submit::Submitter;
-use super::window::Limited;
+use super::dispatcher::{Dispatcher, usual_count};
+use super::receive::Receiver;
 use crate::acks::AckHandle;
 use crate::base::backoff::Backoff;
+use crate::dispatch::{Input, Machine};
 use crate::execute::Dismissal;
 use crate::limits::{Answer, Limiter, NoOffer, Round, offer};
 use crate::request::Request;
@@ -37,10 +36,6 @@ const SLOW: Duration = Duration::from_millis(500);
 const MAX_DOUBT: Duration = Duration::from_secs(20);
 /// The time between two rounds that only state limits which the store has not accepted.
 const REPEAT: Duration = Duration::from_secs(1);
-/// How long a worker without a free slot expects further limited deliveries after one.
-const STREAK: Duration = Duration::from_secs(1);
-/// Executors do not say when a slot becomes free. The end of a request mostly does.
-const LOOK_AGAIN: Duration = Duration::from_millis(20);
 /// The broker's moment is this part of the task's time, within these bounds. Shorter tasks are prefetched anyway.
 const MOMENT: (u32, Duration, Duration) = (20, Duration::from_millis(1), Duration::from_millis(250));
 /// The longest pause after rounds in which other workers were faster.
@@ -64,10 +59,9 @@ pub(super) struct Admission {
     pause: Duration,
     /// The pause after the next round whose offers the store does not take.
     refusals: Backoff,
-    /// The number of limited deliveries in a row, and when that is forgotten.
-    streak: Option<(usize, Instant)>,
     wake_at: Option<Instant>,
-    needs_slot: bool,
+    /// Whether the store has a task for the next slot.
+    is_due: bool,
     is_ending: bool,
     unknown: BTreeSet<Source>,
 }
@@ -98,45 +92,37 @@ impl Admission {
             declares_at: now,
             pause: Duration::ZERO,
             refusals: refusals(),
-            streak: None,
             wake_at: Some(now),
-            needs_slot: false,
+            is_due: false,
             is_ending: false,
             unknown: BTreeSet::new(),
         })
     }
 
     /// Takes a limited request that is due.
-    pub(super) async fn offer(&mut self, request: Box<Request>, is_announced: bool, receiver: &mut Receiver) {
-        self.streak = Some((self.counts().streak + 1, Instant::now() + STREAK));
+    pub(super) async fn offer(&mut self, request: Box<Request>, receiver: &mut Receiver) {
+        self.wake_at = Some(Instant::now());
         match offer(&self.consumer, &request.info).await {
-            Ok(offer) => self.offers.push(Pending { request, offer, is_announced, in_doubt_since: None }),
-            Err(NoOffer::Unfit(reason)) => {
-                receiver.dismiss(request, is_announced, Dismissal::Unfit(reason)).await
-            }
+            Ok(offer) => self.offers.push(Pending { request, offer, in_doubt_since: None }),
+            Err(NoOffer::Unfit(reason)) => receiver.dismiss(request, Dismissal::Unfit(reason)).await,
             Err(NoOffer::NotNow) => receiver.requeue_undecoded(request).await,
         }
-    }
-
-    /// A request without limits has arrived.
-    pub(super) fn end_streak(&mut self) {
-        self.streak = None;
     }
 
     /// Waits until [`advance`](Self::advance) has something to do.
     pub(super) async fn wait(&self) {
         tokio::select! {
             () = self.limiter.permits.news.notified() => {}
-            () = self.consumer.requests.ended.notice.notified(), if self.needs_slot => {}
             () = async { sleep_until(self.wake_at.unwrap_or_else(Instant::now)).await }, if self.wake_at.is_some() => {}
         }
     }
 
-    /// Acts on the answer to the last round, and begins the next one if that is due.
-    pub(super) async fn advance(&mut self, receiver: &mut Receiver, submitter: &Submitter) {
+    /// Acts on the answer to the last round, and begins the next one if that is due. Returns whether the machine may have news.
+    pub(super) async fn advance(&mut self, dispatcher: &mut Dispatcher) -> bool {
+        let (was_due, is_active) = (self.is_due, self.flight.is_some() || !self.offers.is_empty());
         if let Some(mut flight) = self.flight.take() {
             match flight.answer.try_recv() {
-                Ok(answer) => self.finish(&flight, answer, receiver, submitter).await,
+                Ok(answer) => self.finish(&flight, answer, dispatcher).await,
                 Err(TryRecvError::Empty) => self.flight = Some(flight),
                 // They may be the cause, and must not keep the worker from taking tasks.
                 Err(TryRecvError::Closed) if flight.offered > 0 => {
@@ -146,30 +132,23 @@ impl Admission {
             }
         }
         let (now, is_up) = (Instant::now(), self.limiter.view().is_some());
-        (self.needs_slot, self.wake_at) = (false, None);
-        self.streak.take_if(|(_, until)| *until <= now);
+        self.wake_at = None;
         if self.flight.is_none() && is_up {
-            self.plan(submitter, now);
+            self.plan(&dispatcher.machine, now);
         }
         let slow_at = self.flight.as_ref().map(|flight| flight.since + SLOW);
         let is_away = !is_up || slow_at.is_some_and(|at| at <= now);
-        if is_away {
-            submitter.release();
-        }
+        self.is_due &= !is_away;
+        dispatcher.machine.handle(Input::StoreIsDue(self.is_due));
         if is_away || now < self.offers_at {
-            self.offers.exempt_up_to(self.consumer.settings.eta_task_limit);
+            self.offers.exempt_up_to(self.consumer.settings.eta_task_limit, &mut dispatcher.machine);
         }
-        let times = [self.wake_at, slow_at, self.streak.map(|(_, until)| until), Some(self.offers_at)];
+        let times = [self.wake_at, slow_at, Some(self.offers_at)];
         self.wake_at = times.into_iter().flatten().filter(|at| *at > now).min();
+        is_active || was_due != self.is_due
     }
 
-    async fn finish(
-        &mut self,
-        flight: &Flight,
-        answer: Answer,
-        receiver: &mut Receiver,
-        submitter: &Submitter,
-    ) {
+    async fn finish(&mut self, flight: &Flight, answer: Answer, dispatcher: &mut Dispatcher) {
         if answer.verdicts.len() < flight.offered {
             tracing::error!("The store of limits is full, so new limited tasks stay with the broker");
             self.offers_at = Instant::now() + self.refusals.next();
@@ -178,7 +157,7 @@ impl Admission {
         }
         let mut holders = Holders::new(&self.consumer, SLOW);
         for verdict in answer.verdicts.into_iter().take(flight.offered) {
-            let Some(mut pending) = self.offers.pop() else { break };
+            let Some(mut pending) = self.offers.pop(&mut dispatcher.machine) else { break };
             let Verdict::Duplicate(id) = verdict else {
                 pending.request.ack_for_copy();
                 continue;
@@ -191,7 +170,7 @@ impl Admission {
                 None if pending.in_doubt_since.get_or_insert_with(Instant::now).elapsed() < MAX_DOUBT => {
                     self.offers.push(pending);
                 }
-                _ => receiver.dismiss(pending.request, pending.is_announced, Dismissal::Duplicate(id)).await,
+                _ => dispatcher.receiver.dismiss(pending.request, Dismissal::Duplicate(id)).await,
             }
         }
         if !answer.taken.is_empty() {
@@ -203,89 +182,72 @@ impl Admission {
         let has_had_turn = flight.expects_task || !answer.taken.is_empty();
         for (delivery, permit) in answer.taken.into_iter().filter(|_| !self.is_ending) {
             let id = permit.id().to_owned();
-            if let Received::Ready(request) = receiver.receive(delivery, AckHandle::of(permit)).await {
-                self.limiter.permits.bind(&id, &request.info);
-                submitter.submit_admitted(request);
+            if let Some(info) = dispatcher.receive(delivery, AckHandle::of(permit), None).await {
+                self.limiter.permits.bind(&id, &info);
             }
         }
-        submitter.submit_due();
         if has_had_turn {
-            submitter.end_turn();
+            dispatcher.handle(Input::StoreHadTurn);
         }
     }
 
-    fn plan(&mut self, submitter: &Submitter, now: Instant) {
+    fn plan(&mut self, machine: &Machine<Box<Request>>, now: Instant) {
         let Some(view) = self.limiter.view() else { return };
         let offers = if now >= self.offers_at { self.offers.next_round() } else { Vec::new() };
         let Demand { wants, due, disagrees } =
-            Demand::of((&self.consumer, submitter), (&view.backlogs, view.at), &offers, &mut self.unknown);
+            Demand::of((&self.consumer, machine), (&view.backlogs, view.at), &offers, &mut self.unknown);
         if wants.is_empty() {
-            return submitter.release();
+            self.is_due = false;
+            return;
         }
-        let last_end = self.limiter.permits.last_end().filter(|_| submitter.owes_queues());
+        let last_end = self.limiter.permits.last_end().filter(|_| machine.owes_queues());
         let moment =
             last_end.map(|(at, held)| (at, held / MOMENT.0)).filter(|(_, moment)| *moment >= MOMENT.1);
         let moment_end = moment.map(|(at, moment)| at + moment.min(MOMENT.2)).filter(|end| *end > now);
-        let free = self.free_slots(submitter);
+        let free = self.free_slots(machine);
         let room = free.saturating_sub(usize::from(moment_end.is_some())).min(MAX_ROOM);
         let due = due.map(|due| due.max(self.takes_at));
         let is_due = due.is_some_and(|due| due <= now);
         // The store frees the permit in the same step in which it gives it to the next task.
         let may_follow = self.limiter.permits.has_changes() && wants.iter().any(|want| want.count > 0);
-        self.needs_slot = is_due && free == 0;
-        match (is_due, moment_end) {
-            (true, None) if free == 0 => submitter.hold(),
-            (true, None) => {}
-            _ => submitter.release(),
-        }
+        self.is_due = is_due && moment_end.is_none();
         if !offers.is_empty() || room > 0 && (is_due || may_follow) || disagrees && now >= self.declares_at {
             let (offered, expects_task) = (offers.len(), is_due && room > 0);
             let answer = self.limiter.ask(Round { offers, wants, room });
             self.flight = Some(Flight { answer, since: now, offered, expects_task });
             self.declares_at = now + REPEAT;
         } else {
-            let times = [due, moment_end, self.needs_slot.then_some(now + LOOK_AGAIN)];
+            let times = [due, moment_end];
             self.wake_at = times.into_iter().flatten().filter(|at| *at > now).min();
         }
     }
 
-    fn free_slots(&self, submitter: &Submitter) -> usize {
+    fn free_slots(&self, machine: &Machine<Box<Request>>) -> usize {
         let slots = if self.is_ending { 0 } else { self.consumer.pool.max_concurrency() };
         // A task with a strategy of its own, or one that is discarded, may have a permit and no slot.
         let most = NonZero::new(usual_count(&self.consumer))
             .map_or(usize::MAX, |count| slots.max(count.get().into()));
-        submitter.free_slots(slots).min(most.saturating_sub(self.limiter.permits.in_use()))
-    }
-
-    /// What the prefetch limit has to allow for.
-    pub(super) fn counts(&self) -> Limited {
-        let (unstored, permits) = (self.offers.exempt(), self.limiter.permits.in_use());
-        Limited { unstored, permits, streak: self.streak.map_or(0, |(count, _)| count) }
-    }
-
-    /// How the number of deliveries that are exempt from the prefetch limit has changed in each queue.
-    pub(super) fn take_changes(&mut self) -> Vec<(Arc<str>, isize)> {
-        self.offers.take_changes()
+        machine.free_for_store().min(slots).min(most.saturating_sub(self.limiter.permits.in_use()))
     }
 
     /// Stores the last offers: a message that returns to its queue after the store has got it might run twice.
-    pub(super) async fn end(&mut self, receiver: &mut Receiver, submitter: &Submitter) {
+    pub(super) async fn end(&mut self, dispatcher: &mut Dispatcher) {
         self.is_ending = true;
         let storing = async {
-            self.advance(receiver, submitter).await;
+            self.advance(dispatcher).await;
             while self.flight.is_some() {
                 self.wait().await;
-                self.advance(receiver, submitter).await;
+                self.advance(dispatcher).await;
             }
         };
         if timeout(PATIENCE, storing).await.is_err() || !self.offers.is_empty() {
-            self.give_back();
+            self.give_back(&mut dispatcher.machine);
         }
     }
 
     /// Returns the requests to their queues.
-    pub(super) fn give_back(&mut self) {
+    pub(super) fn give_back(&mut self, machine: &mut Machine<Box<Request>>) {
         self.flight = None;
-        while self.offers.pop().is_some() {}
+        while self.offers.pop(machine).is_some() {}
     }
 }

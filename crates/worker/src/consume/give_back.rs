@@ -1,11 +1,14 @@
-//! Returns a task to its queue as a copy that counts its deaths (`request/deaths.rs`).
+//! Returns a task to its queue for another worker, or as a copy that counts its deaths (`request/deaths.rs`).
 
 use std::time::Duration;
 
+use celeriac_broker::{Address, Published, Session};
 use celeriac_protocol::{TaskHeaders, TaskMessage};
 
 use crate::publish::Producer;
 use crate::request::{Origin, Request, with_deaths};
+
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Request {
     /// Returns it to the end of its queue with this count of fatal deliveries. With a reason, it does not run
@@ -25,6 +28,37 @@ impl Request {
         let headers = with_deaths(&self.info, deaths, is_alone, None);
         let eta = if delay.is_zero() { headers.eta } else { Some(producer.now() + delay) };
         self.give_back(producer, TaskHeaders { eta, ..headers }).await;
+    }
+
+    /// Has its drop not mark the message as redelivered. Returns false if the broker cannot do that.
+    pub(super) fn keep_fresh(&mut self, session: &dyn Session) -> bool {
+        let is_fresh = self.ack.tag().is_some_and(|tag| session.keep_fresh(tag, self.info.mark()));
+        if is_fresh {
+            self.expect_again();
+            self.forget();
+        }
+        is_fresh
+    }
+
+    /// Replaces its message by a copy, or else returns it. There is one attempt, because each one may leave a copy.
+    pub(super) async fn pass_on(mut self: Box<Self>, producer: &Producer) -> Option<Box<Self>> {
+        // On a connection that is blocked or silently cut, the task would wait for the outcome of its copy.
+        let probe =
+            async { producer.publisher().connection().await?.queue_len(&self.info.origin.queue).await };
+        if !matches!(tokio::time::timeout(PROBE_TIMEOUT, probe).await, Ok(Ok(_))) {
+            return Some(self);
+        }
+        let message = self.may_start().then(|| self.info.marked_message())?;
+        self.expect_again();
+        let address = Address::queue(&*self.info.origin.queue).mandatory();
+        let outcome = producer.publisher().publish(&address, message).await;
+        tracing::debug!("Task {} would wait for a slot, and is passed on: {outcome:?}", self.info.label());
+        if outcome != Ok(Published::Accepted) {
+            return Some(self);
+        }
+        self.forget();
+        self.ack_now();
+        None
     }
 
     async fn give_back(&mut self, producer: &Producer, headers: TaskHeaders) {

@@ -4,27 +4,22 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use celeriac_broker::Delivery;
-use celeriac_cluster::heart::IDENT;
 use celeriac_protocol::codec::Compression;
-use celeriac_protocol::{Map, Message, TaskError, TaskHeaders, Value, repr, time};
+use celeriac_protocol::{Message, TaskError, TaskHeaders, Value, repr};
 use chrono::{DateTime, Utc};
 use tokio::task::JoinSet;
 
+use super::announce::Announcer;
 use crate::acks::{AckHandle, MessageKey};
-use crate::broker::topology::{Codec, accepts_json};
-use crate::execute::{Backend, Dismissal};
-use crate::failed::{Failed, RETRY_OF};
-use crate::limits::{Limiter, is_limited};
-use crate::observe::counters::{Counters, TaskState};
-use crate::observe::events::{Dispatcher, Observer};
-use crate::observe::metrics::{TaskMetrics, send_time};
-use crate::publish::Producer;
-use crate::request::revokes::Revokes;
+use crate::broker::topology::accepts_json;
+use crate::execute::Dismissal;
+use crate::failed::Failed;
+use crate::limits::is_limited;
+use crate::observe::events::Observer;
+use crate::request::revokes::Revocation;
 use crate::request::{
-    self, HeldRequests, Origin, Recognized, Request, RequestInfo, Stage, TaskEntries, dead_letter_reason,
-    label, log_invalid,
+    self, Announced, Origin, Recognized, Request, RequestInfo, dead_letter_reason, label, log_invalid,
 };
-use crate::settings::Settings;
 use crate::worker::consumer::Consumer;
 
 /// How long the result store may take at the end.
@@ -34,68 +29,33 @@ const REQUEUE_DELAY: Duration = Duration::from_millis(200);
 
 /// Turns deliveries into requests, and handles those that do not run.
 pub(super) struct Receiver {
-    settings: Arc<Settings>,
-    tasks: Arc<TaskEntries>,
-    requests: Arc<HeldRequests>,
-    revokes: Arc<Revokes>,
-    counters: Arc<Counters>,
-    metrics: Option<Arc<TaskMetrics>>,
-    events: Arc<Dispatcher>,
-    observer: Option<Arc<dyn Observer>>,
-    codec: Option<Arc<dyn Codec>>,
-    backend: Arc<dyn Backend>,
-    producer: Arc<Producer>,
-    limiter: Option<Arc<Limiter>>,
-    is_amqp: bool,
+    consumer: Arc<Consumer>,
+    pub announcer: Announcer,
     /// Discards revoked and unregistered tasks, which need no runner.
     discarding: JoinSet<()>,
 }
 
-/// What became of a delivery.
+/// What a delivery is.
 pub(super) enum Received {
-    /// A request that can run now.
-    Ready(Box<Request>),
-    /// A request for the store of limits. It counts as received when a worker takes it from there.
-    Limited(Box<Request>),
-    /// A request that waits for its ETA.
-    Scheduled(DateTime<Utc>, Box<Request>),
-    /// A new task that does not run: it is revoked or not registered.
-    Discarded,
+    /// A request, with its ETA if that is in the future.
+    Task(Box<Request>, Option<DateTime<Utc>>),
     /// A task that has run: its message was acknowledged again.
     Repeated,
-    /// An invalid or requeued message, or a second delivery of a running task.
-    Ignored,
 }
 
 impl Receiver {
-    pub(super) fn new(consumer: &Consumer) -> Self {
+    pub(super) fn new(consumer: &Arc<Consumer>) -> Self {
         Receiver {
-            settings: consumer.settings.clone(),
-            tasks: consumer.tasks.clone(),
-            requests: consumer.requests.clone(),
-            revokes: consumer.revokes.clone(),
-            counters: consumer.counters.clone(),
-            metrics: consumer.metrics.clone(),
-            events: consumer.events.clone(),
-            observer: consumer.observer.clone(),
-            codec: consumer.codec.clone(),
-            backend: consumer.pool.backend.clone(),
-            producer: consumer.producer.clone(),
-            limiter: consumer.limiter.clone(),
-            is_amqp: consumer.broker.transport.name() == "amqp",
+            consumer: consumer.clone(),
+            announcer: Announcer::new(consumer),
             discarding: JoinSet::new(),
         }
     }
 
-    /// The time by which ETAs and expiry times are checked.
-    pub(super) fn now(&self) -> DateTime<Utc> {
-        self.producer.now()
-    }
-
     /// Turns a delivery into a request, or handles it otherwise.
-    pub(super) async fn receive(&mut self, mut delivery: Delivery, mut ack: AckHandle) -> Received {
+    pub(super) async fn receive(&mut self, mut delivery: Delivery, mut ack: AckHandle) -> Option<Received> {
         let body = delivery.message.body.clone();
-        let observer = self.observer.as_ref().filter(|observer| observer.minds_rejected()).cloned();
+        let observer = self.consumer.observer.as_ref().filter(|observer| observer.minds_rejected()).cloned();
         let kept = observer.map(|observer| (observer, delivery.message.clone()));
         let checked = self.check(&mut delivery.message).await;
         if matches!(checked, Ok(false)) {
@@ -103,29 +63,30 @@ impl Receiver {
             tracing::warn!("The process that decompresses task {id} has failed: the message is requeued");
             tokio::time::sleep(REQUEUE_DELAY).await;
             ack.refuse(true);
-            return Received::Ignored;
+            return None;
         }
-        let (origin, read) = request::read(delivery, &self.settings.accept);
-        let message = match checked.and(read) {
+        let (origin, read) = request::read(delivery, &self.consumer.settings.accept);
+        let mut message = match checked.and(read) {
             Ok(message) => message,
             Err(error) => {
-                self.counters.invalid.count();
+                self.consumer.counters.invalid.count();
                 log_invalid(&error, &origin, &body);
                 ack.refuse(false);
                 if let Some((observer, message)) = kept {
                     notify_rejected(&*observer, message, &origin, &error).await;
                 }
-                return Received::Ignored;
+                return None;
             }
         };
         if let Some(reason) = dead_letter_reason(&message.headers) {
             tracing::error!("Task {} is rejected permanently: {reason}", label(&message.headers));
             ack.refuse(false);
-            return Received::Ignored;
+            return None;
         }
-        let key =
-            MessageKey::of(&message, [&origin.exchange, &origin.routing_key, &origin.queue], self.is_amqp);
-        // The history knows only the connections to the broker. The gate examines what the store of limits gives out again.
+        let announced = Announced::take_from(&mut message.headers);
+        let is_amqp = self.consumer.broker.transport.name() == "amqp";
+        let key = MessageKey::of(&message, [&origin.exchange, &origin.routing_key, &origin.queue], is_amqp);
+        // The history knows only the connections to the broker. The judge examines what the store of limits gives out again.
         let is_from_broker = ack.is_from_broker();
         let mut ack = match self.settle_repeated(
             &message.headers,
@@ -136,10 +97,13 @@ impl Receiver {
             Ok(ack) => ack,
             Err(received) => return received,
         };
-        let Some(task) = self.tasks.get(&message.headers.task) else {
-            self.counters.unregistered.count();
-            let (backend, producer, settings) =
-                (self.backend.clone(), self.producer.clone(), self.settings.clone());
+        let Some(task) = self.consumer.tasks.get(&message.headers.task) else {
+            self.consumer.counters.unregistered.count();
+            let (backend, producer, settings) = (
+                self.consumer.pool.backend.clone(),
+                self.consumer.producer.clone(),
+                self.consumer.settings.clone(),
+            );
             // The handle moves along, so the prefetch limit bounds the number of these tasks.
             self.discarding.spawn(async move {
                 backend.unregistered(&message, &origin).await;
@@ -153,62 +117,56 @@ impl Receiver {
                 }
                 ack.refuse(false);
             });
-            return Received::Discarded;
+            return None;
         };
-        let (connection, metrics) = (self.requests.acknowledged.connection(), self.metrics.as_deref());
-        let info = RequestInfo::new(message, origin, key, connection, task, &self.settings, metrics);
-        let request = Request::new(info.clone(), ack, self.requests.list(&info));
+        let (connection, metrics) =
+            (self.consumer.requests.acknowledged.connection(), self.consumer.metrics.as_deref());
+        let info = RequestInfo::new(message, origin, key, connection, task, &self.consumer.settings, metrics);
+        self.announcer.recognize(&info, announced);
+        let request = Request::new(info.clone(), ack, self.consumer.requests.list(&info));
         self.sort(request, is_from_broker).await
     }
 
-    /// Decides where a new request goes.
-    async fn sort(&mut self, request: Box<Request>, is_from_broker: bool) -> Received {
-        let (info, now) = (request.info.clone(), self.now());
-        let revocation = self.revokes.check(&info, now);
+    /// Discards a revoked request, and announces one that waits here whatever other workers do.
+    async fn sort(&mut self, request: Box<Request>, is_from_broker: bool) -> Option<Received> {
+        let (info, now) = (request.info.clone(), self.consumer.producer.now());
+        let revocation = self.consumer.revokes.check(&info, now);
         let eta = info.headers.eta.filter(|eta| is_from_broker && *eta > now);
-        if let Some(limiter) =
-            self.limiter.as_ref().filter(|_| is_from_broker && is_limited(&info.task, &self.settings))
-        {
-            if revocation.is_none() && eta.is_none() {
-                return Received::Limited(request);
-            }
+        let is_limited = is_from_broker && is_limited(&info.task, &self.consumer.settings);
+        let limiter = self.consumer.limiter.as_ref().filter(|_| is_limited);
+        if let Some(limiter) = limiter.filter(|_| revocation.is_some() || eta.is_some()) {
             limiter.note_retry(&info, revocation.is_none(), now);
         }
-        self.count(&info);
         if let Some(revocation) = revocation {
-            let backend = self.backend.clone();
-            self.discarding.spawn(async move { backend.discard(request, revocation).await });
-            return Received::Discarded;
+            self.discard(request, revocation);
+            return None;
         }
-        self.announce(&info).await;
-        let Some(eta) = eta else { return Received::Ready(request) };
-        info.progress.set_stage(Stage::Scheduled);
-        Received::Scheduled(eta, request)
+        if eta.is_some() || is_limited && limiter.is_none() {
+            self.announcer.announce(&info, false).await;
+        }
+        Some(Received::Task(request, eta))
     }
 
-    fn count(&self, info: &RequestInfo) {
-        info.count(TaskState::Received, &self.counters);
-        log_received(info);
+    /// The next worker may not know of a revoke, so a revoked request is not passed on.
+    pub(super) fn unless_revoked(&mut self, request: Box<Request>) -> Option<Box<Request>> {
+        let Some(revocation) = self.consumer.revokes.check(&request.info, self.consumer.producer.now())
+        else {
+            return Some(request);
+        };
+        self.discard(request, revocation);
+        None
     }
 
-    /// Tells the app and monitors of a request.
-    async fn announce(&self, info: &Arc<RequestInfo>) {
-        if let Some(observer) = &self.observer {
-            observer.received(info).await;
-        }
-        self.events.task("task-received", info, |fields| {
-            let keeps = self.producer.keeper.as_ref().map(|keeper| keeper.accepts(info.body.data.len()));
-            add_received_fields(info, self.producer.app.as_deref(), keeps, fields);
-        });
+    fn discard(&mut self, request: Box<Request>, revocation: Revocation) {
+        self.announcer.log(&request.info);
+        let backend = self.consumer.pool.backend.clone();
+        self.discarding.spawn(async move { backend.discard(request, revocation).await });
     }
 
     /// Ends a request that its limits keep from running.
-    pub(super) async fn dismiss(&mut self, request: Box<Request>, is_announced: bool, why: Dismissal) {
-        if !is_announced {
-            self.count(&request.info);
-            self.announce(&request.info).await;
-        }
-        let backend = self.backend.clone();
+    pub(super) async fn dismiss(&mut self, request: Box<Request>, why: Dismissal) {
+        self.announcer.announce(&request.info, false).await;
+        let backend = self.consumer.pool.backend.clone();
         self.discarding.spawn(async move { backend.dismiss(request, why).await });
     }
 
@@ -224,14 +182,14 @@ impl Receiver {
     /// Lets the program's serializers check a signature before the message has any effect. Returns whether the message can
     /// be read now.
     async fn check(&self, message: &mut Message) -> Result<bool, TaskError> {
-        let Some(codec) = &self.codec else { return Ok(true) };
+        let Some(codec) = &self.consumer.codec else { return Ok(true) };
         let compression = message.headers.get("compression").and_then(Value::as_str);
         if compression.is_some_and(|name| !name.is_empty() && Compression::from_name(name).is_none())
             && !codec.decompress_task(message).await.map_err(TaskError::Invalid)?
         {
             return Ok(false);
         }
-        if !accepts_json(&self.settings.accept) || message.headers.get("task").is_none() {
+        if !accepts_json(&self.consumer.settings.accept) || message.headers.get("task").is_none() {
             codec.check_task(message).await.map_err(TaskError::Invalid)?;
         }
         Ok(true)
@@ -245,13 +203,13 @@ impl Receiver {
         key: Option<MessageKey>,
         is_redelivered: bool,
         ack: AckHandle,
-    ) -> Result<AckHandle, Received> {
+    ) -> Result<AckHandle, Option<Received>> {
         let Some(key) = key else { return Ok(ack) };
-        match self.requests.recognize(&headers.id, key, is_redelivered, ack) {
+        match self.consumer.requests.recognize(&headers.id, key, is_redelivered, ack) {
             Recognized::New(ack) => Ok(ack),
             Recognized::Running => {
                 tracing::info!("Task {} was delivered again: it is still running", label(headers));
-                Err(Received::Ignored)
+                Err(None)
             }
             Recognized::Finished(mut ack) => {
                 let label = label(headers);
@@ -259,7 +217,7 @@ impl Receiver {
                     "Task {label} was delivered again: it has already run, so it is only acknowledged"
                 );
                 ack.ack();
-                Err(Received::Repeated)
+                Err(Some(Received::Repeated))
             }
         }
     }
@@ -287,44 +245,4 @@ async fn notify_rejected(observer: &dyn Observer, message: Message, origin: &Ori
         TaskError::Invalid(reason) => observer.rejected(message, origin, Some(reason.clone())).await,
         TaskError::Decode(_) => {}
     }
-}
-
-/// Logs a received task, with the data of Celery's log record.
-fn log_received(info: &RequestInfo) {
-    let headers = &info.headers;
-    tracing::info!(
-        data.id = headers.id,
-        data.name = headers.name(),
-        data.args = headers.argsrepr,
-        data.kwargs = headers.kwargsrepr,
-        data.eta = headers.eta.map(time::iso),
-        "Task {} received",
-        info.label()
-    );
-}
-
-/// Adds the fields of `task-received` (`celery/worker/strategy.py`). `keeps` says whether the message is kept if the task
-/// fails, which spares a monitor from reading the store. It is false for one that is too large.
-fn add_received_fields(info: &RequestInfo, app: Option<&str>, keeps: Option<bool>, fields: &mut Map) {
-    let headers = &*info.headers;
-    let time = |time: Option<DateTime<Utc>>| time.map(time::iso);
-    fields.insert("name", headers.name());
-    fields.insert("args", headers.argsrepr.as_deref());
-    fields.insert("kwargs", headers.kwargsrepr.as_deref());
-    fields.insert("root_id", headers.root_id.as_deref());
-    fields.insert("parent_id", headers.parent_id.as_deref());
-    fields.insert("retries", headers.retries);
-    fields.insert("eta", time(headers.eta));
-    fields.insert("expires", time(headers.expires));
-    // Python sets each field as an attribute of its task object, so those of celeriac are in one dict.
-    let own = [
-        ("queue", Some(Value::from(&*info.origin.queue))),
-        ("app", app.map(Value::from)),
-        ("keeps", keeps.map(Value::from)),
-        ("deaths", Some(info.fatal_deliveries()).filter(|deaths| *deaths > 0).map(Value::from)),
-        ("group", headers.group.as_deref().map(Value::from)),
-        ("retry_of", headers.other.get(RETRY_OF).cloned()),
-        ("sent", send_time(headers, &info.properties, crate::base::wall::now()).map(Value::from)),
-    ];
-    fields.insert(IDENT, own.into_iter().filter_map(|(name, value)| Some((name, value?))).collect::<Map>());
 }

@@ -46,22 +46,6 @@ impl Sessions {
         lock(&self.0).push(Open { session, acks, flusher });
     }
 
-    /// The number of unsettled deliveries.
-    pub(super) fn held(&self) -> usize {
-        lock(&self.0).iter().map(|open| open.acks.held()).sum()
-    }
-
-    /// The number of tasks that run after their acknowledgement, if they are counted.
-    pub(super) fn running(&self) -> usize {
-        lock(&self.0).iter().map(|open| open.acks.running()).sum()
-    }
-
-    /// The places that the sessions before the last one take.
-    pub(super) fn taken_by_earlier(&self, includes_running: bool) -> usize {
-        let taken = |open: &Open| open.acks.held() + if includes_running { open.acks.running() } else { 0 };
-        lock(&self.0).iter().rev().skip(1).map(taken).sum()
-    }
-
     /// Marks all sessions as lost: the broker delivers their messages again.
     pub(super) fn void(&self) {
         lock(&self.0).iter().for_each(|open| open.acks.void());
@@ -71,21 +55,21 @@ impl Sessions {
     pub(super) fn close_settled(&self) {
         let mut sessions = lock(&self.0);
         let earlier = sessions.len().saturating_sub(1);
-        for open in sessions.extract_if(..earlier, |open| open.acks.held() + open.acks.running() == 0) {
-            tokio::spawn(async move { open.end().await.0.close().await });
+        for open in sessions.extract_if(..earlier, |open| open.acks.held() == 0) {
+            tokio::spawn(async move { open.end().await.close().await });
         }
     }
 
-    /// Sends the settlements of all sessions. Unsettled messages are delivered again when the sessions are
-    /// closed.
-    pub(super) async fn end(&self) -> Vec<(Arc<dyn Session>, Arc<SessionAcks>)> {
+    /// Sends the settlements of all sessions, and closes them. Unsettled messages are delivered again.
+    pub(super) async fn end(&self) {
         let sessions = std::mem::take(&mut *lock(&self.0));
-        join_all(sessions.into_iter().map(Open::end)).await
+        let ended = join_all(sessions.into_iter().map(Open::end)).await;
+        join_all(ended.iter().map(|session| session.close())).await;
     }
 }
 
 impl Open {
-    async fn end(mut self) -> (Arc<dyn Session>, Arc<SessionAcks>) {
+    async fn end(mut self) -> Arc<dyn Session> {
         self.acks.end();
         let flushed = tokio::time::timeout(PATIENCE, &mut self.flusher).await;
         if flushed.is_err() {
@@ -99,7 +83,7 @@ impl Open {
             self.acks.clone().hand_over(&*self.session);
         }
         self.acks.void();
-        (self.session, self.acks)
+        self.session
     }
 }
 

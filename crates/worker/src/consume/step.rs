@@ -4,24 +4,19 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use async_trait::async_trait;
-use celeriac_broker::{Error, Session};
-use futures_util::future::join_all;
+use celeriac_broker::{Error, Prefetch};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
+use super::admission::Admission;
 use super::delayed_delivery::DelayedBindings;
-use super::delivery_loop::{DeliveryLoop, Parts};
-use super::gate::Gate;
-use super::orphans::OrphanedTasks;
-use super::prefetch::Inputs;
-use super::receive::Receiver;
+use super::delivery_loop::DeliveryLoop;
+use super::dispatcher::{Dispatch, Dispatcher, rules, usual_count};
 use super::sessions::Sessions;
-use super::submit::{LimitedRequests, Submitter};
 use super::subscribe::Subscriber;
+use super::suspects::Suspects;
 use super::watchdog::Watchdog;
-use super::window::{Waiting, Window};
-use crate::acks::{Limit, SessionAcks};
-use crate::base::lock::lock;
+use crate::acks::SessionAcks;
 use crate::worker::consumer::Consumer;
 use crate::worker::step::Step;
 
@@ -29,8 +24,8 @@ use crate::worker::step::Step;
 #[derive(Default)]
 pub(crate) struct ConsumeTasks {
     running: Option<Running>,
-    limited: LimitedRequests,
-    orphans: Arc<OrphanedTasks>,
+    /// The delivery loop has it while that runs.
+    dispatch: Option<Dispatch>,
     /// Whether the watchdog has reconnected, and nothing was delivered since.
     has_reconnected: Arc<AtomicBool>,
 }
@@ -38,7 +33,7 @@ pub(crate) struct ConsumeTasks {
 struct Running {
     sessions: Arc<Sessions>,
     quiet: watch::Sender<bool>,
-    delivery_loop: Option<JoinHandle<()>>,
+    delivery_loop: Option<JoinHandle<Dispatch>>,
 }
 
 #[async_trait]
@@ -55,50 +50,34 @@ impl Step for ConsumeTasks {
         let connection = consumer.broker.current()?;
         // Before the queues are read, so that no change is missed.
         let changes = consumer.queues.receive_changes();
-        let queues = consumer.queues.all();
-        let usual = Inputs::usual(consumer).plan();
-        let (session, inbox) = connection.open_session(usual.prefetch).await?;
-        let mut window = Window::new(consumer, self.orphans.clone(), &*session);
-        if consumer.settings.disable_prefetch && !window.is_disabled() {
+        let usual = Some(usual_count(consumer))
+            .filter(|count| *count > 0)
+            .map_or(Prefetch::Unlimited, Prefetch::Session);
+        let (session, inbox) = connection.open_session(usual).await?;
+        let rules = rules(consumer, &*session);
+        if consumer.settings.disable_prefetch && !rules.is_disabled {
             let name = consumer.broker.transport.name();
             tracing::warn!("worker_disable_prefetch is ignored: the {name} transport does not support it");
         }
-        let sessions = Arc::<Sessions>::default();
-        let slots = window.counts_running().then(|| self.orphans.freed.clone());
-        let acks = SessionAcks::new(Limit::Count(usual.prefetch, usual.window), slots);
-        acks.set_limit(window.update(&sessions, Waiting::default(), 0, false).0);
-        acks.begin(&*session).await?;
-        let subscriber = Subscriber {
-            connection,
-            queues: consumer.queues.clone(),
-            settings: consumer.settings.clone(),
-            delayed: DelayedBindings::new(consumer),
-        };
-        for queue in &queues {
-            subscriber.subscribe_or_forget(&*session, queue).await?;
-        }
-        if window.may_be_paced() && (consumer.pool.prefetches_by_time || window.may_pause()) {
-            window.set_round_trip(subscriber.round_trip().await);
-        }
-
-        let (quiet, is_quiet) = watch::channel(false);
-        sessions.add(session.clone(), acks.clone(), consumer.broker.reporter());
-        let parts = Parts {
-            subscriber,
-            receiver: Receiver::new(consumer),
-            submitter: Submitter {
-                executor: consumer.pool.executor.clone(),
-                gate: consumer.recovery.as_ref().map(|log| Gate::new(consumer, log)),
-                tasks: consumer.tasks.clone(),
-                limited: self.limited.clone(),
-                disable_rate_limits: consumer.settings.disable_rate_limits,
-                turn: Default::default(),
-            },
-            watchdog: Watchdog::new(consumer.lifecycle.clone(), self.has_reconnected.clone()),
+        let (sessions, (quiet, is_quiet)) = (Arc::<Sessions>::default(), watch::channel(false));
+        let (queues, settings) = (consumer.queues.clone(), consumer.settings.clone());
+        let mut delivery_loop = DeliveryLoop {
             consumer: consumer.clone(),
+            dispatcher: Dispatcher::new(consumer, self.dispatch.take(), rules),
+            subscriber: Subscriber { connection, queues, settings, delayed: DelayedBindings::new(consumer) },
+            watchdog: Watchdog::new(consumer.lifecycle.clone(), self.has_reconnected.clone()),
             reporter: consumer.broker.reporter(),
+            sessions: sessions.clone(),
+            acks: SessionAcks::new(&*session, usual),
+            session,
+            admission: Admission::new(consumer),
+            suspects: consumer.recovery.as_ref().map(|log| Suspects::new(consumer, log)),
+            open: Default::default(),
         };
-        let delivery_loop = DeliveryLoop::new(parts, sessions.clone(), session, acks, window);
+        if let Err(error) = delivery_loop.subscribe(rules.shrinks).await {
+            self.dispatch = Some(delivery_loop.dispatcher.end());
+            return Err(error);
+        }
         let delivery_loop = Some(tokio::spawn(delivery_loop.run(inbox, changes, is_quiet)));
         self.running = Some(Running { sessions, quiet, delivery_loop });
         Ok(())
@@ -108,7 +87,7 @@ impl Step for ConsumeTasks {
         if let Some(running) = &mut self.running {
             running.quiet.send_replace(true);
             if let Some(delivery_loop) = running.delivery_loop.take() {
-                let _ = delivery_loop.await;
+                self.dispatch = delivery_loop.await.ok();
             }
         }
     }
@@ -116,13 +95,7 @@ impl Step for ConsumeTasks {
     async fn stop(&mut self) {
         self.quiet().await;
         if let Some(running) = self.running.take() {
-            let ended = running.sessions.end().await;
-            lock(&self.limited).clear();
-            let close = |(session, acks): (Arc<dyn Session>, _)| {
-                self.orphans.add(acks);
-                async move { session.close().await }
-            };
-            join_all(ended.into_iter().map(close)).await;
+            running.sessions.end().await;
         }
     }
 }

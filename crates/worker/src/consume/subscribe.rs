@@ -8,6 +8,7 @@ use tokio::time::Instant;
 
 use super::delayed_delivery::DelayedBindings;
 use crate::broker::topology::TaskQueue;
+use crate::dispatch::QueueRules;
 use crate::settings::Settings;
 use crate::worker::consumer::ConsumedQueues;
 
@@ -54,29 +55,33 @@ impl Subscriber {
         }
     }
 
-    /// Consumes a queue that remote control has added, or forgets it if that is impossible.
-    pub(super) async fn add(&self, session: &dyn Session, queue: &TaskQueue) -> Result<(), Error> {
+    /// Consumes a queue that remote control has added, or forgets it and returns false if that is impossible.
+    pub(super) async fn add(&self, session: &dyn Session, queue: &TaskQueue) -> Result<bool, Error> {
         match self.subscribe(session, queue).await {
             Ok(()) => {
                 tracing::info!("Started consuming from {}", queue.name());
                 // All queues: if this is the first quorum queue, clients delay the calls to the others as
                 // well.
-                self.bind_delayed(&self.queues.all()).await?;
+                return self.bind_delayed(&self.queues.all()).await.map(|()| true);
             }
             Err(error) if error.is_recoverable() => return Err(error),
             Err(error) => self.forget(queue, &error),
         }
-        Ok(())
+        Ok(false)
     }
 
     /// Has another session deliver the messages of all queues.
-    pub(super) async fn move_all(&self, from: &dyn Session, to: &dyn Session) -> Result<(), Error> {
-        let queues = self.queues.all();
+    pub(super) async fn move_all(
+        &self,
+        queues: &[TaskQueue],
+        from: &dyn Session,
+        to: &dyn Session,
+    ) -> Result<(), Error> {
         // In this order, because a queue may be deleted with its last consumer.
-        for queue in &queues {
+        for queue in queues {
             self.subscribe_or_forget(to, queue).await?;
         }
-        for queue in &queues {
+        for queue in queues {
             from.unsubscribe(queue.name()).await?;
         }
         Ok(())
@@ -121,16 +126,6 @@ impl Subscriber {
         shortest
     }
 
-    /// Declares the paused queues again, because a policy may let an unused queue expire.
-    pub(super) fn keep_alive(&self) {
-        let (connection, queues) = (self.connection.clone(), self.queues.all());
-        tokio::spawn(async move {
-            for queue in queues.iter().filter(|queue| can_be_paused(queue)) {
-                let _ = connection.declare(&queue.topology()).await; // the session reports a lost connection
-            }
-        });
-    }
-
     /// Whether the worker was started to consume this queue: it cannot run without it.
     fn is_configured(&self, queue: &TaskQueue) -> bool {
         self.settings.consumed().iter().any(|name| name == queue.name())
@@ -149,19 +144,17 @@ impl Subscriber {
     }
 }
 
-/// Whether more short tasks than usual may be prefetched from a queue and returned later. A quorum queue
-/// counts its deliveries, and may drop a message for that. With a single active consumer, returning tasks
-/// would pass the queue on to another worker.
-pub(super) fn can_be_boosted(queue: &TaskQueue) -> bool {
-    queue.queue.kind == QueueKind::Classic && !queue.queue.has_single_active_consumer()
-}
-
-/// Whether the worker may stop consuming a queue for a while. The broker would delete some, and pass others on.
-pub(super) fn can_be_paused(task_queue: &TaskQueue) -> bool {
+/// The broker would delete some queues that have no consumer, and pass others on.
+pub(super) fn queue_rules(task_queue: &TaskQueue) -> QueueRules {
     let queue = &task_queue.queue;
     let may_go = queue.auto_delete || queue.expires.is_some() || queue.arguments.get("x-expires").is_some();
-    !task_queue.no_declare
-        && !may_go
-        && queue.kind != QueueKind::Stream
-        && !queue.has_single_active_consumer()
+    let is_ordered = queue.kind == QueueKind::Stream || queue.has_single_active_consumer();
+    let can_pause = !(task_queue.no_declare || may_go || is_ordered);
+    let limit = queue.arguments.get("x-delivery-limit").and_then(|limit| limit.as_i64());
+    let has_bound = ["x-message-ttl", "x-max-length", "x-max-length-bytes"]
+        .iter()
+        .any(|name| queue.arguments.get(name).is_some());
+    let drops =
+        has_bound || queue.message_ttl.is_some() || limit.is_some_and(|limit| (0..3).contains(&limit));
+    QueueRules { can_pause, drops, counts_deliveries: queue.kind != QueueKind::Classic, is_ordered }
 }

@@ -128,7 +128,7 @@ fn describe(consumer: &Consumer, info: &RequestInfo, bodies: &mut usize) -> Valu
         ("priority", info.properties.priority.map(i32::from).into()),
         ("redelivered", origin.redelivered.into()),
     ]);
-    Map::from_iter([
+    let mut described = Map::from_iter([
         ("id", Value::from(headers.id.as_str())),
         ("name", headers.name().into()),
         ("args", args),
@@ -139,6 +139,9 @@ fn describe(consumer: &Consumer, info: &RequestInfo, bodies: &mut usize) -> Valu
         ("acknowledged", info.progress.acknowledged.load(Ordering::Relaxed).into()),
         ("delivery_info", delivery_info.into()),
         ("worker_pid", info.progress.pid().into()),
-    ])
-    .into()
+    ]);
+    if let Some(reason) = info.progress.waits_for().filter(|_| info.progress.stage() == Stage::Reserved) {
+        described.insert("celeriac", Map::from_iter([("waits_for", Value::from(reason))]));
+    }
+    described.into()
 }

@@ -11,7 +11,8 @@ use super::arguments::Arguments;
 use super::error::CommandError;
 use super::tasks::seconds;
 use crate::consume::usual_count;
-use crate::worker::consumer::{Consumer, Prefetching};
+use crate::dispatch::Prefetching;
+use crate::worker::consumer::Consumer;
 
 /// The size of a disk block in the system's statistics.
 const BLOCK: u64 = 512;

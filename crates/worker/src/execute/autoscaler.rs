@@ -132,6 +132,10 @@ impl Executor for Autoscaler {
         self.scaled.executor.discard_waiting();
     }
 
+    fn take_waiting(&self) -> Vec<Box<Request>> {
+        self.scaled.executor.take_waiting()
+    }
+
     async fn idle(&self) {
         self.scaled.executor.idle().await;
     }

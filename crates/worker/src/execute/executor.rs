@@ -61,6 +61,13 @@ pub trait Executor: Send + Sync {
     /// Returns every request that has not started to its queue.
     fn discard_waiting(&self);
 
+    /// Removes the requests that have not started, oldest first. Those that it does not return go back to their queues.
+    #[doc(hidden)]
+    fn take_waiting(&self) -> Vec<Box<Request>> {
+        self.discard_waiting();
+        Vec::new()
+    }
+
     /// Waits until no request waits or runs.
     async fn idle(&self);
 

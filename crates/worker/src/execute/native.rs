@@ -6,7 +6,7 @@ use std::pin::pin;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::Poll;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use celeriac_protocol::Map;
@@ -106,7 +106,11 @@ impl Executor for NativeExecutor {
     }
 
     fn discard_waiting(&self) {
-        while self.shared.queue.try_pop().is_some() {}
+        self.take_waiting();
+    }
+
+    fn take_waiting(&self) -> Vec<Box<Request>> {
+        std::iter::from_fn(|| self.shared.queue.try_pop()).map(|(request, _)| request).collect()
     }
 
     async fn idle(&self) {
@@ -183,12 +187,12 @@ async fn runner(shared: Arc<Shared>, tracer: Arc<Tracer>, mut cancelled: watch::
         if !pace.is_short() {
             queue.wake();
         }
-        let begun = Instant::now();
-        let running = run_or_cancel(&shared, &tracer, request, &mut cancelled);
+        let (begun, mut waited) = (Instant::now(), Duration::ZERO);
+        let running = run_or_cancel(&shared, &tracer, request, &mut cancelled, &mut waited);
         if !running.await {
             tracer.announce_cancelled(&info).await;
         }
-        pace.note(begun.elapsed());
+        pace.note(begun.elapsed().saturating_sub(waited));
         // A queue that is never empty must not block the other tasks of the thread.
         tokio::task::consume_budget().await;
     }
@@ -200,10 +204,11 @@ async fn run_or_cancel(
     tracer: &Tracer,
     request: Box<Request>,
     cancelled: &mut watch::Receiver<()>,
+    waited: &mut Duration,
 ) -> bool {
     let needs_broker = request.needs_broker();
     // A panic in this crate must not end the runner. Dropping the request returns its delivery.
-    let running = run::run(tracer, &shared.finisher, request);
+    let running = run::run(tracer, &shared.finisher, request, waited);
     let mut running = pin!(AssertUnwindSafe(running).catch_unwind().map(|caught| {
         if caught.is_err() {
             tracing::error!("a runner panicked");

@@ -3,10 +3,11 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::pin;
 use std::sync::Mutex;
+use std::time::Duration;
 
 use celeriac_protocol::{Body, Signature, State, TaskMeta};
 use futures_util::future::OptionFuture;
-use tokio::sync::watch;
+use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
 
 use super::backend::Backend;
@@ -23,8 +24,11 @@ use crate::request::Request;
 use crate::request::revokes::Revocation;
 use crate::task::{ArgumentError, Context, Failure, Run, SoftLimit, Status, Task, TaskError};
 
-/// Runs a request and settles it.
-pub(super) async fn run(tracer: &Tracer, finisher: &Finisher, request: Box<Request>) {
+/// A task of this length starts after its early acknowledgement has left. For a shorter one that would take longer than its run.
+const AWAITS_ACK: Duration = Duration::from_millis(2);
+
+/// Runs a request and settles it. `waited` becomes the time for which its acknowledgement has delayed it.
+pub(super) async fn run(tracer: &Tracer, finisher: &Finisher, request: Box<Request>, waited: &mut Duration) {
     if let Some(revocation) = tracer.revokes.check(&request.info, tracer.producer.now()) {
         return tracer.discard(request, revocation).await;
     }
@@ -32,11 +36,17 @@ pub(super) async fn run(tracer: &Tracer, finisher: &Finisher, request: Box<Reque
         return tracer.discard(request, Revocation::Id).await;
     }
     let span = OptionalSpan::running(&request.info, &tracer.hostname);
-    span.around(pin!(run_steps(span.clone(), tracer, finisher, request))).await;
+    span.around(pin!(run_steps(span.clone(), tracer, finisher, request, waited))).await;
 }
 
 /// The way of a native task, from its message to its settlement.
-async fn run_steps(span: OptionalSpan, tracer: &Tracer, finisher: &Finisher, request: Box<Request>) {
+async fn run_steps(
+    span: OptionalSpan,
+    tracer: &Tracer,
+    finisher: &Finisher,
+    request: Box<Request>,
+    waited: &mut Duration,
+) {
     let (mut running, code, soft_limit) = match request.info.body.decode_lazily(&tracer.accept) {
         Ok(body) => match_arguments(span, tracer, request, body),
         Err(error) => return tracer.reject_body(request, &error.to_string()).await,
@@ -51,11 +61,20 @@ async fn run_steps(span: OptionalSpan, tracer: &Tracer, finisher: &Finisher, req
     // Blocking code runs at once, and its first state must follow `STARTED`.
     let tracked = running.policy().track_started.then(|| running.task.clone());
     let reserved = OptionFuture::from(tracked.as_ref().map(|task| task.request().status.reserve())).await;
-    let Some(code) = time_limits::start(code, &running.info.termination).await else {
+    let awaits_ack = !running.policy().acks_late && !running.info.task.task.pace.is_below(AWAITS_ACK);
+    let (go, held) = (awaits_ack && blocks).then(oneshot::channel).unzip();
+    let Some(mut code) = time_limits::start(code, held, &running.info.termination).await else {
         return tracer.discard(running.request, Revocation::Id).await;
     };
     running.ack_early();
     running.report_started(tracer);
+    if awaits_ack {
+        let since = std::time::Instant::now();
+        running.request.until_ack_is_sent().await;
+        *waited = since.elapsed();
+        code.restart_clock();
+        drop(go);
+    }
     if let Some(_reserved) = reserved {
         running.store_started(tracer).await;
     }

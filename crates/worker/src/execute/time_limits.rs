@@ -36,6 +36,12 @@ pub(super) enum StartedCode {
 }
 
 impl StartedCode {
+    pub(super) fn restart_clock(&mut self) {
+        if let StartedCode::Blocking(_, since) = self {
+            *since = Instant::now();
+        }
+    }
+
     /// When it started.
     pub(super) fn since(&self) -> Instant {
         match self {
@@ -46,14 +52,19 @@ impl StartedCode {
 }
 
 /// Starts the code of a task. `None` if the task is terminated before that: blocking code waits for a free
-/// thread.
-pub(super) async fn start(run: Run, termination: &Termination) -> Option<StartedCode> {
+/// thread, and there until the sender of `held` is dropped.
+pub(super) async fn start(
+    run: Run,
+    held: Option<oneshot::Receiver<()>>,
+    termination: &Termination,
+) -> Option<StartedCode> {
     match run {
         Run::Async(future) => Some(StartedCode::Async(future)),
         Run::Blocking(code) => {
             let (started, has_started) = oneshot::channel();
             let thread = BlockingCode::spawn(move || {
                 let _ = started.send(Instant::now());
+                held.map(oneshot::Receiver::blocking_recv);
                 code()
             });
             tokio::select! {
@@ -153,7 +164,7 @@ mod tests {
             Ok(Value::Null)
         }));
         let termination = Termination::default();
-        let (started, begun) = tokio::join!(start(code, &termination), async {
+        let (started, begun) = tokio::join!(start(code, None, &termination), async {
             receiver.recv().unwrap() + Duration::from_nanos(1)
         });
         assert!(started.unwrap().since() < begun);

@@ -43,7 +43,7 @@ pub(crate) async fn offer(consumer: &Consumer, info: &RequestInfo) -> Result<Off
         Err(invalid) => return Err(NoOffer::Unfit(invalid.clone())),
     };
     let envelope = Envelope {
-        message: info.message().into_message(),
+        message: info.marked_message(),
         exchange: origin.exchange.clone(),
         routing_key: origin.routing_key.clone(),
         redelivered: origin.redelivered,
@@ -86,7 +86,7 @@ async fn arguments(consumer: &Consumer, info: &RequestInfo) -> Result<(Vec<Value
 }
 
 /// The priority as the broker orders by it, lowest first.
-fn rank(consumer: &Consumer, info: &RequestInfo) -> u8 {
+pub(crate) fn rank(consumer: &Consumer, info: &RequestInfo) -> u8 {
     let (transport, priority) = (&consumer.broker.transport, info.properties.priority);
     if transport.name() == "redis" {
         return priority.unwrap_or(0).min(9);

@@ -3,8 +3,6 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use tokio::sync::Notify;
-
 /// The mean is about that of so many tasks.
 const MEMORY: u64 = 64;
 /// A task counts as this long at most, so that it is forgotten after a few hundred short ones.
@@ -16,8 +14,6 @@ pub(crate) struct Ends {
     count: AtomicU64,
     /// In seconds, as the bits of a float.
     mean: AtomicU64,
-    /// Notified at each end.
-    pub(crate) notice: Notify,
 }
 
 impl Ends {
@@ -26,7 +22,6 @@ impl Ends {
         let mean = f64::from_bits(self.mean.load(Ordering::Relaxed));
         let mean = mean + (seconds.clamp(0.0, LONGEST) - mean) / count.min(MEMORY) as f64;
         self.mean.store(mean.to_bits(), Ordering::Relaxed);
-        self.notice.notify_one();
     }
 
     pub(crate) fn count(&self) -> u64 {

@@ -99,11 +99,6 @@ impl HeldRequests {
         if history.redelivered(key) { Recognized::Finished(ack) } else { Recognized::New(ack) }
     }
 
-    /// The number of running requests whose message was delivered again.
-    pub(crate) fn redelivered(&self) -> usize {
-        lock(&self.held).iter().filter(|entry| entry.0.redelivered.is_held()).count()
-    }
-
     /// The number of requests that count towards the prefetch limit: they are not acknowledged, and do not wait for
     /// their ETA.
     pub(crate) fn unsettled(&self) -> usize {
@@ -151,6 +146,10 @@ impl Listing {
     /// Notes that its message goes back to the queue.
     pub(crate) fn returned(&self) {
         self.requests.returned.add(&self.info.headers);
+    }
+
+    pub(super) fn expect_again(&self) {
+        self.info.key.inspect(|key| self.requests.acknowledged.returned(*key));
     }
 
     /// Whether the worker has connected again since the first delivery of an unsettled request.

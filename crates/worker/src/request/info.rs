@@ -1,16 +1,18 @@
 //! The details of a request.
 
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex};
 
-use celeriac_protocol::{EncodedBody, Properties, TaskHeaders, TaskMessage};
+use celeriac_protocol::{EncodedBody, Message, Properties, TaskHeaders, TaskMessage};
 use celeriac_results::ReplyTo;
 use chrono::{DateTime, Utc};
 
+use super::announcement::Announced;
 use super::policy::Policy;
 use super::progress::{Progress, Termination};
 use super::task_entry::TaskEntry;
 use crate::acks::{MessageKey, Redelivered, acknowledgement_line};
+use crate::base::lock::lock;
 use crate::observe::counters::{Counters, TaskState};
 use crate::observe::metrics::{Measurement, TaskMetrics};
 use crate::settings::Settings;
@@ -37,9 +39,14 @@ pub struct RequestInfo {
     pub(crate) key: Option<MessageKey>,
     /// A second delivery of its message, received while it runs.
     pub(crate) redelivered: Redelivered,
+    /// What is announced of it, and the event that waits for its start.
+    pub(crate) announced: Mutex<(Announced, Option<SendEvent>)>,
     /// Boxed, so that a worker without metrics pays one word for it.
     measurement: Option<Box<Measurement>>,
 }
+
+/// Sends `task-received`.
+pub(crate) type SendEvent = Arc<dyn Fn(&RequestInfo) + Send + Sync>;
 
 /// The delivery of a message.
 #[derive(Debug, Clone)]
@@ -78,6 +85,7 @@ impl RequestInfo {
             termination: Termination::default(),
             key,
             redelivered: Redelivered::new(connection),
+            announced: Mutex::default(),
             measurement,
         })
     }
@@ -90,11 +98,23 @@ impl RequestInfo {
     /// Counts that it has reached a state, in the counters of the worker and in the metrics of its task.
     pub fn count(&self, state: TaskState, counters: &Counters) {
         counters.of(state).count();
+        if !matches!(state, TaskState::Received) {
+            self.send_received();
+        }
         if !matches!(state, TaskState::Received | TaskState::Started) {
             self.progress.conclude(state);
         }
         if let Some(measurement) = &self.measurement {
             measurement.count(state, self.progress.started());
+        }
+    }
+
+    /// Sends `task-received`, if that has waited.
+    pub(crate) fn send_received(&self) {
+        let (level, event) = &mut *lock(&self.announced);
+        if let Some(send) = event.take() {
+            *level = Announced::All;
+            send(self);
         }
     }
 
@@ -118,6 +138,18 @@ impl RequestInfo {
     pub(crate) fn message(&self) -> TaskMessage {
         let headers = TaskHeaders::clone(&self.headers);
         TaskMessage { headers, properties: self.properties.clone(), body: self.body.clone() }
+    }
+
+    /// The header that tells the next worker what is announced of it.
+    pub(crate) fn mark(&self) -> Option<(&'static str, u32)> {
+        lock(&self.announced).0.header().zip(Some(self.headers.retries))
+    }
+
+    /// A copy with that header.
+    pub(crate) fn marked_message(&self) -> Message {
+        let mut message = self.message().into_message();
+        self.mark().and_then(|(name, retries)| message.headers.insert(name, retries));
+        message
     }
 
     /// Whether it expired before `now`.

@@ -1,9 +1,12 @@
 //! The progress of a request, and the request to terminate it.
 
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU8, AtomicU32, AtomicU64, Ordering};
 
 use tokio::sync::Notify;
 
+use crate::base::lock::lock;
+use crate::dispatch::State;
 use crate::observe::counters::TaskState;
 
 /// The stage of a request.
@@ -20,7 +23,8 @@ pub enum Stage {
 /// The progress of a request, which other threads can read at any time.
 #[derive(Debug, Default)]
 pub struct Progress {
-    stage: AtomicU8,
+    /// From the start on it is [`State::Acknowledged`], whenever the message is settled.
+    state: Mutex<State>,
     /// The start in seconds since 1970, as the bits of a float; zero before the start.
     started: AtomicU64,
     /// The process that runs it; zero before the start.
@@ -55,20 +59,29 @@ pub(crate) enum End {
 impl Progress {
     /// Its stage.
     pub fn stage(&self) -> Stage {
-        match self.stage.load(Ordering::Relaxed) {
-            1 => Stage::Scheduled,
-            2 => Stage::Active,
+        match *lock(&self.state) {
+            State::Acknowledged => Stage::Active,
+            State::Scheduled => Stage::Scheduled,
             _ => Stage::Reserved,
         }
     }
 
-    pub(crate) fn set_stage(&self, stage: Stage) {
-        let stage = match stage {
-            Stage::Reserved => 0,
-            Stage::Scheduled => 1,
-            Stage::Active => 2,
-        };
-        self.stage.store(stage, Ordering::Relaxed);
+    pub(crate) fn set_state(&self, state: State) {
+        *lock(&self.state) = state;
+    }
+
+    /// What it waits for, unless it runs.
+    pub(crate) fn waits_for(&self) -> Option<&'static str> {
+        Some(match *lock(&self.state) {
+            State::Settling => "its settlement",
+            State::Scheduled => "its ETA",
+            State::Offered | State::Unstored => "the store of limits",
+            State::Throttled => "its rate limit",
+            State::Checking => "a check of its earlier runs",
+            State::Elsewhere => "its end on another worker",
+            State::Due | State::Ready | State::Starting | State::Running => "a free slot",
+            State::Acknowledged => return None,
+        })
     }
 
     /// When the worker noted its start, in seconds since 1970. A Python task may have begun earlier: the memory
@@ -87,7 +100,7 @@ impl Progress {
     pub fn start(&self, now: f64, pid: u32) {
         self.pid.store(pid, Ordering::Relaxed);
         self.started.store(now.to_bits(), Ordering::Relaxed);
-        self.set_stage(Stage::Active);
+        self.set_state(State::Acknowledged);
     }
 
     pub(super) fn set_runtime(&self, seconds: f64) {

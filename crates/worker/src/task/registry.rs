@@ -93,6 +93,10 @@ impl Pace {
         (1..Self::SHORT).contains(&self.average.load(Ordering::Relaxed))
     }
 
+    pub(crate) fn is_below(&self, limit: Duration) -> bool {
+        (1..limit.as_nanos()).contains(&self.average.load(Ordering::Relaxed).into())
+    }
+
     /// Adds a run. Concurrent calls may lose one, which is good enough for an estimate.
     pub(crate) fn note(&self, run: Duration) {
         let run = u64::try_from(run.as_nanos()).unwrap_or(u64::MAX).max(1);

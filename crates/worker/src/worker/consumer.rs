@@ -13,7 +13,7 @@ use celeriac_results::ResultStore;
 
 pub use self::cluster::Cluster;
 pub(crate) use self::cluster::{BUSY, ClusterMailbox, ELECTIONS, Election, Membership, random_node};
-pub(crate) use self::queues::{Change, ConsumedQueues, Prefetching};
+pub(crate) use self::queues::{Change, ConsumedQueues};
 use super::lifecycle::Lifecycle;
 use super::shutdown::ShutdownHandle;
 use crate::broker::connection::BrokerConnection;

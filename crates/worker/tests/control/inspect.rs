@@ -68,7 +68,8 @@ async fn requests_are_described_at_each_stage() {
 
     let reserved = client.ask("reserved", &[]).await;
     let [info] = reserved.as_list().unwrap() else { panic!("{reserved:?}") };
-    assert_eq!(keys(info), INFO);
+    assert_eq!(keys(info), [&INFO[..], &["celeriac"]].concat());
+    assert_eq!(field(field(info, "celeriac"), "waits_for"), &"a free slot".into());
     assert_eq!((field(info, "name"), field(info, "type")), (&"nick".into(), &"stuck".into()));
     assert_eq!(field(info, "acknowledged"), &false.into());
     assert_eq!((field(info, "time_start"), field(info, "worker_pid")), (&Value::Null, &Value::Null));

@@ -48,6 +48,13 @@ def crashing():
     os.kill(os.getpid(), signal.SIGKILL)
 
 
+@app.task
+def killing(group):
+    note("killing")
+    if group == os.getpgrp():
+        os.killpg(group, signal.SIGKILL)
+
+
 class Reading(Task):
     def after_return(self, *_):
         note("read", self.AsyncResult(self.request.id).state)

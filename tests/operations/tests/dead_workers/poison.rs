@@ -27,8 +27,7 @@ fn it_backs_off_after_the_second_death_and_those_that_only_waited_do_not() {
         let worker = supervise(&project, "1", "ran on 2 workers that died: it runs again in");
         assert_eq!(project.outcome("behind"), "SUCCESS int");
         let is_back = || {
-            worker.log().lines().filter(|line| line.contains("poison[") && line.contains("received")).count()
-                == 2
+            project.run(Program::Celeriac, &["-A", "proj", "inspect", "scheduled"]).stdout.contains("poison")
         };
         eventually(DEADLINE, "the postponed task", || is_back().then_some(()));
         stop(&worker);

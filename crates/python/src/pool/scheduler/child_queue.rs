@@ -44,6 +44,8 @@ pub struct ChildQueue {
     is_slow: bool,
     /// The jobs that it has not answered, in the order in which it runs them.
     pub jobs: VecDeque<Token>,
+    /// The last job that is not short, or has followed a pause.
+    pub may_await_ack: Option<Token>,
     /// How many of these are known to have started, from the first on.
     started: usize,
     /// How long these jobs are expected to take.
@@ -90,6 +92,7 @@ impl ChildQueue {
             is_blocked: false,
             is_slow: false,
             jobs: VecDeque::new(),
+            may_await_ack: None,
             started: 0,
             expected: Duration::ZERO,
             answered: 0,
@@ -125,6 +128,8 @@ impl ChildQueue {
     /// Adds a job behind the others.
     pub fn push(&mut self, token: Token, expected: Option<Duration>, now: Instant) {
         if self.jobs.is_empty() {
+            let has_time = expected.is_none() || self.last_active + LOOKAHEAD <= now;
+            self.may_await_ack = (has_time && !self.is_shared).then_some(token);
             self.last_active = now;
             self.is_slow = expected.is_none();
         }

@@ -6,8 +6,9 @@ use std::time::Duration;
 use celeriac_limits::{Backlog, Offer, Source, Want};
 use tokio::time::Instant;
 
-use crate::consume::submit::Submitter;
+use crate::dispatch::Machine;
 use crate::limits::rule;
+use crate::request::Request;
 use crate::worker::consumer::Consumer;
 
 /// Later times are learned from later answers.
@@ -26,7 +27,7 @@ pub(super) struct Demand {
 impl Demand {
     /// `backlogs` are from the time `at`. Sources whose task the worker lacks are left to others, and added to `unknown`.
     pub(super) fn of(
-        (consumer, submitter): (&Consumer, &Submitter),
+        (consumer, machine): (&Consumer, &Machine<Box<Request>>),
         (backlogs, at): (&[Backlog], Instant),
         offers: &[Offer],
         unknown: &mut BTreeSet<Source>,
@@ -45,7 +46,7 @@ impl Demand {
                 continue;
             };
             let is_consumed = consumer.queues.lock().iter().any(|queue| queue.name() == source.queue);
-            let (count, allowed) = submitter.allowance(&task);
+            let (count, allowed) = machine.allowance(&task.name, task.rate());
             let want = Want {
                 source: source.clone(),
                 rule: rule(&task),

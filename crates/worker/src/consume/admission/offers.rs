@@ -1,11 +1,11 @@
 //! The limited requests that the store does not have yet, in the order of their arrival.
 
 use std::collections::VecDeque;
-use std::sync::Arc;
 
 use celeriac_limits::Offer;
 use tokio::time::Instant;
 
+use crate::dispatch::{Machine, State};
 use crate::request::Request;
 
 /// The most offers and bytes in one round. A larger message goes alone.
@@ -15,8 +15,6 @@ const MAX_BYTES: usize = 1 << 20;
 pub(super) struct Pending {
     pub request: Box<Request>,
     pub offer: Offer,
-    /// Whether monitors know that this worker has received it.
-    pub is_announced: bool,
     /// When it first was a duplicate of a task whose state was unknown.
     pub in_doubt_since: Option<Instant>,
 }
@@ -27,8 +25,6 @@ pub(super) struct Offers {
     pending: VecDeque<Pending>,
     /// How many of the first do not count for the prefetch limit.
     exempt: usize,
-    /// How that number has changed in each queue.
-    changes: Vec<(Arc<str>, isize)>,
 }
 
 impl Offers {
@@ -51,35 +47,18 @@ impl Offers {
         self.pending.iter().take(MAX_COUNT).map(|one| &one.offer).take_while(fits).cloned().collect()
     }
 
-    pub(super) fn pop(&mut self) -> Option<Pending> {
-        let pending = self.pending.pop_front()?;
-        if self.exempt > 0 {
-            self.exempt -= 1;
-            self.note(pending.request.info.origin.queue.clone(), -1);
-        }
+    pub(super) fn pop(&mut self, machine: &mut Machine<Box<Request>>) -> Option<Pending> {
+        let mut pending = self.pending.pop_front()?;
+        self.exempt = self.exempt.saturating_sub(1);
+        machine.shift(&mut pending.request, State::Offered);
         Some(pending)
     }
 
     /// Makes room for other deliveries, until so many requests are exempt.
-    pub(super) fn exempt_up_to(&mut self, most: usize) {
-        while let Some(one) = self.pending.get(self.exempt).filter(|_| self.exempt < most) {
+    pub(super) fn exempt_up_to(&mut self, most: usize, machine: &mut Machine<Box<Request>>) {
+        for one in self.pending.iter_mut().take(most).skip(self.exempt) {
             self.exempt += 1;
-            self.note(one.request.info.origin.queue.clone(), 1);
-        }
-    }
-
-    pub(super) fn exempt(&self) -> usize {
-        self.exempt
-    }
-
-    pub(super) fn take_changes(&mut self) -> Vec<(Arc<str>, isize)> {
-        std::mem::take(&mut self.changes)
-    }
-
-    fn note(&mut self, queue: Arc<str>, change: isize) {
-        match self.changes.last_mut() {
-            Some((last, changes)) if Arc::ptr_eq(last, &queue) => *changes += change,
-            _ => self.changes.push((queue, change)),
+            machine.shift(&mut one.request, State::Unstored);
         }
     }
 }

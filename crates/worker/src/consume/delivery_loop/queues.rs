@@ -1,66 +1,144 @@
 //! What the delivery loop does when its queues change, or deliver nothing.
 
+use std::mem::replace;
 use std::sync::Arc;
 
-use celeriac_broker::Error;
+use celeriac_broker::{Error, Inbox, Prefetch};
+use futures_util::StreamExt;
 
 use super::DeliveryLoop;
+use crate::acks::SessionAcks;
+use crate::broker::topology::TaskQueue;
+use crate::consume::sessions;
+use crate::consume::subscribe::queue_rules;
+use crate::dispatch::Input;
 use crate::request::{RequestInfo, Stage};
 use crate::worker::consumer::Change;
 
 impl DeliveryLoop {
+    /// Subscribes to all queues.
+    pub(in crate::consume) async fn subscribe(&mut self, measures: bool) -> Result<(), Error> {
+        let (queues, limit) = self.opening();
+        self.acks.set_limit(limit, 1);
+        self.acks.send(&*self.session, 0).await?;
+        for queue in &queues {
+            if self.subscriber.subscribe_or_forget(&*self.session, queue).await? {
+                self.subscribed(queue);
+            }
+        }
+        if measures || self.session.can_renew() {
+            self.dispatcher.machine.facts.round_trip = self.subscriber.round_trip().await;
+        }
+        self.consumer.queues.set_prefetching(self.dispatcher.machine.prefetching());
+        self.sessions.add(self.session.clone(), self.acks.clone(), self.reporter.clone());
+        Ok(())
+    }
+
+    fn opening(&mut self) -> (Vec<TaskQueue>, Prefetch) {
+        let queues = self.consumer.queues.all();
+        let rules: Vec<_> = queues.iter().map(queue_rules).collect();
+        (queues, self.dispatcher.machine.opening(&rules))
+    }
+
+    fn subscribed(&mut self, queue: &TaskQueue) {
+        self.open.last_queue += 1;
+        let id = self.open.queues.get(queue.name()).map_or(self.open.last_queue, |(id, _)| *id);
+        self.open.queues.insert(queue.name().to_owned(), (id, None));
+        self.dispatcher.handle(Input::Subscribed(id, queue_rules(queue)));
+    }
+
+    fn unsubscribed(&mut self, name: &str) {
+        if let Some((id, _)) = self.open.queues.remove(name) {
+            self.dispatcher.handle(Input::Unsubscribed(id));
+        }
+    }
+
+    /// A renewal that ended after a subscription would replace its consumer.
+    async fn finish_renewals(&mut self) -> Result<(), Error> {
+        self.step().await?;
+        while let Some(renewed) = self.open.renewals.next().await {
+            self.dispatcher.handle(renewed?);
+        }
+        Ok(())
+    }
+
     /// Applies a change by remote control.
     pub(super) async fn change(&mut self, change: Change) -> Result<(), Error> {
         match change {
             Change::AddQueue(queue) => {
-                self.parts.subscriber.add(&*self.session, &queue).await?;
-                self.window.read_queues();
+                self.finish_renewals().await?;
+                if self.subscriber.add(&*self.session, &queue).await?
+                    && !self.open.queues.contains_key(queue.name())
+                {
+                    self.subscribed(&queue);
+                }
             }
             Change::CancelQueue(queue) => {
                 self.session.unsubscribe(&queue).await?;
                 tracing::debug!("Canceled queue {queue}");
-                self.window.read_queues();
+                self.unsubscribed(&queue);
             }
-            // The prefetch limit is computed again after every event.
+            // The facts are measured again after every event.
             Change::Concurrency => {}
-            Change::RateLimit(task) => self.parts.submitter.change_rate(&task),
+            Change::RateLimit(name) => {
+                let rate = self.consumer.tasks.get(&name).and_then(|task| task.rate());
+                self.dispatcher.handle(Input::RateChanged(name, rate));
+            }
         }
+        Ok(())
+    }
+
+    /// Opens another session for further deliveries when the current one has too many unsettled ones.
+    pub(super) async fn replace_session(&mut self, inbox: &mut Inbox) -> Result<(), Error> {
+        if !self.session.counts_by_queue() || self.acks.held() < sessions::MAX_UNSETTLED {
+            return Ok(());
+        }
+        self.finish_renewals().await?;
+        let (queues, limit) = self.opening();
+        let (session, next) = self.subscriber.connection.open_session(limit).await?;
+        let acks = SessionAcks::new(&*session, limit);
+        self.sessions.add(session.clone(), acks.clone(), self.reporter.clone());
+        self.subscriber.move_all(&queues, &*self.session, &*session).await?;
+        self.take(&mut std::iter::from_fn(|| inbox.try_recv().ok()).collect()).await?;
+        let (session, acks) = (replace(&mut self.session, session), replace(&mut self.acks, acks));
+        sessions::watch(replace(inbox, next), session, acks, self.reporter.clone());
+        self.sessions.close_settled();
+        queues.iter().for_each(|queue| self.subscribed(queue));
         Ok(())
     }
 
     /// Subscribes to a queue again after the broker has cancelled the subscription.
     pub(super) async fn subscribe_again(&mut self, name: &str) -> Result<(), Error> {
         tracing::warn!("The broker cancelled the consumer of {name}; subscribing again");
-        let queue = self.parts.subscriber.queues.lock().iter().find(|queue| queue.name() == name).cloned();
+        let queue = self.subscriber.queues.lock().iter().find(|queue| queue.name() == name).cloned();
         let Some(queue) = queue else { return Ok(()) };
         // RabbitMQ 4.3 takes back messages that a consumer of a quorum queue has not settled in time, and
         // delivers them again. The messages of a deleted queue are gone.
-        if self.parts.subscriber.connection.queue_len(name).await.is_ok() {
+        if self.subscriber.connection.queue_len(name).await.is_ok() {
             // Only after a lost connection is a delivery recognized as that of a task which still runs.
             let is_taken = |info: &Arc<RequestInfo>| *info.origin.queue == *name && !info.is_settled();
-            if self.parts.consumer.requests.at(Stage::Active).iter().any(is_taken) {
+            if self.consumer.requests.at(Stage::Active).iter().any(is_taken) {
                 return Err(Error::Lost(format!("the broker has taken back the running tasks of {name}")));
             }
             self.give_back();
         }
-        let subscriber = &self.parts.subscriber;
-        if subscriber.subscribe_or_forget(&*self.session, &queue).await? {
-            subscriber.bind_delayed(&[queue]).await?;
+        self.finish_renewals().await?;
+        if !self.subscriber.subscribe_or_forget(&*self.session, &queue).await? {
+            self.unsubscribed(name);
+            return Ok(());
         }
-        Ok(())
+        self.subscribed(&queue);
+        self.subscriber.bind_delayed(&[queue]).await
     }
 
     /// Has the watchdog check the queues after a time without events. A worker with unsettled deliveries may
     /// get none for its prefetch limit, unless these wait for their ETA.
     pub(super) async fn check_queues(&mut self) -> Result<(), Error> {
-        let (held, waiting) = (self.sessions.held(), self.waiting());
-        let is_full = !self.exempts_eta && held >= usize::from(u16::MAX);
-        if held + self.sessions.running() + waiting.limited.permits > waiting.scheduled
-            || is_full
-            || self.window.orphans.count() != (0, 0)
-        {
+        let machine = &self.dispatcher.machine;
+        let scheduled = machine.prefetching().scheduled;
+        if !machine.is_idle() || !machine.facts.exempts && scheduled >= usize::from(u16::MAX) {
             return Ok(());
         }
-        self.parts.watchdog.check(&self.parts.subscriber.queue_lengths().await, waiting.scheduled == 0)
+        self.watchdog.check(&self.subscriber.queue_lengths().await, scheduled == 0)
     }
 }

@@ -18,6 +18,12 @@ pub trait Observer: Send + Sync {
     /// A task was received and is not revoked.
     async fn received(&self, info: &RequestInfo);
 
+    /// Whether [`received`](Self::received) does anything. Tasks then do not wait in the executor, from where they may return.
+    #[doc(hidden)]
+    fn minds_received(&self) -> bool {
+        true
+    }
+
     /// Whether it needs [`rejected`](Self::rejected): messages are only kept for it in this case.
     fn minds_rejected(&self) -> bool;
 

@@ -6,6 +6,7 @@ use tokio::sync::mpsc;
 
 use crate::base::lock::lock;
 use crate::broker::topology::TaskQueue;
+use crate::dispatch::Prefetching;
 
 /// The queues that the worker consumes. Remote control changes them.
 pub(crate) struct ConsumedQueues {
@@ -15,21 +16,6 @@ pub(crate) struct ConsumedQueues {
     prefetching: Mutex<Prefetching>,
     /// The prefetch count that a step has set.
     fixed_prefetch: Mutex<Option<u16>>,
-}
-
-/// What the prefetch limit depends on.
-#[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Prefetching {
-    /// The most unsettled deliveries, without those that wait for their ETA; none if there is no limit.
-    pub(crate) limit: Option<u16>,
-    /// The part of the limit that is for tasks which can run.
-    pub(crate) window: u16,
-    /// The deliveries that wait for their ETA.
-    pub(crate) scheduled: usize,
-    /// The deliveries that wait for their rate limit.
-    pub(crate) rate_limited: usize,
-    /// Tasks of earlier connections that still run and keep their slots.
-    pub(crate) orphaned: usize,
 }
 
 /// A change by remote control that affects the delivery loop.

@@ -1,6 +1,6 @@
 //! Rate limits (`celery/worker/consumer/consumer.py`, `kombu/utils/limits.py`).
 
-use std::collections::{BTreeSet, HashMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ const LONGEST: Duration = Duration::from_secs(30 * 365 * 24 * 3600);
 /// Like Celery's token bucket, it holds one token: the next item is released one interval after the last one,
 /// and an idle time does not save up more.
 pub(super) struct RateLimiter<T> {
-    lanes: HashMap<Arc<str>, Lane<T>>,
+    lanes: BTreeMap<Arc<str>, Lane<T>>,
     /// The lanes with waiting items, by the time of the next release.
     turns: BTreeSet<(Instant, Arc<str>)>,
 }
@@ -35,14 +35,14 @@ struct Lane<T> {
 
 impl<T> Default for RateLimiter<T> {
     fn default() -> Self {
-        RateLimiter { lanes: HashMap::new(), turns: BTreeSet::new() }
+        RateLimiter { lanes: BTreeMap::new(), turns: BTreeSet::new() }
     }
 }
 
 impl<T> RateLimiter<T> {
     /// Adds an item, which may be due now.
-    pub(super) fn push(&mut self, name: &str, rate: &Rate, item: T, now: Instant) {
-        let lane = self.lanes.entry(name.into()).or_insert_with_key(|name| Lane {
+    pub(super) fn push(&mut self, name: Arc<str>, rate: &Rate, item: T, now: Instant) {
+        let lane = self.lanes.entry(name).or_insert_with_key(|name| Lane {
             name: name.clone(),
             interval: interval(rate),
             last: None,
@@ -55,11 +55,6 @@ impl<T> RateLimiter<T> {
             lane.turn = lane.next().map_or(now, |next| next.max(now));
             self.turns.insert((lane.turn, lane.name.clone()));
         }
-    }
-
-    /// The number of waiting items.
-    pub(super) fn len(&self) -> usize {
-        self.lanes.values().map(|lane| lane.waiting.len()).sum()
     }
 
     /// The number of lanes that release an item up to this time.
@@ -109,10 +104,10 @@ impl<T> RateLimiter<T> {
         }
     }
 
-    /// Drops all waiting items.
-    pub(super) fn clear(&mut self) {
+    /// Removes all waiting items.
+    pub(super) fn take_all(&mut self) -> Vec<T> {
         self.turns.clear();
-        self.lanes.values_mut().for_each(|lane| lane.waiting.clear());
+        self.lanes.values_mut().flat_map(|lane| lane.waiting.drain(..)).collect()
     }
 
     /// Removes the limit of a task, and returns its waiting items in order.
@@ -156,7 +151,7 @@ mod tests {
 
     fn limits(items: &str, text: &str, now: Instant) -> RateLimiter<char> {
         let mut limits = RateLimiter::default();
-        items.chars().for_each(|item| limits.push("t", &rate(text), item, now));
+        items.chars().for_each(|item| limits.push("t".into(), &rate(text), item, now));
         limits
     }
 
@@ -177,7 +172,7 @@ mod tests {
         assert_eq!(popped(&mut limits, start, &[0]), "a");
         // A second later, ten intervals have passed.
         let later = start + Duration::from_secs(1);
-        "bcd".chars().for_each(|item| limits.push("t", &rate("10/s"), item, later));
+        "bcd".chars().for_each(|item| limits.push("t".into(), &rate("10/s"), item, later));
         assert_eq!(popped(&mut limits, start, &[1000, 1099, 1100, 1200]), "b  c d");
     }
 
@@ -194,8 +189,8 @@ mod tests {
     fn tasks_do_not_delay_each_other() {
         let start = Instant::now();
         let mut limits = limits("abc", "1/h", start);
-        limits.push("other", &rate("1/s"), 'x', start);
-        limits.push("other", &rate("1/s"), 'y', start);
+        limits.push("other".into(), &rate("1/s"), 'x', start);
+        limits.push("other".into(), &rate("1/s"), 'y', start);
         assert_eq!(popped(&mut limits, start, &[0, 1000, 2000]).replace(' ', "").len(), 3);
         assert_eq!(limits.next_turn(), Some(start + Duration::from_secs(3600)));
     }

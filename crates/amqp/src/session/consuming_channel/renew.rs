@@ -1,0 +1,70 @@
+//! Replaces the consumer of a queue in one round trip.
+//!
+//! The old one ends first, because a broker may limit the consumers of a channel. Only a queue that may be deleted with its
+//! last consumer has both for a moment.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use amqprs::channel::QueueDeclareArguments;
+use celeriac_broker::Error;
+use futures_util::future::{OptionFuture, join};
+
+use super::super::credit::Credit;
+use super::ConsumingChannel;
+use crate::io;
+
+/// The time between two counts of a queue, and the longest wait. A queue that is so slow also delays the cancellation.
+const RECOUNT: Duration = Duration::from_millis(50);
+const MAX_WAIT: Duration = Duration::from_secs(15);
+
+impl ConsumingChannel {
+    pub async fn renew(&self, queue: Arc<str>, limit: Option<u16>, drains: bool) -> Result<(), Error> {
+        let mut limits = self.limits.lock().await;
+        let Some(old) = self.queues.lock().get_mut(&*queue).and_then(|consumers| consumers.renewing()) else {
+            return Ok(());
+        };
+        let settling = self.settling.lock().await;
+        if let Some((_, credit)) = old.as_ref().filter(|_| drains) {
+            self.drain(&queue, credit).await?;
+        }
+        let sent = async {
+            tokio::task::yield_now().await;
+            drop(settling);
+        };
+        let end = async {
+            OptionFuture::from(old.as_ref().map(|(tag, _)| self.cancel(&queue, tag))).await.transpose()
+        };
+        let start = async {
+            OptionFuture::from(limit.map(|limit| self.start(&mut limits, queue.clone(), limit)))
+                .await
+                .transpose()
+        };
+        let replacing = async {
+            match self.declared.outlives_consumers(&queue) {
+                true => io::pipeline(end, start).await,
+                false => (start.await, end.await),
+            }
+        };
+        let ((first, second), ()) = join(replacing, sent).await;
+        first.and(second).map(drop)
+    }
+
+    /// A quorum queue takes back what is in flight to a cancelled consumer, counts that as a delivery, and may put it at its
+    /// end. A consumer whose credit is spent has nothing in flight. Nor has one whose queue is empty, unless a message is
+    /// published at that moment.
+    async fn drain(&self, queue: &str, credit: &Credit) -> Result<(), Error> {
+        let deadline = Instant::now() + MAX_WAIT;
+        while credit.left() > 0 && Instant::now() < deadline {
+            let arguments = QueueDeclareArguments::new(queue).passive(true).finish();
+            let found =
+                self.ask("queue.declare", async |channel| channel.queue_declare(arguments).await).await?;
+            // A queue that is too busy to count reports neither messages nor consumers.
+            if let Some((_, 0, 1..)) = found {
+                break;
+            }
+            let _ = tokio::time::timeout(RECOUNT, credit.until_spent()).await;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,116 @@
+//! Tells the log, the app and monitors that a task is received. That happens once, and so only when the task stays here.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use celeriac_cluster::heart::IDENT;
+use celeriac_protocol::{Map, Value, time};
+use chrono::{DateTime, Utc};
+
+use crate::acks::MessageKey;
+use crate::base::lock::lock;
+use crate::failed::RETRY_OF;
+use crate::observe::counters::TaskState;
+use crate::observe::metrics::send_time;
+use crate::request::{Announced, RequestInfo, SendEvent};
+use crate::worker::consumer::Consumer;
+
+/// The most returned tasks that are remembered. Those that other workers get never come back.
+const MAX_RETURNED: usize = 16_384;
+
+pub(super) struct Announcer {
+    consumer: Arc<Consumer>,
+    send_event: SendEvent,
+    /// The tasks that have returned to a broker which cannot add a header.
+    returned: HashMap<MessageKey, Announced>,
+}
+
+impl Announcer {
+    pub(super) fn new(consumer: &Arc<Consumer>) -> Self {
+        let (events, producer) = (consumer.events.clone(), consumer.producer.clone());
+        let send_event = Arc::new(move |info: &RequestInfo| {
+            events.task("task-received", info, |fields| {
+                let keeps = producer.keeper.as_ref().map(|keeper| keeper.accepts(info.body.data.len()));
+                add_received_fields(info, producer.app.as_deref(), keeps, fields);
+            });
+        });
+        Announcer { consumer: consumer.clone(), send_event, returned: HashMap::new() }
+    }
+
+    /// The event of a task that `may_return` waits for its start: monitors count each one against its worker.
+    pub(super) async fn announce(&self, info: &RequestInfo, may_return: bool) {
+        if self.log(info)
+            && let Some(observer) = &self.consumer.observer
+        {
+            observer.received(info).await;
+        }
+        if let (Announced::Logged, event) = &mut *lock(&info.announced) {
+            *event = Some(self.send_event.clone());
+        }
+        if !may_return {
+            info.send_received();
+        }
+    }
+
+    /// Returns false if it was logged before.
+    pub(super) fn log(&self, info: &RequestInfo) -> bool {
+        let (level @ Announced::Nothing, _) = &mut *lock(&info.announced) else { return false };
+        *level = Announced::Logged;
+        info.count(TaskState::Received, &self.consumer.counters);
+        log_received(info);
+        true
+    }
+
+    pub(super) fn remember(&mut self, info: &RequestInfo) {
+        if self.returned.len() >= MAX_RETURNED {
+            self.returned.clear();
+        }
+        self.returned.extend(info.key.map(|key| (key, lock(&info.announced).0)));
+    }
+
+    /// Notes what is known of a new request, besides what its header says.
+    pub(super) fn recognize(&mut self, info: &RequestInfo, marked: Announced) {
+        let own = info.key.filter(|_| info.origin.redelivered).and_then(|key| self.returned.remove(&key));
+        lock(&info.announced).0 = own.unwrap_or(marked);
+    }
+}
+
+/// Logs a received task, with the data of Celery's log record.
+fn log_received(info: &RequestInfo) {
+    let headers = &info.headers;
+    tracing::info!(
+        data.id = headers.id,
+        data.name = headers.name(),
+        data.args = headers.argsrepr,
+        data.kwargs = headers.kwargsrepr,
+        data.eta = headers.eta.map(time::iso),
+        "Task {} received",
+        info.label()
+    );
+}
+
+/// Adds the fields of `task-received` (`celery/worker/strategy.py`). `keeps` says whether the message is kept if the task
+/// fails, which spares a monitor from reading the store. It is false for one that is too large.
+fn add_received_fields(info: &RequestInfo, app: Option<&str>, keeps: Option<bool>, fields: &mut Map) {
+    let headers = &*info.headers;
+    let time = |time: Option<DateTime<Utc>>| time.map(time::iso);
+    fields.insert("name", headers.name());
+    fields.insert("args", headers.argsrepr.as_deref());
+    fields.insert("kwargs", headers.kwargsrepr.as_deref());
+    fields.insert("root_id", headers.root_id.as_deref());
+    fields.insert("parent_id", headers.parent_id.as_deref());
+    fields.insert("retries", headers.retries);
+    fields.insert("eta", time(headers.eta));
+    fields.insert("expires", time(headers.expires));
+    // Python sets each field as an attribute of its task object, so those of celeriac are in one dict.
+    let own = [
+        ("queue", Some(Value::from(&*info.origin.queue))),
+        ("app", app.map(Value::from)),
+        ("keeps", keeps.map(Value::from)),
+        ("deaths", Some(info.fatal_deliveries()).filter(|deaths| *deaths > 0).map(Value::from)),
+        ("group", headers.group.as_deref().map(Value::from)),
+        ("retry_of", headers.other.get(RETRY_OF).cloned()),
+        ("sent", send_time(headers, &info.properties, crate::base::wall::now()).map(Value::from)),
+    ];
+    fields.insert(IDENT, own.into_iter().filter_map(|(name, value)| Some((name, value?))).collect::<Map>());
+}

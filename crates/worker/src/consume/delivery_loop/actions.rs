@@ -1,0 +1,127 @@
+//! Carries out what the dispatch machine decides.
+
+use std::sync::Arc;
+
+use celeriac_broker::Error;
+use futures_util::FutureExt;
+use tokio::time::Instant;
+
+use super::DeliveryLoop;
+use crate::dispatch::{Action, Fate, Input, QueueId};
+use crate::request::Request;
+
+impl DeliveryLoop {
+    /// Returns when the next step is due.
+    pub(super) async fn step(&mut self) -> Result<Option<Instant>, Error> {
+        loop {
+            // An input may have caused a start, which the executor's load has to show.
+            let mut exempt = Vec::new();
+            self.act(&mut exempt).await;
+            self.dispatcher.measure();
+            let machine = &mut self.dispatcher.machine;
+            (machine.facts.has_claim, machine.facts.counts_deliveries) =
+                (self.acks.has_claim(), self.session.counts_deliveries());
+            let (had_parked, next) = (machine.parked() > 0, machine.step());
+            if !had_parked && machine.parked() > 0 {
+                let limit = self.consumer.settings.eta_task_limit;
+                tracing::info!(
+                    "worker_eta_task_limit ({limit}) is reached: the tasks that are due last stay in the broker"
+                );
+            }
+            let mut has_news = self.act(&mut exempt).await;
+            if !exempt.is_empty() {
+                self.consumer.pool.executor.wake();
+                let exempts = self.session.exempt_from_prefetch(&exempt).await?;
+                has_news |= std::mem::replace(&mut self.dispatcher.machine.facts.exempts, exempts) != exempts;
+            }
+            if !has_news {
+                return Ok(next);
+            }
+        }
+    }
+
+    /// Returns whether the machine needs another step.
+    async fn act(&mut self, exempt: &mut Vec<(Arc<str>, isize)>) -> bool {
+        let mut has_news = false;
+        while let Some(action) = self.dispatcher.machine.actions.pop_front() {
+            match action {
+                Action::Start { task, is_ahead } => {
+                    self.dispatcher.receiver.announcer.announce(&task.info, is_ahead).await;
+                    self.consumer.pool.executor.submit(task);
+                }
+                Action::Recall => {
+                    self.dispatcher.handle(Input::Recalled(self.consumer.pool.executor.take_waiting()));
+                    has_news = true;
+                }
+                Action::Offer(task) => {
+                    if let Some(admission) = &mut self.admission {
+                        admission.offer(task, &mut self.dispatcher.receiver).await;
+                    }
+                }
+                Action::Ask { question, is_first } => {
+                    let answer =
+                        self.suspects.iter().map(|suspects| suspects.ask(question.clone(), is_first));
+                    self.open.questions.extend(answer.map(|fate| fate.map(Input::Judged).map(Ok).boxed()));
+                }
+                Action::End(task, fate) => {
+                    if let Fate::Fail(_) = fate {
+                        self.dispatcher.receiver.announcer.announce(&task.info, false).await;
+                    }
+                    if let Some(suspects) = &self.suspects {
+                        suspects.end(task, fate);
+                    }
+                }
+                Action::Return(tasks) => self.put_back(tasks),
+                Action::Copy(queue, task) => {
+                    let producer = self.consumer.producer.clone();
+                    let task = self.dispatcher.receiver.unless_revoked(task);
+                    let copying = async move { task?.pass_on(&producer).await };
+                    self.open
+                        .copies
+                        .push(copying.map(move |refused| Ok(Input::Copied(queue, refused))).boxed());
+                }
+                Action::Unpark(ack) => drop(ack),
+                Action::Exempt(queue, change) => match exempt.last_mut() {
+                    Some((last, sum)) if Arc::ptr_eq(last, &queue) => *sum += change,
+                    _ => exempt.push((queue, change)),
+                },
+                Action::Limit(prefetch, batch) => self.acks.set_limit(prefetch, batch),
+                Action::Renew { queue, limit, drains } => {
+                    let (session, name) = (self.session.clone(), Arc::<str>::from(self.name_of(queue)));
+                    tracing::debug!("prefetch count of {name}: {limit:?}");
+                    self.open.queues.insert(name.to_string(), (queue, Some(name.clone())));
+                    let renewing = async move { session.renew(name, limit, drains).await };
+                    self.open
+                        .renewals
+                        .push(renewing.map(move |done| done.map(|()| Input::Renewed(queue))).boxed());
+                }
+                Action::Poll(queue) => {
+                    let (connection, name) =
+                        (self.subscriber.connection.clone(), self.name_of(queue).to_owned());
+                    let counting =
+                        async move { Ok(Input::Polled(queue, connection.queue_load(&name).await.ok())) };
+                    self.open.questions.push(counting.boxed());
+                }
+            }
+        }
+        has_news
+    }
+
+    #[expect(clippy::vec_box, reason = "executors take boxes")]
+    fn put_back(&mut self, tasks: Vec<Box<Request>>) {
+        tracing::debug!("{} tasks would wait for a slot, and return to their queues", tasks.len());
+        self.acks.gather(|| {
+            for task in tasks {
+                if let Some(mut task) = self.dispatcher.receiver.unless_revoked(task)
+                    && !task.keep_fresh(&*self.session)
+                {
+                    self.dispatcher.receiver.announcer.remember(&task.info);
+                }
+            }
+        });
+    }
+
+    fn name_of(&self, queue: QueueId) -> &str {
+        self.open.queues.iter().find(|(_, (id, _))| *id == queue).map_or("", |(name, _)| name)
+    }
+}

@@ -1,0 +1,193 @@
+//! Shows the worker and its requests to the dispatch machine.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use celeriac_broker::{Delivery, Session, StandardFeature};
+use chrono::{DateTime, Utc};
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+use super::receive::{Received, Receiver};
+use super::subscribe::queue_rules;
+use crate::acks::{AckHandle, Reports};
+use crate::base::backoff::random;
+use crate::dispatch::{Broker, Facts, Input, Machine, QueueId, Rules, State, Task, Ticket};
+use crate::limits::rank;
+use crate::request::{Request, RequestInfo};
+use crate::task::Rate;
+use crate::worker::consumer::Consumer;
+
+/// With a larger body, a task keeps the prefetch count at the usual one.
+const MAX_LIGHT_BODY: usize = 64 << 10;
+/// What a fetch from the queue of a cloud is taken to cost. No request measures it, because each one is billed.
+const CLOUD_ROUND_TRIP: Duration = Duration::from_millis(50);
+
+/// What outlives a connection.
+pub(super) type Dispatch = (Machine<Box<Request>>, Arc<Reports>);
+
+/// The machine, and what feeds it.
+pub(super) struct Dispatcher {
+    consumer: Arc<Consumer>,
+    pub machine: Machine<Box<Request>>,
+    pub reports: Arc<Reports>,
+    pub receiver: Receiver,
+    pub boost: watch::Receiver<usize>,
+}
+
+/// The prefetch count by Celery's rule; 0 is no limit.
+pub(crate) fn usual_count(consumer: &Consumer) -> u16 {
+    let (slots, settings) = (consumer.pool.max_concurrency().max(1), &consumer.settings);
+    let multiplied = slots.saturating_mul(settings.prefetch_multiplier.into());
+    let count = consumer.queues.fixed_prefetch().map_or(multiplied, usize::from);
+    count.min(settings.eta_task_limit.max(slots)).try_into().unwrap_or(u16::MAX)
+}
+
+/// The queues of clouds neither keep their order nor answer fast, so there only short tasks change the count.
+pub(super) fn rules(consumer: &Consumer, session: &dyn Session) -> Rules {
+    let (settings, transport) = (&consumer.settings, &consumer.broker.transport);
+    let broker = match transport.capabilities().kept_places || session.can_be_exact() {
+        _ if session.can_renew() => Broker::Credit,
+        _ if session.counts_by_queue() => Broker::ByQueue,
+        true => Broker::Exact,
+        false => Broker::Rough,
+    };
+    let is_exact = matches!(broker, Broker::Credit | Broker::Exact);
+    // Such a queue would drop tasks that are safe in Celery's worker.
+    let drops =
+        broker == Broker::Credit && consumer.queues.lock().iter().any(|queue| queue_rules(queue).drops);
+    Rules {
+        broker,
+        grows: consumer.pool.prefetches_by_time,
+        shrinks: consumer.pool.prefetches_by_time
+            && is_exact
+            && !drops
+            && transport.supports(StandardFeature::Order),
+        is_disabled: settings.disable_prefetch && is_exact,
+        eta_task_limit: settings.eta_task_limit,
+        acks_late: settings.task_acks_late,
+        obeys_rates: !settings.disable_rate_limits,
+        has_store: consumer.limiter.is_some(),
+    }
+}
+
+impl Dispatcher {
+    pub(super) fn new(consumer: &Arc<Consumer>, earlier: Option<Dispatch>, rules: Rules) -> Self {
+        let mut facts = Facts::new(Instant::now());
+        if !consumer.broker.transport.supports(StandardFeature::Order) {
+            facts.round_trip = CLOUD_ROUND_TRIP;
+        }
+        let (machine, reports) =
+            earlier.unwrap_or_else(|| (Machine::new(facts, random().to_bits()), Arc::default()));
+        let (receiver, boost) = (Receiver::new(consumer), consumer.pool.executor.prefetch_boost());
+        let mut dispatcher = Dispatcher { consumer: consumer.clone(), machine, reports, receiver, boost };
+        dispatcher.measure();
+        dispatcher.machine.connect(rules);
+        dispatcher
+    }
+
+    pub(super) fn end(mut self) -> Dispatch {
+        self.machine.actions.clear();
+        (self.machine, self.reports)
+    }
+
+    pub(super) fn handle(&mut self, input: Input<Box<Request>>) {
+        self.measure();
+        self.machine.handle(input);
+    }
+
+    /// Brings the machine's facts and counts up to date.
+    pub(super) fn measure(&mut self) {
+        let consumer = &*self.consumer;
+        self.machine.facts = Facts {
+            now: Instant::now(),
+            wall: consumer.producer.now(),
+            slots: consumer.pool.max_concurrency().max(1),
+            load: consumer.pool.executor.load(),
+            usual: usual_count(consumer).into(),
+            is_from_step: consumer.queues.fixed_prefetch().is_some(),
+            boost: *self.boost.borrow(),
+            ended: consumer.requests.ended.count(),
+            mean: consumer.requests.ended.mean(),
+            is_observed: consumer.observer.as_ref().is_some_and(|observer| observer.minds_received()),
+            ..self.machine.facts
+        };
+        self.reports.take().into_iter().for_each(|report| self.machine.handle(Input::Left(report)));
+    }
+
+    /// Takes a delivery; see [`Machine::deliver`]. Returns its details if it is a task that may run.
+    pub(super) async fn receive(
+        &mut self,
+        delivery: Delivery,
+        mut ack: AckHandle,
+        from: Option<(QueueId, bool)>,
+    ) -> Option<Arc<RequestInfo>> {
+        ack.track(self.machine.deliver(from), &self.reports);
+        let (mut request, eta) = match self.receiver.receive(delivery, ack).await? {
+            Received::Task(request, eta) => (request, eta),
+            Received::Repeated => {
+                self.machine.handle(Input::Repeated);
+                return None;
+            }
+        };
+        let (consumer, info, ticket) = (&*self.consumer, request.info.clone(), request.ticket_mut());
+        (ticket.acks_late, ticket.is_redelivered) = (info.policy.acks_late, info.origin.redelivered);
+        (ticket.is_large, ticket.rank) = (info.body.data.len() > MAX_LIGHT_BODY, rank(consumer, &info));
+        ticket.can_be_copied = *info.origin.routing_key == *info.origin.queue;
+        ticket.was_passed_on = eta.is_none() && info.mark().is_some();
+        if consumer.recovery.is_some()
+            && ticket.acks_late
+            && (ticket.is_redelivered || info.fatal_deliveries() > 0)
+        {
+            (ticket.is_suspect, ticket.runs_alone) = (true, info.runs_alone());
+            ticket.is_last_attempt = info.is_last_attempt(consumer.settings.max_deliveries);
+        }
+        self.machine.handle(Input::Received(request, eta));
+        Some(info)
+    }
+}
+
+impl Task for Box<Request> {
+    type Parked = AckHandle;
+    type Question = Arc<RequestInfo>;
+
+    fn ticket(&self) -> &Ticket {
+        &self.ack.ticket
+    }
+
+    fn ticket_mut(&mut self) -> &mut Ticket {
+        &mut self.ack.ticket
+    }
+
+    fn show(&self, state: State) {
+        self.info.progress.set_state(state);
+    }
+
+    fn name(&self) -> &str {
+        &self.info.task.name
+    }
+
+    fn queue(&self) -> &Arc<str> {
+        &self.info.origin.queue
+    }
+
+    fn rate(&self) -> Option<Rate> {
+        self.info.task.rate()
+    }
+
+    fn has_limits(&self) -> bool {
+        !matches!(self.info.task.task.limits, Ok(None))
+    }
+
+    fn expires(&self) -> Option<DateTime<Utc>> {
+        self.info.headers.expires
+    }
+
+    fn question(&self) -> Arc<RequestInfo> {
+        self.info.clone()
+    }
+
+    fn park(self) -> AckHandle {
+        self.ack
+    }
+}

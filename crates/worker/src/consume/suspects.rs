@@ -1,0 +1,103 @@
+//! Asks the judge about redelivered tasks, and settles those that do not run.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::{sleep, timeout};
+
+use crate::base::backoff::random;
+use crate::dispatch::{Fate, Recovery};
+use crate::execute::Loss;
+use crate::recovery::{Asker, RecoveryLog, fail_lost};
+use crate::request::{Request, RequestInfo};
+use crate::worker::consumer::Consumer;
+
+/// How long the queue for answers outlasts the last question.
+const LINGER: Duration = Duration::from_secs(10);
+
+type Question = (Arc<RequestInfo>, oneshot::Sender<Option<Fate>>);
+
+pub(super) struct Suspects {
+    consumer: Arc<Consumer>,
+    recovery: Recovery,
+    questions: mpsc::UnboundedSender<Question>,
+}
+
+impl Suspects {
+    pub(super) fn new(consumer: &Arc<Consumer>, log: &Arc<RecoveryLog>) -> Self {
+        let recovery =
+            Recovery { max_deliveries: consumer.settings.max_deliveries, backoff: log.settings.backoff };
+        let (questions, asked) = mpsc::unbounded_channel();
+        tokio::spawn(answer(Asker::new(log.clone()), recovery, asked));
+        Suspects { consumer: consumer.clone(), recovery, questions }
+    }
+
+    pub(super) fn ask(
+        &self,
+        info: Arc<RequestInfo>,
+        is_first: bool,
+    ) -> impl Future<Output = Option<Fate>> + use<> {
+        let ((reply, answer), label) = (oneshot::channel(), info.label());
+        let _ = self.questions.send((info, reply)); // there is no answer then
+        async move {
+            let fate = answer.await.ok()?;
+            if is_first && fate == Some(Fate::Wait) {
+                tracing::info!("Task {label} was delivered again: it waits while another worker may run it");
+            }
+            fate
+        }
+    }
+
+    pub(super) fn end(&self, mut request: Box<Request>, fate: Fate) {
+        let (label, consumer) = (request.info.label(), self.consumer.clone());
+        match fate {
+            Fate::Acknowledge => {
+                tracing::info!(
+                    "Task {label} was delivered again: it has run on another worker, so it is only acknowledged"
+                );
+                request.ack();
+            }
+            Fate::Postpone(deaths) => {
+                let deaths = deaths.max(request.info.fatal_deliveries());
+                let (delay, is_alone) =
+                    (self.recovery.delay(deaths, random()), self.recovery.is_alone(deaths));
+                tracing::warn!(
+                    "Task {label} ran on {deaths} workers that died: it runs again in {} s",
+                    delay.as_secs()
+                );
+                tokio::spawn(
+                    async move { request.postpone(&consumer.producer, deaths, delay, is_alone).await },
+                );
+            }
+            Fate::Fail(deaths) => drop(tokio::spawn(fail(consumer, request, deaths))),
+            Fate::Run | Fate::Wait => {}
+        }
+    }
+}
+
+async fn answer(mut asker: Asker, recovery: Recovery, mut asked: mpsc::UnboundedReceiver<Question>) {
+    while let Some(question) = timeout(LINGER, asked.recv()).await.transpose() {
+        let Ok((info, reply)) = question else {
+            asker.rest();
+            continue;
+        };
+        let is_last_attempt = info.is_last_attempt(recovery.max_deliveries);
+        let fate = |answer| recovery.fate(answer, info.fatal_deliveries(), is_last_attempt);
+        let _ = reply.send(asker.ask(&info, |answer| fate(answer) == Fate::Run).await.map(fate));
+    }
+}
+
+/// Fails a task after its last attempt, and has its message dead-lettered.
+async fn fail(consumer: Arc<Consumer>, mut request: Box<Request>, deaths: u32) {
+    let (info, worker) = (request.info.clone(), consumer.hostname());
+    let reason = format!("Worker exited prematurely: {deaths} workers have died with this task.");
+    let loss = Loss { origin: &info.origin, worker, reason: &reason };
+    while !fail_lost(&consumer, info.message(), loss, true).await {
+        sleep(Duration::from_secs(5)).await;
+        if request.is_void() {
+            return;
+        }
+    }
+    request.give_back_counted(&consumer.producer, deaths, Some(&reason)).await;
+}

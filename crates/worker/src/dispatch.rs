@@ -1,0 +1,29 @@
+//! Decides when a task starts, how many a worker takes, and which it leaves to others.
+//!
+//! The [`Machine`] has no I/O and no clock: [`Input`]s and [`Facts`] go in, and [`Action`]s come out.
+//! `consume/delivery_loop.rs` drives it, and so does `tests/simulation`. `docs/internals/architecture.md` shows its states.
+//!
+//! | file | decides |
+//! |---|---|
+//! | `machine` | where a task waits |
+//! | `machine/start` | which task gets the next slot |
+//! | `machine/fetch`, `pace` | how many tasks the worker holds |
+//! | `credit` | what that means for each consumer of RabbitMQ |
+//! | `machine/share` | which tasks go back to their queues |
+//! | `fate` | what follows from the judge's answer about a redelivered task |
+
+mod credit;
+mod fate;
+mod interface;
+mod machine;
+mod pace;
+mod rate_limiter;
+#[cfg(test)]
+#[path = "../tests/simulation/simulation.rs"]
+mod simulation;
+mod state;
+
+pub(crate) use self::fate::{Fate, Recovery};
+pub(crate) use self::interface::{Action, Broker, Facts, Input, Prefetching, QueueRules, Rules, Task};
+pub(crate) use self::machine::Machine;
+pub(crate) use self::state::{QueueId, Report, State, Ticket};

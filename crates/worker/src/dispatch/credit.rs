@@ -1,0 +1,170 @@
+//! Decides the limit of a queue's consumer on RabbitMQ.
+//!
+//! A queue has one consumer, which keeps the limit that it has started with. Each settlement gives it *credit* for another
+//! delivery. The only way to change that is a new consumer, for which the deliveries of the old one do not count. A limit
+//! grows only after a delivery, so an empty queue costs nothing.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::interface::QueueRules;
+use super::state::{State, Tally, Ticket};
+
+pub(super) const UNLIMITED: usize = usize::MAX;
+/// Credit that has not come back after this time is stuck, for example behind a process that starts.
+const STUCK: Duration = Duration::from_millis(90);
+
+/// What the worker needs from all its queues together.
+pub(super) struct Need {
+    pub now: Instant,
+    /// The prefetch count, and how much of it is unused. Without one, the worker only fills its slots.
+    pub count: Option<usize>,
+    pub room: usize,
+    pub is_exceeded: bool,
+    pub slots: usize,
+    pub free: usize,
+    /// How many tasks of each queue should wait for a slot.
+    pub spare: usize,
+    /// Whether many messages pass in a round trip.
+    pub is_flowing: bool,
+    /// Whether a few surplus tasks cost less than a new consumer for each task.
+    pub takes_surplus: bool,
+    /// Whether the worker holds enough tasks that cannot start.
+    pub is_crowded: bool,
+}
+
+/// A consumed queue.
+#[derive(Default)]
+pub(super) struct Queue {
+    pub rules: QueueRules,
+    /// It is 0 while the worker stands back.
+    pub limit: usize,
+    pub consumer: u32,
+    pub previous: u32,
+    /// The tasks of the current consumer, and of all.
+    current: Tally,
+    pub all: Tally,
+    /// The unsettled deliveries of earlier consumers.
+    earlier: BTreeMap<u32, usize>,
+    /// When the current consumer has delivered last.
+    pub delivered: Option<Instant>,
+    pub acks_late: bool,
+    /// Whether a renewal is under way, and when the last one began.
+    pub is_changing: bool,
+    pub renewed: Option<Instant>,
+    /// Whether it has delivered, or lost its consumer, since it was last polled.
+    pub has_news: bool,
+    /// What that poll has found.
+    pub has_others: bool,
+    pub messages: u64,
+    /// When the worker stops standing back at the latest, and whether it has passed a task on meanwhile.
+    pub resume_at: Option<Instant>,
+    pub has_passed: bool,
+    /// When it may be polled next, and after which pause.
+    pub poll_at: Option<Instant>,
+    pub pause: Duration,
+}
+
+impl Queue {
+    pub(super) fn add(&mut self, ticket: &Ticket, change: isize) {
+        self.all.add(ticket.state, change);
+        if ticket.consumer == self.consumer {
+            self.current.add(ticket.state, change);
+        } else if ticket.state != State::Acknowledged {
+            let count = self.earlier.remove(&ticket.consumer).unwrap_or(0).saturating_add_signed(change);
+            self.earlier.extend((count > 0).then_some((ticket.consumer, count)));
+        }
+    }
+
+    pub(super) fn renew(&mut self, consumer: u32, limit: usize) {
+        let unsettled = std::mem::take(&mut self.current).unsettled();
+        self.earlier.extend((unsettled > 0).then_some((self.consumer, unsettled)));
+        self.previous = std::mem::replace(&mut self.consumer, consumer);
+        (self.limit, self.delivered, self.resume_at, self.has_passed) = (limit, None, None, false);
+    }
+
+    /// A quorum queue counts a cancelled consumer until its deliveries are settled.
+    pub(super) fn own_consumers(&self) -> usize {
+        usize::from(self.limit > 0) + if self.rules.counts_deliveries { self.earlier.len() } else { 0 }
+    }
+
+    pub(super) fn credit(&self) -> usize {
+        self.limit.saturating_sub(self.current.unsettled())
+    }
+
+    /// The limit of a new consumer, if the queue needs one. A slot has last changed hands at `progress`.
+    pub(super) fn wanted(&self, need: &Need, progress: Instant) -> Option<usize> {
+        if self.limit == 0 {
+            let is_time = self.resume_at.is_some_and(|at| at <= need.now);
+            let is_needed = need.free > 0 || !self.has_news && (Some(progress) > self.renewed || is_time);
+            return is_needed.then(|| self.fitting(need));
+        }
+        match need.count {
+            count if self.rules.is_ordered || count == Some(UNLIMITED) => {
+                Some(count.unwrap_or(need.slots)).filter(|count| self.limit != *count || self.usable() == 0)
+            }
+            Some(count) => self.for_count(count, need),
+            None => self.for_slots(need),
+        }
+    }
+
+    /// A part of the free slots is enough for early tasks, whose credit comes back when they start.
+    pub(super) fn fitting(&self, need: &Need) -> usize {
+        let fitting = match need.count {
+            Some(count) if need.takes_surplus => count,
+            Some(_) => need.room,
+            None if self.acks_late && need.takes_surplus => need.free + need.spare + self.all[State::Running],
+            None if self.acks_late => need.free + need.spare,
+            None => need.free / 4,
+        };
+        fitting.max(1)
+    }
+
+    fn is_crowded(&self, need: &Need) -> bool {
+        need.is_crowded && self.all.blocked() > 0
+    }
+
+    fn usable(&self) -> usize {
+        self.limit.saturating_sub(self.current.exempt())
+    }
+
+    /// Whether a larger limit takes no surplus now.
+    fn grows_for_free(&self, need: &Need) -> bool {
+        self.all.counted() == 0 && need.free >= need.slots && self.limit < self.fitting(need)
+    }
+
+    fn for_count(&self, count: usize, need: &Need) -> Option<usize> {
+        let (usable, waiting) = (self.usable(), self.all[State::Ready]);
+        let is_too_large =
+            self.limit > count || need.is_exceeded && !need.takes_surplus && usable.min(waiting) > 1;
+        let is_too_small = match need.is_flowing {
+            true => usable < count - count.saturating_sub(need.slots) / 4,
+            false => usable < count && self.credit() == 0 || self.grows_for_free(need),
+        };
+        if is_too_large || is_too_small && need.room > 0 && self.delivered.is_some() {
+            return Some(self.fitting(need));
+        }
+        // Other queues may never leave any room.
+        (usable == 0 && waiting == 0 && !self.is_crowded(need)).then_some(1)
+    }
+
+    fn for_slots(&self, need: &Need) -> Option<usize> {
+        let running = self.current[State::Running];
+        // So many tasks would wait for a slot.
+        let supply = self.usable().saturating_sub(running + self.current.held_back());
+        let most = need.spare + if self.acks_late && need.takes_surplus { need.slots } else { need.free };
+        if supply > most.max(1) + self.current[State::Settling] {
+            return Some(if self.all.with_executor() == 0 { 1 } else { self.fitting(need).min(most.max(1)) });
+        }
+        if self.all[State::Ready] > 0 || self.is_crowded(need) || need.free + need.spare == 0 && running > 0 {
+            return None;
+        }
+        let delivered = self.delivered?;
+        if supply <= need.free / 8 || self.acks_late && self.grows_for_free(need) {
+            return Some(self.fitting(need));
+        }
+        (self.credit() == 0 && need.free > 0 && need.now >= delivered + STUCK).then_some(need.free)
+    }
+}

@@ -1,0 +1,67 @@
+//! What becomes of a redelivered, late-acknowledged task once the judge has said what other workers have done with it.
+
+use std::time::Duration;
+
+use crate::recovery::Answer;
+
+/// The longest delay of a recovery, as a multiple of the first.
+const MAX_BACKOFF: f64 = 60.0;
+/// After so many deaths a task runs alone, so that those beside a culprit get through.
+const ALONE_AFTER: u32 = 3;
+
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub(crate) enum Fate {
+    Run,
+    /// It runs elsewhere.
+    Wait,
+    Acknowledge,
+    /// It goes back to its queue with at least this count of deaths.
+    Postpone(u32),
+    Fail(u32),
+}
+
+/// `celeriac_max_deliveries` and `celeriac_recovery_backoff`.
+#[derive(Clone, Copy)]
+pub(crate) struct Recovery {
+    pub max_deliveries: Option<u32>,
+    pub backoff: Duration,
+}
+
+impl Recovery {
+    /// `known` is the count of deaths in the task's message.
+    pub(crate) fn fate(self, answer: Answer, known: u32, is_last_attempt: bool) -> Fate {
+        match answer {
+            Answer::Running => Fate::Wait,
+            Answer::Finished => Fate::Acknowledge,
+            Answer::Deaths(deaths) if deaths <= known => Fate::Run,
+            Answer::Deaths(deaths) if is_last_attempt => Fate::Fail(deaths),
+            Answer::Deaths(_) if self.max_deliveries.is_none() && self.backoff.is_zero() => Fate::Run,
+            Answer::Deaths(1) if self.max_deliveries.is_none_or(|limit| limit > 2) => Fate::Run,
+            Answer::Deaths(deaths) => Fate::Postpone(deaths),
+        }
+    }
+
+    pub(crate) fn is_alone(self, deaths: u32) -> bool {
+        deaths >= ALONE_AFTER || self.max_deliveries.is_some_and(|limit| deaths >= limit.saturating_sub(1))
+    }
+
+    /// The delay after this many deaths. `chance` is from 0 to 1, and parts the tasks that have died together.
+    pub(crate) fn delay(self, deaths: u32, chance: f64) -> Duration {
+        let Some(doublings) = deaths.checked_sub(2) else { return Duration::ZERO };
+        let factor = 2f64.powi(doublings.min(16).cast_signed()).min(MAX_BACKOFF / 1.25);
+        self.backoff.mul_f64(factor * (1.0 + chance / 4.0))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_first_recovery_is_prompt_and_further_ones_take_a_minute_to_an_hour() {
+        let recovery = Recovery { max_deliveries: None, backoff: Duration::from_secs(60) };
+        let seconds = |deaths, chance| recovery.delay(deaths, chance).as_secs();
+        assert_eq!([1, 2, 3, 4].map(|deaths| seconds(deaths, 0.0)), [0, 60, 120, 240]);
+        assert_eq!([seconds(2, 1.0), seconds(u32::MAX, 0.0), seconds(u32::MAX, 1.0)], [75, 2880, 3600]);
+    }
+}

@@ -1,0 +1,362 @@
+//! Holds the tasks that have not started, and counts all.
+
+mod fetch;
+mod share;
+mod start;
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use celeriac_broker::Prefetch;
+use chrono::{DateTime, Utc};
+use tokio::time::Instant;
+
+use super::credit::Queue;
+use super::interface::{Action, Broker, Facts, Input, Rules, Task};
+use super::pace::Pace;
+use super::rate_limiter::RateLimiter;
+use super::state::{QueueId, Report, State, Tally, Ticket};
+
+/// The longest time between two steps while the worker has tasks that are due.
+const TICK: Duration = Duration::from_millis(100);
+/// The longest wait for an ETA before the wall clock is read again: it may be set.
+const CLOCK_CHECK: Duration = Duration::from_secs(60);
+
+/// The state machine. It outlives connections, as running tasks and rate limits do.
+pub(crate) struct Machine<T: Task> {
+    pub facts: Facts,
+    pub actions: VecDeque<Action<T>>,
+    rules: Rules,
+    waiting: Waiting<T>,
+    throttled: RateLimiter<T>,
+    /// The tasks of this connection, of earlier ones, and from the store of limits.
+    session: Tally,
+    orphans: Tally,
+    stored: Tally,
+    queues: BTreeMap<QueueId, Queue>,
+    link: Link,
+    pace: Pace,
+    /// Numbers consumers, and keeps the order of tasks with equal keys.
+    last_consumer: u32,
+    /// It starts in the middle, which leaves lower numbers for tasks that go first.
+    serial: u64,
+    random: u64,
+    /// When the executor has last got or ended a task.
+    progress: Instant,
+    /// When it has got each of those that are ahead of its slots.
+    ahead: VecDeque<Instant>,
+    /// Until when the running task has the worker to itself.
+    alone_until: Option<Instant>,
+    /// When the recent questions to the judge are paid off.
+    asked_until: Instant,
+}
+
+/// The tasks that wait, each with the time since when.
+pub(crate) struct Waiting<T: Task> {
+    checking: Option<Check<T>>,
+    /// They hold a permit, and so go first.
+    admitted: VecDeque<T>,
+    line: VecDeque<(Instant, T)>,
+    due: BTreeMap<DueKey, (Instant, T)>,
+    /// With the times of the next question and of the last answer.
+    elsewhere: VecDeque<(Instant, Instant, T)>,
+    scheduled: Schedule<T>,
+    /// Those above `worker_eta_task_limit`.
+    parked: Schedule<(Arc<str>, T::Parked)>,
+}
+
+type Schedule<T> = BTreeMap<(DateTime<Utc>, u64), T>;
+/// A queue, a rank, and a serial number.
+type DueKey = (QueueId, u8, u64);
+
+struct Check<T> {
+    task: T,
+    since: Instant,
+    is_asked: bool,
+    /// When the judge has last said that it runs elsewhere.
+    answered: Option<Instant>,
+}
+
+/// What ends with a connection.
+#[derive(Default)]
+struct Link {
+    first_consumer: u32,
+    since: Option<Instant>,
+    /// The limit of each new subscription, and the last one of the session.
+    opening: usize,
+    limit: Option<(Prefetch, usize)>,
+    is_boosted: bool,
+    is_asking: bool,
+    is_polling: bool,
+    is_copying: bool,
+    /// When the broker has last refused a copy.
+    refused: Option<Instant>,
+    store_is_due: bool,
+    is_stores_turn: bool,
+    is_lines_turn: bool,
+    /// Whether the last turn went to a task that runs elsewhere. Many of them would otherwise take all turns.
+    has_asked_again: bool,
+}
+
+impl<T: Task> Default for Waiting<T> {
+    fn default() -> Self {
+        let (checking, admitted, line, due, elsewhere, scheduled, parked) = Default::default();
+        Waiting { checking, admitted, line, due, elsewhere, scheduled, parked }
+    }
+}
+
+impl<T: Task> Machine<T> {
+    pub(crate) fn new(facts: Facts, seed: u64) -> Self {
+        let (actions, rules, waiting, throttled, queues, link, ahead) = Default::default();
+        let [session, orphans, stored] = Default::default();
+        Machine {
+            facts,
+            actions,
+            rules,
+            waiting,
+            throttled,
+            session,
+            orphans,
+            stored,
+            queues,
+            link,
+            pace: Pace::new(&facts),
+            last_consumer: 0,
+            serial: 1 << 63,
+            random: seed,
+            progress: facts.now,
+            ahead,
+            alone_until: None,
+            asked_until: facts.now,
+        }
+    }
+
+    /// Begins a connection.
+    pub(crate) fn connect(&mut self, rules: Rules) {
+        self.orphans.merge(std::mem::take(&mut self.session));
+        self.last_consumer += 1;
+        self.link =
+            Link { first_consumer: self.last_consumer, since: Some(self.facts.now), ..Link::default() };
+        (self.rules, self.pace) = (rules, Pace::new(&self.facts));
+        self.queues.clear();
+        self.actions.clear();
+    }
+
+    /// Counts a delivery: from a queue, by its current consumer or not, or else from the store of limits.
+    pub(crate) fn deliver(&mut self, from: Option<(QueueId, bool)>) -> Ticket {
+        let mut ticket = Ticket { has_turn: from.is_none(), ..Ticket::default() };
+        if let Some((id, is_current)) = from {
+            (ticket.queue, ticket.consumer) = (id, self.link.first_consumer);
+            if let Some(queue) = self.queues.get_mut(&id) {
+                ticket.consumer =
+                    ticket.consumer.max(if is_current { queue.consumer } else { queue.previous });
+                (queue.delivered, queue.has_news) = (Some(self.facts.now), true);
+            }
+        }
+        self.count(&ticket, 1);
+        ticket
+    }
+
+    pub(crate) fn handle(&mut self, input: Input<T>) {
+        match input {
+            Input::Subscribed(id, mut rules) => {
+                self.last_consumer += 1;
+                let queue = self.queues.entry(id).or_default();
+                queue.renew(self.last_consumer, self.link.opening);
+                rules.counts_deliveries |= queue.rules.counts_deliveries;
+                (queue.rules, queue.acks_late) = (rules, self.rules.acks_late);
+            }
+            Input::Unsubscribed(id) => self.unsubscribed(id),
+            Input::Received(task, eta) => self.receive(task, eta),
+            Input::Repeated => self.pace.note_repeat(self.facts.now),
+            Input::Left(Report { ticket, goes_on }) => {
+                self.count(&ticket, -1);
+                if goes_on {
+                    self.count(&Ticket { state: State::Acknowledged, ..ticket }, 1);
+                } else if ticket.state.is_with_executor() {
+                    self.progress = self.facts.now;
+                }
+            }
+            Input::RateChanged(name, Some(rate)) => self.throttled.change(&name, &rate, self.facts.now),
+            Input::RateChanged(name, None) => {
+                self.throttled.lift(&name).into_iter().for_each(|task| self.line_up(task, false));
+            }
+            Input::StoreIsDue(is_due) => self.link.store_is_due = is_due,
+            Input::StoreHadTurn => self.link.is_stores_turn = false,
+            Input::Judged(fate) => self.judged(fate),
+            Input::Recalled(tasks) => tasks.into_iter().rev().for_each(|task| self.line_up(task, true)),
+            Input::Polled(id, load) => self.polled(id, load),
+            Input::Copied(id, refused) => self.copied(id, refused),
+            Input::Renewed(id) => _ = self.queues.entry(id).and_modify(|queue| queue.is_changing = false),
+            Input::CountsDeliveries(id) => {
+                self.queues.entry(id).and_modify(|queue| queue.rules.counts_deliveries = true);
+            }
+        }
+    }
+
+    /// Decides what to do now, and returns when the next step is due without an input.
+    pub(crate) fn step(&mut self) -> Option<Instant> {
+        let Facts { now, wall, has_claim, .. } = self.facts;
+        self.pace.update(&self.facts);
+        self.release_due();
+        self.recall();
+        self.start();
+        self.fetch();
+        let poll = self.share();
+        let Waiting { scheduled, parked, .. } = &self.waiting;
+        let eta = scheduled.keys().take(1).chain(parked.keys().take(1)).min().map(|(eta, _)| {
+            let least = if has_claim { Duration::ZERO } else { TICK };
+            now + (*eta - wall).to_std().unwrap_or_default().clamp(least, CLOCK_CHECK)
+        });
+        let tick = (!self.is_idle() || self.pace.is_active()).then_some(now + TICK);
+        [eta, self.throttled.next_turn(), poll, tick].into_iter().flatten().min()
+    }
+
+    /// Whether the worker has no tasks, or only those that wait for their ETA.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.session.total() + self.orphans.total() + self.stored.total() == self.session[State::Scheduled]
+    }
+
+    /// Whether a [`Report`] calls for a step at once. While short tasks flow, the next delivery is soon enough.
+    pub(crate) fn awaits_reports(&self) -> bool {
+        self.pace.ahead() < 2 * self.facts.slots
+            || self.rules.is_disabled
+            || self.link.store_is_due
+            || self.session.total() + self.stored.total() > self.session.with_executor()
+    }
+
+    /// The tasks that have waited for their ETA.
+    pub(crate) fn countdowns(&self) -> impl Iterator<Item = &T> {
+        self.waiting.due.values().map(|(_, task)| task).chain(self.waiting.scheduled.values())
+    }
+
+    pub(crate) fn parked(&self) -> usize {
+        self.waiting.parked.len()
+    }
+
+    /// Gives up all tasks that wait.
+    pub(crate) fn take_waiting(&mut self) -> (Waiting<T>, Vec<T>) {
+        let waiting = std::mem::take(&mut self.waiting);
+        let held = waiting.due.values().map(|(_, task)| task).chain(waiting.scheduled.values()).map(T::queue);
+        held.chain(waiting.parked.values().map(|(queue, _)| queue)).for_each(|queue| self.exempt(queue, -1));
+        (waiting, self.throttled.take_all())
+    }
+
+    /// Every change of a state before the executor goes through here.
+    pub(crate) fn shift(&mut self, task: &mut T, state: State) {
+        let before = *task.ticket();
+        task.ticket_mut().state = state;
+        self.count(&before, -1);
+        self.count(task.ticket(), 1);
+        self.exempt(task.queue(), isize::from(state.is_exempt()) - isize::from(before.state.is_exempt()));
+        task.show(state);
+    }
+
+    fn count(&mut self, ticket: &Ticket, change: isize) {
+        if ticket.consumer == 0 {
+            self.stored.add(ticket.state, change);
+        } else if ticket.consumer < self.link.first_consumer {
+            self.orphans.add(ticket.state, change);
+        } else {
+            self.session.add(ticket.state, change);
+            self.queues.entry(ticket.queue).and_modify(|queue| queue.add(ticket, change));
+        }
+    }
+
+    fn exempt(&mut self, queue: &Arc<str>, change: isize) {
+        if change != 0 && self.rules.broker != Broker::Credit {
+            self.actions.push_back(Action::Exempt(queue.clone(), change));
+        }
+    }
+
+    fn receive(&mut self, mut task: T, eta: Option<DateTime<Utc>>) {
+        let ticket = *task.ticket();
+        if ticket.consumer > 0 {
+            self.queues.entry(ticket.queue).and_modify(|queue| queue.acks_late |= ticket.acks_late);
+            self.pace.note(&ticket, eta.is_some(), self.is_limited(&task), self.facts.now);
+        }
+        let Some(eta) = eta else { return self.admit(task) };
+        task.ticket_mut().was_scheduled = true;
+        self.shift(&mut task, State::Scheduled);
+        self.serial += 1;
+        self.waiting.scheduled.insert((eta, self.serial), task);
+    }
+
+    fn release_due(&mut self) {
+        // Without a claim they would be dropped, and the broker may come back without them.
+        let Facts { now, wall, has_claim, .. } = self.facts;
+        let is_due = |(eta, _): &(DateTime<Utc>, u64)| has_claim && *eta <= wall;
+        while let Some(first) = self.waiting.parked.first_entry().filter(|first| is_due(first.key())) {
+            let (queue, parked) = first.remove();
+            self.exempt(&queue, -1);
+            self.actions.push_back(Action::Unpark(parked));
+        }
+        while let Some(first) = self.waiting.scheduled.first_entry().filter(|first| is_due(first.key())) {
+            let task = first.remove();
+            self.admit(task);
+        }
+        let others = self.session.unsettled() - self.session[State::Scheduled];
+        while others + self.waiting.scheduled.len() > self.rules.eta_task_limit
+            && let Some((key, task)) = self.waiting.scheduled.pop_last()
+        {
+            self.waiting.parked.insert(key, (task.queue().clone(), task.park()));
+        }
+        while let Some(task) = self.throttled.pop(now) {
+            self.line_up(task, false);
+        }
+    }
+
+    fn is_limited(&self, task: &T) -> bool {
+        self.rules.has_store && (task.has_limits() || self.rules.obeys_rates && task.rate().is_some())
+    }
+
+    /// Subjects a task that is due to its limits.
+    fn admit(&mut self, mut task: T) {
+        if !task.ticket().has_turn && self.is_limited(&task) {
+            self.shift(&mut task, State::Offered);
+            self.actions.push_back(Action::Offer(task));
+        } else if let Some(rate) = task.rate().filter(|_| self.rules.obeys_rates) {
+            task.ticket_mut().has_turn = true;
+            self.shift(&mut task, State::Throttled);
+            self.pace.note_rate(self.facts.now);
+            self.throttled.push(task.name().into(), &rate, task, self.facts.now);
+        } else {
+            self.line_up(task, false);
+        }
+    }
+
+    /// A task that comes `again` has had its turn and was overdue, so it goes first.
+    fn line_up(&mut self, mut task: T, again: bool) {
+        let since = self.facts.now.checked_sub(self.pace.max_wait() * again.into()).unwrap_or(self.facts.now);
+        let Ticket { queue, consumer, was_scheduled, has_turn, rank, .. } = *task.ticket();
+        let is_due = was_scheduled && !has_turn;
+        self.shift(&mut task, if is_due { State::Due } else { State::Ready });
+        if is_due {
+            self.serial += 1;
+            self.waiting.due.insert(
+                (queue, rank, if again { u64::MAX - self.serial } else { self.serial }),
+                (since, task),
+            );
+        } else if consumer == 0 {
+            self.waiting.admitted.push_back(task);
+        } else {
+            // Otherwise a countdown would pass an urgent task for each one before that.
+            let is_passed =
+                |other: &Ticket| other.queue == queue && other.rank > rank && !self.waiting.due.is_empty();
+            let last = self
+                .waiting
+                .line
+                .iter()
+                .rposition(|(_, other)| !is_passed(other.ticket()))
+                .filter(|_| !again);
+            self.waiting.line.insert(last.map_or(0, |last| last + 1), (since, task));
+        }
+    }
+
+    /// A time of up to a quarter more, which keeps workers from acting in step.
+    fn jitter(&mut self, time: Duration) -> Duration {
+        self.random = self.random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+        time + time * (self.random >> 56) as u32 / 1024
+    }
+}

@@ -1,0 +1,201 @@
+//! Decides how many tasks the worker holds.
+
+use std::time::Duration;
+
+use celeriac_broker::Prefetch;
+
+use super::{Machine, TICK};
+use crate::dispatch::credit::{Need, Queue, UNLIMITED};
+use crate::dispatch::{Action, Broker, Facts, Prefetching, QueueId, QueueRules, State, Task};
+
+/// The prefetch count during a backlog of tasks that do not run now.
+const BACKLOG_COUNT: usize = 250;
+/// For longer tasks a new consumer costs next to nothing.
+const BRIEF: Duration = Duration::from_secs(1);
+/// For so long after a reconnect, a running late task leaves room for its own message. Celery's workers would run that again.
+const REDELIVERY: Duration = Duration::from_secs(5);
+
+/// How many unsettled deliveries the executor may have: for good, and while tasks are short.
+pub(super) struct Depth {
+    pub kept: usize,
+    pub most: usize,
+}
+
+impl<T: Task> Machine<T> {
+    /// The limit with which a session subscribes to these queues.
+    pub(crate) fn opening(&mut self, queues: &[QueueRules]) -> Prefetch {
+        let (need, mut queue) = (self.need(), Queue::default());
+        queue.acks_late = self.rules.acks_late || self.awaited() > 0;
+        self.link.limit = None;
+        self.link.opening = match need.count {
+            _ if self.rules.broker != Broker::Credit => self.session_limit(),
+            _ if queues.iter().any(|queue| queue.is_ordered) => self.fixed_count().unwrap_or(need.slots),
+            Some(UNLIMITED) => UNLIMITED,
+            Some(count) => (count / queues.len().max(1)).max(1),
+            None if queues.len() == 1 => queue.fitting(&need),
+            None => 1,
+        };
+        prefetch(self.link.opening)
+    }
+
+    pub(crate) fn prefetching(&self) -> Prefetching {
+        Prefetching {
+            limit: Some(self.limit()).filter(|limit| *limit != UNLIMITED).map(clamp),
+            window: clamp(self.window().unwrap_or(self.facts.slots)),
+            scheduled: self.session[State::Scheduled],
+            rate_limited: self.session[State::Throttled] + self.stored[State::Throttled],
+            orphaned: self.orphans.with_executor(),
+        }
+    }
+
+    /// Celery's count; `None` with `worker_disable_prefetch`.
+    fn fixed_count(&self) -> Option<usize> {
+        (!self.rules.is_disabled).then_some(if self.facts.usual == 0 { UNLIMITED } else { self.facts.usual })
+    }
+
+    /// Whether the count may differ from Celery's.
+    fn is_flexible(&self) -> bool {
+        !(self.facts.usual == 0
+            || self.facts.is_from_step
+            || self.queues.values().any(|queue| queue.rules.is_ordered))
+    }
+
+    /// Whether the worker keeps no task that will not start soon.
+    pub(super) fn is_paced(&self) -> bool {
+        self.rules.is_disabled || self.rules.shrinks && self.is_flexible()
+    }
+
+    /// The most tasks that may be taken beyond the slots, if they may have to return.
+    fn ceiling(&self) -> usize {
+        let counts =
+            self.facts.counts_deliveries || self.queues.values().any(|queue| queue.rules.counts_deliveries);
+        if counts || self.session[State::Throttled] > 0 { self.facts.usual } else { UNLIMITED }
+    }
+
+    pub(super) fn depth(&self) -> Depth {
+        let Facts { usual, slots, boost, .. } = self.facts;
+        let fixed = self.fixed_count().unwrap_or(0);
+        if self.rules.is_disabled || !self.is_flexible() {
+            return Depth { kept: fixed, most: fixed };
+        }
+        let kept = boost.min(self.ceiling()).max(if self.rules.shrinks { 0 } else { usual });
+        let timed = match self.pace.timed(usual).min(self.ceiling()) {
+            ahead if ahead == 0 || !self.rules.grows => 0,
+            ahead if self.rules.shrinks && self.queues.values().any(|queue| queue.acks_late) => ahead + slots,
+            ahead => ahead,
+        };
+        Depth { kept, most: kept.max(timed) }
+    }
+
+    /// The prefetch count. Without one, the worker only fills its slots.
+    pub(super) fn window(&self) -> Option<usize> {
+        let has_backlog = self.pace.has_backlog() && !self.rules.is_disabled && self.is_flexible();
+        match self.depth().most.max(if has_backlog { BACKLOG_COUNT.min(self.ceiling()) } else { 0 }) {
+            0 => None,
+            UNLIMITED => Some(UNLIMITED),
+            count => Some(clamp(count.min(self.rules.eta_task_limit.max(self.facts.slots))).into()),
+        }
+    }
+
+    /// How many running tasks expect their message again.
+    pub(super) fn awaited(&self) -> usize {
+        let is_new = self.link.since.is_some_and(|since| self.facts.now < since + REDELIVERY);
+        let late = if is_new && !self.rules.is_disabled { self.orphans[State::Running] } else { 0 };
+        late.saturating_sub(self.session[State::Settling])
+    }
+
+    /// The most deliveries that count.
+    pub(super) fn limit(&self) -> usize {
+        // Due countdowns must not hide an older or more urgent task in the queue.
+        let peek = self.waiting.due.len().min(1);
+        if let Some(count) = self.window() {
+            return count.saturating_add(peek);
+        }
+        // Tasks that are held back take no slots from others, up to the usual number of prefetched tasks.
+        let most =
+            if self.facts.usual == 0 { UNLIMITED } else { self.facts.usual.saturating_sub(self.facts.slots) };
+        let beside = most.min(self.session.held_back() + self.pace.limited());
+        let again = self.awaited() + self.orphans[State::Running].min(self.session[State::Settling]);
+        let taken = self.session.with_executor() - self.session[State::Running]
+            + self.orphans.with_executor()
+            + self.stored.total().min(self.facts.slots);
+        (self.slots() + beside + again + peek).saturating_sub(taken)
+    }
+
+    fn session_limit(&self) -> usize {
+        self.limit().saturating_add(if self.facts.exempts { 0 } else { self.session.exempt() })
+    }
+
+    fn need(&self) -> Need {
+        let Facts { now, slots, usual, ended, mean, .. } = self.facts;
+        let (count, free, held) = (self.window(), self.free() + self.awaited(), self.session.counted());
+        let is_flowing = count.is_some() && (self.pace.ahead() > 0 || self.pace.has_backlog());
+        let is_brief = ended > 0 && mean < BRIEF && (free > 0 || now < self.progress + BRIEF);
+        let will_deliver = |queue: &&Queue| !is_flowing && free == 0 && queue.all.total() > 0;
+        let coming =
+            self.queues.values().filter(will_deliver).map(Queue::credit).fold(held, usize::saturating_add);
+
+        Need {
+            now,
+            count,
+            room: count.unwrap_or(0).saturating_sub(coming),
+            is_exceeded: count.is_some_and(|count| held > count),
+            slots,
+            free,
+            spare: usize::from(!self.rules.is_disabled),
+            is_flowing,
+            takes_surplus: is_flowing || is_brief && !self.rules.is_disabled && usual > slots,
+            is_crowded: usual > 0 && self.session.blocked() >= usual,
+        }
+    }
+
+    pub(super) fn fetch(&mut self) {
+        let mut need = self.need();
+        // The broker answers each batch of settlements with as many deliveries.
+        let batch =
+            need.count.filter(|_| need.is_flowing).map_or(1, |count| (count / 8).max(count.min(8) / 2));
+        let has_credit = self.rules.broker == Broker::Credit;
+        let limit = (
+            prefetch(if has_credit { self.link.opening } else { self.session_limit() }),
+            batch.clamp(1, 128),
+        );
+        if self.link.limit.replace(limit) != Some(limit) {
+            // Before the starts, whose acknowledgements would make room.
+            self.actions.push_front(Action::Limit(limit.0, limit.1));
+        }
+        let mut renewals = Vec::new();
+        for (id, queue) in self.queues.iter().filter(|(_, queue)| has_credit && !queue.is_changing) {
+            if let Some(limit) = queue.wanted(&need, self.progress) {
+                need.room = need.room.saturating_sub(limit);
+                renewals.push((*id, limit));
+            }
+        }
+        renewals.into_iter().for_each(|(id, limit)| self.renew(id, limit));
+    }
+
+    pub(super) fn renew(&mut self, id: QueueId, limit: usize) {
+        let Some(queue) = self.queues.get_mut(&id) else { return };
+        // Nobody has taken what the worker has passed on, so it does not do that again at once.
+        if queue.limit == 0 && queue.messages > 0 {
+            queue.poll_at = Some(self.facts.now + 2 * TICK);
+        }
+        self.last_consumer += 1;
+        queue.renew(self.last_consumer, limit);
+        (queue.is_changing, queue.renewed) = (true, Some(self.facts.now));
+        let drains = queue.rules.counts_deliveries && queue.rules.can_pause;
+        self.actions.push_front(Action::Renew { queue: id, limit: prefetch(limit), drains });
+    }
+}
+
+fn prefetch(limit: usize) -> Prefetch {
+    match limit {
+        0 => Prefetch::Nothing,
+        UNLIMITED => Prefetch::Unlimited,
+        limit => Prefetch::Session(clamp(limit)),
+    }
+}
+
+/// AMQP's largest limit is 65,535. Celery uses no limit above it; this keeps the largest.
+fn clamp(count: usize) -> u16 {
+    u16::try_from(count).unwrap_or(u16::MAX)
+}

@@ -1,0 +1,222 @@
+//! Leaves tasks that will not start soon to other workers.
+//!
+//! Most brokers simply get their surplus back. RabbitMQ would deliver it again at once, and countdowns would lose their
+//! order, so for these the worker *polls* the queue first. While messages wait there, no consumer is idle, and nothing is to
+//! be gained. If a queue of RabbitMQ is empty and has another consumer, the worker *stands back*: it cancels its own until
+//! a slot changes hands or the others have gone, and passes its tasks on.
+
+use std::time::Duration;
+
+use celeriac_broker::QueueLoad;
+use tokio::time::Instant;
+
+use super::{Machine, TICK};
+use crate::dispatch::credit::Queue;
+use crate::dispatch::{Action, Broker, QueueId, State, Task};
+
+/// The time between two polls of a queue: usually, after a change, and while it has a backlog that does not fall.
+const POLL: Duration = Duration::from_millis(400);
+const SOON: Duration = Duration::from_millis(4);
+const SELDOM: Duration = Duration::from_secs(2);
+const LONG_QUEUE: u64 = 1_000;
+/// The pause after the broker has refused a poll or a copy.
+const REFUSED: Duration = Duration::from_secs(20);
+/// So long before its expiry, a task has to be with a worker.
+const EXPIRING: Duration = Duration::from_secs(1);
+
+impl<T: Task> Machine<T> {
+    fn has_waited(&self, since: Instant) -> bool {
+        self.facts.now >= since + self.pace.max_wait()
+    }
+
+    /// Whether all slots have long tasks.
+    fn is_stuck(&self) -> bool {
+        self.free() == 0 && self.has_waited(self.progress)
+    }
+
+    fn is_overdue(&self) -> bool {
+        let mut oldest =
+            self.waiting.line.front().into_iter().chain(self.first_due().map(|(_, first)| first));
+        self.is_stuck() || self.free() == 0 && oldest.any(|(since, _)| self.has_waited(*since))
+    }
+
+    /// Takes tasks back from the executor when those before them have turned out to be long.
+    pub(super) fn recall(&mut self) {
+        let ahead = self
+            .busy()
+            .saturating_sub(self.facts.slots)
+            .min(self.submitted().saturating_sub(self.depth().kept));
+        self.ahead.drain(..self.ahead.len().saturating_sub(ahead));
+        let is_late = self.ahead.front().is_some_and(|since| self.is_stuck() || self.has_waited(*since));
+        let was_boosted = std::mem::replace(&mut self.link.is_boosted, self.facts.boost > 0);
+        if is_late || self.is_stuck() {
+            self.pace.stall(&self.facts);
+        }
+        if is_late || was_boosted && !self.link.is_boosted {
+            self.ahead.clear();
+            self.actions.push_back(Action::Recall);
+        }
+    }
+
+    /// Returns when the next poll is due.
+    pub(super) fn share(&mut self) -> Option<Instant> {
+        // Recalled tasks are older than those in the line, and return together with them.
+        let is_overdue =
+            self.is_overdue() && !self.actions.iter().any(|action| matches!(action, Action::Recall));
+        let has_credit = self.rules.broker == Broker::Credit;
+        if !self.facts.has_claim || self.facts.counts_deliveries || self.rules.broker == Broker::ByQueue {
+            return None;
+        } else if is_overdue && !has_credit {
+            let ahead = self.busy().saturating_sub(self.facts.slots);
+            let held = self.session.counted() - self.session[State::Starting].saturating_sub(ahead);
+            self.return_last(held.saturating_sub(self.limit()), None);
+        }
+        let (is_paced, is_stuck) = (is_overdue && self.is_paced(), self.is_stuck());
+        let needs_poll = |queue: &Queue| {
+            let may_stand_back = is_paced && is_stuck && queue.has_news && queue.rules.can_pause;
+            is_paced && queue.all[State::Due] > 0
+                || has_credit
+                    && (queue.limit == 0 || may_stand_back || is_overdue && queue.all[State::Ready] > 0)
+        };
+        let open = self.queues.iter().filter(|(_, queue)| !queue.is_changing && !queue.rules.is_ordered);
+        let times = open.filter(|(_, queue)| needs_poll(queue)).map(|(id, queue)| (queue.poll_at, *id));
+        let (at, id) = times.min().filter(|_| !self.link.is_polling)?;
+        self.link.is_polling = at <= Some(self.facts.now);
+        self.actions.extend(self.link.is_polling.then_some(Action::Poll(id)));
+        at.filter(|_| !self.link.is_polling)
+    }
+
+    /// For how much longer a task can be in its queue. RabbitMQ drops one that expires there, and stores no result.
+    fn time_to_live(&self, task: &T) -> Option<Duration> {
+        let left = task.expires().filter(|_| self.rules.broker == Broker::Credit)? - self.facts.wall;
+        Some(left.to_std().unwrap_or_default().saturating_sub(EXPIRING))
+    }
+
+    /// A queue that is not consumed may be gone. A copy would hide that a task may have started.
+    fn may_leave(&self, task: &T, from: Option<QueueId>) -> bool {
+        let (ticket, is_expiring) = (task.ticket(), self.time_to_live(task) == Some(Duration::ZERO));
+        let Some(queue) = self.queues.get(&ticket.queue) else { return false };
+        let is_doubtful = match (self.rules.broker, queue.rules) {
+            (Broker::Credit, _) if ticket.was_scheduled => !ticket.can_be_copied,
+            (Broker::Credit, rules) => rules.counts_deliveries && (ticket.is_redelivered || rules.drops),
+            (_, rules) => rules.counts_deliveries,
+        };
+        from.is_none_or(|id| id == ticket.queue) && !(ticket.has_turn || is_doubtful || is_expiring)
+    }
+
+    /// If nobody else takes the task, the worker does before it expires.
+    fn let_go(&mut self, (_, mut task): (Instant, T)) -> T {
+        let deadline = self.time_to_live(&task).and_then(|left| self.facts.now.checked_add(left));
+        if let Some(queue) = self.queues.get_mut(&task.ticket().queue) {
+            (queue.resume_at, queue.has_passed) = (deadline.into_iter().chain(queue.resume_at).min(), true);
+        }
+        self.shift(&mut task, State::Settling);
+        task
+    }
+
+    /// Returns the last tasks of the line that may leave, and says how many.
+    fn return_last(&mut self, most: usize, from: Option<QueueId>) -> usize {
+        let mut tasks = Vec::new();
+        for place in (0..self.waiting.line.len()).rev() {
+            if tasks.len() < most && self.may_leave(&self.waiting.line[place].1, from) {
+                tasks.extend(self.waiting.line.remove(place).map(|task| self.let_go(task)));
+            }
+        }
+        tasks.reverse();
+        let count = tasks.len();
+        self.actions.extend((count > 0).then_some(Action::Return(tasks)));
+        count
+    }
+
+    fn take_due(&mut self, id: QueueId) -> Option<T> {
+        let mut due = self.waiting.due.range((id, 0, 0)..(id + 1, 0, 0)).take_while(|_| self.is_paced());
+        let key = *due.find(|(_, (_, task))| self.may_leave(task, None))?.0;
+        self.waiting.due.remove(&key).map(|task| self.let_go(task))
+    }
+
+    pub(super) fn polled(&mut self, id: QueueId, load: Option<QueueLoad>) {
+        self.link.is_polling = false;
+        let Some(queue) = self.queues.get_mut(&id).filter(|queue| !queue.is_changing) else { return };
+        let QueueLoad { messages, consumers } = load.unwrap_or_default();
+        let is_steady = messages >= LONG_QUEUE.max(queue.messages - queue.messages / 8) && queue.limit > 0;
+        (queue.messages, queue.has_others) = (messages, consumers > queue.own_consumers());
+        queue.has_news = false;
+        // The other consumers of a quorum queue may all be cancelled ones.
+        let is_neglected = messages > 0 && !queue.has_passed && queue.all[State::Ready] == 0;
+        if !queue.has_others || is_neglected && queue.rules.counts_deliveries {
+            queue.resume_at = Some(self.facts.now);
+        }
+        let usual = match load {
+            None => REFUSED,
+            Some(_) if is_steady => SELDOM,
+            // Workers that have all stood back at once find no others. After a short pause they would do so again.
+            Some(_) if !queue.has_others || queue.pause.is_zero() => POLL,
+            Some(_) => POLL.min(queue.pause * 2),
+        };
+        let pause = load.filter(|_| self.is_overdue()).and_then(|_| self.pass_on(id)).unwrap_or(usual);
+        let at = self.facts.now + self.jitter(pause);
+        self.queues.entry(id).and_modify(|queue| (queue.pause, queue.poll_at) = (pause, Some(at)));
+    }
+
+    pub(super) fn copied(&mut self, id: QueueId, refused: Option<T>) {
+        (self.link.is_copying, self.link.refused) = (false, refused.as_ref().map(|_| self.facts.now));
+        refused.into_iter().for_each(|task| self.line_up(task, true));
+        self.queues.entry(id).and_modify(|queue| (queue.pause, queue.poll_at) = (SOON, None));
+    }
+
+    /// Acts on a poll. Returns the time until the next one, if that is shorter than usual.
+    fn pass_on(&mut self, id: QueueId) -> Option<Duration> {
+        let Queue { rules, limit, messages, has_others, .. } = *self.queues.get(&id)?;
+        if self.rules.broker != Broker::Credit {
+            let tasks = (messages == 0).then(|| std::iter::from_fn(|| self.take_due(id)).collect());
+            self.actions.extend(tasks.map(Action::Return));
+            return None;
+        }
+        let (is_wanted, is_slow) =
+            (has_others && messages == 0 && self.awaited() == 0, self.pace.ahead() == 0);
+        let movable = || self.waiting.line.iter().filter(|(_, task)| self.may_leave(task, Some(id)));
+        let is_late = is_slow || movable().any(|(since, _)| self.has_waited(*since));
+        if is_wanted && is_late && limit > 0 && rules.can_pause {
+            self.renew(id, 0);
+            self.queues.get_mut(&id)?.has_news = true;
+            return Some(SOON);
+        }
+
+        let has_surplus =
+            is_slow && movable().count() > limit.max(self.window().unwrap_or(self.facts.slots + 1));
+        let may_return = !rules.counts_deliveries && (is_wanted || has_surplus);
+        let returned = self.return_last(if may_return { usize::MAX } else { 0 }, Some(id));
+        let is_refused = self.link.refused.is_some_and(|at| self.facts.now < at + REFUSED);
+        if is_wanted && !self.link.is_copying && !is_refused && self.copy(id, limit == 0) {
+            return (!self.link.is_copying).then_some(SOON);
+        }
+        // Of several, the worker's own consumer may get some again although another one is idle.
+        (returned > 1).then_some(TICK)
+    }
+
+    /// A countdown goes as a copy, because a policy may have given its message a time to live that is over. So does a task
+    /// of a quorum queue. One goes at a time, so that a kill repeats at most one, and at most one finds no consumer.
+    fn copy(&mut self, id: QueueId, stands_back: bool) -> bool {
+        let place =
+            self.waiting.line.iter().position(|(_, task)| stands_back && self.may_leave(task, Some(id)));
+        let task = place.and_then(|place| self.waiting.line.remove(place));
+        let task = task.map(|task| self.let_go(task)).or_else(|| self.take_due(id));
+        let Some(task) = task else { return false };
+        self.link.is_copying = task.ticket().can_be_copied;
+        self.actions.push_back(if self.link.is_copying {
+            Action::Copy(id, task)
+        } else {
+            Action::Return(vec![task])
+        });
+        true
+    }
+
+    /// Leaves its waiting tasks to the queue's other consumers.
+    pub(super) fn unsubscribed(&mut self, id: QueueId) {
+        let is_plain = |queue: &Queue| queue.rules.can_pause && !queue.rules.counts_deliveries;
+        if self.is_paced() && self.queues.get(&id).is_some_and(is_plain) {
+            self.return_last(usize::MAX, Some(id));
+        }
+        self.queues.remove(&id);
+    }
+}

@@ -1,0 +1,213 @@
+//! Decides which task gets the next slot.
+//!
+//! A question to the judge counts as the task's start, so it is asked only when a slot is free. Later tasks wait behind it,
+//! which keeps their order and that slot.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::{Check, DueKey, Machine};
+use crate::dispatch::{Action, Fate, State, Task, Ticket};
+use crate::task::Rate;
+
+/// A worker asks one question in this time in the long run. Short tasks are redelivered by the thousand, and one that has
+/// started is among the first.
+const QUESTION: Duration = Duration::from_millis(500);
+/// The pause before the next question about a task that runs on another worker.
+const ASK_AGAIN: Duration = Duration::from_millis(1300);
+/// How long such a task goes on waiting while there is no answer.
+const UNANSWERED: Duration = Duration::from_secs(120);
+/// How long other tasks wait for one that runs alone: until it starts, and again while it runs. Its last attempt has no limit.
+const ALONE: Duration = Duration::from_secs(300);
+/// So long before its rate limit allows it, a task is taken from the store of limits.
+const EARLY: Duration = Duration::from_millis(10);
+
+#[derive(Clone, Copy, PartialEq)]
+enum Source {
+    Admitted,
+    Elsewhere,
+    Due(DueKey),
+    Line,
+}
+
+impl<T: Task> Machine<T> {
+    /// The number of tasks that have a slot, or are ahead of the slots.
+    pub(super) fn busy(&self) -> usize {
+        self.facts
+            .load
+            .min([&self.session, &self.orphans, &self.stored].map(|all| all.with_executor()).iter().sum())
+    }
+
+    /// The slots that ordinary tasks may have.
+    pub(super) fn slots(&self) -> usize {
+        let waits_to_be_alone =
+            self.waiting.checking.as_ref().is_some_and(|check| check.task.ticket().runs_alone);
+        if waits_to_be_alone || self.alone_until.is_some() { 0 } else { self.facts.slots }
+    }
+
+    pub(super) fn free(&self) -> usize {
+        self.slots().saturating_sub(self.busy())
+    }
+
+    /// How many tasks of the store of limits would start at once.
+    pub(crate) fn free_for_store(&self) -> usize {
+        let before = if self.owes_queues() { self.waiting.line.len() + self.waiting.due.len() } else { 0 };
+        let promised = self.waiting.admitted.len() + self.throttled.due_by(self.facts.now + EARLY);
+        self.free().saturating_sub(before + promised + usize::from(self.waiting.checking.is_some()))
+    }
+
+    /// Whether no task of the queues has started since the store's turn.
+    pub(crate) fn owes_queues(&self) -> bool {
+        !self.link.is_stores_turn
+    }
+
+    /// How many calls the rate limit of a task lets start now. If that is none, also when it will be one.
+    pub(crate) fn allowance(&self, name: &str, rate: Option<Rate>) -> (usize, Option<Instant>) {
+        let Some(rate) = rate.filter(|_| self.rules.obeys_rates) else { return (u16::MAX.into(), None) };
+        let (next, interval) = self.throttled.next_free(name, &rate, self.facts.now);
+        match (self.facts.now + EARLY).checked_duration_since(next) {
+            Some(time) => (1 + usize::from(time.div_duration_f64(interval) as u16), None),
+            None => (0, next.checked_sub(EARLY)),
+        }
+    }
+
+    /// The unsettled deliveries that the executor has.
+    pub(super) fn submitted(&self) -> usize {
+        self.session[State::Starting] + self.session[State::Running]
+    }
+
+    pub(super) fn start(&mut self) {
+        let (now, is_busy) = (self.facts.now, self.busy() > 0);
+        self.alone_until.take_if(|until| !is_busy || *until <= now);
+        let depth = self.depth();
+        let most = if self.facts.is_observed { depth.kept } else { depth.most };
+        let is_store_next = self.link.store_is_due && self.link.is_stores_turn;
+        while self.is_open()
+            && let Some((source, ticket)) = self.next(is_store_next)
+        {
+            let may_ask = || self.asked_until < now + QUESTION * (16 + 2 * self.facts.slots as u32);
+            let asks = ticket.is_suspect && (source == Source::Elsewhere || ticket.runs_alone || may_ask());
+            // A countdown in the executor would pass an urgent task that is still in its queue.
+            let may_go_ahead = self.submitted() < most && (source == Source::Line || self.pace.ahead() > 0);
+            let (is_full, needs_slot) =
+                (self.free() == 0, if asks { !ticket.runs_alone } else { !may_go_ahead });
+            if is_full && needs_slot {
+                return;
+            }
+            let Some((mut task, answered)) = self.take(source) else { return };
+            if asks {
+                self.shift(&mut task, State::Checking);
+                self.waiting.checking = Some(Check { task, since: now, is_asked: false, answered });
+            } else {
+                self.submit(task, is_full && self.submitted() >= depth.kept);
+            }
+        }
+    }
+
+    /// Advances the check of a task, and returns whether others may start.
+    fn is_open(&mut self) -> bool {
+        let (now, is_busy) = (self.facts.now, self.busy() > 0);
+        let is_late = |check: &mut Check<T>| !check.is_asked && now >= check.since + ALONE;
+        if let Some(check) = self.waiting.checking.take_if(is_late) {
+            self.end(check.task, Fate::Postpone(0));
+        }
+        let Some(check) = &mut self.waiting.checking else { return self.alone_until.is_none() };
+        if !(self.link.is_asking || is_busy && check.task.ticket().runs_alone) {
+            (check.is_asked, self.link.is_asking) = (true, true);
+            let is_first = check.answered.is_none();
+            self.asked_until = self.asked_until.max(now) + QUESTION * is_first.into();
+            self.actions.push_back(Action::Ask { question: check.task.question(), is_first });
+        }
+        false
+    }
+
+    /// The oldest of the most urgent countdowns of each queue. Ranks mean nothing between queues.
+    pub(super) fn first_due(&self) -> Option<(&DueKey, &(Instant, T))> {
+        let from = |queue| self.waiting.due.range((queue, 0, 0)..).next();
+        std::iter::successors(from(0), |((queue, ..), _)| from(queue + 1))
+            .min_by_key(|((.., serial), _)| *serial)
+    }
+
+    /// Countdowns and the line take turns where a priority may hide in the queue. Otherwise the longer wait decides.
+    fn next(&self, is_store_next: bool) -> Option<(Source, Ticket)> {
+        if let Some(task) = self.waiting.admitted.front() {
+            return Some((Source::Admitted, *task.ticket()));
+        }
+        let head = |source, (since, task): &(Instant, T)| (*since, (source, *task.ticket()));
+        let due =
+            self.first_due().filter(|_| self.facts.has_claim).map(|(key, due)| head(Source::Due(*key), due));
+        let next = match (self.waiting.line.front().map(|line| head(Source::Line, line)), due) {
+            (Some((since, line)), Some((due_since, due))) => {
+                let is_line = match due.1.rank {
+                    rank if line.1.queue == due.1.queue && line.1.rank != rank => line.1.rank < rank,
+                    _ if line.1.was_passed_on => true,
+                    0 => since < due_since,
+                    _ => self.link.is_lines_turn,
+                };
+                Some(if is_line { line } else { due })
+            }
+            (line, due) => line.or(due).map(|(_, next)| next),
+        };
+        let may_ask = |at: Instant| at <= self.facts.now && !(self.link.has_asked_again && next.is_some());
+        let elsewhere = self.waiting.elsewhere.front().filter(|(at, ..)| may_ask(*at));
+        let next = elsewhere.map(|(.., task)| (Source::Elsewhere, *task.ticket())).or(next);
+        next.filter(|_| !is_store_next || self.free() > 1)
+    }
+
+    fn take(&mut self, source: Source) -> Option<(T, Option<Instant>)> {
+        self.link.is_stores_turn |= source != Source::Admitted;
+        self.link.has_asked_again = source == Source::Elsewhere;
+        if matches!(source, Source::Due(_) | Source::Line) {
+            self.link.is_lines_turn = source != Source::Line;
+        }
+        match source {
+            Source::Admitted => self.waiting.admitted.pop_front().map(|task| (task, None)),
+            Source::Elsewhere => self.waiting.elsewhere.pop_front().map(|(_, at, task)| (task, Some(at))),
+            Source::Due(key) => self.waiting.due.remove(&key).map(|(_, task)| (task, None)),
+            Source::Line => self.waiting.line.pop_front().map(|(_, task)| (task, None)),
+        }
+    }
+
+    fn submit(&mut self, mut task: T, is_ahead: bool) {
+        let state = if task.ticket().acks_late { State::Running } else { State::Starting };
+        if is_ahead {
+            self.ahead.push_back(self.facts.now);
+        } else {
+            self.progress = self.facts.now;
+        }
+        self.shift(&mut task, state);
+        self.facts.load += 1;
+        self.actions.push_back(Action::Start { task, is_ahead });
+    }
+
+    pub(super) fn judged(&mut self, fate: Option<Fate>) {
+        self.link.is_asking = false;
+        let Some(Check { mut task, answered, .. }) = self.waiting.checking.take_if(|check| check.is_asked)
+        else {
+            return;
+        };
+        let now = self.facts.now;
+        let last_answer = fate.map(|_| now).or(answered).filter(|at| now < *at + UNANSWERED);
+        match (fate, last_answer) {
+            (Some(Fate::Wait) | None, Some(answered)) => {
+                self.shift(&mut task, State::Elsewhere);
+                let next = now + self.jitter(ASK_AGAIN);
+                self.waiting.elsewhere.push_back((next, answered, task));
+            }
+            (Some(Fate::Run) | None, _) => {
+                let Ticket { runs_alone, is_last_attempt, .. } = *task.ticket();
+                self.alone_until =
+                    runs_alone.then(|| now + ALONE * if is_last_attempt { 1 << 20 } else { 1 });
+                task.ticket_mut().is_suspect = false;
+                self.submit(task, false);
+            }
+            (Some(fate), _) => self.end(task, fate),
+        }
+    }
+
+    fn end(&mut self, mut task: T, fate: Fate) {
+        self.shift(&mut task, State::Settling);
+        self.actions.push_back(Action::End(task, fate));
+    }
+}

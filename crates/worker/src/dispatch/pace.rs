@@ -1,0 +1,138 @@
+//! Estimates how many tasks a worker can start soon.
+//!
+//! A worker holds as many as its slots finish within the *horizon*, by the mean duration of the last tasks. It holds no more
+//! than it has lately needed, so a worker with little to do takes nothing that it might have to return.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::interface::Facts;
+use super::state::Ticket;
+
+/// The horizon is so many round trips to the broker, within these bounds. A slot that waits for one loses 2.5 % at most.
+const ROUND_TRIPS: u32 = 40;
+const MIN_HORIZON: Duration = Duration::from_millis(50);
+const MAX_HORIZON: Duration = Duration::from_secs(1);
+/// The length of a period in horizons, and how many periods are remembered.
+const PERIOD: u32 = 4;
+const REMEMBERED: usize = 8;
+/// With fewer tasks in a period, it costs little to fetch each one by itself.
+const FEW: usize = 4;
+/// The most tasks for each slot.
+const MAX_AHEAD: usize = 64;
+/// The count changes by this factor, because each change costs RabbitMQ a new consumer.
+const STEP: usize = 4;
+/// For so long a large task or one with a rate limit keeps the count at the usual one.
+const EFFECT: Duration = Duration::from_secs(10);
+/// So many deliveries in a row that wait for their ETA or their limits are a backlog. A pause ends the row.
+const BACKLOG: usize = 64;
+const PAUSE: Duration = Duration::from_secs(1);
+
+#[derive(Default)]
+pub(super) struct Pace {
+    horizon: Duration,
+    ahead: usize,
+    period_end: Option<Instant>,
+    ended_before: u64,
+    /// How many tasks have ended in each of the last periods.
+    periods: [usize; REMEMBERED],
+    large_until: Option<Instant>,
+    rated_until: Option<Instant>,
+    /// The last deliveries that needed no slot, how many of them had limits, and when the last one came.
+    row: usize,
+    limited: usize,
+    row_at: Option<Instant>,
+}
+
+impl Pace {
+    pub(super) fn new(facts: &Facts) -> Self {
+        Pace { ended_before: facts.ended, ..Pace::default() }
+    }
+
+    /// The number of tasks that can start soon.
+    pub(super) fn ahead(&self) -> usize {
+        self.ahead
+    }
+
+    /// The number to hold for that.
+    pub(super) fn timed(&self, usual: usize) -> usize {
+        match self.ahead {
+            1.. if self.rated_until.is_some() => usual,
+            ahead if self.large_until.is_some() => ahead.min(usual),
+            ahead => ahead,
+        }
+    }
+
+    /// A task that has waited so long for a slot will not start soon.
+    pub(super) fn max_wait(&self) -> Duration {
+        self.horizon + Duration::from_millis(200)
+    }
+
+    /// Whether the worker may take many messages at once without keeping tasks from others.
+    pub(super) fn has_backlog(&self) -> bool {
+        self.row >= BACKLOG
+    }
+
+    pub(super) fn limited(&self) -> usize {
+        self.limited
+    }
+
+    /// Whether time alone changes its answers.
+    pub(super) fn is_active(&self) -> bool {
+        self.ahead > 0 || self.row_at.is_some()
+    }
+
+    pub(super) fn note(&mut self, ticket: &Ticket, is_scheduled: bool, is_limited: bool, now: Instant) {
+        if ticket.is_large {
+            self.large_until = Some(now + EFFECT);
+        }
+        (self.row, self.limited, self.row_at) = match is_scheduled || is_limited {
+            true => (self.row + 1, self.limited + usize::from(!is_scheduled), Some(now)),
+            false => (0, 0, None),
+        };
+    }
+
+    pub(super) fn note_repeat(&mut self, now: Instant) {
+        (self.row, self.row_at) = (BACKLOG, Some(now));
+    }
+
+    pub(super) fn note_rate(&mut self, now: Instant) {
+        self.rated_until = Some(now + EFFECT);
+    }
+
+    /// The tasks have turned out to be long.
+    pub(super) fn stall(&mut self, facts: &Facts) {
+        (self.ahead, self.periods, self.ended_before) = (0, [0; REMEMBERED], facts.ended);
+    }
+
+    pub(super) fn update(&mut self, facts: &Facts) {
+        let now = facts.now;
+        self.horizon = (facts.round_trip * ROUND_TRIPS).clamp(MIN_HORIZON, MAX_HORIZON);
+        self.large_until.take_if(|until| *until <= now);
+        self.rated_until.take_if(|until| *until <= now);
+        if self.row_at.take_if(|at| *at + PAUSE <= now).is_some() {
+            (self.row, self.limited) = (0, 0);
+        }
+        let period = self.horizon * PERIOD;
+        if self.period_end.is_some_and(|end| now > end + period * REMEMBERED as u32) {
+            self.stall(facts);
+        }
+        let ended = usize::try_from(facts.ended - self.ended_before).unwrap_or(usize::MAX / STEP);
+        if self.period_end <= Some(now) {
+            (self.period_end, self.ended_before) = (Some(now + period), facts.ended);
+            self.periods.rotate_right(1);
+            self.periods[0] = ended;
+        }
+        let needed = self.periods.into_iter().fold(ended, usize::max);
+        let soon = self.horizon.as_micros() * facts.slots as u128 / facts.mean.as_micros().max(1);
+        let wanted = if needed < FEW { 0 } else { needed.min(soon.try_into().unwrap_or(needed)) };
+        let mut step = facts.slots * MAX_AHEAD;
+        while step > wanted {
+            step /= STEP;
+        }
+        if step > self.ahead || wanted * 2 < self.ahead {
+            self.ahead = step;
+        }
+    }
+}

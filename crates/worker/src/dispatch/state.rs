@@ -1,0 +1,146 @@
+//! The states of a task, and how they are counted.
+
+use std::ops::Index;
+
+/// Identifies a queue within a connection.
+pub(crate) type QueueId = u32;
+
+/// Where a task is between its delivery and its end.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum State {
+    /// Its message is read, or is settled without a run.
+    #[default]
+    Settling,
+    /// It waits for its ETA.
+    Scheduled,
+    /// Its ETA has come, and it waits for a slot.
+    Due,
+    /// It is on its way to the store of limits.
+    Offered,
+    /// That store is unavailable or full.
+    Unstored,
+    /// It waits for its rate limit.
+    Throttled,
+    /// It waits for a slot.
+    Ready,
+    /// It waits for the judge's answer, or to run alone.
+    Checking,
+    /// Another worker runs it.
+    Elsewhere,
+    /// The executor has it, and acknowledges it at its start.
+    Starting,
+    /// The executor has it, and acknowledges it at its end.
+    Running,
+    /// It runs, and its message is settled.
+    Acknowledged,
+}
+
+impl State {
+    /// Whether it takes nothing from the prefetch count.
+    pub(super) fn is_exempt(self) -> bool {
+        matches!(self, State::Scheduled | State::Due | State::Unstored)
+    }
+
+    pub(super) fn is_with_executor(self) -> bool {
+        matches!(self, State::Starting | State::Running | State::Acknowledged)
+    }
+}
+
+/// What the machine knows of a task. It travels with the right to settle the message, so no end goes uncounted.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Ticket {
+    pub(super) state: State,
+    pub(super) queue: QueueId,
+    /// Counts up with each new consumer. It is 0 for the store of limits.
+    pub(super) consumer: u32,
+    pub(super) was_scheduled: bool,
+    /// Whether a limit has given it a turn, which it would lose in its queue.
+    pub(super) has_turn: bool,
+    pub acks_late: bool,
+    pub is_redelivered: bool,
+    /// Whether it has waited in a worker before.
+    pub was_passed_on: bool,
+    /// Whether it may have started before.
+    pub is_suspect: bool,
+    pub runs_alone: bool,
+    pub is_last_attempt: bool,
+    pub is_large: bool,
+    /// Whether a copy would have the same routing key, by which it is dead-lettered.
+    pub can_be_copied: bool,
+    /// Its priority in its queue, lowest first.
+    pub rank: u8,
+}
+
+/// A task has left the state of this ticket.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Report {
+    pub(super) ticket: Ticket,
+    /// Whether the executor still has it.
+    pub goes_on: bool,
+}
+
+impl Ticket {
+    /// Its message is settled.
+    pub(crate) fn settle(&mut self) -> Option<Report> {
+        let report = Report { ticket: *self, goes_on: self.state.is_with_executor() };
+        (std::mem::replace(&mut self.state, State::Acknowledged) != State::Acknowledged).then_some(report)
+    }
+
+    /// The worker no longer has it.
+    pub(crate) fn end(self) -> Report {
+        Report { ticket: self, goes_on: false }
+    }
+}
+
+/// The number of tasks in each state.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Tally([usize; State::Acknowledged as usize + 1]);
+
+impl Tally {
+    pub(super) fn add(&mut self, state: State, change: isize) {
+        self.0[state as usize] = self[state].saturating_add_signed(change);
+    }
+
+    pub(super) fn merge(&mut self, other: Tally) {
+        self.0.iter_mut().zip(other.0).for_each(|(own, other)| *own += other);
+    }
+
+    pub(super) fn total(&self) -> usize {
+        self.0.iter().sum()
+    }
+
+    pub(super) fn unsettled(&self) -> usize {
+        self.total() - self[State::Acknowledged]
+    }
+
+    pub(super) fn exempt(&self) -> usize {
+        self[State::Scheduled] + self[State::Due] + self[State::Unstored]
+    }
+
+    /// Those that the prefetch count limits.
+    pub(super) fn counted(&self) -> usize {
+        self.unsettled() - self.exempt()
+    }
+
+    /// Those of them that need no slot for now.
+    pub(super) fn held_back(&self) -> usize {
+        self[State::Throttled] + self[State::Elsewhere]
+    }
+
+    /// Those of them that neither have a slot nor wait for one.
+    pub(super) fn blocked(&self) -> usize {
+        self.held_back() + self[State::Settling] + self[State::Offered]
+    }
+
+    pub(super) fn with_executor(&self) -> usize {
+        self[State::Starting] + self[State::Running] + self[State::Acknowledged]
+    }
+}
+
+impl Index<State> for Tally {
+    type Output = usize;
+
+    fn index(&self, state: State) -> &usize {
+        &self.0[state as usize]
+    }
+}

@@ -1,0 +1,138 @@
+//! A worker: the real machine, with a model of its requests and its executor.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::rc::Rc;
+use std::sync::Arc;
+
+use chrono::{DateTime, Utc};
+
+use super::broker::{Frame, Message};
+use super::plan::Time;
+use crate::dispatch::{Machine, Report, State, Task, Ticket};
+use crate::task::Rate;
+
+/// What a worker's requests have to say.
+#[derive(Default)]
+pub struct Outbox {
+    pub reports: Vec<Report>,
+    /// Each with its connection.
+    pub frames: Vec<(usize, Frame)>,
+    /// The permit has ended, and perhaps its message goes back to the store.
+    pub released: Option<Option<Message>>,
+}
+
+pub struct Job {
+    pub message: Message,
+    /// Its connection and tag, unless it is from the store.
+    pub delivery: Option<(usize, u64)>,
+    pub ticket: Ticket,
+    pub outbox: Rc<RefCell<Outbox>>,
+    pub queue: Arc<str>,
+    pub is_settled: bool,
+    pub is_fresh: bool,
+}
+
+pub struct Worker {
+    pub machine: Machine<Job>,
+    pub outbox: Rc<RefCell<Outbox>>,
+    /// Identifies the process, and its connection.
+    pub life: usize,
+    pub link: Option<usize>,
+    pub parts: Parts,
+}
+
+#[derive(Default)]
+pub struct Parts {
+    pub consumers: BTreeMap<u32, u32>,
+    pub waiting: VecDeque<Job>,
+    /// With the time of the end.
+    pub running: Vec<(Time, Job)>,
+    /// Second deliveries of running tasks, and the tasks that have run.
+    pub twins: Vec<Job>,
+    pub history: BTreeSet<usize>,
+    pub offers: Vec<Job>,
+    pub is_asking_store: bool,
+    pub copy: Option<Job>,
+    pub wakes_at: Option<Time>,
+    /// Whether a task has had to run alone, which leaves slots idle.
+    pub has_loner: bool,
+    pub idle_since: Option<Time>,
+}
+
+pub fn wall(time: Time) -> DateTime<Utc> {
+    DateTime::from_timestamp_micros(time as i64).unwrap()
+}
+
+impl Job {
+    pub fn keep_fresh(&mut self, is_possible: bool) {
+        self.is_fresh = is_possible;
+    }
+
+    pub fn ack(&mut self) {
+        if !std::mem::replace(&mut self.is_settled, true) {
+            let mut outbox = self.outbox.borrow_mut();
+            outbox.frames.extend(self.delivery.map(|(link, tag)| (link, Frame::Ack(tag))));
+            if self.ticket.state.is_with_executor() {
+                outbox.reports.extend(self.ticket.settle());
+            }
+        }
+    }
+}
+
+impl Drop for Job {
+    fn drop(&mut self) {
+        let mut outbox = self.outbox.borrow_mut();
+        outbox.reports.push(self.ticket.end());
+        let fresh = self.is_fresh.then_some(self.message.is_announced);
+        match self.delivery {
+            Some((link, tag)) => {
+                outbox.frames.extend((!self.is_settled).then_some((link, Frame::Requeue(tag, fresh))))
+            }
+            None => outbox.released = Some((!self.is_settled).then_some(self.message)),
+        }
+    }
+}
+
+impl Task for Job {
+    type Parked = Job;
+    type Question = Message;
+
+    fn ticket(&self) -> &Ticket {
+        &self.ticket
+    }
+
+    fn ticket_mut(&mut self) -> &mut Ticket {
+        &mut self.ticket
+    }
+
+    fn show(&self, _: State) {}
+
+    fn name(&self) -> &str {
+        "task"
+    }
+
+    fn queue(&self) -> &Arc<str> {
+        &self.queue
+    }
+
+    fn rate(&self) -> Option<Rate> {
+        self.message.call.has_rate.then(|| "10/s".parse().unwrap())
+    }
+
+    fn has_limits(&self) -> bool {
+        self.message.call.has_limits
+    }
+
+    fn expires(&self) -> Option<DateTime<Utc>> {
+        self.message.call.expires.map(wall)
+    }
+
+    fn question(&self) -> Message {
+        self.message
+    }
+
+    fn park(self) -> Job {
+        self
+    }
+}
