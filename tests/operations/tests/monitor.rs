@@ -168,6 +168,11 @@ fn failed_tasks_are_listed_retried_and_deleted_within_their_limits() {
 }
 
 #[test]
+fn a_page_says_why_its_task_waits() {
+    check(on_rabbitmq(), "a_page_says_why_its_task_waits", "");
+}
+
+#[test]
 fn every_final_failure_is_kept() {
     check(on_rabbitmq(), "every_final_failure_is_kept", KEEP);
     check(on_redis(), "rust_tasks_are_kept", "");

@@ -61,6 +61,17 @@ impl Process {
     }
 }
 
+/// A sentence about the worker that holds a task which has not started, and why it waits there.
+pub async fn why_it_waits(control: Control, id: &str) -> Option<String> {
+    let replies =
+        control.broadcast("query_task", Map::from_iter([("ids", Value::List(vec![id.into()]))])).await;
+    replies.ok()?.iter().find_map(|reply| {
+        let request = reply.value.as_map()?.get(id)?.as_list()?.get(1)?.as_map()?;
+        let reason = request.get("celeriac")?.as_map()?.get("waits_for")?.as_str()?;
+        Some(cut(&format!("It waits in {} for {reason}.", reply.node), 1000))
+    })
+}
+
 /// What a task has said about itself, by `update_state` or an event.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct Progress {

@@ -23,6 +23,7 @@ pub struct Site {
     pub notices: Recent<Notice>,
     /// By the ids of tasks, and by the names of queues.
     pub processes: Looks<Process>,
+    pub reasons: Looks<Option<String>>,
     pub progress: Looks<Option<Progress>>,
     pub next_tasks: Looks<Browsed>,
     /// By a key, or by none for the longest.
@@ -37,6 +38,7 @@ impl Site {
             questions: Recent(Mutex::default()),
             notices: Recent(Mutex::default()),
             processes: Looks::default(),
+            reasons: Looks::default(),
             progress: Looks::default(),
             next_tasks: Looks::default(),
             limits: Looks::default(),

@@ -12,7 +12,7 @@ use super::frame::{Frame, Page, message, render};
 use super::show::{When, filter, megabytes, number, seconds, tasks_path};
 use super::tasks::Row;
 use crate::actions::retry::{is_candidate, queue_by_result};
-use crate::answers::running::{Process, Progress};
+use crate::answers::running::{Process, Progress, why_it_waits};
 use crate::history::{Attempt, State as TaskState, Task, tasks};
 use crate::web::site::Site;
 
@@ -31,6 +31,8 @@ struct TaskPage {
     task: Task,
     /// For a failed task: what a retry sends, or why there can be none.
     retry: Option<Result<String, String>>,
+    /// For a task that waits in a worker.
+    reason: Option<String>,
     /// For a running task.
     process: Option<Process>,
     progress: Option<Progress>,
@@ -60,11 +62,15 @@ struct Node {
 }
 
 pub async fn show(State(site): State<Arc<Site>>, Path(id): Path<String>, frame: Frame) -> Page {
-    let read =
-        move |db: &Connection| tasks::by_id(db, &id)?.map(|task| Ok((tree(db, &task)?, task))).transpose();
+    let wanted = id.clone();
+    let read = move |db: &Connection| {
+        tasks::by_id(db, &wanted)?.map(|task| Ok((tree(db, &task)?, task))).transpose()
+    };
     let Some((tree, task)) = site.monitor.history.read(read).await? else {
-        let text =
-            "No event of this task has arrived, or it is too old. It appears here when a worker receives it.";
+        if let Some(reason) = reason(&site, &id).await {
+            return message(frame, StatusCode::OK, "This task has not started", &reason);
+        }
+        let text = "No event of this task has arrived, or it is too old. It appears here when a worker starts it, at the latest.";
         return message(frame, StatusCode::NOT_FOUND, "No such task", text);
     };
     let retry = match is_candidate(&task) {
@@ -76,6 +82,9 @@ pub async fn show(State(site): State<Arc<Site>>, Path(id): Path<String>, frame: 
         }),
     };
     let (process, stored) = tokio::join!(process(&site, &task), stored_progress(&site, &task));
+    let may_wait =
+        !task.state().is_final() && task.state() != TaskState::Started && Row::from(&task).due.is_none();
+    let reason = if may_wait { reason(&site, &id).await } else { None };
     let progress = stored.or_else(|| Progress::of_event(&task));
     let (row, (attempts, span)) = (Row::from(&task), timeline(&task));
     render(&TaskPage {
@@ -83,6 +92,7 @@ pub async fn show(State(site): State<Arc<Site>>, Path(id): Path<String>, frame: 
         row,
         task,
         retry,
+        reason,
         process,
         progress,
         attempts,
@@ -117,6 +127,12 @@ async fn process(site: &Site, task: &Task) -> Option<Process> {
             found.as_ref().and_then(|found| found.note.as_deref()) == Some(Process::OF_CELERY);
     }
     Some(found.unwrap_or_else(|| Process::unknown("Asking its worker…")))
+}
+
+/// All workers are asked, because one that may still pass a task on has sent no event.
+async fn reason(site: &Site, id: &str) -> Option<String> {
+    let (control, asked) = (site.monitor.asking(&[]), id.to_owned());
+    site.reasons.get(id, async move { why_it_waits(control, &asked).await }).await?
 }
 
 async fn stored_progress(site: &Site, task: &Task) -> Option<Progress> {

@@ -57,6 +57,21 @@ def failed_command():
     assert kept() == []
 
 
+def a_page_says_why_its_task_waits():
+    monitor = Monitor()
+    worker("one@h", "-c", "1")
+    app.control.rate_limit(add.name, "1/h", reply=True, limit=1, timeout=30)
+    monitor.wait_for_state(send(add, 1, 1), "SUCCESS")
+    throttled = send(add, 2, 2)
+    monitor.wait_for_state(send(hold, "first"), "STARTED")
+    reasons = {throttled: "its rate limit", send(hold, "second"): "a free slot"}
+    for task_id, reason in reasons.items():
+        path, text = f"task/{task_id}", f"It waits in one@h for {reason}."
+        until(lambda path=path, text=text: text in monitor.page(path))
+    reserved = app.control.inspect(limit=1, timeout=30).reserved()["one@h"]
+    assert {task["id"]: task["celeriac"]["waits_for"] for task in reserved} == reasons
+
+
 def every_final_failure_is_kept():
     worker("one@h")
     worker("own@h", "-Q", "own", OWN_REQUEST="1")
