@@ -17,8 +17,9 @@ if TYPE_CHECKING:
 Step = Callable[["Site"], None]
 #: The options of `apply_async`, or a function that computes them when the task is sent.
 Options = Union[Mapping[str, Any], Callable[[], Mapping[str, Any]]]
-#: With this setting, celeriac too holds tasks that wait for a process.
+#: With this setting, celeriac holds as many tasks as Celery does.
 HOLDING = {"worker_prefetch_multiplier": 4}
+ON_ITS_TURN = "celeriac reports a task as received when it has a process for it."
 
 
 @dataclass(frozen=True)

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from parity.bodies import returns, takes, waits
-from parity.situation import HOLDING, Situation, Step, Worker
+from parity.situation import HOLDING, ON_ITS_TURN, Situation, Step, Worker
 from parity.steps import (
     cuts,
     deletes,
@@ -30,7 +30,7 @@ SOON = (cuts, passes(2))
 
 
 def worker(name: str, *steps: Step, concurrency: int = 4, **settings: Any) -> Worker:
-    return Worker(name, settings={**HOLDING, **settings}, concurrency=concurrency, steps=steps)
+    return Worker(name, settings=settings, concurrency=concurrency, steps=steps)
 
 
 def around(how: str, setting: str, worker: Worker, countdown: int = 8, late: str = RUNS) -> Iterator[Situation]:
@@ -106,15 +106,23 @@ SITUATIONS = [
         end="quiet",
         intended=UNTOLD,
     ),
-    Situation("the connection is lost: another one waits for the process", B, BUSY, returns, reach="delivered"),
+    Situation(
+        "the connection is lost: another one waits for the process",
+        B,
+        BUSY,
+        returns,
+        reach="delivered",
+        intended=ON_ITS_TURN,
+    ),
+    *reduced("", worker("reduced by time", *SOON, concurrency=2), "celeriac holds one task while no process is free."),
     *reduced(
-        "",
-        worker("reduced", *SOON, concurrency=2),
+        ", worker_prefetch_multiplier=4",
+        worker("reduced", *SOON, concurrency=2, **HOLDING),
         "celeriac keeps its prefetch count, which includes running tasks with acks_late.",
     ),
     *reduced(
-        ", worker_enable_prefetch_count_reduction=False",
-        worker("not reduced", *SOON, concurrency=2, worker_enable_prefetch_count_reduction=False),
+        ", worker_prefetch_multiplier=4, worker_enable_prefetch_count_reduction=False",
+        worker("not reduced", *SOON, concurrency=2, worker_enable_prefetch_count_reduction=False, **HOLDING),
     ),
     *around(
         "nothing gets through for 15 s, longer than heartbeats may be missed",

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from parity.bodies import returns, waits
-from parity.situation import HOLDING, Situation, Worker
+from parity.situation import Situation, Worker
 from parity.steps import ends, lets_tasks_end, revokes, sends, starts
 
 LATE = {"acks_late": True}
@@ -28,7 +28,6 @@ PLAIN = Worker(
 )
 BUSY = Worker(
     "busy revokes",
-    settings=HOLDING,
     concurrency=1,
     steps=[revokes("revoked_while_it_waits_for_a_process"), lets_tasks_end],
 )

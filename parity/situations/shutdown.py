@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from parity.bodies import returns, waits
-from parity.situation import HOLDING, Situation, Step, Worker
+from parity.situation import HOLDING, ON_ITS_TURN, Situation, Step, Worker
 from parity.steps import ends, is_killed, is_told_to_shut_down, lets_tasks_end, logs, sends, starts
 
 LATE = {"acks_late": True}
@@ -18,12 +18,12 @@ ON_IDLE = {**SOFT, "worker_enable_soft_shutdown_on_idle": True}
 
 def worker(name: str, *steps: Step, **fields: Any) -> Worker:
     """Two processes with a task each, and others behind them."""
-    fields["settings"] = {**HOLDING, **fields.get("settings", {})}
     return Worker(name, concurrency=2, steps=[*steps, starts], **fields)
 
 
 def around(how: str, setting: str, worker: Worker, intended: str = "", is_cold: bool = False) -> Iterator[Situation]:
     """What a worker has when it is told to end: `how` says how."""
+    reasons = {"running": intended, "delivered": "" if worker.settings == HOLDING else ON_ITS_TURN}
     yield from (
         Situation(
             f"{how}: {title}",
@@ -34,14 +34,14 @@ def around(how: str, setting: str, worker: Worker, intended: str = "", is_cold: 
             [call],
             reach=reach,
             end="settled" if reach == "running" else "ended",
-            intended=COLD if is_cold and title == "a task runs" else intended if reach == "running" else "",
+            intended=COLD if is_cold and title == "a task runs" else reasons.get(reach, ""),
             shows=["exit code"] if title == "a task runs" else [],
         )
         for title, body, options, call, reach in (
             ("a task runs", waits, {}, {}, "running"),
             ("a task with acks_late runs", waits, LATE, {}, "running"),
-            ("a task waits for a process", returns, {}, {}, "delivered"),
             ("a task waits for its ETA", returns, {}, {"countdown": 12}, "received"),
+            ("a task waits for a process", returns, {}, {}, "delivered"),
         )
     )
 
@@ -50,6 +50,11 @@ WARM = logs("Warm shutdown")
 
 SITUATIONS = [
     *around("warm shutdown (SIGTERM)", "SIGTERM", worker("warm", sends("SIGTERM"), WARM, lets_tasks_end, ends)),
+    *around(
+        "warm shutdown, worker_prefetch_multiplier=4",
+        "SIGTERM",
+        worker("warm and holding", sends("SIGTERM"), WARM, lets_tasks_end, ends, settings=HOLDING),
+    ),
     *around("Ctrl+C once (SIGINT)", "SIGINT", worker("interrupted", sends("SIGINT"), WARM, lets_tasks_end, ends)),
     *around(
         "control shutdown",

@@ -60,14 +60,12 @@ fn an_idle_worker_sends_no_more_requests_than_celery_s_and_at_most_twice_its_com
     eventually(DEADLINE, "Celery's worker is idle", || {
         (server.record(|| thread::sleep(Duration::from_secs(4))).commands(0) <= 7).then_some(())
     });
-    eventually(DEADLINE, "the traffic of the start is over", || {
-        let traffic = server.record(|| thread::sleep(Duration::from_secs(15)));
-        let [celery, ours @ ..] =
-            [0, 1, 2].map(|database| (traffic.requests(database), traffic.commands(database)));
-        println!("requests and commands: Celery {celery:?}, celeriac {ours:?}");
-        let is_cheap = |(requests, commands)| (1..=celery.0).contains(&requests) && commands <= 2 * celery.1;
-        ours.into_iter().all(is_cheap).then_some(())
-    });
+    // One sample is long enough for the periodic work of all three.
+    let traffic = server.record(|| thread::sleep(Duration::from_secs(60)));
+    let [celery, ours @ ..] =
+        [0, 1, 2].map(|database| (traffic.requests(database), traffic.commands(database)));
+    let is_cheap = |(requests, commands)| (1..=celery.0).contains(&requests) && commands <= 2 * celery.1;
+    assert!(ours.into_iter().all(is_cheap), "requests and commands: Celery {celery:?}, celeriac {ours:?}");
 }
 
 mod ci {

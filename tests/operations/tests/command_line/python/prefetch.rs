@@ -1,6 +1,5 @@
 //! The prefetch count of a worker.
 
-use std::process::Command;
 use std::time::Duration;
 
 use celeriac_testkit::{Process, Python, Signal, Vhost, rabbitmq};
@@ -40,10 +39,7 @@ fn client(project: &Project, vhost: &Vhost, worker: &Process, script: &str) {
 
 fn start(project: &Project, vhost: &Vhost, more: &[&str]) -> Process {
     let args = [&["-A", "proj", "worker", "-l", "warning", "-c", "1"], more].concat();
-    let worker = Process::start(project.command(Program::Celeriac, &args).env("BROKER", vhost.url()));
-    // A task that waits for a processor is not short. Only root may raise the priority.
-    let _ = Command::new("renice").args(["-20", "-g", &worker.id().to_string()]).output();
-    worker
+    Process::start(project.command(Program::Celeriac, &args).env("BROKER", vhost.url()))
 }
 
 #[test]
