@@ -10,8 +10,8 @@ from parity.bodies import returns, takes, waits
 from parity.situation import HOLDING, Message, Situation, Worker
 from parity.steps import lets_tasks_end, passes
 
-#: A message that has expired already is dropped unless a consumer has room at that instant. These come in a burst, where
-#: only a fixed count has room for each.
+#: A message that has expired already is dropped unless a consumer has room at that instant. These come in a burst,
+#: where only a fixed count has room for each.
 PLAIN = Worker("expiries", settings=HOLDING)
 #: One process, which is busy until the tasks behind it have expired.
 BUSY = Worker("busy", settings=HOLDING, concurrency=1, steps=[passes(2), lets_tasks_end])
