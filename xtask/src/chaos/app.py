@@ -32,11 +32,12 @@ if "LD_PRELOAD" in os.environ:
     for module in filter(None, (time, functional, sys.modules.get("celeriac.wire"))):
         vars(module)["sleep"] = lambda seconds: select.select([], [], [], seconds)
 
-if os.environ.get("BACKEND", "").startswith("db+"):
+if os.environ.get("BACKEND", "").startswith("db+") or BROKER.startswith("sqla"):
     from sqlalchemy import Engine, event
 
-    # Tasks that wait for a busy disk and for the lock of the file would look like idle slots.
-    PRAGMAS = "PRAGMA synchronous = OFF; PRAGMA journal_mode = WAL"
+    # Tasks that wait for a busy disk and for the lock of the file would look like idle slots. After 5 s they would
+    # fail to send their successors.
+    PRAGMAS = "PRAGMA busy_timeout = 300000; PRAGMA synchronous = OFF; PRAGMA journal_mode = WAL"
     event.listen(Engine, "connect", lambda connection, _: connection.executescript(PRAGMAS))
 
 

@@ -112,11 +112,20 @@ pub fn fail_over(master: &Redis, lost_seconds: f64) -> Redis {
         let signs = ["master_link_status:up", "aof_rewrite_in_progress:0", "aof_rewrite_scheduled:0"];
         signs.iter().all(|sign| info.contains(sign)).then_some(())
     });
+    // The link is up before the master sends the changes since its snapshot, by up to a second.
+    master.cli(&["SET", "replicated", "yes"]);
+    eventually(Duration::from_secs(60), "the replica gets changes", || {
+        replica.cli(&["GET", "replicated"]).contains("yes").then_some(())
+    });
     if lost_seconds > 0.0 {
         replica.cli(&["REPLICAOF", "NO", "ONE"]);
         sleep(lost_seconds);
     }
     master.kill();
+    eventually(Duration::from_secs(60), "the replica has read all that was sent", || {
+        (!replica.cli(&["INFO"]).contains("master_link_status:up")).then_some(())
+    });
     replica.cli(&["REPLICAOF", "NO", "ONE"]);
+    replica.cli(&["DEL", "replicated"]);
     replica
 }
