@@ -18,6 +18,10 @@ use super::plan::{Deployment, Fault, Kind, Program, TIME_LIMIT, Target};
 pub const LOST_AFTER: f64 = 60.0;
 /// The seconds after a task's return in which its worker stores, sends and acknowledges.
 const AFTERMATH: f64 = 1.0;
+/// The same where a task has to get the lock of a file to send the next one.
+const LOCKED_AFTERMATH: f64 = 10.0;
+/// The seconds after which recovery covers a task, with a margin.
+const COVERED: f64 = 1.5;
 /// The seconds after a fault in which a worker connects again.
 const RECONNECT: f64 = 5.0;
 
@@ -103,7 +107,11 @@ impl Judge<'_> {
     /// Whether its process was killed before the worker was done with it.
     fn is_cut_short(&self, run: &Run) -> bool {
         let death = self.history.death(run);
-        death < NEVER && self.calm(run.life, Span(run.end, death)) < AFTERMATH
+        let has_moved_on =
+            || self.history.runs.values().flatten().any(|next| next.pid == run.pid && next.start > run.end);
+        let may_await_lock = death < NEVER && self.deployment.broker == "sqlite" && !has_moved_on();
+        let aftermath = if may_await_lock { LOCKED_AFTERMATH } else { AFTERMATH };
+        death < NEVER && self.calm(run.life, Span(run.end, death)) < aftermath
     }
 
     /// For how long a run had its slot.

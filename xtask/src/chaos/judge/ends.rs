@@ -1,13 +1,11 @@
 //! Every task runs and has its right outcome, and a worker ends when it is told to.
 
-use super::{AFTERMATH, Judge, LOST_AFTER, Rule, Violation};
+use super::{AFTERMATH, COVERED, Judge, LOST_AFTER, Rule, Violation};
 use crate::chaos::history::{NEVER, Run, Span};
 use crate::chaos::plan::{Kept, Kind, Target};
 
 /// The seconds after SIGTERM and its last task in which a worker has to exit.
 const EXIT: f64 = 20.0;
-/// The seconds after which recovery covers a task, with a margin.
-const COVERED: f64 = 1.5;
 const WORKER_LOST: &str = "WorkerLostError";
 
 impl Judge<'_> {
@@ -93,6 +91,20 @@ impl Judge<'_> {
         )
     }
 
+    /// Celery's code fails a chord if its last part has been counted, and a server then fails before the body is sent.
+    fn is_chord_cut_off(&self, body: usize) -> bool {
+        let meets_outage = |run: &Run, at: f64| {
+            let joining = Span(run.end, run.end + AFTERMATH);
+            self.outages_of(run.life)
+                .any(|(_, outage)| outage.overlaps(joining) && outage.overlaps(Span(at, at)))
+        };
+        let last =
+            self.senders(body, 0).into_iter().map(|(_, run)| run).max_by(|a, b| a.end.total_cmp(&b.end));
+        last.filter(|_| !self.deployment.demands.is_strict).is_some_and(|run| {
+            self.errors(body).any(|(error, at)| error == "ChordError" && meets_outage(run, *at))
+        })
+    }
+
     fn is_over(&self, call: usize) -> bool {
         let has_hung = self.deployment.calls[call].hangs && !self.history.runs_of(call).is_empty();
         has_hung || self.success(call).is_some() || self.is_interrupted(call) || self.has_failed_to_send(call)
@@ -108,7 +120,8 @@ impl Judge<'_> {
                 && !self.is_interrupted(before)
                 && !self.history.errbacks.contains_key(&before)
         };
-        let is_chord_lost = call.after.len() > 1 && self.has_lost_results();
+        let is_chord_lost =
+            call.after.len() > 1 && (self.has_lost_results() || self.is_chord_cut_off(number));
         let is_spared = !is_deleted || self.history.left.contains(&number);
         is_spared && !is_chord_lost && call.after.clone().all(goes_on)
     }

@@ -2,19 +2,28 @@
 
 use std::collections::BTreeMap;
 
-use super::{AFTERMATH, Judge, LOST_AFTER, Rule, Violation};
+use super::{AFTERMATH, COVERED, Judge, LOST_AFTER, RECONNECT, Rule, Violation};
 use crate::chaos::history::{Run, Span};
-use crate::chaos::plan::{Kind, Target};
+use crate::chaos::plan::{Deployment, Kind, Target};
 
 /// The seconds before its fault whose acknowledgements a broker may forget.
 const FORGOTTEN: f64 = 10.0;
+/// The seconds in which an acknowledgement reaches the broker of a busy machine.
+const IN_FLIGHT: f64 = 0.25;
 /// The seconds of a permit's lease.
 const PERMIT: f64 = 10.0;
 
 impl Judge<'_> {
     /// These are certain before a history is complete.
     pub fn repeats(&self) -> Vec<Violation> {
-        let mut found = Vec::new();
+        let (mut found, mut caught) = (Vec::new(), BTreeMap::new());
+        // A break can catch one start in each slot.
+        let mut is_unavoidable = |call: usize, run: &Run| {
+            self.break_at_start(call, run).is_some_and(|fault| {
+                let count = caught.entry((run.life, fault)).and_modify(|count| *count += 1).or_insert(1);
+                *count <= self.deployment.workers[self.history.lives[run.life].worker].concurrency
+            })
+        };
         for (&call, runs) in &self.history.runs {
             for (at, second) in runs.iter().enumerate() {
                 let Some(first) = runs[..at].iter().rfind(|run| run.attempt == second.attempt) else {
@@ -23,13 +32,40 @@ impl Judge<'_> {
                 let are_tested = self.is_tested(first.life) && self.is_tested(second.life);
                 if are_tested && !self.may_be_sent_twice(call, second.attempt) {
                     let is_listed = [first, second].iter().any(|run| self.was_silent(run, LOST_AFTER));
-                    found.extend(
-                        self.repeat(call, first, second).map(|rule| Violation { is_listed, ..rule.of(call) }),
-                    );
+                    let rule = self.repeat(call, first, second).filter(|rule| {
+                        *rule == Rule::Repeated
+                            || !(is_unavoidable(call, first)
+                                || self.is_held_up(second) && is_unavoidable(call, second))
+                    });
+                    found.extend(rule.map(|rule| Violation { is_listed, ..rule.of(call) }));
                 }
             }
         }
         found
+    }
+
+    /// Which fault of its worker has broken the connection before others could know of a start. No worker waits for an
+    /// answer to an acknowledgement, and Celery's never tell others of a late task.
+    fn break_at_start(&self, call: usize, run: &Run) -> Option<usize> {
+        let Deployment { calls, broker, demands, .. } = self.deployment;
+        if demands.is_strict || calls[call].is_late && !broker.starts_with("rabbitmq") {
+            return None;
+        }
+        let unknown =
+            Span(run.start - IN_FLIGHT, run.start + if calls[call].is_late { COVERED } else { IN_FLIGHT });
+        self.outages_of(run.life).position(|(fault, outage)| match (fault.kind, fault.target) {
+            (Kind::Drop, _) => outage.overlaps(unknown),
+            (Kind::Cut, _) | (_, Target::Broker | Target::Node(_)) => {
+                Span(outage.0, outage.1 - RECONNECT).overlaps(unknown)
+            }
+            _ => false,
+        })
+    }
+
+    /// Whether a run may have begun during a silent drop, and waited for the result store until its end.
+    fn is_held_up(&self, run: &Run) -> bool {
+        self.outages_of(run.life)
+            .any(|(fault, outage)| fault.kind == Kind::Drop && outage.overlaps(Span(run.start, run.start)))
     }
 
     /// An early task whose acknowledgement is rolled back starts again, with Celery's workers an hour later.

@@ -69,6 +69,33 @@ fn only_a_silence_beyond_lost_after_excuses_an_early_repeat_or_an_overlap() {
 }
 
 #[test]
+fn a_break_may_repeat_the_one_task_that_each_slot_is_starting() {
+    let cut = |is_late, notes: &[&str], at| {
+        Case::new(is_late, notes).fault(Kind::Cut, at, 0.0).with(|plan, _| plan.broker = "rabbitmq")
+    };
+    assert_eq!(cut(false, &TWICE, 1.1).broken(), []);
+    assert_eq!(cut(false, &TWICE, 1.5).broken(), [Rule::EarlyTwice]);
+    assert_eq!(cut(true, &BESIDE, 2.0).broken(), []);
+    assert_eq!(cut(true, &BESIDE, 3.0).broken(), [Rule::BesideItself]);
+    let other = ["start 1 0 0 10 0.98", "end 1 0 0 10 0.99", "start 1 0 1 11 3", "end 1 0 1 11 4"];
+    let both =
+        cut(false, &[other, TWICE].concat(), 1.1).with(|plan, _| plan.calls.push(plan.calls[0].clone()));
+    assert_eq!(both.broken(), [Rule::EarlyTwice]);
+}
+
+#[test]
+fn a_chord_may_fail_only_if_its_last_part_ends_in_an_outage() {
+    let chord = |at| {
+        let notes = [ONCE[0], ONCE[1], "start 1 0 1 11 1", "end 1 0 1 11 2", "errback 2 ChordError 12"];
+        Case::new(false, &notes).fault(Kind::Cut, at, 0.0).with(|plan, _| {
+            plan.calls.extend([plan.calls[0].clone(), Call { after: 0..2, ..plan.calls[0].clone() }]);
+        })
+    };
+    assert_eq!(chord(9.1).broken(), []);
+    assert_eq!(chord(11.0).broken(), [Rule::Lost]);
+}
+
+#[test]
 fn a_late_task_runs_again_only_after_a_fault() {
     assert_eq!(Case::new(true, &TWICE).broken(), [Rule::Repeated]);
     let cut = Case::new(true, &TWICE).fault(Kind::Cut, 2.0, 0.0);
