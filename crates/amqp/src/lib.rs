@@ -9,7 +9,7 @@
 //! | `ledger` | a table that one connection holds at a time, as a log in a queue |
 //! | `link` | the deadline of each request |
 //! | `convert` | AMQP's tables and properties |
-//! | `close_reason` | why the broker has closed a connection or a channel |
+//! | `close_reason`, `channel_watch` | why the broker has closed a connection or a channel |
 //! | `io` | the thread that serves all connections of the process |
 //!
 //! The thread answers heartbeats while tasks block other threads, and a delivery stays on it until it is
@@ -21,6 +21,7 @@
 //! - one for each session and each ledger;
 //! - one for declarations and other single operations, kept for a few seconds.
 
+mod channel_watch;
 mod close_reason;
 mod connection;
 mod convert;

@@ -9,7 +9,6 @@
 //!  broker ─▶ client library ─▶ deliveries (one task for each consumer) ─▶ inbox
 //! ```
 
-mod callbacks;
 mod claim;
 mod consumed_queues;
 mod consumers;
@@ -24,10 +23,7 @@ use celeriac_broker::{Claim, Error, Event, Inbox, Prefetch, Session, Settlement,
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-use self::callbacks::Callbacks;
-use self::consumed_queues::ConsumedQueues;
 use self::consuming_channel::{ConsumingChannel, as_loss};
-use self::deliveries::LastTag;
 use crate::declared_queues::DeclaredQueues;
 use crate::io;
 use crate::link::Link;
@@ -44,15 +40,7 @@ impl AmqpSession {
     ) -> Result<(Self, Inbox), Error> {
         let limit = limit(prefetch)?;
         let (events, inbox) = mpsc::unbounded_channel();
-        let (queues, last_tag) = (ConsumedQueues::default(), LastTag::default());
-        let callbacks = Callbacks {
-            reason: link.reason.clone(),
-            events: events.clone(),
-            queues: queues.clone(),
-            last_tag: last_tag.clone(),
-        };
-        let opening = link.clone();
-        let channel = io::run(async move { opening.open_channel(callbacks).await }).await?;
+        let channel = ConsumingChannel::open(link.clone(), events.clone(), declared, limit).await?;
         let (watched, connection) = (events.downgrade(), link.clone());
         io::spawn(async move {
             let error = connection.ended().await;
@@ -63,7 +51,6 @@ impl AmqpSession {
         let claim = Arc::<Claim>::default();
         claim.extend(Instant::now() + claim::term(&link));
         io::spawn(claim::keep(Arc::downgrade(&claim), link.clone()));
-        let channel = ConsumingChannel::new(channel, link, events, queues, declared, limit, last_tag);
         Ok((AmqpSession(Arc::new(channel), claim), inbox))
     }
 }

@@ -1,13 +1,12 @@
-use amqprs::callbacks::{ChannelCallback, ConnectionCallback};
-use amqprs::channel::Channel;
+use amqprs::Close;
+use amqprs::callbacks::ConnectionCallback;
 use amqprs::connection::Connection as Client;
-use amqprs::{Ack, BasicProperties, Cancel, Close, CloseChannel, Nack, Return};
 use async_trait::async_trait;
 use celeriac_broker::Error;
 
-use crate::close_reason::{CloseReason, closed_channel};
+use crate::close_reason::CloseReason;
 
-/// Stores the broker's reason for closing a connection or a channel.
+/// Stores the broker's reason for closing a connection.
 pub(super) struct Callbacks(pub CloseReason);
 
 #[async_trait]
@@ -26,26 +25,4 @@ impl ConnectionCallback for Callbacks {
     }
 
     async fn secret_updated(&mut self, _: &Client) {}
-}
-
-#[async_trait]
-impl ChannelCallback for Callbacks {
-    async fn close(&mut self, _: &Channel, close: CloseChannel) -> Result<(), amqprs::error::Error> {
-        self.0.set(closed_channel(close));
-        Ok(())
-    }
-
-    async fn cancel(&mut self, _: &Channel, _: Cancel) -> Result<(), amqprs::error::Error> {
-        Ok(())
-    }
-
-    async fn flow(&mut self, _: &Channel, active: bool) -> Result<bool, amqprs::error::Error> {
-        Ok(active)
-    }
-
-    async fn publish_ack(&mut self, _: &Channel, _: Ack) {}
-
-    async fn publish_nack(&mut self, _: &Channel, _: Nack) {}
-
-    async fn publish_return(&mut self, _: &Channel, _: Return, _: BasicProperties, _: Vec<u8>) {}
 }

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use celeriac_broker::Error;
 
-use super::callbacks::Callbacks;
 use super::operation_channel::OperationChannel;
+use crate::channel_watch::ChannelWatch;
 use crate::io::{self, OnIo};
 use crate::link::Link;
 use crate::lock::lock;
@@ -35,7 +35,7 @@ impl ChannelPool {
             return Ok(channel);
         }
         let link = self.link.of_channel();
-        let channel = link.open_channel(Callbacks(link.reason.clone())).await?;
+        let channel = link.open_channel(ChannelWatch { reason: link.reason.clone(), report: drop }).await?;
         Ok(OperationChannel { channel: OnIo::new(channel), link, no_wait: false })
     }
 

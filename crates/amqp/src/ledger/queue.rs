@@ -2,13 +2,10 @@
 
 use std::sync::Arc;
 
-use amqprs::callbacks::ChannelCallback;
 use amqprs::channel::{
     BasicAckArguments, BasicConsumeArguments, BasicQosArguments, BasicRejectArguments, Channel,
     ConsumerMessage, QueueDeclareArguments,
 };
-use amqprs::{Ack, BasicProperties, Cancel, CloseChannel, Nack, Return};
-use async_trait::async_trait;
 use celeriac_broker::ledger::{Purpose, UNUSED};
 use celeriac_broker::{Address, Error, Queue, QueueKind};
 use celeriac_protocol::{Message, Properties};
@@ -16,7 +13,8 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::log::Entry;
-use crate::close_reason::{closed_channel, lost};
+use crate::channel_watch::{ChannelWatch, Ended};
+use crate::close_reason::lost;
 use crate::link::{GRACE, Link, PATIENCE};
 use crate::publish::Publishers;
 
@@ -59,7 +57,7 @@ pub(super) struct LedgerQueue {
     pub publishers: Arc<Publishers>,
     deliveries: mpsc::UnboundedReceiver<ConsumerMessage>,
     /// Why the broker has ended the consumer or its channel.
-    ends: mpsc::UnboundedReceiver<Error>,
+    ends: mpsc::UnboundedReceiver<Ended>,
 }
 
 impl LedgerQueue {
@@ -67,7 +65,8 @@ impl LedgerQueue {
     pub async fn consume(link: Link, publishers: Arc<Publishers>, declared: Declared) -> Result<Self, Error> {
         let Declared { name, is_new, may_delay, .. } = declared;
         let (link, (end, ends)) = (link.of_channel(), mpsc::unbounded_channel());
-        let channel = link.open_channel(Callbacks(link.clone(), end)).await?;
+        let report = move |ended| drop(end.send(ended));
+        let channel = link.open_channel(ChannelWatch { reason: link.reason.clone(), report }).await?;
         // A consumer of a queue that is still being created would end this connection; a confirm shows that it runs. One
         // with messages runs too, and at its length limit it would refuse the marker, or drop the log for it.
         if is_new || counts(&link, &channel, &name).await? == (0, 0) {
@@ -90,7 +89,10 @@ impl LedgerQueue {
         tokio::select! {
             biased;
             error = self.link.ended() => Err(error),
-            Some(error) = self.ends.recv() => Err(error),
+            Some(ended) = self.ends.recv() => Err(match ended {
+                Ended::Channel(error) => error,
+                Ended::Consumer { .. } => Error::Lost("the broker has cancelled the consumer of a ledger".to_owned()),
+            }),
             Some(ConsumerMessage { deliver: Some(deliver), content, .. }) = self.deliveries.recv() => {
                 Ok((deliver.delivery_tag(), serde_json::from_slice(&content.unwrap_or_default()).ok()))
             }
@@ -154,30 +156,4 @@ async fn publish(publishers: &Publishers, queue: &str, entry: &Entry) -> Result<
             published => return published.map(drop),
         }
     }
-}
-
-struct Callbacks(Link, mpsc::UnboundedSender<Error>);
-
-#[async_trait]
-impl ChannelCallback for Callbacks {
-    async fn close(&mut self, _: &Channel, close: CloseChannel) -> Result<(), amqprs::error::Error> {
-        let _ = self.1.send(Error::Lost(close.reply_text().clone()));
-        self.0.reason.set(closed_channel(close));
-        Ok(())
-    }
-
-    async fn cancel(&mut self, _: &Channel, _: Cancel) -> Result<(), amqprs::error::Error> {
-        let _ = self.1.send(Error::Lost("the broker has cancelled the consumer of a ledger".to_owned()));
-        Err(amqprs::error::Error::ChannelUseError("the consumer ends with its channel".to_owned()))
-    }
-
-    async fn flow(&mut self, _: &Channel, active: bool) -> Result<bool, amqprs::error::Error> {
-        Ok(active)
-    }
-
-    async fn publish_ack(&mut self, _: &Channel, _: Ack) {}
-
-    async fn publish_nack(&mut self, _: &Channel, _: Nack) {}
-
-    async fn publish_return(&mut self, _: &Channel, _: Return, _: BasicProperties, _: Vec<u8>) {}
 }

@@ -1,16 +1,21 @@
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Mutex, MutexGuard};
+
+use celeriac_broker::Event;
+use tokio::sync::mpsc;
 
 use super::consumers::Consumers;
+use super::deliveries::LastTag;
 use crate::lock::lock;
 
 /// The queues that a session consumes, with their consumers.
-#[derive(Clone, Default)]
+#[derive(Default)]
 pub(super) struct ConsumedQueues {
-    by_name: Arc<Mutex<HashMap<String, Consumers>>>,
+    by_name: Mutex<HashMap<String, Consumers>>,
     /// Whether the broker has ended consumers that are not cancelled yet.
-    have_ended: Arc<AtomicBool>,
+    pub have_ended: AtomicBool,
+    pub last_tag: LastTag,
 }
 
 impl ConsumedQueues {
@@ -18,11 +23,13 @@ impl ConsumedQueues {
         lock(&self.by_name)
     }
 
-    pub fn have_ended(&self) -> bool {
-        self.have_ended.load(Ordering::Relaxed)
-    }
-
-    pub fn set_have_ended(&self, have_ended: bool) {
-        self.have_ended.store(have_ended, Ordering::Relaxed);
+    /// Notes that the broker has ended a consumer, and reports its queue if that was consumed until now.
+    pub fn ended_by_broker(&self, tag: &str, events: &mpsc::UnboundedSender<Event>) {
+        for (queue, consumers) in self.lock().iter_mut() {
+            if consumers.ended_by_broker(tag, self.last_tag.load(Ordering::Relaxed)) {
+                self.have_ended.store(true, Ordering::Relaxed);
+                let _ = events.send(Event::Cancelled { queue: queue.clone() });
+            }
+        }
     }
 }

@@ -15,7 +15,8 @@ use tokio::sync::{Mutex, RwLock, mpsc, oneshot};
 use super::consumed_queues::ConsumedQueues;
 use super::consumers::{Consumer, Consumers, Step};
 use super::credit::Credit;
-use super::deliveries::{LastTag, forward};
+use super::deliveries::forward;
+use crate::channel_watch::{ChannelWatch, Ended};
 use crate::close_reason::lost;
 use crate::convert;
 use crate::declared_queues::DeclaredQueues;
@@ -35,12 +36,11 @@ pub(super) struct ConsumingChannel {
     /// `None` once the session is closed. All other senders belong to the channel, so the inbox ends with the
     /// session.
     events: std::sync::Mutex<Option<mpsc::UnboundedSender<Event>>>,
-    queues: ConsumedQueues,
+    queues: Arc<ConsumedQueues>,
     declared: DeclaredQueues,
     /// Held while consumers start or end.
     limits: Mutex<Limits>,
     next_consumer: AtomicU64,
-    last_tag: LastTag,
 }
 
 /// Prefetch limits; 0 is no limit.
@@ -53,16 +53,21 @@ struct Limits {
 }
 
 impl ConsumingChannel {
-    pub fn new(
-        channel: Channel,
+    pub async fn open(
         link: Link,
         events: mpsc::UnboundedSender<Event>,
-        queues: ConsumedQueues,
         declared: DeclaredQueues,
         limit: u16,
-        last_tag: LastTag,
-    ) -> Self {
-        ConsumingChannel {
+    ) -> Result<Self, Error> {
+        let queues = Arc::<ConsumedQueues>::default();
+        let (opening, watched, inbox) = (link.clone(), queues.clone(), events.clone());
+        let report = move |ended| match ended {
+            Ended::Channel(error) => drop(inbox.send(Event::Lost(error))),
+            Ended::Consumer { tag } => watched.ended_by_broker(&tag, &inbox),
+        };
+        let watch = ChannelWatch { reason: link.reason.clone(), report };
+        let channel = io::run(async move { opening.open_channel(watch).await }).await?;
+        Ok(ConsumingChannel {
             channel: RwLock::new(Some(OnIo::new(channel))),
             settling: Mutex::new(()),
             link,
@@ -71,8 +76,7 @@ impl ConsumingChannel {
             declared,
             limits: Mutex::new(Limits { wanted: limit, next: None }),
             next_consumer: AtomicU64::new(1),
-            last_tag,
-        }
+        })
     }
 
     /// Sends a request. If the broker does not answer in time, the session is lost and its channel is closed.
@@ -132,7 +136,7 @@ impl ConsumingChannel {
         if let Some(consumers) = self.queues.lock().get_mut(queue) {
             consumers.started(consumer);
         }
-        io::spawn(forward(deliveries, name, sorter, self.last_tag.clone(), credit, events, draining));
+        io::spawn(forward(deliveries, name, sorter, self.queues.last_tag.clone(), credit, events, draining));
         Ok(())
     }
 
@@ -219,7 +223,7 @@ impl ConsumingChannel {
         }
         // The broker does not answer these, but the socket may be full.
         self.ask("basic.ack", async |channel| settle(channel, settlements).await).await?;
-        if self.queues.have_ended() {
+        if self.queues.have_ended.load(Ordering::Relaxed) {
             for settlement in settlements {
                 if let Settlement::AckThrough(tag) = *settlement {
                     let this = self.clone();
@@ -241,7 +245,7 @@ impl ConsumingChannel {
             let _ = self.adapt(&mut limits, &queue).await;
         }
         let have_ended = self.queues.lock().values().any(Consumers::have_ended);
-        self.queues.set_have_ended(have_ended);
+        self.queues.have_ended.store(have_ended, Ordering::Relaxed);
     }
 
     pub async fn close(self: &Arc<Self>) {

@@ -1,45 +1,37 @@
-use std::sync::atomic::Ordering;
+//! Passes on what the broker reports about a channel that does not publish.
 
 use amqprs::callbacks::ChannelCallback;
 use amqprs::channel::Channel;
 use amqprs::{Ack, BasicProperties, Cancel, CloseChannel, Nack, Return};
 use async_trait::async_trait;
-use celeriac_broker::{Error, Event};
-use tokio::sync::mpsc;
+use celeriac_broker::Error;
 
-use super::consumed_queues::ConsumedQueues;
-use super::consumers::Consumers;
-use super::deliveries::LastTag;
 use crate::close_reason::{CloseReason, closed_channel};
 
-/// Passes on what the broker reports about the channel of a session.
-pub(super) struct Callbacks {
+/// What the broker has ended.
+pub(crate) enum Ended {
+    Channel(Error),
+    Consumer { tag: String },
+}
+
+/// Stores the broker's reason for closing a channel, and reports each end to a function.
+pub(crate) struct ChannelWatch<F> {
     pub reason: CloseReason,
-    pub events: mpsc::UnboundedSender<Event>,
-    pub queues: ConsumedQueues,
-    pub last_tag: LastTag,
+    pub report: F,
 }
 
 #[async_trait]
-impl ChannelCallback for Callbacks {
+impl<F: Fn(Ended) + Send> ChannelCallback for ChannelWatch<F> {
     async fn close(&mut self, _: &Channel, close: CloseChannel) -> Result<(), amqprs::error::Error> {
-        // To an open session every reason is a loss. An acknowledgement that took too long, for example, is a
+        // To a consumer every reason is a loss. An acknowledgement that took too long, for example, is a
         // 406 too.
-        let _ = self.events.send(Event::Lost(Error::Lost(close.reply_text().clone())));
+        (self.report)(Ended::Channel(Error::Lost(close.reply_text().clone())));
         self.reason.set(closed_channel(close));
         Ok(())
     }
 
     async fn cancel(&mut self, _: &Channel, cancel: Cancel) -> Result<(), amqprs::error::Error> {
-        let mut queues = self.queues.lock();
-        let last = self.last_tag.load(Ordering::Relaxed);
-        let ended = |(queue, consumers): (&String, &mut Consumers)| {
-            consumers.ended_by_broker(cancel.consumer_tag(), last).then(|| queue.clone())
-        };
-        if let Some(queue) = queues.iter_mut().find_map(ended) {
-            self.queues.set_have_ended(true);
-            let _ = self.events.send(Event::Cancelled { queue });
-        }
+        (self.report)(Ended::Consumer { tag: cancel.consumer_tag().clone() });
         // After Ok, the client library would forget the consumer, and drop what the broker still delivers to
         // it.
         Err(amqprs::error::Error::ChannelUseError("the consumer stays until we cancel it".to_owned()))
