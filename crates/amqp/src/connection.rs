@@ -87,31 +87,6 @@ async fn watch_end(client: Client, end: watch::Sender<Option<Error>>, close_reas
     end.send_if_modified(|ended| ended.is_none() && ended.replace(error).is_none());
 }
 
-impl Inner {
-    async fn queue_load(&self, queue: &str) -> Result<QueueLoad, Error> {
-        let channel = self.channels.take().await?;
-        let load = channel.count(queue).await?;
-        self.channels.keep(channel);
-        Ok(load)
-    }
-
-    async fn purge(&self, queue: &str) -> Result<u64, Error> {
-        convert::check_short_string("the queue's name", queue)?;
-        let channel = self.channels.take().await?;
-        let messages = channel.purge(queue).await?;
-        self.channels.keep(channel);
-        Ok(messages)
-    }
-
-    async fn delete_queue(&self, queue: &str) -> Result<(), Error> {
-        convert::check_short_string("the queue's name", queue)?;
-        let channel = self.channels.take().await?;
-        channel.delete_queue(queue).await?;
-        self.channels.keep(channel);
-        Ok(())
-    }
-}
-
 #[async_trait]
 impl Connection for AmqpConnection {
     async fn declare(&self, topology: &Topology) -> Result<(), Error> {
@@ -148,19 +123,26 @@ impl Connection for AmqpConnection {
     async fn queue_load(&self, queue: &str) -> Result<QueueLoad, Error> {
         let queue = queue.to_owned();
         let inner = self.0.clone();
-        io::run(async move { inner.queue_load(&queue).await }).await
+        io::run(async move { inner.channels.with(async move |channel| channel.count(&queue).await).await })
+            .await
     }
 
     async fn purge(&self, queue: &str) -> Result<u64, Error> {
+        convert::check_short_string("the queue's name", queue)?;
         let queue = queue.to_owned();
         let inner = self.0.clone();
-        io::run(async move { inner.purge(&queue).await }).await
+        io::run(async move { inner.channels.with(async move |channel| channel.purge(&queue).await).await })
+            .await
     }
 
     async fn delete_queue(&self, queue: &str) -> Result<(), Error> {
+        convert::check_short_string("the queue's name", queue)?;
         let queue = queue.to_owned();
         let inner = self.0.clone();
-        io::run(async move { inner.delete_queue(&queue).await }).await
+        io::run(
+            async move { inner.channels.with(async move |channel| channel.delete_queue(&queue).await).await },
+        )
+        .await
     }
 
     async fn bindings(&self) -> Result<Vec<Binding>, Error> {

@@ -28,6 +28,17 @@ impl ChannelPool {
         ChannelPool { link, kept: Arc::default() }
     }
 
+    /// Runs an operation that needs one channel.
+    pub async fn with<T>(
+        &self,
+        run: impl AsyncFnOnce(&OperationChannel) -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        let channel = self.take().await?;
+        let answer = run(&channel).await?;
+        self.keep(channel);
+        Ok(answer)
+    }
+
     pub async fn take(&self) -> Result<OperationChannel, Error> {
         self.link.ensure_open()?;
         let kept = lock(&self.kept).take();

@@ -127,7 +127,7 @@ impl Found {
     }
 
     fn has_snapshot(&self) -> bool {
-        self.parts.iter().any(Part::is_snapshot)
+        self.parts.iter().any(|part| part.is_snapshot)
     }
 
     /// Every policy drops the oldest message first, which is the snapshot.

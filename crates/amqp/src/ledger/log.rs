@@ -21,15 +21,9 @@ pub(super) struct Part {
     /// next one.
     position: (u64, u64),
     /// Whether it replaces all rows.
-    is_snapshot: bool,
+    pub is_snapshot: bool,
     /// `None` deletes a row.
     rows: Vec<(String, Option<String>)>,
-}
-
-impl Part {
-    pub fn is_snapshot(&self) -> bool {
-        self.is_snapshot
-    }
 }
 
 #[derive(Debug, Default)]

@@ -23,8 +23,8 @@ pub(super) struct Publisher {
     link: Link,
     unconfirmed: Arc<Mutex<Unconfirmed>>,
     /// Held while a message gets its number and is sent, so that messages are sent in the order of their
-    /// numbers.
-    order: Arc<tokio::sync::Mutex<()>>,
+    /// numbers. Whoever else holds it keeps messages from being sent.
+    pub order: Arc<tokio::sync::Mutex<()>>,
 }
 
 impl Publisher {
@@ -46,11 +46,6 @@ impl Publisher {
     pub fn is_usable(&self) -> bool {
         let unconfirmed = lock(&self.unconfirmed);
         unconfirmed.closed.is_none() && !unconfirmed.has_given_up && self.channel.is_open()
-    }
-
-    /// No message is sent while this lock is held.
-    pub fn order(&self) -> Arc<tokio::sync::Mutex<()>> {
-        self.order.clone()
     }
 
     /// The sequence number of the last message.

@@ -21,7 +21,7 @@ const INTERVAL: Duration = Duration::from_secs(1);
 /// Watches the messages of a publisher, and ends with it. All publishers of a connection share `is_stalled`, so that
 /// each change is logged once.
 pub(super) async fn run(publisher: Weak<Publisher>, link: Link, is_stalled: Arc<AtomicBool>) {
-    while let Some((last, order)) = publisher.upgrade().map(|open| (open.last_number(), open.order())) {
+    while let Some((last, order)) = publisher.upgrade().map(|open| (open.last_number(), open.order.clone())) {
         let waits = || publisher.upgrade().is_some_and(|open| open.waits_through(last));
         sleep(GRACE).await;
         if !waits() {

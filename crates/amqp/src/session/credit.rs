@@ -39,20 +39,17 @@ impl Credit {
     }
 
     pub fn settle(&self, settlements: &[Settlement]) {
-        remove(&mut lock(&self.unsettled), settlements);
-    }
-}
-
-fn remove(tags: &mut VecDeque<u64>, settlements: &[Settlement]) {
-    for settlement in settlements {
-        match *settlement {
-            Settlement::AckThrough(last) => drop(tags.drain(..tags.partition_point(|tag| *tag <= last))),
-            Settlement::Ack(tag)
-            | Settlement::Keep(tag)
-            | Settlement::Requeue(tag)
-            | Settlement::Reject(tag) => {
-                if let Ok(index) = tags.binary_search(&tag) {
-                    tags.remove(index);
+        let tags = &mut *lock(&self.unsettled);
+        for settlement in settlements {
+            match *settlement {
+                Settlement::AckThrough(last) => drop(tags.drain(..tags.partition_point(|tag| *tag <= last))),
+                Settlement::Ack(tag)
+                | Settlement::Keep(tag)
+                | Settlement::Requeue(tag)
+                | Settlement::Reject(tag) => {
+                    if let Ok(index) = tags.binary_search(&tag) {
+                        tags.remove(index);
+                    }
                 }
             }
         }

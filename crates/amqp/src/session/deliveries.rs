@@ -1,7 +1,7 @@
 //! Moves deliveries from the client library to the inbox of the session.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 
 use amqprs::channel::ConsumerMessage;
 use celeriac_broker::{Delivery, Event};
@@ -24,12 +24,6 @@ pub(super) struct DeliverySorter {
     buffer: Mutex<Vec<Delivery>>,
 }
 
-impl DeliverySorter {
-    fn buffer(&self) -> MutexGuard<'_, Vec<Delivery>> {
-        lock(&self.buffer)
-    }
-}
-
 /// Passes on the deliveries of one consumer until it is cancelled. The receiver of `_drained` completes when
 /// this ends.
 pub(super) async fn forward(
@@ -49,11 +43,11 @@ pub(super) async fn forward(
         credit.spend(batch.iter().filter_map(|message| Some(message.deliver.as_ref()?.delivery_tag())));
         let mut received = batch.drain(..).filter_map(|message| read(message, &queue));
         let is_open = if sorter.has_several_consumers.load(Ordering::Relaxed) {
-            sorter.buffer().extend(received);
+            lock(&sorter.buffer).extend(received);
             // The other consumers add their earlier deliveries now: their tasks were woken before this one
             // continues.
             tokio::task::yield_now().await;
-            let mut together = std::mem::take(&mut *sorter.buffer());
+            let mut together = std::mem::take(&mut *lock(&sorter.buffer));
             together.sort_unstable_by_key(|delivery| delivery.tag);
             together.into_iter().all(|delivery| events.send(Event::Delivery(delivery)).is_ok())
         } else {
