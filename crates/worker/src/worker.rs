@@ -300,7 +300,7 @@ impl Worker {
             match StateDb::start(persistent_state(&consumer), path.as_deref(), file).await {
                 Ok(started) => statedb = Some(started),
                 Err(error) => {
-                    consumer.pool.executor.cancel().await;
+                    consumer.pool.cancel().await;
                     return Err(error);
                 }
             }

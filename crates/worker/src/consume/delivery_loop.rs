@@ -103,7 +103,7 @@ impl DeliveryLoop {
                 Ok(next) => next,
                 Err(error) => break error,
             };
-            let wake = self.consumer.pool.executor.wake().then(|| Instant::now() + WAKE);
+            let wake = self.consumer.pool.wake().then(|| Instant::now() + WAKE);
             let next = next.into_iter().chain(wake).fold(idle_since + watchdog::INTERVAL, Instant::min);
             if timer.is_elapsed() || next < timer.deadline() {
                 timer.as_mut().reset(next);

@@ -1,27 +1,20 @@
 //! Resizes a pool by its load (`celery/worker/autoscale.py`).
 
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant};
 
-use async_trait::async_trait;
-use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-use super::executor::{Executor, PoolStats};
+use super::executor::Executor;
 use crate::base::lock::lock;
-use crate::request::{Request, RequestInfo};
 use crate::settings::autoscale::Autoscale;
 
 /// The time between two checks of an idle pool.
 const TICK: Duration = Duration::from_secs(1);
 
-/// An executor that is resized by its load. Remote control can change the bounds.
+/// Resizes an executor by its load. Remote control can change the bounds.
 pub(crate) struct Autoscaler {
-    scaled: Arc<Scaled>,
     clock: JoinHandle<()>,
-}
-
-struct Scaled {
     executor: Arc<dyn Executor>,
     scale: Mutex<Scale>,
 }
@@ -50,39 +43,40 @@ impl Autoscaler {
     /// Resizes this executor, which starts with the smallest size.
     pub(crate) fn new(executor: Arc<dyn Executor>, bounds: Autoscale) -> Arc<Self> {
         let scale = Mutex::new(Scale { bounds, needed: Instant::now() });
-        let scaled = Arc::new(Scaled { executor, scale });
-        let watched = scaled.clone();
-        let clock = tokio::spawn(async move {
-            loop {
-                tokio::time::sleep(TICK).await;
-                watched.turn();
-            }
-        });
-        Arc::new(Autoscaler { scaled, clock })
+        Arc::new_cyclic(|autoscaler: &Weak<Self>| {
+            let watched = autoscaler.clone();
+            let clock = tokio::spawn(async move {
+                loop {
+                    tokio::time::sleep(TICK).await;
+                    watched.upgrade().inspect(|autoscaler| autoscaler.turn());
+                }
+            });
+            Autoscaler { clock, executor, scale }
+        })
     }
 
     /// The current bounds.
     pub(crate) fn bounds(&self) -> Autoscale {
-        self.scaled.scale().bounds
+        lock(&self.scale).bounds
     }
 
     /// Changes the bounds.
     pub(crate) fn update(&self, max: usize, min: usize) {
         {
-            let bounds = &mut self.scaled.scale().bounds;
+            let bounds = &mut lock(&self.scale).bounds;
             (bounds.max, bounds.min) = (max, min);
         }
-        self.scaled.turn();
-    }
-}
-
-impl Scaled {
-    fn scale(&self) -> MutexGuard<'_, Scale> {
-        lock(&self.scale)
+        self.turn();
     }
 
-    fn turn(&self) {
-        let mut scale = self.scale();
+    /// Ends the regular checks.
+    pub(super) fn stop(&self) {
+        self.clock.abort();
+    }
+
+    /// Resizes the executor if its load calls for that.
+    pub(super) fn turn(&self) {
+        let mut scale = lock(&self.scale);
         let current = self.executor.concurrency();
         let Some(wanted) = scale.turn(current, self.executor.load(), Instant::now()) else { return };
         self.executor.resize(wanted);
@@ -98,71 +92,6 @@ impl Scaled {
 impl Drop for Autoscaler {
     fn drop(&mut self) {
         self.clock.abort();
-    }
-}
-
-#[async_trait]
-impl Executor for Autoscaler {
-    fn concurrency(&self) -> usize {
-        self.scaled.executor.concurrency()
-    }
-
-    fn resize(&self, concurrency: usize) {
-        self.scaled.executor.resize(concurrency);
-    }
-
-    fn submit(&self, request: Box<Request>) {
-        self.scaled.executor.submit(request);
-    }
-
-    fn wake(&self) -> bool {
-        self.scaled.turn();
-        self.scaled.executor.wake()
-    }
-
-    fn prefetch_boost(&self) -> watch::Receiver<usize> {
-        self.scaled.executor.prefetch_boost()
-    }
-
-    fn load(&self) -> usize {
-        self.scaled.executor.load()
-    }
-
-    fn discard_waiting(&self) {
-        self.scaled.executor.discard_waiting();
-    }
-
-    fn take_waiting(&self) -> Vec<Box<Request>> {
-        self.scaled.executor.take_waiting()
-    }
-
-    async fn idle(&self) {
-        self.scaled.executor.idle().await;
-    }
-
-    fn poll_started(&self) {
-        self.scaled.executor.poll_started();
-    }
-
-    fn terminate(&self, info: &RequestInfo, signal: i32) {
-        self.scaled.executor.terminate(info, signal);
-    }
-
-    fn cancel_late(&self) {
-        self.scaled.executor.cancel_late();
-    }
-
-    async fn cancel(&self) {
-        self.clock.abort();
-        self.scaled.executor.cancel().await;
-    }
-
-    fn restart(&self) {
-        self.scaled.executor.restart();
-    }
-
-    fn stats(&self) -> PoolStats {
-        self.scaled.executor.stats()
     }
 }
 

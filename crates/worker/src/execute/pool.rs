@@ -7,7 +7,6 @@ use super::backend::Backend;
 use super::executor::Executor;
 
 /// The executor of a worker with what belongs to it.
-#[derive(Clone)]
 pub(crate) struct Pool {
     pub(crate) executor: Arc<dyn Executor>,
     /// Resizes the executor, with `--autoscale`.
@@ -19,6 +18,18 @@ pub(crate) struct Pool {
 }
 
 impl Pool {
+    /// Resizes the executor for its load, and [wakes](Executor::wake) it.
+    pub(crate) fn wake(&self) -> bool {
+        self.autoscaler.iter().for_each(|autoscaler| autoscaler.turn());
+        self.executor.wake()
+    }
+
+    /// Stops resizing the executor, and [cancels](Executor::cancel) its tasks.
+    pub(crate) async fn cancel(&self) {
+        self.autoscaler.iter().for_each(|autoscaler| autoscaler.stop());
+        self.executor.cancel().await;
+    }
+
     /// The most tasks that can run at once, also after the pool has grown.
     pub(crate) fn max_concurrency(&self) -> usize {
         let max = self.autoscaler.as_ref().map(|autoscaler| autoscaler.bounds().max);

@@ -198,18 +198,8 @@ impl Assembly {
             }
         };
         let prefetches_by_time = by_time || executor.prefetches_by_time();
-        match shared.settings.autoscale {
-            Some(bounds) => {
-                let autoscaler = Autoscaler::new(executor, bounds);
-                Pool {
-                    executor: autoscaler.clone(),
-                    autoscaler: Some(autoscaler),
-                    backend,
-                    prefetches_by_time,
-                }
-            }
-            None => Pool { executor, autoscaler: None, backend, prefetches_by_time },
-        }
+        let autoscaler = self.settings.autoscale.map(|bounds| Autoscaler::new(executor.clone(), bounds));
+        Pool { executor, autoscaler, backend, prefetches_by_time }
     }
 
     fn chords(&self, settings: &Settings) -> Chords {

@@ -147,7 +147,7 @@ async fn drain_and_stop(
         let early = consumer.requests.at(Stage::Active).into_iter().filter(|info| !info.policy.acks_late);
         early.for_each(|info| info.progress.abandon());
     }
-    executor.cancel().await;
+    consumer.pool.cancel().await;
     if let Some(log) = &consumer.recovery {
         // The judge needs the connection to finish its verdicts.
         drop(tokio::time::timeout(STORE_TIMEOUT, log.judging.write()).await);

@@ -30,7 +30,7 @@ impl DeliveryLoop {
             }
             let mut has_news = self.act(&mut exempt).await;
             if !exempt.is_empty() {
-                self.consumer.pool.executor.wake();
+                self.consumer.pool.wake();
                 let exempts = self.session.exempt_from_prefetch(&exempt).await?;
                 has_news |= std::mem::replace(&mut self.dispatcher.machine.facts.exempts, exempts) != exempts;
             }
