@@ -7,6 +7,5 @@ mod observer;
 mod unsent;
 
 pub use self::dispatcher::Dispatcher;
-pub(crate) use self::dispatcher::DispatcherSettings;
 pub(crate) use self::format::EventFormat;
 pub use self::observer::Observer;

@@ -20,7 +20,7 @@ use crate::execute::{
 };
 use crate::limits::Limiter;
 use crate::observe::counters::Counters;
-use crate::observe::events::{Dispatcher, DispatcherSettings, EventFormat, Observer};
+use crate::observe::events::{Dispatcher, EventFormat, Observer};
 use crate::publish::Producer;
 use crate::publish::canvas::{Accumulate, Chords, Unlock};
 use crate::recovery::RecoveryLog;
@@ -52,13 +52,6 @@ pub(super) struct Assembly {
     pub(super) measures_tasks: bool,
 }
 
-/// The components that the executor shares with the rest of the worker.
-struct Shared {
-    settings: Arc<Settings>,
-    revokes: Arc<Revokes>,
-    events: Arc<Dispatcher>,
-}
-
 impl Assembly {
     /// Creates all components. The executor starts now.
     pub(super) fn assemble(mut self, acknowledged: AckHistory) -> Consumer {
@@ -71,9 +64,22 @@ impl Assembly {
         let settings = Arc::new(self.settings.clone());
         let traffic = Arc::<ClusterTraffic>::default();
         let revokes = Arc::new(Revokes::new(settings.revokes_max, settings.revoke_expires.as_secs_f64()));
-        let events = Arc::new(self.dispatcher(&traffic));
-        let shared = Shared { settings: settings.clone(), revokes: revokes.clone(), events: events.clone() };
-        let pool = self.pool(&shared, &acknowledged);
+        let events = Arc::new(Dispatcher::new(
+            &settings,
+            EventFormat::new(&settings, self.event_codec.clone(), self.codec.clone()),
+            self.producer.clock().clone(),
+            self.producer.control_publisher().clone(),
+            self.counters.clone(),
+            traffic.clone(),
+        ));
+        let pool = self.pool(ExecutorContext {
+            settings: self.settings.clone(),
+            events: events.clone(),
+            revokes: revokes.clone(),
+            counters: self.counters.clone(),
+            producer: self.producer.clone(),
+            acknowledged: acknowledged.file(),
+        });
         let connection = |transport| Arc::new(BrokerConnection::new(transport));
         let heart = Heart::new(
             settings.heartbeat_interval.as_secs_f64(),
@@ -89,7 +95,8 @@ impl Assembly {
             (Some(&broker), self.producer.publisher()),
             (second_broker.as_ref(), self.producer.control_publisher()),
         ];
-        let tasks = Arc::new(task_entries(&self.registry, &settings));
+        let tasks = Arc::<TaskEntries>::default();
+        tasks.add(&self.registry, &settings);
         let recovery = brokers.into_iter().find_map(|(broker, publisher)| {
             let recovery = self.producer.recovery.clone()?;
             let broker = broker.filter(|broker| recovery.suits(&*broker.transport))?.clone();
@@ -160,82 +167,50 @@ impl Assembly {
         }
     }
 
-    fn dispatcher(&self, traffic: &Arc<ClusterTraffic>) -> Dispatcher {
-        let settings = &self.settings;
-        let dispatcher = DispatcherSettings {
-            hostname: settings.hostname.as_str().into(),
-            settings: settings.events.clone(),
-            format: EventFormat::new(settings, self.event_codec.clone(), self.codec.clone()),
-            counters: self.counters.clone(),
-            traffic: traffic.clone(),
-            enabled: settings.task_events || settings.gossip || settings.heartbeat,
-            task_events: settings.task_events,
-        };
-        Dispatcher::new(dispatcher, self.producer.clock().clone(), self.producer.control_publisher().clone())
-    }
-
     /// Starts the program's executor or the one for native tasks.
-    fn pool(&mut self, shared: &Shared, acknowledged: &AckHistory) -> Pool {
+    fn pool(&mut self, context: ExecutorContext) -> Pool {
         let by_time = self.prefetches_by_time && self.executor.is_none();
         let HostedExecutor { executor, backend } = match self.executor.take() {
-            Some(create) => create(ExecutorContext {
-                settings: self.settings.clone(),
-                events: shared.events.clone(),
-                revokes: shared.revokes.clone(),
-                counters: self.counters.clone(),
-                producer: self.producer.clone(),
-                acknowledged: acknowledged.file(),
-            }),
-            None => {
-                if self.registry.task(Accumulate.name()).is_none() {
-                    self.registry.add(Accumulate);
-                }
-                let unlock = Unlock(Arc::new(self.chords(&shared.settings)));
-                if self.store.needs_chord_members() && self.registry.task(unlock.name()).is_none() {
-                    self.registry.add(unlock);
-                }
-                self.native_executor(shared)
-            }
+            Some(create) => create(context),
+            None => self.native_executor(context),
         };
         let prefetches_by_time = by_time || executor.prefetches_by_time();
         let autoscaler = self.settings.autoscale.map(|bounds| Autoscaler::new(executor.clone(), bounds));
         Pool { executor, autoscaler, backend, prefetches_by_time }
     }
 
-    fn chords(&self, settings: &Settings) -> Chords {
-        Chords {
-            producer: self.producer.clone(),
+    fn native_executor(&mut self, context: ExecutorContext) -> HostedExecutor {
+        let ExecutorContext { settings, events, revokes, counters, producer, .. } = context;
+        let chords = Chords {
+            producer: producer.clone(),
             store: self.store.clone(),
             retry: settings.result_retry,
             join_timeout: settings.result_chord_join_timeout,
+        };
+        if self.registry.task(Accumulate.name()).is_none() {
+            self.registry.add(Accumulate);
         }
-    }
-
-    fn native_executor(&self, shared: &Shared) -> HostedExecutor {
-        let settings = &shared.settings;
+        let unlock = Unlock(Arc::new(chords.clone()));
+        if self.store.needs_chord_members() && self.registry.task(unlock.name()).is_none() {
+            self.registry.add(unlock);
+        }
         let tracer = Arc::new(Tracer {
             pid: std::process::id(),
             hostname: settings.hostname.as_str().into(),
             accept: settings.accept.clone(),
             result_extended: settings.result_extended,
-            writer: Writer::new(self.chords(settings)),
+            writer: Writer::new(chords.clone()),
             store: self.store.clone(),
             environment: Arc::new(self.registry.environment.clone()),
-            chords: self.chords(settings),
-            events: shared.events.clone(),
-            revokes: shared.revokes.clone(),
-            producer: self.producer.clone(),
-            counters: self.counters.clone(),
+            chords,
+            events,
+            revokes,
+            producer,
+            counters,
         });
         let most = settings.autoscale.map_or(settings.concurrency, |bounds| bounds.max);
         let threads = Threads::new(self.tasks_apart.then_some(most));
         let executor = NativeExecutor::new(settings.concurrency, &tracer, threads);
         HostedExecutor { executor: Arc::new(executor), backend: tracer }
     }
-}
-
-fn task_entries(registry: &Registry, settings: &Settings) -> TaskEntries {
-    let entries = TaskEntries::default();
-    entries.add(registry, settings);
-    entries
 }

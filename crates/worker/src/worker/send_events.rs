@@ -27,7 +27,7 @@ impl Step for SendEvents {
     }
 
     fn include(&self, consumer: &Consumer) -> Include {
-        Include::when(consumer.events().is_enabled(), "events, gossip and heartbeats are all off")
+        Include::when(consumer.events().enabled, "events, gossip and heartbeats are all off")
     }
 
     async fn start(&mut self, consumer: &Arc<Consumer>) -> Result<(), Error> {

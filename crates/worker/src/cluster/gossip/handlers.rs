@@ -66,7 +66,7 @@ impl Handlers {
 /// Reads the events of a message. Invalid ones are counted.
 pub(super) async fn read_events(consumer: &Consumer, delivery: &Delivery) -> Vec<Event> {
     let routing_key = &delivery.routing_key;
-    let body = match consumer.events().decode(&delivery.message).await {
+    let body = match consumer.events().format.decode(&delivery.message).await {
         Ok(body) => body,
         Err(error) => {
             consumer.counters.invalid_events.count();

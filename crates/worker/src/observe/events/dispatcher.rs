@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use celeriac_broker::{Address, Error, Published, PublisherConnection, Topology};
 use celeriac_protocol::event::{Event, group_from};
-use celeriac_protocol::{LamportClock, Map, Message, Value};
+use celeriac_protocol::{LamportClock, Map, Value};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use tokio::sync::Notify;
@@ -23,6 +23,7 @@ use crate::broker::topology::EventSettings;
 use crate::cluster::traffic::ClusterTraffic;
 use crate::observe::counters::Counters;
 use crate::request::RequestInfo;
+use crate::settings::Settings;
 
 /// How long the last events may take to be sent at the end.
 const LAST_TIMEOUT: Duration = Duration::from_secs(2);
@@ -41,9 +42,10 @@ pub struct Dispatcher {
     clock: Arc<LamportClock>,
     publisher: Arc<PublisherConnection>,
     settings: EventSettings,
-    format: EventFormat,
+    pub(crate) format: EventFormat,
     exchange: Topology,
-    enabled: bool,
+    /// Whether any events are sent.
+    pub(crate) enabled: bool,
     groups: RwLock<Groups>,
     /// Whether the group `task` is on, as `groups` says.
     tasks: AtomicBool,
@@ -55,56 +57,34 @@ pub struct Dispatcher {
     traffic: Arc<ClusterTraffic>,
 }
 
-/// The configuration of a dispatcher.
-pub(crate) struct DispatcherSettings {
-    pub(crate) hostname: Arc<str>,
-    pub(crate) settings: EventSettings,
-    pub(crate) format: EventFormat,
-    /// Counts the dropped events.
-    pub(crate) counters: Arc<Counters>,
-    /// Counts the sent messages.
-    pub(crate) traffic: Arc<ClusterTraffic>,
-    /// Whether any events are sent.
-    pub(crate) enabled: bool,
-    /// Whether events of tasks are sent (`worker_send_task_events`).
-    pub(crate) task_events: bool,
-}
-
 impl Dispatcher {
+    /// `counters` count the dropped events, and `traffic` the sent messages.
     pub(crate) fn new(
-        settings: DispatcherSettings,
+        worker: &Settings,
+        format: EventFormat,
         clock: Arc<LamportClock>,
         publisher: Arc<PublisherConnection>,
+        counters: Arc<Counters>,
+        traffic: Arc<ClusterTraffic>,
     ) -> Self {
-        let DispatcherSettings { hostname, settings, format, enabled, task_events, counters, traffic } =
-            settings;
+        let (settings, task_events) = (worker.events.clone(), worker.task_events);
         let groups = if task_events { Groups::all() } else { Groups::only("worker") };
         Dispatcher {
-            hostname,
+            hostname: worker.hostname.as_str().into(),
             clock,
             publisher,
             exchange: settings.topology(),
             utcoffset: AtomicU64::new(settings.utcoffset().to_bits()),
             settings,
             format,
-            enabled,
+            enabled: task_events || worker.gossip || worker.heartbeat,
             groups: RwLock::new(groups),
-            tasks: AtomicBool::new(enabled && task_events),
+            tasks: AtomicBool::new(task_events),
             unsent: UnsentEvents::new(counters),
             soon: Notify::new(),
             end: Notify::new(),
             traffic,
         }
-    }
-
-    /// Decodes a received message of events.
-    pub(crate) async fn decode(&self, message: &Message) -> Result<Value, String> {
-        self.format.decode(message).await
-    }
-
-    /// Whether any events are sent.
-    pub(crate) fn is_enabled(&self) -> bool {
-        self.enabled
     }
 
     /// Whether events of this group are sent.
@@ -172,15 +152,6 @@ impl Dispatcher {
         self.publish_now(kind.into(), fields, false).await.map(drop)
     }
 
-    /// Publishes an event now, and returns whether any queue received it.
-    pub(crate) async fn publish_mandatory(
-        &self,
-        kind: &'static str,
-        fields: Map,
-    ) -> Result<Published, Error> {
-        self.publish_now(Cow::Borrowed(kind), fields, true).await
-    }
-
     /// Publishes an event now, perhaps on behalf of another worker. Without `clock`, the own logical clock
     /// advances.
     pub(crate) async fn publish_as(
@@ -208,7 +179,8 @@ impl Dispatcher {
         self.transmit(hostname, &routing_key, event.into_value(), false).await.map(drop)
     }
 
-    async fn publish_now(
+    /// Publishes an event now. For a `mandatory` one, it returns whether any queue received it.
+    pub(crate) async fn publish_now(
         &self,
         kind: Cow<'static, str>,
         fields: Map,

@@ -40,7 +40,8 @@ impl EventFormat {
         encode(self.encoder.as_deref(), message, &self.accept, true).await
     }
 
-    pub(super) async fn decode(&self, message: &Message) -> Result<Value, String> {
+    /// Decodes a received message of events.
+    pub(crate) async fn decode(&self, message: &Message) -> Result<Value, String> {
         let content_type = message.properties.content_type.as_deref().unwrap_or_default();
         if self.refuses_json && content_type == Serializer::Json.content_type() {
             return Err("it is JSON, which neither event_serializer nor accept_content allows".to_owned());

@@ -3,16 +3,16 @@ use celeriac_broker::{MemoryTransport, Prefetch, Subscription};
 use super::*;
 
 fn dispatcher(transport: &MemoryTransport) -> Dispatcher {
-    let settings = DispatcherSettings {
-        hostname: "w1@test".into(),
-        settings: EventSettings::default(),
-        format: EventFormat::default(),
-        counters: Arc::default(),
-        traffic: Arc::default(),
-        enabled: true,
-        task_events: true,
-    };
-    Dispatcher::new(settings, Arc::default(), Arc::new(PublisherConnection::new(Arc::new(transport.clone()))))
+    let settings = Settings { hostname: "w1@test".into(), task_events: true, ..Settings::default() };
+    let publisher = Arc::new(PublisherConnection::new(Arc::new(transport.clone())));
+    Dispatcher::new(
+        &settings,
+        EventFormat::default(),
+        Arc::default(),
+        publisher,
+        Arc::default(),
+        Arc::default(),
+    )
 }
 
 #[tokio::test]
