@@ -7,8 +7,7 @@ use async_trait::async_trait;
 use celeriac_broker::{Connection, Error, QueueKind, Topology};
 
 use crate::broker::topology::TaskQueue;
-use crate::settings::Settings;
-use crate::worker::consumer::{ConsumedQueues, Consumer};
+use crate::worker::consumer::Consumer;
 use crate::worker::step::{Include, Step};
 
 /// The step that declares Celery's native delayed delivery and binds the task queues to it.
@@ -25,57 +24,45 @@ impl Step for DelayedDelivery {
     }
 
     fn include(&self, consumer: &Consumer) -> Include {
-        Include::when(DelayedBindings::new(consumer).are_needed(), "there is no quorum queue")
+        Include::when(is_needed(consumer), "there is no quorum queue")
     }
 
     async fn start(&mut self, consumer: &Arc<Consumer>) -> Result<(), Error> {
         let connection = consumer.broker.current()?;
-        DelayedBindings::new(consumer).bind(&*connection, &consumer.queues.all()).await
+        bind(consumer, &*connection, &consumer.queues.all()).await
     }
 
     async fn stop(&mut self) {}
 }
 
-/// Binds queues to delayed delivery.
-pub(super) struct DelayedBindings {
-    settings: Arc<Settings>,
-    consumed: Arc<ConsumedQueues>,
-    has_quorum_queues: bool,
+/// Whether clients use delayed delivery: Celery's do so for all queues as soon as they know a quorum
+/// queue.
+fn is_needed(consumer: &Consumer) -> bool {
+    let has_quorum_queues = consumer.broker.transport.capabilities().quorum_queues;
+    let consumed = consumer.queues.lock();
+    let is_quorum = |queue: &TaskQueue| queue.queue.kind == QueueKind::Quorum;
+    has_quorum_queues && consumer.settings.queues.known.iter().chain(&*consumed).any(is_quorum)
 }
 
-impl DelayedBindings {
-    pub(super) fn new(consumer: &Consumer) -> Self {
-        DelayedBindings {
-            settings: consumer.settings.clone(),
-            consumed: consumer.queues.clone(),
-            has_quorum_queues: consumer.broker.transport.capabilities().quorum_queues,
-        }
+/// Declares delayed delivery, if it is needed, and binds existing queues to it.
+pub(super) async fn bind(
+    consumer: &Consumer,
+    connection: &dyn Connection,
+    queues: &[TaskQueue],
+) -> Result<(), Error> {
+    if !is_needed(consumer) {
+        return Ok(());
     }
-
-    /// Whether clients use delayed delivery: Celery's do so for all queues as soon as they know a quorum
-    /// queue.
-    fn are_needed(&self) -> bool {
-        let consumed = self.consumed.lock();
-        let is_quorum = |queue: &TaskQueue| queue.queue.kind == QueueKind::Quorum;
-        self.has_quorum_queues && self.settings.queues.known.iter().chain(&*consumed).any(is_quorum)
+    let mut bound = Topology::default();
+    for queue in queues {
+        // Queues with `no_declare` need this binding as well.
+        bound.merge(TaskQueue { no_declare: false, ..queue.clone() }.topology());
     }
-
-    /// Declares delayed delivery, if it is needed, and binds existing queues to it.
-    pub(super) async fn bind(&self, connection: &dyn Connection, queues: &[TaskQueue]) -> Result<(), Error> {
-        if !self.are_needed() {
-            return Ok(());
+    match connection.declare_delayed(consumer.settings.delayed_queue_kind, &bound).await {
+        Err(error) if !error.is_recoverable() => {
+            tracing::error!("Cannot set up native delayed delivery for clients: {error}");
+            Ok(())
         }
-        let mut bound = Topology::default();
-        for queue in queues {
-            // Queues with `no_declare` need this binding as well.
-            bound.merge(TaskQueue { no_declare: false, ..queue.clone() }.topology());
-        }
-        match connection.declare_delayed(self.settings.delayed_queue_kind, &bound).await {
-            Err(error) if !error.is_recoverable() => {
-                tracing::error!("Cannot set up native delayed delivery for clients: {error}");
-                Ok(())
-            }
-            declared => declared,
-        }
+        declared => declared,
     }
 }

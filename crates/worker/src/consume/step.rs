@@ -9,7 +9,6 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use super::admission::Admission;
-use super::delayed_delivery::DelayedBindings;
 use super::delivery_loop::DeliveryLoop;
 use super::dispatcher::{Dispatch, Dispatcher, rules, usual_count};
 use super::sessions::Sessions;
@@ -60,11 +59,10 @@ impl Step for ConsumeTasks {
             tracing::warn!("worker_disable_prefetch is ignored: the {name} transport does not support it");
         }
         let (sessions, (quiet, is_quiet)) = (Arc::<Sessions>::default(), watch::channel(false));
-        let (queues, settings) = (consumer.queues.clone(), consumer.settings.clone());
         let mut delivery_loop = DeliveryLoop {
             consumer: consumer.clone(),
             dispatcher: Dispatcher::new(consumer, self.dispatch.take(), rules),
-            subscriber: Subscriber { connection, queues, settings, delayed: DelayedBindings::new(consumer) },
+            subscriber: Subscriber { connection, consumer: consumer.clone() },
             watchdog: Watchdog::new(consumer.lifecycle.clone(), self.has_reconnected.clone()),
             reporter: consumer.broker.reporter(),
             sessions: sessions.clone(),

@@ -6,11 +6,10 @@ use std::time::Duration;
 use celeriac_broker::{Connection, Error, QueueKind, Session, Subscription};
 use tokio::time::Instant;
 
-use super::delayed_delivery::DelayedBindings;
+use super::delayed_delivery;
 use crate::broker::topology::TaskQueue;
 use crate::dispatch::QueueRules;
-use crate::settings::Settings;
-use crate::worker::consumer::ConsumedQueues;
+use crate::worker::consumer::Consumer;
 
 /// How long the broker may take to answer while the worker ends.
 const PATIENCE: Duration = Duration::from_secs(5);
@@ -18,9 +17,7 @@ const PATIENCE: Duration = Duration::from_secs(5);
 /// Declares task queues and subscribes to them.
 pub(super) struct Subscriber {
     pub(super) connection: Arc<dyn Connection>,
-    pub(super) queues: Arc<ConsumedQueues>,
-    pub(super) settings: Arc<Settings>,
-    pub(super) delayed: DelayedBindings,
+    pub(super) consumer: Arc<Consumer>,
 }
 
 impl Subscriber {
@@ -62,7 +59,7 @@ impl Subscriber {
                 tracing::info!("Started consuming from {}", queue.name());
                 // All queues: if this is the first quorum queue, clients delay the calls to the others as
                 // well.
-                return self.bind_delayed(&self.queues.all()).await.map(|()| true);
+                return self.bind_delayed(&self.consumer.queues.all()).await.map(|()| true);
             }
             Err(error) if error.is_recoverable() => return Err(error),
             Err(error) => self.forget(queue, &error),
@@ -90,7 +87,7 @@ impl Subscriber {
     /// Stops consuming, as far as the broker answers in time.
     pub(super) async fn unsubscribe_all(&self, session: &dyn Session) {
         let unsubscribing = async {
-            for queue in self.queues.all() {
+            for queue in self.consumer.queues.all() {
                 if let Err(error) = session.unsubscribe(queue.name()).await {
                     tracing::debug!("cannot stop consuming {}: {error}", queue.name());
                 }
@@ -106,7 +103,7 @@ impl Subscriber {
     /// The number of waiting messages of each queue.
     pub(super) async fn queue_lengths(&self) -> Vec<(String, u64)> {
         let mut lengths = Vec::new();
-        for queue in self.queues.all() {
+        for queue in self.consumer.queues.all() {
             // A deleted queue has no messages, and the session reports a lost connection.
             let ready = self.connection.queue_len(queue.name()).await.unwrap_or(0);
             lengths.push((queue.name().to_owned(), ready));
@@ -116,7 +113,7 @@ impl Subscriber {
 
     /// The time of a request to the broker. The first one may have to open a channel or load a script.
     pub(super) async fn round_trip(&self) -> Duration {
-        let Some(queue) = self.queues.all().pop() else { return Duration::ZERO };
+        let Some(queue) = self.consumer.queues.all().pop() else { return Duration::ZERO };
         let mut shortest = Duration::MAX;
         for _ in 0..3 {
             let begun = Instant::now();
@@ -128,19 +125,19 @@ impl Subscriber {
 
     /// Whether the worker was started to consume this queue: it cannot run without it.
     fn is_configured(&self, queue: &TaskQueue) -> bool {
-        self.settings.consumed().iter().any(|name| name == queue.name())
+        self.consumer.settings.consumed().iter().any(|name| name == queue.name())
     }
 
     /// Removes a queue that was added by remote control: it must not prevent the worker from consuming the
     /// others.
     pub(super) fn forget(&self, queue: &TaskQueue, error: &Error) {
         tracing::error!("Cannot consume from {}: {error}", queue.name());
-        self.queues.lock().retain(|known| known.name() != queue.name());
+        self.consumer.queues.lock().retain(|known| known.name() != queue.name());
     }
 
     /// Binds queues to delayed delivery, if that is used.
     pub(super) async fn bind_delayed(&self, queues: &[TaskQueue]) -> Result<(), Error> {
-        self.delayed.bind(&*self.connection, queues).await
+        delayed_delivery::bind(&self.consumer, &*self.connection, queues).await
     }
 }
 

@@ -115,7 +115,7 @@ impl Assembly {
             shutdown: self.shutdown,
             broker,
             second_broker,
-            queues: Arc::new(ConsumedQueues::new(settings.task_queues())),
+            queues: ConsumedQueues::new(settings.task_queues()),
             pool,
             tasks,
             requests: HeldRequests::new(acknowledged),

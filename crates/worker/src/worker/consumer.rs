@@ -40,7 +40,7 @@ pub struct Consumer {
     pub(crate) broker: Arc<BrokerConnection>,
     /// The broker of `celeriac_control_url`.
     pub(crate) second_broker: Option<Arc<BrokerConnection>>,
-    pub(crate) queues: Arc<ConsumedQueues>,
+    pub(crate) queues: ConsumedQueues,
     /// Runs the tasks.
     pub(crate) pool: Pool,
     pub(crate) tasks: Arc<TaskEntries>,

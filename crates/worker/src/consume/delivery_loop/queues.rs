@@ -110,7 +110,7 @@ impl DeliveryLoop {
     /// Subscribes to a queue again after the broker has cancelled the subscription.
     pub(super) async fn subscribe_again(&mut self, name: &str) -> Result<(), Error> {
         tracing::warn!("The broker cancelled the consumer of {name}; subscribing again");
-        let queue = self.subscriber.queues.lock().iter().find(|queue| queue.name() == name).cloned();
+        let queue = self.consumer.queues.lock().iter().find(|queue| queue.name() == name).cloned();
         let Some(queue) = queue else { return Ok(()) };
         // RabbitMQ 4.3 takes back messages that a consumer of a quorum queue has not settled in time, and
         // delivers them again. The messages of a deleted queue are gone.
