@@ -18,7 +18,7 @@ pub(super) async fn publish(
     message: &Message,
     mandatory: bool,
 ) -> Result<Published, Error> {
-    let encoded = consumer.cluster.exchange().encode(message).await;
+    let encoded = consumer.cluster.exchange.encode(message).await;
     publish_encoded(consumer, key, message.kind(), encoded, mandatory).await
 }
 
@@ -31,7 +31,7 @@ pub(super) async fn publish_encoded(
     mandatory: bool,
 ) -> Result<Published, Error> {
     let message = encoded.map_err(Error::NotAccepted)?;
-    let exchange = consumer.cluster.exchange().topology();
+    let exchange = consumer.cluster.exchange.topology();
     let address = Address { mandatory, ..Address::exchange(&exchange.exchanges[0].name, key.to_string()) };
     let published = consumer.producer.control_publisher().publish_to(&exchange, &address, message).await?;
     consumer.traffic.sent(kind);

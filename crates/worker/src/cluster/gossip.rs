@@ -76,7 +76,7 @@ impl Step for Gossip {
                 watch(consumer, has_streams).await?
             }
         };
-        let node = matches!(mode, Some(Mode::Watch(_))).then_some(consumer.cluster.node());
+        let node = matches!(mode, Some(Mode::Watch(_))).then_some(consumer.cluster.node);
         consumer.cluster.heart().set_node(node);
         let Some(mode) = mode else { return Ok(()) };
         let (candidates, elections) = mpsc::channel(ELECTIONS);

@@ -93,7 +93,7 @@ pub(crate) async fn send(consumer: &Consumer, input: Input) -> Option<Published>
 /// The heartbeat that is due, if any.
 async fn beat(consumer: &Consumer, input: Input) -> Option<Beat> {
     let mut beat = consumer.cluster.heart().handle(input, load(consumer), consumer.steady())?;
-    consumer.cluster.exchange().hide_node(&mut beat.fields);
+    consumer.cluster.exchange.hide_node(&mut beat.fields);
     if let Some(observer) = &consumer.observer {
         observer.heartbeat().await;
     }

@@ -47,10 +47,10 @@ pub async fn members_with_load(consumer: &Consumer) -> Option<Vec<Member>> {
 }
 
 async fn ask(consumer: &Consumer) -> Option<Value> {
-    let node = consumer.cluster.node().to_string();
+    let node = consumer.cluster.node.to_string();
     let question = Map::from_iter([("type", Value::from(QUESTION)), ("node", node.into())]);
     let answer = consumer.cluster.expect_load();
-    let encoded = consumer.cluster.exchange().encode_value(&question.into(), false).await;
+    let encoded = consumer.cluster.exchange.encode_value(&question.into(), false).await;
     match publish_encoded(consumer, Key::Lead, QUESTION, encoded, true).await {
         Ok(Published::Accepted) => answer.await.ok(),
         _ => None,
@@ -119,7 +119,7 @@ impl Loads {
 
 impl Answer {
     pub(super) async fn encoded(&self, consumer: &Consumer) -> Result<Encoded, String> {
-        let encode = || consumer.cluster.exchange().encode_value(&self.value, self.is_large);
+        let encode = || consumer.cluster.exchange.encode_value(&self.value, self.is_large);
         self.encoded.get_or_try_init(encode).await.cloned()
     }
 }

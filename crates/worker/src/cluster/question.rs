@@ -24,7 +24,7 @@ impl Question {
     /// Opens the queue for the answers.
     pub(crate) async fn listen(&self, consumer: &Consumer) -> Result<Mailbox, Error> {
         let reply_box = consumer.settings.control.reply_box(&self.oid);
-        consumer.control_broker().listen(&reply_box, &reply_box.queues[0].name).await
+        consumer.control_broker().listen(&reply_box).await
     }
 
     /// Sends a request that expires after `timeout`.

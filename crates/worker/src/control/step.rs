@@ -94,7 +94,7 @@ impl Step for Control {
 /// Opens the mailbox of this worker.
 async fn open(consumer: &Consumer) -> Result<Mailbox, Error> {
     let topology = consumer.settings.control.mailbox(consumer.hostname());
-    consumer.control_broker().listen(&topology, &topology.queues[0].name).await
+    consumer.control_broker().listen(&topology).await
 }
 
 /// Whether the mailbox is exclusive to another connection or has other options (errors 405 and 406). It may

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
-use celeriac_broker::{Connection, Error, Subscription, Topology, Transport};
+use celeriac_broker::{Connection, Error, Offset, Subscription, Topology, Transport};
 use tokio::sync::mpsc;
 
 use super::disconnects::DisconnectReporter;
@@ -86,17 +86,18 @@ impl BrokerConnection {
         self.broker_was_down.store(was_down, Ordering::Relaxed);
     }
 
-    /// Declares a queue and opens a mailbox for it. All mailboxes share one session.
-    pub(crate) async fn listen(&self, topology: &Topology, queue: &str) -> Result<Mailbox, Error> {
-        self.subscribe(topology, Subscription::new(queue)).await
+    /// Declares a topology with one queue and opens a mailbox for it. All mailboxes share one session.
+    pub(crate) async fn listen(&self, topology: &Topology) -> Result<Mailbox, Error> {
+        self.listen_from(topology, None).await
     }
 
-    /// Declares a queue and opens a mailbox for it, with options for the subscription.
-    pub(crate) async fn subscribe(
+    /// The same with the offset at which a stream is read.
+    pub(crate) async fn listen_from(
         &self,
         topology: &Topology,
-        subscription: Subscription,
+        offset: Option<Offset>,
     ) -> Result<Mailbox, Error> {
+        let subscription = Subscription { offset, ..Subscription::new(&topology.queues[0].name) };
         let connection = self.current()?;
         let mut slot = self.mailboxes.lock().await;
         let mailboxes = match slot.take() {

@@ -1,7 +1,7 @@
 //! The session for everything except tasks: remote control, events and messages of the cluster.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use celeriac_broker::{
@@ -33,14 +33,7 @@ pub(super) struct Mailboxes {
 }
 
 /// The mailboxes by queue.
-#[derive(Default)]
-struct Routes(Mutex<HashMap<String, mpsc::UnboundedSender<Delivery>>>);
-
-impl Routes {
-    fn lock(&self) -> MutexGuard<'_, HashMap<String, mpsc::UnboundedSender<Delivery>>> {
-        lock(&self.0)
-    }
-}
+type Routes = Mutex<HashMap<String, mpsc::UnboundedSender<Delivery>>>;
 
 impl Mailboxes {
     pub(super) async fn open(
@@ -67,9 +60,9 @@ impl Mailboxes {
             if connection.binds_existing_queues() { std::mem::take(&mut first.bindings) } else { Vec::new() };
         connection.declare(&first).await?;
         let (sender, deliveries) = mpsc::unbounded_channel();
-        self.routes.lock().insert(subscription.queue.clone(), sender);
+        lock(&self.routes).insert(subscription.queue.clone(), sender);
         if let Err(error) = self.session.subscribe(&subscription).await {
-            self.routes.lock().remove(&subscription.queue);
+            lock(&self.routes).remove(&subscription.queue);
             return Err(error);
         }
         let mailbox = Mailbox {
@@ -77,7 +70,8 @@ impl Mailboxes {
             session: self.session.clone(),
             routes: self.routes.clone(),
             deliveries,
-            unsettled: Unsettled::default(),
+            unsettled: Vec::new(),
+            since: None,
         };
         if let Err(error) = connection.declare(&Topology { bindings, ..Topology::default() }).await {
             mailbox.close().await;
@@ -98,20 +92,15 @@ pub(crate) struct Mailbox {
     session: Arc<dyn Session>,
     routes: Arc<Routes>,
     deliveries: mpsc::UnboundedReceiver<Delivery>,
-    unsettled: Unsettled,
-}
-
-/// Messages that were read and are not settled yet.
-#[derive(Default)]
-struct Unsettled {
-    settlements: Vec<Settlement>,
+    /// Messages that were read and are not settled yet, and when the first one was.
+    unsettled: Vec<Settlement>,
     since: Option<Instant>,
 }
 
 impl Mailbox {
     /// The next message; `None` when the session is lost.
     pub(crate) async fn recv(&mut self) -> Option<Delivery> {
-        if let Some(since) = self.unsettled.since {
+        if let Some(since) = self.since {
             match timeout_at(since + OLDEST, self.deliveries.recv()).await {
                 Ok(delivery) => return delivery,
                 // If the session is lost, the next `recv` returns `None`.
@@ -136,25 +125,24 @@ impl Mailbox {
     /// # Errors
     /// [`Error::Lost`].
     pub(crate) async fn done_soon(&mut self, tag: u64) -> Result<(), Error> {
-        let Unsettled { settlements, since } = &mut self.unsettled;
-        settlements.push(Settlement::Ack(tag));
-        if settlements.len() < BATCH && since.get_or_insert_with(Instant::now).elapsed() < OLDEST {
+        self.unsettled.push(Settlement::Ack(tag));
+        if self.unsettled.len() < BATCH && self.since.get_or_insert_with(Instant::now).elapsed() < OLDEST {
             return Ok(());
         }
         self.settle_all().await
     }
 
     async fn settle_all(&mut self) -> Result<(), Error> {
-        let Unsettled { settlements, .. } = std::mem::take(&mut self.unsettled);
-        self.session.settle(&settlements).await
+        self.since = None;
+        self.session.settle(&std::mem::take(&mut self.unsettled)).await
     }
 
     /// Closes the mailbox.
     pub(crate) async fn close(self) {
-        self.routes.lock().remove(&self.queue);
+        lock(&self.routes).remove(&self.queue);
         // Messages that were read must not be delivered again with the others.
-        if !self.unsettled.settlements.is_empty() {
-            let _ = self.session.settle(&self.unsettled.settlements).await;
+        if !self.unsettled.is_empty() {
+            let _ = self.session.settle(&self.unsettled).await;
         }
         if let Err(error) = self.session.unsubscribe(&self.queue).await {
             tracing::debug!(target: log_target::MAILBOXES, "cannot stop consuming {}: {error}", self.queue);
@@ -173,7 +161,7 @@ async fn route(
         match event {
             Event::Delivery(delivery) => {
                 let tag = delivery.tag;
-                let route = routes.lock().get(&*delivery.queue).cloned();
+                let route = lock(&routes).get(&*delivery.queue).cloned();
                 let taken = route.is_some_and(|route| route.send(delivery).is_ok());
                 // Its mailbox is closed.
                 if !taken && session.settle(&[Settlement::Ack(tag)]).await.is_err() {
@@ -181,7 +169,7 @@ async fn route(
                 }
             }
             Event::Cancelled { queue } => {
-                if routes.lock().remove(&queue).is_some() {
+                if lock(&routes).remove(&queue).is_some() {
                     return reporter
                         .report(Error::Lost(format!("the broker cancelled the consumer of {queue}")));
                 }

@@ -29,7 +29,7 @@ pub(super) async fn open(consumer: &Arc<Consumer>) -> Result<Mailbox, Error> {
     let mut topology = settings.events.listener(&Uuid::new_v4().to_string(), "worker.#");
     // Events that were not fetched before the next heartbeat are out of date.
     topology.queues[0].message_ttl = Some(Duration::from_secs_f64(config.heartbeat_interval));
-    let mailbox = consumer.control_broker().listen(&topology, &topology.queues[0].name).await?;
+    let mailbox = consumer.control_broker().listen(&topology).await?;
     consumer.cluster.set_receives_events(true);
     match &mut *consumer.cluster.membership() {
         Some(Membership::Classic(classic)) => classic.resume(now()),
@@ -88,9 +88,9 @@ async fn handle(consumer: &Arc<Consumer>, handlers: &Arc<Handlers>, input: Input
 
 async fn carry_out(consumer: &Arc<Consumer>, handlers: &Arc<Handlers>, action: Action) {
     match action {
-        Action::Joined(member) => handlers.joined(&member.hostname, || &*member),
-        Action::Left(member) => handlers.left(consumer, &member.hostname, || &*member),
-        Action::Lost(member) => handlers.lost(consumer, &member.hostname, || &*member),
+        Action::Joined(member) => handlers.joined(&member.hostname, || (*member).clone()),
+        Action::Left(member) => handlers.left(consumer, &member.hostname, || (*member).clone()),
+        Action::Lost(member) => handlers.lost(consumer, &member.hostname, || (*member).clone()),
         Action::Drifted(drift) => handlers::log_drift(&drift),
         Action::Crowded { limit } => {
             tracing::warn!(

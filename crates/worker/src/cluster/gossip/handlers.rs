@@ -1,7 +1,6 @@
 //! What both modes of gossip do with their results: log them, call the handlers of the program, and run the
 //! actions of won elections.
 
-use std::borrow::Borrow;
 use std::collections::HashMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -35,28 +34,18 @@ pub(crate) struct Handlers {
 
 // A thousand workers may join at once, so the details of a member are only created if there is a handler.
 impl Handlers {
-    pub(super) fn joined<M: Borrow<Member>>(&self, hostname: &str, member: impl FnOnce() -> M) {
+    pub(super) fn joined(&self, hostname: &str, member: impl FnOnce() -> Member) {
         tracing::debug!("{hostname} joined the party");
         call(&self.node_join, hostname, member);
     }
 
-    pub(super) fn left<M: Borrow<Member>>(
-        &self,
-        consumer: &Consumer,
-        hostname: &str,
-        member: impl FnOnce() -> M,
-    ) {
+    pub(super) fn left(&self, consumer: &Consumer, hostname: &str, member: impl FnOnce() -> Member) {
         tracing::debug!("{hostname} left");
         consumer.recovery.iter().for_each(|log| log.alert(false));
         call(&self.node_leave, hostname, member);
     }
 
-    pub(super) fn lost<M: Borrow<Member>>(
-        &self,
-        consumer: &Consumer,
-        hostname: &str,
-        member: impl FnOnce() -> M,
-    ) {
+    pub(super) fn lost(&self, consumer: &Consumer, hostname: &str, member: impl FnOnce() -> Member) {
         tracing::info!("missed heartbeat from {hostname}");
         consumer.recovery.iter().for_each(|log| log.alert(true));
         call(&self.node_lost, hostname, member);
@@ -129,13 +118,13 @@ pub(super) fn log_expired(id: &str) {
 }
 
 /// Calls handlers. A panic in one must not end gossip.
-fn call<M: Borrow<Member>>(handlers: &[NodeHandler], hostname: &str, member: impl FnOnce() -> M) {
+fn call(handlers: &[NodeHandler], hostname: &str, member: impl FnOnce() -> Member) {
     if handlers.is_empty() {
         return;
     }
     let member = member();
     for handler in handlers {
-        if catch_unwind(AssertUnwindSafe(|| handler(member.borrow()))).is_err() {
+        if catch_unwind(AssertUnwindSafe(|| handler(&member))).is_err() {
             tracing::error!("Ignored a panic of a handler for {hostname}");
         }
     }

@@ -54,8 +54,8 @@ pub(super) async fn open(consumer: &Arc<Consumer>, streams: bool) -> Result<Resu
 
 /// A worker whose certificate is not in its own store can sign messages, but cannot read them.
 async fn read_own_message(consumer: &Consumer) -> Result<Message, String> {
-    let exchange = consumer.cluster.exchange();
-    exchange.decode(&exchange.encode(&Message::Probe { node: consumer.cluster.node() }).await?).await
+    let exchange = &consumer.cluster.exchange;
+    exchange.decode(&exchange.encode(&Message::Probe { node: consumer.cluster.node }).await?).await
 }
 
 /// Opens a mailbox, and checks whether the broker accepts messages on the cluster exchange.
@@ -84,7 +84,7 @@ fn config(consumer: &Consumer) -> Config {
     Config {
         hostname: consumer.hostname().to_owned(),
         pid: crate::base::main_pid::get(),
-        node: consumer.cluster.node(),
+        node: consumer.cluster.node,
         incarnation: heart.incarnation(),
         heartbeat: settings.heartbeat.then(|| heart.interval()),
         watchers: settings.gossip_watchers,

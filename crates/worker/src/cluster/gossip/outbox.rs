@@ -9,7 +9,8 @@ use std::time::Duration;
 
 use celeriac_broker::Published;
 use celeriac_cluster::NodeId;
-use celeriac_cluster::heart::Input;
+use celeriac_cluster::heart::Input as HeartInput;
+use celeriac_cluster::membership::Input;
 use celeriac_cluster::membership::message::{Key, Message, Snapshot};
 use celeriac_protocol::{Map, Message as Encoded};
 use futures_util::StreamExt;
@@ -47,17 +48,8 @@ pub(super) enum Outgoing {
     Announce,
 }
 
-/// What the membership needs to know about a published message.
-pub(super) enum Outcome {
-    /// No worker has the routing key of a mandatory message.
-    Returned,
-    /// A worker received a mandatory message.
-    Accepted,
-    /// The broker accepts messages again.
-    Unblocked,
-    /// The broker refuses messages on the cluster exchange.
-    Refused(Refusal),
-}
+/// What the membership needs to know about a published message, or the broker's refusal of the cluster exchange.
+pub(super) type Outcome = Result<Input<'static>, Refusal>;
 
 /// The last roster in encoded form.
 type Roster = Mutex<Option<((NodeId, u64, u64), Encoded)>>;
@@ -113,7 +105,7 @@ async fn run(
             // Publishing of earlier messages starts before the next one is taken, which keeps their order.
             biased;
             Some((began, outcome)) = under_way.next() => {
-                let unblocked = (taken.max(began).elapsed() > BLOCKED).then_some(Outcome::Unblocked);
+                let unblocked = (taken.max(began).elapsed() > BLOCKED).then_some(Ok(Input::Unblocked));
                 taken = Instant::now();
                 for outcome in [outcome, unblocked].into_iter().flatten() {
                     let _ = outcomes.send(outcome).await;
@@ -150,12 +142,10 @@ async fn send(consumer: &Arc<Consumer>, roster: &Roster, since: Instant, next: O
         Outgoing::Message { key, message, mandatory } => {
             let encoded = encode_once(consumer, &message, roster).await;
             match publish_encoded(consumer, key, message.kind(), encoded, mandatory).await {
-                Ok(Published::Returned) if mandatory => Some(Outcome::Returned),
-                Ok(Published::Accepted) if mandatory => Some(Outcome::Accepted),
+                Ok(Published::Returned) if mandatory => Some(Ok(Input::Returned)),
+                Ok(Published::Accepted) if mandatory => Some(Ok(Input::Accepted)),
                 Ok(_) => None,
-                Err(error) if is_refused(&error) => {
-                    Some(Outcome::Refused(Refusal::new("published to", error)))
-                }
+                Err(error) if is_refused(&error) => Some(Err(Refusal::new("published to", error))),
                 Err(error) => {
                     tracing::debug!("gossip: a {} could not be sent: {error}", message.kind());
                     None
@@ -190,7 +180,7 @@ fn is_late(message: &Message, since: Instant) -> bool {
 
 /// Encodes a message. The last roster is kept encoded, because many workers may ask for it.
 async fn encode_once(consumer: &Consumer, message: &Message, roster: &Roster) -> Result<Encoded, String> {
-    let exchange = consumer.cluster.exchange();
+    let exchange = &consumer.cluster.exchange;
     let Message::Snapshot(Snapshot { node, term, version, .. }) = message else {
         return exchange.encode(message).await;
     };
@@ -206,6 +196,6 @@ async fn encode_once(consumer: &Consumer, message: &Message, roster: &Roster) ->
 /// Sends `worker-online` again, but not before the first one or after `worker-offline`.
 async fn announce(consumer: &Consumer) {
     if consumer.cluster.heart().next_timeout().is_some() {
-        heart::send(consumer, Input::Start).await;
+        heart::send(consumer, HeartInput::Start).await;
     }
 }

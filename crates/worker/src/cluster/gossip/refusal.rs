@@ -15,7 +15,7 @@ impl Refusal {
     }
 
     pub(super) fn log(&self, consumer: &Consumer) {
-        let exchange = consumer.cluster.exchange().name();
+        let exchange = consumer.cluster.exchange.name();
         let Refusal { what, error } = self;
         tracing::warn!(
             "gossip: the exchange {exchange} cannot be {what}; falling back to classic gossip ({error})"

@@ -20,7 +20,7 @@ pub(super) fn candidacy(consumer: &Consumer, id: &str, topic: &str) -> Option<Ou
     };
     let fields =
         [("id", id.into()), ("topic", topic.into()), ("action", Value::Null), ("cver", Value::Int(1))];
-    (cluster.exchange().is_separate() && has_others()).then(|| Outgoing::Event {
+    (cluster.exchange.is_separate() && has_others()).then(|| Outgoing::Event {
         hostname: consumer.hostname().into(),
         pid: Some(crate::base::main_pid::get().into()),
         clock: Some(CLOCK),
@@ -31,5 +31,5 @@ pub(super) fn candidacy(consumer: &Consumer, id: &str, topic: &str) -> Option<Ou
 
 /// Whether an event is such a candidacy, and means nothing on this worker's exchange.
 pub(super) fn is_own_candidacy(consumer: &Consumer, event: &Event) -> bool {
-    event.clock == Some(CLOCK) && consumer.cluster.exchange().is_separate()
+    event.clock == Some(CLOCK) && consumer.cluster.exchange.is_separate()
 }

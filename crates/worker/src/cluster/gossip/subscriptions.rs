@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use celeriac_broker::{Delivery, Error, Offset, Subscription, Topology};
+use celeriac_broker::{Delivery, Error, Offset};
 use celeriac_cluster::membership::Subscriptions as Wanted;
 use celeriac_cluster::membership::message::Key;
 use tokio::sync::{mpsc, oneshot};
@@ -142,14 +142,18 @@ impl Subscriptions {
 }
 
 async fn subscribe_to_key(consumer: &Consumer, key: Key) -> Result<Mailbox, Error> {
-    let topology = consumer.cluster.exchange().mailbox(&Uuid::new_v4().to_string(), &[key]);
-    consumer.control_broker().listen(&topology, &topology.queues[0].name).await
+    let topology = consumer.cluster.exchange.mailbox(&Uuid::new_v4().to_string(), &[key]);
+    consumer.control_broker().listen(&topology).await
 }
 
 async fn subscribe_to_events(consumer: &Consumer, streams: bool) -> Result<Mailbox, Error> {
     let events = &consumer.settings.events;
     if streams {
-        match subscribe_to_stream(consumer, &events.heartbeat_stream()).await {
+        match consumer
+            .control_broker()
+            .listen_from(&events.heartbeat_stream(), Some(Offset::Ago(REPLAY)))
+            .await
+        {
             Err(error) if is_refused(&error) => {
                 tracing::warn!("gossip: cannot use the heartbeat stream; falling back to a queue ({error})");
             }
@@ -157,13 +161,7 @@ async fn subscribe_to_events(consumer: &Consumer, streams: bool) -> Result<Mailb
         }
     }
     let topology = events.heartbeats(&Uuid::new_v4().to_string());
-    consumer.control_broker().listen(&topology, &topology.queues[0].name).await
-}
-
-async fn subscribe_to_stream(consumer: &Consumer, topology: &Topology) -> Result<Mailbox, Error> {
-    let subscription =
-        Subscription { offset: Some(Offset::Ago(REPLAY)), ..Subscription::new(&topology.queues[0].name) };
-    consumer.control_broker().subscribe(topology, subscription).await
+    consumer.control_broker().listen(&topology).await
 }
 
 /// Forwards the messages of a mailbox until it is closed.

@@ -15,7 +15,7 @@ use tokio::task::JoinSet;
 
 use super::handlers::{self, Handlers};
 use super::open::{Open, time};
-use super::outbox::{Outbox, Outcome, Outgoing};
+use super::outbox::{Outbox, Outgoing};
 use super::refusal::Refusal;
 use super::separate;
 use super::subscriptions::{Received, Subscriptions};
@@ -72,12 +72,10 @@ pub(super) async fn run(
             biased;
             Some(outcome) = outcomes.recv() => {
                 is_probe_answered = true;
-                driver.handle(match outcome {
-                    Outcome::Returned => Input::Returned,
-                    Outcome::Accepted => Input::Accepted,
-                    Outcome::Unblocked => Input::Unblocked,
-                    Outcome::Refused(refusal) => break refusal,
-                });
+                match outcome {
+                    Ok(input) => driver.handle(input),
+                    Err(refusal) => break refusal,
+                }
             }
             Some(received) = received.recv() => match received {
                 Received::Refused(error) => break Refusal::new("read from", error),
@@ -120,15 +118,8 @@ struct Driver {
 }
 
 impl Driver {
-    fn with_membership<T>(&self, read: impl FnOnce(&membership::Membership) -> T) -> Option<T> {
-        match &*self.consumer.cluster.membership() {
-            Some(Membership::Watch(watch)) => Some(read(watch)),
-            _ => None,
-        }
-    }
-
     fn next_timeout(&self) -> f64 {
-        self.with_membership(membership::Membership::next_timeout).unwrap_or(f64::MAX)
+        self.consumer.cluster.with_watch(membership::Membership::next_timeout).unwrap_or(f64::MAX)
     }
 
     fn has_started(&self, is_probe_answered: bool) -> bool {
@@ -142,7 +133,7 @@ impl Driver {
     fn gives_up(&mut self) -> Option<Refusal> {
         let now = self.consumer.steady();
         let (_, error) = self.unreadable.take_if(|(since, _)| now - *since > UNREADABLE_TIMEOUT)?;
-        let has_no_leader = self.with_membership(|watch| watch.status().term == 0)?;
+        let has_no_leader = self.consumer.cluster.with_watch(|watch| watch.status().term == 0)?;
         has_no_leader
             .then(|| Refusal::new("used, since this worker refuses the messages of its leader", error))
     }
@@ -169,11 +160,12 @@ impl Driver {
         if separate::is_own_candidacy(&self.consumer, &event) {
             return;
         }
-        self.consumer.cluster.exchange().reveal_node(&mut event.fields);
+        self.consumer.cluster.exchange.reveal_node(&mut event.fields);
         self.handle(Input::Event(&event));
         let is_heartbeat = matches!(&*event.kind, "worker-online" | "worker-heartbeat");
         if is_heartbeat
-            && self.with_membership(|watch| watch.roster().member(&event.hostname).is_some()) == Some(true)
+            && self.consumer.cluster.with_watch(|watch| watch.roster().member(&event.hostname).is_some())
+                == Some(true)
         {
             self.loads.record(&event);
         }
@@ -186,7 +178,7 @@ impl Driver {
         {
             return consumer.traffic.received("snapshot");
         }
-        let body = match consumer.cluster.exchange().decode_value(&delivery.message).await {
+        let body = match consumer.cluster.exchange.decode_value(&delivery.message).await {
             Ok(body) => body,
             Err(error) => {
                 self.ignored(None, &error);
@@ -213,7 +205,7 @@ impl Driver {
 
     /// Whether the roster in a message is of interest.
     fn reads(&self, node: NodeId, term: u64, version: u64) -> bool {
-        self.with_membership(|watch| watch.needs_snapshot(node, term, version)).unwrap_or(false)
+        self.consumer.cluster.with_watch(|watch| watch.needs_snapshot(node, term, version)).unwrap_or(false)
     }
 
     /// Handles an input, and carries out the resulting actions in order.

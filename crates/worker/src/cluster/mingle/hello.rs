@@ -68,21 +68,18 @@ pub(super) async fn send_hello(
             });
             return Ok(Some(synced));
         }
-        Ok(Ok(Published::Returned)) => Some(Synced::default()),
-        Ok(Err(error)) if !matches!(error, Error::NotAccepted(_)) => {
-            mailbox.close().await;
-            return Err(error);
-        }
+        Ok(Ok(Published::Returned)) => Ok(Some(Synced::default())),
+        Ok(Err(error)) if !matches!(error, Error::NotAccepted(_)) => Err(error),
         Ok(Err(_)) | Err(_) => {
             tracing::warn!(
                 "mingle: the broker did not accept the request; starting without other workers' revoked \
                  tasks"
             );
-            None
+            Ok(None)
         }
     };
     mailbox.close().await;
-    Ok(synced)
+    synced
 }
 
 async fn publish_hello(

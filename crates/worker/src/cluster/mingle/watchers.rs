@@ -36,16 +36,6 @@ pub(super) enum Found {
     Silent,
 }
 
-/// The outcome of sending a question.
-enum Asked {
-    /// A worker received it.
-    Taken,
-    /// No worker has this routing key.
-    Returned,
-    /// It cannot be sent.
-    Failed(Found),
-}
-
 /// The exchange of messages by the mailbox of this worker.
 struct Talk<'a> {
     consumer: &'a Consumer,
@@ -67,22 +57,16 @@ pub(super) async fn ask(consumer: &Arc<Consumer>, again: bool) -> Result<Found, 
     let is_busy = consumer.cluster.is_broker_busy();
     let (exchange, question) = {
         let revoked = consumer.revokes.ids();
-        Reconciliation::begin(consumer.cluster.node(), true, &revoked, consumer.clock().forward(), now())
+        Reconciliation::begin(consumer.cluster.node, true, &revoked, consumer.clock().forward(), now())
     };
     let mut talk = Talk { consumer, mailbox, beat: None };
-    let found = match talk.converse(exchange, &question, is_busy, again).await {
-        Ok(found) => found,
-        Err(error) => {
-            talk.mailbox.close().await;
-            return Err(error);
-        }
-    };
-    if matches!(found, Found::Refused) {
+    let found = talk.converse(exchange, &question, is_busy, again).await;
+    if matches!(found, Ok(Found::Refused) | Err(_)) {
         talk.mailbox.close().await;
     } else {
         consumer.cluster.keep_mailbox(Some(ClusterMailbox { mailbox: talk.mailbox, beat: talk.beat }));
     }
-    Ok(found)
+    found
 }
 
 impl Talk<'_> {
@@ -97,9 +81,8 @@ impl Talk<'_> {
         let mut is_asked = false;
         for key in [Key::Lead, Key::Watchers] {
             is_asked |= match self.ask(key, question).await? {
-                Asked::Taken => true,
-                Asked::Returned => false,
-                Asked::Failed(found) => return Ok(found),
+                Ok(published) => published == Published::Accepted,
+                Err(found) => return Ok(found),
             };
             let until = match key {
                 _ if !is_asked => continue,
@@ -117,13 +100,13 @@ impl Talk<'_> {
         }
         // Some of the starting workers continue soon, and one of them leads. Its beat comes before its
         // routing key works.
-        let share = f64::from(self.consumer.cluster.node().0 as u32) / f64::from(u32::MAX);
+        let share = f64::from(self.consumer.cluster.node.0 as u32) / f64::from(u32::MAX);
         let pause = BUSY + (PATIENCE - BUSY).mul_f64(share);
         let Ok(Some(lead)) = timeout(pause, self.hear_beat()).await else { return Ok(Found::Silent) };
         match self.ask(Key::Node(lead), question).await? {
-            Asked::Taken => {}
-            Asked::Returned => return Ok(Found::Silent),
-            Asked::Failed(found) => return Ok(found),
+            Ok(Published::Accepted) => {}
+            Ok(Published::Returned) => return Ok(Found::Silent),
+            Err(found) => return Ok(found),
         }
         match timeout(PATIENCE, self.page()).await {
             Ok(Some(first)) => Ok(self.take_over(&mut exchange, first).await),
@@ -131,13 +114,13 @@ impl Talk<'_> {
         }
     }
 
-    async fn ask(&self, key: Key, question: &Message) -> Result<Asked, Error> {
+    /// Sends a question. The inner error says why it cannot be sent.
+    async fn ask(&self, key: Key, question: &Message) -> Result<Result<Published, Found>, Error> {
         Ok(match timeout(TIMEOUT, publish(self.consumer, key, question, true)).await {
-            Ok(Ok(Published::Accepted)) => Asked::Taken,
-            Ok(Ok(Published::Returned)) => Asked::Returned,
-            Ok(Err(error)) if is_refused(&error) => Asked::Failed(Found::Refused),
+            Ok(Ok(published)) => Ok(published),
+            Ok(Err(error)) if is_refused(&error) => Err(Found::Refused),
             // A full broker still delivers tasks.
-            Ok(Err(Error::NotAccepted(_))) | Err(_) => Asked::Failed(Found::Blocked),
+            Ok(Err(Error::NotAccepted(_))) | Err(_) => Err(Found::Blocked),
             Ok(Err(error)) => return Err(error),
         })
     }
@@ -193,7 +176,7 @@ impl Talk<'_> {
         loop {
             let delivery = self.mailbox.recv().await?;
             self.mailbox.done(delivery.tag).await.ok()?;
-            let Ok(message) = self.consumer.cluster.exchange().decode(&delivery.message).await else {
+            let Ok(message) = self.consumer.cluster.exchange.decode(&delivery.message).await else {
                 self.consumer.counters.ignored_cluster.count();
                 continue;
             };

@@ -29,9 +29,9 @@ pub(crate) const ELECTIONS: usize = 100;
 
 /// The other workers, as this one knows them.
 pub struct Cluster {
-    exchange: ClusterExchange,
+    pub(crate) exchange: ClusterExchange,
     /// The name of this worker on the cluster exchange.
-    node: NodeId,
+    pub(crate) node: NodeId,
     /// Decides when heartbeats are sent.
     heart: Mutex<Heart>,
     /// The mailbox on the cluster exchange, from mingle until gossip uses it.
@@ -108,8 +108,13 @@ impl Cluster {
     /// The leader and other facts about the cluster as a whole. `None` in classic gossip, where each worker
     /// only knows its own view.
     pub fn standing(&self) -> Option<Status> {
+        self.with_watch(|watch| watch.status())
+    }
+
+    /// Reads the state of gossip by watchers, if that is used.
+    pub(crate) fn with_watch<T>(&self, read: impl FnOnce(&membership::Membership) -> T) -> Option<T> {
         match &*self.membership() {
-            Some(Membership::Watch(watch)) => Some(watch.status()),
+            Some(Membership::Watch(watch)) => Some(read(watch)),
             _ => None,
         }
     }
@@ -117,12 +122,8 @@ impl Cluster {
     /// The names of all members, this worker included, in the order of their numbers. Classic gossip has no
     /// numbers.
     pub(crate) fn roster(&self) -> Vec<Arc<str>> {
-        match &*self.membership() {
-            Some(Membership::Watch(watch)) => {
-                watch.roster().iter().map(|member| member.hostname.clone()).collect()
-            }
-            _ => Vec::new(),
-        }
+        self.with_watch(|watch| watch.roster().iter().map(|member| member.hostname.clone()).collect())
+            .unwrap_or_default()
     }
 
     /// Takes part in an election: one of the candidates with the same id carries out the action. Returns
@@ -156,10 +157,6 @@ impl Cluster {
         *current = elections;
     }
 
-    pub(crate) fn exchange(&self) -> &ClusterExchange {
-        &self.exchange
-    }
-
     /// Gives the leader's next answer about the load of the members.
     pub(crate) fn expect_load(&self) -> oneshot::Receiver<Value> {
         let (waiter, answer) = oneshot::channel();
@@ -171,11 +168,6 @@ impl Cluster {
         if let Some(waiter) = lock(&self.load_waiter).take() {
             let _ = waiter.send(answer); // it may have given up
         }
-    }
-
-    /// The name of this worker on the cluster exchange.
-    pub(crate) fn node(&self) -> NodeId {
-        self.node
     }
 
     pub(crate) fn heart(&self) -> MutexGuard<'_, Heart> {
@@ -196,7 +188,7 @@ impl Cluster {
         let keys = [ALL.to_owned(), Key::Node(self.node).to_string()];
         let topology = self.exchange.mailbox(&Uuid::new_v4().to_string(), &keys);
         let begun = Instant::now();
-        let mailbox = broker.listen(&topology, &topology.queues[0].name).await?;
+        let mailbox = broker.listen(&topology).await?;
         self.is_broker_busy.store(begun.elapsed() > BUSY, Ordering::Relaxed);
         Ok(mailbox)
     }
