@@ -6,10 +6,8 @@ mod declare;
 mod delayed;
 mod operation_channel;
 
-use std::future::{Future as _, poll_fn};
 use std::pin::pin;
 use std::sync::Arc;
-use std::task::Poll;
 use std::time::Duration;
 
 use amqprs::connection::{Connection as Client, OpenConnectionArguments};
@@ -19,6 +17,7 @@ use celeriac_broker::{
     Address, Binding, Connection, Error, Inbox, Prefetch, Published, QueueKind, QueueLoad, Session, Topology,
 };
 use celeriac_protocol::Message;
+use futures_util::future::poll_immediate;
 use tokio::sync::watch;
 
 use self::callbacks::Callbacks;
@@ -78,8 +77,7 @@ async fn watch_end(client: Client, end: watch::Sender<Option<Error>>, close_reas
     // The library notifies only those who listen when the connection ends, and marks it as closed before. So
     // this listens first and then checks, and misses no end.
     let mut ending = pin!(client.listen_network_io_failure());
-    let has_ended = poll_fn(|context| Poll::Ready(ending.as_mut().poll(context).is_ready())).await;
-    if !has_ended && client.is_open() {
+    if poll_immediate(&mut ending).await.is_none() && client.is_open() {
         ending.await;
     }
     let cause = "the broker closed the connection or does not answer".to_owned();

@@ -1,16 +1,15 @@
 //! The executor of native tasks.
 
-use std::future::poll_fn;
 use std::panic::AssertUnwindSafe;
 use std::pin::pin;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
-use std::task::Poll;
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use celeriac_protocol::Map;
 use futures_util::FutureExt;
+use futures_util::future::poll_immediate;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
@@ -76,7 +75,7 @@ impl Executor for NativeExecutor {
 
     fn resize(&self, concurrency: usize) {
         let concurrency = concurrency.max(1);
-        let mut runners = self.shared.runners();
+        let mut runners = lock(&self.shared.runners);
         self.shared.concurrency.store(concurrency, Ordering::Release);
         let Some(threads) = self.threads.started() else { return };
         runners.retain(|runner| !runner.is_finished());
@@ -127,7 +126,7 @@ impl Executor for NativeExecutor {
 
     async fn cancel(&self) {
         self.shared.queue.close();
-        let runners = std::mem::take(&mut *self.shared.runners());
+        let runners = std::mem::take(&mut *lock(&self.shared.runners));
         for runner in &runners {
             runner.abort();
         }
@@ -160,16 +159,12 @@ impl Shared {
         if !too_many() {
             return false;
         }
-        let _runners = self.runners();
+        let _runners = lock(&self.runners);
         let is_surplus = too_many();
         if is_surplus {
             self.running.fetch_sub(1, Ordering::AcqRel);
         }
         is_surplus
-    }
-
-    fn runners(&self) -> MutexGuard<'_, Vec<JoinHandle<()>>> {
-        lock(&self.runners)
     }
 }
 
@@ -214,8 +209,7 @@ async fn run_or_cancel(
             tracing::error!("a runner panicked");
         }
     }));
-    let at_once = poll_fn(|context| Poll::Ready(running.as_mut().poll(context).is_ready())).await;
-    if at_once {
+    if poll_immediate(&mut running).await.is_some() {
         return true;
     }
     // The task waits for something: wake another runner for the next request.

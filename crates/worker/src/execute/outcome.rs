@@ -13,7 +13,6 @@ use super::repeats;
 use super::time_limits::seconds;
 use super::tracer::{Tracer, ended};
 use crate::error::SendError;
-use crate::failed::Failed;
 use crate::observe::counters::TaskState;
 use crate::observe::spans::OptionalSpan;
 use crate::publish::canvas::{after_success, in_place_of};
@@ -199,12 +198,7 @@ impl Running {
     }
 
     async fn keep(&self, tracer: &Tracer, [(_, exception), (_, traceback)]: &FailedEvent) {
-        if let Some(keeper) = &tracer.producer.keeper {
-            let failed =
-                Failed { queue: &self.info.origin.queue, worker: &tracer.hostname, exception, traceback };
-            // Boxed, so that the futures of all other tasks stay small.
-            Box::pin(keeper.keep(self.info.message(), failed)).await;
-        }
+        tracer.producer.keep(&self.info, &tracer.hostname, exception, traceback).await;
     }
 
     fn report_failed(&self, tracer: &Tracer, event: FailedEvent) {

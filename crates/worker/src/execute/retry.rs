@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use celeriac_protocol::result::Exception;
-use celeriac_protocol::{State, TaskMessage, TaskMeta};
+use celeriac_protocol::{State, TaskMeta};
 use chrono::{DateTime, Utc};
 
 use super::outcome::{Running, traceback};
@@ -16,16 +16,11 @@ use crate::task::{Failure, RetryOptions};
 impl Running {
     /// Handles a failure: with `autoretry`, the task runs again while a retry is left.
     pub(super) async fn fail_or_retry(&mut self, tracer: &Tracer, failure: Failure) {
-        match self.options().automatic_retry_delay(self.task.retries()).filter(|_| self.options().autoretry) {
-            None => self.fail_and_settle(tracer, failure).await,
-            countdown => {
-                self.retry(
-                    tracer,
-                    RetryOptions { countdown, cause: Some(failure), ..RetryOptions::default() },
-                )
-                .await;
-            }
+        let countdown = self.options().automatic_retry_delay(self.task.retries());
+        if countdown.is_none() || !self.options().autoretry {
+            return self.fail_and_settle(tracer, failure).await;
         }
+        self.retry(tracer, RetryOptions { countdown, cause: Some(failure), ..RetryOptions::default() }).await;
     }
 
     /// Sends the task again, with its ETA and one retry more.
@@ -39,11 +34,7 @@ impl Running {
         let now = tracer.producer.now();
         let eta = options.eta.unwrap_or_else(|| later(now, countdown));
         // The body is sent again as it was received.
-        let mut message = TaskMessage {
-            headers: self.headers().clone(),
-            properties: self.info.properties.clone(),
-            body: self.info.body.clone(),
-        };
+        let mut message = self.info.message();
         message.headers.retries = message.headers.retries.saturating_add(1);
         message.headers.eta = Some(eta);
         // The expiration is relative: it is the remaining time from now on.

@@ -9,11 +9,8 @@ use tokio::runtime::{Builder, Handle, Runtime};
 /// dropped.
 pub(crate) struct Threads {
     worker: Handle,
-    apart: Option<Apart>,
-}
-
-struct Apart {
-    concurrency: usize,
+    /// The number of concurrent tasks, if they run on separate threads.
+    apart: Option<usize>,
     /// `None` inside when the system refused the threads.
     runtime: OnceLock<Option<Runtime>>,
 }
@@ -21,58 +18,48 @@ struct Apart {
 impl Threads {
     /// Uses the current runtime, or separate threads for this many concurrent tasks.
     pub(crate) fn new(apart: Option<usize>) -> Self {
-        let apart = apart.map(|concurrency| Apart { concurrency, runtime: OnceLock::new() });
-        Threads { worker: Handle::current(), apart }
+        Threads { worker: Handle::current(), apart, runtime: OnceLock::new() }
     }
 
     /// The runtime for tasks, if it is started.
     pub(crate) fn started(&self) -> Option<&Handle> {
         match &self.apart {
             None => Some(&self.worker),
-            Some(apart) => apart.runtime.get().map(|runtime| self.or_worker(runtime.as_ref())),
+            Some(_) => Some(self.runtime.get()?.as_ref().map_or(&self.worker, Runtime::handle)),
         }
     }
 
     /// Starts the separate threads. Returns whether this call has started them.
     pub(crate) fn start(&self) -> bool {
         let mut is_new = false;
-        if let Some(apart) = &self.apart {
-            apart.runtime.get_or_init(|| {
+        if let Some(concurrency) = self.apart {
+            self.runtime.get_or_init(|| {
                 is_new = true;
-                apart.start()
+                start_runtime(concurrency)
             });
         }
         is_new
     }
-
-    fn or_worker<'a>(&'a self, runtime: Option<&'a Runtime>) -> &'a Handle {
-        runtime.map_or(&self.worker, Runtime::handle)
-    }
 }
 
-impl Apart {
-    fn start(&self) -> Option<Runtime> {
-        let cores = available_parallelism().map_or(1, usize::from);
-        // Every slot may need a thread for a blocking task. The others are for tasks that run on after their
-        // time limit.
-        let blocking = self.concurrency.saturating_add(64).max(512);
-        let mut builder = Builder::new_multi_thread();
-        builder.worker_threads(cores.min(self.concurrency.max(1))).max_blocking_threads(blocking);
-        let runtime = builder.thread_name("celeriac-task").enable_all().build();
-        if let Err(error) = &runtime {
-            tracing::error!(
-                "cannot start the task threads, so tasks share the worker's own threads: {error}"
-            );
-        }
-        runtime.ok()
+fn start_runtime(concurrency: usize) -> Option<Runtime> {
+    let cores = available_parallelism().map_or(1, usize::from);
+    // Every slot may need a thread for a blocking task. The others are for tasks that run on after their
+    // time limit.
+    let blocking = concurrency.saturating_add(64).max(512);
+    let mut builder = Builder::new_multi_thread();
+    builder.worker_threads(cores.min(concurrency.max(1))).max_blocking_threads(blocking);
+    let runtime = builder.thread_name("celeriac-task").enable_all().build();
+    if let Err(error) = &runtime {
+        tracing::error!("cannot start the task threads, so tasks share the worker's own threads: {error}");
     }
+    runtime.ok()
 }
 
 impl Drop for Threads {
     fn drop(&mut self) {
         // Blocking tasks that run on cannot be waited for.
-        let runtime = self.apart.take().and_then(|apart| apart.runtime.into_inner().flatten());
-        if let Some(runtime) = runtime {
+        if let Some(runtime) = self.runtime.take().flatten() {
             runtime.shutdown_background();
         }
     }

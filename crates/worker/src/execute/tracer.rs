@@ -13,7 +13,6 @@ use chrono::Utc;
 
 use super::backend::{Backend, Dismissal, Loss};
 use super::writer::Writer;
-use crate::failed::Failed;
 use crate::observe::counters::Counters;
 use crate::observe::events::Dispatcher;
 use crate::publish::Producer;
@@ -55,12 +54,7 @@ impl Tracer {
         });
         let meta = TaskMeta::revoked(&info.headers.id, reason);
         if info.policy.store_errors {
-            let extended = self.extended_by_body(&info.headers, &info.origin, &info.body);
-            self.store(
-                TaskMeta { extended, ..meta.clone() },
-                Report::new(&info.headers, &info.reply_to(), true),
-            )
-            .await;
+            self.store_for(info, meta.clone()).await;
         }
         self.end_workflow(Ended { settled: true, ..ended(info) }, &info.body, &meta).await;
     }
@@ -100,9 +94,7 @@ impl Tracer {
         self.events.task("task-cancelled", info, |_| {});
         if !info.policy.ignore_result {
             let exception = Exception::new("Retry", "celery.exceptions", "cancelled by Celery");
-            let extended = self.extended_by_body(&info.headers, &info.origin, &info.body);
-            let meta = TaskMeta { extended, ..TaskMeta::retry(&info.headers.id, exception, None) };
-            self.store(meta, Report::new(&info.headers, &info.reply_to(), true)).await;
+            self.store_for(info, TaskMeta::retry(&info.headers.id, exception, None)).await;
         }
     }
 
@@ -135,6 +127,12 @@ impl Tracer {
         let error = self.writer.write(&meta, report).await.err()?;
         tracing::error!("Cannot store the result of {}[{}]: {error}", headers.task, headers.id);
         Some(error)
+    }
+
+    /// Stores a state that a request has not reached by its own code.
+    async fn store_for(&self, info: &RequestInfo, meta: TaskMeta) {
+        let extended = self.extended_by_body(&info.headers, &info.origin, &info.body);
+        self.store(TaskMeta { extended, ..meta }, Report::new(&info.headers, &info.reply_to(), true)).await;
     }
 
     /// The stored state of a task; `None` if the store cannot say.
@@ -191,18 +189,13 @@ impl Backend for Tracer {
             (&*info, Exception::new("TypeError", "builtins", text));
         let (shown, meta) = (exception.repr(), TaskMeta::failure(&headers.id, exception, None));
         if info.policy.store_errors {
-            let stored = TaskMeta { extended: self.extended_by_body(headers, origin, body), ..meta.clone() };
-            self.store(stored, Report::new(headers, &info.reply_to(), true)).await;
+            self.store_for(&info, meta.clone()).await;
         }
         self.end_workflow(Ended { settled: true, ..ended(&info) }, body, &meta).await;
         let errbacks = body.decode(&self.accept).map(|body| body.embed.errbacks).unwrap_or_default();
         self.call_errbacks(headers, origin, body, &meta, errbacks).await;
         self.events.task("task-failed", &info, |fields| drop(fields.insert("exception", shown.as_str())));
-        if let Some(keeper) = &self.producer.keeper {
-            let failed =
-                Failed { queue: &origin.queue, worker: &self.hostname, exception: &shown, traceback: "" };
-            keeper.keep(info.message(), failed).await;
-        }
+        self.producer.keep(&info, &self.hostname, &shown, "").await;
         request.refuse(false);
     }
 

@@ -61,16 +61,12 @@ impl Writer {
         outcome: &TaskMeta,
     ) -> bool {
         let Some(body) = body else { return true };
-        self.within_bounds(ended.headers, self.pass_on(ended, Sequel::Chord(body.into()), outcome.clone()))
-            .await
+        self.pass_on(ended, Sequel::Chord(body.into()), outcome).await
     }
 
     /// See [`Chords::abandon`].
     pub(super) async fn abandon(&self, ended: Ended<'_>, steps: Vec<Signature>, failure: &TaskMeta) -> bool {
-        steps.is_empty()
-            || self
-                .within_bounds(ended.headers, self.pass_on(ended, Sequel::Abandoned(steps), failure.clone()))
-                .await
+        steps.is_empty() || self.pass_on(ended, Sequel::Abandoned(steps), failure).await
     }
 
     pub(super) fn has_outage(&self) -> bool {
@@ -115,17 +111,19 @@ impl Writer {
     }
 
     /// The work may outlast its task. It cannot start over instead, because it may have sent a chord's body.
-    fn pass_on(&self, ended: Ended<'_>, sequel: Sequel, outcome: TaskMeta) -> BoxFuture<'static, bool> {
+    async fn pass_on(&self, ended: Ended<'_>, sequel: Sequel, outcome: &TaskMeta) -> bool {
         let Ended { headers, reply_to, again, settled, stores_errors } = ended;
         let (chords, headers, reply_to) = (self.chords.clone(), headers.clone(), reply_to.map(str::to_owned));
-        Box::pin(async move {
+        let outcome = outcome.clone();
+        let work = Box::pin(async move {
             let ended =
                 Ended { headers: &headers, reply_to: reply_to.as_deref(), again, settled, stores_errors };
             match sequel {
-                Sequel::Chord(body) => chords.end_task(ended, Some(*body), &outcome).await,
+                Sequel::Chord(body) => chords.end_task(ended, &body, &outcome).await,
                 Sequel::Abandoned(steps) => chords.abandon(ended, steps, &outcome).await,
             }
-        })
+        });
+        self.within_bounds(ended.headers, work).await
     }
 
     /// Waits for as long as the store answers: the work then waits for the broker, or for another worker's claim.

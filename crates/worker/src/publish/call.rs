@@ -5,6 +5,8 @@ use std::time::Duration;
 use celeriac_protocol::{Body, Embed, Map, Signature, TaskHeaders, Value, repr};
 use chrono::{DateTime, Utc};
 
+use super::canvas::signatures::signatures;
+
 /// The option and header that counts replacements. [`CallOptions`] carries it among the further headers.
 const NESTING: &str = "replaced_task_nesting";
 /// The option and header that names the stamps. In a signature, each stamp is an option of its own.
@@ -143,9 +145,9 @@ impl Call {
                     }
                 }
                 NESTING | STAMPED => drop(to.headers.insert(key, value)),
-                "link" => self.embed.callbacks.extend(signatures(value)),
-                "link_error" => self.embed.errbacks.extend(signatures(value)),
-                "chain" => self.embed.chain = signatures(value),
+                "link" => self.embed.callbacks.extend(signatures(Some(value))),
+                "link_error" => self.embed.errbacks.extend(signatures(Some(value))),
+                "chain" => self.embed.chain = signatures(Some(value)),
                 "chord" => self.embed.chord = Signature::from_value(value).ok(),
                 _ => {}
             }
@@ -181,13 +183,4 @@ impl Call {
         headers.replaced_task_nesting = nesting.unwrap_or_default();
         (headers, Body { args, kwargs, embed })
     }
-}
-
-fn signatures(value: Value) -> Vec<Signature> {
-    let items = match value {
-        Value::List(items) => items,
-        Value::Null => Vec::new(),
-        single => vec![single],
-    };
-    items.into_iter().filter_map(|item| Signature::from_value(item).ok()).collect()
 }

@@ -20,7 +20,7 @@ mod failure;
 mod open;
 mod replace;
 mod send;
-mod signatures;
+pub(super) mod signatures;
 mod unlock;
 
 pub(crate) use self::accumulate::Accumulate;

@@ -6,6 +6,7 @@ use celeriac_broker::{Address, PublisherConnection};
 use celeriac_protocol::event::Event;
 use celeriac_protocol::{LamportClock, Map, TaskHeaders, Value, time};
 use chrono::{DateTime, Utc};
+use tokio::time::timeout;
 
 use crate::base::wall::now;
 use crate::broker::topology::EventSettings;
@@ -53,17 +54,12 @@ pub(super) async fn publish(
         fields,
     };
     let address = Address::exchange(&settings.exchange, event.routing_key());
-    let published = match settings.message(origin, &event.into_value()) {
-        Ok(message) => {
-            let topology = settings.topology();
-            match tokio::time::timeout(TIMEOUT, publisher.publish_to(&topology, &address, message)).await {
-                Ok(sent) => sent.map_err(|error| error.to_string()),
-                Err(_) => Err(format!("no answer within {TIMEOUT:?}")),
-            }
-        }
-        Err(error) => Err(error.to_string()),
+    let publishing = async {
+        let message = settings.message(origin, &event.into_value()).map_err(|error| error.to_string())?;
+        let sent = timeout(TIMEOUT, publisher.publish_to(&settings.topology(), &address, message)).await;
+        sent.map_err(|_| format!("no answer within {TIMEOUT:?}"))?.map_err(|error| error.to_string())
     };
-    if let Err(error) = published {
+    if let Err(error) = publishing.await {
         tracing::warn!("cannot send the task-sent event: {error}");
     }
 }

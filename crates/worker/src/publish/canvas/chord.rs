@@ -76,15 +76,10 @@ enum Next {
 
 impl Chords {
     /// Counts the task in its chord, if it has one.
-    pub(crate) async fn end_task(
-        &self,
-        ended: Ended<'_>,
-        body: Option<Signature>,
-        outcome: &TaskMeta,
-    ) -> bool {
-        let Some((body, group)) = body.zip(ended.headers.group.as_deref()) else { return true };
+    pub(crate) async fn end_task(&self, ended: Ended<'_>, body: &Signature, outcome: &TaskMeta) -> bool {
+        let Some(group) = ended.headers.group.as_deref() else { return true };
         // Boxed, so that the futures of all other tasks stay small.
-        match Box::pin(self.end_part(ended, group, ended.headers.group_index, outcome, &body)).await {
+        match Box::pin(self.end_part(ended, group, ended.headers.group_index, outcome, body)).await {
             Next::Nothing => true,
             Next::Abandon(abandoned) => Box::pin(self.end_all(ended, *abandoned)).await,
             Next::RunAgain => false,

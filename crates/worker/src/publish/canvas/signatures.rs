@@ -99,7 +99,7 @@ pub(super) fn prepend(signature: &mut Signature, args: &[Value]) {
 }
 
 /// The signatures in a list, or a single one. Other values are skipped.
-pub(super) fn signatures(value: Option<Value>) -> Vec<Signature> {
+pub(crate) fn signatures(value: Option<Value>) -> Vec<Signature> {
     items(value).into_iter().filter_map(|task| Signature::from_value(task).ok()).collect()
 }
 
