@@ -47,7 +47,7 @@ pub struct Request {
     /// The right to settle the delivery.
     pub(crate) ack: AckHandle,
     /// The entry in the list of held requests.
-    listing: Listing,
+    pub(crate) listing: Listing,
 }
 
 impl Request {
@@ -110,11 +110,6 @@ impl Request {
         self.listing.is_moved = true;
     }
 
-    /// Lets the history take the next delivery of its message for the first.
-    pub(crate) fn expect_again(&self) {
-        self.listing.expect_again();
-    }
-
     /// Acknowledges its delivery after a copy of the message was sent. Its task has not run to its end, so this
     /// acknowledgement is not added to the history.
     pub(crate) fn ack_for_copy(&mut self) {
@@ -140,14 +135,9 @@ impl Request {
     fn doubt(&self) -> Option<Doubt> {
         let doubt = match self.info.progress.is_doubtful() {
             true => Some(Doubt::Outcome),
-            false => (self.may_roll_back() && !self.is_void()).then_some(Doubt::Rollback),
+            false => (self.ack.may_roll_back() && !self.is_void()).then_some(Doubt::Rollback),
         };
         doubt.filter(|_| self.needs_broker() && !self.listing.has_reconnected())
-    }
-
-    /// Whether its broker may lose what it has confirmed.
-    pub(crate) fn may_roll_back(&self) -> bool {
-        self.ack.may_roll_back()
     }
 
     /// Returns its delivery to the queue, or rejects it, which sends it to a dead-letter exchange if there is

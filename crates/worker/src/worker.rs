@@ -289,7 +289,7 @@ impl Worker {
     /// the steps cannot be ordered.
     pub async fn run(self) -> Result<(), WorkerError> {
         let Worker { mut assembly, commands, handlers, steps, revoked, monitor, health } = self;
-        let health = health.into_inner().map(Health::into_monitor);
+        let health = health.into_inner().map(|health| health.0);
         assembly.measures_tasks |= health.is_some();
         let mut blueprint = Blueprint::new(builtin_steps::all(steps, commands, handlers))?;
         let path = assembly.settings.statedb.clone();

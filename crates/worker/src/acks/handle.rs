@@ -97,7 +97,7 @@ impl AckHandle {
 
     /// Whether its broker may lose what it has confirmed.
     pub(crate) fn may_roll_back(&self) -> bool {
-        self.session().is_some_and(|acks| acks.may_roll_back())
+        self.session().is_some_and(|acks| acks.may_roll_back)
     }
 
     /// Qualifies the acknowledgement that follows.

@@ -8,7 +8,7 @@
 
 use std::fs::File;
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 
 use super::change_log::{Change, ChangeLog, Known};
 use super::journal::{Journal, Line};
@@ -43,20 +43,16 @@ impl AckHistory {
         Ok(AckHistory { log: Mutex::new(log), journal: Some(journal), connection: AtomicU32::new(0) })
     }
 
-    fn log(&self) -> MutexGuard<'_, ChangeLog> {
-        lock(&self.log)
-    }
-
     /// Adds an acknowledged message; `is_lost` says that its connection was lost by then.
     pub(crate) fn add(&self, key: MessageKey, is_lost: bool) {
-        let mut log = self.log();
+        let mut log = lock(&self.log);
         log.push(key, Change::Acknowledged { is_lost });
         self.write(Line::Acknowledged(key));
     }
 
     /// Adds that several messages have this key. None of them is taken for one that has run.
     pub(crate) fn add_twins(&self, key: MessageKey) {
-        let mut log = self.log();
+        let mut log = lock(&self.log);
         log.push(key, Change::Twin);
         self.write(Line::Twins(key));
     }
@@ -70,7 +66,7 @@ impl AckHistory {
     /// Starts a new connection: messages that were acknowledged earlier may be delivered again.
     pub(crate) fn reconnected(&self) {
         self.connection.fetch_add(1, Ordering::Relaxed);
-        self.log().reconnected();
+        lock(&self.log).reconnected();
     }
 
     /// Identifies the current connection.
@@ -80,7 +76,7 @@ impl AckHistory {
 
     /// Adds a message that is delivered for the first time.
     pub(crate) fn delivered(&self, key: MessageKey) {
-        let mut log = self.log();
+        let mut log = lock(&self.log);
         // Without a file, the log finds twins when it is next asked.
         if self.journal.is_some() && log.find(key).is_some() {
             self.write(Line::Twins(key));
@@ -90,12 +86,12 @@ impl AckHistory {
 
     /// Forgets a message that may come again without being marked as redelivered.
     pub(crate) fn returned(&self, key: MessageKey) {
-        self.log().push(key, Change::Returned);
+        lock(&self.log).push(key, Change::Returned);
     }
 
     /// Adds a redelivered message. Returns whether its task has run, in which case the caller acknowledges it again.
     pub(crate) fn redelivered(&self, key: MessageKey) -> bool {
-        let known = self.log().find(key);
+        let known = lock(&self.log).find(key);
         match known {
             // A lost acknowledgement explains one delivery, not a second one.
             Some(Known::Unconfirmed) => self.add(key, false),
@@ -107,7 +103,7 @@ impl AckHistory {
 
     /// Whether several messages with this key were seen.
     pub(crate) fn has_twins(&self, key: MessageKey) -> bool {
-        self.log().find(key) == Some(Known::Twins)
+        lock(&self.log).find(key) == Some(Known::Twins)
     }
 
     /// The file, if there is one.
@@ -131,7 +127,7 @@ impl AckHistory {
 
     fn rewrite(&self, with_current_connection: bool) {
         let Some(journal) = &self.journal else { return };
-        let mut log = self.log();
+        let mut log = lock(&self.log);
         journal.clear();
         journal.write(log.all().filter_map(|(key, known)| match known {
             Known::Delivered => None,

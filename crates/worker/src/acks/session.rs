@@ -34,7 +34,8 @@ pub(crate) struct SessionAcks {
     /// The session is lost: the broker delivers every message again.
     void: AtomicBool,
     claim: Option<Arc<Claim>>,
-    may_roll_back: bool,
+    /// See [`Session::may_roll_back`].
+    pub(super) may_roll_back: bool,
 }
 
 impl SessionAcks {
@@ -71,11 +72,6 @@ impl SessionAcks {
     /// Whether the broker has confirmed the session's claim recently.
     pub(crate) fn has_claim(&self) -> bool {
         self.claim.as_ref().is_none_or(|claim| claim.holds())
-    }
-
-    /// See [`Session::may_roll_back`].
-    pub(super) fn may_roll_back(&self) -> bool {
-        self.may_roll_back
     }
 
     /// Hands the deliveries of a lost session to its transport, which settles them as their tasks end.

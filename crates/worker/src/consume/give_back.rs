@@ -34,7 +34,7 @@ impl Request {
     pub(super) fn keep_fresh(&mut self, session: &dyn Session) -> bool {
         let is_fresh = self.ack.tag().is_some_and(|tag| session.keep_fresh(tag, self.info.mark()));
         if is_fresh {
-            self.expect_again();
+            self.listing.expect_again();
             self.forget();
         }
         is_fresh
@@ -49,7 +49,7 @@ impl Request {
             return Some(self);
         }
         let message = self.may_start().then(|| self.info.marked_message())?;
-        self.expect_again();
+        self.listing.expect_again();
         let address = Address::queue(&*self.info.origin.queue).mandatory();
         let outcome = producer.publisher().publish(&address, message).await;
         tracing::debug!("Task {} would wait for a slot, and is passed on: {outcome:?}", self.info.label());

@@ -9,13 +9,9 @@ const ITEMS: usize = 50_000;
 
 /// The keyword arguments of a command.
 #[derive(Debug, Clone, Default)]
-pub struct Arguments(Map);
+pub struct Arguments(pub(super) Map);
 
 impl Arguments {
-    pub(super) fn new(arguments: Map) -> Self {
-        Arguments(arguments)
-    }
-
     /// Removes an argument. A missing one is `None`, as in Python.
     pub fn take(&mut self, name: &str) -> Value {
         self.0.remove(name).unwrap_or_default()

@@ -104,11 +104,11 @@ impl Commands {
     ) -> Result<Value, CommandError> {
         consumer.pool.executor.poll_started();
         if let Some(handler) = self.own.get(name) {
-            return handler.call(consumer.clone(), Arguments::new(arguments)).await;
+            return handler.call(consumer.clone(), Arguments(arguments)).await;
         }
         let builtin = builtin::find(name).ok_or_else(|| CommandError::Unknown(name.to_owned()))?;
         builtin.check(&arguments)?;
-        let arguments = Arguments::new(arguments);
+        let arguments = Arguments(arguments);
         match builtin.call {
             Call::Sync(call) => call(consumer, arguments),
             Call::Async(call) => call(consumer.clone(), arguments).await,

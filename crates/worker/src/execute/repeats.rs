@@ -42,7 +42,7 @@ pub(super) async fn has_succeeded(tracer: &Tracer, request: &Request, embed: &Em
     let info = &request.info;
     let next = embed.chain.last().filter(|next| next.subtask_type.is_none());
     let next = next.and_then(|next| next.options.get("task_id")?.as_str());
-    let needs_arrival = info.policy.acks_late && info.origin.redelivered && request.may_roll_back();
+    let needs_arrival = info.policy.acks_late && info.origin.redelivered && request.ack.may_roll_back();
     if needs_arrival && !embed.chain.is_empty() && !has_arrived(tracer, next).await {
         return false;
     }

@@ -140,7 +140,7 @@ impl Monitor {
 ///
 /// It answers before the worker runs and after its end, as the command line does with `--http`.
 #[derive(Clone)]
-pub struct Health(Arc<Monitor>);
+pub struct Health(pub(crate) Arc<Monitor>);
 
 /// Why a health check fails.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -151,10 +151,6 @@ impl Health {
     pub(crate) fn new() -> Self {
         // The timeout is for child processes, which native tasks do not have.
         Health(Arc::new(Monitor::new(Duration::MAX, true)))
-    }
-
-    pub(crate) fn into_monitor(self) -> Arc<Monitor> {
-        self.0
     }
 
     /// Answers a probe. For a worker in Rust, [`Probe::Ready`] says most: the broker delivers, and the worker consumes.

@@ -26,6 +26,7 @@ pub(crate) enum Recognized {
 }
 
 /// All requests that were received and have not ended, by id.
+#[derive(Default)]
 pub(crate) struct HeldRequests {
     held: Mutex<HashSet<ById>>,
     /// Requests whose id a later one has taken, by address. They still count: a long task must not vanish for
@@ -40,14 +41,7 @@ pub(crate) struct HeldRequests {
 
 impl HeldRequests {
     pub(crate) fn new(acknowledged: AckHistory) -> Arc<Self> {
-        Arc::new(HeldRequests {
-            held: Mutex::default(),
-            replaced: Mutex::default(),
-            acknowledged,
-            returned: ReturnedTasks::default(),
-            ended: Ends::default(),
-            ends: OnceLock::new(),
-        })
+        Arc::new(HeldRequests { acknowledged, ..HeldRequests::default() })
     }
 
     /// Yields the requests whose end concerns other workers. Call it once.
@@ -148,7 +142,8 @@ impl Listing {
         self.requests.returned.add(&self.info.headers);
     }
 
-    pub(super) fn expect_again(&self) {
+    /// Lets the history take the next delivery of its message for the first.
+    pub(crate) fn expect_again(&self) {
         self.info.key.inspect(|key| self.requests.acknowledged.returned(*key));
     }
 

@@ -150,14 +150,7 @@ impl Revokes {
 
     /// Changes the revoked ids.
     pub(crate) fn change_ids<T>(&self, change: impl FnOnce(&mut Revoked) -> T) -> T {
-        let mut ids = self.ids();
-        let changed = change(&mut ids);
-        if !ids.is_empty() {
-            self.any.store(true, Ordering::Release);
-        }
-        drop(ids);
-        self.id_changes.fetch_add(1, Ordering::Release);
-        changed
+        self.look_at_ids(true, change)
     }
 
     /// Calls `look` with the revoked ids. Set `changes` if it may modify them without changing their number.
@@ -165,10 +158,9 @@ impl Revokes {
         let mut ids = self.ids();
         let before = ids.len();
         let seen = look(&mut ids);
-        let (after, changed) = (ids.len(), changes || ids.len() != before);
-        drop(ids);
-        if changed {
-            self.any.fetch_or(after > 0, Ordering::Release);
+        if changes || ids.len() != before {
+            self.any.fetch_or(!ids.is_empty(), Ordering::Release);
+            drop(ids);
             self.id_changes.fetch_add(1, Ordering::Release);
         }
         seen

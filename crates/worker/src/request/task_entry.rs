@@ -84,8 +84,4 @@ impl TaskEntry {
         let limits = self.limits.read().unwrap_or_else(PoisonError::into_inner);
         (limits.time, limits.soft_time)
     }
-
-    pub(crate) fn sends_events(&self) -> bool {
-        self.task.options.send_events
-    }
 }

@@ -41,7 +41,7 @@ pub(super) fn task_queue(defaults: Queue, mut options: Arguments) -> Result<Task
 /// A further binding, which has the same options as the queue's own exchange and routing key.
 fn binding(options: Value, flags: Flags) -> Result<(Exchange, String), CommandError> {
     let Value::Map(options) = options else { return Err(wrong("a binding", "dict", &options)) };
-    let options = &mut Arguments::new(options);
+    let options = &mut Arguments(options);
     let exchange = exchange(options, "", flags)?;
     if exchange.name.is_empty() {
         return Err(CommandError::Value("a binding has no exchange".to_owned()));
@@ -66,7 +66,7 @@ fn exchange(options: &mut Arguments, default_name: &str, flags: Flags) -> Result
 }
 
 fn queue(options: &mut Arguments, defaults: Queue, flags: Flags) -> Result<Queue, CommandError> {
-    let mut arguments = Arguments::new(map(options, "queue_arguments")?);
+    let mut arguments = Arguments(map(options, "queue_arguments")?);
     let kind = arguments.optional_text("x-queue-type")?;
     let max_priority = priority(options, "max_priority")?.or(priority(&mut arguments, "x-max-priority")?);
     let mut queue = Queue {

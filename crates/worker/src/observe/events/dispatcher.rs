@@ -135,7 +135,7 @@ impl Dispatcher {
 
     /// Sends an event of a task. `fill` adds further fields.
     pub fn task(&self, kind: &'static str, info: &RequestInfo, fill: impl FnOnce(&mut Map)) {
-        if !self.wants_tasks() || !info.task.sends_events() {
+        if !self.wants_tasks() || !info.task.task.options.send_events {
             return;
         }
         let mut fields = Map::with_capacity(12);
@@ -259,7 +259,7 @@ impl Dispatcher {
         let mut unconfirmed = FuturesUnordered::new();
         loop {
             let batch = (unconfirmed.len() < UNCONFIRMED).then(|| self.unsent.take());
-            let batch = batch.filter(|batch| !batch.events().is_empty());
+            let batch = batch.filter(|batch| !batch.events.is_empty());
             let next = (batch.is_some() && self.unsent.is_empty()).then(|| Instant::now() + COLLECT);
             unconfirmed.extend(batch.map(|batch| self.send_batch(batch)));
             match tokio::time::timeout(CONFIRM_TIMEOUT, unconfirmed.next()).await {
@@ -278,7 +278,7 @@ impl Dispatcher {
 
     /// Only events of tasks are sent together: Celery's gossip cannot read lists.
     async fn send_batch(&self, batch: Batch<'_>) -> Result<(), Error> {
-        let (routing_key, body) = match batch.events() {
+        let (routing_key, body) = match &batch.events[..] {
             [event] if event.group() != TASKS => (event.routing_key(), event.clone().into_value()),
             events => (
                 "task.multi".to_owned(),

@@ -73,14 +73,10 @@ impl UnsentEvents {
 /// Events that are being sent. If it is dropped before that, they wait again.
 pub(super) struct Batch<'a> {
     unsent: &'a UnsentEvents,
-    events: Vec<Event>,
+    pub(super) events: Vec<Event>,
 }
 
 impl Batch<'_> {
-    pub(super) fn events(&self) -> &[Event] {
-        &self.events
-    }
-
     /// Marks them as sent.
     pub(super) fn sent(mut self) {
         self.events.clear();
@@ -120,7 +116,7 @@ mod tests {
         drop(unsent.take());
         assert_eq!((lock(&unsent.events).len(), unsent.counters.events_dropped.value()), (LIMIT, 1));
         let oldest = unsent.take();
-        assert_eq!(oldest.events()[0].fields.get("number"), Some(&Value::Int(1)));
+        assert_eq!(oldest.events[0].fields.get("number"), Some(&Value::Int(1)));
         oldest.sent();
         assert_eq!(lock(&unsent.events).len(), LIMIT - BATCH);
     }

@@ -9,6 +9,7 @@ use crate::broker::topology::TaskQueue;
 use crate::dispatch::Prefetching;
 
 /// The queues that the worker consumes. Remote control changes them.
+#[derive(Default)]
 pub(crate) struct ConsumedQueues {
     queues: Mutex<Vec<TaskQueue>>,
     /// The channel to the delivery loop (`consume/delivery_loop.rs`), while it runs.
@@ -33,12 +34,7 @@ pub(crate) enum Change {
 
 impl ConsumedQueues {
     pub(crate) fn new(queues: Vec<TaskQueue>) -> Self {
-        ConsumedQueues {
-            queues: Mutex::new(queues),
-            changes: Mutex::default(),
-            prefetching: Mutex::default(),
-            fixed_prefetch: Mutex::default(),
-        }
+        ConsumedQueues { queues: Mutex::new(queues), ..ConsumedQueues::default() }
     }
 
     pub(crate) fn lock(&self) -> MutexGuard<'_, Vec<TaskQueue>> {

@@ -23,7 +23,7 @@ async fn events_wait_until_they_can_be_sent() {
     dispatcher.send("task-test", Map::from_iter([("number", Value::Int(7))]));
     assert!(dispatcher.flush().await.is_err());
     let kept = dispatcher.unsent.take();
-    assert_eq!(kept.events()[0].fields.get("number"), Some(&Value::Int(7)));
+    assert_eq!(kept.events[0].fields.get("number"), Some(&Value::Int(7)));
 }
 
 #[tokio::test(start_paused = true)]
@@ -38,7 +38,7 @@ async fn the_last_events_are_sent_when_the_broker_has_just_come_back() {
     transport.resume();
     dispatcher.end();
     running.await;
-    assert!(dispatcher.unsent.take().events().is_empty());
+    assert!(dispatcher.unsent.take().events.is_empty());
 }
 
 #[tokio::test]
@@ -80,7 +80,7 @@ async fn the_first_event_is_sent_at_once_and_those_that_follow_closely_are_colle
     for _ in 0..4 {
         dispatcher.send("task-test", Map::default());
         tokio::time::timeout(COLLECT * 2 / 5, &mut running).await.unwrap_err();
-        waiting.push(dispatcher.unsent.take().events().len());
+        waiting.push(dispatcher.unsent.take().events.len());
     }
     assert_eq!(waiting, [0, 1, 0, 1]);
 }
