@@ -8,6 +8,7 @@ use celeriac_protocol::{Map, Value};
 use tokio::sync::watch;
 
 use super::backend::Backend;
+use crate::failed::Failed;
 use crate::observe::counters::Counters;
 use crate::observe::events::Dispatcher;
 use crate::publish::Producer;
@@ -160,6 +161,10 @@ impl ExecutorContext {
     /// acknowledgement, so that the broker always has the message.
     #[doc(hidden)]
     pub async fn keep_failed(&self, info: &RequestInfo, exception: &str, traceback: &str) {
-        self.producer.keep(info, &self.settings.hostname, exception, traceback).await;
+        if let Some(keeper) = &self.producer.keeper {
+            let failed =
+                Failed { queue: &info.origin.queue, worker: &self.settings.hostname, exception, traceback };
+            keeper.keep(info.message(), failed).await;
+        }
     }
 }

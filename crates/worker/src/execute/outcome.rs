@@ -39,8 +39,14 @@ pub(super) struct Success {
     pub(super) runtime: Duration,
 }
 
-/// The fields of the event `task-failed`, which is sent after the message is settled.
-pub(super) type FailedEvent = [(&'static str, String); 2];
+/// Why a task has failed, which decides how its message is settled.
+#[derive(PartialEq)]
+pub(super) enum Cause {
+    Error,
+    TimeLimit,
+    /// It can never run here: it is rejected whatever its acknowledgement mode is, so that a dead-letter exchange gets it.
+    Unrunnable,
+}
 
 impl Running {
     pub(super) fn headers(&self) -> &TaskHeaders {
@@ -80,7 +86,7 @@ impl Running {
                 Some(Success { value, children, runtime })
             }
             Err(error) => {
-                self.fail_and_settle(tracer, Failure::from_error(&error)).await;
+                self.fail(tracer, Failure::from_error(&error), Cause::Error).await;
                 None
             }
         }
@@ -122,42 +128,12 @@ impl Running {
         }
     }
 
-    /// Handles a failure, and settles the message as its options say.
-    pub(super) async fn fail_and_settle(&mut self, tracer: &Tracer, failure: Failure) {
-        let event = self.fail(tracer, failure).await;
-        if self.undone {
-            return self.reject(tracer, true);
-        }
-        self.keep(tracer, &event).await;
-        if self.policy().acks_late {
-            if self.policy().acks_on_failure_or_timeout {
-                self.request.ack();
-            } else {
-                self.reject(tracer, false);
-            }
-        }
-        self.report_failed(tracer, event);
-    }
-
     /// Handles the hard time limit.
     pub(super) async fn time_out(&mut self, tracer: &Tracer, limit: Duration) {
         tracing::error!("Hard time limit ({}s) exceeded for {}", seconds(limit), self.label());
         let module = Some("billiard.exceptions".to_owned());
         let failure = Failure { module, ..Failure::new("TimeLimitExceeded", seconds(limit)) };
-        let event = self.fail(tracer, failure).await;
-        if self.undone {
-            return self.reject(tracer, true);
-        }
-        if self.policy().acks_late && !self.policy().acks_on_failure_or_timeout {
-            // It runs again: the failure is not reported to monitors (`celery/worker/request.py`,
-            // `on_failure`).
-            return self.reject(tracer, true);
-        }
-        self.keep(tracer, &event).await;
-        if self.policy().acks_late {
-            self.request.ack();
-        }
-        self.report_failed(tracer, event);
+        self.fail(tracer, failure, Cause::TimeLimit).await;
     }
 
     /// Handles a termination by remote control.
@@ -169,8 +145,8 @@ impl Running {
         self.request.ack();
     }
 
-    /// Handles a failure up to the settlement of the message. Returns the event to send after that.
-    pub(super) async fn fail(&mut self, tracer: &Tracer, failure: Failure) -> FailedEvent {
+    /// Handles a failure, and settles the message as its cause and its options say.
+    pub(super) async fn fail(&mut self, tracer: &Tracer, failure: Failure, cause: Cause) {
         self.info.count(TaskState::Failed, &tracer.counters);
         self.span.record(|span| {
             span.set_state(&State::Failure);
@@ -182,28 +158,33 @@ impl Running {
         if self.policy().store_errors {
             self.store(tracer, meta.clone()).await;
         }
-        let event = [("exception", shown), ("traceback", traceback)];
         if self.undone {
-            return event;
+            return self.reject(tracer, true);
         }
         let Embed { errbacks, chain, chord, .. } = std::mem::take(&mut self.embed);
         let ended = ended(&self.info);
         self.undone = !(tracer.writer.end_part(ended, chord, &meta).await
             && tracer.writer.abandon(ended, chain, &meta).await);
         if self.undone {
-            return event;
+            return self.reject(tracer, true);
         }
         tracer.call_errbacks(self.headers(), &self.info.origin, &self.info.body, &meta, errbacks).await;
-        event
-    }
-
-    async fn keep(&self, tracer: &Tracer, [(_, exception), (_, traceback)]: &FailedEvent) {
-        tracer.producer.keep(&self.info, &tracer.hostname, exception, traceback).await;
-    }
-
-    fn report_failed(&self, tracer: &Tracer, event: FailedEvent) {
+        let Policy { acks_late, acks_on_failure_or_timeout, .. } = *self.policy();
+        let is_refused = acks_late && !acks_on_failure_or_timeout;
+        if is_refused && cause == Cause::TimeLimit {
+            // It runs again: the failure is not reported to monitors (`celery/worker/request.py`,
+            // `on_failure`).
+            return self.reject(tracer, true);
+        }
+        tracer.keep(&self.info, &shown, &traceback).await;
+        if is_refused || cause == Cause::Unrunnable {
+            self.reject(tracer, false);
+        } else if acks_late {
+            self.request.ack();
+        }
         tracer.events.task("task-failed", &self.info, |fields| {
-            event.into_iter().for_each(|(key, value)| drop(fields.insert(key, value)));
+            fields.insert("exception", shown);
+            fields.insert("traceback", traceback);
         });
     }
 
@@ -214,16 +195,6 @@ impl Running {
                 fields.insert("requeue", requeue);
             });
         }
-    }
-
-    /// Rejects the message of a failed task that can never run here, so that a dead-letter exchange gets it.
-    pub(super) async fn reject_failed(&mut self, tracer: &Tracer, event: FailedEvent) {
-        if self.undone {
-            return self.reject(tracer, true);
-        }
-        self.keep(tracer, &event).await;
-        self.reject(tracer, false);
-        self.report_failed(tracer, event);
     }
 
     /// Handles `Ignore`: no state is stored.
@@ -243,7 +214,7 @@ impl Running {
         };
         match sent {
             Ok(_) => self.ignore(tracer),
-            Err(error) => self.fail_and_settle(tracer, Failure::from_error(&error)).await,
+            Err(error) => self.fail(tracer, Failure::from_error(&error), Cause::Error).await,
         }
     }
 
@@ -263,8 +234,8 @@ impl Running {
     async fn fail_to_encode(&mut self, tracer: &Tracer, error: &Error) {
         self.embed.chain.clear();
         let module = Some("kombu.exceptions".to_owned());
-        self.fail_and_settle(tracer, Failure { module, ..Failure::new("EncodeError", error.to_string()) })
-            .await;
+        let failure = Failure { module, ..Failure::new("EncodeError", error.to_string()) };
+        self.fail(tracer, failure, Cause::Error).await;
     }
 }
 

@@ -6,7 +6,7 @@ use celeriac_protocol::result::Exception;
 use celeriac_protocol::{State, TaskMeta};
 use chrono::{DateTime, Utc};
 
-use super::outcome::{Running, traceback};
+use super::outcome::{Cause, Running, traceback};
 use super::time_limits::seconds;
 use super::tracer::Tracer;
 use crate::observe::counters::TaskState;
@@ -18,7 +18,7 @@ impl Running {
     pub(super) async fn fail_or_retry(&mut self, tracer: &Tracer, failure: Failure) {
         let countdown = self.options().automatic_retry_delay(self.task.retries());
         if countdown.is_none() || !self.options().autoretry {
-            return self.fail_and_settle(tracer, failure).await;
+            return self.fail(tracer, failure, Cause::Error).await;
         }
         self.retry(tracer, RetryOptions { countdown, cause: Some(failure), ..RetryOptions::default() }).await;
     }
@@ -28,7 +28,7 @@ impl Running {
         let limit = options.max_retries.or(self.options().max_retries);
         if limit.is_some_and(|limit| self.task.retries() >= limit) {
             let failure = options.cause.unwrap_or_else(|| self.retries_exceeded());
-            return self.fail_and_settle(tracer, failure).await;
+            return self.fail(tracer, failure, Cause::Error).await;
         }
         let countdown = options.countdown.unwrap_or(self.options().default_retry_delay);
         let now = tracer.producer.now();
@@ -44,8 +44,7 @@ impl Running {
         let sent = retry_until_sent(|| tracer.producer.forward(origin, message.clone())).await;
         if let Err(error) = sent {
             // As in Celery, a task whose retry cannot be sent is rejected (`celery/app/task.py`, `retry`).
-            let event = self.fail(tracer, Failure::from_error(&error)).await;
-            return self.reject_failed(tracer, event).await;
+            return self.fail(tracer, Failure::from_error(&error), Cause::Unrunnable).await;
         }
         self.info.count(TaskState::Retried, &tracer.counters);
 

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use super::backend::Backend;
 use super::finisher::Finisher;
-use super::outcome::Running;
+use super::outcome::{Cause, Running};
 use super::repeats;
 use super::time_limits::{self, Outcome};
 use super::tracer::Tracer;
@@ -53,7 +53,11 @@ async fn run_steps(
     };
     let (code, blocks) = match code {
         Ok(code) => running.add_middleware(code),
-        Err(error) => return running.reject_arguments(tracer, error).await,
+        Err(error) => {
+            return running
+                .fail(tracer, Failure::new("TypeError", error.to_string()), Cause::Unrunnable)
+                .await;
+        }
     };
     if running.may_be_repeated() && repeats::has_succeeded(tracer, &running.request, &running.embed).await {
         return running.skip();
@@ -146,13 +150,6 @@ impl Running {
         let code = self.span.around_blocking(code);
         let blocks = matches!(code, Run::Blocking(_));
         (self.task.with_middleware(code), blocks)
-    }
-
-    /// Fails a task whose arguments do not fit. It can never run here: it is rejected whatever its acknowledgement
-    /// mode is, so that a dead-letter exchange gets it.
-    async fn reject_arguments(&mut self, tracer: &Tracer, error: ArgumentError) {
-        let event = self.fail(tracer, Failure::new("TypeError", error.to_string())).await;
-        self.reject_failed(tracer, event).await;
     }
 
     /// Acknowledges a step of a chain that has succeeded before.

@@ -13,6 +13,7 @@ use chrono::Utc;
 
 use super::backend::{Backend, Dismissal, Loss};
 use super::writer::Writer;
+use crate::failed::Failed;
 use crate::observe::counters::Counters;
 use crate::observe::events::Dispatcher;
 use crate::publish::Producer;
@@ -135,6 +136,15 @@ impl Tracer {
         self.store(TaskMeta { extended, ..meta }, Report::new(&info.headers, &info.reply_to(), true)).await;
     }
 
+    /// Keeps the message of a task that has failed for good, if `celeriac_keep_failed` is set.
+    pub(super) async fn keep(&self, info: &RequestInfo, exception: &str, traceback: &str) {
+        if let Some(keeper) = &self.producer.keeper {
+            let failed = Failed { queue: &info.origin.queue, worker: &self.hostname, exception, traceback };
+            // Boxed, so that the futures of all other tasks stay small.
+            Box::pin(keeper.keep(info.message(), failed)).await;
+        }
+    }
+
     /// The stored state of a task; `None` if the store cannot say.
     pub(super) async fn stored(&self, id: &str) -> Result<Option<TaskMeta>, Error> {
         // Replies go to the caller.
@@ -195,7 +205,7 @@ impl Backend for Tracer {
         let errbacks = body.decode(&self.accept).map(|body| body.embed.errbacks).unwrap_or_default();
         self.call_errbacks(headers, origin, body, &meta, errbacks).await;
         self.events.task("task-failed", &info, |fields| drop(fields.insert("exception", shown.as_str())));
-        self.producer.keep(&info, &self.hostname, &shown, "").await;
+        self.keep(&info, &shown, "").await;
         request.refuse(false);
     }
 

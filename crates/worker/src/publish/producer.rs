@@ -19,10 +19,10 @@ use super::testing::Testing;
 use crate::base::backoff::Backoff;
 use crate::broker::topology::TaskQueue;
 use crate::error::SendError;
-use crate::failed::{Failed, FailedStore, Keeper};
+use crate::failed::{FailedStore, Keeper};
 use crate::observe::spans::OptionalSpan;
 use crate::recovery::RecoverySettings;
-use crate::request::{Origin, RequestInfo};
+use crate::request::Origin;
 use crate::settings::ExtraConfig;
 use crate::task::Failure;
 
@@ -146,15 +146,6 @@ impl Producer {
     #[doc(hidden)]
     pub fn keeps_failed(&self) -> bool {
         self.keeper.is_some()
-    }
-
-    /// Keeps the message of a task that has failed for good, if `celeriac_keep_failed` is set.
-    pub(crate) async fn keep(&self, info: &RequestInfo, worker: &str, exception: &str, traceback: &str) {
-        if let Some(keeper) = &self.keeper {
-            let failed = Failed { queue: &info.origin.queue, worker, exception, traceback };
-            // Boxed, so that the futures of all other tasks stay small.
-            Box::pin(keeper.keep(info.message(), failed)).await;
-        }
     }
 
     /// The failed tasks that any worker has kept.
