@@ -55,6 +55,14 @@ pub(crate) struct Ended<'a> {
     pub(crate) stores_errors: bool,
 }
 
+/// A chord that the end of a task may complete.
+#[derive(Clone, Copy)]
+pub(super) struct Chord<'a> {
+    pub(super) ended: Ended<'a>,
+    pub(super) group: &'a str,
+    pub(super) body: &'a Signature,
+}
+
 /// Tasks that never run.
 struct Abandoned {
     tasks: Unreached,
@@ -78,8 +86,9 @@ impl Chords {
     /// Counts the task in its chord, if it has one.
     pub(crate) async fn end_task(&self, ended: Ended<'_>, body: &Signature, outcome: &TaskMeta) -> bool {
         let Some(group) = ended.headers.group.as_deref() else { return true };
+        let chord = Chord { ended, group, body };
         // Boxed, so that the futures of all other tasks stay small.
-        match Box::pin(self.end_part(ended, group, ended.headers.group_index, outcome, body)).await {
+        match Box::pin(self.end_part(chord, ended.headers.group_index, outcome)).await {
             Next::Nothing => true,
             Next::Abandon(abandoned) => Box::pin(self.end_all(ended, *abandoned)).await,
             Next::RunAgain => false,
@@ -87,20 +96,15 @@ impl Chords {
     }
 
     /// Calls or fails the body of a chord whose header is complete, unless another worker has done so.
-    pub(super) async fn unlock(
-        &self,
-        ended: Ended<'_>,
-        group: &str,
-        header: &ChordHeader,
-        body: &Signature,
-    ) -> bool {
+    pub(super) async fn unlock(&self, chord: Chord<'_>, header: &ChordHeader) -> bool {
+        let Chord { ended, group, .. } = chord;
         let claimant = &new_id();
         match self.retry.insist(group, || self.store.renew_chord_claim(group, claimant)).await {
             Ok(true) => {}
             Ok(false) => return true,
             Err(_) => return false,
         }
-        match self.holding_claim(ended, group, claimant, || self.call(ended, group, header, body)).await {
+        match self.call_with_claim(chord, header, claimant).await {
             Next::Nothing => true,
             Next::Abandon(abandoned) => self.end_all(ended, *abandoned).await,
             Next::RunAgain => false,
@@ -111,13 +115,8 @@ impl Chords {
     /// (`celery/backends/base.py`, `mark_as_failure`, which does not look into groups and chords).
     pub(crate) async fn abandon(&self, ended: Ended<'_>, steps: Vec<Signature>, failure: &TaskMeta) -> bool {
         let (tasks, failure) = (Unreached::new(Embed::unpack(steps)), failure.clone());
-        Box::pin(
-            self.end_all(
-                ended,
-                Abandoned { tasks, failure, stores_errors: ended.stores_errors, chord: None },
-            ),
-        )
-        .await
+        let abandoned = Abandoned { tasks, failure, stores_errors: ended.stores_errors, chord: None };
+        Box::pin(self.end_all(ended, abandoned)).await
     }
 
     /// Ends these tasks, and the bodies of the chords that fail with them.
@@ -143,10 +142,8 @@ impl Chords {
             let body = options.remove("chord").and_then(|body| Signature::from_value(body).ok());
             let group = meta.group_id.as_deref().filter(|group| !failed_chords.contains(*group));
             let Some((body, group)) = body.zip(group) else { continue };
-            match self
-                .end_part(ended, group, options.get("group_index").and_then(Value::as_i64), &meta, &body)
-                .await
-            {
+            let index = options.get("group_index").and_then(Value::as_i64);
+            match self.end_part(Chord { ended, group, body: &body }, index, &meta).await {
                 Next::Nothing => {}
                 Next::Abandon(abandoned) => {
                     failed_chords.insert(group.to_owned());
@@ -162,14 +159,9 @@ impl Chords {
     ///
     /// A part that cannot be counted and cannot run again fails the chord, which would wait forever. Celery acknowledges
     /// such a part, and the chord never ends.
-    async fn end_part(
-        &self,
-        ended: Ended<'_>,
-        group: &str,
-        index: Option<i64>,
-        TaskMeta { id, state, result, .. }: &TaskMeta,
-        body: &Signature,
-    ) -> Next {
+    async fn end_part(&self, chord: Chord<'_>, index: Option<i64>, outcome: &TaskMeta) -> Next {
+        let Chord { ended, group, body } = chord;
+        let TaskMeta { id, state, result, .. } = outcome;
         let claimant = &new_id();
         // The store may have counted it although it gave no answer.
         let mut again = ended.again;
@@ -179,9 +171,7 @@ impl Chords {
             async move { self.store.claim_chord(&part, claimant).await }
         };
         match self.retry.insist(id, count).await {
-            Ok(Some(header)) => {
-                self.holding_claim(ended, group, claimant, || self.call(ended, group, &header, body)).await
-            }
+            Ok(Some(header)) => self.call_with_claim(chord, &header, claimant).await,
             Ok(None) => Next::Nothing,
             Err(error) => {
                 tracing::error!(target: log_target::CHORD, "Cannot count {id} in the chord {group}: {error}");
@@ -194,16 +184,8 @@ impl Chords {
     }
 
     /// Calls the body only while this worker has the claim to do so, however long the broker is away.
-    async fn holding_claim<F>(
-        &self,
-        ended: Ended<'_>,
-        group: &str,
-        claimant: &str,
-        start: impl Fn() -> F,
-    ) -> Next
-    where
-        F: Future<Output = Result<(), Abandoned>>,
-    {
+    async fn call_with_claim(&self, chord: Chord<'_>, header: &ChordHeader, claimant: &str) -> Next {
+        let Chord { ended, group, .. } = chord;
         let renew = || self.store.renew_chord_claim(group, claimant);
         let keep_claim = || async {
             sleep(RENEWAL).await;
@@ -211,7 +193,7 @@ impl Chords {
                 sleep(RENEWAL).await;
             }
         };
-        let mut call = Box::pin(start());
+        let mut call = Box::pin(self.call(chord, header));
         let called = loop {
             tokio::select! {
                 biased;
@@ -224,7 +206,7 @@ impl Chords {
             let renewed = match timeout(MAX_SUSPENSION, &mut renewal).await {
                 Ok(renewed) => renewed,
                 Err(_) => {
-                    call = Box::pin(start());
+                    call = Box::pin(self.call(chord, header));
                     renewal.await
                 }
             };
@@ -245,13 +227,8 @@ impl Chords {
         Next::Nothing
     }
 
-    async fn call(
-        &self,
-        ended: Ended<'_>,
-        group: &str,
-        header: &ChordHeader,
-        body: &Signature,
-    ) -> Result<(), Abandoned> {
+    async fn call(&self, chord: Chord<'_>, header: &ChordHeader) -> Result<(), Abandoned> {
+        let Chord { ended, group, body } = chord;
         let reason = match join(header.clone(), &*self.store, self.join_timeout).await {
             Ok(results) => match self.sender(ended.headers).send(body.clone(), &[results]).await {
                 Ok(_) => return Ok(()),

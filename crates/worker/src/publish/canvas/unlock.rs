@@ -7,7 +7,7 @@ use std::time::Duration;
 use celeriac_protocol::{Map, Signature, Value};
 use celeriac_results::{ChordHeader, Error, Saved};
 
-use super::chord::{Chords, Ended};
+use super::chord::{Chord, Chords, Ended};
 use super::signatures::UNLOCK;
 use crate::task::{ArgumentError, NativeTask, RetryOptions, Run, Task, TaskOptions};
 
@@ -52,7 +52,7 @@ impl NativeTask for Unlock {
             let headers = &*task.request().headers;
             let ended = Ended { headers, reply_to: None, again: true, settled: false, stores_errors: true };
             let is_done = match header(&chords, &group, members).await {
-                Ok(Some(header)) => chords.unlock(ended, &group, &header, &body).await,
+                Ok(Some(header)) => chords.unlock(Chord { ended, group: &group, body: &body }, &header).await,
                 Ok(None) => false,
                 Err(error) => {
                     tracing::warn!("Cannot read the results of the chord {group}: {error}");
