@@ -30,7 +30,7 @@ use self::assemble::Assembly;
 use self::blueprint::Blueprint;
 use self::consumer::Consumer;
 use self::shutdown::{Shutdown, ShutdownHandle};
-use self::statedb::{PersistentState, StateDb};
+use self::statedb::StateDb;
 use self::step::Step;
 use crate::broker::topology::Codec;
 use crate::cluster::Handlers;
@@ -292,12 +292,11 @@ impl Worker {
         let health = health.into_inner().map(|health| health.0);
         assembly.measures_tasks |= health.is_some();
         let mut blueprint = Blueprint::new(builtin_steps::all(steps, commands, handlers))?;
-        let path = assembly.settings.statedb.clone();
-        let (file, acknowledged) = statedb::open(path.as_deref()).await?.unzip();
+        let (file, acknowledged) = statedb::open(assembly.settings.statedb.as_deref()).await?.unzip();
         let consumer = Arc::new(assembly.assemble(acknowledged.unwrap_or_default()));
         let mut statedb = None;
         if let Some(file) = file {
-            match StateDb::start(persistent_state(&consumer), path.as_deref(), file).await {
+            match StateDb::start(consumer.clone(), file).await {
                 Ok(started) => statedb = Some(started),
                 Err(error) => {
                     consumer.pool.cancel().await;
@@ -348,15 +347,4 @@ async fn with_recovery<T>(consumer: &Arc<Consumer>, life: impl Future<Output = T
         }
     };
     report_during(consumer, log, Box::pin(judging)).await
-}
-
-fn persistent_state(consumer: &Consumer) -> PersistentState {
-    PersistentState {
-        clock: consumer.clock().clone(),
-        revokes: consumer.revokes.clone(),
-        revoke_expires: consumer.settings.revoke_expires,
-        tasks: consumer.tasks.clone(),
-        requests: consumer.requests.clone(),
-        counters: consumer.counters.clone(),
-    }
 }

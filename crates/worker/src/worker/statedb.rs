@@ -10,10 +10,8 @@ mod file;
 mod foreign;
 #[cfg(feature = "statedb")]
 mod keeper;
-mod state;
 
 #[cfg(not(feature = "statedb"))]
 pub(crate) use self::absent::{StateDb, open};
 #[cfg(feature = "statedb")]
 pub(crate) use self::keeper::{StateDb, open};
-pub(crate) use self::state::PersistentState;

@@ -1,10 +1,11 @@
 //! Replaces the state file in programs that are built without the feature `statedb`.
 
 use std::path::Path;
+use std::sync::Arc;
 
-use super::state::PersistentState;
 use crate::acks::AckHistory;
 use crate::error::WorkerError;
+use crate::worker::consumer::Consumer;
 
 /// Never exists.
 pub(crate) enum File {}
@@ -19,7 +20,7 @@ pub(crate) async fn open(path: Option<&Path>) -> Result<Option<(File, AckHistory
 }
 
 impl StateDb {
-    pub(crate) async fn start(_: PersistentState, _: Option<&Path>, file: File) -> Result<Self, WorkerError> {
+    pub(crate) async fn start(_: Arc<Consumer>, file: File) -> Result<Self, WorkerError> {
         match file {}
     }
 

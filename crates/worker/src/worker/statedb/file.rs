@@ -10,8 +10,8 @@ use celeriac_protocol::Revoked;
 use rusqlite::{Connection, ErrorCode, OpenFlags, Transaction, TransactionBehavior, params};
 
 use super::foreign;
-use super::state::PersistentState;
 use crate::request::revokes::Revokes;
+use crate::worker::consumer::Consumer;
 
 /// The application id of the database: `celr`.
 const APPLICATION: i32 = 0x6365_6c72;
@@ -127,13 +127,13 @@ impl File {
     }
 
     /// Saves all changes in one transaction.
-    pub(super) fn save(&mut self, state: &PersistentState, saved: &mut Saved) -> rusqlite::Result<()> {
+    pub(super) fn save(&mut self, consumer: &Consumer, saved: &mut Saved) -> rusqlite::Result<()> {
         let mut now = saved.clone();
         let transaction = self.0.transaction_with_behavior(TransactionBehavior::Deferred)?;
-        save_ids(&transaction, &state.revokes, &mut now)?;
-        save_stamps(&transaction, &state.revokes, &mut now)?;
-        save_runs(&transaction, state, &mut now)?;
-        let clock = state.clock.value();
+        save_ids(&transaction, &consumer.revokes, &mut now)?;
+        save_stamps(&transaction, &consumer.revokes, &mut now)?;
+        save_runs(&transaction, consumer, &mut now)?;
+        let clock = consumer.clock().value();
         if std::mem::replace(&mut now.clock, clock) != clock {
             transaction.execute("UPDATE clock SET value = ?1", [i64::try_from(clock).unwrap_or(i64::MAX)])?;
         }
@@ -201,14 +201,10 @@ fn save_stamps(transaction: &Transaction<'_>, revokes: &Revokes, saved: &mut Sav
     Ok(())
 }
 
-fn save_runs(
-    transaction: &Transaction<'_>,
-    state: &PersistentState,
-    saved: &mut Saved,
-) -> rusqlite::Result<()> {
+fn save_runs(transaction: &Transaction<'_>, consumer: &Consumer, saved: &mut Saved) -> rusqlite::Result<()> {
     let mut upsert =
         transaction.prepare_cached("INSERT OR REPLACE INTO task (name, runs) VALUES (?1, ?2)")?;
-    for task in state.tasks.all() {
+    for task in consumer.tasks.all() {
         let (name, runs) = (&task.name, task.runs.load(Ordering::Relaxed));
         if saved.runs.get(name).copied().unwrap_or_default() != runs {
             upsert.execute(params![name, i64::try_from(runs).unwrap_or(i64::MAX)])?;

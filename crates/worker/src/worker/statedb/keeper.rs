@@ -1,6 +1,7 @@
 //! Loads the state file, and saves changes on its own thread.
 
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::time::Duration;
@@ -9,11 +10,11 @@ use tokio::sync::oneshot;
 
 use super::file::{File, Saved};
 use super::foreign::appended;
-use super::state::PersistentState;
 use crate::acks::AckHistory;
 use crate::base::log_target;
 use crate::base::wall::now;
 use crate::error::WorkerError;
+use crate::worker::consumer::Consumer;
 
 /// The time between two saves.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -29,23 +30,20 @@ impl StateDb {
     ///
     /// # Errors
     /// [`WorkerError::StateDb`], when it cannot be read.
-    pub(crate) async fn start(
-        state: PersistentState,
-        path: Option<&Path>,
-        mut file: File,
-    ) -> Result<Self, WorkerError> {
+    pub(crate) async fn start(consumer: Arc<Consumer>, file: File) -> Result<Self, WorkerError> {
+        let path = consumer.settings.statedb.clone();
         let (end, is_over) = channel();
         let (ending, ended) = oneshot::channel();
         let starting = move || {
-            let saved = load(&state, &mut file)?;
+            load(&consumer, &file)?;
             let keeping = move || {
-                keep(&state, file, saved, &is_over);
+                keep(consumer, file, &is_over);
                 let _ = ending.send(());
             };
             let thread = std::thread::Builder::new().name("celeriac-statedb".to_owned());
             thread.spawn(keeping).map_err(|error| error.to_string())
         };
-        blocking(path, starting).await?;
+        blocking(path.as_deref(), starting).await?;
         Ok(StateDb { end, ended })
     }
 
@@ -83,13 +81,13 @@ async fn blocking<T: Send + 'static>(
 }
 
 /// Applies the content of the file.
-fn load(state: &PersistentState, file: &mut File) -> Result<Saved, String> {
+fn load(consumer: &Consumer, file: &File) -> Result<(), String> {
     let loaded = file.load().map_err(|error| error.to_string())?;
     // As in Celery, a restart counts as an event.
-    state.clock.adjust(loaded.clock);
-    let (now, expires) = (now(), state.revoke_expires.as_secs_f64());
+    consumer.clock().adjust(loaded.clock);
+    let (now, expires) = (now(), consumer.settings.revoke_expires.as_secs_f64());
     if !loaded.ids.is_empty() {
-        state.revokes.change_ids(|revoked| {
+        consumer.revokes.change_ids(|revoked| {
             for (id, stamp) in &loaded.ids {
                 // If the clock was set back, a task must not stay revoked forever.
                 let stamp = stamp.min(now);
@@ -100,26 +98,27 @@ fn load(state: &PersistentState, file: &mut File) -> Result<Saved, String> {
         });
     }
     if !loaded.stamps.is_empty() {
-        state.revokes.add_stamps(loaded.stamps);
+        consumer.revokes.add_stamps(loaded.stamps);
     }
     let mut total = 0_u64;
     for (name, count) in loaded.runs {
-        if let Some(task) = state.tasks.get(&name) {
+        if let Some(task) = consumer.tasks.get(&name) {
             task.runs.fetch_add(count, Ordering::Relaxed);
             total = total.saturating_add(count);
         }
     }
-    state.counters.started.add(total);
-    Ok(Saved::default())
+    consumer.counters.started.add(total);
+    Ok(())
 }
 
-/// Saves changes until the channel is closed.
-fn keep(state: &PersistentState, mut file: File, mut saved: Saved, is_over: &Receiver<()>) {
+/// Saves changes until the channel is closed. It drops the consumer before the worker learns of its end.
+fn keep(consumer: Arc<Consumer>, mut file: File, is_over: &Receiver<()>) {
+    let mut saved = Saved::default();
     let mut failed = false;
     loop {
         let waited = is_over.recv_timeout(INTERVAL);
-        state.requests.acknowledged.trim();
-        match file.save(state, &mut saved) {
+        consumer.requests.acknowledged.trim();
+        match file.save(&consumer, &mut saved) {
             Ok(()) => failed = false,
             // It is tried again, but only logged once.
             Err(error) if !std::mem::replace(&mut failed, true) => {
