@@ -7,50 +7,39 @@ use crate::base::lock::lock;
 
 /// The handle of the second delivery of a task's message. It is settled together with the first one, whose
 /// connection is lost.
-pub(crate) struct Redelivered(Mutex<State>);
+pub(crate) struct Redelivered(Mutex<Option<Unsettled>>);
 
-/// `connection` is the one that has delivered the message last.
-enum State {
-    Open { connection: u32 },
-    Held { connection: u32, handle: AckHandle },
-    Settled,
+struct Unsettled {
+    /// The connection that has delivered the message last.
+    connection: u32,
+    second: Option<AckHandle>,
 }
 
 impl Redelivered {
     /// For a message that this connection has delivered.
     pub(crate) fn new(connection: u32) -> Self {
-        Redelivered(Mutex::new(State::Open { connection }))
+        Redelivered(Mutex::new(Some(Unsettled { connection, second: None })))
     }
 
     /// Whether this connection has delivered the message, and it is not settled.
     pub(crate) fn is_open_on(&self, current: u32) -> bool {
-        match *lock(&self.0) {
-            State::Open { connection } | State::Held { connection, .. } => connection == current,
-            State::Settled => false,
-        }
+        lock(&self.0).as_ref().is_some_and(|unsettled| unsettled.connection == current)
     }
 
     /// Keeps a handle of a later connection until the task is settled. Returns it if the task is settled already.
     pub(crate) fn hold(&self, handle: AckHandle, connection: u32) -> Result<(), AckHandle> {
-        let mut state = lock(&self.0);
-        if matches!(*state, State::Settled) {
-            return Err(handle);
-        }
-        *state = State::Held { connection, handle };
+        let Some(unsettled) = &mut *lock(&self.0) else { return Err(handle) };
+        *unsettled = Unsettled { connection, second: Some(handle) };
         Ok(())
     }
 
     /// Whether there is a second handle.
     pub(crate) fn is_held(&self) -> bool {
-        matches!(*lock(&self.0), State::Held { .. })
+        lock(&self.0).as_ref().is_some_and(|unsettled| unsettled.second.is_some())
     }
 
     /// Marks the task as settled, and returns the second handle, which the caller settles in the same way.
     pub(crate) fn settle(&self) -> Option<AckHandle> {
-        let mut state = lock(&self.0);
-        match std::mem::replace(&mut *state, State::Settled) {
-            State::Held { handle, .. } => Some(handle),
-            State::Open { .. } | State::Settled => None,
-        }
+        lock(&self.0).take()?.second
     }
 }

@@ -73,14 +73,15 @@ impl ClusterTraffic {
 
     /// All counts by direction and kind, and the seconds over which they were collected.
     pub fn to_value(&self) -> Value {
-        let Counts { sent, received } = lock(&self.counts).clone();
-        let since = (self.started.elapsed().as_secs_f64() * 1000.0).round() / 1000.0;
-        Map::from_iter([
-            ("sent", sent.into_value()),
-            ("received", received.into_value()),
-            ("since", since.into()),
-        ])
-        .into()
+        let mut all = Map::new();
+        for (direction, kinds) in self.by_direction() {
+            all.insert(
+                direction,
+                kinds.into_iter().map(|(kind, count)| (kind, count.into())).collect::<Map>(),
+            );
+        }
+        all.insert("since", (self.started.elapsed().as_secs_f64() * 1000.0).round() / 1000.0);
+        all.into()
     }
 
     /// The counts by kind, for `sent` and for `received`.
@@ -158,10 +159,6 @@ impl Kinds {
         let kinds: Vec<_> = kinds.iter().map(|(kind, count)| format!("{count} {kind}")).collect();
         let rate = total as f64 / seconds.max(0.001);
         format!("{} ({rate:.1}/s: {})", head.trim_end(), kinds.join(", "))
-    }
-
-    fn into_value(self) -> Value {
-        self.0.into_iter().map(|(kind, count)| (kind, count.into())).collect::<Map>().into()
     }
 }
 

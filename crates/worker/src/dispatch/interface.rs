@@ -105,23 +105,21 @@ pub(crate) struct Facts {
 impl Facts {
     /// The facts before anything is measured.
     pub(crate) fn new(now: Instant) -> Self {
-        let (wall, slots, load, usual, is_from_step, boost) = Default::default();
-        let (ended, mean, round_trip, counts_deliveries, is_observed) = Default::default();
         Facts {
             now,
-            wall,
-            slots,
-            load,
-            usual,
-            is_from_step,
-            boost,
-            ended,
-            mean,
-            round_trip,
+            wall: DateTime::UNIX_EPOCH,
+            slots: 0,
+            load: 0,
+            usual: 0,
+            is_from_step: false,
+            boost: 0,
+            ended: 0,
+            mean: Duration::ZERO,
+            round_trip: Duration::ZERO,
             has_claim: true,
             exempts: true,
-            counts_deliveries,
-            is_observed,
+            counts_deliveries: false,
+            is_observed: false,
         }
     }
 }

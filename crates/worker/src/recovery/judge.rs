@@ -91,13 +91,9 @@ struct Worker {
 struct Held {
     tag: u64,
     record: Record,
-    verdict: Verdict,
+    /// The earliest time for its verdict; `None` while that is carried out.
+    verdict_at: Option<Instant>,
     attempts: u32,
-}
-
-enum Verdict {
-    NotBefore(Instant),
-    Running,
 }
 
 impl Judge {
@@ -114,7 +110,7 @@ impl Judge {
         let (id, has_room) = ((record.worker.clone(), record.serial), self.has_room());
         let is_news = self.hear(&id.0, now).is_some_and(|worker| {
             let is_closed = worker.heartbeat.as_ref().is_some_and(|heartbeat| heartbeat.closes(&record));
-            let is_replaceable = |held: &Held| held.record.state == State::Open && !held.is_being_judged();
+            let is_replaceable = |held: &Held| held.record.state == State::Open && held.verdict_at.is_some();
             !is_closed && worker.records.get(&id.1).is_none_or(is_replaceable)
         });
         if !(is_news && has_room) {
@@ -126,7 +122,7 @@ impl Judge {
         if let Task::Late(Late { reply_to: Some(queue), .. }) = &record.task {
             self.questions.push((id.clone(), queue.clone()));
         }
-        let held = Held { tag, record, verdict: Verdict::NotBefore(now), attempts: 0 };
+        let held = Held { tag, record, verdict_at: Some(now), attempts: 0 };
         self.workers.entry(id.0).and_modify(|worker| drop(worker.records.insert(id.1, held)));
         true
     }
@@ -175,10 +171,12 @@ impl Judge {
             let due = due.map(|(serial, held)| (*serial, worker.evidence(&held.record)));
             for (serial, evidence) in due.take(MAX_VERDICTS - self.verdicts).collect::<Vec<_>>() {
                 if let Some(Held {
-                    record: Record { task: Task::Early(task), hostname, .. }, verdict, ..
+                    record: Record { task: Task::Early(task), hostname, .. },
+                    verdict_at,
+                    ..
                 }) = worker.records.get_mut(&serial)
                 {
-                    (*verdict, self.verdicts) = (Verdict::Running, self.verdicts + 1);
+                    (*verdict_at, self.verdicts) = (None, self.verdicts + 1);
                     let (id, hostname, task) = ((name.clone(), serial), hostname.clone(), task.clone());
                     decisions.push(Decision::Fail { id, hostname, task, evidence });
                 }
@@ -201,7 +199,7 @@ impl Judge {
         } else if let Some(held) =
             self.workers.get_mut(&id.0).and_then(|worker| worker.records.get_mut(&id.1))
         {
-            held.verdict = Verdict::NotBefore(now + RETRY_PAUSE * (1 << held.attempts.min(6)));
+            held.verdict_at = Some(now + RETRY_PAUSE * (1 << held.attempts.min(6)));
             held.attempts += 1;
         }
     }
@@ -314,7 +312,7 @@ impl Worker {
     }
 
     fn awaits_verdict(&self, held: &Held, now: Instant) -> bool {
-        matches!((&held.record.task, &held.verdict), (Task::Early(_), Verdict::NotBefore(at)) if *at <= now)
+        matches!((&held.record.task, held.verdict_at), (Task::Early(_), Some(at)) if at <= now)
             && self.has_lost(&held.record)
     }
 
@@ -332,12 +330,6 @@ impl Worker {
             return age > RETRIED && *attempts > 10;
         }
         age > KEPT && (record.state != State::Open || self.silence >= patience(record))
-    }
-}
-
-impl Held {
-    fn is_being_judged(&self) -> bool {
-        matches!(self.verdict, Verdict::Running)
     }
 }
 

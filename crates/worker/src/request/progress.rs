@@ -194,15 +194,10 @@ impl Termination {
         self.requested.notify_one();
     }
 
-    /// The requested signal.
-    pub(crate) fn signal(&self) -> Option<i32> {
-        Some(self.signal.load(Ordering::Acquire)).filter(|signal| *signal > 0)
-    }
-
     /// Waits for a request, and returns its signal.
     pub(crate) async fn requested(&self) -> i32 {
         loop {
-            if let Some(signal) = self.signal() {
+            if let signal @ 1.. = self.signal.load(Ordering::Acquire) {
                 return signal;
             }
             self.requested.notified().await;

@@ -163,23 +163,18 @@ impl Lifecycle {
         let mut changes = self.current.subscribe();
         loop {
             let Current { state, since } = *changes.borrow_and_update();
-            let mut timeout = state.timeout();
-            loop {
-                let is_over = async {
-                    match timeout {
-                        Some(timeout) => sleep_until(since + timeout).await,
-                        None => std::future::pending().await,
-                    }
-                };
-                tokio::select! {
-                    // This cannot fail: `self` holds the sender.
-                    _ = changes.changed() => break,
-                    () = is_over => {
-                        let seconds = since.elapsed().as_secs();
-                        tracing::warn!(target: log_target::LIFECYCLE, "Still {state} after {seconds} s");
-                        timeout = timeout.map(|timeout| timeout * REPEAT);
-                    }
+            let logging = async {
+                for timeout in std::iter::successors(state.timeout(), |timeout| timeout.checked_mul(REPEAT)) {
+                    sleep_until(since + timeout).await;
+                    let seconds = since.elapsed().as_secs();
+                    tracing::warn!(target: log_target::LIFECYCLE, "Still {state} after {seconds} s");
                 }
+                std::future::pending().await
+            };
+            tokio::select! {
+                // This cannot fail: `self` holds the sender.
+                _ = changes.changed() => {}
+                () = logging => {}
             }
         }
     }

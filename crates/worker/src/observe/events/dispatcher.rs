@@ -119,7 +119,7 @@ impl Dispatcher {
     pub fn send(&self, kind: impl Into<Cow<'static, str>>, fields: Map) {
         let kind = kind.into();
         if self.sends(group_from(&kind)) {
-            self.push(self.event(kind, fields));
+            self.push(self.event(kind, None, fields));
         }
     }
 
@@ -129,7 +129,7 @@ impl Dispatcher {
         let kind = kind.into();
         if self.sends(group_from(&kind)) {
             fields.insert("celeriac", Map::from_iter([("reported_by", Value::from(&*self.hostname))]));
-            self.push(Event { hostname: worker.to_owned(), ..self.event(kind, fields) });
+            self.push(Event { hostname: worker.to_owned(), ..self.event(kind, None, fields) });
         }
     }
 
@@ -141,7 +141,7 @@ impl Dispatcher {
         let mut fields = Map::with_capacity(12);
         fields.insert("uuid", info.headers.id.as_str());
         fill(&mut fields);
-        self.push(self.event(Cow::Borrowed(kind), fields));
+        self.push(self.event(Cow::Borrowed(kind), None, fields));
     }
 
     /// Publishes an event now. It is not kept if that fails.
@@ -165,16 +165,7 @@ impl Dispatcher {
         if !self.sends(group_from(kind)) {
             return Ok(());
         }
-        let clock = clock.unwrap_or_else(|| self.clock.forward());
-        let event = Event {
-            kind: Cow::Borrowed(kind),
-            hostname: hostname.to_owned(),
-            utcoffset: Some(self.utcoffset()),
-            pid,
-            clock: Some(clock),
-            timestamp: now(),
-            fields,
-        };
+        let event = Event { hostname: hostname.to_owned(), pid, ..self.event(kind.into(), clock, fields) };
         let routing_key = event.routing_key();
         self.transmit(hostname, &routing_key, event.into_value(), false).await.map(drop)
     }
@@ -189,23 +180,20 @@ impl Dispatcher {
         if !self.sends(group_from(&kind)) {
             return Ok(Published::Accepted);
         }
-        let event = self.event(kind, fields);
+        let event = self.event(kind, None, fields);
         self.utcoffset.store(self.settings.utcoffset().to_bits(), Ordering::Relaxed);
         let routing_key = event.routing_key();
         self.transmit(&self.hostname, &routing_key, event.into_value(), mandatory).await
     }
 
-    fn utcoffset(&self) -> f64 {
-        f64::from_bits(self.utcoffset.load(Ordering::Relaxed))
-    }
-
-    fn event(&self, kind: Cow<'static, str>, fields: Map) -> Event {
+    /// An event of this worker. Without `clock`, the logical clock advances.
+    fn event(&self, kind: Cow<'static, str>, clock: Option<u64>, fields: Map) -> Event {
         Event {
             kind,
             hostname: self.hostname.to_string(),
-            utcoffset: Some(self.utcoffset()),
+            utcoffset: Some(f64::from_bits(self.utcoffset.load(Ordering::Relaxed))),
             pid: Some(crate::base::main_pid::get().into()),
-            clock: Some(self.clock.forward()),
+            clock: clock.or_else(|| Some(self.clock.forward())),
             timestamp: now(),
             fields,
         }
