@@ -8,6 +8,7 @@ mod operation_channel;
 
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
 
 use amqprs::connection::{Connection as Client, OpenConnectionArguments};
@@ -26,7 +27,7 @@ use crate::close_reason::{CloseReason, lost};
 use crate::declared_queues::DeclaredQueues;
 use crate::ledger::{Declared, alarm};
 use crate::link::Link;
-use crate::publish::{MaxMessageSize, Publishers};
+use crate::publish::Publishers;
 use crate::session::AmqpSession;
 use crate::{convert, io, ledger};
 
@@ -56,7 +57,7 @@ impl AmqpConnection {
     /// Opens a connection. This has to run on the I/O thread.
     pub async fn open(
         arguments: OpenConnectionArguments,
-        max_message_size: MaxMessageSize,
+        max_message_size: Arc<AtomicUsize>,
     ) -> Result<Self, amqprs::error::Error> {
         let client = Client::open(&arguments).await?;
         let close_reason = CloseReason::default();

@@ -8,19 +8,17 @@
 //!
 //! No message waits for the confirm of another one. `stall_watch` gives up those that are never confirmed.
 
-mod max_message_size;
 mod publisher;
 mod stall_watch;
 mod unconfirmed;
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 
 use celeriac_broker::{Address, Error, Published};
 use celeriac_protocol::Message;
 use tokio::sync::{Mutex, Semaphore};
 
-pub(crate) use self::max_message_size::MaxMessageSize;
 use self::publisher::Publisher;
 use self::unconfirmed::PublishError;
 use crate::io;
@@ -35,7 +33,7 @@ const RESENDS: usize = 10;
 /// The channels of a connection that publish.
 pub(crate) struct Publishers {
     link: Link,
-    max_message_size: MaxMessageSize,
+    max_message_size: Arc<AtomicUsize>,
     shared: Mutex<Option<Arc<Publisher>>>,
     /// Limits the messages with a channel of their own.
     own_channels: Semaphore,
@@ -44,7 +42,7 @@ pub(crate) struct Publishers {
 }
 
 impl Publishers {
-    pub fn new(link: Link, max_message_size: MaxMessageSize) -> Self {
+    pub fn new(link: Link, max_message_size: Arc<AtomicUsize>) -> Self {
         Publishers {
             link,
             max_message_size,
@@ -81,7 +79,7 @@ impl Publishers {
     }
 
     pub async fn publish(&self, address: &Address, message: Message) -> Result<Published, Error> {
-        let mut needs_own_channel = message.body.len() > self.max_message_size.get();
+        let mut needs_own_channel = message.body.len() > self.max_message_size.load(Relaxed);
         let mut resends = 0..RESENDS;
         loop {
             let _permit = if needs_own_channel { self.own_channels.acquire().await.ok() } else { None };
@@ -95,7 +93,7 @@ impl Publishers {
                     | PublishError::Final(error),
                 ) => {
                     if let Error::TooLarge { limit, .. } = error {
-                        self.max_message_size.set(limit);
+                        self.max_message_size.store(limit, Relaxed);
                     }
                     return Err(error);
                 }
@@ -123,7 +121,7 @@ mod ci {
         let vhost = spawn_blocking(|| celeriac_testkit::rabbitmq().vhost()).await.unwrap();
         let url = format!("{}?connection_timeout=60000", vhost.url());
         let transport = AmqpTransport::new(BrokerUrl::parse(&url).unwrap()).unwrap();
-        transport.max_message_size.set(0);
+        transport.max_message_size.store(0, Relaxed);
         let connection = transport.connect().await.unwrap();
         let tasks = || tokio::runtime::Handle::current().metrics().num_alive_tasks();
         let before = tasks();

@@ -1,4 +1,5 @@
 use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
 
 use amqprs::connection::OpenConnectionArguments;
@@ -10,11 +11,12 @@ use celeriac_broker::{BrokerUrl, Connection, Error, Transport};
 
 use crate::connection::AmqpConnection;
 use crate::description::{DESCRIPTION, SCHEMES};
-use crate::publish::MaxMessageSize;
 use crate::{io, probe};
 
 /// The default of Celery's `broker_connection_timeout`.
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(4);
+/// The default of `max_message_size` in RabbitMQ 4.0 and later.
+const MAX_MESSAGE_SIZE: usize = 16 << 20;
 /// In seconds. If the broker asks for a shorter interval, that one is used.
 const HEARTBEAT: u16 = 60;
 /// RabbitMQ closes a silent connection after two to three intervals, which frees its ledgers.
@@ -30,7 +32,9 @@ pub struct AmqpTransport {
     url: BrokerUrl,
     timeout: Duration,
     heartbeat: u16,
-    pub(crate) max_message_size: MaxMessageSize,
+    /// The size in bytes up to which the broker is expected to accept messages. Once it has refused a message, this
+    /// is the limit that it has named.
+    pub(crate) max_message_size: Arc<AtomicUsize>,
     #[cfg(feature = "tls")]
     tls: Option<celeriac_tls::Tls>,
 }
@@ -73,7 +77,7 @@ impl AmqpTransport {
         Ok(AmqpTransport {
             timeout,
             heartbeat,
-            max_message_size: MaxMessageSize::default(),
+            max_message_size: Arc::new(MAX_MESSAGE_SIZE.into()),
             #[cfg(feature = "tls")]
             tls: tls.transpose()?,
             url,
