@@ -53,7 +53,7 @@ pub(crate) async fn hold(
                 };
                 let log = candidate::read(&mut queue, &id, first).await?;
                 let holder = Holder::start(&mut queue, id, log, &state).await?;
-                let _ = taken.send(holder.rows().clone());
+                let _ = taken.send(holder.log.rows().clone());
                 holder.run(requested).await
             };
             let ended = holding.await;

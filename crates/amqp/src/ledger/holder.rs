@@ -6,7 +6,7 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
-use celeriac_broker::ledger::{Change, Rows};
+use celeriac_broker::ledger::Change;
 use celeriac_broker::{Address, Error};
 use celeriac_protocol::Message;
 use futures_util::future::join_all;
@@ -38,7 +38,7 @@ pub(super) type State = Result<bool, Error>;
 
 pub(super) struct Holder<'a> {
     queue: &'a mut LedgerQueue,
-    log: Log,
+    pub log: Log,
     id: String,
     /// Of the deliveries that make up the log.
     tags: Vec<u64>,
@@ -65,10 +65,6 @@ impl<'a> Holder<'a> {
         let mut holder = Holder { queue, log, id, tags, exchanges, state, size: 0, changes: 0, renewal };
         holder.compact().await?;
         Ok(holder)
-    }
-
-    pub fn rows(&self) -> &Rows {
-        self.log.rows()
     }
 
     /// Serves requests until the ledger is released or lost.
@@ -124,7 +120,7 @@ impl<'a> Holder<'a> {
         let snapshot = self.log.snapshot();
         let tag = self.echo(snapshot).await?;
         let old = std::mem::replace(&mut self.tags, vec![tag]);
-        self.size = self.rows().iter().map(|(key, value)| key.len() + value.len()).sum();
+        self.size = self.log.rows().iter().map(|(key, value)| key.len() + value.len()).sum();
         self.changes = 0;
         let age = MIN_AGE + Duration::from_secs((self.size / BYTES_PER_SECOND) as u64);
         self.renewal = Instant::now() + age.min(MAX_AGE);

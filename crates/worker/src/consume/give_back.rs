@@ -17,19 +17,6 @@ impl Request {
         self.give_back(producer, with_deaths(&self.info, deliveries, self.info.runs_alone(), reason)).await;
     }
 
-    /// The same for a task that has died with its worker, and has to wait.
-    pub(super) async fn postpone(
-        &mut self,
-        producer: &Producer,
-        deaths: u32,
-        delay: Duration,
-        is_alone: bool,
-    ) {
-        let headers = with_deaths(&self.info, deaths, is_alone, None);
-        let eta = if delay.is_zero() { headers.eta } else { Some(producer.now() + delay) };
-        self.give_back(producer, TaskHeaders { eta, ..headers }).await;
-    }
-
     /// Has its drop not mark the message as redelivered. Returns false if the broker cannot do that.
     pub(super) fn keep_fresh(&mut self, session: &dyn Session) -> bool {
         let is_fresh = self.ack.tag().is_some_and(|tag| session.keep_fresh(tag, self.info.mark()));
@@ -61,7 +48,8 @@ impl Request {
         None
     }
 
-    async fn give_back(&mut self, producer: &Producer, headers: TaskHeaders) {
+    /// Replaces its message by a copy with these headers, at the end of its queue.
+    pub(super) async fn give_back(&mut self, producer: &Producer, headers: TaskHeaders) {
         let info = self.info.clone();
         // Its own exchange may route to other queues as well.
         let (exchange, routing_key) = (String::new(), info.origin.queue.to_string());

@@ -59,29 +59,14 @@ impl Subscriber {
                 tracing::info!("Started consuming from {}", queue.name());
                 // All queues: if this is the first quorum queue, clients delay the calls to the others as
                 // well.
-                return self.bind_delayed(&self.consumer.queues.all()).await.map(|()| true);
+                delayed_delivery::bind(&self.consumer, &*self.connection, &self.consumer.queues.all())
+                    .await?;
+                return Ok(true);
             }
             Err(error) if error.is_recoverable() => return Err(error),
             Err(error) => self.forget(queue, &error),
         }
         Ok(false)
-    }
-
-    /// Has another session deliver the messages of all queues.
-    pub(super) async fn move_all(
-        &self,
-        queues: &[TaskQueue],
-        from: &dyn Session,
-        to: &dyn Session,
-    ) -> Result<(), Error> {
-        // In this order, because a queue may be deleted with its last consumer.
-        for queue in queues {
-            self.subscribe_or_forget(to, queue).await?;
-        }
-        for queue in queues {
-            from.unsubscribe(queue.name()).await?;
-        }
-        Ok(())
     }
 
     /// Stops consuming, as far as the broker answers in time.
@@ -133,11 +118,6 @@ impl Subscriber {
     pub(super) fn forget(&self, queue: &TaskQueue, error: &Error) {
         tracing::error!("Cannot consume from {}: {error}", queue.name());
         self.consumer.queues.lock().retain(|known| known.name() != queue.name());
-    }
-
-    /// Binds queues to delayed delivery, if that is used.
-    pub(super) async fn bind_delayed(&self, queues: &[TaskQueue]) -> Result<(), Error> {
-        delayed_delivery::bind(&self.consumer, &*self.connection, queues).await
     }
 }
 

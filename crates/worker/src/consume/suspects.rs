@@ -10,7 +10,7 @@ use crate::base::backoff::random;
 use crate::dispatch::{Fate, Recovery};
 use crate::execute::Loss;
 use crate::recovery::{Asker, RecoveryLog, fail_lost};
-use crate::request::{Request, RequestInfo};
+use crate::request::{Request, RequestInfo, with_deaths};
 use crate::worker::consumer::Consumer;
 
 /// How long the queue for answers outlasts the last question.
@@ -66,9 +66,13 @@ impl Suspects {
                     "Task {label} ran on {deaths} workers that died: it runs again in {} s",
                     delay.as_secs()
                 );
-                tokio::spawn(
-                    async move { request.postpone(&consumer.producer, deaths, delay, is_alone).await },
-                );
+                tokio::spawn(async move {
+                    let mut headers = with_deaths(&request.info, deaths, is_alone, None);
+                    if !delay.is_zero() {
+                        headers.eta = Some(consumer.producer.now() + delay);
+                    }
+                    request.give_back(&consumer.producer, headers).await;
+                });
             }
             Fate::Fail(deaths) => drop(tokio::spawn(fail(consumer, request, deaths))),
             Fate::Run | Fate::Wait => {}

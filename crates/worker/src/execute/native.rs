@@ -134,7 +134,7 @@ impl Executor for NativeExecutor {
             let _ = runner.await;
         }
         self.discard_waiting();
-        self.tracer.writer.finish().await;
+        self.tracer.writer.overdue.finish().await;
     }
 
     /// Does nothing: native tasks have no processes to restart and no modules to reload.

@@ -21,7 +21,7 @@ pub(crate) struct Writer {
     chords: Chords,
     /// Whether the last attempt to store a result has found the store unavailable, and is repeated.
     retrying: AtomicBool,
-    overdue: OverdueWrites,
+    pub(super) overdue: OverdueWrites,
 }
 
 /// What the end of a task means for its workflow.
@@ -71,11 +71,6 @@ impl Writer {
 
     pub(super) fn has_outage(&self) -> bool {
         self.retrying.load(Ordering::Relaxed) || self.chords.store.is_behind() || self.overdue.len() > 0
-    }
-
-    /// The worker ends.
-    pub(super) async fn finish(&self) {
-        self.overdue.finish().await;
     }
 
     fn max_wait(&self) -> Duration {

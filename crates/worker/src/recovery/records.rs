@@ -21,7 +21,7 @@ pub(super) struct Records {
     /// Grows whenever the log may have a record that is closed here.
     pub(super) closings: u64,
     /// The same for late tasks that have succeeded. Their records fail nothing, so they wait for the next pulse.
-    has_leftovers: bool,
+    pub(super) has_leftovers: bool,
 }
 
 struct Own {
@@ -84,10 +84,6 @@ impl Records {
         if let Some(own) = self.by_serial.get_mut(&serial) {
             own.written = Some((state, Instant::now()));
         }
-    }
-
-    pub(super) fn has_leftovers(&self) -> bool {
-        self.has_leftovers
     }
 
     /// Has everything written again: a broker that restarts may lose both entries and their acknowledgements.

@@ -241,7 +241,7 @@ impl Reporter<'_> {
         let (records, lost_after) = (self.log.records(), self.log.settings.lost_after);
         let is_older = |age| self.heartbeat_at.is_none_or(|at| at.elapsed() >= age);
         match records.is_empty() {
-            _ if records.closings != self.closings || is_draining && records.has_leftovers() => true,
+            _ if records.closings != self.closings || is_draining && records.has_leftovers => true,
             true => self.log.may_have_stragglers() && lost_after.is_some_and(|silence| is_older(silence / 3)),
             false => is_older(pulse(lost_after)) || is_draining != self.was_draining,
         }

@@ -6,9 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use celeriac_broker::Delivery;
-use celeriac_cluster::NodeId;
 use celeriac_cluster::membership::message::Message;
-use celeriac_cluster::membership::{self, Action, Input, MembershipError};
+use celeriac_cluster::membership::{Action, Input, MembershipError};
 use celeriac_protocol::Event;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
@@ -65,7 +64,8 @@ pub(super) async fn run(
         if let Some(refusal) = driver.gives_up() {
             break refusal;
         }
-        let wait = (driver.next_timeout() - consumer.steady()).clamp(SHORTEST, LONGEST);
+        let due = consumer.cluster.with_watch(|watch| watch.next_timeout()).unwrap_or(f64::MAX);
+        let wait = (due - consumer.steady()).clamp(SHORTEST, LONGEST);
         tokio::select! {
             // Received messages are handled before timeouts: the membership must not conclude anything from
             // their absence.
@@ -118,10 +118,6 @@ struct Driver {
 }
 
 impl Driver {
-    fn next_timeout(&self) -> f64 {
-        self.consumer.cluster.with_watch(membership::Membership::next_timeout).unwrap_or(f64::MAX)
-    }
-
     fn has_started(&self, is_probe_answered: bool) -> bool {
         match self.consumer.cluster.standing() {
             Some(status) if status.leads => self.consumer.cluster.receives_events(),
@@ -173,8 +169,8 @@ impl Driver {
 
     async fn on_delivery(&mut self, delivery: &Delivery) {
         let consumer = self.consumer.clone();
-        if roster_of(&delivery.message.headers)
-            .is_some_and(|(node, term, version)| !self.reads(node, term, version))
+        if let Some((node, term, version)) = roster_of(&delivery.message.headers)
+            && consumer.cluster.with_watch(|watch| watch.needs_snapshot(node, term, version)) != Some(true)
         {
             return consumer.traffic.received("snapshot");
         }
@@ -201,11 +197,6 @@ impl Driver {
             }
             Err(error) => self.ignored(None, &error.to_string()),
         }
-    }
-
-    /// Whether the roster in a message is of interest.
-    fn reads(&self, node: NodeId, term: u64, version: u64) -> bool {
-        self.consumer.cluster.with_watch(|watch| watch.needs_snapshot(node, term, version)).unwrap_or(false)
     }
 
     /// Handles an input, and carries out the resulting actions in order.

@@ -9,8 +9,8 @@ use futures_util::StreamExt;
 use super::DeliveryLoop;
 use crate::acks::SessionAcks;
 use crate::broker::topology::TaskQueue;
-use crate::consume::sessions;
 use crate::consume::subscribe::queue_rules;
+use crate::consume::{delayed_delivery, sessions};
 use crate::dispatch::Input;
 use crate::request::{RequestInfo, Stage};
 use crate::worker::consumer::Change;
@@ -98,7 +98,13 @@ impl DeliveryLoop {
         let (session, next) = self.subscriber.connection.open_session(limit).await?;
         let acks = SessionAcks::new(&*session, limit);
         self.sessions.add(session.clone(), acks.clone(), self.reporter.clone());
-        self.subscriber.move_all(&queues, &*self.session, &*session).await?;
+        // In this order, because a queue may be deleted with its last consumer.
+        for queue in &queues {
+            self.subscriber.subscribe_or_forget(&*session, queue).await?;
+        }
+        for queue in &queues {
+            self.session.unsubscribe(queue.name()).await?;
+        }
         self.take(&mut std::iter::from_fn(|| inbox.try_recv().ok()).collect()).await?;
         let (session, acks) = (replace(&mut self.session, session), replace(&mut self.acks, acks));
         sessions::watch(replace(inbox, next), session, acks, self.reporter.clone());
@@ -128,7 +134,7 @@ impl DeliveryLoop {
             return Ok(());
         }
         self.subscribed(&queue);
-        self.subscriber.bind_delayed(&[queue]).await
+        delayed_delivery::bind(&self.consumer, &*self.subscriber.connection, &[queue]).await
     }
 
     /// Has the watchdog check the queues after a time without events. A worker with unsettled deliveries may
