@@ -16,7 +16,7 @@ use celeriac_cluster::mingle::Synced;
 use tokio::task::JoinSet;
 
 pub(super) use self::hello::greet;
-use self::hello::{TIMEOUT, log_errors, send_hello};
+use self::hello::{NOT_ACCEPTED, TIMEOUT, log_errors, send_hello};
 pub(crate) use self::hello::{is_for_all, monotonic, watched};
 use self::watchers::Found;
 use crate::settings::GossipMode;
@@ -105,10 +105,7 @@ async fn sync(
             others.map(|others| Synced { replied: others.replied + 1, nodes: others.nodes + 1, ..others })
         }
         Found::Blocked => {
-            tracing::warn!(
-                "mingle: the broker did not accept the request; starting without other workers' revoked \
-                 tasks"
-            );
+            tracing::warn!("{NOT_ACCEPTED}");
             None
         }
         Found::Silent => {

@@ -14,53 +14,41 @@ use crate::worker::consumer::Consumer;
 /// there is no leader and every answer has them.
 pub(super) fn cluster(consumer: &Arc<Consumer>, _: Arguments) -> Result<Value, CommandError> {
     let settings = &consumer.settings;
+    let standing = consumer.cluster.standing();
+    let standing = standing.as_ref();
     let mode = settings.gossip.then(|| match settings.gossip_mode {
+        // Gossip by watchers has a standing once it has started.
+        _ if standing.is_none() => GossipMode::Classic,
         GossipMode::Stream if !consumer.control_broker().transport.capabilities().streams => {
             GossipMode::Watch
         }
         mode => mode,
     });
-    let Some(standing) = consumer.cluster.standing() else {
-        // Gossip by watchers has a standing once it has started: this is classic gossip or none.
-        return Ok(classic(consumer, mode.map(|_| GossipMode::Classic)));
-    };
     let mut answer = Map::from_iter([
         ("gossip", Value::from(mode.map(GossipMode::name))),
-        ("lead", standing.lead.as_deref().into()),
-        ("leads", standing.leads.into()),
-        ("term", standing.term.into()),
-        ("version", standing.version.into()),
-        ("digest", format!("{:016x}", standing.digest).into()),
-        ("watchers", names(standing.watchers.iter().map(|name| &**name))),
-        ("members", (standing.size as u64).into()),
+        ("lead", standing.and_then(|standing| standing.lead.as_deref()).into()),
+        ("leads", standing.is_some_and(|standing| standing.leads).into()),
+        ("term", standing.map(|standing| standing.term).into()),
+        ("version", standing.map(|standing| standing.version).into()),
+        ("digest", standing.map(|standing| format!("{:016x}", standing.digest)).into()),
+        ("watchers", names(standing.map_or(&[], |standing| &standing.watchers))),
     ]);
-    if standing.leads {
-        let roster = consumer.cluster.roster();
-        answer.insert("roster", names(roster.iter().map(|name| &**name)));
+    if let Some(standing) = standing {
+        answer.insert("members", standing.size as u64);
+        if standing.leads {
+            answer.insert("roster", names(&consumer.cluster.roster()));
+        }
+    } else {
+        // In classic gossip each worker has its own roster.
+        let mut roster: Vec<_> = consumer.cluster.members().into_iter().map(|one| one.hostname).collect();
+        roster.push(consumer.hostname().into());
+        roster.sort();
+        answer.insert("members", roster.len() as u64);
+        answer.insert("roster", names(&roster));
     }
     Ok(answer.into())
 }
 
-/// The answer in classic gossip: each worker has its own roster, and there is no leader.
-fn classic(consumer: &Consumer, mode: Option<GossipMode>) -> Value {
-    let mut roster: Vec<_> =
-        consumer.cluster.members().iter().map(|member| member.hostname.to_string()).collect();
-    roster.push(consumer.hostname().to_owned());
-    roster.sort();
-    Map::from_iter([
-        ("gossip", Value::from(mode.map(GossipMode::name))),
-        ("lead", Value::Null),
-        ("leads", false.into()),
-        ("term", Value::Null),
-        ("version", Value::Null),
-        ("digest", Value::Null),
-        ("watchers", Value::List(Vec::new())),
-        ("members", (roster.len() as u64).into()),
-        ("roster", names(roster.iter().map(String::as_str))),
-    ])
-    .into()
-}
-
-fn names<'a>(names: impl Iterator<Item = &'a str>) -> Value {
-    Value::List(names.map(Value::from).collect())
+fn names(names: &[Arc<str>]) -> Value {
+    Value::List(names.iter().map(|name| Value::from(&**name)).collect())
 }

@@ -88,31 +88,24 @@ impl Commands {
         name: &str,
         arguments: Map,
     ) -> Result<Value, CommandError> {
-        let call = AssertUnwindSafe(self.dispatch(consumer, name, arguments)).catch_unwind();
-        match tokio::time::timeout(TIMEOUT, call).await {
+        let call = async {
+            consumer.pool.executor.poll_started();
+            if let Some(handler) = self.own.get(name) {
+                return handler.call(consumer.clone(), Arguments(arguments)).await;
+            }
+            let builtin = builtin::find(name).ok_or_else(|| CommandError::Unknown(name.to_owned()))?;
+            builtin.check(&arguments)?;
+            let arguments = Arguments(arguments);
+            match builtin.call {
+                Call::Sync(call) => call(consumer, arguments),
+                Call::Async(call) => call(consumer.clone(), arguments).await,
+                Call::Memory(call) => call(&self.samples),
+            }
+        };
+        match tokio::time::timeout(TIMEOUT, AssertUnwindSafe(call).catch_unwind()).await {
             Ok(Ok(outcome)) => outcome,
             Ok(Err(_)) => Err(other("RuntimeError", "the command panicked")),
             Err(_) => Err(other("TimeoutError", format!("the command took longer than {TIMEOUT:?}"))),
-        }
-    }
-
-    async fn dispatch(
-        &self,
-        consumer: &Arc<Consumer>,
-        name: &str,
-        arguments: Map,
-    ) -> Result<Value, CommandError> {
-        consumer.pool.executor.poll_started();
-        if let Some(handler) = self.own.get(name) {
-            return handler.call(consumer.clone(), Arguments(arguments)).await;
-        }
-        let builtin = builtin::find(name).ok_or_else(|| CommandError::Unknown(name.to_owned()))?;
-        builtin.check(&arguments)?;
-        let arguments = Arguments(arguments);
-        match builtin.call {
-            Call::Sync(call) => call(consumer, arguments),
-            Call::Async(call) => call(consumer.clone(), arguments).await,
-            Call::Memory(call) => call(&self.samples),
         }
     }
 }

@@ -3,14 +3,13 @@
 use std::borrow::Borrow;
 use std::collections::{HashMap, HashSet};
 use std::hash::{Hash, Hasher};
-use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, OnceLock};
 
 use tokio::sync::mpsc;
 
 use super::ends::Ends;
 use super::info::RequestInfo;
-use super::progress::{End, Progress, Stage};
+use super::progress::{End, Stage};
 use super::returned::ReturnedTasks;
 use crate::acks::{AckHandle, AckHistory, MessageKey};
 use crate::base::lock::lock;
@@ -96,10 +95,8 @@ impl HeldRequests {
     /// The number of requests that count towards the prefetch limit: they are not acknowledged, and do not wait for
     /// their ETA.
     pub(crate) fn unsettled(&self) -> usize {
-        let is_unsettled = |progress: &Progress| {
-            !progress.acknowledged.load(Ordering::Relaxed) && progress.stage() != Stage::Scheduled
-        };
-        lock(&self.held).iter().filter(|entry| is_unsettled(&entry.0.progress)).count()
+        let counts = |info: &RequestInfo| !info.is_settled() && info.progress.stage() != Stage::Scheduled;
+        lock(&self.held).iter().filter(|entry| counts(&entry.0)).count()
     }
 
     pub(crate) fn len(&self) -> usize {

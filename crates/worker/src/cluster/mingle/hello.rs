@@ -21,6 +21,8 @@ pub(super) const TIMEOUT: Duration = Duration::from_secs(1);
 /// How much longer late answers are used, by a worker that has started by then.
 const LATE: Duration = Duration::from_secs(10);
 
+pub(super) const NOT_ACCEPTED: &str =
+    "mingle: the broker did not accept the request; starting without other workers' revoked tasks";
 /// The argument of `hello` that only celeriac's workers send.
 const OWN: &str = "celeriac";
 const WATCHED: &str = "watched";
@@ -71,10 +73,7 @@ pub(super) async fn send_hello(
         Ok(Ok(Published::Returned)) => Ok(Some(Synced::default())),
         Ok(Err(error)) if !matches!(error, Error::NotAccepted(_)) => Err(error),
         Ok(Err(_)) | Err(_) => {
-            tracing::warn!(
-                "mingle: the broker did not accept the request; starting without other workers' revoked \
-                 tasks"
-            );
+            tracing::warn!("{NOT_ACCEPTED}");
             Ok(None)
         }
     };
