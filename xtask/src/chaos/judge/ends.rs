@@ -91,6 +91,15 @@ impl Judge<'_> {
         )
     }
 
+    /// Celery's code deletes the size of a chord when it has sent the body, so no repeat of the parts sends that again.
+    fn is_body_rolled_back(&self, body: usize) -> bool {
+        let parts = self.deployment.calls[body].after.clone().filter_map(|part| self.success(part));
+        let sent = parts.map(|run| run.end).fold(0.0, f64::max);
+        self.history.faults.iter().any(|(fault, span)| {
+            fault.kind == Kind::Rollback && Span(span.0, span.1 - fault.seconds).overlaps(Span(sent, sent))
+        })
+    }
+
     /// Celery's code fails a chord if its last part has been counted, and a server then fails before the body is sent.
     fn is_chord_cut_off(&self, body: usize) -> bool {
         let meets_outage = |run: &Run, at: f64| {
@@ -120,8 +129,8 @@ impl Judge<'_> {
                 && !self.is_interrupted(before)
                 && !self.history.errbacks.contains_key(&before)
         };
-        let is_chord_lost =
-            call.after.len() > 1 && (self.has_lost_results() || self.is_chord_cut_off(number));
+        let is_chord_lost = call.after.len() > 1
+            && (self.has_lost_results() || self.is_chord_cut_off(number) || self.is_body_rolled_back(number));
         let is_spared = !is_deleted || self.history.left.contains(&number);
         is_spared && !is_chord_lost && call.after.clone().all(goes_on)
     }
