@@ -15,7 +15,8 @@ use amqprs::connection::{Connection as Client, OpenConnectionArguments};
 use async_trait::async_trait;
 use celeriac_broker::ledger::{Ledger, Purpose, Rows};
 use celeriac_broker::{
-    Address, Binding, Connection, Error, Inbox, Prefetch, Published, QueueKind, QueueLoad, Session, Topology,
+    Address, Binding, Connection, Error, Exchange, Inbox, Prefetch, Published, QueueKind, QueueLoad, Session,
+    Topology,
 };
 use celeriac_protocol::Message;
 use futures_util::future::poll_immediate;
@@ -142,6 +143,18 @@ impl Connection for AmqpConnection {
             async move { inner.channels.with(async move |channel| channel.delete_queue(&queue).await).await },
         )
         .await
+    }
+
+    async fn set_label(&self, name: &str) -> Result<(), Error> {
+        self.declare(&Topology { exchanges: vec![Exchange::label(name)], ..Topology::default() }).await
+    }
+
+    async fn has_label(&self, name: &str) -> Result<bool, Error> {
+        let (inner, name) = (self.0.clone(), Exchange::label(name).name);
+        match io::run(async move { inner.channels.take().await?.find_exchange(&name).await }).await {
+            Err(Error::NotFound(_)) => Ok(false),
+            found => found.map(|()| true),
+        }
     }
 
     async fn bindings(&self) -> Result<Vec<Binding>, Error> {

@@ -163,6 +163,24 @@ pub trait Connection: Send + Sync {
         Ok(true)
     }
 
+    /// Leaves a name for good, by which clients with other addresses recognize this broker.
+    ///
+    /// # Errors
+    /// [`Error::Unsupported`], which is the default; those of [`declare`](Self::declare).
+    #[doc(hidden)]
+    async fn set_label(&self, _name: &str) -> Result<(), Error> {
+        Err(Error::Unsupported { transport: "broker's", what: "keep a label" })
+    }
+
+    /// Whether the broker has a [label](Self::set_label).
+    ///
+    /// # Errors
+    /// [`Error::AccessRefused`], [`Error::Lost`].
+    #[doc(hidden)]
+    async fn has_label(&self, _name: &str) -> Result<bool, Error> {
+        Ok(false)
+    }
+
     /// Waits until the connection is lost or closed, and returns the reason.
     async fn closed(&self) -> Error;
 

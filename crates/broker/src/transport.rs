@@ -71,6 +71,12 @@ pub trait Transport: Send + Sync + fmt::Debug {
     /// The URL of the broker without its password, for logs and messages.
     fn display_url(&self) -> String;
 
+    /// What precedes the names of its queues, by which several apps share an address.
+    #[doc(hidden)]
+    fn queue_prefix(&self) -> &str {
+        ""
+    }
+
     /// What one of celeriac's own brokers is. The defaults of the methods about features read it.
     #[doc(hidden)]
     fn description(&self) -> Option<&'static Description> {

@@ -41,6 +41,10 @@ impl Transport for PubsubTransport {
         NAME
     }
 
+    fn queue_prefix(&self) -> &str {
+        &self.options.queue_name_prefix
+    }
+
     fn display_url(&self) -> String {
         self.options.display_url()
     }

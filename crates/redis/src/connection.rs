@@ -141,6 +141,19 @@ impl Connection for RedisConnection {
         self.state.client.mark().await.map(Some)
     }
 
+    async fn set_label(&self, name: &str) -> Result<(), Error> {
+        let client = &self.state.client;
+        self.state.check()?;
+        client.query(redis::cmd("HSET").arg(client.keys.own("labels")).arg(name).arg("")).await.map(drop)
+    }
+
+    async fn has_label(&self, name: &str) -> Result<bool, Error> {
+        let client = &self.state.client;
+        self.state.check()?;
+        Ok(client.query(redis::cmd("HEXISTS").arg(client.keys.own("labels")).arg(name)).await?
+            == redis::Value::Int(1))
+    }
+
     async fn has_mark(&self, mark: &str) -> Result<bool, Error> {
         self.state.check()?;
         self.state.client.has_mark(mark).await

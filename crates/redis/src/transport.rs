@@ -100,6 +100,10 @@ impl Transport for RedisTransport {
         "redis"
     }
 
+    fn queue_prefix(&self) -> &str {
+        self.endpoint.target.prefix()
+    }
+
     fn display_url(&self) -> String {
         self.endpoint.target.display_url().to_owned()
     }

@@ -3,7 +3,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use celeriac_broker::ledger::{Ledger, Purpose, Rows, polled};
 use celeriac_broker::{
-    Address, Binding, Connection, Envelope, Error, Inbox, Prefetch, Published, Session, Settlement,
+    Address, Binding, Connection, Envelope, Error, Exchange, Inbox, Prefetch, Published, Session, Settlement,
     Subscription, Topology,
 };
 use celeriac_protocol::Message;
@@ -72,6 +72,15 @@ impl Connection for SqliteConnection {
     async fn delete_queue(&self, queue: &str) -> Result<(), Error> {
         let queue = queue.to_owned();
         self.engine.run(move |tx| tx.delete_queue_named(&queue)).await
+    }
+
+    async fn set_label(&self, name: &str) -> Result<(), Error> {
+        self.declare(&Topology { exchanges: vec![Exchange::label(name)], ..Topology::default() }).await
+    }
+
+    async fn has_label(&self, name: &str) -> Result<bool, Error> {
+        let name = Exchange::label(name).name;
+        self.engine.run(move |tx| tx.has_exchange(&name)).await
     }
 
     async fn bindings(&self) -> Result<Vec<Binding>, Error> {

@@ -49,6 +49,10 @@ impl Transport for SqsTransport {
         NAME
     }
 
+    fn queue_prefix(&self) -> &str {
+        &self.options.prefix
+    }
+
     fn display_url(&self) -> String {
         self.options.display_url.clone()
     }

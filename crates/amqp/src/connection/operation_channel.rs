@@ -31,6 +31,12 @@ impl OperationChannel {
         self.link.ask("exchange.declare", self.channel.exchange_declare(arguments)).await
     }
 
+    pub async fn find_exchange(&self, name: &str) -> Result<(), Error> {
+        convert::check_short_string("the exchange's name", name)?;
+        let arguments = ExchangeDeclareArguments::new(name, "direct").passive(true).finish();
+        self.link.ask("exchange.declare", self.channel.exchange_declare(arguments)).await
+    }
+
     pub async fn declare_queue(&self, queue: &Queue) -> Result<(), Error> {
         convert::check_short_string("the queue's name", &queue.name)?;
         let mut arguments = QueueDeclareArguments::new(&queue.name);

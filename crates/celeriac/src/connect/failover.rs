@@ -61,6 +61,10 @@ impl Transport for Failover {
         self.current().name()
     }
 
+    fn queue_prefix(&self) -> &str {
+        self.current().queue_prefix()
+    }
+
     fn display_url(&self) -> String {
         self.current().display_url()
     }

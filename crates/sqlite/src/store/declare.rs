@@ -20,6 +20,10 @@ impl Transaction<'_> {
         Ok(())
     }
 
+    pub fn has_exchange(&self, name: &str) -> Result<bool, TransactionError> {
+        Ok(self.row("SELECT 1 FROM celeriac_exchange WHERE name = ?1", [name], |_| Ok(()))?.is_some())
+    }
+
     fn declare_exchange(&self, exchange: &Exchange) -> Result<(), TransactionError> {
         let declared = describe_exchange(exchange)?;
         let sql = "SELECT declared FROM celeriac_exchange WHERE name = ?1";
