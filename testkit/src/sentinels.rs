@@ -82,27 +82,74 @@ impl Sentinels {
     /// When they do not.
     pub fn fail_over(&self) {
         self.first().kill();
-        let port = self.second().port().to_string();
-        eventually(DEADLINE, "the replica is the master", || {
-            let named = |sentinel: &u16| {
-                let fields = self.ask(*sentinel, "MASTER");
-                fields.get("port") == Some(&port)
-                    && fields.get("flags").is_some_and(|flags| flags == "master")
-            };
-            let all = self.sentinels.iter().all(|(sentinel, ..)| named(sentinel));
-            (all && self.second().cli(&["ROLE"]).starts_with("master")).then_some(())
+        self.wait_for(self.second());
+    }
+
+    /// Has a master count as down only after this silence. A busy machine is silent for longer than the default.
+    pub fn set_down_after(&self, silence: Duration) {
+        let time = silence.as_millis().to_string();
+        for (port, ..) in &self.sentinels {
+            command(*port, &["SET", Self::MASTER, "down-after-milliseconds", &time]);
+        }
+    }
+
+    /// Waits until one server is the other's replica, and returns the master and the replica.
+    ///
+    /// # Panics
+    /// When it does not come to that.
+    pub fn settled(&self) -> [&Redis; 2] {
+        eventually(4 * DEADLINE, "a master has a replica", || {
+            std::thread::sleep(Duration::from_millis(250));
+            [[self.first(), self.second()], [self.second(), self.first()]].into_iter().find(
+                |[master, replica]| {
+                    replica.cli(&["INFO", "replication"]).contains("master_link_status:up")
+                        && self.all_name(master)
+                },
+            )
+        })
+    }
+
+    /// Has the replica take over, as before maintenance. The old master takes writes until the sentinels tell it.
+    ///
+    /// # Panics
+    /// When they do not.
+    pub fn switch(&self) {
+        let [_, replica] = self.settled();
+        eventually(DEADLINE, "the failover begins", || {
+            command(self.sentinels[0].0, &["FAILOVER", Self::MASTER]).starts_with("OK").then_some(())
+        });
+        self.wait_for(replica);
+    }
+
+    /// Waits until all sentinels name a server.
+    ///
+    /// # Panics
+    /// When they do not.
+    pub fn wait_for(&self, master: &Redis) {
+        eventually(4 * DEADLINE, "the replica is the master", || {
+            std::thread::sleep(Duration::from_millis(100));
+            (self.all_name(master) && master.cli(&["ROLE"]).starts_with("master")).then_some(())
         });
     }
 
+    fn all_name(&self, master: &Redis) -> bool {
+        self.sentinels.iter().all(|(sentinel, ..)| {
+            let fields = self.ask(*sentinel, "MASTER");
+            fields.get("port") == Some(&master.port().to_string())
+                && fields.get("flags").is_some_and(|flags| flags == "master")
+        })
+    }
+
     fn ask(&self, port: u16, what: &str) -> std::collections::HashMap<String, String> {
-        let output = Command::new("redis-cli")
-            .args(["-p", &port.to_string(), "SENTINEL", what, Self::MASTER])
-            .output()
-            .expect("redis-cli (run `cargo xtask setup`)");
-        let text = String::from_utf8_lossy(&output.stdout).into_owned();
+        let text = command(port, &[what, Self::MASTER]);
         let lines: Vec<_> = text.lines().map(str::to_owned).collect();
         lines.chunks_exact(2).map(|pair| (pair[0].clone(), pair[1].clone())).collect()
     }
+}
+
+fn command(port: u16, words: &[&str]) -> String {
+    let output = Command::new("redis-cli").args(["-p", &port.to_string(), "SENTINEL"]).args(words).output();
+    String::from_utf8_lossy(&output.expect("redis-cli (run `cargo xtask setup`)").stdout).into_owned()
 }
 
 fn sentinel(master: u16) -> (u16, Process, TempDir) {
