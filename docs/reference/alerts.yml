@@ -69,3 +69,21 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The worker at {{ $labels.instance }} rejects {{ $labels.reason }} tasks.
+
+  # These need the monitor, or workers with --http.
+  - name: celeriac-limits
+    rules:
+      - alert: CeleriacLimitsStoreDown
+        expr: celeriac_monitor_limits_store_up == 0 or celeriac_limits_store_up == 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: The store of limits does not answer, so limited tasks wait.
+
+      - alert: CeleriacLimitsStoreLostData
+        expr: |
+          time() - (celeriac_monitor_limits_last_loss_timestamp_seconds > 0) < 3600
+          or time() - (celeriac_limits_last_loss_timestamp_seconds > 0) < 3600
+        labels: {severity: critical}
+        annotations:
+          summary: The store of limits has lost data. Tasks that waited there may never run.

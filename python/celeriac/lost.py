@@ -206,13 +206,14 @@ def revoked(request, reason="revoked", terminated=False, signum=None, expired=Fa
     # The app's own class may do more for a task that does not run.
     if terminated or type(request) is Request or not request.revoked():
         request._announce_revoked(reason, terminated, signum, expired)
-    if reason.startswith("duplicate of ") and request._context.chain:
-        # Celery passes only failures on to the rest of a chain, and to its chord.
+    is_dropped = reason.startswith("duplicate of ") or request.request_dict.get("celeriac_cancelled")
+    if is_dropped and (request._context.chain or request._context.errbacks):
+        # Celery passes only failures on to the rest of a chain, to its chord, and to errbacks.
         rest = copy.copy(request._context)
         rest.chord = None
         request.task.backend.mark_as_failure(
             request.id, TaskRevokedError(reason), request=rest, store_result=request.store_errors,
-            call_errbacks=False, state=states.REVOKED,
+            state=states.REVOKED,
         )  # fmt: skip
 
 

@@ -1,5 +1,7 @@
 //! The one step in which a client changes the store. Times are seconds.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
@@ -29,6 +31,16 @@ pub(crate) struct Constants {
     pub lock_lifetime: f64,
     /// Places in a line are a rank times this, plus a serial number. A float holds all of them exactly.
     pub rank: i64,
+    /// After so long behind others, the first entry of a lane keeps its place for so long, if its rate is due by then.
+    pub passing: (f64, f64),
+    /// The most lanes that an exchange reviews, and that all exchanges of a second review as a precaution.
+    pub reviews: (u32, f64),
+    /// For how long beyond its period a unique key remembers its last success.
+    pub memo: f64,
+    /// Losses that are noticed within this time count as one.
+    pub one_loss: f64,
+    /// The most names of brokers that are listed.
+    pub brokers: u32,
 }
 
 #[cfg(any(feature = "redis", feature = "sqlite"))]
@@ -41,11 +53,24 @@ pub(crate) const CONSTANTS: Constants = Constants {
     memory: (600.0, 100_000),
     lock_lifetime: 30.0 * 86_400.0,
     rank: 1 << 44,
+    passing: (10.0, 1.0),
+    reviews: (50, 200.0),
+    memo: 60.0,
+    one_loss: 60.0,
+    brokers: 100,
 };
 
 /// What a client tells the store and asks of it. The store acts on the fields in their order.
 #[derive(Debug, Default, Serialize)]
 pub struct Exchange {
+    /// The names of its [broker](crate::Broker). The first marks what it stores.
+    pub brokers: Vec<String>,
+    /// It counts up when the worker has given up the retries that it has seen.
+    pub term: u64,
+    /// The sources that it runs, whether it has a free slot or not. Entries of others may be passed.
+    pub serves: Vec<Source>,
+    /// Further ones, which its own `rate_limit` holds back for a while. They may be passed too.
+    pub rests: Vec<Source>,
     /// The state of some of its permits.
     pub holds: Vec<Hold>,
     /// Whether these are all that it has.
@@ -60,6 +85,8 @@ pub struct Exchange {
     pub room: usize,
     /// Ids of waiting entries that it takes whatever their limits are.
     pub seizes: Vec<String>,
+    /// Unique keys that forget their holders and their periods.
+    pub frees: Vec<String>,
     /// Whether this is its last exchange.
     pub leaves: bool,
 }
@@ -72,18 +99,24 @@ pub struct Source {
     pub queue: String,
     /// The name of the task.
     pub task: String,
+    /// The name of its broker, if that of another had the same queue and task first. Releases before 0.4 skip it then.
+    pub tag: Option<String>,
 }
 
 impl From<Source> for String {
     fn from(source: Source) -> String {
-        serde_json::json!([source.queue, source.task]).to_string()
+        [source.queue, source.task].into_iter().chain(source.tag).collect::<serde_json::Value>().to_string()
     }
 }
 
 impl From<String> for Source {
     fn from(text: String) -> Self {
-        let (queue, task) = serde_json::from_str(&text).unwrap_or((String::new(), text));
-        Source { queue, task }
+        let mut parts = serde_json::from_str(&text).unwrap_or_else(|_| vec![String::new(), text]).into_iter();
+        Source {
+            queue: parts.next().unwrap_or_default(),
+            task: parts.next().unwrap_or_default(),
+            tag: parts.next(),
+        }
     }
 }
 
@@ -128,9 +161,17 @@ pub struct Offer {
     /// The time until it expires.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub expires_in: Option<f64>,
-    /// The id of a task whose lock does not count: it has sent this one, has ended, or is revoked.
+    /// For how long the worker has had it.
+    pub age: f64,
+    /// The id of the task that has sent it, and so does not do its work.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub parent: Option<String>,
+    /// The id of a holder that is revoked, or may have ended before this call came.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub overrides: Option<String>,
+    /// The id of a holder that had no result after this call came.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub follows: Option<String>,
     /// What the worker that takes it gets.
     #[serde(skip)]
     pub message: Bytes,
@@ -159,8 +200,10 @@ pub enum HoldState {
     Taken,
     /// It does not return any more.
     Acknowledged,
-    /// Its task has run.
+    /// Its task has run without success.
     Ended,
+    /// Its task has succeeded.
+    Succeeded,
     /// Its task has run and sent a retry, which gets its lock.
     Retried,
     /// It has ended without a start, which its rate key gets back.
@@ -192,6 +235,14 @@ pub struct Reply {
     pub taken: Vec<Taken>,
     /// All sources that have entries.
     pub backlogs: Vec<Backlog>,
+    /// The number of clients that have a lease.
+    pub clients: u32,
+    /// The names of all brokers, in the answer to a complete exchange.
+    pub brokers: Vec<String>,
+    /// When the store last turned out to have lost data, in seconds since 1970.
+    pub lost_at: Option<f64>,
+    /// When the client's lease ends, by the store's clock.
+    pub lease: Option<f64>,
 }
 
 /// What has become of an offer.
@@ -200,8 +251,12 @@ pub struct Reply {
 pub enum Verdict {
     /// It is stored, or was before.
     Stored,
-    /// The task with this id has its unique key.
+    /// The task with this id does its work.
     Duplicate(String),
+    /// The task with this id has its unique key, and runs or may expire. The result store tells whether the offer overrides or follows it.
+    Running(String),
+    /// The task with this id has its unique key, but may be gone. The offer has to be repeated later.
+    Doubtful(String),
 }
 
 /// An entry with its new permit.
@@ -213,6 +268,8 @@ pub struct Taken {
     pub source: Source,
     /// Whether its task may have started before.
     pub is_redelivered: bool,
+    /// The time since it reached a worker.
+    pub waited: f64,
     /// The message of its offer.
     #[serde(skip)]
     pub message: Bytes,
@@ -223,6 +280,12 @@ pub struct Taken {
 pub struct Backlog {
     /// The source.
     pub source: Source,
+    /// The name of its broker. Without one, it is that of any.
+    #[serde(default)]
+    pub broker: Option<String>,
+    /// Whether no worker has run such tasks for a lease's time.
+    #[serde(default)]
+    pub is_unserved: bool,
     /// Its limits.
     pub rule: Rule,
     /// How many wait.
@@ -232,4 +295,15 @@ pub struct Backlog {
     /// The time until one may start, unless all wait for other tasks.
     #[serde(default)]
     pub due_in: Option<f64>,
+}
+
+impl Backlog {
+    /// How many wait, by queue and task. A broker with several names may have several sources for one.
+    pub fn waiting_by_task(backlogs: &[Backlog]) -> BTreeMap<(&str, &str), u64> {
+        let mut counts = BTreeMap::new();
+        for Backlog { source, waiting, .. } in backlogs {
+            *counts.entry((&*source.queue, &*source.task)).or_default() += waiting;
+        }
+        counts
+    }
 }

@@ -40,12 +40,13 @@ pub struct Limits {
 #[derive(Debug)]
 struct Unique {
     until_started: bool,
+    period: f64,
     /// `None` stands for the task's name and all arguments.
     key: Option<Template>,
 }
 
 /// The keys of a call.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize)]
+#[derive(Debug, Clone, PartialEq, Default, Serialize)]
 pub struct Keys {
     /// The lane in which it waits.
     pub lane: String,
@@ -55,10 +56,12 @@ pub struct Keys {
     pub unique: String,
     /// Whether it gives up its unique key when it starts.
     pub until_started: bool,
+    /// For how many seconds from its start it drops calls, unless it fails.
+    pub period: f64,
 }
 
 impl Keys {
-    /// The keys of a call that only waits for Celery's `rate_limit`.
+    /// The keys of a call that has none of its own.
     pub fn of_source(queue: &str, task: &str) -> Self {
         Keys {
             lane: format!("queue:{queue}:{task}"),
@@ -102,8 +105,15 @@ impl Limits {
             (_, Some("until_started")) => Some(true),
             _ => return Err(wrong("unique", "True, 'until_started' or 'until_finished'")),
         };
-        let unique = until_started
-            .map(|until_started| template("unique_key").map(|key| Unique { until_started, key }));
+        let period = || match value("unique_period") {
+            Value::Null => Ok(0.0),
+            period => (period.as_f64().or_else(|| period.as_str()?.trim().parse().ok()))
+                .filter(|seconds| (0.0..=MAX_INTERVAL).contains(seconds))
+                .ok_or_else(|| wrong("unique_period", "seconds, up to three years")),
+        };
+        let unique = until_started.map(|until_started| {
+            Ok::<_, String>(Unique { until_started, period: period()?, key: template("unique_key")? })
+        });
         let unique = unique.transpose()?;
         let has_any = concurrency.is_some() || rate.is_some() || unique.is_some();
         Ok(has_any.then(|| Limits { concurrency, rate, unique, task: task.to_owned(), parameters }))
@@ -119,10 +129,9 @@ impl Limits {
         self.unique.as_ref().is_some_and(|unique| !unique.until_started)
     }
 
-    /// A field of the rate key that the concurrency key lacks. Calls with different rate keys then share a lane.
-    pub fn finer_rate_field(&self) -> Option<&str> {
-        let ((_, concurrency), (_, rate)) = self.concurrency.as_ref().zip(self.rate.as_ref())?;
-        rate.fields().find(|field| concurrency.fields().all(|shared| shared != *field))
+    /// Its `unique_key` without the names of the fields. Tasks that have the same can drop each other's calls.
+    pub fn unique_shape(&self) -> Option<String> {
+        Some(self.unique.as_ref()?.key.as_ref()?.shape())
     }
 
     /// Whether the keys depend on the arguments.
@@ -146,12 +155,12 @@ impl Limits {
         if let Some((_, key)) = &self.concurrency {
             keys.lane = format!("concurrency:{}", key.render(&arguments)?);
         }
-        if let Some(Unique { until_started, key }) = &self.unique {
+        if let Some(Unique { until_started, period, key }) = &self.unique {
             // Only a hash, because arguments may be secret.
             let whole = || Ok(format!("{}:{}", self.task, text::hash(&arguments.text())));
             keys.unique =
                 format!("unique:{}", key.as_ref().map_or_else(whole, |key| key.render(&arguments))?);
-            keys.until_started = *until_started;
+            (keys.until_started, keys.period) = (*until_started, *period);
         }
         Ok(keys)
     }

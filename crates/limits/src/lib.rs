@@ -12,9 +12,11 @@
 //! | term | meaning |
 //! |---|---|
 //! | entry | A stored message. It stays until its task has ended. |
-//! | lane | The entries of a concurrency key, else of a rate key, else of a source. Only the first may start. |
+//! | lane | The entries of a concurrency key, else of a rate key, else of a source. Only its front may start. |
+//! | front | The first entry of a lane. While that waits for its rate or has no worker, the first that can start *passes* it. |
+//! | lock | Who has a unique key. An entry whose key still runs waits in a lane with the key's name. |
 //! | source | A queue and the name of a task. It has the rule: the two numbers of the limits. |
-//! | permit | The right to run an entry. Lanes whose first entries may start get permits in turn. |
+//! | permit | The right to run an entry. Lanes whose fronts may start get permits in turn. |
 //! | lease | How long a silent worker keeps its permits. Its entries then return to their places. |
 //!
 //! All changes are one atomic step, the [`Exchange`], which may be repeated if its reply is lost.
@@ -26,25 +28,35 @@
 //! | A request arrives late. | It has a lower number than the last one, and is ignored. |
 //! | The store is away, or its clock is set. | Leases age by at most [`MAX_STEP`] between two exchanges. |
 //! | The store loses its last changes, or a frozen worker wakes. | The worker's list restores its permits. After a reconnect, workers take nothing for a second. |
+//! | A replica takes over. | No reply counts before all replicas have its changes. |
 //! | Redis is full. | It refuses offers only, so its tasks still run. |
+//!
+//! Workers of 0.3 use the same data at the same time. They keep what they do not know, but do not update it. So all that was
+//! added since is checked against the entries when it is read, and a passing entry really moves to the head of its lane.
 //!
 //! | module | job |
 //! |---|---|
+//! | `broker` | tells which entries came from a client's own broker |
 //! | `keys` | reads the options of a task, and makes the keys of a call |
 //! | `exchange`, `listing` | what workers and operators ask a store |
 //! | `store` | Redis and SQLite, which pass the same tests |
 
 #![doc(hidden)]
 
+mod broker;
 mod exchange;
 mod keys;
 mod listing;
 mod store;
 
+pub use self::broker::Broker;
 pub use self::exchange::{
     Backlog, Exchange, Hold, HoldState, LEASE, MAX_STEP, Offer, RETRY_GAP, Reply, Rule, Source, Taken,
     Verdict, Want,
 };
 pub use self::keys::{Keys, Limits, OBJECT, Options, Parameter, Parameters};
-pub use self::listing::{Entry, Lane, Listing, Query};
+pub use self::listing::{Entry, Lane, Listing, Lock, Query};
 pub use self::store::{Client, Error, Store};
+
+/// The header of an expired message that an operator has cancelled. Its chain ends, and its errbacks are called.
+pub const CANCELLED: &str = "celeriac_cancelled";

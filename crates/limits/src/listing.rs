@@ -9,8 +9,15 @@ use crate::exchange::{Backlog, Source};
 pub struct Query {
     /// So many lanes, the longest first.
     pub lanes: u32,
-    /// These lanes as well, if they exist.
+    /// So many lanes in which entries wait, those that have been still for longest first.
+    pub still: u32,
+    /// So many unique keys, the newest first.
+    pub locks: u32,
+    /// These lanes and unique keys as well, if they exist.
     pub named: Vec<String>,
+    /// The entry of the task with this id, with its lane.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub task_id: Option<String>,
     /// The most holders, and the most waiting entries, of each.
     pub entries: u32,
     /// The number of waiting entries that are left out at the start of each.
@@ -31,6 +38,27 @@ pub struct Listing {
     pub lane_count: u64,
     /// The lanes of the query.
     pub lanes: Vec<Lane>,
+    /// Its unique keys.
+    pub locks: Vec<Lock>,
+    /// The entry of its task.
+    pub found: Option<Entry>,
+    /// The names of all brokers, the oldest first. The unique keys of the others end with `@` and their name.
+    pub brokers: Vec<String>,
+    /// When the store last turned out to have lost data, in seconds since 1970.
+    pub lost_at: Option<f64>,
+}
+
+/// A unique key that drops or delays calls.
+#[derive(Debug, Clone, Deserialize)]
+pub struct Lock {
+    /// `unique:` and the key.
+    pub name: String,
+    /// The id of the task that has it.
+    pub task_id: String,
+    /// That task, unless it has succeeded or waits for its retry.
+    pub entry: Option<Entry>,
+    /// The seconds that are left of the period of a task that has succeeded.
+    pub period: Option<f64>,
 }
 
 impl Listing {
@@ -48,12 +76,14 @@ impl Listing {
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(default)]
 pub struct Lane {
-    /// `concurrency:`, `rate:` or `queue:`, and the key.
+    /// `concurrency:`, `rate:`, `queue:` or `unique:`, and the key.
     pub name: String,
     /// The number of its permits.
     pub running: u64,
     /// The number of its entries that wait.
     pub waiting: u64,
+    /// For how many seconds entries have waited in it, and none has started.
+    pub still: Option<f64>,
     /// Entries that have a permit.
     pub holders: Vec<Entry>,
     /// Entries that wait, in their order.
@@ -69,6 +99,11 @@ pub struct Entry {
     pub task_id: String,
     /// Its source.
     pub source: Source,
+    /// Its lane.
+    pub lane: String,
+    /// Its unique key.
+    #[serde(default)]
+    pub unique: Option<String>,
     /// Its rate key.
     pub rate: String,
     /// The worker that has its permit.

@@ -51,7 +51,10 @@ impl Store {
     /// A new client. `hostname` is the name of a worker, or empty for an operator.
     pub fn client(&self, hostname: &str) -> Client {
         let id = Uuid::new_v4().simple().to_string();
-        Client { store: self.clone(), sender: Sender { id, hostname: hostname.to_owned(), number: 0 } }
+        Client {
+            store: self.clone(),
+            sender: Sender { id, hostname: hostname.to_owned(), number: 0, lease: None },
+        }
     }
 
     /// Reads its state.
@@ -84,6 +87,10 @@ impl Client {
     /// When the store is unavailable. It may have acted, so the next request has to be complete.
     pub async fn exchange(&mut self, request: Exchange) -> Result<Reply, Error> {
         self.sender.number += 1;
-        self.store.0.exchange(self.sender.clone(), request).await
+        let (sender, leaves) = (self.sender.clone(), request.leaves);
+        self.sender.lease.take_if(|_| leaves);
+        let reply = self.store.0.exchange(sender, request).await?;
+        self.sender.lease = reply.lease.filter(|_| !leaves);
+        Ok(reply)
     }
 }

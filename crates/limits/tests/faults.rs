@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use celeriac_limits::HoldState::{Acknowledged, Ended, Removed, Requeued, Taken};
 use celeriac_limits::{Exchange, LEASE, Offer, Query, Store, Verdict};
-use celeriac_testkit::{Redis, redis_cluster, unique_name};
+use celeriac_testkit::{Redis, Sentinels, TempDir, redis_cluster, unique_name};
 use tokio::time::sleep;
 
 use crate::support::{Worker, lanes, offer, on_each, unique};
@@ -86,6 +86,11 @@ async fn a_silent_worker_loses_its_permits_and_gets_them_back_when_it_wakes() {
         assert_eq!(other.take(9).await, "", "both still run on the worker that was frozen");
         frozen.report("a1", Ended).await;
         assert_eq!(other.take(9).await, "a2");
+        assert_eq!(
+            store.list(Query::default()).await.unwrap().lost_at,
+            None,
+            "the end of a lease is no loss"
+        );
     })
     .await;
 }
@@ -128,11 +133,38 @@ async fn permits_outlast_a_redis_that_has_lost_its_data() {
     worker.send("a1").await;
     worker.take(1).await;
     redis.cli(&["FLUSHALL"]);
-    assert!(worker.report("a1", Taken).await.lost.is_empty());
+    let reply = worker.report("a1", Taken).await;
+    assert!(reply.lost.is_empty() && reply.lost_at.is_some());
     worker.send("a2").await;
     assert_eq!(worker.take(1).await, "");
     worker.report("a1", Ended).await;
     assert_eq!(worker.take(1).await, "a2");
+}
+
+#[tokio::test]
+async fn a_store_that_goes_back_in_time_or_is_deleted_says_so() {
+    let (redis, dir) = (Redis::start_with(&["--appendonly", "no"]), TempDir::new());
+    let file = dir.path().join("limits.db").display().to_string();
+    let roll_back = || {
+        redis.kill();
+        redis.restart();
+    };
+    let delete =
+        || ["", "-wal", "-shm"].iter().for_each(|end| std::fs::remove_file(format!("{file}{end}")).unwrap());
+    for (url, lose) in [(redis.url(0), &roll_back as &dyn Fn()), (format!("sqlite:///{file}"), &delete)] {
+        let store = Store::new(&url).unwrap();
+        let mut worker = Worker::new(&store, 1, 0);
+        worker.send("a1").await;
+        redis.cli(&["SAVE"]);
+        assert_eq!(
+            worker.ask(Exchange { offers: vec![offer("a2")], ..Exchange::default() }).await.lost_at,
+            None
+        );
+        lose();
+        let _ = worker.client.exchange(Exchange::default()).await; // it finds the connection closed
+        assert!(worker.ask(Exchange::default()).await.lost_at.is_some(), "{url}");
+        assert!(store.list(Query::default()).await.unwrap().lost_at.is_some());
+    }
 }
 
 #[tokio::test]
@@ -181,6 +213,33 @@ async fn a_user_has_the_rights_of_the_guide_or_changes_nothing() {
 
 mod long {
     use super::*;
+
+    #[tokio::test]
+    async fn a_planned_failover_loses_no_offer_that_was_confirmed() {
+        let sentinels = Sentinels::start();
+        sentinels.set_down_after(Duration::from_secs(30));
+        sentinels.settled();
+        let store = Store::new(&sentinels.url(0, &format!("?master_name={}", Sentinels::MASTER))).unwrap();
+        let (mut worker, mut count) = (Worker::new(&store, 1, 0), 1);
+        worker.send("a0").await;
+        let failover = tokio::task::spawn_blocking(move || {
+            sentinels.switch();
+            sentinels.settled();
+            sentinels
+        });
+        while !failover.is_finished() {
+            let offers = vec![offer(&format!("a{count}"))];
+            let request =
+                || Exchange { offers: offers.clone(), wants: worker.wants.clone(), ..Exchange::default() };
+            while worker.client.exchange(request()).await.is_err() {
+                sleep(Duration::from_millis(50)).await;
+            }
+            count += 1;
+            sleep(Duration::from_millis(10)).await;
+        }
+        let listing = store.list(Query::default()).await.unwrap();
+        assert_eq!((listing.waiting_in("celery"), listing.lost_at), (count, None));
+    }
 
     #[tokio::test]
     async fn a_cluster_keeps_all_keys_on_one_node() {

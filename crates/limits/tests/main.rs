@@ -2,6 +2,9 @@
 
 #![allow(clippy::unwrap_used)]
 
+mod brokers;
 mod faults;
+mod passing;
 mod rules;
 mod support;
+mod unique;

@@ -2,20 +2,14 @@
 
 use std::time::{Duration, Instant};
 
-use celeriac_limits::HoldState::{Acknowledged, Ended, Requeued, Retried, Returned, Skipped};
-use celeriac_limits::{Exchange, Keys, Offer, Query, Verdict};
+use celeriac_limits::HoldState::{Acknowledged, Ended, Requeued, Returned, Skipped};
+use celeriac_limits::{Exchange, Keys, Offer, Query};
 
-use crate::support::{Worker, both, lanes, offer, on_each, source, unique};
-
-const HOUR: u64 = 3_600_000_000;
+use crate::support::{HOUR, Worker, both, lanes, offer, on_each, source, unique};
 
 fn rated(id: &str) -> Offer {
     let offer = offer(id);
     Offer { keys: Keys { rate: "rate:api".to_owned(), ..offer.keys.clone() }, ..offer }
-}
-
-fn duplicate(id: &str) -> Verdict {
-    Verdict::Duplicate(id.to_owned())
 }
 
 #[tokio::test]
@@ -101,73 +95,6 @@ async fn new_limits_reach_waiting_tasks_when_the_old_worker_has_left() {
         assert_eq!(new.take(9).await, "a1");
         old.client.exchange(Exchange { leaves: true, ..Exchange::default() }).await.unwrap();
         assert_eq!(new.take(9).await, "a2 a3");
-    })
-    .await;
-}
-
-#[tokio::test]
-async fn a_unique_key_lasts_until_the_end_or_the_start() {
-    on_each(async |store| {
-        let mut worker = Worker::new(&store, 0, 0);
-        let early = |id| Offer { keys: Keys { until_started: true, ..unique(id).keys }, ..offer(id) };
-        let verdicts = worker.offer([unique("a1"), unique("a2"), early("b1"), early("b2")]).await;
-        assert_eq!(verdicts, [Verdict::Stored, duplicate("a1"), Verdict::Stored, duplicate("b1")]);
-        assert_eq!(worker.take(9).await, "a1 b1");
-        assert_eq!(worker.offer([unique("a3"), early("b3")]).await, [duplicate("a1"), Verdict::Stored]);
-        worker.report("a1", Ended).await;
-        worker.report("b1", Ended).await;
-        assert_eq!(worker.offer([unique("a4"), early("b4")]).await, [Verdict::Stored, duplicate("b3")]);
-    })
-    .await;
-}
-
-#[tokio::test]
-async fn a_task_that_will_not_run_holds_no_key() {
-    on_each(async |store| {
-        let mut worker = Worker::new(&store, 0, 0);
-        let (expired, revoking) = (Some(-1.0), Some("a2".to_owned()));
-        let offers = [
-            Offer { expires_in: expired, ..unique("a1") },
-            unique("a2"),
-            Offer { overrides: revoking, ..unique("a3") },
-        ];
-        assert_eq!(worker.offer(offers).await, [const { Verdict::Stored }; 3]);
-        worker.take(2).await;
-        worker.report("a2", Skipped).await;
-        assert_eq!(worker.offer([unique("a4")]).await, [duplicate("a3")]);
-    })
-    .await;
-}
-
-#[tokio::test]
-async fn a_retry_keeps_the_key_unless_it_is_discarded() {
-    on_each(async |store| {
-        let mut worker = Worker::new(&store, 0, 0);
-        worker.offer([unique("a1")]).await;
-        worker.take(1).await;
-        worker.report("a1", Retried).await;
-        let retry = Offer { task_id: "a1".to_owned(), ..unique("a1r") };
-        assert_eq!(worker.offer([unique("a2"), retry]).await, [duplicate("a1"), Verdict::Stored]);
-        assert_eq!(worker.take(9).await, "a1r");
-        // The next retry has expired before the end of this run is reported.
-        worker.ask(Exchange { retries: vec![("a1".to_owned(), 0.0)], ..Exchange::default() }).await;
-        worker.report("a1r", Retried).await;
-        assert_eq!(worker.offer([unique("a3")]).await, [Verdict::Stored]);
-    })
-    .await;
-}
-
-#[tokio::test]
-async fn a_retry_with_other_arguments_leaves_no_key_behind() {
-    on_each(async |store| {
-        let mut worker = Worker::new(&store, 0, 0);
-        worker.offer([unique("a1")]).await;
-        worker.take(1).await;
-        worker.offer([Offer { task_id: "a1".to_owned(), ..unique("b1") }]).await;
-        worker.report("a1", Retried).await;
-        worker.take(1).await;
-        worker.report("b1", Ended).await;
-        assert_eq!(worker.offer([unique("a2")]).await, [Verdict::Stored]);
     })
     .await;
 }

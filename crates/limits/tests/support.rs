@@ -1,9 +1,13 @@
 //! Stores, and a worker that only talks to one.
 
+use std::time::{Duration, Instant};
+
 use celeriac_limits::{
     Client, Exchange, Hold, HoldState, Keys, Offer, Query, Reply, Rule, Source, Store, Taken, Verdict, Want,
 };
 use celeriac_testkit::{TempDir, redis, unique_name};
+
+pub const HOUR: u64 = 3_600_000_000;
 
 /// Runs a test on an empty store of each kind at once.
 pub async fn on_each(test: impl AsyncFn(Store)) {
@@ -19,7 +23,7 @@ pub fn both() -> ([Store; 2], TempDir) {
 }
 
 pub fn source(task: &str) -> Source {
-    Source { queue: "celery".to_owned(), task: task.to_owned() }
+    Source { queue: "celery".to_owned(), task: task.to_owned(), tag: None }
 }
 
 /// A call of `sync` whose ids and message are `id`. Its lane is the first letter.
@@ -33,7 +37,10 @@ pub fn offer(id: &str) -> Offer {
         keys: Keys { lane: id[..1].to_owned(), rate: "rate:sync".to_owned(), ..Keys::default() },
         rank: 0,
         expires_in: None,
+        age: 0.0,
+        parent: None,
         overrides: None,
+        follows: None,
         message: id.to_owned().into(),
     }
 }
@@ -45,10 +52,16 @@ pub fn unique(id: &str) -> Offer {
     offer
 }
 
+pub fn duplicate(id: &str) -> Verdict {
+    Verdict::Duplicate(id.to_owned())
+}
+
 pub struct Worker {
     pub client: Client,
     pub wants: Vec<Want>,
     pub held: Vec<Taken>,
+    pub brokers: Vec<String>,
+    pub term: u64,
 }
 
 impl Worker {
@@ -59,11 +72,21 @@ impl Worker {
             client: store.client("worker@h"),
             wants: vec![want("sync"), want("other")],
             held: Vec::new(),
+            brokers: vec!["own".to_owned()],
+            term: 0,
         }
     }
 
     pub async fn ask(&mut self, request: Exchange) -> Reply {
-        self.client.exchange(Exchange { wants: self.wants.clone(), ..request }).await.unwrap()
+        self.client
+            .exchange(Exchange {
+                wants: self.wants.clone(),
+                brokers: self.brokers.clone(),
+                term: self.term,
+                ..request
+            })
+            .await
+            .unwrap()
     }
 
     pub async fn offer(&mut self, offers: impl IntoIterator<Item = Offer>) -> Vec<Verdict> {
@@ -86,6 +109,20 @@ impl Worker {
         let shown: Vec<_> = taken.iter().map(show).collect();
         self.held.extend(taken);
         shown.join(" ")
+    }
+
+    /// Waits for one task, and ends it.
+    pub async fn run_next(&mut self) -> String {
+        let begun = Instant::now();
+        loop {
+            let id = self.take(1).await;
+            if !id.is_empty() {
+                self.report(&id, HoldState::Succeeded).await;
+                return id;
+            }
+            assert!(begun.elapsed() < Duration::from_secs(60), "no task starts");
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
     }
 
     pub fn hold(&self, id: &str, state: HoldState) -> Hold {

@@ -71,11 +71,12 @@ const FIELDS: &[(&str, Kind)] = &[
     ("compression", Kind::Text),
 ];
 
-/// The limits for the whole cluster, each with the option for the template of its key.
-const LIMITS: [[&str; 2]; 3] = [
+/// The limits for the whole cluster, each with an option that needs it.
+const LIMITS: [[&str; 2]; 4] = [
     ["concurrency_limit", "concurrency_key"],
     ["global_rate_limit", "global_rate_key"],
     ["unique", "unique_key"],
+    ["unique", "unique_period"],
 ];
 
 /// `name` or `name = value`.
@@ -231,6 +232,7 @@ impl Setting {
             {
                 mode.clone().into()
             }
+            ("unique_period", _) => LitStr::new(&self.seconds()?.as_secs_f64().to_string(), span).into(),
             ("unique", _) => {
                 let expected = "no value, \"until_started\" or \"until_finished\"";
                 LitBool::new(self.flag().map_err(|_| self.wrong(expected))?, span).into()
@@ -327,7 +329,8 @@ impl Setting {
         let known: Vec<_> = ["name", "bind", "every", "cron", "timezone", "autoretry_for", "retry_if"]
             .into_iter()
             .chain(FIELDS.iter().map(|(name, _)| *name))
-            .chain(LIMITS.into_iter().flatten())
+            .chain(LIMITS[..3].as_flattened().iter().copied())
+            .chain(["unique_period"])
             .collect();
         let message = format!("unknown option `{}`; the options are {}", self.name, known.join(", "));
         Error::new(self.name.span(), message)

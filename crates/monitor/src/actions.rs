@@ -11,6 +11,8 @@ use celeriac_worker::wall::now;
 use crate::collect::schedule;
 use crate::error::Error;
 use crate::history::{State, Task, tasks};
+use crate::limits::keys;
+use crate::limits::removal::{Fate, Filter, Removal};
 use crate::monitor::Monitor;
 use crate::text::counted;
 
@@ -29,6 +31,9 @@ pub enum Action {
     Pause(String),
     Resume(String),
     Purge(String),
+    /// Keys in the store of limits.
+    FreeKey(String),
+    CancelKey(String),
     Grow(String),
     Shrink(String),
     Shutdown(String),
@@ -53,6 +58,8 @@ impl Action {
             Action::Pause(queue) => format!("pause the queue {queue:?}"),
             Action::Resume(queue) => format!("resume the queue {queue:?}"),
             Action::Purge(queue) => format!("purge the queue {queue:?}"),
+            Action::FreeKey(key) => format!("free the key {key:?}"),
+            Action::CancelKey(key) => format!("cancel the tasks of the key {key:?}"),
             Action::Grow(worker) => format!("grow the pool of {worker:?}"),
             Action::Shrink(worker) => format!("shrink the pool of {worker:?}"),
             Action::Shutdown(worker) => format!("shut down {worker:?}"),
@@ -74,6 +81,13 @@ impl Action {
             Action::Pause(queue) => queues::pause(monitor, &queue).await,
             Action::Resume(queue) => queues::resume(monitor, &queue).await,
             Action::Purge(queue) => queues::purge(monitor, &queue).await,
+            Action::FreeKey(key) => keys::free(&monitor.client, limit_store(monitor)?, &key).await,
+            Action::CancelKey(key) => {
+                let filter = Filter { key: Some(key), ..Filter::default() };
+                let mut removal = Removal::new(&monitor.client, limit_store(monitor)?, &filter, Fate::Cancel);
+                removal.run(|| false).await?;
+                Ok(removal.report().join(" "))
+            }
             Action::Grow(worker) => resize(monitor, worker, "pool_grow", "grows").await,
             Action::Shrink(worker) => resize(monitor, worker, "pool_shrink", "shrinks").await,
             Action::Shutdown(worker) => {
@@ -104,6 +118,10 @@ impl Action {
             Action::Schedule(operation, id) => change_entry(monitor, operation, id).await,
         }
     }
+}
+
+fn limit_store(monitor: &Monitor) -> Result<&celeriac_limits::Store, Error> {
+    monitor.client.limits.as_ref().ok_or_else(|| Error::Refused("celeriac_limits_url is not set".to_owned()))
 }
 
 /// Sends a command to one worker, and returns its `ok`. [`Error::Refused`] has the worker's reason.

@@ -13,7 +13,7 @@ use self::removal::{Fate, Filter, Removal};
 use crate::app::Client;
 use crate::error::Error;
 use crate::terminal::{json, printable, table, until_stopped};
-use crate::text::{NONE, count, counted, seconds};
+use crate::text::{NONE, count, seconds};
 
 /// Show or return the tasks that wait for their limits.
 #[derive(Debug, Parser)]
@@ -35,8 +35,19 @@ enum Command {
     List,
     /// Show the holders of a key, and its next tasks.
     Show {
-        /// The key, such as crm:7.
+        /// The key, such as crm:7, or the id of a task that waits for it.
         key: String,
+    },
+    /// Have a unique key forget its holder and its period. The next call runs, even beside that holder.
+    Free {
+        /// The key, as the list shows it.
+        key: String,
+    },
+    /// Revoke waiting tasks, so that their callers and workflows learn of it.
+    #[command(group(ArgGroup::new("which").required(true).multiple(true).args(["key", "name", "queue"])))]
+    Cancel {
+        #[command(flatten)]
+        filter: Filter,
     },
     /// Send waiting tasks back to their queues, for Celery's workers.
     Return {
@@ -93,16 +104,27 @@ impl LimitsCommand {
                 return if self.json { json(&keys, out) } else { list(&keys, out) };
             }
             Command::Show { key } => {
-                let keys = Keys::named(store, key, self.count).await?;
-                if keys.keys.is_empty() {
-                    return Err(Error::Refused(format!("no task runs or waits under the key {key:?}")));
+                let keys = Keys::named(client, store, key, self.count).await?;
+                if keys.keys.is_empty() && keys.unique_keys.is_empty() {
+                    return Err(Error::Refused(format!("no task runs or waits under the key or id {key:?}")));
                 }
-                return if self.json {
-                    json(&keys, out)
-                } else {
-                    keys.keys.iter().try_for_each(|key| show(key, out))
+                if self.json {
+                    return json(&keys, out);
+                }
+                keys.whereabouts()
+                    .iter()
+                    .try_for_each(|text| writeln!(out, "{}\n", printable(text, false)))?;
+                keys.keys.iter().try_for_each(|key| show(key, out))?;
+                return list_unique(&keys, out);
+            }
+            Command::Free { key } => {
+                let text = keys::free(client, store, key).await?;
+                return match self.json {
+                    true => json(&serde_json::json!({ "freed": key }), out),
+                    false => Ok(writeln!(out, "{}", printable(&text, false))?),
                 };
             }
+            Command::Cancel { filter } => (filter, Fate::Cancel),
             Command::Return { filter, force } => (filter, Fate::Return { is_forced: *force }),
             Command::Purge { filter, .. } => (filter, Fate::Delete),
         };
@@ -111,22 +133,16 @@ impl LimitsCommand {
         if done.is_err() && removal.removed == 0 {
             return done;
         }
-        let verb = if fate == Fate::Delete { "Deleted" } else { "Returned" };
         if self.json {
+            let (verb, Removal { removed, foreign, of_other_brokers, .. }) =
+                (fate.verb().to_lowercase(), removal);
             json(
-                &serde_json::json!({ verb.to_lowercase(): removal.removed, "of_unknown_tasks": removal.foreign }),
+                &serde_json::json!({ verb: removed, "of_unknown_tasks": foreign, "of_other_brokers": of_other_brokers }),
                 out,
             )?;
             return done;
         }
-        writeln!(out, "{verb} {}.", counted(removal.removed, "task"))?;
-        for (name, count) in &removal.foreign {
-            let (name, calls) = (printable(name, false), counted(*count, "call"));
-            writeln!(
-                out,
-                "Left {calls} of {name}, which this app does not have. Add --name {name} to include them."
-            )?;
-        }
+        removal.report().iter().try_for_each(|line| writeln!(out, "{}", printable(line, false)))?;
         done
     }
 }
@@ -138,7 +154,25 @@ fn list(keys: &Keys, out: &mut Vec<u8>) -> Result<(), Error> {
     };
     let head = ["key", "limit", "running", "waiting", "next has waited", "workers"].map(str::to_owned).into();
     table([head].into_iter().chain(keys.keys.iter().map(row)).collect(), out)?;
+    list_unique(keys, out)?;
+    if let Some(at) = keys.lost_at {
+        writeln!(
+            out,
+            "\nThe store lost data {} ago.",
+            seconds((celeriac_worker::wall::now() - at).max(0.0))
+        )?;
+    }
     Ok(writeln!(out, "\n{}", keys.summary())?)
+}
+
+fn list_unique(keys: &Keys, out: &mut Vec<u8>) -> Result<(), Error> {
+    if keys.unique_keys.is_empty() {
+        return Ok(());
+    }
+    out.extend((!out.is_empty()).then_some(b'\n'));
+    let rows =
+        keys.unique_keys.iter().map(|key| vec![key.name.clone(), key.task_id.clone(), key.state.clone()]);
+    table([["unique key", "task", "state"].map(str::to_owned).into()].into_iter().chain(rows).collect(), out)
 }
 
 fn show(key: &Key, out: &mut Vec<u8>) -> Result<(), Error> {

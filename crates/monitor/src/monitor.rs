@@ -42,7 +42,9 @@ pub struct Live {
     pub cluster: Cluster,
     pub queues: Queues,
     /// What the store of limits has.
-    pub limited: Vec<celeriac_limits::Backlog>,
+    pub limited: celeriac_limits::Listing,
+    /// Why it cannot be read.
+    pub limits_error: Option<String>,
     pub paused: Paused,
     pub metrics: Metrics,
     /// Those of all tasks since the monitor's start.

@@ -7,6 +7,7 @@
 //! |---|---|
 //! | `machine` | where a task waits |
 //! | `machine/start` | which task gets the next slot |
+//! | `machine/throttle`, `rate_limiter` | how tasks wait for their `rate_limit` |
 //! | `machine/fetch`, `pace` | how many tasks the worker holds |
 //! | `credit` | what that means for each consumer of RabbitMQ |
 //! | `machine/share` | which tasks go back to their queues |

@@ -12,8 +12,10 @@
 //! | `permits` | the permits that the worker holds |
 //! | `keeper` | talks to the store for the worker's whole life, whatever the broker does |
 //! | `offer` | makes the keys of a request, and its form in the store |
-//! | `others` | warns of workers that do not obey limits |
+//! | `others` | warns of workers and tasks that do not obey limits |
+//! | `brokers` | finds out which tasks in the store are from this worker's broker |
 
+mod brokers;
 mod keeper;
 mod limiter;
 mod offer;
@@ -24,3 +26,4 @@ pub(crate) use self::keeper::keep_during;
 pub(crate) use self::limiter::{Answer, Limiter, Round};
 pub(crate) use self::offer::{NoOffer, is_limited, offer, rank, rule};
 pub use self::others::disobeying;
+pub(crate) use self::others::warn_of_bypass;

@@ -20,6 +20,7 @@ from celery.utils.threads import get_ident  # the current greenlet, if that pack
 
 from .. import limits, wire
 from ..live_stacks import Frames, awaited_by
+from ..own_settings import own_setting
 from .processes import Processes
 from .threads import Job, Threads
 
@@ -99,7 +100,15 @@ class Coroutines(Threads):
             # It was cancelled before it began, so another worker may run it.
             return [wire.dumps(("left", (job[0],)))]
         finally:
+            self.outlast_cleanup(job[1], self.current.job.task)
             del self.running[job[0]]
+
+    def outlast_cleanup(self, name: str, task: asyncio.Task[Any] | None) -> None:
+        """A coroutine may go on after its hard limit. The answer would give its permit to the next task."""
+        while task and not task.done() and own_setting(self.app, "celeriac_limits_url"):
+            if not any(getattr(self.app.tasks[name], limit, None) for limit in ("unique", "concurrency_limit")):
+                return
+            wire.sleep(0.01)
 
     def cancel(self, tokens: tuple[int, ...], kind: str, argument: Any) -> None:
         """Cancels coroutines; `wait` raises the outcome in their tracers."""

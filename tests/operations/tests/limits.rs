@@ -1,8 +1,10 @@
 //! Limits for the whole cluster.
 
+mod brokers;
 mod faults;
 mod operation;
 mod tasks;
+mod unique;
 
 use celeriac_testkit::{Process, eventually, redis};
 use serde_json::Value;
@@ -38,6 +40,19 @@ impl Project {
     /// The labels of the tasks that have started, once there are so many.
     fn started(&self, count: usize) -> String {
         self.wait_for_notes("started", count).join(" ")
+    }
+
+    /// Waits until a page has all these texts.
+    fn wait_for_page(&self, address: &str, path: &str, texts: &[&str]) {
+        let get = format!(
+            "from urllib.request import *
+opener = OpenerDirector()
+opener.add_handler(HTTPHandler())
+print(opener.open('http://{address}{path}').read().decode())"
+        );
+        eventually(DEADLINE, path, || {
+            Some(self.python(&get)).filter(|page| texts.iter().all(|text| page.contains(text)))
+        });
     }
 
     /// The JSON of `celeriac limits`.

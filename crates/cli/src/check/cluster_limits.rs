@@ -21,10 +21,11 @@ const REPLIES: Duration = Duration::from_millis(1500);
 
 pub async fn examine(worker: &Worker, process: &AppProcess, findings: &mut Findings) {
     let registry = worker.report.registry();
-    for warning in registry.blocking_limits() {
-        findings.about(Area::App, None).warning("limits", warning).advise(
-            "Add the field to concurrency_key, and cap the total by the concurrency of its queue's workers.",
-        );
+    for warning in registry.shared_unique_keys() {
+        findings
+            .about(Area::App, None)
+            .warning("limits", warning)
+            .advise("Unless they do the same work, begin each unique_key with a word of its own.");
     }
     let Ok(Some(store)) = limit_store(&worker.report) else {
         if let Some(warning) = registry.unenforced_limits() {

@@ -57,15 +57,12 @@ impl Template {
     }
 
     pub(super) fn has_fields(&self) -> bool {
-        self.fields().next().is_some()
+        self.parts.iter().any(|part| matches!(part, Part::Field(_)))
     }
 
-    /// Its fields as they are written.
-    pub(super) fn fields(&self) -> impl Iterator<Item = &str> {
-        self.parts.iter().filter_map(|part| match part {
-            Part::Field(field) => Some(field.whole.as_str()),
-            Part::Text(_) => None,
-        })
+    /// Its text, with `{}` for each field.
+    pub(super) fn shape(&self) -> String {
+        self.parts.iter().map(|part| if let Part::Text(text) = part { text } else { "{}" }).collect()
     }
 
     pub(super) fn render(&self, arguments: &Arguments<'_>) -> Result<String, String> {

@@ -27,6 +27,9 @@ pub(super) struct Sender {
     pub hostname: String,
     /// Counts the sender's exchanges.
     pub number: u64,
+    /// The end of its lease by the last reply. A store that is behind that has lost data.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub lease: Option<f64>,
 }
 
 #[async_trait]

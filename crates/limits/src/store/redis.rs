@@ -1,5 +1,7 @@
 //! The store in Redis. Each request is one call of a script; `redis/keys.lua` lists the keys.
 
+mod replicas;
+
 use std::sync::LazyLock;
 use std::time::Duration;
 
@@ -10,13 +12,23 @@ use redis::{AsyncConnectionConfig, InfoDict, RedisResult, Script};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::sync::Mutex;
+use tokio::time::{Instant, timeout};
 
+use self::replicas::{FAILOVER, Replicas, lacks_command};
 use super::backend::{Backend, Error, Sender};
 use crate::exchange::{CONSTANTS, Exchange, Reply};
 use crate::listing::{Listing, Query};
 
 static EXCHANGE: LazyLock<Script> = LazyLock::new(|| {
-    Script::new(concat!(include_str!("redis/keys.lua"), include_str!("redis/exchange.lua")))
+    Script::new(concat!(
+        include_str!("redis/keys.lua"),
+        include_str!("redis/sources.lua"),
+        include_str!("redis/rates.lua"),
+        include_str!("redis/passing.lua"),
+        include_str!("redis/lanes.lua"),
+        include_str!("redis/unique.lua"),
+        include_str!("redis/exchange.lua")
+    ))
 });
 static LIST: LazyLock<Script> =
     LazyLock::new(|| Script::new(concat!(include_str!("redis/keys.lua"), include_str!("redis/list.lua"))));
@@ -25,15 +37,32 @@ static LIST: LazyLock<Script> =
 const TIMEOUT: Duration = Duration::from_secs(3);
 /// Large messages may take longer, so each timeout of a request for messages doubles its time, up to this.
 const MAX_TIMEOUT: Duration = Duration::from_secs(96);
+/// The time between two looks at the master and its replicas, and how long sentinels have for one.
+const LOOK: Duration = Duration::from_secs(2);
+const SENTINELS: Duration = Duration::from_millis(500);
 
 pub(super) struct Redis {
     target: Target,
     link: Mutex<Link>,
 }
 
+#[derive(Default)]
 struct Link {
     connection: Option<Connection>,
     timeout: Duration,
+    replicas: Replicas,
+    /// When the replicas were counted on this connection, and when they first were on any.
+    counted: Option<Instant>,
+    first_counted: Option<Instant>,
+}
+
+/// What a request does.
+#[derive(Clone, Copy, PartialEq)]
+enum Access {
+    Read,
+    Change,
+    /// A change that stores or takes messages.
+    Messages,
 }
 
 impl Redis {
@@ -41,30 +70,65 @@ impl Redis {
         let target = Urls::parse(url)
             .and_then(|urls| Target::read(&urls, Dialect::Kombu, urls.parameter("global_keyprefix")))
             .map_err(|UrlError { url, reason }| Error::new(&url, reason))?;
-        Ok(Redis { target, link: Mutex::new(Link { connection: None, timeout: TIMEOUT }) })
+        Ok(Redis { target, link: Mutex::new(Link { timeout: TIMEOUT, ..Link::default() }) })
     }
 
     /// Uses the connection, and replaces it after any failure.
     async fn ask<T, F: Future<Output = RedisResult<T>>>(
         &self,
         ask: impl FnOnce(Connection) -> F,
-        may_be_large: bool,
+        access: Access,
     ) -> Result<T, Error> {
-        let mut link = self.link.lock().await;
-        let connection = match link.connection.take() {
-            Some(connection) => connection,
-            None => self.connect().await.map_err(|error| self.error(error))?,
-        };
-        let timeout = if may_be_large { std::mem::replace(&mut link.timeout, TIMEOUT) } else { TIMEOUT };
-        let Ok(answer) = tokio::time::timeout(timeout, ask(connection.clone())).await else {
-            if may_be_large {
-                link.timeout = MAX_TIMEOUT.min(timeout * 2);
+        let link = &mut *self.link.lock().await;
+        let mut connection = self.connection(link).await.map_err(|error| self.error(error))?;
+        if access != Access::Read && link.first_counted.is_none() && self.target.is_sentinel() {
+            let _ = timeout(TIMEOUT, link.replicas.count(&mut connection)).await;
+            if !link.replicas.confirm_changes() {
+                // Its replica may just have taken over, which the sentinels learn in this time.
+                tokio::time::sleep(TIMEOUT).await;
+                connection = self.connect().await.map_err(|error| self.error(error))?;
             }
-            return Err(self.error(format!("no answer in {timeout:?}")));
+        }
+        let time =
+            if access == Access::Messages { std::mem::replace(&mut link.timeout, TIMEOUT) } else { TIMEOUT };
+        let asking = async {
+            if access != Access::Read && link.counted.is_none_or(|at| at.elapsed() >= LOOK) {
+                link.replicas.count(&mut connection).await?;
+                link.first_counted.get_or_insert(*link.counted.insert(Instant::now()));
+            }
+            let answer = ask(connection.clone()).await?;
+            if access != Access::Read {
+                link.replicas.wait(&mut connection, self.target.is_sentinel()).await?;
+            }
+            RedisResult::Ok(answer)
+        };
+        let Ok(answer) = timeout(time, asking).await else {
+            if access == Access::Messages {
+                link.timeout = MAX_TIMEOUT.min(time * 2);
+            }
+            return Err(self.error(format!("no answer in {time:?}")));
         };
         let answer = answer.map_err(|error| self.error(error))?;
         link.connection = Some(connection);
         Ok(answer)
+    }
+
+    /// A client asks the sentinels again and again if it would miss no replica: it has none, or has come during a failover.
+    async fn connection(&self, link: &mut Link) -> RedisResult<Connection> {
+        let Some(connection) = link.connection.take() else {
+            link.counted = None;
+            return self.connect().await;
+        };
+        let is_unsure =
+            !link.replicas.confirm_changes() || link.first_counted.is_some_and(|at| at.elapsed() < FAILOVER);
+        if self.target.is_sentinel()
+            && is_unsure
+            && link.counted.take_if(|at| at.elapsed() >= LOOK).is_some()
+            && let Ok(Ok(current)) = timeout(SENTINELS, self.connect()).await
+        {
+            return Ok(current);
+        }
+        Ok(connection)
     }
 
     async fn connect(&self) -> RedisResult<Connection> {
@@ -78,14 +142,14 @@ impl Redis {
         script: &Script,
         request: impl Serialize,
         messages: Vec<&[u8]>,
-        takes: bool,
+        access: Access,
     ) -> Result<(T, Vec<Vec<u8>>), Error> {
         let json = serde_json::to_vec(&(CONSTANTS, request)).map_err(|error| self.error(error))?;
         let mut call = script.key(format!("{}celeriac.limits.clock", self.target.prefix()));
         call.arg(json);
         messages.iter().for_each(|message| _ = call.arg(*message));
         let invoke = async |mut connection: Connection| call.invoke_async(&mut *connection).await;
-        let answer: Vec<Vec<u8>> = self.ask(invoke, takes || !messages.is_empty()).await?;
+        let answer: Vec<Vec<u8>> = self.ask(invoke, access).await?;
         let mut answer = answer.into_iter();
         let json = answer.next().unwrap_or_default();
         Ok((serde_json::from_slice(&json).map_err(|error| self.error(error))?, answer.collect()))
@@ -104,21 +168,35 @@ impl Backend for Redis {
 
     async fn exchange(&self, sender: Sender, request: Exchange) -> Result<Reply, Error> {
         let offered = request.offers.iter().map(|offer| &offer.message[..]).collect();
-        let (mut reply, messages) = self
-            .run::<Reply>(&EXCHANGE, (sender, &request), offered, request.room + request.seizes.len() > 0)
-            .await?;
+        let has_messages = request.offers.len() + request.room + request.seizes.len() > 0;
+        let access = if has_messages { Access::Messages } else { Access::Change };
+        let (mut reply, messages) = self.run::<Reply>(&EXCHANGE, (sender, &request), offered, access).await?;
         reply.taken.iter_mut().zip(messages).for_each(|(taken, message)| taken.message = message.into());
         Ok(reply)
     }
 
     async fn list(&self, query: Query) -> Result<Listing, Error> {
-        Ok(self.run(&LIST, query, Vec::new(), false).await?.0)
+        Ok(self.run(&LIST, query, Vec::new(), Access::Read).await?.0)
     }
 
     async fn risks(&self) -> Result<Vec<(String, &'static str)>, Error> {
-        let info = async |mut connection: Connection| redis::cmd("INFO").query_async(&mut *connection).await;
-        let info: InfoDict = self.ask(info, false).await?;
+        let questions = async |mut connection: Connection| {
+            let info = match redis::cmd("INFO").query_async::<InfoDict>(&mut *connection).await {
+                Err(error) if lacks_command(&error) => return Ok(None),
+                info => info?,
+            };
+            let waited = redis::cmd("WAIT").arg(0).arg(1).exec_async(&mut *connection).await;
+            Ok(Some((info, waited.is_err_and(|error| lacks_command(&error)))))
+        };
+        let Some((info, cannot_wait)) = self.ask(questions, Access::Read).await? else {
+            let risk = "INFO is refused, so its settings are unknown and a failover may lose waiting tasks";
+            return Ok(vec![(risk.to_owned(), "Allow the commands INFO and WAIT.")]);
+        };
         let mut risks = Vec::new();
+        if cannot_wait && info.get::<u64>("connected_slaves") > Some(0) {
+            let risk = "WAIT is refused, so a failover may lose or repeat tasks";
+            risks.push((risk.to_owned(), "Allow the command WAIT."));
+        }
         if let Some(policy) = info.get::<String>("maxmemory_policy").filter(|policy| policy != "noeviction")
             && info.get::<u64>("maxmemory") != Some(0)
         {

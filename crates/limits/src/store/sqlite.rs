@@ -3,8 +3,13 @@
 mod exchange;
 mod lanes;
 mod list;
+mod passing;
+mod rates;
 mod schema;
+mod sources;
+mod unique;
 
+use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -21,8 +26,11 @@ pub(super) struct Sqlite {
     url: String,
     path: PathBuf,
     synchronous: &'static str,
-    connection: Arc<Mutex<Option<Connection>>>,
+    connection: Arc<Mutex<Option<Open>>>,
 }
+
+/// A connection, and the inode of its file.
+type Open = (Connection, Option<u64>);
 
 impl Sqlite {
     pub(super) fn new(url: &str) -> Result<Self, Error> {
@@ -38,7 +46,8 @@ impl Sqlite {
         })
     }
 
-    /// Uses the file on a thread that may block, and opens it again after a failure.
+    /// Uses the file on a thread that may block, and opens it again after a failure. A file that is deleted or replaced
+    /// would go on taking tasks that no other process sees.
     async fn with<T: Send + 'static>(
         &self,
         work: impl FnOnce(&mut Connection) -> rusqlite::Result<T> + Send + 'static,
@@ -46,9 +55,13 @@ impl Sqlite {
         let (shared, path, synchronous) = (self.connection.clone(), self.path.clone(), self.synchronous);
         let working = tokio::task::spawn_blocking(move || {
             let mut shared = shared.lock().unwrap_or_else(PoisonError::into_inner);
-            let mut connection = shared.take().map_or_else(|| schema::open(&path, synchronous), Ok)?;
+            let inode = || path.metadata().ok().map(|file| file.ino());
+            let (mut connection, opened) = match shared.take().filter(|(_, opened)| *opened == inode()) {
+                Some(open) => open,
+                None => (schema::open(&path, synchronous)?, inode()),
+            };
             let outcome = work(&mut connection).map_err(|error| error.to_string())?;
-            *shared = Some(connection);
+            *shared = Some((connection, opened));
             Ok(outcome)
         });
         let outcome = working.await.unwrap_or_else(|error| Err(error.to_string()));

@@ -1,8 +1,9 @@
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use celeriac::ClientParts;
 use celeriac::control::Control;
-use celeriac_limits::Store;
+use celeriac_limits::{Broker, Listing, Query, Store};
 use celeriac_worker::control::Codec;
 use celeriac_worker::{Producer, Settings};
 
@@ -21,6 +22,7 @@ pub struct Client {
     pub(crate) deployment: Option<Deployment>,
     routed_queues: Arc<[String]>,
     pub(crate) limits: Option<Store>,
+    broker: Arc<OnceLock<Broker>>,
 }
 
 impl Client {
@@ -40,6 +42,7 @@ impl Client {
             deployment: None,
             routed_queues: Arc::default(),
             limits: None,
+            broker: Arc::default(),
         }
     }
 
@@ -73,6 +76,34 @@ impl Client {
         known.chain(self.routed_queues.iter().map(String::as_str))
     }
 
+    /// Reads the store of limits, without the backlogs of other brokers. While this one is away, its other names are unknown.
+    pub(crate) async fn own_limited(&self, query: Query) -> Result<Listing, celeriac_limits::Error> {
+        let Some(store) = &self.limits else { return Ok(Listing::default()) };
+        let (mut listing, publisher) = (store.list(query).await?, self.producer().publisher());
+        let broker = self.broker.get_or_init(|| Broker::new(&**publisher.transport()));
+        let names: Vec<_> = listing
+            .backlogs
+            .iter()
+            .filter_map(|backlog| backlog.broker.clone())
+            .chain(listing.brokers.clone())
+            .collect();
+        let _ = tokio::time::timeout(Duration::from_secs(5), broker.examine(publisher, &names)).await;
+        listing.backlogs.retain(|backlog| broker.has(backlog.broker.as_ref()));
+        Ok(listing)
+    }
+
+    /// The names in the store of limits that a key may mean.
+    pub(crate) async fn lanes_of(&self, key: &str) -> Result<Vec<String>, celeriac_limits::Error> {
+        let brokers = self.own_limited(Query::default()).await?.brokers;
+        let own =
+            brokers.iter().position(|name| self.broker.get().is_some_and(|broker| broker.has(Some(name))));
+        let unique = match own {
+            Some(index @ 1..) => format!("unique:{key}@{}", brokers[index]),
+            _ => format!("unique:{key}"),
+        };
+        Ok(vec![key.to_owned(), format!("concurrency:{key}"), format!("rate:{key}"), unique])
+    }
+
     pub(crate) fn producer(&self) -> &Producer {
         &self.parts.producer
     }
@@ -89,6 +120,7 @@ impl From<celeriac::App> for Client {
         Client {
             parts: Arc::new(parts),
             limits: app.limit_store(),
+            broker: Arc::default(),
             app: Arc::new(RustApp(app)),
             schedule_id: None,
             deployment: None,

@@ -12,6 +12,9 @@ use crate::app::Client;
 use crate::history::backlog;
 use crate::monitor::{Live, Monitor};
 
+/// Among so many keys, those that wait for a slow rate rarely hide one that is stuck.
+const STILL_KEYS: u32 = 100;
+
 pub(super) async fn follow(monitor: Arc<Monitor>) {
     let (mut next_search, mut limited) = (Instant::now(), Listing::default());
     loop {
@@ -26,7 +29,11 @@ pub(super) async fn follow(monitor: Arc<Monitor>) {
         }
         let start = Instant::now();
         // While the store is away, its last numbers stand.
-        limited = try_limited(&monitor.client).await.unwrap_or(limited);
+        let read = || monitor.client.own_limited(Query { still: STILL_KEYS, entries: 1, ..Query::default() });
+        // The first may only find that an idle connection is closed.
+        let listing = if let Ok(listing) = read().await { Ok(listing) } else { read().await };
+        monitor.live().limits_error = listing.as_ref().err().map(ToString::to_string);
+        limited = listing.unwrap_or(limited);
         for backlog in &limited.backlogs {
             monitor.live().queues.name(&backlog.source.queue, now());
         }
@@ -38,7 +45,7 @@ pub(super) async fn follow(monitor: Arc<Monitor>) {
             let depth = depth.map(|depth| depth + limited.waiting_in(&name));
             monitor.live().queues.sample(&name, depth, now());
         }
-        monitor.live().limited.clone_from(&limited.backlogs);
+        monitor.live().limited.clone_from(&limited);
         store(&monitor).await;
         // Many queues take at most a fifth of the time.
         tokio::time::sleep((start.elapsed() * 4).min(Duration::from_secs(20))).await;
@@ -127,11 +134,7 @@ async fn sample(monitor: &Monitor, name: &str) -> Result<u64, Error> {
 
 /// The numbers of tasks in the store of limits, which count for the depths of their queues. It has none while it is away.
 pub async fn limited(client: &Client) -> Listing {
-    try_limited(client).await.unwrap_or_default()
-}
-
-async fn try_limited(client: &Client) -> Option<Listing> {
-    client.limits.as_ref()?.list(Query::default()).await.inspect_err(|error| tracing::debug!("{error}")).ok()
+    client.own_limited(Query::default()).await.unwrap_or_default()
 }
 
 /// The messages in the broker. A queue that does not exist is empty.

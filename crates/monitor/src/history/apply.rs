@@ -183,7 +183,9 @@ impl Task {
         let exception =
             exception.map(|text| cut(true_exception(text, traceback.unwrap_or_default()), MAX_TEXT));
         (attempt.ended, attempt.state) = (ended, state);
-        attempt.exception = exception.as_deref().map(|exception| cut(exception, MAX_NAME));
+        let holder =
+            own(event, "duplicate_of").and_then(Value::as_str).map(|id| format!("duplicate of {id}"));
+        attempt.exception = exception.as_ref().or(holder.as_ref()).map(|exception| cut(exception, MAX_NAME));
         let runtime = number(event.fields.get("runtime"));
         let ran = runtime.or(attempt.started.map(|started| (event.timestamp - started).max(0.0)));
         if attempt.retries >= newest || self.exception.is_none() {

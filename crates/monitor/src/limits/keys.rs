@@ -2,16 +2,17 @@
 
 use std::collections::BTreeSet;
 
-use celeriac_limits::{Entry, Lane, Listing, Query, Store};
+use celeriac_limits::{Entry, Exchange, Lane, Listing, Lock, Query, Store};
 use serde::Serialize;
 
+use crate::app::Client;
 use crate::error::Error;
 use crate::text::{count, counted, seconds};
 
 /// So many tasks of each key are read for a list of keys.
 const SAMPLE: u32 = 3;
 
-#[derive(Debug, Clone, Serialize)]
+#[derive(Debug, Clone, Default, Serialize)]
 pub struct Keys {
     /// The numbers of the whole store.
     pub key_count: u64,
@@ -19,6 +20,19 @@ pub struct Keys {
     pub waiting: u64,
     pub workers: Vec<String>,
     pub keys: Vec<Key>,
+    pub unique_keys: Vec<UniqueKey>,
+    /// The task whose id was asked for.
+    pub task: Option<Task>,
+    /// When the store last lost data, in seconds since 1970.
+    pub lost_at: Option<f64>,
+}
+
+#[derive(Debug, Clone, Serialize)]
+pub struct UniqueKey {
+    pub name: String,
+    /// The task that has it, and what that does.
+    pub task_id: String,
+    pub state: String,
 }
 
 #[derive(Debug, Clone, Serialize)]
@@ -29,6 +43,8 @@ pub struct Key {
     pub starts_per_second: Option<f64>,
     pub running: u64,
     pub waiting: u64,
+    /// For how long tasks have waited, and none has started.
+    pub still_seconds: Option<f64>,
     pub holders: Vec<Task>,
     pub next: Vec<Task>,
 }
@@ -38,24 +54,41 @@ pub struct Task {
     pub id: String,
     pub name: String,
     pub queue: String,
+    pub key: String,
     pub rate_key: String,
+    pub unique_key: Option<String>,
     pub worker: Option<String>,
     /// For how long it has run, or waited.
     pub seconds: f64,
 }
 
-/// The names in the store that a key may mean.
-pub(super) fn lanes_of(key: &str) -> Vec<String> {
-    ["", "concurrency:", "rate:"].map(|kind| format!("{kind}{key}")).into()
-}
-
 impl Keys {
     pub async fn longest(store: &Store, lanes: u32) -> Result<Self, Error> {
-        Ok(store.list(Query { lanes, entries: SAMPLE, ..Query::default() }).await?.into())
+        Ok(store.list(Query { lanes, locks: lanes, entries: SAMPLE, ..Query::default() }).await?.into())
     }
 
-    pub async fn named(store: &Store, key: &str, entries: u32) -> Result<Self, Error> {
-        Ok(store.list(Query { named: lanes_of(key), entries, ..Query::default() }).await?.into())
+    /// The keys of this name, or the task with this id and its key.
+    pub async fn named(client: &Client, store: &Store, key: &str, entries: u32) -> Result<Self, Error> {
+        Ok(store
+            .list(Query {
+                named: client.lanes_of(key).await?,
+                task_id: Some(key.to_owned()),
+                entries,
+                ..Query::default()
+            })
+            .await?
+            .into())
+    }
+
+    /// Where the task is whose id was asked for.
+    pub fn whereabouts(&self) -> Option<String> {
+        let Task { name, key, worker, seconds: time, .. } = self.task.as_ref()?;
+        Some(match worker {
+            Some(worker) => {
+                format!("This call of {name} has had the key {key} for {}, on {worker}.", seconds(*time))
+            }
+            None => format!("This call of {name} has waited {} for the key {key}.", seconds(*time)),
+        })
     }
 
     pub fn summary(&self) -> String {
@@ -65,8 +98,8 @@ impl Keys {
 }
 
 impl From<Listing> for Keys {
-    fn from(Listing { workers, backlogs, lane_count, lanes, .. }: Listing) -> Self {
-        let key = |Lane { name, running, waiting, holders, next }: Lane| {
+    fn from(Listing { workers, backlogs, lane_count, lanes, locks, found, lost_at, .. }: Listing) -> Self {
+        let key = |Lane { name, running, waiting, still, holders, next }: Lane| {
             let source = next.first().or(holders.first()).map(|entry| &entry.source);
             let rule =
                 backlogs.iter().find(|backlog| Some(&backlog.source) == source).map(|backlog| backlog.rule);
@@ -78,6 +111,7 @@ impl From<Listing> for Keys {
                     .map(|rule| 1e6 / rule.interval as f64),
                 running,
                 waiting,
+                still_seconds: still,
                 holders: holders.into_iter().map(Task::from).collect(),
                 next: next.into_iter().map(Task::from).collect(),
             }
@@ -88,19 +122,59 @@ impl From<Listing> for Keys {
             waiting: backlogs.iter().map(|backlog| backlog.waiting).sum(),
             workers,
             keys: lanes.into_iter().map(key).collect(),
+            unique_keys: locks.into_iter().map(UniqueKey::from).collect(),
+            task: found.map(Task::from),
+            lost_at,
         }
     }
 }
 
+/// Has a unique key forget its holder and its period. Returns a sentence about that.
+pub async fn free(client: &Client, store: &Store, key: &str) -> Result<String, Error> {
+    let locks = store.list(Query { named: client.lanes_of(key).await?, ..Query::default() }).await?.locks;
+    let lock = locks.first().ok_or_else(|| Error::Refused(format!("no task has the unique key {key:?}")))?;
+    store
+        .client("")
+        .exchange(Exchange { frees: vec![lock.name.clone()], leaves: true, ..Exchange::default() })
+        .await?;
+    Ok(format!("Freed {} from the task {}.", lock.name, lock.task_id))
+}
+
+impl From<Lock> for UniqueKey {
+    fn from(Lock { name, task_id, entry, period }: Lock) -> Self {
+        let state = match (entry, period) {
+            (Some(Entry { worker: Some(worker), seconds: time, .. }), _) => {
+                format!("on {worker} for {}", seconds(time))
+            }
+            (Some(entry), _) => format!("waiting for {}", seconds(entry.seconds)),
+            (None, Some(left)) => format!("succeeded; its period ends in {}", seconds(left)),
+            (None, None) => "waiting for its retry".to_owned(),
+        };
+        UniqueKey { name, task_id, state }
+    }
+}
+
 impl From<Entry> for Task {
-    fn from(Entry { task_id, source, rate, worker, seconds, .. }: Entry) -> Self {
-        Task { id: task_id, name: source.task, queue: source.queue, rate_key: rate, worker, seconds }
+    fn from(Entry { task_id, source, lane, unique, rate, worker, seconds, .. }: Entry) -> Self {
+        Task {
+            id: task_id,
+            name: source.task,
+            queue: source.queue,
+            key: lane,
+            rate_key: rate,
+            unique_key: unique,
+            worker,
+            seconds,
+        }
     }
 }
 
 impl Key {
     /// Its limits in words.
     pub fn limit(&self) -> String {
+        if self.name.starts_with("unique:") {
+            return "1 at once".to_owned();
+        }
         let rate = self.starts_per_second.map(|rate| match rate {
             1.0.. => format!("{} a second", (rate * 100.0).round() / 100.0),
             _ => format!("one in {}", seconds(1.0 / rate)),

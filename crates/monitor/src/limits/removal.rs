@@ -7,13 +7,15 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use celeriac_broker::{Address, Envelope, Published};
-use celeriac_limits::{Entry, Exchange, Hold, HoldState, LEASE, Listing, MAX_STEP, Query, Store, Taken};
+use celeriac_limits::{
+    Backlog, Entry, Exchange, Hold, HoldState, LEASE, Listing, MAX_STEP, Query, Store, Taken,
+};
 use clap::Args;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::keys::lanes_of;
 use crate::app::Client;
 use crate::error::Error;
+use crate::text::counted;
 
 /// How many tasks it holds at a time.
 const PAGE: u32 = 100;
@@ -32,12 +34,29 @@ pub struct Filter {
     /// Only the tasks of this queue.
     #[arg(long)]
     pub queue: Option<String>,
+    /// Also the tasks that came from other brokers.
+    #[arg(long)]
+    pub all_brokers: bool,
 }
 
 #[derive(Clone, Copy, PartialEq)]
 pub enum Fate {
-    Return { is_forced: bool },
+    Return {
+        is_forced: bool,
+    },
+    /// It returns as expired, so that any worker stores it as revoked and ends its chord.
+    Cancel,
     Delete,
+}
+
+impl Fate {
+    pub fn verb(self) -> &'static str {
+        match self {
+            Fate::Return { .. } => "Returned",
+            Fate::Cancel => "Cancelled",
+            Fate::Delete => "Deleted",
+        }
+    }
 }
 
 pub struct Removal<'a> {
@@ -51,6 +70,7 @@ pub struct Removal<'a> {
     pub removed: u64,
     /// The tasks that stay because they may be another app's, with their counts.
     pub foreign: BTreeMap<String, u64>,
+    pub of_other_brokers: u64,
 }
 
 impl<'a> Removal<'a> {
@@ -64,6 +84,7 @@ impl<'a> Removal<'a> {
             unconfirmed: Vec::new(),
             removed: 0,
             foreign: BTreeMap::new(),
+            of_other_brokers: 0,
         }
     }
 
@@ -80,14 +101,36 @@ impl<'a> Removal<'a> {
         done.and(left.map(drop).map_err(Error::from))
     }
 
+    /// What it has done, and what it has left.
+    pub fn report(&self) -> Vec<String> {
+        let mut lines = vec![format!("{} {}.", self.fate.verb(), counted(self.removed, "task"))];
+        for (name, count) in &self.foreign {
+            let calls = counted(*count, "call");
+            lines.push(format!(
+                "Left {calls} of {name}, which this app does not have. Add --name {name} to include them."
+            ));
+        }
+        if self.of_other_brokers > 0 {
+            let tasks = counted(self.of_other_brokers, "task");
+            lines.push(format!("Left {tasks} of other brokers. Add --all-brokers to include them."));
+        }
+        lines
+    }
+
     async fn remove_all(&mut self, is_stopping: impl Fn() -> bool) -> Result<(), Error> {
         if self.fate == (Fate::Return { is_forced: false }) {
             self.wait_for_workers().await?;
         }
-        let all = Query { lanes: u32::MAX, ..Query::default() };
-        let query =
-            self.filter.key.as_deref().map_or(all, |key| Query { named: lanes_of(key), ..Query::default() });
-        for lane in self.store.list(query).await?.lanes {
+        let query = match &self.filter.key {
+            Some(key) => Query { named: self.client.lanes_of(key).await?, ..Query::default() },
+            None => Query { lanes: u32::MAX, ..Query::default() },
+        };
+        let Listing { lanes, locks, backlogs, .. } = self.client.own_limited(query).await?;
+        // The holder of a unique key waits in another lane.
+        let holders = locks.into_iter().filter_map(|lock| lock.entry).filter(|entry| entry.worker.is_none());
+        let chosen = holders.filter(|entry| self.chooses(entry, &backlogs)).map(|entry| entry.id).collect();
+        self.remove(chosen).await?;
+        for lane in lanes {
             // Tasks that arrive meanwhile stay, or this might never end.
             let (mut unseen, mut offset) = (lane.waiting, 0);
             while unseen > 0 {
@@ -95,11 +138,14 @@ impl<'a> Removal<'a> {
                     return Err(Error::Refused("interrupted".to_owned()));
                 }
                 let entries = unseen.min(PAGE.into()) as u32;
-                let query = Query { lanes: 0, named: vec![lane.name.clone()], entries, offset };
-                let next =
-                    self.store.list(query).await?.lanes.pop().map(|lane| lane.next).unwrap_or_default();
-                let chosen: Vec<_> =
-                    next.iter().filter(|entry| self.chooses(entry)).map(|entry| entry.id.clone()).collect();
+                let query = Query { named: vec![lane.name.clone()], entries, offset, ..Query::default() };
+                let Listing { mut lanes, backlogs, .. } = self.client.own_limited(query).await?;
+                let next = lanes.pop().map(|lane| lane.next).unwrap_or_default();
+                let chosen: Vec<_> = next
+                    .iter()
+                    .filter(|entry| self.chooses(entry, &backlogs))
+                    .map(|entry| entry.id.clone())
+                    .collect();
                 offset += (next.len() - chosen.len()) as u64;
                 unseen = if next.is_empty() { 0 } else { unseen - next.len() as u64 };
                 self.remove(chosen).await?;
@@ -129,11 +175,15 @@ impl<'a> Removal<'a> {
         }
     }
 
-    fn chooses(&mut self, Entry { source, .. }: &Entry) -> bool {
+    fn chooses(&mut self, Entry { source, .. }: &Entry, own: &[Backlog]) -> bool {
         let Filter { name, queue, .. } = self.filter;
         if name.as_ref().is_some_and(|name| *name != source.task)
             || queue.as_ref().is_some_and(|queue| *queue != source.queue)
         {
+            return false;
+        }
+        if !self.filter.all_brokers && own.iter().all(|backlog| backlog.source != *source) {
+            self.of_other_brokers += 1;
             return false;
         }
         let is_foreign = name.is_none() && self.client.app.has_task(&source.task) == Some(false);
@@ -168,8 +218,12 @@ impl<'a> Removal<'a> {
 
     async fn send(&self, taken: &Taken) -> Result<(), Error> {
         let (queue, publisher) = (&taken.source.queue, self.client.producer().publisher());
-        let envelope =
+        let mut envelope =
             Envelope::decode(taken.message.clone()).map_err(|error| Error::Refused(error.to_string()))?;
+        if self.fate == Fate::Cancel {
+            envelope.message.headers.insert("expires", "2000-01-01T00:00:00+00:00");
+            envelope.message.headers.insert(celeriac_limits::CANCELLED, true);
+        }
         match timeout(CONFIRMATION, publisher.publish(&Address::queue(queue).mandatory(), envelope.message))
             .await
         {

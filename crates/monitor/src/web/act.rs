@@ -70,6 +70,23 @@ pub async fn start(
                 Question { action: Action::Shutdown(worker), title, details, button, back },
             ));
         }
+        "free-key" => {
+            let key = target()?;
+            let details =
+                vec!["Its next call runs, even if the task that has the key still does.".to_owned()];
+            let (title, button) = (format!("Free {key}?"), "Free".to_owned());
+            return Ok(pose(&site, Question { action: Action::FreeKey(key), title, details, button, back }));
+        }
+        "cancel-key" => {
+            let key = target()?;
+            let details = vec!["They are revoked, and running ones go on. This cannot be undone.".to_owned()];
+            let (title, button) =
+                (format!("Cancel all tasks that wait for {key}?"), "Revoke them".to_owned());
+            return Ok(pose(
+                &site,
+                Question { action: Action::CancelKey(key), title, details, button, back },
+            ));
+        }
         "pause" => Action::Pause(target()?),
         "resume" => Action::Resume(target()?),
         "grow" => Action::Grow(target()?),

@@ -50,11 +50,15 @@ impl<R: HoldsRequests> Backend for AppBackend<R> {
 
     async fn dismiss(&self, request: Box<Request>, why: Dismissal) {
         let text = why.tell(&request.info, &self.parts.counters);
+        let mut held = self.requests.with_requests(|requests| requests.hold(request));
         let why = match why {
-            Dismissal::Duplicate(_) => Unfinished::Duplicate(text),
+            Dismissal::Duplicate(id) => {
+                held.findings.insert("duplicate_of", id);
+                Unfinished::Duplicate(text)
+            }
             Dismissal::Unfit(_) => Unfinished::Unfit(format!("TypeError({})", repr::value(&text.into()))),
         };
-        self.settler.settle(self.requests.with_requests(|requests| requests.hold(request)), why).await;
+        self.settler.settle(held, why).await;
     }
 
     async fn unregistered(&self, message: &TaskMessage, origin: &Origin) {
@@ -100,14 +104,16 @@ impl<R: HoldsRequests> Backend for AppBackend<R> {
         Ok(has_failed)
     }
 
-    async fn has_ended(&self, task: &str, id: &str) -> bool {
+    async fn has_ended(&self, task: &str, id: &str) -> Option<bool> {
         // The pool `solo` answers only after its task, when a holder that runs now would seem to have ended.
         let runs_task = |child: &Child| child.is_main_process() && matches!(child.running(), Ok(Some(_)));
         let mut asked = pin!(self.main.has_ended(task, id));
         loop {
             match tokio::time::timeout(SHORT_TASK, &mut asked).await {
-                Ok(answer) => return answer.unwrap_or(false),
-                Err(_) if self.main.children().iter().any(|(_, child)| runs_task(child)) => return false,
+                Ok(answer) => return answer.ok(),
+                Err(_) if self.main.children().iter().any(|(_, child)| runs_task(child)) => {
+                    return self.requests.with_requests(|requests| requests.is_running(id)).then_some(false);
+                }
                 Err(_) => {}
             }
         }

@@ -80,7 +80,8 @@ impl MainSettler {
                     request.info.progress.abandon();
                 }
                 // A message that Celery cannot handle would fail again. After any other error it comes again, if it can.
-                if is_refused {
+                // So does a duplicate, whose caller would wait for ever. It runs if its holder has ended by then.
+                if is_refused && !matches!(why, Unfinished::Duplicate(_)) {
                     settle::reject(parts, request, false);
                 } else if let Some(fatal) = fatal.filter(|_| self.kind == Some(Kind::Solo)) {
                     // The task has killed the main process, and would kill that of the next worker.

@@ -3,11 +3,12 @@
 use std::sync::Arc;
 
 use futures_util::FutureExt;
-use futures_util::future::OptionFuture;
+use tokio::sync::oneshot;
+use tokio::time::timeout;
 
 use super::doubt::Doubt;
 use super::reports::Reports;
-use super::session::SessionAcks;
+use super::session::{SEND_TIMEOUT, SessionAcks};
 use super::tags::DeliveryTags;
 use crate::dispatch::Ticket;
 
@@ -29,6 +30,8 @@ pub(crate) trait Receipt: Send + Sync {
     fn ack(&mut self);
     fn refuse(&mut self, requeue: bool);
     fn is_void(&self) -> bool;
+    /// Sends its settlement at once. The channel closes when that has left.
+    fn send(&self) -> oneshot::Receiver<()>;
     /// Puts off what its drop does until the result is dropped too.
     fn keep(&self) -> Arc<dyn Send + Sync>;
 }
@@ -122,9 +125,12 @@ impl AckHandle {
         self.session().inspect(|acks| acks.flush_now());
     }
 
-    /// Waits until its settlement has left for the broker.
+    /// Waits until its settlement has left.
     pub(crate) fn until_sent(&self) -> impl Future<Output = ()> + use<> {
-        OptionFuture::from(self.session().cloned().map(SessionAcks::until_sent)).map(drop)
+        match &self.kind {
+            Kind::Session(tagged) => tagged.acks.clone().until_sent().left_future(),
+            Kind::Other(receipt) => timeout(SEND_TIMEOUT, receipt.send()).map(drop).right_future(),
+        }
     }
 
     /// Returns the delivery to its queue, or rejects it, which sends it to a dead-letter exchange if there is

@@ -14,7 +14,7 @@ use crate::base::lock::lock;
 /// The longest time that an acknowledgement waits to be sent with others.
 const LINGER: Duration = Duration::from_millis(5);
 /// The longest time that a task waits for its acknowledgement to leave.
-const SEND_TIMEOUT: Duration = Duration::from_secs(1);
+pub(super) const SEND_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The acknowledgements of one session. `acks/handle.rs` registers deliveries.
 #[derive(Default)]

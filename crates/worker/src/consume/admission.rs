@@ -24,7 +24,8 @@ use super::dispatcher::{Dispatcher, usual_count};
 use super::receive::Receiver;
 use crate::acks::AckHandle;
 use crate::base::backoff::Backoff;
-use crate::dispatch::{Input, Machine};
+use crate::base::wall;
+use crate::dispatch::{Input, Machine, State};
 use crate::execute::Dismissal;
 use crate::limits::{Answer, Limiter, NoOffer, Round, offer};
 use crate::request::Request;
@@ -32,8 +33,8 @@ use crate::worker::consumer::Consumer;
 
 /// After this time without an answer, the store counts as unavailable.
 const SLOW: Duration = Duration::from_millis(500);
-/// For so long a duplicate is offered again while the result store does not say whether the holder has ended.
-const MAX_DOUBT: Duration = Duration::from_secs(20);
+/// A duplicate whose outcome could not be stored comes again, and then waits so long.
+const DROP_AGAIN: Duration = Duration::from_secs(3);
 /// The time between two rounds that only state limits which the store has not accepted.
 const REPEAT: Duration = Duration::from_secs(1);
 /// The broker's moment is this part of the task's time, within these bounds. Shorter tasks are prefetched anyway.
@@ -50,6 +51,9 @@ pub(super) struct Admission {
     consumer: Arc<Consumer>,
     limiter: Arc<Limiter>,
     offers: Offers,
+    holders: Holders,
+    /// How many clients the store had last.
+    clients: Option<u32>,
     flight: Option<Flight>,
     /// No round begins before these times for a task that is due, for offers, and for different limits.
     takes_at: Instant,
@@ -86,6 +90,8 @@ impl Admission {
             limiter: consumer.limiter.clone()?,
             consumer: consumer.clone(),
             offers: Offers::default(),
+            holders: Holders::default(),
+            clients: None,
             flight: None,
             takes_at: now,
             offers_at: now,
@@ -103,7 +109,7 @@ impl Admission {
     pub(super) async fn offer(&mut self, request: Box<Request>, receiver: &mut Receiver) {
         self.wake_at = Some(Instant::now());
         match offer(&self.consumer, &request.info).await {
-            Ok(offer) => self.offers.push(Pending { request, offer, in_doubt_since: None }),
+            Ok(offer) => self.offers.push(Pending { request, offer, since: Instant::now() }),
             Err(NoOffer::Unfit(reason)) => receiver.dismiss(request, Dismissal::Unfit(reason)).await,
             Err(NoOffer::NotNow) => receiver.requeue_undecoded(request).await,
         }
@@ -131,7 +137,15 @@ impl Admission {
                 Err(TryRecvError::Closed) => {}
             }
         }
-        let (now, is_up) = (Instant::now(), self.limiter.view().is_some());
+        let (now, is_up) = (Instant::now(), self.limiter.is_usable());
+        self.holders.advance(&self.consumer, now).into_iter().for_each(|pending| self.offers.push(pending));
+        if self
+            .limiter
+            .view()
+            .is_some_and(|view| self.clients.replace(view.clients).is_none_or(|before| before < view.clients))
+        {
+            dispatcher.handle(Input::Joined);
+        }
         self.wake_at = None;
         if self.flight.is_none() && is_up {
             self.plan(&dispatcher.machine, now);
@@ -143,7 +157,7 @@ impl Admission {
         if is_away || now < self.offers_at {
             self.offers.exempt_up_to(self.consumer.settings.eta_task_limit, &mut dispatcher.machine);
         }
-        let times = [self.wake_at, slow_at, Some(self.offers_at)];
+        let times = [self.wake_at, slow_at, Some(self.offers_at), self.holders.wake_at()];
         self.wake_at = times.into_iter().flatten().filter(|at| *at > now).min();
         is_active || was_due != self.is_due
     }
@@ -155,23 +169,9 @@ impl Admission {
         } else if flight.offered > 0 {
             self.refusals = refusals();
         }
-        let mut holders = Holders::new(&self.consumer, SLOW);
         for verdict in answer.verdicts.into_iter().take(flight.offered) {
-            let Some(mut pending) = self.offers.pop(&mut dispatcher.machine) else { break };
-            let Verdict::Duplicate(id) = verdict else {
-                pending.request.ack_for_copy();
-                continue;
-            };
-            match holders.is_over(&pending.offer.source.task, &id).await {
-                Some(true) => {
-                    pending.offer.overrides = Some(id);
-                    self.offers.push(pending);
-                }
-                None if pending.in_doubt_since.get_or_insert_with(Instant::now).elapsed() < MAX_DOUBT => {
-                    self.offers.push(pending);
-                }
-                _ => dispatcher.receiver.dismiss(pending.request, Dismissal::Duplicate(id)).await,
-            }
+            let Some(pending) = self.offers.pop(&mut dispatcher.machine) else { break };
+            self.follow(verdict, pending, dispatcher).await;
         }
         if !answer.taken.is_empty() {
             self.pause = Duration::ZERO;
@@ -180,9 +180,10 @@ impl Admission {
             self.takes_at = Instant::now() + self.pause;
         }
         let has_had_turn = flight.expects_task || !answer.taken.is_empty();
-        for (delivery, permit) in answer.taken.into_iter().filter(|_| !self.is_ending) {
+        for (delivery, permit, waited) in answer.taken.into_iter().filter(|_| !self.is_ending) {
             let id = permit.id().to_owned();
             if let Some(info) = dispatcher.receive(delivery, AckHandle::of(permit), None).await {
+                info.progress.set_arrived(wall::now() - waited);
                 self.limiter.permits.bind(&id, &info);
             }
         }
@@ -191,11 +192,34 @@ impl Admission {
         }
     }
 
+    async fn follow(&mut self, verdict: Verdict, mut pending: Pending, dispatcher: &mut Dispatcher) {
+        let (Verdict::Duplicate(holder) | Verdict::Running(holder) | Verdict::Doubtful(holder)) = &verdict
+        else {
+            return pending.request.ack_for_copy();
+        };
+        if self.consumer.revokes.contains(holder) && pending.offer.overrides.as_ref() != Some(holder) {
+            pending.offer.overrides = Some(holder.clone());
+            return self.offers.push(pending);
+        }
+        let has_paused = !pending.offer.is_redelivered || pending.since.elapsed() > DROP_AGAIN;
+        if has_paused && let Verdict::Duplicate(holder) = verdict {
+            return dispatcher.receiver.dismiss(pending.request, Dismissal::Duplicate(holder)).await;
+        }
+        if self.holders.count() < self.consumer.settings.eta_task_limit {
+            dispatcher.machine.shift(&mut pending.request, State::Unstored);
+        }
+        match verdict {
+            Verdict::Running(holder) => self.holders.ask(holder, pending),
+            _ => self.holders.pause(pending, Instant::now()),
+        }
+    }
+
     fn plan(&mut self, machine: &Machine<Box<Request>>, now: Instant) {
         let Some(view) = self.limiter.view() else { return };
         let offers = if now >= self.offers_at { self.offers.next_round() } else { Vec::new() };
-        let Demand { wants, due, disagrees } =
+        let Demand { wants, rests, due, disagrees } =
             Demand::of((&self.consumer, machine), (&view.backlogs, view.at), &offers, &mut self.unknown);
+        self.limiter.set_rests(rests);
         if wants.is_empty() {
             self.is_due = false;
             return;
@@ -240,14 +264,15 @@ impl Admission {
                 self.advance(dispatcher).await;
             }
         };
-        if timeout(PATIENCE, storing).await.is_err() || !self.offers.is_empty() {
-            self.give_back(&mut dispatcher.machine);
-        }
+        let _ = timeout(PATIENCE, storing).await;
+        self.give_back(&mut dispatcher.machine);
     }
 
     /// Returns the requests to their queues.
     pub(super) fn give_back(&mut self, machine: &mut Machine<Box<Request>>) {
         self.flight = None;
+        self.limiter.forget_retries();
+        self.holders.take_all().for_each(|pending| self.offers.push(pending));
         while self.offers.pop(machine).is_some() {}
     }
 }

@@ -110,7 +110,12 @@ fn add_received_fields(info: &RequestInfo, app: Option<&str>, keeps: Option<bool
         ("deaths", Some(info.fatal_deliveries()).filter(|deaths| *deaths > 0).map(Value::from)),
         ("group", headers.group.as_deref().map(Value::from)),
         ("retry_of", headers.other.get(RETRY_OF).cloned()),
-        ("sent", send_time(headers, &info.properties, crate::base::wall::now()).map(Value::from)),
+        (
+            "sent",
+            send_time(headers, &info.properties, crate::base::wall::now())
+                .or(info.progress.arrived())
+                .map(Value::from),
+        ),
     ];
     fields.insert(IDENT, own.into_iter().filter_map(|(name, value)| Some((name, value?))).collect::<Map>());
 }

@@ -134,6 +134,8 @@ impl Dispatcher {
         (ticket.acks_late, ticket.is_redelivered) = (info.policy.acks_late, info.origin.redelivered);
         (ticket.is_large, ticket.rank) = (info.body.data.len() > MAX_LIGHT_BODY, rank(consumer, &info));
         ticket.can_be_copied = *info.origin.routing_key == *info.origin.queue;
+        let deliveries = || info.headers.other.get("x-delivery-count").and_then(|count| count.as_i64());
+        ticket.is_worn = ticket.is_redelivered && deliveries() > Some(1);
         ticket.was_passed_on = eta.is_none() && info.mark().is_some();
         if consumer.recovery.is_some()
             && ticket.acks_late

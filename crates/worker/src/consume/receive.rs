@@ -14,7 +14,7 @@ use crate::acks::{AckHandle, MessageKey};
 use crate::broker::topology::accepts_json;
 use crate::execute::Dismissal;
 use crate::failed::Failed;
-use crate::limits::is_limited;
+use crate::limits::{is_limited, warn_of_bypass};
 use crate::observe::events::Observer;
 use crate::request::revokes::Revocation;
 use crate::request::{
@@ -140,6 +140,9 @@ impl Receiver {
         if let Some(revocation) = revocation {
             self.discard(request, revocation);
             return None;
+        }
+        if let Some(limiter) = &self.consumer.limiter {
+            warn_of_bypass(&self.consumer, limiter, &info).await;
         }
         if eta.is_some() || is_limited && limiter.is_none() {
             self.announcer.announce(&info, false).await;

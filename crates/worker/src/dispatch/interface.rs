@@ -139,6 +139,8 @@ pub(crate) enum Input<T> {
     /// Whether the store of limits has a task that may start.
     StoreIsDue(bool),
     StoreHadTurn,
+    /// Another worker has started.
+    Joined,
     /// The answer to [`Action::Ask`], if there is one.
     Judged(Option<Fate>),
     Recalled(Vec<T>),

@@ -3,6 +3,7 @@
 mod fetch;
 mod share;
 mod start;
+mod throttle;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -92,11 +93,25 @@ struct Link {
     is_copying: bool,
     /// When the broker has last refused a copy.
     refused: Option<Instant>,
+    rotation: Rotation,
     store_is_due: bool,
     is_stores_turn: bool,
     is_lines_turn: bool,
     /// Whether the last turn went to a task that runs elsewhere. Many of them would otherwise take all turns.
     has_asked_again: bool,
+}
+
+/// When the backlog of rate limits goes back to its queues.
+#[derive(Default)]
+struct Rotation {
+    /// Since when the worker has had it.
+    since: Option<Instant>,
+    /// When a worker has last started. Nobody knows when it consumes, so the pauses double from then on.
+    joined: Option<Instant>,
+    /// Whether tasks have come that may join it.
+    has_news: bool,
+    has_copies: bool,
+    is_copying: bool,
 }
 
 impl<T: Task> Default for Waiting<T> {
@@ -179,9 +194,8 @@ impl<T: Task> Machine<T> {
                 }
             }
             Input::RateChanged(name, Some(rate)) => self.throttled.change(&name, &rate, self.facts.now),
-            Input::RateChanged(name, None) => {
-                self.throttled.lift(&name).into_iter().for_each(|task| self.line_up(task, false));
-            }
+            Input::RateChanged(name, None) => self.lift_rate(&name),
+            Input::Joined => self.link.rotation.joined = Some(self.facts.now),
             Input::StoreIsDue(is_due) => self.link.store_is_due = is_due,
             Input::StoreHadTurn => self.link.is_stores_turn = false,
             Input::Judged(fate) => self.judged(fate),
@@ -202,6 +216,7 @@ impl<T: Task> Machine<T> {
         self.release_due();
         self.recall();
         self.start();
+        self.pass_backlog();
         self.fetch();
         let poll = self.share();
         let Waiting { scheduled, parked, .. } = &self.waiting;
@@ -210,7 +225,10 @@ impl<T: Task> Machine<T> {
             now + (*eta - wall).to_std().unwrap_or_default().clamp(least, CLOCK_CHECK)
         });
         let tick = (!self.is_idle() || self.pace.is_active()).then_some(now + TICK);
-        [eta, self.throttled.next_turn(), poll, tick].into_iter().flatten().min()
+        [eta, self.throttled.next_turn().filter(|_| self.room_for_turns() > 0), poll, tick]
+            .into_iter()
+            .flatten()
+            .min()
     }
 
     /// Whether the worker has no tasks, or only those that wait for their ETA.
@@ -240,7 +258,9 @@ impl<T: Task> Machine<T> {
         let waiting = std::mem::take(&mut self.waiting);
         let held = waiting.due.values().map(|(_, task)| task).chain(waiting.scheduled.values()).map(T::queue);
         held.chain(waiting.parked.values().map(|(queue, _)| queue)).for_each(|queue| self.exempt(queue, -1));
-        (waiting, self.throttled.take_all())
+        let mut throttled = self.throttled.take_all();
+        throttled.iter_mut().for_each(|task| self.shift(task, State::Throttled));
+        (waiting, throttled)
     }
 
     /// Every change of a state before the executor goes through here.
@@ -274,7 +294,8 @@ impl<T: Task> Machine<T> {
         let ticket = *task.ticket();
         if ticket.consumer > 0 {
             self.queues.entry(ticket.queue).and_modify(|queue| queue.acks_late |= ticket.acks_late);
-            self.pace.note(&ticket, eta.is_some(), self.is_limited(&task), self.facts.now);
+            let is_passed = self.session[State::Backlogged] > 0 && self.free() > 0 && task.rate().is_some();
+            self.pace.note(&ticket, eta.is_some() || is_passed, self.is_limited(&task), self.facts.now);
         }
         let Some(eta) = eta else { return self.admit(task) };
         task.ticket_mut().was_scheduled = true;
@@ -285,7 +306,7 @@ impl<T: Task> Machine<T> {
 
     fn release_due(&mut self) {
         // Without a claim they would be dropped, and the broker may come back without them.
-        let Facts { now, wall, has_claim, .. } = self.facts;
+        let Facts { wall, has_claim, .. } = self.facts;
         let is_due = |(eta, _): &(DateTime<Utc>, u64)| has_claim && *eta <= wall;
         while let Some(first) = self.waiting.parked.first_entry().filter(|first| is_due(first.key())) {
             let (queue, parked) = first.remove();
@@ -296,19 +317,18 @@ impl<T: Task> Machine<T> {
             let task = first.remove();
             self.admit(task);
         }
-        let others = self.session.unsettled() - self.session[State::Scheduled];
+        let others =
+            self.session.unsettled() - self.session[State::Scheduled] - self.session[State::Backlogged];
         while others + self.waiting.scheduled.len() > self.rules.eta_task_limit
             && let Some((key, task)) = self.waiting.scheduled.pop_last()
         {
             self.waiting.parked.insert(key, (task.queue().clone(), task.park()));
         }
-        while let Some(task) = self.throttled.pop(now) {
-            self.line_up(task, false);
-        }
+        self.release_throttled();
     }
 
     fn is_limited(&self, task: &T) -> bool {
-        self.rules.has_store && (task.has_limits() || self.rules.obeys_rates && task.rate().is_some())
+        self.rules.has_store && task.has_limits()
     }
 
     /// Subjects a task that is due to its limits.
@@ -317,10 +337,7 @@ impl<T: Task> Machine<T> {
             self.shift(&mut task, State::Offered);
             self.actions.push_back(Action::Offer(task));
         } else if let Some(rate) = task.rate().filter(|_| self.rules.obeys_rates) {
-            task.ticket_mut().has_turn = true;
-            self.shift(&mut task, State::Throttled);
-            self.pace.note_rate(self.facts.now);
-            self.throttled.push(task.name().into(), &rate, task, self.facts.now);
+            self.throttle(task, &rate);
         } else {
             self.line_up(task, false);
         }

@@ -40,8 +40,14 @@ impl<T> Default for RateLimiter<T> {
 }
 
 impl<T> RateLimiter<T> {
-    /// Adds an item, which may be due now.
-    pub(super) fn push(&mut self, name: Arc<str>, rate: &Rate, item: T, now: Instant) {
+    /// Adds an item, which may be due now. Returns the interval and the waiting items of its task.
+    pub(super) fn push(
+        &mut self,
+        name: Arc<str>,
+        rate: &Rate,
+        item: T,
+        now: Instant,
+    ) -> (Duration, &mut VecDeque<T>) {
         let lane = self.lanes.entry(name).or_insert_with_key(|name| Lane {
             name: name.clone(),
             interval: interval(rate),
@@ -51,10 +57,12 @@ impl<T> RateLimiter<T> {
         });
         lane.waiting.push_back(item);
         if lane.waiting.len() == 1 {
+            self.turns.remove(&(lane.turn, lane.name.clone()));
             lane.interval = interval(rate);
             lane.turn = lane.next().map_or(now, |next| next.max(now));
             self.turns.insert((lane.turn, lane.name.clone()));
         }
+        (lane.interval, &mut lane.waiting)
     }
 
     /// The number of lanes that release an item up to this time.
@@ -62,16 +70,27 @@ impl<T> RateLimiter<T> {
         self.turns.iter().take_while(|(turn, _)| *turn <= time).count()
     }
 
-    /// When a further item of a task would be released, and the interval after it.
-    pub(super) fn next_free(&self, name: &str, rate: &Rate, now: Instant) -> (Instant, Duration) {
+    /// When a further item of a task would be released behind those that go `first`, and the interval after it.
+    pub(super) fn next_free(
+        &self,
+        name: &str,
+        rate: &Rate,
+        now: Instant,
+        first: fn(&T) -> bool,
+    ) -> (Instant, Duration) {
         let interval = interval(rate);
-        let next = self.lanes.get(name).and_then(|lane| match lane.waiting.len() {
+        let next = self.lanes.get(name).and_then(|lane| match lane.waiting.partition_point(first) {
             0 => Some(lane.last? + interval),
             count => {
                 Some(lane.turn + interval.saturating_mul(count.try_into().unwrap_or(u32::MAX)).min(LONGEST))
             }
         });
         (next.map_or(now, |next| next.max(now)), interval)
+    }
+
+    /// The interval and the waiting items of each task.
+    pub(super) fn lanes(&mut self) -> impl Iterator<Item = (Duration, &mut VecDeque<T>)> {
+        self.lanes.values_mut().map(|lane| (lane.interval, &mut lane.waiting))
     }
 
     /// When the next item is due.
@@ -84,14 +103,14 @@ impl<T> RateLimiter<T> {
         self.next_turn().filter(|turn| *turn <= now)?;
         let (turn, name) = self.turns.pop_first()?;
         let lane = self.lanes.get_mut(&name)?;
-        let item = lane.waiting.pop_front();
+        let item = lane.waiting.pop_front()?;
         let last = now.checked_sub(LATE).map_or(turn, |earliest| turn.max(earliest));
         lane.last = Some(last);
         if !lane.waiting.is_empty() {
             lane.turn = last + lane.interval;
             self.turns.insert((lane.turn, name));
         }
-        item
+        Some(item)
     }
 
     /// Changes the rate of a task, also for its waiting items.
@@ -151,7 +170,7 @@ mod tests {
 
     fn limits(items: &str, text: &str, now: Instant) -> RateLimiter<char> {
         let mut limits = RateLimiter::default();
-        items.chars().for_each(|item| limits.push("t".into(), &rate(text), item, now));
+        items.chars().for_each(|item| _ = limits.push("t".into(), &rate(text), item, now));
         limits
     }
 
@@ -172,7 +191,7 @@ mod tests {
         assert_eq!(popped(&mut limits, start, &[0]), "a");
         // A second later, ten intervals have passed.
         let later = start + Duration::from_secs(1);
-        "bcd".chars().for_each(|item| limits.push("t".into(), &rate("10/s"), item, later));
+        "bcd".chars().for_each(|item| _ = limits.push("t".into(), &rate("10/s"), item, later));
         assert_eq!(popped(&mut limits, start, &[1000, 1099, 1100, 1200]), "b  c d");
     }
 

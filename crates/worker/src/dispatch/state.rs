@@ -21,6 +21,8 @@ pub(crate) enum State {
     Unstored,
     /// It waits for its rate limit.
     Throttled,
+    /// The same, and the worker takes the tasks behind it.
+    Backlogged,
     /// It waits for a slot.
     Ready,
     /// It waits for the judge's answer, or to run alone.
@@ -38,7 +40,7 @@ pub(crate) enum State {
 impl State {
     /// Whether it takes nothing from the prefetch count.
     pub(super) fn is_exempt(self) -> bool {
-        matches!(self, State::Scheduled | State::Due | State::Unstored)
+        matches!(self, State::Scheduled | State::Due | State::Unstored | State::Backlogged)
     }
 
     pub(super) fn is_with_executor(self) -> bool {
@@ -56,6 +58,10 @@ pub(crate) struct Ticket {
     pub(super) was_scheduled: bool,
     /// Whether a limit has given it a turn, which it would lose in its queue.
     pub(super) has_turn: bool,
+    /// Whether it is to be replaced by a copy.
+    pub(super) is_leaving: bool,
+    /// Whether its queue has counted several deliveries of it.
+    pub is_worn: bool,
     pub acks_late: bool,
     pub is_redelivered: bool,
     /// Whether it has waited in a worker before.
@@ -114,7 +120,7 @@ impl Tally {
     }
 
     pub(super) fn exempt(&self) -> usize {
-        self[State::Scheduled] + self[State::Due] + self[State::Unstored]
+        self[State::Scheduled] + self[State::Due] + self[State::Unstored] + self[State::Backlogged]
     }
 
     /// Those that the prefetch count limits.

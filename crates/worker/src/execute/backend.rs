@@ -72,10 +72,10 @@ pub trait Backend: Send + Sync {
         Ok(true)
     }
 
-    /// Whether the result store has a final state of this call of a task. False if it cannot say.
+    /// Whether the result store has a final state of this call of a task. False if it keeps none, and `None` if it fails.
     #[doc(hidden)]
-    async fn has_ended(&self, _task: &str, _id: &str) -> bool {
-        false
+    async fn has_ended(&self, _task: &str, _id: &str) -> Option<bool> {
+        Some(false)
     }
 
     /// Whether tasks or their results wait for a result store that is unreachable.

@@ -147,7 +147,14 @@ fn match_arguments(
 impl Running {
     /// Puts the span and the middleware around the code. Also returns whether the task's own code blocks.
     fn add_middleware(&self, code: Run) -> (Run, bool) {
-        let code = self.span.around_blocking(code);
+        let code = match (self.span.around_blocking(code), self.request.keep_permit()) {
+            // A thread goes on after its time limit or a revoke.
+            (Run::Blocking(code), Some(permit)) => Run::Blocking(Box::new(move || {
+                let _permit = permit;
+                code()
+            })),
+            (code, _) => code,
+        };
         let blocks = matches!(code, Run::Blocking(_));
         (self.task.with_middleware(code), blocks)
     }

@@ -52,6 +52,9 @@ impl Tracer {
             fields.insert("terminated", signal.is_some());
             fields.insert("signum", signal.map_or(Value::Null, |signal| Value::Int(signal.into())));
             fields.insert("expired", expired);
+            if let Some(id) = reason.strip_prefix("duplicate of ") {
+                fields.insert("celeriac", Map::from_iter([("duplicate_of", Value::from(id))]));
+            }
         });
         let meta = TaskMeta::revoked(&info.headers.id, reason);
         if info.policy.store_errors {
@@ -87,6 +90,11 @@ impl Tracer {
             describe_failure(&mut errbacks, task, Some(received), failure);
             after_failure(&self.chords.sender(task), &task.id, errbacks).await;
         }
+    }
+
+    async fn call_errbacks_of(&self, info: &RequestInfo, failure: &TaskMeta) {
+        let errbacks = info.body.decode(&self.accept).map(|body| body.embed.errbacks).unwrap_or_default();
+        self.call_errbacks(&info.headers, &info.origin, &info.body, failure, errbacks).await;
     }
 
     /// Reports a task that was cancelled because the broker is lost. It runs again
@@ -186,24 +194,27 @@ impl Backend for Tracer {
         let info = request.info.clone();
         revocation.tell(&info, &self.counters);
         self.announce_revoked(&info, revocation.state(), None, revocation.is_expired()).await;
+        if info.headers.other.get(celeriac_limits::CANCELLED).is_some() {
+            self.call_errbacks_of(&info, &TaskMeta::revoked(&info.headers.id, revocation.state())).await;
+        }
         request.ack();
     }
 
     async fn dismiss(&self, mut request: Box<Request>, why: Dismissal) {
         let (info, text) = (request.info.clone(), why.tell(&request.info, &self.counters));
+        let RequestInfo { headers, body, .. } = &*info;
         if let Dismissal::Duplicate(_) = why {
             self.announce_revoked(&info, &text, None, false).await;
+            self.call_errbacks_of(&info, &TaskMeta::revoked(&headers.id, &text)).await;
             return request.ack();
         }
-        let (RequestInfo { headers, origin, body, .. }, exception) =
-            (&*info, Exception::new("TypeError", "builtins", text));
+        let exception = Exception::new("TypeError", "builtins", text);
         let (shown, meta) = (exception.repr(), TaskMeta::failure(&headers.id, exception, None));
         if info.policy.store_errors {
             self.store_for(&info, meta.clone()).await;
         }
         self.end_workflow(Ended { settled: true, ..ended(&info) }, body, &meta).await;
-        let errbacks = body.decode(&self.accept).map(|body| body.embed.errbacks).unwrap_or_default();
-        self.call_errbacks(headers, origin, body, &meta, errbacks).await;
+        self.call_errbacks_of(&info, &meta).await;
         self.events.task("task-failed", &info, |fields| drop(fields.insert("exception", shown.as_str())));
         self.keep(&info, &shown, "").await;
         request.refuse(false);
@@ -229,8 +240,8 @@ impl Backend for Tracer {
         self.end_workflow(ended, &message.body, &meta).await;
     }
 
-    async fn has_ended(&self, _task: &str, id: &str) -> bool {
-        self.stored(id).await.is_ok_and(|meta| meta.is_some_and(|meta| meta.state.is_ready()))
+    async fn has_ended(&self, _task: &str, id: &str) -> Option<bool> {
+        Some(self.stored(id).await.ok()?.is_some_and(|meta| meta.state.is_ready()))
     }
 
     async fn mark_revoked(&self, id: &str) -> Result<(), String> {

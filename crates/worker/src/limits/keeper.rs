@@ -2,17 +2,18 @@
 
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use celeriac_broker::{Address, Delivery, Envelope};
-use celeriac_limits::{Client, Exchange, HoldState, Reply, Taken};
+use celeriac_limits::{Client, Exchange, HoldState, Reply, Source, Taken};
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::limiter::{Answer, Limiter, Round, View};
-use super::others;
 use super::permits::{Permit, Rejected};
+use super::{brokers, others};
 use crate::acks::Receipt;
 use crate::base::backoff::Backoff;
 use crate::base::lock::lock;
@@ -26,6 +27,8 @@ const QUICK_PULSE: Duration = Duration::from_millis(250);
 const LATELY: Duration = Duration::from_secs(10);
 /// How long the end of a permit waits for a round to go with.
 const LINGER: Duration = Duration::from_millis(2);
+/// An early task waits so long for the answer to its acknowledgement. A kill in a longer wait would lose it.
+const WRITTEN: Duration = Duration::from_millis(1);
 /// After a failure, other workers get this time to restore their permits: the store may have lost its last changes.
 const CALM: Duration = Duration::from_secs(1);
 /// The time between two log lines about failures.
@@ -52,6 +55,7 @@ pub(crate) async fn keep_during<T>(consumer: &Arc<Consumer>, life: impl Future<O
         biased;
         outcome = life => outcome,
         _ = &mut keeping => unreachable!("it ends only when it is told to"),
+        never = brokers::identify(consumer, limiter) => match never {},
         never = others::warn(consumer, limiter) => match never {},
     };
     ended.notify_one();
@@ -108,10 +112,13 @@ impl Keeper<'_> {
 
     async fn wait_for_work(&mut self) {
         let Limiter { permits, outbox, asked, .. } = self.limiter;
-        let has_round = || lock(outbox).round.is_some();
+        let has_round = || lock(outbox).round.is_some() || permits.is_urgent();
         let round = async || {
             while !has_round() {
-                asked.notified().await;
+                tokio::select! {
+                    () = asked.notified() => {}
+                    () = permits.changed.notified() => {}
+                }
             }
         };
         loop {
@@ -129,29 +136,61 @@ impl Keeper<'_> {
     /// Returns whether the store has answered.
     async fn exchange(&mut self, leaves: bool) -> bool {
         let (limiter, now) = (self.limiter, Instant::now());
-        let outbox = std::mem::take(&mut *lock(&limiter.outbox));
-        let (round, answer) = outbox.round.filter(|(_, answer)| !answer.is_closed()).unzip();
+        let (round, retries, term) = {
+            let outbox = &mut *lock(&limiter.outbox);
+            (outbox.round.take(), std::mem::take(&mut outbox.retries), outbox.term)
+        };
+        let (round, answer) = round.filter(|(_, answer)| !answer.is_closed()).unzip();
         let Round { offers, wants, room } = round.unwrap_or_default();
         let (was_away, room) = (limiter.permits.is_store_away(), if now < self.takes_at { 0 } else { room });
         let is_complete = leaves || self.completed.is_none_or(|at| now >= at + PULSE);
-        let (holds, retries) = (limiter.permits.report(is_complete), outbox.retries.clone());
+        let (holds, starts) = limiter.permits.report(is_complete);
         let ended: Vec<_> =
             holds.iter().filter(|hold| hold.state.is_final()).map(|hold| hold.permit.clone()).collect();
-        let request =
-            Exchange { holds, is_complete, retries, wants, offers, room, leaves, ..Exchange::default() };
-        match self.client.exchange(request).await {
-            Ok(Reply { lost, verdicts, taken, mut backlogs }) => {
+        let is_pulse = is_complete || wants.is_empty() && holds.is_empty();
+        let (rests, serves) = if is_pulse { self.served() } else { Default::default() };
+        let request = Exchange {
+            // Others look for a label as soon as the store has its name.
+            brokers: if limiter.knows_broker.load(Ordering::Relaxed) {
+                limiter.broker.names()
+            } else {
+                Vec::new()
+            },
+            serves,
+            rests,
+            retries: retries.clone(),
+            term,
+            holds,
+            is_complete,
+            wants,
+            offers,
+            room,
+            leaves,
+            ..Exchange::default()
+        };
+        let start = async {
+            if !starts.is_empty() {
+                sleep(WRITTEN).await;
+            }
+            drop(starts);
+            std::future::pending().await
+        };
+        let reply = tokio::select! {
+            biased;
+            reply = self.client.exchange(request) => reply,
+            never = start => never,
+        };
+        match reply {
+            Ok(mut reply) => {
                 if was_away {
                     tracing::info!("Connected to the store of limits again");
                     self.takes_at = Instant::now() + CALM;
                 }
                 self.completed = self.completed.filter(|_| !is_complete).or(Some(now));
-                limiter.permits.confirm(&ended, &lost);
-                let queues = self.consumer.queues.lock();
-                backlogs.retain(|backlog| queues.iter().any(|queue| queue.name() == backlog.source.queue));
-                drop(queues);
-                *lock(&limiter.view) = Some(Arc::new(View { at: Instant::now(), backlogs }));
-                let taken = taken.into_iter().filter_map(|taken| self.accept(taken)).collect();
+                limiter.permits.confirm(now, &ended, &reply.lost);
+                let verdicts = std::mem::take(&mut reply.verdicts);
+                let taken = reply.taken.drain(..).filter_map(|taken| self.accept(taken)).collect();
+                self.show(reply, is_complete);
                 // Without a delivery loop, the permits are dropped and their messages return.
                 drop(answer.map(|answer| answer.send(Answer { verdicts, taken })));
             }
@@ -164,7 +203,8 @@ impl Keeper<'_> {
                 }
                 self.completed = None;
                 limiter.permits.doubt();
-                lock(&limiter.outbox).retries.splice(..0, outbox.retries);
+                let outbox = &mut *lock(&limiter.outbox);
+                outbox.retries.splice(..0, retries.into_iter().filter(|_| outbox.term == term));
                 drop(answer);
             }
         }
@@ -172,7 +212,40 @@ impl Keeper<'_> {
         !limiter.permits.is_store_away()
     }
 
-    fn accept(&self, taken: Taken) -> Option<(Delivery, Permit)> {
+    /// The sources whose tasks the worker would take: later, and for the next free slot.
+    fn served(&self) -> (Vec<Source>, Vec<Source>) {
+        let view = lock(&self.limiter.view).clone().filter(|_| self.consumer.lifecycle.state().consumes());
+        let sources = view.iter().flat_map(|view| &view.backlogs).map(|backlog| &backlog.source);
+        sources
+            .filter(|source| self.consumer.tasks.get(&source.task).is_some())
+            .cloned()
+            .partition(|source| lock(&self.limiter.outbox).rests.contains(source))
+    }
+
+    /// Makes the worker's part of a reply its view.
+    fn show(&self, Reply { mut backlogs, brokers, clients, lost_at, .. }: Reply, is_complete: bool) {
+        let (limiter, before) = (self.limiter, lock(&self.limiter.view).clone());
+        if before.as_ref().is_some_and(|view| lost_at > view.lost_at) {
+            tracing::error!(
+                "The store of limits at {} has lost data. Tasks that waited there may never run, and others may run twice.",
+                limiter.store.display_url()
+            );
+        }
+        let queues = self.consumer.queues.lock();
+        backlogs.retain(|backlog| queues.iter().any(|queue| queue.name() == backlog.source.queue));
+        drop(queues);
+        let others = backlogs.extract_if(.., |backlog| !limiter.broker.has(backlog.broker.as_ref()));
+        let strangers: Vec<_> = others.filter_map(|backlog| backlog.broker).collect();
+        let has_news = is_complete || strangers.iter().any(|name| limiter.broker.is_unknown(name));
+        let brokers = before.filter(|_| !is_complete).map_or(brokers, |view| view.brokers.clone());
+        *lock(&limiter.view) =
+            Some(Arc::new(View { at: Instant::now(), backlogs, clients, brokers, strangers, lost_at }));
+        if has_news {
+            limiter.answered.notify_one();
+        }
+    }
+
+    fn accept(&self, taken: Taken) -> Option<(Delivery, Permit, f64)> {
         let (permits, queue) = (&self.limiter.permits, Arc::<str>::from(taken.source.queue));
         let has_dead_letters = self.consumer.broker.transport.capabilities().dead_letters;
         let kept = has_dead_letters.then(|| (queue.clone(), taken.message.clone()));
@@ -180,7 +253,7 @@ impl Keeper<'_> {
             Ok(Envelope { message, exchange, routing_key, redelivered, .. }) => {
                 let redelivered = redelivered || taken.is_redelivered;
                 let delivery = Delivery { tag: 0, redelivered, exchange, routing_key, queue, message };
-                Some((delivery, permits.add(taken.hold, kept)))
+                Some((delivery, permits.add(taken.hold, kept), taken.waited))
             }
             Err(error) => {
                 tracing::error!(

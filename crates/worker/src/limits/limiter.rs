@@ -1,9 +1,11 @@
 //! What the delivery loop, the keeper and the metrics share.
 
+use std::collections::HashSet;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
 use celeriac_broker::Delivery;
-use celeriac_limits::{Backlog, Offer, RETRY_GAP, Store, Verdict, Want};
+use celeriac_limits::{Backlog, Broker, Offer, RETRY_GAP, Source, Store, Verdict, Want};
 use chrono::{DateTime, Utc};
 use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
@@ -19,6 +21,12 @@ const MAX_RETRIES: usize = 50_000;
 /// A worker's access to the store of limits.
 pub(crate) struct Limiter {
     pub(super) store: Store,
+    pub(super) broker: Broker,
+    pub(super) knows_broker: AtomicBool,
+    /// Tells of an answer that names brokers.
+    pub(super) answered: Notify,
+    /// The tasks that are known to be called without their limits.
+    pub(super) bypassed: Mutex<HashSet<String>>,
     pub(crate) permits: Arc<Permits>,
     pub(super) outbox: Mutex<Outbox>,
     /// Has the keeper send a round at once.
@@ -31,6 +39,8 @@ pub(crate) struct Limiter {
 pub(super) struct Outbox {
     pub round: Option<(Round, oneshot::Sender<Answer>)>,
     pub retries: Vec<(String, f64)>,
+    pub term: u64,
+    pub rests: Vec<Source>,
 }
 
 /// What the delivery loop asks of the store.
@@ -44,24 +54,47 @@ pub(crate) struct Round {
 /// The answer to a [`Round`]. There is none if the store fails.
 pub(crate) struct Answer {
     pub verdicts: Vec<Verdict>,
-    pub taken: Vec<(Delivery, Permit)>,
+    /// Each with the seconds since its arrival.
+    pub taken: Vec<(Delivery, Permit, f64)>,
 }
 
 /// What the store had for the worker's queues at its last answer.
 pub(crate) struct View {
     pub at: Instant,
     pub backlogs: Vec<Backlog>,
+    pub clients: u32,
+    /// The names of all brokers, and of those with tasks that are not known to be this worker's.
+    pub(super) brokers: Vec<String>,
+    pub(super) strangers: Vec<String>,
+    pub(super) lost_at: Option<f64>,
 }
 
 impl Limiter {
-    pub(crate) fn new(store: Store) -> Arc<Self> {
-        let (permits, outbox, asked, view) = Default::default();
-        Arc::new(Limiter { store, permits, outbox, asked, view })
+    pub(crate) fn new(store: Store, broker: Broker) -> Arc<Self> {
+        let (knows_broker, answered, bypassed, permits, outbox, asked, view) = Default::default();
+        Arc::new(Limiter { store, broker, knows_broker, answered, bypassed, permits, outbox, asked, view })
     }
 
     /// `None` while the store is unavailable.
     pub(crate) fn view(&self) -> Option<Arc<View>> {
         lock(&self.view).clone().filter(|_| !self.permits.is_store_away())
+    }
+
+    /// Whether the worker may store and take tasks.
+    pub(crate) fn is_usable(&self) -> bool {
+        self.knows_broker.load(Ordering::Relaxed) && self.view().is_some()
+    }
+
+    /// Sets the sources that the worker's own `rate_limit` holds back.
+    pub(crate) fn set_rests(&self, rests: Vec<Source>) {
+        lock(&self.outbox).rests = rests;
+    }
+
+    /// Says that the retries which have waited here are back in their queues.
+    pub(crate) fn forget_retries(&self) {
+        let mut outbox = lock(&self.outbox);
+        outbox.retries.retain(|(_, seconds)| *seconds <= 0.0);
+        outbox.term += 1;
     }
 
     /// Sends a round. [`Permits::news`] tells when its answer is there.
@@ -100,10 +133,16 @@ impl Limiter {
         let view = self.view();
         out.gauge("celeriac_limits_store_up", "Whether the store of limits answers.")
             .value(u8::from(view.is_some()));
+        out.gauge(
+            "celeriac_limits_last_loss_timestamp_seconds",
+            "When the store of limits last lost data, or 0.",
+        )
+        .value(lock(&self.view).as_ref().and_then(|view| view.lost_at).unwrap_or(0.0));
         out.gauge("celeriac_limits_permits", "Permits that this worker holds.").value(self.permits.in_use());
         out.gauge("celeriac_limits_waiting", "Tasks of the whole cluster that wait in the store of limits.");
-        for Backlog { source, waiting, .. } in view.iter().flat_map(|view| &view.backlogs) {
-            out.sample(&[("queue", &source.queue), ("task", &source.task)], waiting);
+        for ((queue, task), waiting) in view.iter().flat_map(|view| Backlog::waiting_by_task(&view.backlogs))
+        {
+            out.sample(&[("queue", queue), ("task", task)], waiting);
         }
     }
 }

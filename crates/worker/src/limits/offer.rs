@@ -19,7 +19,7 @@ pub(crate) enum NoOffer {
     NotNow,
 }
 
-/// Whether the calls of a task wait in the store.
+/// Whether the calls of a task wait for a limit.
 pub(crate) fn is_limited(task: &TaskEntry, settings: &Settings) -> bool {
     !matches!(task.task.limits, Ok(None)) || !settings.disable_rate_limits && task.rate().is_some()
 }
@@ -60,17 +60,20 @@ pub(crate) async fn offer(consumer: &Consumer, info: &RequestInfo) -> Result<Off
         delivery,
         is_redelivered: origin.redelivered,
         task_id: info.headers.id.clone(),
-        source: Source { queue: origin.queue.to_string(), task: task.clone() },
+        source: Source { queue: origin.queue.to_string(), task: task.clone(), tag: None },
         keys,
         rank: rank(consumer, info),
         expires_in: info.headers.expires.map(|expires| (expires - consumer.producer.now()).as_seconds_f64()),
         // The next step of a chain may arrive before its predecessor has given up the key.
-        overrides: info.headers.parent_id.clone(),
+        parent: info.headers.parent_id.clone(),
+        age: 0.0,
+        overrides: None,
+        follows: None,
         message: message.into(),
     })
 }
 
-async fn arguments(consumer: &Consumer, info: &RequestInfo) -> Result<(Vec<Value>, Map), NoOffer> {
+pub(super) async fn arguments(consumer: &Consumer, info: &RequestInfo) -> Result<(Vec<Value>, Map), NoOffer> {
     let unreadable = |error: String| NoOffer::Unfit(format!("its arguments cannot be read: {error}"));
     let codec = consumer.codec.as_deref();
     if !codec.is_some_and(|codec| is_needed(codec, &info.body.content_type)) {

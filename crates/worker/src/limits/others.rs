@@ -1,4 +1,5 @@
 //! Warns of workers that take tasks from the same queues and do not obey limits: Celery's, or those without the store.
+//! Also warns of tasks that call a limited one as a function.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -10,8 +11,11 @@ use celeriac_protocol::control::Request;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::limiter::Limiter;
+use super::offer::arguments;
+use crate::base::lock::lock;
 use crate::broker::topology::decode;
 use crate::cluster::Question;
+use crate::request::RequestInfo;
 use crate::worker::consumer::Consumer;
 
 /// The time between two looks at the known members, which cost no message.
@@ -27,6 +31,22 @@ pub fn disobeying(worker: &str, active_queues: &Value, queues: &[String]) -> Opt
     let shared: Vec<_> = names.filter(|name| queues.iter().any(|own| own == name)).collect();
     let (worker, shared) = (worker.escape_debug(), shared.join(", "));
     (!shared.is_empty()).then(|| format!("{worker} consumes from {shared} and does not obey limits"))
+}
+
+/// `map`, `starmap` and `chunks` send one of Celery's own tasks, which has the signature of the app's.
+pub(crate) async fn warn_of_bypass(consumer: &Consumer, limiter: &Limiter, info: &RequestInfo) {
+    if matches!(&*info.headers.task, "celery.map" | "celery.starmap")
+        && let Ok((args, kwargs)) = arguments(consumer, info).await
+        && let Some(name) =
+            kwargs.get("task").or(args.first()).and_then(|task| task.as_map()?.get("task")?.as_str())
+        && consumer.tasks.get(name).is_some_and(|task| !matches!(task.task.limits, Ok(None)))
+        && lock(&limiter.bypassed).insert(name.to_owned())
+    {
+        tracing::warn!(
+            "{} calls {name} without its limits. Use a group instead of map, starmap or chunks.",
+            info.label()
+        );
+    }
 }
 
 /// Asks each new member that the store does not know. Without gossip, it asks all workers once.

@@ -5,13 +5,16 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use celeriac_limits::{Hold, HoldState};
-use tokio::sync::Notify;
+use celeriac_limits::{Hold, HoldState, LEASE};
+use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 
 use crate::acks::Receipt;
 use crate::base::lock::lock;
 use crate::request::RequestInfo;
+
+/// Shorter tasks in a row do not wait for their acknowledgements, which would double the exchanges.
+const SHORT: Duration = Duration::from_millis(30);
 
 /// The permits of a worker.
 #[derive(Default)]
@@ -35,6 +38,10 @@ struct Table {
     rejected: Vec<Rejected>,
     /// Whether the last exchange has failed.
     is_away: bool,
+    /// When the last one was sent that has not.
+    renewed: Option<Instant>,
+    /// The tasks that start when these are dropped, because their acknowledgements have left.
+    starts: Vec<oneshot::Sender<()>>,
 }
 
 struct Held {
@@ -82,18 +89,25 @@ impl Permits {
         !lock(&self.table).unreported.is_empty()
     }
 
-    /// What the next exchange reports: all permits, or those that have changed.
-    pub(super) fn report(&self, is_complete: bool) -> Vec<Hold> {
+    /// Whether a task waits for the next exchange.
+    pub(super) fn is_urgent(&self) -> bool {
+        !lock(&self.table).starts.is_empty()
+    }
+
+    /// What the next exchange reports: all permits, or those that have changed. Also the tasks that wait for that.
+    pub(super) fn report(&self, is_complete: bool) -> (Vec<Hold>, Vec<oneshot::Sender<()>>) {
         let table = &mut *lock(&self.table);
         let changed = table.unreported.drain().filter_map(|id| table.by_id.get(&id));
         let hold = |held: &Held| held.hold.clone();
-        if is_complete { table.by_id.values().map(hold).collect() } else { changed.map(hold).collect() }
+        let holds =
+            if is_complete { table.by_id.values().map(hold).collect() } else { changed.map(hold).collect() };
+        (holds, std::mem::take(&mut table.starts))
     }
 
     /// The store has taken note of these ends, and has given the entries of the `lost` permits to others.
-    pub(super) fn confirm(&self, ended: &[String], lost: &[String]) {
+    pub(super) fn confirm(&self, sent: Instant, ended: &[String], lost: &[String]) {
         let mut table = lock(&self.table);
-        table.is_away = false;
+        (table.is_away, table.renewed) = (false, Some(sent));
         ended.iter().for_each(|id| drop(table.by_id.remove(id)));
         for id in lost {
             if let Some(held) = table.by_id.get_mut(id).filter(|held| !held.is_lost) {
@@ -175,10 +189,21 @@ impl Receipt for Permit {
         });
     }
 
-    /// While the store is away, it may never learn of an acknowledgement.
+    /// While the store is away, it may never learn of an acknowledgement. After a freeze, the lease may be over.
     fn is_void(&self) -> bool {
         let table = lock(&self.0.permits.table);
-        table.is_away || table.by_id.get(&self.0.id).is_some_and(|held| held.is_lost)
+        let has_lapsed = table.renewed.is_some_and(|at| at.elapsed().as_secs_f64() > LEASE);
+        table.is_away || has_lapsed || table.by_id.get(&self.0.id).is_some_and(|held| held.is_lost)
+    }
+
+    fn send(&self) -> oneshot::Receiver<()> {
+        let ((start, sent), mut table) = (oneshot::channel(), lock(&self.0.permits.table));
+        let is_short = table.last_end.is_some_and(|(at, held)| at.elapsed() + held < SHORT);
+        if !is_short && table.unreported.contains(&self.0.id) {
+            table.starts.push(start);
+            self.0.permits.changed.notify_one();
+        }
+        sent
     }
 
     fn keep(&self) -> Arc<dyn Send + Sync> {
@@ -199,6 +224,7 @@ impl Drop for Lease {
             }
             (None | Some(Settled::Requeued), _) => HoldState::Returned,
             (_, Some(progress)) if progress.is_retried() => HoldState::Retried,
+            (_, Some(progress)) if progress.has_succeeded() => HoldState::Succeeded,
             (_, Some(_)) => HoldState::Ended,
             (_, None) => HoldState::Skipped,
         };

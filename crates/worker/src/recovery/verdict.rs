@@ -66,7 +66,9 @@ pub(super) async fn carry_out(consumer: &Consumer, log: &RecoveryLog, case: &Cas
     };
     let (headers, backend) = (&message.headers, &consumer.pool.backend);
     // A task with a final state is not failed, but its chord may still wait for it.
-    if is_competent && (case.is_unfinished || backend.has_ended(&headers.task, &headers.id).await) {
+    if is_competent
+        && (case.is_unfinished || backend.has_ended(&headers.task, &headers.id).await == Some(true))
+    {
         let reason = &format!("Worker exited prematurely: {hostname} is gone.");
         let loss = Loss { origin: &origin, worker: hostname, reason };
         let is_stored = fail_lost(consumer, message, loss, task.is_whole).await;

@@ -78,7 +78,9 @@ impl HeldRequests {
             history.delivered(key);
             return Recognized::New(ack);
         }
-        if let Some(held) = self.find(id).filter(|held| held.key == Some(key)) {
+        if let Some(held) =
+            self.find(id).filter(|held| held.key == Some(key) && !held.progress.is_from_store())
+        {
             // This connection still holds the first message, so the second one may be another call.
             if held.redelivered.is_open_on(connection) {
                 history.add_twins(key);
@@ -155,6 +157,10 @@ impl Listing {
         let Some(key) = self.info.key else { return };
         if is_lost && self.info.policy.acks_late {
             self.info.progress.lose_ack();
+        }
+        // The store knows its message when the broker delivers that again. The history would take it for a twin.
+        if self.info.progress.is_from_store() {
+            return;
         }
         let newest = self.requests.find(&self.info.headers.id);
         // A twin may have arrived before all that the history remembers.

@@ -105,7 +105,7 @@ impl RequestInfo {
             self.progress.conclude(state);
         }
         if let Some(measurement) = &self.measurement {
-            measurement.count(state, self.progress.started());
+            measurement.count(state, self.progress.arrived(), self.progress.started());
         }
     }
 

@@ -27,6 +27,8 @@ pub struct Progress {
     state: Mutex<State>,
     /// The start in seconds since 1970, as the bits of a float; zero before the start.
     started: AtomicU64,
+    /// The same for its arrival at a worker, if it has waited in the store of limits since.
+    arrived: AtomicU64,
     /// The process that runs it; zero before the start.
     pid: AtomicU32,
     /// The seconds that its process has measured, as the bits of a float; zero if it has not.
@@ -76,7 +78,7 @@ impl Progress {
             State::Settling => "its settlement",
             State::Scheduled => "its ETA",
             State::Offered | State::Unstored => "the store of limits",
-            State::Throttled => "its rate limit",
+            State::Throttled | State::Backlogged => "its rate limit",
             State::Checking => "a check of its earlier runs",
             State::Elsewhere => "its end on another worker",
             State::Due | State::Ready | State::Starting | State::Running => "a free slot",
@@ -89,6 +91,18 @@ impl Progress {
     pub fn started(&self) -> Option<f64> {
         let started = f64::from_bits(self.started.load(Ordering::Relaxed));
         (started > 0.0).then_some(started)
+    }
+
+    pub(crate) fn arrived(&self) -> Option<f64> {
+        Some(f64::from_bits(self.arrived.load(Ordering::Relaxed))).filter(|arrived| *arrived > 0.0)
+    }
+
+    pub(super) fn is_from_store(&self) -> bool {
+        self.arrived().is_some()
+    }
+
+    pub(crate) fn set_arrived(&self, arrived: f64) {
+        self.arrived.store(arrived.to_bits(), Ordering::Relaxed);
     }
 
     /// The process that runs it.

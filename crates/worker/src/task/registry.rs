@@ -177,17 +177,21 @@ impl Registry {
         Some(format!("celeriac_limits_url is not set, so the limits of these tasks have no effect: {names}"))
     }
 
-    /// A warning for each task whose calls may wait for the rate of another key.
+    /// A warning for each `unique_key` by which different tasks drop each other.
     #[doc(hidden)]
-    pub fn blocking_limits(&self) -> Vec<String> {
-        let warning = |name: &str| {
-            let field = self.tasks[name].limits.as_ref().ok()?.as_ref()?.finer_rate_field()?;
-            Some(format!(
-                "task {name}: global_rate_key has {{{field}}} and concurrency_key has not, so a call that waits for its \
-                 rate delays those of other rate keys"
-            ))
+    pub fn shared_unique_keys(&self) -> Vec<String> {
+        let shape = |name: &str| self.tasks[name].limits.as_ref().ok()?.as_ref()?.unique_shape();
+        let mut keys: Vec<_> =
+            self.names().into_iter().filter_map(|name| Some((shape(name)?, name))).collect();
+        keys.sort();
+        let warning = |same: &[(String, &str)]| {
+            let names = same.iter().map(|(_, name)| *name).collect::<Vec<_>>().join(", ");
+            format!(
+                "these tasks have the unique_key {:?}, so a call of one drops a call of another: {names}",
+                same[0].0
+            )
         };
-        self.limited().into_iter().filter_map(warning).collect()
+        keys.chunk_by(|one, other| one.0 == other.0).filter(|same| same.len() > 1).map(warning).collect()
     }
 
     fn limited(&self) -> Vec<&str> {

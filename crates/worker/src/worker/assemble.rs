@@ -59,7 +59,8 @@ impl Assembly {
         if let Some(warning) = self.registry.unenforced_limits().filter(|_| self.limits.is_none()) {
             tracing::warn!("{warning}");
         }
-        self.registry.blocking_limits().iter().for_each(|warning| tracing::warn!("{warning}"));
+        self.registry.shared_unique_keys().iter().for_each(|warning| tracing::warn!("{warning}"));
+        let names = celeriac_limits::Broker::new(&**self.producer.publisher().transport());
         self.suit_control_broker();
         let settings = Arc::new(self.settings.clone());
         let traffic = Arc::<ClusterTraffic>::default();
@@ -125,7 +126,7 @@ impl Assembly {
             store: self.store,
             cluster,
             recovery,
-            limiter: self.limits.map(Limiter::new),
+            limiter: self.limits.map(|store| Limiter::new(store, names)),
             events,
             observer: self.observer,
             counters: self.counters,

@@ -110,17 +110,22 @@ impl Checks {
             let gap = lasts(&mut self.unconsumed, queue, is_served && load.consumers == 0, now);
             self.require(gap <= 600 * MS, || format!("queue {queue} has no consumer"));
         }
-        // Tasks that wait for their rate fill the prefetch count, as in Celery.
+        // Without a store of limits, tasks that wait for their rate fill the prefetch count, as in Celery.
         let waiting = || self.unstarted.iter().map(|(_, id)| plan.calls[*id]);
         let is_calm = self.last_fault.is_none_or(|at| now > at + 7 * SECOND);
         let is_idle =
             workers.iter().any(|worker| worker.parts.idle_since.is_some_and(|since| now > since + SECOND));
-        let since_rates = lasts(&mut self.unheld, u32::MAX, !waiting().any(|call| call.has_rate), now);
+        let since_rates = lasts(
+            &mut self.unheld,
+            u32::MAX,
+            settings.has_store || !waiting().any(|call| call.has_rate),
+            now,
+        );
         let is_paced = settings.multiplier.is_none() || settings.is_disabled;
         if is_calm && is_idle && since_rates > SECOND && (is_paced || workers.len() == 1) {
             let is_quorum = settings.kind == Kind::Quorum;
             let may_stay = |call: &Call| {
-                call.has_limits
+                is_limited(call)
                     || call.expires.is_some_and(|at| at < now + SECOND)
                     || is_quorum && self.disturbed.contains(&call.id)
             };

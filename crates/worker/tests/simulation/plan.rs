@@ -112,12 +112,13 @@ impl Plan {
             let (gap, countdown) =
                 (dice.pick(&[0, 0, length / 3]), dice.pick(&[0, 0, 0, 200 * MS, 1_500 * MS]));
             let (expires, is_limited) = (dice.one_in(8), dice.one_in(5));
+            let has_limits = is_limited && settings.has_store && dice.one_in(2);
             let burst = Call {
                 queue: dice.below(settings.used.into()) as u32,
                 is_late: settings.acks_late != dice.one_in(8),
                 rank: if has_ranks { dice.pick(&[1, 9]) } else { 0 },
-                has_rate: is_limited && !settings.has_store,
-                has_limits: is_limited && settings.has_store,
+                has_rate: is_limited && !has_limits,
+                has_limits,
                 ..Call::default()
             };
             for _ in 0..=dice.below(most) {

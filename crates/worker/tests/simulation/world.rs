@@ -307,7 +307,7 @@ impl World {
         } else if parts.running.iter().any(|(_, job)| job.message.call.id == call.id) {
             parts.twins.push(job);
         } else {
-            if call.eta > self.now || call.has_rate {
+            if call.eta > self.now || call.has_rate && !self.plan.settings.has_store {
                 self.checks.announce(&mut job.message);
             }
             machine.handle(Input::Received(job, (call.eta > self.now).then(|| wall(call.eta))));

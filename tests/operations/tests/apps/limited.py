@@ -76,12 +76,32 @@ def slow(self, label):
     return work(self, label)
 
 
+@limited(rate_limit="1/h", concurrency_limit=1, concurrency_key="crm:a")
+def slow_sync(self, label):
+    return work(self, label)
+
+
 @limited(unique=True, unique_key="{key}")
 def once(self, label, key="k", waits=False, countdown=None):
     work(self, label, waits)
     if countdown and not self.request.retries:
         raise self.retry(countdown=countdown)
     return label
+
+
+@limited(unique="until_started", unique_period=3600)
+def debounced(self, label):
+    return work(self, label)
+
+
+@limited(concurrency_limit=1000, concurrency_key="tenant:{tenant}")
+def export(self, tenant):
+    return work(self, tenant, waits=0.5)
+
+
+@app.task
+def errback(request, error, traceback):
+    note("errbacks", repr(error))
 
 
 @app.task

@@ -157,3 +157,21 @@ fn waiting_tasks_follow_a_deploy_that_raises_or_removes_their_limit() {
     (0..6).for_each(|number| project.release(&number.to_string()));
     stop(&unlimited);
 }
+
+#[test]
+fn a_message_that_comes_again_does_not_repeat_the_task_that_the_store_has_given_out() {
+    let project = on_redis();
+    let client = "import redis\nbroker = redis.from_url(app.conf.broker_url)";
+    project.in_app(&format!("{client}\nsync.delay('first')\nbroker.set('copy', broker.lindex('celery', 0))"));
+    let worker = project.limited_worker("only", "1");
+    project.wait_for_notes("ended", 1);
+    project.in_app(&format!(
+        "{client}
+message = json.loads(broker.get('copy'))
+message['headers']['redelivered'] = message['properties']['delivery_info']['redelivered'] = True
+broker.lpush('celery', json.dumps(message))
+sync.delay('next')"
+    ));
+    assert_eq!(project.started(2), "first next");
+    stop(&worker);
+}

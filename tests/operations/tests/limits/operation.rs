@@ -48,18 +48,68 @@ fn the_command_the_monitor_and_the_metrics_show_holders_and_waiting_tasks() {
         (&web, "/limits", &["1 at once", "only@h", "crm:&#60;b&#62;"]),
         (&web, "/limits?key=crm:%3Cb%3E%1B", &["id0", "id3"]),
     ] {
-        let get = format!(
-            "from urllib.request import *\nprint(build_opener(ProxyHandler({{}})).open('http://{address}{path}').read().decode())"
-        );
-        eventually(DEADLINE, path, || {
-            Some(project.python(&get)).filter(|page| texts.iter().all(|text| page.contains(text)))
-        });
+        project.wait_for_page(address, path, texts);
     }
     assert_eq!(run(&project, "limits purge --queue other"), (Some(0), "Deleted 0 tasks.\n".to_owned()));
     assert_eq!(run(&project, "limits purge --all"), (Some(0), "Deleted 3 tasks.\n".to_owned()));
     project.release("0");
     stop(&worker);
     assert_eq!(project.started(1), "0");
+}
+
+#[test]
+fn an_operator_finds_out_why_a_task_waits_and_ends_that() {
+    let (store, port) = (Redis::start(), free_port());
+    let (project, web) = (on_rabbitmq().with(URL, store.url(0)), format!("127.0.0.1:{port}"));
+    let _monitor = start(
+        &project.line(Program::Celeriac, &format!("monitor --address=127.0.0.1 --port={port}")),
+        "Connected to",
+    );
+    let worker = project.worker(Program::Celeriac, &["-n", "only@h", "-c", "3", "-E"]);
+    project.in_app(
+        "for task, id in (sync, 'holder'), (sync, 'waits'), (once, 'first'), (once, 'second'):
+    task.apply_async(['0'], {'waits': True}, task_id=id, link_error=errback.s())
+outcome(app.AsyncResult('second'))",
+    );
+    project.wait_for_store(2, 1);
+    let shown = output(&project.line(Program::Celeriac, "limits show waits"));
+    assert!(shown.contains("for the key concurrency:crm:a") && shown.contains("holder"), "{shown}");
+    project.wait_for_page(&web, "/task/waits", &["for the key concurrency:crm:a", "/task/holder"]);
+    project.wait_for_page(&web, "/task/second", &["duplicate of", "/task/first"]);
+    project.wait_for_page(&web, "/limits", &["unique:k", "free-key"]);
+    project.wait_for_page(&web, "/queue/celery", &["For their limits"]);
+
+    assert_eq!(run(&project, "limits cancel --key crm:a"), (Some(0), "Cancelled 1 task.\n".to_owned()));
+    assert_eq!(run(&project, "limits free k"), (Some(0), "Freed unique:k from the task first.\n".to_owned()));
+    let outcomes = project.in_app(
+        "print(outcome(app.AsyncResult('waits')), outcome(once.delay('third')))\nsync.map('x').delay()",
+    );
+    assert_eq!(outcomes, "TaskRevokedError('expired') 'third'");
+    assert_eq!(project.wait_for_notes("errbacks", 2)[1], "TaskRevokedError('expired')");
+    worker.wait_for_line("calls proj.sync without its limits", DEADLINE);
+
+    store.cli(&["FLUSHALL"]);
+    worker.wait_for_line("has lost data", DEADLINE);
+    project.wait_for_page(&web, "/", &["The store of limits lost data"]);
+    project.release("0");
+    stop(&worker);
+    store.kill();
+    project.wait_for_page(&web, "/", &["The store of limits is down"]);
+}
+
+#[test]
+fn a_wait_counts_from_the_arrival() {
+    let (project, health) = (on_rabbitmq(), format!("127.0.0.1:{}", free_port()));
+    let worker = project.worker(Program::Celeriac, &["-c", "2", "--http", &health]);
+    project.in_app("late.delay('holder', waits=True)\nsync.delay('next')");
+    eventually(DEADLINE, "a second of waiting", || {
+        project.keys("")["keys"][0]["next"][0]["seconds"].as_f64().filter(|seconds| *seconds > 1.5)
+    });
+    project.release("holder");
+    let series =
+        [r#"wait_seconds_bucket{task="proj.sync",le="1.0"} 0"#, r#"wait_seconds_count{task="proj.sync"} 1"#];
+    project.wait_for_page(&health, "/metrics", &series);
+    stop(&worker);
 }
 
 #[test]
@@ -92,11 +142,10 @@ fn the_worker_and_the_check_warn_of_what_defeats_the_limits() {
     ]);
     let project = Project::on_rabbitmq(&format!(
         "{APP}\n@limited(concurency_limit=1)\ndef typo(self): pass
-@limited(concurrency_limit=9, global_rate_limit=1, global_rate_key='{{user}}')\ndef mixed(self, user): pass"
+@limited(unique=True, unique_key='{{user}}')\ndef mixed(self, user): pass"
     ));
-    let finer = "task proj.mixed: global_rate_key has {user} and concurrency_key has not";
-    let unset =
-        "celeriac_limits_url is not set, so the limits of these tasks have no effect: proj.ending, proj.late";
+    let shared = "a call of one drops a call of another: proj.mixed, proj.once";
+    let unset = "celeriac_limits_url is not set, so the limits of these tasks have no effect: proj.debounced, proj.ending";
     let (_, checked) = run(&project, "check");
     assert!(
         checked.contains(unset)
@@ -105,7 +154,7 @@ fn the_worker_and_the_check_warn_of_what_defeats_the_limits() {
     );
     let without = project.limited_worker("without", "2");
     assert!(without.log().contains(unset));
-    assert!(checked.contains(finer) && without.log().contains(finer), "{checked}");
+    assert!(checked.contains(shared) && without.log().contains(shared), "{checked}");
     project.in_app("for label in 'ab': sync.delay(label, waits=True)");
     project.started(2);
     ["a", "b"].iter().for_each(|label| project.release(label));
@@ -115,6 +164,7 @@ fn the_worker_and_the_check_warn_of_what_defeats_the_limits() {
     let _apart =
         project.worker(Program::Celery, &["-P", "solo", "-n", "apart@h", "-Q", "other", "--without-mingle"]);
     let own = project.limited_worker("own", "1");
+    own.wait_for_line("appendonly is off", DEADLINE);
     let warning = |name| format!("{name}@h consumes from celery and does not obey limits");
     ["without", "celery"].into_iter().for_each(|name| drop(own.wait_for_line(&warning(name), DEADLINE)));
     let checked = eventually(DEADLINE, "both answers", || {

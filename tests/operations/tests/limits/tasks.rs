@@ -39,16 +39,74 @@ fn the_store_and_the_queue_take_turns_for_a_single_slot() {
 }
 
 #[test]
-fn tasks_that_wait_for_celerys_rate_limit_block_no_others() {
-    let project = on_rabbitmq();
-    let first = project.limited_worker("first", "1");
-    project.send("for n in range(1000): slow.delay(n)\nplain.delay('p')");
-    assert_eq!(project.started(2), "0 p");
-    let second = project.limited_worker("second", "1");
-    assert_eq!(project.started(3), "0 p 1", "the rate is that of each worker");
-    project.in_app("app.control.rate_limit('proj.slow', 0)");
-    project.started(1001);
-    [first, second].iter().for_each(stop);
+fn tasks_that_wait_for_celerys_rate_limit_stay_with_the_broker_and_block_no_others() {
+    let test = |project: Project| {
+        let first = project.limited_worker("first", "1");
+        project.send("for n in range(300): slow.delay(n)\nplain.delay('p')");
+        assert_eq!(project.started(2), "0 p");
+        assert_eq!(project.keys("")["waiting"], 0);
+        let second = project.limited_worker("second", "1");
+        assert!(
+            project.wait_for_notes("times", 3)[2].contains("second@h"),
+            "the rate is that of each worker"
+        );
+        project.in_app("app.control.rate_limit('proj.slow', 0)");
+        project.started(301);
+        [first, second].iter().for_each(stop);
+        assert_eq!(project.notes("started").len(), 301);
+    };
+    on_each(test);
+    test(on_rabbitmq().with("SETTINGS", r#"{"task_default_queue_type": "quorum"}"#));
+}
+
+#[test]
+fn an_urgent_call_one_of_another_queue_and_one_that_expires_pass_the_backlog_of_a_rate_limit() {
+    let project =
+        on_redis().with("SETTINGS", r#"{"task_annotations": {"proj.slow": {"rate_limit": "2/s"}}}"#);
+    let worker = project.worker(Program::Celeriac, &["-Q", "celery,other", "-c", "2", "--without-mingle"]);
+    project.send("for n in range(1000): slow.apply_async([n], priority=9)");
+    let calls = "plain.apply_async(['behind'], priority=9).get(timeout=100)
+ways = {'priority': 0}, {'priority': 9, 'queue': 'other'}, {'priority': 9, 'expires': 30}
+print(*map(outcome, [slow.apply_async([number], **way) for number, way in enumerate(ways)]))";
+    assert_eq!(project.in_app(calls), "0 1 2");
+    stop(&worker);
+}
+
+#[test]
+fn a_large_limit_with_the_key_of_a_tenant_makes_tenants_take_turns() {
+    on_each(|project| {
+        project.send("for tenant in ['large'] * 1000 + ['small']: export.delay(tenant)");
+        let worker = project.limited_worker("only", "2");
+        let before = eventually(DEADLINE, "the second tenant", || {
+            project.notes("started").iter().position(|tenant| tenant == "small")
+        });
+        assert!(before < 500, "{before}");
+        stop(&worker);
+    });
+}
+
+#[test]
+fn the_calls_of_a_stopped_queue_do_not_block_their_key() {
+    on_each(|project| {
+        let bulk = project.worker(Program::Celeriac, &["-Q", "bulk", "-c", "2", "--without-mingle"]);
+        project.send("for label in 'holder', 'load': late.apply_async([label, 'a', True], queue='bulk')");
+        project.wait_for_store(1, 1);
+        bulk.kill();
+        let worker = project.limited_worker("only", "1");
+        assert_eq!(project.in_app("print(outcome(sync.delay('edit')))"), "'edit'");
+        project.wait_for_store(0, 2);
+        stop(&worker);
+    });
+}
+
+#[test]
+fn a_call_that_waits_for_the_rate_of_its_worker_does_not_block_its_key() {
+    on_each(|project| {
+        let worker = project.limited_worker("only", "1");
+        project.send("slow_sync.delay('now'), slow_sync.delay('later'), sync.delay('edit')");
+        assert_eq!(project.started(2), "now edit");
+        stop(&worker);
+    });
 }
 
 #[test]
@@ -92,7 +150,7 @@ fn neither_the_next_step_nor_a_call_with_other_surrogates_is_a_duplicate() {
 }
 
 #[test]
-fn a_task_whose_result_is_stored_holds_no_key_even_if_that_store_is_slow() {
+fn a_task_whose_result_is_stored_drops_no_call_even_if_that_store_is_slow() {
     let lingering = "import celery.signals
 @celery.signals.task_postrun.connect
 def linger(task, task_id, **_): work(task, 'hook', waits=task_id == 'first')
@@ -102,9 +160,10 @@ def answer_slowly_once(**_):
     type(app.backend).get = lambda *arguments: time.sleep(delays.pop() if delays else 0) or get(*arguments)";
     let project = Project::on_redis(&format!("{APP}\n{lingering}")).with(URL, "sqlite:limits.db");
     let worker = project.limited_worker("only", "2");
-    let calls = "print(outcome(once.apply_async(['first'], task_id='first')), outcome(once.delay('second')))";
-    assert_eq!(project.in_app(calls), "'first' 'second'");
+    project.in_app("outcome(once.apply_async(['first'], task_id='first'))\nonce.apply_async(['second'], task_id='second')");
+    project.wait_for_store(1, 1);
     project.release("hook");
+    assert_eq!(project.in_app("print(outcome(app.AsyncResult('second')))"), "'second'");
     stop(&worker);
 }
 

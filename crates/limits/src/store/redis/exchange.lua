@@ -1,119 +1,29 @@
 -- Answers an `Exchange` with a `Reply`. `sqlite/exchange.rs` has the same steps.
 
-local sender, request = input[1], input[2]
-local reply, messages, changed = {}, {}, {}
-local lease = (tonumber(clock[4]) or 0) + math.min(step, C.max_step)
-local serial = tonumber(clock[5]) or 0
-
-local refusal = request.is_complete and check_rights()
-if refusal then return refusal end
-if tonumber(call('HGET', P .. 'client:' .. sender.id, 'number') or 0) >= sender.number then
-  return redis.error_reply('ERR this request is out of date')
-end
--- A full Redis refuses a script's first write if that needs memory, and allows all after one that does not.
-local is_full = #request.offers > 0 and type(redis.pcall('HSET', CLOCK, 'version', C.version)) == 'table'
-call('DEL', P .. 'nothing')
-
-local function next_place(rank)
-  serial = serial + 1
-  return rank * C.rank + serial
-end
-
--- Returns a source for a change.
-local function source_of(name)
-  sources[name] = sources[name] or { rule = { concurrency = 0, interval = 0 }, owner = '', waiting = 0, running = 0 }
-  changed[name] = true
-  return sources[name]
-end
-
-local function count(entry, waiting, running)
-  local source = source_of(entry.source)
-  source.waiting, source.running = math.max(0, source.waiting + waiting), math.max(0, source.running + running)
-end
-
--- Takes a lane out of its group, and returns its turn.
-local function withdraw(lane)
-  local group = call('HGET', P .. 'groups', lane)
-  if not group then return nil end
-  local turn = tonumber(call('ZSCORE', P .. 'group:' .. group, lane))
-  call('HDEL', P .. 'groups', lane)
-  call('ZREM', P .. 'group:' .. group, lane)
-  if call('EXISTS', P .. 'group:' .. group) == 0 then
-    local source, rate = string.match(group, '^(.-)\n(.*)$')
-    call('ZREM', P .. 'ready:' .. source, rate)
-  end
-  return turn
-end
-
--- Puts a lane that has changed into the group of its first entry, if a permit is free.
-local function place(lane)
-  local turn = withdraw(lane)
-  local waiting, running = call('ZCARD', P .. 'lane:' .. lane), call('HLEN', P .. 'holders:' .. lane)
-  if waiting + running == 0 then return call('ZREM', P .. 'lanes', lane) end
-  call('ZADD', P .. 'lanes', waiting, lane)
-  if waiting == 0 then return end
-  local head = call('ZRANGE', P .. 'lane:' .. lane, 0, 0, 'WITHSCORES')
-  local source, rate = unpack(call('HMGET', P .. 'entry:' .. head[1], 'source', 'rate'))
-  if not source then -- Redis has evicted it
-    call('ZREM', P .. 'lane:' .. lane, head[1])
-    return place(lane)
-  end
-  local limit = (sources[source] or source_of(source)).rule.concurrency
-  if limit > 0 and running >= limit then return end
-  local group, rank = source .. '\n' .. rate, math.floor(head[2] / C.rank)
-  call('ZADD', P .. 'group:' .. group, turn and rank * C.rank + turn % C.rank or next_place(rank), lane)
-  call('HSET', P .. 'groups', lane, group)
-  call('ZADD', P .. 'ready:' .. source, 'NX', now, rate)
-end
-
--- Returns when a source allows the next start. If that is now, also the lane, its turn and its group.
-local function first(source)
-  local ready, interval = P .. 'ready:' .. source, sources[source].rule.interval / 1e6
-  while true do
-    local rate, due = unpack(call('ZRANGE', ready, 0, 0, 'WITHSCORES'))
-    if not rate or tonumber(due) > now then return tonumber(due) end
-    local last = interval > 0 and call('GET', P .. rate)
-    due = last and math.min(tonumber(last), now) + interval or 0
-    local group = P .. 'group:' .. source .. '\n' .. rate
-    local lane, turn = unpack(call('ZRANGE', group, 0, 0, 'WITHSCORES'))
-    if lane and due <= now then return due, lane, tonumber(turn), group end
-    if lane then call('ZADD', ready, due, rate) else call('ZREM', ready, rate) end
-  end
-end
-
-local function set_last_start(entry, last)
-  local lifetime = math.ceil(source_of(entry.source).rule.interval / 1e3) + 60000
-  if last then call('SET', P .. entry.rate, last, 'PX', lifetime) else call('DEL', P .. entry.rate) end
-  call('ZADD', P .. 'ready:' .. entry.source, 'XX', now, entry.rate)
-end
-
-local function has_lock(entry)
-  return entry.unique ~= '' and call('HGET', P .. entry.unique, 'entry') == entry.id
-end
-
-local function is_expired(expires)
-  return expires and tonumber(expires) <= now
-end
-
 -- Gives the sender a permit, and with it the entry if that waits.
 local function grant(permit, id, lane, entry)
   call('HSET', P .. 'permits:' .. sender.id, permit, cjson.encode({ id, lane }))
   call('HSET', P .. 'holders:' .. lane, permit, id)
   if entry and not entry.permit then
-    call('ZREM', P .. 'lane:' .. lane, id)
+    if entry.lane ~= lane then
+      review_at(now, entry.lane)
+      move(entry, lane)
+    end
+    dequeue(entry)
+    if entry.unique ~= '' and sender.hostname ~= '' and not runner_of(entry.unique) then note_runner(entry) end
     call('HSET', P .. 'entry:' .. id, 'permit', permit, 'worker', sender.hostname, 'started', now)
     count(entry, -1, 1)
     if (entry.until_started == '1' or is_expired(entry.expires)) and has_lock(entry) then call('DEL', P .. entry.unique) end
   end
-  withdraw(lane)
-  place(lane)
+  place(lane, true)
 end
 
 local function take(entry)
   local permit = string.format('%s:%d:%d', sender.id, sender.number, #messages)
   grant(permit, entry.id, entry.lane, entry)
   local hold = { permit = permit, entry = entry.id, lane = entry.lane }
-  append(reply, 'taken', { hold = hold, source = entry.source, is_redelivered = entry.redelivered ~= nil })
+  local waited = now - entry.since + (entry.age or 0)
+  append(reply, 'taken', { hold = hold, source = entry.source, is_redelivered = entry.redelivered ~= nil, waited = waited })
   table.insert(messages, call('HGET', P .. 'entry:' .. entry.id, 'message') or '')
 end
 
@@ -121,13 +31,8 @@ local function finish(entry, state)
   call('DEL', P .. 'entry:' .. entry.id)
   count(entry, 0, -1)
   if state == 'removed' then call('ZREM', P .. 'stored', entry.id) else call('ZADD', P .. 'stored', now, entry.id) end
-  -- A retry with other arguments has left its first key behind.
-  if entry.unique ~= '' and state ~= 'retried' then call('DEL', P .. 'retry:' .. entry.task_id) end
-  if not has_lock(entry) then return end
-  if state ~= 'retried' then return call('DEL', P .. entry.unique) end
-  -- The worker that has received the retry may have been faster.
-  call('SET', P .. 'retry:' .. entry.task_id, 1, 'NX', 'EX', C.retry_gap)
-  call('EXPIRE', P .. entry.unique, C.lock_lifetime)
+  if call('GET', P .. 'task:' .. entry.task_id) == entry.id then call('DEL', P .. 'task:' .. entry.task_id) end
+  if entry.unique ~= '' then unlock(entry, state) end
 end
 
 local function release(client, permit, state)
@@ -136,16 +41,16 @@ local function release(client, permit, state)
   call('HDEL', P .. 'holders:' .. lane, permit)
   local entry, key = read_entry(id), P .. 'entry:' .. id
   if entry and entry.permit == permit then
-    local is_unused = (state == 'skipped' or state == 'returned') and entry.charged
-    if is_unused and call('GET', P .. entry.rate) == entry.charged then set_last_start(entry, entry.before) end
+    if (state == 'skipped' or state == 'returned') and entry.charged then refund(entry) end
     if (state == 'returned' or state == 'requeued') and call('HEXISTS', key, 'message') == 1 then
       call('HDEL', key, 'permit', 'worker', 'started', 'charged', 'before')
       if state == 'requeued' then call('HSET', key, 'redelivered', 1) end
-      call('ZADD', P .. 'lane:' .. lane, entry.position, id)
+      enqueue(entry)
       count(entry, 1, -1)
     else
       finish(entry, state)
     end
+    if entry.unique ~= '' and call('EXISTS', P .. 'lane:' .. entry.unique) == 1 then place(entry.unique) end
   end
   place(lane)
 end
@@ -176,18 +81,10 @@ local function declare(want)
   source = source_of(want.source)
   source.rule, source.owner = want.rule, sender.id
   if source.waiting == 0 then return end
+  for _, lane in ipairs(call('ZRANGE', P .. 'reviews', 0, -1)) do forget_sorted(lane) end
   for _, lane in ipairs(call('ZRANGE', P .. 'lanes', 0, -1)) do place(lane) end
   local ready = P .. 'ready:' .. want.source
   for _, rate in ipairs(call('ZRANGE', ready, 0, -1)) do call('ZADD', ready, now, rate) end
-end
-
--- The id of the task that has a unique key.
-local function lock_holder(unique)
-  local task_id, id, expires = unpack(call('HMGET', P .. unique, 'task_id', 'entry', 'expires'))
-  if not task_id then return nil end
-  local source, permit = unpack(call('HMGET', P .. 'entry:' .. id, 'source', 'permit'))
-  local waits = source or call('GET', P .. 'retry:' .. task_id) == '1'
-  return (permit or waits and not is_expired(expires)) and task_id
 end
 
 local function is_known(id)
@@ -200,19 +97,22 @@ local function store(offer, message)
   local id = is_twin and offer.delivery or offer.id
   local expires = offer.expires_in and now + offer.expires_in
   if offer.unique ~= '' then
-    local holder = lock_holder(offer.unique)
-    if holder and holder ~= offer.task_id and holder ~= offer.overrides then return { duplicate = holder } end
-    call('DEL', P .. offer.unique, P .. 'retry:' .. offer.task_id)
-    call('HSET', P .. offer.unique, 'task_id', offer.task_id, 'entry', id)
-    if expires then call('HSET', P .. offer.unique, 'expires', expires) end
+    offer.unique = own_unique(offer.unique)
+    local verdict = judge(offer)
+    if verdict then return verdict end
+    lock(offer, id, expires)
   end
+  offer.source = own_source(offer.source)
+  claim(source_of(offer.source))
   local key, position = P .. 'entry:' .. id, next_place(offer.rank)
   call('HSET', key, 'task_id', offer.task_id, 'source', offer.source, 'lane', offer.lane, 'position', position,
     'rate', offer.rate, 'unique', offer.unique, 'until_started', offer.until_started and 1 or 0, 'since', now,
-    'message', message)
+    'age', offer.age, 'message', message)
+  if offer.period > 0 then call('HSET', key, 'period', offer.period) end
   if expires then call('HSET', key, 'expires', expires) end
   call('ZADD', P .. 'stored', now, id, now, offer.delivery)
-  call('ZADD', P .. 'lane:' .. offer.lane, position, id)
+  call('SET', P .. 'task:' .. offer.task_id, id, 'EX', C.lock_lifetime)
+  enqueue({ id = id, lane = offer.lane, source = offer.source, rate = offer.rate, position = position })
   count(offer, 1, 0)
   return 'stored'
 end
@@ -232,29 +132,43 @@ local function take_next()
   -- So the loop ends, whatever Redis has evicted.
   call('ZREM', best.group, best.lane)
   local entry = read_entry(call('ZRANGE', P .. 'lane:' .. best.lane, 0, 0)[1] or '')
-  if not entry then
+  -- A worker of 0.3 returns an entry to the lane that it remembers.
+  if entry and entry.lane ~= best.lane then move(entry, best.lane) end
+  if not entry or is_unique(best.lane) or entry.source ~= best.want.source then
+    place(best.lane)
+    return true
+  end
+  if entry.unique ~= '' and runner_of(entry.unique) then
+    move(entry, entry.unique)
+    place(entry.unique)
     place(best.lane)
     return true
   end
   best.want.count = best.want.count - 1
+  -- First, because the lane's next front depends on it.
+  charge(entry, best.due)
   take(entry)
   call('ZADD', P .. 'ready:' .. entry.source, 'XX', now, entry.rate)
-  if source_of(entry.source).rule.interval > 0 then
-    local key, before = P .. 'entry:' .. entry.id, call('GET', P .. entry.rate)
-    local last = math.max(best.due, now - C.catch_up, entry.since)
-    set_last_start(entry, last)
-    call('HSET', key, 'charged', last)
-    if before then call('HSET', key, 'before', before) end
-  end
   return true
 end
 
-call('HSET', P .. 'client:' .. sender.id, 'hostname', sender.hostname, 'number', sender.number)
+-- Without a lease, the clock has to be past its end. The reply has rounded it.
+if sender.lease and tonumber(call('ZSCORE', P .. 'leases', sender.id) or lease) < sender.lease - 1e-4 then note_loss() end
+call('HSET', P .. 'client:' .. sender.id, 'hostname', sender.hostname, 'number', sender.number, 'term', request.term)
+for _, want in ipairs(request.wants) do
+  want.source = own_source(want.source)
+  if want.count > 0 then serve(want.source) end
+end
+note_service()
 call('ZADD', P .. 'leases', lease + C.lease, sender.id)
 for _, client in ipairs(call('ZRANGEBYSCORE', P .. 'leases', '-inf', lease)) do dismiss(client) end
 
-call('ZREMRANGEBYRANK', P .. 'stored', 0, -C.memory[2] - 1)
-call('ZREMRANGEBYSCORE', P .. 'stored', '-inf', now - C.memory[1])
+if request.is_complete then
+  call('ZREMRANGEBYRANK', P .. 'stored', 0, -C.memory[2] - 1)
+  call('ZREMRANGEBYSCORE', P .. 'stored', '-inf', now - C.memory[1])
+  call('ZREMRANGEBYSCORE', P .. 'uniques', '-inf', now)
+  for _, name in ipairs(all_brokers()) do append(reply, 'brokers', name) end
+end
 
 local listed = {}
 for _, hold in ipairs(request.holds) do listed[hold.permit] = true end
@@ -262,11 +176,11 @@ for _, permit in ipairs(request.is_complete and call('HKEYS', P .. 'permits:' ..
   if not listed[permit] then release(sender.id, permit, 'returned') end
 end
 for _, hold in ipairs(request.holds) do report(hold) end
-for _, retry in ipairs(request.retries) do
-  local is_kept = retry[2] > 0
-  call('SET', P .. 'retry:' .. retry[1], is_kept and 1 or 0, 'EX', is_kept and math.ceil(retry[2]) or C.retry_gap)
-end
+for _, retry in ipairs(request.retries) do note_retry(unpack(retry)) end
 for _, want in ipairs(request.wants) do declare(want) end
+if has_reviews then
+  for _, lane in ipairs(call('ZRANGEBYSCORE', P .. 'reviews', '-inf', now, 'LIMIT', 0, C.reviews[1])) do place(lane) end
+end
 
 if #request.offers > 0 and not is_full then
   for index, offer in ipairs(request.offers) do append(reply, 'verdicts', store(offer, ARGV[index + 1])) end
@@ -277,11 +191,14 @@ if #request.offers > 0 and not is_full then
   end
 end
 
-while #messages < request.room and take_next() do end
+for _ = 1, request.room + 1000 do
+  if #messages >= request.room or not take_next() then break end
+end
 for _, id in ipairs(request.seizes) do
   local entry = read_entry(id)
   if entry and not entry.permit then take(entry) end
 end
+for _, unique in ipairs(request.frees) do free(unique) end
 if request.leaves then dismiss(sender.id) end
 
 for name, source in pairs(sources) do
@@ -296,5 +213,7 @@ for name, source in pairs(sources) do
     append(reply, 'backlogs', shown)
   end
 end
-call('HSET', CLOCK, 'version', C.version, 'wall', wall, 'time', now, 'lease', lease, 'serial', serial)
+call('HSET', CLOCK, 'version', C.version, 'wall', wall, 'time', now, 'lease', lease, 'serial', serial, 'own', wall)
+if older or lost_at or clock[7] then call('HSET', CLOCK, 'older', older or '', 'lost', lost_at or '') end
+reply.lease, reply.lost_at, reply.clients = lease + C.lease, lost_at, call('ZCARD', P .. 'leases')
 return { cjson.encode(reply), unpack(messages) }

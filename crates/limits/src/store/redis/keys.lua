@@ -1,21 +1,32 @@
 -- The start of both scripts. All keys begin with `celeriac.limits.`; times are seconds on the store's own clock.
 --
---   clock           hash    version; wall, time and lease at the last exchange; serial
+--   clock           hash    version; wall, time and lease at the last exchange; serial; own: wall at the last one of
+--                           this script; older: lease at the last one of 0.3; lost: wall at the last loss of data
+--   brokers         zset    name of a broker -> wall when it came
 --   leases          zset    client -> the end of its lease
---   client:ID       hash    hostname, number
+--   client:ID       hash    hostname, number, term
 --   permits:ID      hash    permit -> [entry, lane]
---   sources         hash    source -> {rule, owner, waiting, running}
+--   sources         hash    source -> {rule, owner, waiting, running, broker, is_unserved, is_passed}, and the
+--                           lease when a worker last served it, and last wanted it
 --   entry:ID        hash    the fields in FIELDS, and the message until it is acknowledged
+--   task:TASK_ID    string  its last entry
 --   stored          zset    id of an offer or of its delivery -> when it was stored, or has ended
 --   lanes           zset    lane -> the number of its waiting entries
 --   lane:LANE       zset    waiting entry -> its position
+--   still           zset    lane -> since when entries wait in it, and none has started
+--   reviews         zset    lane with several groups, or of a unique key -> when to place it again. See `passing.lua`.
 --   holders:LANE    hash    permit -> entry
 --   ready:SOURCE    zset    rate key -> a time before which it allows no start
 --   group:GROUP     zset    lane that waits for nothing but this rate key -> its turn. GROUP is SOURCE, a line feed, RATE
 --   groups          hash    lane -> its group
 --   rate:KEY        string  the last start
+--   starts:RATE     hash    interval -> the last start of a task that has it
+--   uniques         zset    unique key -> when it is forgotten
 --   unique:KEY      hash    task_id, entry, expires
 --   retry:TASK_ID   string  1 while the task keeps its lock without an entry
+--   held:TASK_ID    string  the client that has its retry, and that one's term
+--   runner:UNIQUE   string  the entry that got a permit last
+--   memo:UNIQUE     hash    task_id and the end of the period of the last success
 
 local call = redis.call
 local CLOCK = KEYS[1]
@@ -37,11 +48,11 @@ end
 
 local FIELDS = {
   'task_id', 'source', 'lane', 'position', 'rate', 'unique', 'until_started', 'expires', 'since',
-  'permit', 'worker', 'started', 'redelivered', 'charged', 'before',
+  'permit', 'worker', 'started', 'redelivered', 'charged', 'before', 'age', 'period', 'home', 'followed',
 }
 
 -- The clock never goes back, whatever the server's does.
-local clock = call('HMGET', CLOCK, 'version', 'wall', 'time', 'lease', 'serial')
+local clock = call('HMGET', CLOCK, 'version', 'wall', 'time', 'lease', 'serial', 'own', 'older', 'lost')
 if clock[1] and tonumber(clock[1]) > C.version then
   return redis.error_reply('ERR a newer version of celeriac has written these keys')
 end
@@ -58,7 +69,9 @@ local now = (tonumber(clock[3]) or 0) + step
 
 local function read_entry(id)
   local values, entry = call('HMGET', P .. 'entry:' .. id, unpack(FIELDS)), { id = id }
-  for index, field in ipairs(FIELDS) do entry[field] = values[index] or nil end
+  for index = 1, #FIELDS do
+    if values[index] then entry[FIELDS[index]] = values[index] end
+  end
   return entry.source and entry
 end
 
@@ -67,7 +80,30 @@ local encoded = call('HGETALL', P .. 'sources')
 for index = 1, #encoded, 2 do sources[encoded[index]] = cjson.decode(encoded[index + 1]) end
 
 local function backlog(name, source)
-  return { source = name, rule = source.rule, waiting = source.waiting, running = source.running }
+  return {
+    source = name, rule = source.rule, waiting = source.waiting, running = source.running, broker = source.broker,
+    is_unserved = source.is_unserved,
+  }
+end
+
+local function is_expired(expires)
+  return expires and tonumber(expires) <= now
+end
+
+-- The entry of a unique key that has a permit.
+local function runner_of(unique)
+  local id = call('GET', P .. 'runner:' .. unique)
+  local entry = id and read_entry(id)
+  return entry and entry.permit and entry or nil
+end
+
+-- The id of the task that has the lock of a unique key, and its entry unless it waits for its retry.
+local function lock_holder(unique)
+  local task_id, id, expires = unpack(call('HMGET', P .. unique, 'task_id', 'entry', 'expires'))
+  if not task_id then return nil end
+  local entry = read_entry(id)
+  local waits = entry or call('GET', P .. 'retry:' .. task_id) == '1'
+  if entry and entry.permit or waits and not is_expired(expires) then return task_id, entry end
 end
 
 -- An empty list would become a JSON object, so a list exists only with an item.

@@ -7,18 +7,24 @@ use rusqlite::{Connection, Result, TransactionBehavior, params};
 use super::lanes::{Lanes, Ready};
 use super::list::backlogs;
 use super::schema::{Clock, Statements};
+use super::sources;
+use super::unique::{Locks, runner_of};
 use crate::exchange::{CONSTANTS, Exchange, Hold, HoldState, Offer, Reply, Taken, Verdict, Want};
 use crate::store::backend::Sender;
 
-pub(super) fn run(connection: &mut Connection, sender: &Sender, request: Exchange) -> Result<Reply> {
+pub(super) fn run(connection: &mut Connection, sender: &Sender, mut request: Exchange) -> Result<Reply> {
     let db = connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
     let clock = Clock::read(&db)?;
     let lanes = Lanes { db: &db, now: clock.now, serial: clock.serial.into() };
-    let mut step = Step { db: &db, lanes, now: clock.now, sender, reply: Reply::default() };
-    step.renew(clock.lease)?;
+    sources::make_own(&db, &mut request)?;
+    let has_older = sources::note_service(&db, &clock, &request)?;
+    let locks = Locks { db: &db, clock: &clock, client: &sender.id, has_older };
+    let mut step = Step { db: &db, lanes, locks, now: clock.now, sender, reply: Reply::default() };
+    step.renew(&clock)?;
     step.answer(request)?;
     step.forget()?;
     let Step { lanes, mut reply, .. } = step;
+    reply.clients = db.value("SELECT count(*) FROM celeriac_limit_client", [])?.unwrap_or(0);
     reply.backlogs = backlogs(&db)?;
     for backlog in &mut reply.backlogs {
         backlog.due_in = lanes.due_in(&String::from(backlog.source.clone()))?;
@@ -32,6 +38,7 @@ pub(super) fn run(connection: &mut Connection, sender: &Sender, request: Exchang
 struct Step<'a> {
     db: &'a Connection,
     lanes: Lanes<'a>,
+    locks: Locks<'a>,
     now: f64,
     sender: &'a Sender,
     reply: Reply,
@@ -43,20 +50,29 @@ struct Entry {
     source: String,
     lane: String,
     rate: String,
+    unique: Option<String>,
     since: f64,
+    /// For how long a worker had it before that.
+    age: f64,
     permit: Option<String>,
     is_redelivered: bool,
     /// Whether it gives up its lock when it is taken.
     unlocks: bool,
     has_message: bool,
-    /// The last start of its rate key since it was taken, and before that.
-    charged: Option<f64>,
-    before: Option<f64>,
 }
 
 impl Step<'_> {
-    fn renew(&self, lease: f64) -> Result<()> {
+    fn renew(&mut self, &Clock { lease, wall, .. }: &Clock) -> Result<()> {
         let Sender { id, hostname, .. } = self.sender;
+        // Without a lease, the clock has to be past its end.
+        if self.db.value("SELECT lease FROM celeriac_limit_client WHERE id = ?1", [id])?.or(Some(lease))
+            < self.sender.lease
+        {
+            let sql = "UPDATE celeriac_limit_state SET lost = ?1 WHERE coalesce(abs(lost - ?1) > ?2, 1)";
+            self.db.change(sql, [wall, CONSTANTS.one_loss])?;
+        }
+        self.reply.lost_at = self.db.value("SELECT lost FROM celeriac_limit_state", [])?;
+        self.reply.lease = Some(lease + CONSTANTS.lease);
         let sql = "INSERT OR REPLACE INTO celeriac_limit_client VALUES (?1, ?2, ?3)";
         self.db.change(sql, params![id, hostname, lease + CONSTANTS.lease])?;
         let dead = self
@@ -67,6 +83,7 @@ impl Step<'_> {
 
     fn answer(&mut self, mut request: Exchange) -> Result<()> {
         if request.is_complete {
+            self.reply.brokers = sources::brokers(self.db, request.brokers.first())?;
             let listed: HashSet<_> = request.holds.iter().map(|hold| &hold.permit).collect();
             for hold in self.holds(&self.sender.id)?.into_iter().filter(|hold| !listed.contains(&hold.permit))
             {
@@ -74,16 +91,16 @@ impl Step<'_> {
             }
         }
         request.holds.iter().try_for_each(|hold| self.report(hold))?;
-        for (task_id, seconds) in &request.retries {
-            self.db.change(
-                "UPDATE celeriac_limit_lock SET kept = ?2 WHERE task_id = ?1",
-                params![task_id, self.now + seconds],
-            )?;
-        }
+        self.locks.note_retries(&request.retries, request.term.cast_signed())?;
         request.wants.iter().try_for_each(|want| self.declare(want))?;
+        self.lanes.review()?;
         for offer in &request.offers {
-            let verdict = self.store(offer)?;
+            let verdict = self.store(offer, &request.brokers)?;
             self.reply.verdicts.push(verdict);
+        }
+        let mut placed = HashSet::new();
+        for lane in request.offers.iter().map(|offer| &offer.keys.lane).filter(|lane| placed.insert(*lane)) {
+            self.lanes.place(lane, true)?;
         }
         while self.reply.taken.len() < request.room && self.take_next(&mut request.wants)? {}
         for id in &request.seizes {
@@ -92,41 +109,31 @@ impl Step<'_> {
                 .filter(|entry| entry.permit.is_none())
                 .try_for_each(|entry| self.take(entry))?;
         }
+        for unique in &request.frees {
+            self.locks.free(unique)?;
+            self.lanes.place(unique, true)?;
+        }
         if request.leaves { self.dismiss(&self.sender.id) } else { Ok(()) }
     }
 
     fn entry(&self, id: &str) -> Result<Option<Entry>> {
-        let sql = "SELECT task_id, source, lane, rate, since, permit, redelivered, until_started OR coalesce(expires <= ?2, 0),
-                          typeof(message) = 'blob', charged, before
+        let sql = "SELECT task_id, source, lane, rate, unique_key, since, age, permit, redelivered,
+                          until_started OR coalesce(expires <= ?2, 0), typeof(message) = 'blob'
                    FROM celeriac_limit_entry WHERE id = ?1";
         self.db.one(sql, params![id, self.now], |row| {
-            let (
-                task_id,
-                source,
-                lane,
-                rate,
-                since,
-                permit,
-                is_redelivered,
-                unlocks,
-                has_message,
-                charged,
-                before,
-            ) = row.try_into()?;
-            let id = id.to_owned();
             Ok(Entry {
-                id,
-                task_id,
-                source,
-                lane,
-                rate,
-                since,
-                permit,
-                is_redelivered,
-                unlocks,
-                has_message,
-                charged,
-                before,
+                id: id.to_owned(),
+                task_id: row.get(0)?,
+                source: row.get(1)?,
+                lane: row.get(2)?,
+                rate: row.get(3)?,
+                unique: row.get(4)?,
+                since: row.get(5)?,
+                age: row.get(6)?,
+                permit: row.get(7)?,
+                is_redelivered: row.get(8)?,
+                unlocks: row.get(9)?,
+                has_message: row.get(10)?,
             })
         })
     }
@@ -147,25 +154,18 @@ impl Step<'_> {
         let sql = "INSERT OR IGNORE INTO celeriac_limit_permit VALUES (?1, ?2, ?3, ?4)";
         self.db.change(sql, [&hold.permit, &self.sender.id, &hold.entry, &hold.lane])?;
         if let Some(entry) = entry.filter(|entry| entry.permit.is_none()) {
-            let sql = "UPDATE celeriac_limit_entry SET permit = ?2, worker = ?3, started = ?4 WHERE id = ?1";
+            if entry.lane != hold.lane {
+                self.lanes.shift(&entry.id, &entry.source, &entry.lane, &hold.lane)?;
+            }
+            let sql = "UPDATE celeriac_limit_entry SET permit = ?2, worker = ?3, started = ?4,
+                       unique_key = coalesce(unique_key, (SELECT key FROM celeriac_limit_lock WHERE entry = ?1)) WHERE id = ?1";
             self.db.change(sql, params![entry.id, hold.permit, self.sender.hostname, self.now])?;
-            self.lanes.count(&entry.source, &entry.lane, -1, 1)?;
+            self.lanes.count(&entry.source, &hold.lane, -1, 1)?;
             if entry.unlocks {
-                self.unlock(entry)?;
+                self.locks.unlock(&entry.id)?;
             }
         }
         self.lanes.place(&hold.lane, false)
-    }
-
-    fn unlock(&self, entry: &Entry) -> Result<()> {
-        self.db.change("DELETE FROM celeriac_limit_lock WHERE entry = ?1", [&entry.id]).map(drop)
-    }
-
-    /// A retry with other arguments leaves its first key behind.
-    fn unlock_retries(&self, task_id: &str) -> Result<()> {
-        self.db
-            .change("DELETE FROM celeriac_limit_lock WHERE task_id = ?1 AND +entry IS NULL", [task_id])
-            .map(drop)
     }
 
     fn remember(&self, id: &str) -> Result<()> {
@@ -190,11 +190,18 @@ impl Step<'_> {
         let message: Option<Vec<u8>> =
             self.db.value("SELECT message FROM celeriac_limit_entry WHERE id = ?1", [&entry.id])?;
         let (source, message) = (entry.source.clone().into(), message.unwrap_or_default().into());
-        self.reply.taken.push(Taken { hold, source, is_redelivered: entry.is_redelivered, message });
+        self.reply.taken.push(Taken {
+            hold,
+            source,
+            is_redelivered: entry.is_redelivered,
+            waited: self.now - entry.since + entry.age,
+            message,
+        });
         Ok(())
     }
 
     fn finish(&self, entry: &Entry, state: HoldState) -> Result<()> {
+        self.locks.end(&entry.id, &entry.task_id, state)?;
         self.db.change("DELETE FROM celeriac_limit_entry WHERE id = ?1", [&entry.id])?;
         self.lanes.count(&entry.source, &entry.lane, 0, -1)?;
         if state == HoldState::Removed {
@@ -202,13 +209,7 @@ impl Step<'_> {
         } else {
             self.remember(&entry.id)?;
         }
-        if state != HoldState::Retried {
-            self.unlock_retries(&entry.task_id)?;
-            return self.unlock(entry);
-        }
-        // The worker that has received the retry may have been faster.
-        let sql = "UPDATE celeriac_limit_lock SET entry = NULL, kept = coalesce(kept, ?2) WHERE entry = ?1";
-        self.db.change(sql, params![entry.id, self.now + CONSTANTS.retry_gap]).map(drop)
+        Ok(())
     }
 
     fn release(&self, hold: &Hold) -> Result<()> {
@@ -217,9 +218,8 @@ impl Step<'_> {
         if let Some(entry) =
             self.entry(&hold.entry)?.filter(|entry| entry.permit.as_ref() == Some(&hold.permit))
         {
-            let is_unused = matches!(hold.state, Skipped | Returned) && entry.charged.is_some();
-            if is_unused && self.lanes.last_start(&entry.rate)? == entry.charged {
-                self.lanes.set_last_start(&entry.source, &entry.rate, entry.before)?;
+            if matches!(hold.state, Skipped | Returned) {
+                self.lanes.refund(&entry.id)?;
             }
             if matches!(hold.state, Returned | Requeued) && entry.has_message {
                 let sql = "UPDATE celeriac_limit_entry SET permit = NULL, worker = NULL, started = NULL, charged = NULL,
@@ -229,6 +229,7 @@ impl Step<'_> {
             } else {
                 self.finish(&entry, hold.state)?;
             }
+            entry.unique.iter().try_for_each(|unique| self.lanes.place(unique, true))?;
         }
         self.lanes.place(&hold.lane, true)
     }
@@ -281,15 +282,7 @@ impl Step<'_> {
         Ok(())
     }
 
-    /// The id of the task that has a unique key.
-    fn lock_holder(&self, unique: &str) -> Result<Option<String>> {
-        let sql = "SELECT lock.task_id FROM celeriac_limit_lock lock LEFT JOIN celeriac_limit_entry ON id = entry
-                   WHERE key = ?1
-                   AND (permit IS NOT NULL OR (entry IS NOT NULL OR kept > ?2) AND coalesce(lock.expires > ?2, 1))";
-        self.db.value(sql, params![unique, self.now])
-    }
-
-    fn store(&self, offer: &Offer) -> Result<Verdict> {
+    fn store(&self, offer: &Offer, brokers: &[String]) -> Result<Verdict> {
         let (Offer { task_id, keys, .. }, is_twin) = (offer, self.is_known(&offer.id)?);
         if is_twin && offer.is_redelivered || self.is_known(&offer.delivery)? {
             return Ok(Verdict::Stored);
@@ -297,29 +290,28 @@ impl Step<'_> {
         let id = if is_twin { &offer.delivery } else { &offer.id };
         let expires = offer.expires_in.map(|seconds| self.now + seconds);
         if !keys.unique.is_empty() {
-            let is_other = |holder: &String| holder != task_id && Some(holder) != offer.overrides.as_ref();
-            if let Some(holder) = self.lock_holder(&keys.unique)?.filter(is_other) {
-                return Ok(Verdict::Duplicate(holder));
+            if let Some(verdict) = self.locks.judge(offer)? {
+                return Ok(verdict);
             }
-            self.unlock_retries(task_id)?;
-            let sql = "INSERT OR REPLACE INTO celeriac_limit_lock VALUES (?1, ?2, ?3, ?4, NULL)";
-            self.db.change(sql, params![keys.unique, task_id, id, expires])?;
+            self.locks.lock(offer, id, expires)?;
         }
         let (source, position) =
             (String::from(offer.source.clone()), self.lanes.next_place(offer.rank.into()));
         self.db.change(
-            "INSERT INTO celeriac_limit_entry (id, task_id, source, lane, position, rate, until_started, expires, since, message)
-             VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
-            params![id, task_id, source, keys.lane, position, keys.rate, keys.until_started, expires, self.now, &offer.message[..]],
+            "INSERT INTO celeriac_limit_entry (id, task_id, source, lane, position, rate, until_started, expires, since, message,
+                                               age, unique_key, period)
+             VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, nullif(?, ''), nullif(?, 0))",
+            params![id, task_id, source, keys.lane, position, keys.rate, keys.until_started, expires, self.now, &offer.message[..],
+                    offer.age, keys.unique, keys.period],
         )?;
         self.remember(id)?;
         self.remember(&offer.delivery)?;
+        sources::claim(self.db, &source, brokers, self.locks.has_older)?;
         self.lanes.count(&source, &keys.lane, 1, 0)?;
-        self.lanes.place(&keys.lane, true)?;
         Ok(Verdict::Stored)
     }
 
-    /// Takes the entry whose turn it is among the wanted sources. Returns whether there was one.
+    /// Takes the entry whose turn it is among the wanted sources. Returns whether to go on.
     fn take_next(&mut self, wants: &mut [Want]) -> Result<bool> {
         let mut ready = Vec::new();
         for want in wants.iter_mut().filter(|want| want.count > 0) {
@@ -335,14 +327,21 @@ impl Step<'_> {
         let Some(entry) = self.entry(&self.db.value::<String>(sql, [lane])?.unwrap_or_default())? else {
             return Ok(false);
         };
-        want.count -= 1;
-        self.take(&entry)?;
-        self.lanes.look_again(&entry.source, &entry.rate, self.now)?;
-        if self.lanes.interval(&entry.source)? > 0.0 {
-            let last = due.max(self.now - CONSTANTS.catch_up).max(entry.since);
-            let sql = "UPDATE celeriac_limit_entry SET charged = ?2, before = ?3 WHERE id = ?1";
-            self.db.change(sql, params![entry.id, last, self.lanes.last_start(&entry.rate)?])?;
-            self.lanes.set_last_start(&entry.source, &entry.rate, Some(last))?;
+        let Entry { id, source, lane, rate, unique, since, .. } = &entry;
+        if lane.starts_with("unique:") || *source != String::from(want.source.clone()) {
+            self.lanes.place(lane, true)?;
+        } else if let Some(unique) = unique
+            && runner_of(self.db, unique)?.is_some()
+        {
+            self.lanes.shift(id, source, lane, unique)?;
+            self.lanes.place(unique, true)?;
+            self.lanes.place(lane, false)?;
+        } else {
+            want.count -= 1;
+            // First, because the lane's next front depends on it.
+            self.lanes.charge(id, source, rate, due.max(self.now - CONSTANTS.catch_up).max(*since))?;
+            self.take(&entry)?;
+            self.lanes.look_again(source, rate, self.now)?;
         }
         Ok(true)
     }
@@ -355,6 +354,9 @@ impl Step<'_> {
         db.change("DELETE FROM celeriac_limit_stored WHERE at <= ?1", [self.now - seconds])?;
         db.change("DELETE FROM celeriac_limit_stored WHERE seq <= (SELECT max(seq) FROM celeriac_limit_stored) - ?1", [count])?;
         db.change("DELETE FROM celeriac_limit_rate WHERE kept <= ?1", [self.now])?;
+        db.change("DELETE FROM celeriac_limit_start WHERE kept <= ?1", [self.now])?;
+        db.change("DELETE FROM celeriac_limit_memo WHERE kept <= ?1", [self.now])?;
+        db.change("DELETE FROM celeriac_limit_held WHERE kept <= ?1", [self.now])?;
         let sql = "DELETE FROM celeriac_limit_lock WHERE entry IS NULL AND kept <= ?1";
         db.change(sql, [self.now - CONSTANTS.lock_lifetime]).map(drop)
     }

@@ -5,6 +5,7 @@ use std::cell::Cell;
 use rusqlite::{Connection, Result, params};
 
 use super::schema::Statements;
+use super::unique::runner_of;
 use crate::exchange::CONSTANTS;
 
 /// The lanes at one moment.
@@ -34,27 +35,69 @@ impl Lanes<'_> {
         let sql =
             "UPDATE celeriac_limit_source SET waiting = waiting + ?2, running = running + ?3 WHERE name = ?1";
         self.db.change(sql, params![source, waiting, running])?;
-        let sql = "INSERT INTO celeriac_limit_lane (name, waiting) VALUES (?1, ?2)
-                   ON CONFLICT (name) DO UPDATE SET waiting = waiting + ?2";
-        self.db.change(sql, params![lane, waiting]).map(drop)
+        let sql = "INSERT INTO celeriac_limit_lane (name, waiting, still) VALUES (?1, ?2, ?3)
+                   ON CONFLICT (name) DO UPDATE
+                   SET waiting = waiting + ?2, still = iif(?2 < 0 OR waiting = 0 OR still IS NULL, ?3, still)";
+        self.db.change(sql, params![lane, waiting, self.now]).map(drop)
+    }
+
+    /// Moves an entry to the lane of its unique key, or back to its home. The caller places both.
+    pub(super) fn shift(&self, id: &str, source: &str, from: &str, to: &str) -> Result<()> {
+        let sql =
+            "UPDATE celeriac_limit_entry SET lane = ?2, home = iif(substr(?2, 1, 7) = 'unique:', coalesce(home, lane), NULL)
+                   WHERE id = ?1";
+        self.db.change(sql, [id, to])?;
+        self.count(source, from, -1, 0)?;
+        self.count(source, to, 1, 0)
+    }
+
+    /// The entries in the lane of a unique key go home when that has no runner.
+    fn place_unique(&self, lane: &str) -> Result<()> {
+        let db = self.db;
+        if runner_of(db, lane)?.is_none() {
+            let sql = "SELECT id, source, home FROM celeriac_limit_entry WHERE lane = ?1 AND permit IS NULL ORDER BY position";
+            for (id, source, home) in db.all(sql, [lane], |row| <(String, String, String)>::try_from(row))? {
+                self.shift(&id, &source, lane, &home)?;
+                self.place(&home, true)?;
+            }
+        }
+        let sql = "DELETE FROM celeriac_limit_lane
+                   WHERE name = ?1 AND NOT EXISTS (SELECT 1 FROM celeriac_limit_entry WHERE lane = ?1 AND permit IS NULL)";
+        db.change(sql, [lane])?;
+        self.undo_passing(lane)?;
+        if db.change("UPDATE celeriac_limit_lane SET turn = NULL WHERE name = ?1", [lane])? > 0 {
+            // A worker of 0.3 would end the runner, and leave these here.
+            let sql = "INSERT INTO celeriac_limit_passing (lane, review) VALUES (?1, ?2)";
+            db.change(sql, params![lane, self.now + CONSTANTS.max_step])?;
+        }
+        Ok(())
+    }
+
+    /// Places the lanes whose time for that has come.
+    pub(super) fn review(&self) -> Result<()> {
+        let sql = "SELECT lane FROM celeriac_limit_passing WHERE review <= ?1 ORDER BY review LIMIT +?2";
+        let lanes = self.db.all(sql, params![self.now, CONSTANTS.reviews.0], |row| row.get(0))?;
+        lanes.iter().try_for_each(|lane: &String| self.place(lane, true))
     }
 
     /// Gives a lane that has changed a turn, if a permit is free. Unless it `keeps_turn`, that is the last one.
     pub(super) fn place(&self, lane: &str, keeps_turn: bool) -> Result<()> {
+        if lane.starts_with("unique:") {
+            return self.place_unique(lane);
+        }
         let db = self.db;
         let running: i64 =
             db.value("SELECT count(*) FROM celeriac_limit_permit WHERE lane = ?1", [lane])?.unwrap_or(0);
+        let turn = db.value("SELECT turn FROM celeriac_limit_lane WHERE name = ?1", [lane])?;
+        let turn = self.arrange(lane, running, turn.filter(|_| keeps_turn))?;
         let sql = "SELECT source, rate, position, concurrency FROM celeriac_limit_entry JOIN celeriac_limit_source ON name = source
                    WHERE lane = ?1 AND permit IS NULL ORDER BY position LIMIT 1";
         let head: Option<(String, String, i64, i64)> = db.one(sql, [lane], |row| row.try_into())?;
         match head {
             None if running == 0 => db.change("DELETE FROM celeriac_limit_lane WHERE name = ?1", [lane]),
             Some((source, rate, position, limit)) if limit == 0 || running < limit => {
-                let turn: Option<i64> =
-                    db.value("SELECT turn FROM celeriac_limit_lane WHERE name = ?1", [lane])?;
                 let rank = position / CONSTANTS.rank;
-                let kept =
-                    turn.filter(|_| keeps_turn).map(|turn| rank * CONSTANTS.rank + turn % CONSTANTS.rank);
+                let kept = turn.map(|turn| rank * CONSTANTS.rank + turn % CONSTANTS.rank);
                 db.change(
                     "INSERT OR IGNORE INTO celeriac_limit_ready VALUES (?1, ?2, ?3)",
                     params![source, rate, self.now],
@@ -91,7 +134,7 @@ impl Lanes<'_> {
             if due > self.now {
                 return Ok(Err(Some(due)));
             }
-            match self.last_start(&rate)?.map_or(0.0, |last| last + interval) {
+            match self.rate_due(&rate, interval)? {
                 due if due <= self.now => return Ok(Ok(Ready { lane, turn, due })),
                 due => self.look_again(source, &rate, due)?,
             }
@@ -106,24 +149,5 @@ impl Lanes<'_> {
     pub(super) fn look_again(&self, source: &str, rate: &str, at: f64) -> Result<()> {
         let sql = "UPDATE celeriac_limit_ready SET due = ?3 WHERE source = ?1 AND rate = ?2";
         self.db.change(sql, params![source, rate, at]).map(drop)
-    }
-
-    /// The seconds between two starts of a source.
-    pub(super) fn interval(&self, source: &str) -> Result<f64> {
-        Ok(self
-            .db
-            .value("SELECT interval / 1e6 FROM celeriac_limit_source WHERE name = ?1", [source])?
-            .unwrap_or(0.0))
-    }
-
-    pub(super) fn last_start(&self, rate: &str) -> Result<Option<f64>> {
-        self.db.value("SELECT last FROM celeriac_limit_rate WHERE key = ?1", [rate])
-    }
-
-    pub(super) fn set_last_start(&self, source: &str, rate: &str, last: Option<f64>) -> Result<()> {
-        let sql = "INSERT OR REPLACE INTO celeriac_limit_rate
-                   SELECT ?2, ?3, ?4 + interval / 1e6 + 60 FROM celeriac_limit_source WHERE name = ?1";
-        self.db.change(sql, params![source, rate, last, self.now])?;
-        self.look_again(source, rate, self.now)
     }
 }

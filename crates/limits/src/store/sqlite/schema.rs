@@ -35,7 +35,38 @@ const SCHEMA: &str = "
     CREATE TABLE IF NOT EXISTS celeriac_limit_lock (key TEXT PRIMARY KEY, task_id, entry, expires, kept) WITHOUT ROWID;
     CREATE INDEX IF NOT EXISTS celeriac_limit_lock_task ON celeriac_limit_lock (task_id);
     CREATE INDEX IF NOT EXISTS celeriac_limit_lock_entry ON celeriac_limit_lock (entry, kept);
-    COMMIT;
+";
+
+/// What 0.3 lacks. It inserts into the other tables without naming their columns, so these can have no new ones.
+/// `redis/keys.lua` and `redis/passing.lua` explain the columns.
+const ADDITIONS: &str = "
+    CREATE TABLE celeriac_limit_state (own, older, lost);
+    INSERT INTO celeriac_limit_state DEFAULT VALUES;
+    CREATE TABLE celeriac_limit_broker (seq INTEGER PRIMARY KEY, name TEXT UNIQUE);
+    CREATE TABLE celeriac_limit_start (rate, interval, last, kept, PRIMARY KEY (rate, interval)) WITHOUT ROWID;
+    CREATE INDEX celeriac_limit_start_kept ON celeriac_limit_start (kept);
+    CREATE TABLE celeriac_limit_memo (key TEXT PRIMARY KEY, task_id, ends, kept) WITHOUT ROWID;
+    CREATE INDEX celeriac_limit_memo_kept ON celeriac_limit_memo (kept);
+    CREATE TABLE celeriac_limit_held (task_id TEXT PRIMARY KEY, client, term, kept) WITHOUT ROWID;
+    CREATE INDEX celeriac_limit_held_client ON celeriac_limit_held (client, term);
+    CREATE INDEX celeriac_limit_held_kept ON celeriac_limit_held (kept);
+    CREATE TABLE celeriac_limit_passing (
+        lane TEXT PRIMARY KEY, review, front, position, head, since, turn, cursor, searched
+    ) WITHOUT ROWID;
+    CREATE INDEX celeriac_limit_passing_review ON celeriac_limit_passing (review);
+    ALTER TABLE celeriac_limit_lane ADD COLUMN still;
+    ALTER TABLE celeriac_limit_source ADD COLUMN broker;
+    ALTER TABLE celeriac_limit_source ADD COLUMN served;
+    ALTER TABLE celeriac_limit_source ADD COLUMN wanted;
+    ALTER TABLE celeriac_limit_source ADD COLUMN is_passed DEFAULT 0;
+    ALTER TABLE celeriac_limit_source ADD COLUMN is_unserved DEFAULT 0;
+    ALTER TABLE celeriac_limit_entry ADD COLUMN age DEFAULT 0;
+    ALTER TABLE celeriac_limit_entry ADD COLUMN unique_key;
+    ALTER TABLE celeriac_limit_entry ADD COLUMN period;
+    ALTER TABLE celeriac_limit_entry ADD COLUMN home;
+    ALTER TABLE celeriac_limit_entry ADD COLUMN followed DEFAULT 0;
+    CREATE INDEX celeriac_limit_entry_group ON celeriac_limit_entry (lane, source, rate, position) WHERE permit IS NULL;
+    CREATE INDEX celeriac_limit_entry_unique ON celeriac_limit_entry (unique_key, worker) WHERE unique_key IS NOT NULL;
 ";
 
 pub(super) fn open(path: &Path, synchronous: &str) -> std::result::Result<Connection, String> {
@@ -44,7 +75,7 @@ pub(super) fn open(path: &Path, synchronous: &str) -> std::result::Result<Connec
         let flags = OpenFlags::default() - OpenFlags::SQLITE_OPEN_URI;
         let mut connection = Connection::open_with_flags(path, flags)?;
         connection.busy_handler(Some(wait_for_lock))?;
-        connection.set_prepared_statement_cache_capacity(64);
+        connection.set_prepared_statement_cache_capacity(128);
         // SQLite does not call the handler when two processes change the mode at the same time.
         let mut tries = 0..;
         while let Err(error) = connection.pragma_update(None, "journal_mode", "WAL") {
@@ -57,6 +88,10 @@ pub(super) fn open(path: &Path, synchronous: &str) -> std::result::Result<Connec
         connection.pragma_update(None, "synchronous", synchronous)?;
         connection.execute_batch(SCHEMA)?;
         let version: Option<u32> = connection.value("SELECT version FROM celeriac_limit_clock", [])?;
+        if version == Some(CONSTANTS.version) && !connection.table_exists(None, "celeriac_limit_state")? {
+            connection.execute_batch(ADDITIONS)?;
+        }
+        connection.execute_batch("COMMIT")?;
         Ok((connection, version))
     };
     match open().map_err(|error| error.to_string())? {

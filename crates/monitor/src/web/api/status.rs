@@ -38,9 +38,16 @@ pub async fn metrics(State(site): Shared) -> impl IntoResponse {
         out.sample(&[("queue", name)], u8::from(live.paused.contains_key(name)));
     }
     out.gauge("celeriac_monitor_limits_waiting", "Tasks that wait in the store of limits.");
-    for backlog in &live.limited {
-        out.sample(&[("queue", &backlog.source.queue), ("task", &backlog.source.task)], backlog.waiting);
+    for ((queue, task), waiting) in celeriac_limits::Backlog::waiting_by_task(&live.limited.backlogs) {
+        out.sample(&[("queue", queue), ("task", task)], waiting);
     }
+    out.gauge("celeriac_monitor_limits_store_up", "Whether the store of limits answers, if there is one.")
+        .value(u8::from(live.limits_error.is_none()));
+    out.gauge(
+        "celeriac_monitor_limits_last_loss_timestamp_seconds",
+        "When the store of limits last lost data, or 0.",
+    )
+    .value(live.limited.lost_at.unwrap_or(0.0));
     write_timings(&live.timings, &mut out);
     if let Ok(count) = overdue {
         out.gauge("celeriac_monitor_overdue_tasks", "Tasks that run far longer than usual for their names.")

@@ -1,10 +1,13 @@
 //! What needs an operator's attention, in words.
 
-use super::show::{path_of, tasks_path};
+use celeriac_worker::wall::now;
+
+use super::show::{key_path, path_of, tasks_path};
 use crate::answers::running::Overdue;
 use crate::answers::timing::{Column, Row};
 use crate::history::Task;
 use crate::history::timeline::Change;
+use crate::limits::keys::Keys;
 use crate::monitor::{Foreign, Live};
 use crate::text::{count, counted, rate, seconds};
 
@@ -14,6 +17,8 @@ pub const OF_A_KIND: usize = 5;
 const BACKLOG: u64 = 100;
 /// Seconds for which a task may wait in its queue without notice.
 const LONG_WAIT: f64 = 300.0;
+/// Seconds for which a loss in the store of limits is shown.
+const LOSS_SHOWN: f64 = 86_400.0;
 
 pub struct Finding {
     /// `error`, `warning` or `info`.
@@ -52,6 +57,7 @@ pub fn findings(live: &Live, recent: &Recent) -> Vec<Finding> {
         all.extend(of_tasks(recent));
         all.extend(of_queues(live).take(OF_A_KIND));
     }
+    all.extend(of_limits(live));
     for entry in live
         .schedule
         .entries
@@ -103,6 +109,43 @@ pub fn findings(live: &Live, recent: &Recent) -> Vec<Finding> {
         ["error", "warning"].iter().position(|level| *level == finding.level).unwrap_or(2)
     });
     all
+}
+
+fn of_limits(live: &Live) -> Vec<Finding> {
+    if let Some(reason) = &live.limits_error {
+        return vec![finding(
+            "error",
+            ["The store of limits is down, so limited tasks wait: ", reason, ""],
+            "/limits",
+        )];
+    }
+    let loss =
+        live.limited.lost_at.map(|at| (now() - at).max(0.0)).filter(|age| *age < LOSS_SHOWN).map(|age| {
+            let text = format!(
+                "The store of limits lost data {} ago. Tasks that waited there may never run.",
+                seconds(age)
+            );
+            finding("error", [&text, "", ""], "/limits")
+        });
+    let unserved =
+        live.limited.backlogs.iter().filter(|backlog| backlog.is_unserved && backlog.waiting > 0).map(
+            |backlog| {
+                let text = format!(
+                    " from {}; the store of limits has {}.",
+                    backlog.source.queue,
+                    counted(backlog.waiting, "call")
+                );
+                finding("error", ["No worker runs ", &backlog.source.task, &text], "/limits")
+            },
+        );
+    let stuck = Keys::from(live.limited.clone()).keys.into_iter().filter_map(|key| {
+        let interval = key.starts_per_second.map_or(0.0, f64::recip);
+        let still = key.still_seconds.filter(|still| *still >= LONG_WAIT + interval)?;
+        let text =
+            format!(" has not moved for {}, with {} waiting.", seconds(still), counted(key.waiting, "task"));
+        Some(finding("warning", ["The key ", &key.name, &text], &key_path(&key.name)))
+    });
+    loss.into_iter().chain(unserved.take(OF_A_KIND)).chain(stuck.take(OF_A_KIND)).collect()
 }
 
 fn of_tasks(recent: &Recent) -> impl Iterator<Item = Finding> {
@@ -204,4 +247,28 @@ fn of_queues(live: &Live) -> impl Iterator<Item = Finding> {
             Some(finding("warning", ["The queue ", name, &grows.or(is_behind)?], path))
         }
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_key_is_stuck_after_minutes_unless_its_rate_is_that_slow() {
+        let findings = |still: u32, interval: u64| {
+            let entry =
+                json!({"id": "", "task_id": "", "source": "sync", "lane": "", "rate": "", "seconds": still});
+            let listing = json!({
+                "backlogs": [{"source": "sync", "rule": {"concurrency": 1, "interval": interval}, "waiting": 1, "running": 1}],
+                "lanes": [{"name": "crm:7", "waiting": 1, "still": still, "next": [entry]}],
+            });
+            let mut live = Live::default();
+            live.limited = serde_json::from_value(listing).unwrap();
+            of_limits(&live).into_iter().map(|finding| finding.path).collect::<Vec<_>>()
+        };
+        assert_eq!(findings(400, 0), ["/limits?key=crm%3A7"]);
+        assert!(findings(200, 0).is_empty() && findings(400, 3_600_000_000).is_empty());
+    }
 }

@@ -5,7 +5,7 @@ use axum::extract::State;
 use axum::http::StatusCode;
 
 use super::frame::{Frame, Page, message, render};
-use crate::limits::keys::{Key, Keys};
+use crate::limits::keys::Keys;
 use crate::text::{count, seconds};
 use crate::web::request::Parameters;
 use crate::web::site::Site;
@@ -19,29 +19,39 @@ struct Limits<'a> {
     /// The key whose tasks are shown, if any.
     search: &'a str,
     summary: String,
-    keys: Vec<Key>,
+    found: Keys,
     /// Why there are none.
     note: &'a str,
 }
 
 pub async fn show(State(site): State<Arc<Site>>, frame: Frame, query: Parameters) -> Page {
-    let Some(store) = site.monitor.client.limits.clone() else {
+    if site.monitor.client.limits.is_none() {
         return message(frame, StatusCode::OK, "No limits", "The app does not set celeriac_limits_url.");
-    };
+    }
     let search = query.get("key").unwrap_or_default();
-    let key = search.to_owned();
+    page(frame, search, read(&site, search).await)
+}
+
+/// The longest keys, or those that a name or the id of a task means.
+pub(super) async fn read(site: &Site, search: &str) -> Option<Result<Keys, String>> {
+    let (store, key) = (site.monitor.client.limits.clone()?, search.to_owned());
+    let client = site.monitor.client.clone();
     let read = async move {
         let keys = if key.is_empty() {
             Keys::longest(&store, ROWS).await
         } else {
-            Keys::named(&store, &key, ROWS).await
+            Keys::named(&client, &store, &key, ROWS).await
         };
         keys.map_err(|error| format!("Cannot read the keys: {error}"))
     };
-    let (summary, keys, note) = match site.limits.get(search, read).await {
-        Some(Ok(keys)) => (keys.summary(), keys.keys, "No limited task runs or waits.".to_owned()),
-        Some(Err(reason)) => (String::new(), Vec::new(), reason),
-        None => (String::new(), Vec::new(), "Reading the store of limits…".to_owned()),
+    site.limits.get(search, read).await
+}
+
+pub(super) fn page(frame: Frame, search: &str, read: Option<Result<Keys, String>>) -> Page {
+    let (summary, found, note) = match read {
+        Some(Ok(keys)) => (keys.summary(), keys, "No limited task runs or waits.".to_owned()),
+        Some(Err(reason)) => (String::new(), Keys::default(), reason),
+        None => (String::new(), Keys::default(), "Reading the store of limits…".to_owned()),
     };
-    render(&Limits { frame: frame.titled("Limits", "/limits"), search, summary, keys, note: &note })
+    render(&Limits { frame: frame.titled("Limits", "/limits"), search, summary, found, note: &note })
 }

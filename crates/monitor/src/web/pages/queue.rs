@@ -23,6 +23,8 @@ struct QueuePage {
     range: Range,
     row: Row,
     waiting: Waiting,
+    /// How many of its tasks wait in the store of limits.
+    limited: u64,
     chart: Chart,
     table: Table,
     all_tasks: String,
@@ -66,7 +68,9 @@ pub async fn show(
     let depths = depths.into_iter().map(|depth| [depth as f64]);
     let chart = Axis { range, now, gaps }
         .chart("Depth", [("received", "largest")], depths, |depth| count(depth as u64));
+    let limited = monitor.live().limited.waiting_in(&name);
     render(&QueuePage {
+        limited,
         frame: frame.titled(&name, "/queues"),
         range,
         row,

@@ -50,6 +50,10 @@ pub fn tasks_path(filter: &str) -> String {
     format!("/tasks?{}", form_urlencoded::Serializer::new(String::new()).append_pair("q", filter).finish())
 }
 
+pub fn key_path(key: &str) -> String {
+    format!("/limits?{}", form_urlencoded::Serializer::new(String::new()).append_pair("key", key).finish())
+}
+
 /// The path of the page of a `task` or a `queue`.
 pub fn path_of(kind: &str, name: &str) -> String {
     format!(

@@ -9,11 +9,13 @@ use celeriac_worker::wall::now;
 use rusqlite::Connection;
 
 use super::frame::{Frame, Page, message, render};
+use super::limits;
 use super::show::{When, filter, megabytes, number, seconds, tasks_path};
 use super::tasks::Row;
 use crate::actions::retry::{is_candidate, queue_by_result};
 use crate::answers::running::{Process, Progress, why_it_waits};
 use crate::history::{Attempt, State as TaskState, Task, tasks};
+use crate::limits::keys::Keys;
 use crate::web::site::Site;
 
 /// The most ancestors, children of one task, and tasks in a tree.
@@ -33,6 +35,8 @@ struct TaskPage {
     retry: Option<Result<String, String>>,
     /// For a task that waits in a worker.
     reason: Option<String>,
+    /// For one in the store of limits.
+    limited: Option<String>,
     /// For a running task.
     process: Option<Process>,
     progress: Option<Progress>,
@@ -67,6 +71,9 @@ pub async fn show(State(site): State<Arc<Site>>, Path(id): Path<String>, frame: 
         tasks::by_id(db, &wanted)?.map(|task| Ok((tree(db, &task)?, task))).transpose()
     };
     let Some((tree, task)) = site.monitor.history.read(read).await? else {
+        if let Some(keys) = keys_of(&site, &id).await {
+            return limits::page(frame, &id, Some(Ok(keys)));
+        }
         if let Some(reason) = reason(&site, &id).await {
             return message(frame, StatusCode::OK, "This task has not started", &reason);
         }
@@ -84,7 +91,8 @@ pub async fn show(State(site): State<Arc<Site>>, Path(id): Path<String>, frame: 
     let (process, stored) = tokio::join!(process(&site, &task), stored_progress(&site, &task));
     let may_wait =
         !task.state().is_final() && task.state() != TaskState::Started && Row::from(&task).due.is_none();
-    let reason = if may_wait { reason(&site, &id).await } else { None };
+    let limited = if may_wait { keys_of(&site, &id).await.and_then(|keys| keys.whereabouts()) } else { None };
+    let reason = if may_wait && limited.is_none() { reason(&site, &id).await } else { None };
     let progress = stored.or_else(|| Progress::of_event(&task));
     let (row, (attempts, span)) = (Row::from(&task), timeline(&task));
     render(&TaskPage {
@@ -93,6 +101,7 @@ pub async fn show(State(site): State<Arc<Site>>, Path(id): Path<String>, frame: 
         task,
         retry,
         reason,
+        limited,
         process,
         progress,
         attempts,
@@ -102,6 +111,12 @@ pub async fn show(State(site): State<Arc<Site>>, Path(id): Path<String>, frame: 
 }
 
 impl TaskPage {
+    /// The id of the task for which it was dropped.
+    fn duplicate_of(&self) -> Option<&str> {
+        let last = self.task.attempts.last().filter(|attempt| attempt.state == TaskState::Revoked)?;
+        last.exception.as_deref()?.strip_prefix("duplicate of ")
+    }
+
     /// The id of the task's process, its share of a core, and its memory.
     fn usage(&self) -> Option<String> {
         let process = self.process.as_ref()?;
@@ -127,6 +142,10 @@ async fn process(site: &Site, task: &Task) -> Option<Process> {
             found.as_ref().and_then(|found| found.note.as_deref()) == Some(Process::OF_CELERY);
     }
     Some(found.unwrap_or_else(|| Process::unknown("Asking its worker…")))
+}
+
+async fn keys_of(site: &Site, id: &str) -> Option<Keys> {
+    limits::read(site, id).await?.ok().filter(|keys| keys.task.is_some())
 }
 
 /// All workers are asked, because one that may still pass a task on has sent no event.

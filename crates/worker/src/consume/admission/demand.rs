@@ -13,11 +13,14 @@ use crate::worker::consumer::Consumer;
 
 /// Later times are learned from later answers.
 const HORIZON: f64 = 3_600.0;
+const SOON: Duration = Duration::from_secs(1);
 
 /// The sources that have tasks for this worker.
 #[derive(Default)]
 pub(super) struct Demand {
     pub wants: Vec<Want>,
+    /// Those whose `rate_limit` allows no start soon.
+    pub rests: Vec<Source>,
     /// When the first of their tasks may start.
     pub due: Option<Instant>,
     /// Whether the store has other limits for one than this worker.
@@ -38,7 +41,7 @@ impl Demand {
         for (source, backlog) in sources {
             let Some(task) = consumer.tasks.get(&source.task) else {
                 if unknown.insert(source.clone()) {
-                    let Source { queue, task } = source;
+                    let Source { queue, task, .. } = source;
                     tracing::warn!(
                         "Calls of {task:?} from {queue} wait in the store of limits, but it is not registered here"
                     );
@@ -47,6 +50,7 @@ impl Demand {
             };
             let is_consumed = consumer.queues.lock().iter().any(|queue| queue.name() == source.queue);
             let (count, allowed) = machine.allowance(&task.name, task.rate());
+            demand.rests.extend((allowed > Some(at + SOON)).then(|| source.clone()));
             let want = Want {
                 source: source.clone(),
                 rule: rule(&task),

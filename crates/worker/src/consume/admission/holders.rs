@@ -1,37 +1,98 @@
-//! Finds out whether the holder of a unique key still counts.
+//! Keeps calls while it is open whether the holder of their unique key does their work. They stay with the broker meanwhile.
 //!
 //! The store of limits learns of a task's end after the result store. A caller that has seen the result may call again
-//! in between, and that call is no duplicate.
+//! in between, and that call is no duplicate. So the result store is asked about a holder that runs.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::{Instant, timeout_at};
+use tokio::sync::oneshot::{self, error::TryRecvError};
+use tokio::time::{Instant, timeout};
 
+use super::offers::Pending;
 use crate::worker::consumer::Consumer;
 
-/// The holders that one answer of the store names.
-pub(super) struct Holders<'a> {
-    consumer: &'a Consumer,
-    /// Deliveries wait meanwhile, so the result store is not asked any later.
-    until: Instant,
-    has_ended: HashMap<String, bool>,
+/// Without an answer of the result store in this time, a call waits for the holder's end, and runs.
+const ANSWER: Duration = Duration::from_secs(20);
+/// A call is offered again after half the time that it has waited, within these bounds.
+const PAUSES: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(5));
+
+#[derive(Default)]
+pub(super) struct Holders {
+    /// The calls that wait to be offered again.
+    paused: BTreeMap<Instant, Vec<Pending>>,
+    /// By the id of a holder.
+    questions: BTreeMap<String, Question>,
+    count: usize,
 }
 
-impl<'a> Holders<'a> {
-    pub(super) fn new(consumer: &'a Consumer, patience: Duration) -> Self {
-        Holders { consumer, until: Instant::now() + patience, has_ended: HashMap::new() }
+/// An answer holds only for the calls that came before its question.
+#[derive(Default)]
+struct Question {
+    open: Option<(oneshot::Receiver<Option<bool>>, Vec<Pending>)>,
+    next: Vec<Pending>,
+}
+
+impl Holders {
+    pub(super) fn count(&self) -> usize {
+        self.count
     }
 
-    /// Whether a holder has ended, or is revoked. `None` if the result store has not answered in time.
-    pub(super) async fn is_over(&mut self, task: &str, id: &str) -> Option<bool> {
-        if !self.has_ended.contains_key(id)
-            && Instant::now() < self.until
-            && let Ok(has_ended) =
-                timeout_at(self.until, self.consumer.pool.backend.has_ended(task, id)).await
-        {
-            self.has_ended.insert(id.to_owned(), has_ended);
-        }
-        if self.consumer.revokes.contains(id) { Some(true) } else { self.has_ended.get(id).copied() }
+    pub(super) fn pause(&mut self, call: Pending, now: Instant) {
+        self.count += 1;
+        self.paused.entry(now + ((now - call.since) / 2).clamp(PAUSES.0, PAUSES.1)).or_default().push(call);
     }
+
+    pub(super) fn ask(&mut self, holder: String, call: Pending) {
+        self.count += 1;
+        self.questions.entry(holder).or_default().next.push(call);
+    }
+
+    pub(super) fn wake_at(&self) -> Option<Instant> {
+        self.paused.keys().next().copied()
+    }
+
+    /// Asks the next questions, and returns the calls that are to be offered again.
+    pub(super) fn advance(&mut self, consumer: &Arc<Consumer>, now: Instant) -> Vec<Pending> {
+        let mut due = Vec::new();
+        while let Some(first) = self.paused.first_entry().filter(|first| *first.key() <= now) {
+            due.extend(first.remove());
+        }
+        self.questions.retain(|holder, Question { open, next }| {
+            let answer = open.as_mut().map(|(answer, _)| answer.try_recv());
+            for mut call in
+                open.take_if(|_| answer != Some(Err(TryRecvError::Empty))).into_iter().flat_map(|open| open.1)
+            {
+                let is_running = answer == Some(Ok(Some(false)));
+                *if is_running { &mut call.offer.follows } else { &mut call.offer.overrides } =
+                    Some(holder.clone());
+                due.push(call);
+            }
+            if let Some(first) = next.first().filter(|_| open.is_none()) {
+                let answer = has_ended(consumer.clone(), first.offer.source.task.clone(), holder.clone());
+                *open = Some((answer, std::mem::take(next)));
+            }
+            open.is_some()
+        });
+        self.count -= due.len();
+        due
+    }
+
+    pub(super) fn take_all(&mut self) -> impl Iterator<Item = Pending> + use<> {
+        let Holders { paused, questions, .. } = std::mem::take(self);
+        let asked = questions
+            .into_values()
+            .flat_map(|one| [one.open.map(|open| open.1).unwrap_or_default(), one.next]);
+        paused.into_values().chain(asked).flatten()
+    }
+}
+
+fn has_ended(consumer: Arc<Consumer>, task: String, id: String) -> oneshot::Receiver<Option<bool>> {
+    let (reply, answer) = oneshot::channel();
+    tokio::spawn(async move {
+        let _ = reply.send(timeout(ANSWER, consumer.pool.backend.has_ended(&task, &id)).await.ok().flatten());
+        consumer.limiter.iter().for_each(|limiter| limiter.permits.news.notify_one());
+    });
+    answer
 }

@@ -15,8 +15,7 @@ const MAX_BYTES: usize = 1 << 20;
 pub(super) struct Pending {
     pub request: Box<Request>,
     pub offer: Offer,
-    /// When it first was a duplicate of a task whose state was unknown.
-    pub in_doubt_since: Option<Instant>,
+    pub since: Instant,
 }
 
 /// Their messages stay with the broker meanwhile.
@@ -39,12 +38,16 @@ impl Offers {
     /// The offers of the next round. They stay until they have a verdict.
     pub(super) fn next_round(&self) -> Vec<Offer> {
         let mut bytes = 0;
-        let fits = |offer: &&Offer| {
+        let fits = |one: &&Pending| {
             let is_first = bytes == 0;
-            bytes += offer.message.len();
+            bytes += one.offer.message.len();
             is_first || bytes <= MAX_BYTES
         };
-        self.pending.iter().take(MAX_COUNT).map(|one| &one.offer).take_while(fits).cloned().collect()
+        let aged = |one: &Pending| {
+            let age = one.since.elapsed().as_secs_f64();
+            Offer { age, expires_in: one.offer.expires_in.map(|seconds| seconds - age), ..one.offer.clone() }
+        };
+        self.pending.iter().take(MAX_COUNT).take_while(fits).map(aged).collect()
     }
 
     pub(super) fn pop(&mut self, machine: &mut Machine<Box<Request>>) -> Option<Pending> {

@@ -43,7 +43,9 @@ impl<T: Task> Machine<T> {
             limit: Some(self.limit()).filter(|limit| *limit != UNLIMITED).map(clamp),
             window: clamp(self.window().unwrap_or(self.facts.slots)),
             scheduled: self.session[State::Scheduled],
-            rate_limited: self.session[State::Throttled] + self.stored[State::Throttled],
+            rate_limited: self.session[State::Throttled]
+                + self.session[State::Backlogged]
+                + self.stored[State::Throttled],
             orphaned: self.orphans.with_executor(),
         }
     }

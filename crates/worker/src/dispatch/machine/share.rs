@@ -20,7 +20,7 @@ const SOON: Duration = Duration::from_millis(4);
 const SELDOM: Duration = Duration::from_secs(2);
 const LONG_QUEUE: u64 = 1_000;
 /// The pause after the broker has refused a poll or a copy.
-const REFUSED: Duration = Duration::from_secs(20);
+pub(super) const REFUSED: Duration = Duration::from_secs(20);
 /// So long before its expiry, a task has to be with a worker.
 const EXPIRING: Duration = Duration::from_secs(1);
 
@@ -160,7 +160,10 @@ impl<T: Task> Machine<T> {
 
     pub(super) fn copied(&mut self, id: QueueId, refused: Option<T>) {
         (self.link.is_copying, self.link.refused) = (false, refused.as_ref().map(|_| self.facts.now));
-        refused.into_iter().for_each(|task| self.line_up(task, true));
+        match refused {
+            Some(task) if task.ticket().has_turn => self.admit(task),
+            refused => refused.into_iter().for_each(|task| self.line_up(task, true)),
+        }
         self.queues.entry(id).and_modify(|queue| (queue.pause, queue.poll_at) = (SOON, None));
     }
 
@@ -218,5 +221,6 @@ impl<T: Task> Machine<T> {
             self.return_last(usize::MAX, Some(id));
         }
         self.queues.remove(&id);
+        self.return_backlog();
     }
 }

@@ -9,7 +9,6 @@ use tokio::time::Instant;
 
 use super::{Check, DueKey, Machine};
 use crate::dispatch::{Action, Fate, State, Task, Ticket};
-use crate::task::Rate;
 
 /// A worker asks one question in this time in the long run. Short tasks are redelivered by the thousand, and one that has
 /// started is among the first.
@@ -20,8 +19,6 @@ const ASK_AGAIN: Duration = Duration::from_millis(1300);
 const UNANSWERED: Duration = Duration::from_secs(120);
 /// How long other tasks wait for one that runs alone: until it starts, and again while it runs. Its last attempt has no limit.
 const ALONE: Duration = Duration::from_secs(300);
-/// So long before its rate limit allows it, a task is taken from the store of limits.
-const EARLY: Duration = Duration::from_millis(10);
 
 #[derive(Clone, Copy, PartialEq)]
 enum Source {
@@ -53,23 +50,13 @@ impl<T: Task> Machine<T> {
     /// How many tasks of the store of limits would start at once.
     pub(crate) fn free_for_store(&self) -> usize {
         let before = if self.owes_queues() { self.waiting.line.len() + self.waiting.due.len() } else { 0 };
-        let promised = self.waiting.admitted.len() + self.throttled.due_by(self.facts.now + EARLY);
+        let promised = self.waiting.admitted.len() + self.stored_turns();
         self.free().saturating_sub(before + promised + usize::from(self.waiting.checking.is_some()))
     }
 
     /// Whether no task of the queues has started since the store's turn.
     pub(crate) fn owes_queues(&self) -> bool {
         !self.link.is_stores_turn
-    }
-
-    /// How many calls the rate limit of a task lets start now. If that is none, also when it will be one.
-    pub(crate) fn allowance(&self, name: &str, rate: Option<Rate>) -> (usize, Option<Instant>) {
-        let Some(rate) = rate.filter(|_| self.rules.obeys_rates) else { return (u16::MAX.into(), None) };
-        let (next, interval) = self.throttled.next_free(name, &rate, self.facts.now);
-        match (self.facts.now + EARLY).checked_duration_since(next) {
-            Some(time) => (1 + usize::from(time.div_duration_f64(interval) as u16), None),
-            None => (0, next.checked_sub(EARLY)),
-        }
     }
 
     /// The unsettled deliveries that the executor has.

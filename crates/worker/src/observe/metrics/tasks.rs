@@ -73,10 +73,12 @@ impl TaskMetrics {
 }
 
 impl Measurement {
-    /// Counts a state. `started` is the start of the task, in seconds since 1970.
-    pub(crate) fn count(&self, state: TaskState, started: Option<f64>) {
+    /// Counts a state. `arrived` is an earlier arrival and `started` the start of the task, in seconds since 1970.
+    pub(crate) fn count(&self, state: TaskState, arrived: Option<f64>, started: Option<f64>) {
         match (state, started) {
-            (TaskState::Started, Some(started)) => self.series.wait.observe(started - self.due),
+            (TaskState::Started, Some(started)) => {
+                self.series.wait.observe(started - self.due.min(arrived.unwrap_or(self.due)))
+            }
             (_, Some(started)) => self.record_runtime(wall::now() - started),
             (_, None) => {}
         }

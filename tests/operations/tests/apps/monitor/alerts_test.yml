@@ -133,3 +133,23 @@ tests:
           - exp_labels: {severity: warning, instance: w1, reason: unregistered}
             exp_annotations: {summary: The worker at w1 rejects unregistered tasks.}
       - {alertname: CeleriacMessagesRejected, eval_time: 25m, exp_alerts: []}
+
+  - name: a store of limits that is down, and comes back without its data
+    interval: 1m
+    input_series:
+      - {series: 'celeriac_limits_store_up{instance="worker"}', values: 0x4 1x70}
+      - {series: 'celeriac_limits_last_loss_timestamp_seconds{instance="worker"}', values: 0x4 300x70}
+    alert_rule_test:
+      - {alertname: CeleriacLimitsStoreDown, eval_time: 1m, exp_alerts: []}
+      - alertname: CeleriacLimitsStoreDown
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: {severity: critical, instance: worker}
+            exp_annotations: {summary: "The store of limits does not answer, so limited tasks wait."}
+      - {alertname: CeleriacLimitsStoreLostData, eval_time: 3m, exp_alerts: []}
+      - alertname: CeleriacLimitsStoreLostData
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: critical, instance: worker}
+            exp_annotations: {summary: The store of limits has lost data. Tasks that waited there may never run.}
+      - {alertname: CeleriacLimitsStoreLostData, eval_time: 70m, exp_alerts: []}

@@ -143,6 +143,7 @@ def alerts():
     until(lambda: monitor.page("queues") and monitor.metric(query) == 1)
 
     port = free_port()
+    os.environ["CELERIAC_LIMITS_URL"] = "sqlite:limits.db"
     worker("one@h", "-c", "1", "--http", f"127.0.0.1:{port}")
     own.url = f"http://127.0.0.1:{port}/"
     mail.delay("x")

@@ -1,0 +1,104 @@
+//! Tells which entries came from a client's own broker.
+//!
+//! A broker's name is a hash of its address. A worker leaves that name on the broker as a *label*, so a client with another
+//! address for the same broker finds it there. Where no label can be left, the name omits the host, which may change.
+
+use std::collections::HashMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use celeriac_broker::{BrokerUrl, Error, PublisherConnection, Transport, url};
+use tokio::time::Instant;
+use xxhash_rust::xxh3::xxh3_64;
+
+/// For so long a name whose label is missing counts as another broker's.
+const FOREIGN: Duration = Duration::from_secs(300);
+
+/// The names of one broker.
+pub struct Broker {
+    with_host: String,
+    without_host: String,
+    found: Mutex<Found>,
+}
+
+#[derive(Default)]
+struct Found {
+    has_label: bool,
+    own: Vec<String>,
+    foreign: HashMap<String, Instant>,
+}
+
+impl Broker {
+    /// It knows only the names that follow from the address.
+    pub fn new(transport: &dyn Transport) -> Self {
+        let urls = url::split(&transport.display_url());
+        let (host, path) = match urls.first().map(|url| BrokerUrl::parse(url)) {
+            Some(Ok(url)) => (format!("{}:{}", url.host, url.port.unwrap_or(0)), url.path),
+            _ => (urls.concat(), String::new()),
+        };
+        let (kind, path, prefix) = (transport.name(), path.trim_matches('/'), transport.queue_prefix());
+        let name = |host| format!("{:016x}", xxh3_64(format!("{kind}\n{host}\n{path}\n{prefix}").as_bytes()));
+        Broker { with_host: name(&*host), without_host: name(""), found: Mutex::default() }
+    }
+
+    fn found(&self) -> MutexGuard<'_, Found> {
+        self.found.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// All its names. The first is for new entries.
+    pub fn names(&self) -> Vec<String> {
+        let (found, mut given) = (self.found(), [&self.without_host, &self.with_host]);
+        if found.has_label {
+            given.reverse();
+        }
+        given.into_iter().chain(&found.own).cloned().collect()
+    }
+
+    /// Whether entries with this name, or without one, are known to be its own.
+    pub fn has(&self, name: Option<&String>) -> bool {
+        name.is_none_or(|name| {
+            [&self.with_host, &self.without_host].contains(&name) || self.found().own.contains(name)
+        })
+    }
+
+    /// Whether [`examine`](Self::examine) would ask for this name.
+    pub fn is_unknown(&self, name: &String) -> bool {
+        !self.has(Some(name)) && self.found().foreign.get(name).is_none_or(|at| at.elapsed() > FOREIGN)
+    }
+
+    /// Leaves its labels, which a broker loses with its data.
+    ///
+    /// # Errors
+    /// When the broker fails, refuses them, or has no labels.
+    pub async fn label(&self, publisher: &PublisherConnection) -> Result<(), Error> {
+        let connection = publisher.connection().await?;
+        for name in self.names().iter().filter(|name| **name != self.without_host) {
+            let outcome = connection.set_label(name).await;
+            publisher.notice(&connection, &outcome).await;
+            outcome?;
+        }
+        self.found().has_label = true;
+        Ok(())
+    }
+
+    /// Asks the broker which of these names are its own.
+    ///
+    /// # Errors
+    /// When it fails for now.
+    pub async fn examine(&self, publisher: &PublisherConnection, names: &[String]) -> Result<(), Error> {
+        self.found().foreign.retain(|_, at| at.elapsed() <= FOREIGN);
+        for name in names {
+            if self.is_unknown(name) {
+                let connection = publisher.connection().await?;
+                let answer = connection.has_label(name).await;
+                publisher.notice(&connection, &answer).await;
+                match answer {
+                    Ok(true) => self.found().own.push(name.clone()),
+                    Err(error) if error.is_recoverable() => return Err(error),
+                    _ => drop(self.found().foreign.insert(name.clone(), Instant::now())),
+                }
+            }
+        }
+        Ok(())
+    }
+}

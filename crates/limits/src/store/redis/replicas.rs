@@ -1,0 +1,93 @@
+//! Waits until the replicas of Redis have a change, because any of them may be the next master.
+//!
+//! In a planned failover, the old master takes writes for some seconds more, and then forgets them. All it shows of that is a
+//! missing replica. So a replica that has confirmed changes stays expected until such a failover would be over.
+
+use std::time::Duration;
+
+use celeriac_redis_client::{Connection, is_lost};
+use redis::{ErrorKind, RedisError, RedisResult, cmd};
+use tokio::time::Instant;
+
+/// How long replicas have for a change, in milliseconds.
+const CONFIRMATION: u64 = 1_000;
+/// For how long a replica is missed behind sentinels, and elsewhere. Other failovers end the writes to the old master first.
+pub(super) const FAILOVER: Duration = Duration::from_secs(15);
+const ABSENCE: Duration = Duration::from_secs(2);
+/// For so long afterwards no replica is added. One that lags would otherwise stop all changes again at once.
+const RESPITE: Duration = Duration::from_secs(60);
+
+#[derive(Default)]
+pub(super) struct Replicas {
+    /// It changes when a replica becomes the master.
+    master: String,
+    expected: usize,
+    missed_since: Option<Instant>,
+    given_up: Option<Instant>,
+    /// The end of the stream of changes at the last count.
+    offset: u64,
+    is_refused: bool,
+}
+
+impl Replicas {
+    pub(super) fn confirm_changes(&self) -> bool {
+        self.expected > 0 && !self.is_refused
+    }
+
+    /// Counts those that keep up. A user that may not do so expects none.
+    pub(super) async fn count(&mut self, connection: &mut Connection) -> RedisResult<()> {
+        let info = match cmd("INFO").arg("replication").query_async::<String>(&mut **connection).await {
+            Err(error) if is_lost(&error) => return Err(error),
+            info => info.unwrap_or_default(),
+        };
+        let master = info.lines().find(|line| line.starts_with("master_replid:")).unwrap_or_default();
+        if master != self.master {
+            *self = Replicas { master: master.to_owned(), ..Replicas::default() };
+        }
+        let number = |text: &str, name| {
+            text.split([',', '\r', '\n']).find_map(|one| one.strip_prefix(name)?.parse::<u64>().ok())
+        };
+        let before = std::mem::replace(&mut self.offset, number(&info, "master_repl_offset:").unwrap_or(0));
+        let keeps_up = |line: &&str| {
+            line.contains(",state=online,")
+                && number(line, "lag=") <= Some(2)
+                && number(line, "offset=") >= Some(before)
+        };
+        if self.given_up.is_none_or(|at| at.elapsed() > RESPITE) {
+            self.expected = self.expected.max(info.lines().filter(keeps_up).count());
+        }
+        Ok(())
+    }
+
+    /// Fails unless they have all that this connection has written.
+    pub(super) async fn wait(&mut self, connection: &mut Connection, has_sentinels: bool) -> RedisResult<()> {
+        if !self.confirm_changes() {
+            return Ok(());
+        }
+        let count: usize =
+            match cmd("WAIT").arg(self.expected).arg(CONFIRMATION).query_async(&mut **connection).await {
+                Err(error) if lacks_command(&error) => {
+                    self.is_refused = true;
+                    return Ok(());
+                }
+                count => count?,
+            };
+        let missed = if has_sentinels { FAILOVER } else { ABSENCE };
+        if count < self.expected && self.missed_since.get_or_insert_with(Instant::now).elapsed() < missed {
+            let counts = format!("{count} of {} have confirmed a change", self.expected);
+            return Err((ErrorKind::Client, "a replica is missing, and may be the new master", counts).into());
+        }
+        if count < self.expected {
+            self.given_up = Some(Instant::now());
+        }
+        (self.expected, self.missed_since) = (count, None);
+        Ok(())
+    }
+}
+
+/// Whether the user may not run a command, or the server does not have it.
+pub(super) fn lacks_command(error: &RedisError) -> bool {
+    let text = error.to_string().to_lowercase();
+    error.code() == Some("NOPERM")
+        || ["unknown command", "supported", "not allowed"].iter().any(|words| text.contains(words))
+}

@@ -1,0 +1,142 @@
+//! Lets an entry that can start pass those that cannot. It then has a position just before the first one's.
+
+use rusqlite::{Result, Row, params};
+
+use super::lanes::Lanes;
+use super::schema::Statements;
+use crate::exchange::CONSTANTS;
+
+const NEVER: f64 = 1e15;
+/// One of so many first entries usually can start. Otherwise the first of each group is read.
+const NEAR: u32 = 16;
+/// That takes long with many groups. So for these seconds afterwards, so many entries behind the last front are tried first.
+const RESUMED: (f64, u32) = (1.0, 128);
+
+struct Waiting {
+    id: String,
+    source: String,
+    rate: String,
+    position: i64,
+}
+
+fn waiting(row: &Row<'_>) -> Result<Waiting> {
+    let (id, source, rate, position) = row.try_into()?;
+    Ok(Waiting { id, source, rate, position })
+}
+
+impl Lanes<'_> {
+    /// Chooses the front of a lane. Returns its turn: a head that was passed has kept its own.
+    pub(super) fn arrange(&self, lane: &str, running: i64, turn: Option<i64>) -> Result<Option<i64>> {
+        let (db, now, (longest, window)) = (self.db, self.now, CONSTANTS.passing);
+        let sql = "SELECT cursor, searched FROM celeriac_limit_passing WHERE lane = ?1 AND searched > ?2 AND review > 0";
+        let mut resumed = db.one(sql, params![lane, now - RESUMED.0], |row| row.try_into())?;
+        let passed = self.undo_passing(lane)?;
+        let Some(group) = self.next_group(lane, None)? else { return Ok(turn) };
+        if self.next_group(lane, Some(&group))?.is_none() {
+            return Ok(turn);
+        }
+        let head = self.entries_from(lane, 0, 1)?.pop().unwrap_or(group);
+        let mut passed = passed.filter(|(id, ..)| *id == head.id).map(|(_, since, turn)| (since, turn));
+        let (due, mut front, mut review) = (self.due(&head)?, None, NEVER);
+        let sql = "SELECT concurrency = 0 OR concurrency > ?2 FROM celeriac_limit_source WHERE name = ?1";
+        if due == NEVER || db.value(sql, params![head.source, running])? == Some(true) {
+            // Other lanes may take each start of its rate before it is due here.
+            if let Some((since, _)) =
+                passed.as_mut().filter(|(since, _)| now >= *since + longest && due <= now + window)
+            {
+                *since = now + window;
+            }
+            if due > now && passed.is_none_or(|(since, _)| since <= now) {
+                front = self.search(lane, &mut resumed)?.filter(|(sooner, _)| *sooner < due);
+            }
+            if front.is_some() || self.interval(&head.source)? > 0.0 {
+                let count: f64 = db.value("SELECT count(*) FROM celeriac_limit_passing", [])?.unwrap_or(0.0);
+                review =
+                    front.as_ref().map_or(due, |(sooner, _)| *sooner) + window + count / CONSTANTS.reviews.1;
+            }
+        }
+        let (front, position) = front.map(|(_, front)| (front.id, front.position)).unzip();
+        if front.is_some() {
+            passed.get_or_insert_with(|| (now, turn.unwrap_or_else(|| self.next_place(0))));
+            db.change(
+                "UPDATE celeriac_limit_entry SET position = ?2 WHERE id = ?1",
+                params![front, head.position - 1],
+            )?;
+        }
+        let ((since, kept), (cursor, searched)) = (passed.unzip(), resumed.unzip());
+        let sql = "INSERT INTO celeriac_limit_passing VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?)";
+        db.change(sql, params![lane, review, front, position, head.id, since, kept, cursor, searched])?;
+        Ok(kept.filter(|_| front.is_none()).or(turn))
+    }
+
+    /// Gives the front its own position. Returns the head that was passed, since when, and its turn.
+    pub(super) fn undo_passing(&self, lane: &str) -> Result<Option<(String, f64, i64)>> {
+        let sql = "SELECT front, position, head, since, turn FROM celeriac_limit_passing WHERE lane = ?1";
+        let Some((front, position, head, since, turn)) = self.db.one(sql, [lane], |row| {
+            <(Option<String>, Option<i64>, Option<String>, Option<f64>, Option<i64>)>::try_from(row)
+        })?
+        else {
+            return Ok(None);
+        };
+        self.db.change(
+            "UPDATE celeriac_limit_entry SET position = ?2 WHERE id = ?1",
+            params![front, position],
+        )?;
+        self.db.change("DELETE FROM celeriac_limit_passing WHERE lane = ?1", [lane])?;
+        Ok(head.zip(since).zip(turn).map(|((head, since), turn)| (head, since, turn)))
+    }
+
+    /// The first of the entries that can start soonest, and when. `resumed` has the position and the time of the last search.
+    fn search(&self, lane: &str, resumed: &mut Option<(i64, f64)>) -> Result<Option<(f64, Waiting)>> {
+        for entry in self.entries_from(lane, 0, NEAR)? {
+            if self.due(&entry)? <= self.now {
+                return Ok(Some((self.now, entry)));
+            }
+        }
+        if let Some((cursor, _)) = resumed {
+            for entry in self.entries_from(lane, *cursor, RESUMED.1)? {
+                if self.due(&entry)? <= self.now {
+                    *cursor = entry.position;
+                    return Ok(self
+                        .group_from(lane, &entry.source, &entry.rate)?
+                        .map(|first| (self.now, first)));
+                }
+            }
+        }
+        let mut firsts: Vec<(f64, Waiting)> = Vec::new();
+        while let Some(entry) = self.next_group(lane, firsts.last().map(|(_, entry)| entry))? {
+            firsts.push((self.due(&entry)?, entry));
+        }
+        let has_many = firsts.len() > NEAR as usize;
+        let best =
+            firsts.into_iter().min_by(|a, b| a.0.total_cmp(&b.0).then(a.1.position.cmp(&b.1.position)));
+        *resumed = best.as_ref().filter(|_| has_many).map(|(_, entry)| (entry.position, self.now));
+        Ok(best)
+    }
+
+    /// When its rate and its workers allow a start, from now on.
+    fn due(&self, entry: &Waiting) -> Result<f64> {
+        let sql = "SELECT interval / 1e6 FROM celeriac_limit_source WHERE name = ?1 AND NOT is_passed";
+        let Some(interval) = self.db.value(sql, [&entry.source])? else { return Ok(NEVER) };
+        Ok(self.rate_due(&entry.rate, interval)?.max(self.now))
+    }
+
+    fn entries_from(&self, lane: &str, position: i64, count: u32) -> Result<Vec<Waiting>> {
+        let sql = "SELECT id, source, rate, position FROM celeriac_limit_entry
+                   WHERE lane = ?1 AND permit IS NULL AND position >= ?2 ORDER BY position LIMIT +?3";
+        self.db.all(sql, params![lane, position, count], waiting)
+    }
+
+    /// The first entry of the group after this one's. With `>`, SQLite would step through all entries of that.
+    fn next_group(&self, lane: &str, after: Option<&Waiting>) -> Result<Option<Waiting>> {
+        let (source, rate) =
+            after.map(|entry| (&*entry.source, format!("{}\0", entry.rate))).unwrap_or_default();
+        self.group_from(lane, source, &rate)
+    }
+
+    fn group_from(&self, lane: &str, source: &str, rate: &str) -> Result<Option<Waiting>> {
+        let sql = "SELECT id, source, rate, position FROM celeriac_limit_entry
+                   WHERE lane = ?1 AND permit IS NULL AND (source, rate) >= (?2, ?3) ORDER BY source, rate, position LIMIT 1";
+        self.db.one(sql, [lane, source, rate], waiting)
+    }
+}

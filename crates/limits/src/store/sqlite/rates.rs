@@ -1,0 +1,64 @@
+//! When a rate key allows a start. If its tasks have different rates, each keeps its own, and all together the fastest.
+
+use rusqlite::{Result, params};
+
+use super::lanes::Lanes;
+use super::schema::Statements;
+
+impl Lanes<'_> {
+    /// The seconds between two starts of a source.
+    pub(super) fn interval(&self, source: &str) -> Result<f64> {
+        let sql = "SELECT interval / 1e6 FROM celeriac_limit_source WHERE name = ?1";
+        Ok(self.db.value(sql, [source])?.unwrap_or(0.0))
+    }
+
+    pub(super) fn rate_due(&self, rate: &str, interval: f64) -> Result<f64> {
+        let sql = "SELECT max(due) FROM (
+                       SELECT last + min(interval, ?2) AS due FROM celeriac_limit_start WHERE rate = ?1
+                       UNION ALL SELECT last + ?2 FROM celeriac_limit_rate
+                       WHERE key = ?1 AND last NOT IN (SELECT last FROM celeriac_limit_start WHERE rate = ?1))";
+        Ok(if interval > 0.0 { self.db.value(sql, params![rate, interval])?.unwrap_or(0.0) } else { 0.0 })
+    }
+
+    /// Notes the start of an entry.
+    pub(super) fn charge(&self, id: &str, source: &str, rate: &str, last: f64) -> Result<()> {
+        let (db, interval) = (self.db, self.interval(source)?);
+        if interval > 0.0 {
+            let sql = "UPDATE celeriac_limit_entry
+                       SET charged = ?2, before = (SELECT last FROM celeriac_limit_rate WHERE key = ?3) WHERE id = ?1";
+            db.change(sql, params![id, last, rate])?;
+            let kept = self.now + interval + 60.0;
+            db.change(
+                "INSERT OR REPLACE INTO celeriac_limit_rate VALUES (?, ?, ?)",
+                params![rate, last, kept],
+            )?;
+            db.change(
+                "INSERT OR REPLACE INTO celeriac_limit_start VALUES (?, ?, ?, ?)",
+                params![rate, interval, last, kept],
+            )?;
+        }
+        Ok(())
+    }
+
+    /// Takes back the charge of an entry that has not started, unless another has followed.
+    pub(super) fn refund(&self, id: &str) -> Result<()> {
+        let sql = "SELECT source, rate, charged, before FROM celeriac_limit_entry WHERE id = ?1 AND charged IS NOT NULL";
+        let charge: Option<(String, String, f64, Option<f64>)> =
+            self.db.one(sql, [id], |row| row.try_into())?;
+        let Some((source, rate, charged, before)) = charge else { return Ok(()) };
+        // A start that no rate claims would count for the slowest.
+        let sql = "UPDATE celeriac_limit_start SET last = ?3
+                   WHERE rate = ?1 AND last = ?2 AND last = (SELECT last FROM celeriac_limit_rate WHERE key = ?1)
+                   AND ?3 NOT IN (SELECT last FROM celeriac_limit_start WHERE rate = ?1)";
+        self.db.change(sql, params![rate, charged, before])?;
+        self.db.change(
+            "DELETE FROM celeriac_limit_start WHERE rate = ?1 AND last = ?2",
+            params![rate, charged],
+        )?;
+        self.db.change(
+            "UPDATE celeriac_limit_rate SET last = ?3 WHERE key = ?1 AND last = ?2",
+            params![rate, charged, before],
+        )?;
+        self.look_again(&source, &rate, self.now)
+    }
+}

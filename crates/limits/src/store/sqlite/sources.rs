@@ -1,0 +1,89 @@
+//! The brokers of sources, and whether they have workers.
+
+use rusqlite::{Connection, Result, params};
+
+use super::schema::{Clock, Statements};
+use crate::exchange::{CONSTANTS, Exchange, Source};
+
+/// The names of all brokers, the oldest first, after this one has joined them.
+pub(super) fn brokers(db: &Connection, own: Option<&String>) -> Result<Vec<String>> {
+    if let Some(own) = own
+        && db.change("INSERT OR IGNORE INTO celeriac_limit_broker (name) VALUES (?1)", [own])? > 0
+    {
+        let sql = "DELETE FROM celeriac_limit_broker WHERE seq BETWEEN 2 AND last_insert_rowid() - ?1";
+        db.change(sql, [CONSTANTS.brokers])?;
+    }
+    db.all("SELECT name FROM celeriac_limit_broker ORDER BY seq", [], |row| row.get(0))
+}
+
+/// Gives the sources and unique keys of a request the names that they have for its broker.
+pub(super) fn make_own(db: &Connection, request: &mut Exchange) -> Result<()> {
+    let Exchange { brokers: own, serves, rests, wants, offers, .. } = request;
+    let offered = offers.iter_mut().map(|offer| &mut offer.source);
+    for source in wants.iter_mut().map(|want| &mut want.source).chain(offered).chain(serves).chain(rests) {
+        let sql = "SELECT broker FROM celeriac_limit_source WHERE name = ?1";
+        if db.value(sql, [String::from(source.clone())])?.is_some_and(|owner| !own.contains(&owner)) {
+            source.tag = own.first().cloned();
+        }
+    }
+    let mut uniques =
+        offers.iter_mut().map(|offer| &mut offer.keys.unique).filter(|key| !key.is_empty()).peekable();
+    if uniques.peek().is_some()
+        && let Some((1.., name)) =
+            brokers(db, own.first())?.iter().enumerate().find(|(_, name)| own.contains(name))
+    {
+        uniques.for_each(|key| key.extend(["@", name]));
+    }
+    Ok(())
+}
+
+/// Gives a source its broker. Entries of 0.3 stay those of any, unless there is only one.
+pub(super) fn claim(db: &Connection, source: &str, own: &[String], has_older: bool) -> Result<()> {
+    let sql = "SELECT waiting + running = 0 FROM celeriac_limit_source WHERE name = ?1 AND broker IS NULL";
+    if let Some(is_empty) = db.value::<bool>(sql, [source])?
+        && (is_empty || !has_older && brokers(db, None)?.iter().all(|name| own.contains(name)))
+    {
+        db.change(
+            "UPDATE celeriac_limit_source SET broker = ?2 WHERE name = ?1",
+            params![source, own.first()],
+        )?;
+    }
+    Ok(())
+}
+
+/// Returns whether there are workers of 0.3, which say neither what they run nor which lanes have several groups.
+pub(super) fn note_service(db: &Connection, clock: &Clock, request: &Exchange) -> Result<bool> {
+    let sql =
+        "UPDATE celeriac_limit_state SET older = ?1 WHERE own IS NOT (SELECT wall FROM celeriac_limit_clock)";
+    let has_older = db.change(sql, [clock.lease])? > 0;
+    let lapsed = clock.lease - CONSTANTS.lease;
+    if db.change("UPDATE celeriac_limit_state SET older = NULL WHERE older < ?1", [lapsed])? > 0 {
+        db.change(
+            "INSERT OR IGNORE INTO celeriac_limit_passing (lane) SELECT name FROM celeriac_limit_lane",
+            [],
+        )?;
+        db.change("UPDATE celeriac_limit_passing SET review = 0", [])?;
+    }
+    db.change(
+        "UPDATE celeriac_limit_source SET served = ?1, wanted = ?1 WHERE wanted IS NULL OR ?2",
+        params![clock.lease, has_older],
+    )?;
+    let wanted = request.wants.iter().filter(|want| want.count > 0).map(|want| &want.source);
+    for source in wanted.chain(&request.serves).map(Source::clone).map(String::from) {
+        let sql =
+            "UPDATE celeriac_limit_source SET served = ?2, wanted = ?2 WHERE name = ?1 AND wanted + 1 <= ?2";
+        db.change(sql, params![source, clock.lease])?;
+    }
+    for source in request.rests.iter().cloned().map(String::from) {
+        db.change(
+            "UPDATE celeriac_limit_source SET served = ?2 WHERE name = ?1",
+            params![source, clock.lease],
+        )?;
+    }
+    let sql = "UPDATE celeriac_limit_source SET (is_unserved, is_passed) = (served < ?1, served < ?1 OR served > wanted + ?2)
+               WHERE (is_unserved, is_passed) != (served < ?1, served < ?1 OR served > wanted + ?2)";
+    if db.change(sql, [lapsed, CONSTANTS.max_step + 1.0])? > 0 {
+        db.change("UPDATE celeriac_limit_passing SET review = 0", [])?;
+    }
+    Ok(db.value::<f64>("UPDATE celeriac_limit_state SET own = ?1 RETURNING older", [clock.wall])?.is_some())
+}

@@ -1,0 +1,176 @@
+//! Whether another task does the work of a call. `redis/unique.lua` has the same rules.
+
+use rusqlite::{Connection, Result, params};
+
+use super::schema::{Clock, Statements};
+use crate::exchange::{CONSTANTS, HoldState, Offer, Verdict};
+
+/// The unique keys at one moment.
+pub(super) struct Locks<'a> {
+    pub db: &'a Connection,
+    pub clock: &'a Clock,
+    /// The client that asks, and whether there are workers of 0.3.
+    pub client: &'a str,
+    pub has_older: bool,
+}
+
+/// The id of a task, and that of its entry unless it waits for its retry.
+pub(super) type Holder = (String, Option<String>);
+type Kind = fn(String) -> Verdict;
+
+pub(super) fn lock_holder(db: &Connection, unique: &str, now: f64) -> Result<Option<Holder>> {
+    let sql = "SELECT lock.task_id, entry FROM celeriac_limit_lock lock LEFT JOIN celeriac_limit_entry ON id = entry
+               WHERE key = ?1
+               AND (permit IS NOT NULL OR (entry IS NOT NULL OR kept > ?2) AND coalesce(lock.expires > ?2, 1))";
+    db.one(sql, params![unique, now], |row| row.try_into())
+}
+
+/// The task of a unique key that has a permit.
+pub(super) fn runner_of(db: &Connection, unique: &str) -> Result<Option<Holder>> {
+    let sql = "SELECT task_id, id FROM celeriac_limit_entry WHERE unique_key = ?1 AND worker > ''";
+    db.one(sql, [unique], |row| row.try_into())
+}
+
+impl Locks<'_> {
+    /// The verdict on an offer that is not to be stored now.
+    pub(super) fn judge(&self, offer: &Offer) -> Result<Option<Verdict>> {
+        let (db, unique) = (self.db, &offer.keys.unique);
+        let is_other = |id: &String| *id != offer.task_id && Some(id) != offer.parent.as_ref();
+        let holder = match (lock_holder(db, unique, self.clock.now)?, runner_of(db, unique)?) {
+            (None, Some(runner)) if self.is_in_period(&runner, offer)? => Some(runner),
+            (holder, _) => holder,
+        };
+        if let Some((task_id, entry)) = &holder {
+            // A worker of 0.3 may have stored it.
+            let sql = "UPDATE celeriac_limit_entry SET unique_key = ?2 WHERE id = ?1 AND unique_key IS NULL";
+            db.change(sql, params![entry, unique])?;
+            if !is_other(task_id) {
+                return Ok(None);
+            }
+        }
+        let sql = "SELECT task_id FROM celeriac_limit_memo WHERE key = ?1 AND (task_id = ?2 OR ?3 > 0 AND ends > ?4)";
+        let last =
+            db.value(sql, params![unique, offer.follows, offer.keys.period, self.clock.now - offer.age])?;
+        match (last.filter(is_other), holder) {
+            (None, Some(holder)) => Ok(self.judge_by(offer, &holder)?.map(|kind| kind(holder.0))),
+            (last, _) => Ok(last.map(Verdict::Duplicate)),
+        }
+    }
+
+    fn judge_by(&self, offer: &Offer, holder @ (task_id, entry): &Holder) -> Result<Option<Kind>> {
+        if offer.overrides.as_ref() == Some(task_id) {
+            // Its period counts if it has succeeded, which its worker is about to say.
+            return Ok((offer.age < CONSTANTS.lease && self.is_in_period(holder, offer)?)
+                .then_some(Verdict::Doubtful));
+        }
+        let sql =
+            "SELECT permit, worker IS '', is_unserved, coalesce(expires < ?2, 0) FROM celeriac_limit_entry
+                   JOIN celeriac_limit_source ON name = source WHERE id = ?1";
+        let soon = self.clock.now + offer.expires_in.unwrap_or(f64::MAX).min(CONSTANTS.retry_gap - offer.age);
+        match self
+            .db
+            .one(sql, params![entry, soon], |row| <(Option<String>, bool, bool, bool)>::try_from(row))?
+        {
+            None => self.judge_retry(offer, task_id),
+            Some((None, _, is_unserved, may_expire)) if is_unserved || !may_expire => {
+                Ok((!is_unserved).then_some(Verdict::Duplicate))
+            }
+            // An operator is removing it.
+            Some((_, true, ..)) => Ok(Some(Verdict::Doubtful)),
+            Some((permit, ..)) if offer.follows.as_ref() == Some(task_id) => self
+                .by_life_of(permit.unwrap_or_default().split(':').next().unwrap_or_default(), offer)
+                .map(Some),
+            Some(_) => {
+                self.db.change(
+                    "UPDATE celeriac_limit_entry SET followed = 1 WHERE id = ?1 AND NOT followed",
+                    [entry],
+                )?;
+                Ok(Some(Verdict::Running))
+            }
+        }
+    }
+
+    /// A retry counts only while a worker has it: in its queue, it may have been purged.
+    fn judge_retry(&self, offer: &Offer, task_id: &str) -> Result<Option<Kind>> {
+        let sql = "SELECT id FROM celeriac_limit_held LEFT JOIN celeriac_limit_client ON id = client WHERE task_id = ?1";
+        Ok(match self.db.one(sql, [task_id], |row| row.get::<_, Option<String>>(0))? {
+            None if self.has_older => Some(Verdict::Duplicate),
+            None => (offer.age < CONSTANTS.retry_gap).then_some(Verdict::Doubtful),
+            Some(None) => (offer.age < CONSTANTS.lease).then_some(Verdict::Doubtful),
+            Some(Some(client)) => Some(self.by_life_of(&client, offer)?),
+        })
+    }
+
+    /// The holder's client must have been heard since the offer reached its worker. A longer time may span an outage.
+    fn by_life_of(&self, client: &str, offer: &Offer) -> Result<Kind> {
+        let ends = self.db.value::<f64>("SELECT lease FROM celeriac_limit_client WHERE id = ?1", [client])?;
+        let silence = ends.map_or(f64::MAX, |ends| self.clock.lease + CONSTANTS.lease - ends);
+        let is_alive = client == self.client || silence < offer.age.min(0.9 * CONSTANTS.max_step);
+        Ok(if is_alive { Verdict::Duplicate } else { Verdict::Doubtful })
+    }
+
+    fn is_in_period(&self, (_, entry): &Holder, offer: &Offer) -> Result<bool> {
+        let sql = "SELECT started + period > ?2 FROM celeriac_limit_entry WHERE id = ?1";
+        Ok(self.db.value(sql, params![entry, self.clock.now - offer.age])? == Some(true))
+    }
+
+    pub(super) fn lock(&self, offer: &Offer, entry: &str, expires: Option<f64>) -> Result<()> {
+        self.unlock_retries(&offer.task_id)?;
+        self.db.change("DELETE FROM celeriac_limit_held WHERE task_id = ?1", [&offer.task_id])?;
+        let sql = "INSERT OR REPLACE INTO celeriac_limit_lock VALUES (?1, ?2, ?3, ?4, NULL)";
+        self.db.change(sql, params![offer.keys.unique, offer.task_id, entry, expires]).map(drop)
+    }
+
+    pub(super) fn note_retries(&self, retries: &[(String, f64)], term: i64) -> Result<()> {
+        let (db, client) = (self.db, self.client);
+        db.change(
+            "UPDATE celeriac_limit_held SET client = NULL WHERE client = ?1 AND term < ?2",
+            params![client, term],
+        )?;
+        for (task_id, seconds) in retries {
+            let kept = self.clock.now + seconds;
+            db.change("UPDATE celeriac_limit_lock SET kept = ?2 WHERE task_id = ?1", params![task_id, kept])?;
+            db.change(
+                "INSERT OR REPLACE INTO celeriac_limit_held VALUES (?, ?, ?, ?)",
+                params![task_id, client, term, kept],
+            )?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn unlock(&self, entry: &str) -> Result<()> {
+        self.db.change("DELETE FROM celeriac_limit_lock WHERE entry = ?1", [entry]).map(drop)
+    }
+
+    /// A retry with other arguments leaves its first key behind.
+    fn unlock_retries(&self, task_id: &str) -> Result<()> {
+        self.db
+            .change("DELETE FROM celeriac_limit_lock WHERE task_id = ?1 AND +entry IS NULL", [task_id])
+            .map(drop)
+    }
+
+    /// An entry is about to be deleted.
+    pub(super) fn end(&self, entry: &str, task_id: &str, state: HoldState) -> Result<()> {
+        if state == HoldState::Retried {
+            // The worker that has received the retry may have been faster.
+            let sql =
+                "UPDATE celeriac_limit_lock SET entry = NULL, kept = coalesce(kept, ?2) WHERE entry = ?1";
+            return self.db.change(sql, params![entry, self.clock.now + CONSTANTS.retry_gap]).map(drop);
+        }
+        if state == HoldState::Succeeded {
+            let sql = "INSERT OR REPLACE INTO celeriac_limit_memo
+                       SELECT unique_key, task_id, coalesce(started + period, 0), ?2 + coalesce(period, 0)
+                       FROM celeriac_limit_entry WHERE id = ?1 AND unique_key IS NOT NULL AND (period OR followed)";
+            self.db.change(sql, params![entry, self.clock.now + CONSTANTS.memo])?;
+        }
+        self.unlock_retries(task_id)?;
+        self.unlock(entry)
+    }
+
+    pub(super) fn free(&self, unique: &str) -> Result<()> {
+        self.db.change("DELETE FROM celeriac_limit_lock WHERE key = ?1", [unique])?;
+        self.db.change("DELETE FROM celeriac_limit_memo WHERE key = ?1", [unique])?;
+        let sql = "UPDATE celeriac_limit_entry SET unique_key = NULL WHERE unique_key = ?1 AND worker > ''";
+        self.db.change(sql, [unique]).map(drop)
+    }
+}

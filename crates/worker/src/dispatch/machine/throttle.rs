@@ -1,0 +1,215 @@
+//! Holds tasks for Celery's `rate_limit`. Their messages stay with the broker.
+//!
+//! With a store of limits they block no others: a worker with a free slot takes them as a *backlog* beyond its prefetch count.
+//! From time to time it gives back the later ones. So other workers get their share, and no delivery
+//! reaches RabbitMQ's `consumer_timeout`.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::share::REFUSED;
+use super::{Machine, Rotation};
+use crate::dispatch::{Action, Broker, Facts, State, Task, Ticket};
+use crate::task::Rate;
+
+/// So long before its rate limit allows it, a task is taken from the store of limits.
+const EARLY: Duration = Duration::from_millis(10);
+/// A backlog is given back after this part of the time that it needs, but within the longest time.
+const PART: u32 = 8;
+const LONGEST: Duration = Duration::from_secs(600);
+/// The least time for each of its tasks, if they return and if they are copied. It counts for at least so many.
+const EACH_RETURN: Duration = Duration::from_millis(10);
+const EACH_COPY: Duration = Duration::from_millis(100);
+const FEWEST: u32 = 100;
+
+fn is_stored<T: Task>(task: &T) -> bool {
+    task.ticket().consumer == 0
+}
+
+/// A backlog keeps what the broker would do: priorities count, and queues take turns. A task with a permit goes first.
+fn place_in<T: Task>(lane: &VecDeque<T>, task: &T) -> usize {
+    if is_stored(task) {
+        return 0;
+    }
+    let Ticket { queue, rank, .. } = *task.ticket();
+    let is_before = |other: &T| other.ticket().queue == queue && other.ticket().rank <= rank;
+    let place = lane.iter().rposition(is_before).map_or(0, |last| last + 1);
+    place + usize::from(lane.get(place).is_some_and(|next| next.ticket().queue != queue))
+}
+
+/// How many starts its rate allows before a task expires.
+fn starts_left<T: Task>(task: &T, interval: Duration, facts: &Facts) -> usize {
+    let left = task.expires().map(|expires| (expires - facts.wall).to_std().unwrap_or_default());
+    left.map_or(usize::MAX, |left| left.div_duration_f64(interval) as usize)
+}
+
+impl<T: Task> Machine<T> {
+    pub(super) fn throttle(&mut self, mut task: T, rate: &Rate) {
+        (task.ticket_mut().has_turn, task.ticket_mut().is_leaving) = (true, false);
+        self.shift(&mut task, State::Throttled);
+        self.pace.note_rate(self.facts.now);
+        self.link.rotation.has_news = true;
+        let (interval, lane) = self.throttled.push(task.name().into(), rate, task, self.facts.now);
+        if self.rules.has_store
+            && let Some(task) = lane.pop_back()
+        {
+            let place = place_in(lane, &task).min(starts_left(&task, interval, &self.facts) / 2);
+            lane.insert(place.max(lane.partition_point(is_stored)), task);
+        }
+    }
+
+    pub(super) fn lift_rate(&mut self, name: &str) {
+        for mut task in self.throttled.lift(name) {
+            task.ticket_mut().has_turn = is_stored(&task);
+            self.line_up(task, false);
+        }
+    }
+
+    /// How many may get their turn. A backlog would pile up before busy slots, and then start all at once.
+    pub(super) fn room_for_turns(&self) -> usize {
+        if !self.rules.has_store {
+            return usize::MAX;
+        }
+        let waiting = self.waiting.line.iter().filter(|(_, task)| task.ticket().has_turn).count();
+        (1 + self.free() + self.pace.ahead()).saturating_sub(waiting)
+    }
+
+    pub(super) fn release_throttled(&mut self) {
+        for _ in 0..self.throttled.next_turn().map_or(0, |_| self.room_for_turns()) {
+            let Some(task) = self.throttled.pop(self.facts.now) else { return };
+            self.line_up(task, false);
+        }
+    }
+
+    /// How many tasks from the store of limits are about to get their turn.
+    pub(super) fn stored_turns(&self) -> usize {
+        self.throttled.due_by(self.facts.now + EARLY).min(self.stored[State::Throttled])
+    }
+
+    /// How many calls from the store the rate limit of a task lets start now. If that is none, also when it will be one.
+    pub(crate) fn allowance(&self, name: &str, rate: Option<Rate>) -> (usize, Option<Instant>) {
+        let Some(rate) = rate.filter(|_| self.rules.obeys_rates) else { return (u16::MAX.into(), None) };
+        let (next, interval) = self.throttled.next_free(name, &rate, self.facts.now, is_stored);
+        match (self.facts.now + EARLY).checked_duration_since(next) {
+            Some(time) => (1 + usize::from(time.div_duration_f64(interval) as u16), None),
+            None => (0, next.checked_sub(EARLY)),
+        }
+    }
+
+    pub(super) fn pass_backlog(&mut self) {
+        let can_give_back =
+            matches!(self.rules.broker, Broker::Credit | Broker::Exact) && !self.facts.counts_deliveries;
+        if !(self.rules.has_store && can_give_back && self.facts.has_claim) {
+            return;
+        }
+        if self.free() > 0
+            && self.session[State::Throttled] > 0
+            && std::mem::take(&mut self.link.rotation.has_news)
+        {
+            self.grow_backlog();
+        }
+        if self.is_rotation_due() {
+            self.return_backlog();
+        }
+        let is_refused = self.link.refused.is_some_and(|at| self.facts.now < at + REFUSED);
+        if self.link.rotation.is_copying && !self.link.is_copying && !is_refused {
+            self.copy_next();
+        }
+    }
+
+    /// Whether a task goes back as a copy. `None` if it cannot go back without harm.
+    fn needs_copy(&self, ticket: &Ticket) -> Option<bool> {
+        let rules = self.queues.get(&ticket.queue).map(|queue| queue.rules).unwrap_or_default();
+        let needs_copy =
+            rules.counts_deliveries || ticket.was_scheduled && self.rules.broker == Broker::Credit;
+        let stays = ticket.consumer == 0 || rules.is_ordered || rules.counts_deliveries && rules.drops;
+        (!stays && (ticket.can_be_copied || !needs_copy)).then_some(needs_copy)
+    }
+
+    /// A worn task is left out: a worker that keeps crashing would bring a whole queue to its delivery limit. So is one
+    /// that might expire here, because other workers may be sooner.
+    fn grow_backlog(&mut self) {
+        let (mut throttled, newest) = (std::mem::take(&mut self.throttled), self.session[State::Throttled]);
+        for (interval, lane) in throttled.lanes() {
+            let length = lane.len();
+            for task in
+                lane.iter_mut().rev().filter(|task| task.ticket().state == State::Throttled).take(newest)
+            {
+                let ticket = *task.ticket();
+                let fits = starts_left(task, interval, &self.facts) / 4 > length
+                    && self.session[State::Backlogged] < self.rules.eta_task_limit;
+                if let Some(needs_copy) = self.needs_copy(&ticket).filter(|_| fits && !ticket.is_worn) {
+                    self.link.rotation.has_copies |= needs_copy;
+                    self.link.rotation.since.get_or_insert(self.facts.now);
+                    self.shift(task, State::Backlogged);
+                }
+            }
+        }
+        self.throttled = throttled;
+    }
+
+    fn is_rotation_due(&mut self) -> bool {
+        let Rotation { since: Some(since), joined, has_copies, .. } = self.link.rotation else {
+            return false;
+        };
+        let (mut count, mut needed) = (0_u32, Duration::ZERO);
+        for (interval, lane) in self.throttled.lanes() {
+            let length = u32::try_from(lane.len()).unwrap_or(u32::MAX);
+            (count, needed) = (count.saturating_add(length), needed.max(interval.saturating_mul(length)));
+        }
+        let least = count.max(FEWEST) * if has_copies { EACH_COPY } else { EACH_RETURN };
+        let pause = joined.map_or(LONGEST, |joined| since - joined).min(needed / PART);
+        self.facts.now >= since + pause.max(least).min(LONGEST)
+    }
+
+    pub(super) fn return_backlog(&mut self) {
+        if self.link.rotation.since.take().is_none() {
+            return;
+        }
+        let (mut throttled, mut returned, mut has_copies) =
+            (std::mem::take(&mut self.throttled), Vec::new(), false);
+        for (interval, lane) in throttled.lanes() {
+            // The older half keeps its order, as far as it starts before the next rotation is due.
+            let is_consumed =
+                lane.iter().all(|task| is_stored(task) || self.queues.contains_key(&task.ticket().queue));
+            let most = match self.free() {
+                0 if self.is_paced() => 0,
+                1.. if is_consumed => self.facts.usual.max(lane.len() / 2),
+                _ => self.facts.usual,
+            };
+            let kept = most.max(self.facts.slots).min(LONGEST.div_duration_f64(interval) as usize);
+            for mut task in lane.split_off(kept.min(lane.len())) {
+                match self.needs_copy(task.ticket()) {
+                    Some(false) => {
+                        self.shift(&mut task, State::Settling);
+                        returned.push(task);
+                    }
+                    copy => {
+                        task.ticket_mut().is_leaving = copy.is_some();
+                        has_copies |= copy.is_some();
+                        lane.push_back(task);
+                    }
+                }
+            }
+        }
+        (self.throttled, self.link.rotation.has_copies, self.link.rotation.is_copying) =
+            (throttled, has_copies, has_copies);
+        self.link.rotation.since = (self.session[State::Backlogged] > 0).then_some(self.facts.now);
+        self.actions.extend((!returned.is_empty()).then_some(Action::Return(returned)));
+    }
+
+    /// One goes at a time, so that a kill repeats at most one.
+    fn copy_next(&mut self) {
+        let next = self
+            .throttled
+            .lanes()
+            .find_map(|(_, lane)| lane.remove(lane.iter().position(|task| task.ticket().is_leaving)?));
+        (self.link.rotation.is_copying, self.link.is_copying) = (next.is_some(), next.is_some());
+        if let Some(mut task) = next {
+            self.shift(&mut task, State::Settling);
+            self.actions.push_back(Action::Copy(task.ticket().queue, task));
+        }
+    }
+}

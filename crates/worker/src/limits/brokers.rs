@@ -1,0 +1,79 @@
+//! Finds out which tasks in the store are from this worker's broker, and warns of a store that may lose them.
+
+use std::collections::HashSet;
+use std::convert::Infallible;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use celeriac_broker::Error;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::limiter::Limiter;
+use crate::base::lock::lock;
+use crate::worker::consumer::Consumer;
+
+/// The pause after a failure of the broker, and how long that may take.
+const AGAIN: Duration = Duration::from_millis(500);
+const TIMEOUT: Duration = Duration::from_secs(10);
+/// A broker may lose its labels without a lost connection.
+const RELABEL: Duration = Duration::from_secs(300);
+
+/// The worker stores and takes no task before the first pass.
+pub(super) async fn identify(consumer: &Consumer, limiter: &Limiter) -> Infallible {
+    let (mut labelled, mut told) = (None, HashSet::new());
+    loop {
+        limiter.answered.notified().await;
+        while !matches!(timeout(TIMEOUT, examine(consumer, limiter, &mut labelled)).await, Ok(Ok(()))) {
+            sleep(AGAIN).await;
+        }
+        let is_foreign = |name: &&String| !limiter.broker.has(Some(name)) && !limiter.broker.is_unknown(name);
+        if lock(&limiter.view)
+            .iter()
+            .flat_map(|view| &view.strangers)
+            .filter(is_foreign)
+            .any(|name| told.insert(name.clone()))
+        {
+            tracing::warn!(
+                "The store of limits has tasks of another broker. They do not run here, but count for the limits of equal keys. \
+                 If that broker is gone, run `celeriac limits return --all-brokers --force`."
+            );
+        }
+        if !limiter.knows_broker.swap(true, Ordering::Relaxed) {
+            limiter.permits.news.notify_one();
+            warn_of_risks(limiter).await;
+        }
+    }
+}
+
+/// `labelled` is the connection that has left the labels, and when.
+async fn examine(
+    consumer: &Consumer,
+    limiter: &Limiter,
+    labelled: &mut Option<(u32, Instant)>,
+) -> Result<(), Error> {
+    let (publisher, connection) =
+        (consumer.producer.publisher(), consumer.requests.acknowledged.connection());
+    if labelled.is_none_or(|(earlier, at)| earlier != connection || at.elapsed() > RELABEL) {
+        match limiter.broker.label(publisher).await {
+            // A Redis that is full must still get rid of its tasks.
+            Err(error @ (Error::Connect { .. } | Error::Lost(_))) => return Err(error),
+            Ok(()) | Err(Error::Unsupported { .. }) => {}
+            Err(_) if labelled.is_some() => {}
+            Err(error) => {
+                tracing::warn!("Cannot label the broker, so no other may use this store of limits: {error}")
+            }
+        }
+        *labelled = Some((connection, Instant::now()));
+    }
+    let names = lock(&limiter.view).as_ref().map(|view| [&view.brokers[..], &view.strangers].concat());
+    limiter.broker.examine(publisher, &names.unwrap_or_default()).await
+}
+
+async fn warn_of_risks(limiter: &Limiter) {
+    match limiter.store.risks().await {
+        Ok(risks) => {
+            risks.iter().for_each(|(risk, advice)| tracing::warn!("In the store of limits, {risk}. {advice}"))
+        }
+        Err(error) => tracing::warn!("Cannot tell whether the store of limits may lose tasks: {error}"),
+    }
+}
