@@ -165,6 +165,13 @@ impl Task for Box<Request> {
         self.info.progress.set_state(state);
     }
 
+    fn fingerprint(&self) -> u64 {
+        xxhash_rust::xxh3::xxh3_64_with_seed(
+            self.info.headers.id.as_bytes(),
+            self.info.headers.retries.into(),
+        )
+    }
+
     fn name(&self) -> &str {
         &self.info.task.name
     }

@@ -22,6 +22,8 @@ pub(crate) trait Task {
     fn ticket_mut(&mut self) -> &mut Ticket;
     /// Shows remote control why it waits.
     fn show(&self, state: State);
+    /// The same for each delivery of one call.
+    fn fingerprint(&self) -> u64;
     fn name(&self) -> &str;
     fn queue(&self) -> &Arc<str>;
     fn rate(&self) -> Option<Rate>;
@@ -139,7 +141,7 @@ pub(crate) enum Input<T> {
     /// Whether the store of limits has a task that may start.
     StoreIsDue(bool),
     StoreHadTurn,
-    /// Another worker has started.
+    /// A worker has started.
     Joined,
     /// The answer to [`Action::Ask`], if there is one.
     Judged(Option<Fate>),

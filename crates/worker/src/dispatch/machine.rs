@@ -91,6 +91,8 @@ struct Link {
     is_asking: bool,
     is_polling: bool,
     is_copying: bool,
+    /// The last tasks that the worker has left to others while it stood back.
+    passed: VecDeque<u64>,
     /// When the broker has last refused a copy.
     refused: Option<Instant>,
     rotation: Rotation,

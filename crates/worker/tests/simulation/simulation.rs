@@ -9,7 +9,7 @@ mod plan;
 mod worker;
 mod world;
 
-use self::plan::{Plan, Planted};
+use self::plan::{Call, Kind, MS, Plan, Planted, SECOND, Settings};
 use self::world::World;
 
 fn run(seeds: std::ops::Range<u64>) {
@@ -27,6 +27,40 @@ fn the_rules_hold_for_500_seeds() {
 #[test]
 fn the_rules_hold_for_500_more() {
     run(500..1_000);
+}
+
+#[test]
+fn the_backlog_of_one_queue_does_not_keep_the_task_of_another_going_round() {
+    for (kind, acks_late, count) in
+        [(Kind::Classic, false, 2), (Kind::Classic, true, 5), (Kind::Quorum, false, 3)]
+    {
+        let settings = Settings {
+            kind,
+            acks_late,
+            latency: MS,
+            queues: 2,
+            used: 2,
+            multiplier: None,
+            is_disabled: false,
+            has_store: false,
+            is_observed: false,
+        };
+        let call =
+            |id| Call { id, length: 2 * SECOND + id as u64 % 7 * MS, is_late: acks_late, ..Call::default() };
+        let calls = (0..200)
+            .map(call)
+            .chain([Call { queue: 1, sent: 5 * SECOND, eta: 5 * SECOND, ..call(200) }])
+            .collect();
+        let workers = (0..count).map(|number| (number * 2 * SECOND / count, 1)).collect();
+        let world =
+            World::run(Plan { settings, workers, calls, faults: Vec::new(), planted: None, is_traced: true });
+        let place = world
+            .trace
+            .iter()
+            .filter(|line| line.contains(" starts "))
+            .position(|line| line.ends_with(" 200"));
+        assert!(world.violation.is_none() && place < Some(50), "{kind:?}: {place:?}, {:?}", world.violation);
+    }
 }
 
 #[test]

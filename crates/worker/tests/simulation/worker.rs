@@ -108,6 +108,10 @@ impl Task for Job {
 
     fn show(&self, _: State) {}
 
+    fn fingerprint(&self) -> u64 {
+        self.message.call.id as u64
+    }
+
     fn name(&self) -> &str {
         "task"
     }

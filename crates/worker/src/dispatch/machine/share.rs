@@ -23,6 +23,8 @@ const LONG_QUEUE: u64 = 1_000;
 pub(super) const REFUSED: Duration = Duration::from_secs(20);
 /// So long before its expiry, a task has to be with a worker.
 const EXPIRING: Duration = Duration::from_secs(1);
+/// So many tasks are recognized when they come back.
+const REMEMBERED: usize = 64;
 
 impl<T: Task> Machine<T> {
     fn has_waited(&self, since: Instant) -> bool {
@@ -101,7 +103,17 @@ impl<T: Task> Machine<T> {
             (Broker::Credit, rules) => rules.counts_deliveries && (ticket.is_redelivered || rules.drops),
             (_, rules) => rules.counts_deliveries,
         };
-        from.is_none_or(|id| id == ticket.queue) && !(ticket.has_turn || is_doubtful || is_expiring)
+        from.is_none_or(|id| id == ticket.queue)
+            && !(ticket.has_turn || is_doubtful || is_expiring || self.would_starve(task))
+    }
+
+    /// A task that comes back has found no idle worker. It would lose its place to another backlog each time it left.
+    fn would_starve(&self, task: &T) -> bool {
+        let competes = |(id, queue): (&QueueId, &Queue)| {
+            *id != task.ticket().queue && queue.messages > 0 && queue.all[State::Ready] > 0
+        };
+        self.link.passed.contains(&task.fingerprint())
+            && (self.queues.iter().any(competes) || self.session[State::Backlogged] > 0)
     }
 
     /// If nobody else takes the task, the worker does before it expires.
@@ -109,6 +121,10 @@ impl<T: Task> Machine<T> {
         let deadline = self.time_to_live(&task).and_then(|left| self.facts.now.checked_add(left));
         if let Some(queue) = self.queues.get_mut(&task.ticket().queue) {
             (queue.resume_at, queue.has_passed) = (deadline.into_iter().chain(queue.resume_at).min(), true);
+            if queue.limit == 0 && self.rules.broker == Broker::Credit {
+                self.link.passed.push_front(task.fingerprint());
+                self.link.passed.truncate(REMEMBERED);
+            }
         }
         self.shift(&mut task, State::Settling);
         task
