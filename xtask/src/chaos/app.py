@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import itertools
 import json
 import os
 import random
@@ -26,6 +25,17 @@ from kombu.utils import functional
 PLAN = json.loads(Path("plan.json").read_text())
 BROKER = os.environ["BROKER"]
 NOTES = os.open("notes", os.O_CREAT | os.O_WRONLY | os.O_APPEND)
+ONE_AT_ONCE = {"concurrency_limit": 1, "concurrency_key": "key:{key}"}
+#: What the words in the name of a task mean.
+OPTIONS: dict[str, dict[str, Any]] = {
+    # Without the second option, a task fails for good when its process is killed.
+    "late": {"acks_late": True, "reject_on_worker_lost": True},
+    "ignored": {"ignore_result": True},
+    "concurrency": ONE_AT_ONCE,
+    "rate": {**ONE_AT_ONCE, "global_rate_limit": "20/s", "global_rate_key": "key:{key}"},
+    "unique": {"unique": True, "unique_key": "key:{key}"},
+    "throttle": {"rate_limit": "50/s"},
+}
 
 if "LD_PRELOAD" in os.environ:
     # Where the clock is faked, `time.sleep` fails. kombu sleeps between its retries, and celeriac while it waits.
@@ -90,16 +100,12 @@ def make_app(store: int, queues: list[str]) -> Celery:
         app.conf.task_create_missing_queue_type = "quorum"
         app.conf.task_create_missing_queue_exchange_type = "topic"
     app.conf.update(PLAN["settings"] or {})
-    # Without the second option, a task fails for good when its process is killed.
-    late = {"acks_late": True, "reject_on_worker_lost": True}
-    kinds: dict[str, dict[str, Any]] = {"early": {}, "late": late}
-    if "CELERIAC_LIMITS_URL" in os.environ:
-        kinds["limited"] = {**late, "concurrency_limit": 1, "concurrency_key": "key:{key}"}
     for queue in queues:
         app.task(name=f"on_{queue}.errback", shared=False, ignore_result=True)(errback)
-        for kind, length, suffix in itertools.product(kinds, ("short", "long"), ("", ".ignored")):
-            name = f"on_{queue}.{kind}.{length}{suffix}"
-            app.task(name=name, bind=True, shared=False, ignore_result=bool(suffix), **kinds[kind])(work)
+        for name in PLAN["tasks"]:
+            if name.startswith(f"on_{queue}."):
+                options = {key: value for word in name.split(".") for key, value in OPTIONS.get(word, {}).items()}
+                app.task(name=name, bind=True, shared=False, **options)(work)
     return app
 
 
@@ -138,6 +144,8 @@ class Client:
             is_chord, first, end = job
             *before, last = map(self.signature, range(first, end))
             last.app.set_current()
+            if ".unique." in last.task:
+                note("sending", first)
             (chord(before, last, app=last.app) if is_chord else chain(*before, last) if before else last).delay()
 
         _set_task_join_will_block(True)  # or this client would subscribe to every result

@@ -23,6 +23,8 @@ pub struct History {
     pub errbacks: BTreeMap<usize, Vec<(String, f64)>>,
     /// When the jobs of each step were sent.
     pub sent: BTreeMap<usize, f64>,
+    /// When the client began to send each unique call.
+    pub sending: BTreeMap<usize, f64>,
     /// The states in the result store at the end, and the calls that were still with the broker.
     pub states: BTreeMap<usize, String>,
     pub left: BTreeSet<usize>,
@@ -91,6 +93,7 @@ impl History {
                 self.errbacks.entry(number.parse()?).or_default().push((error.to_owned(), at.parse()?));
             }
             ["sent", step, at] => drop(self.sent.insert(step.parse()?, at.parse()?)),
+            ["sending", number, at] => drop(self.sending.insert(number.parse()?, at.parse()?)),
             ["state", number, state, _] => drop(self.states.insert(number.parse()?, state.to_owned())),
             ["left", number, _] => drop(self.left.insert(number.parse()?)),
             ["leased", number, _] => {

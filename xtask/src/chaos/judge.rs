@@ -157,6 +157,13 @@ impl Rule {
     }
 }
 
+impl Symptom {
+    /// Celery's workers ignore limits, so it means nothing that they exceed one.
+    pub fn can_be_excused(self) -> bool {
+        self.rule != Rule::OverLimit
+    }
+}
+
 impl fmt::Display for Symptom {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", self.rule)?;

@@ -4,13 +4,14 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result, bail, ensure};
 
-use super::plan::{Deployment, SCENARIOS, Size, generate, scenarios};
+use super::plan::{Deployment, SCENARIOS, Size, generate, generate_limited, scenarios};
 use crate::released::LATEST;
 
 const USAGE: &str = "\
 usage: cargo xtask chaos [--seed N[,N...]] [--seeds COUNT]    deployments from these seeds on; by default 10 new ones
        cargo xtask chaos --scenario all|NAME[,NAME...] [--broker NAME] [--tasks N] [--times N] [--idle SECONDS]
 options: --at-once N                so many deployments run at once
+         --limits                   the seeds draw deployments with limited tasks
          --replays N                how often Celery's workers may try to show a violation too; by default 3
          --program PATH|COMMIT      the worker to judge, instead of a debug build
          --released COMMIT          the release that runs beside it in some scenarios
@@ -44,9 +45,14 @@ impl<'a> Options<'a> {
             only_lists: false,
         };
         let (mut seeds, mut count, mut names, mut size) = (None, None, None, Size::default());
+        let mut draw: fn(u64) -> Deployment = generate;
         while let [name, rest @ ..] = args {
             if *name == "--list" {
                 (options.only_lists, args) = (true, rest);
+                continue;
+            }
+            if *name == "--limits" {
+                (draw, args) = (generate_limited, rest);
                 continue;
             }
             let [value, rest @ ..] = rest else { bail!("{name} is no option, or lacks its value") };
@@ -79,8 +85,7 @@ impl<'a> Options<'a> {
         } else {
             let count = count.unwrap_or(if seeds.is_some() { 1 } else { 10 });
             let seeds = seeds.unwrap_or(vec![SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs()]);
-            options.deployments =
-                seeds.iter().flat_map(|first| *first..first + count).map(generate).collect();
+            options.deployments = seeds.iter().flat_map(|first| *first..first + count).map(draw).collect();
         }
         if options.at_once == 0 {
             // A generated deployment mostly waits. A scenario keeps the machine busy, and measures pauses.

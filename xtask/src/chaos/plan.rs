@@ -1,6 +1,7 @@
 //! A deployment: its servers and workers, the tasks that it gets, and its faults. This is data only.
 
 mod generate;
+mod limits;
 mod scenarios;
 
 use std::fmt;
@@ -9,6 +10,7 @@ use std::ops::Range;
 use serde_json::Value;
 
 pub use self::generate::generate;
+pub use self::limits::generate_limited;
 pub use self::scenarios::{SCENARIOS, Size, scenarios};
 
 /// The seconds after which a call that hangs is ended.
@@ -25,6 +27,7 @@ pub struct Deployment {
     /// The definition of a policy for all queues of RabbitMQ.
     pub policy: Option<Value>,
     pub store: Store,
+    pub limits: Option<LimitStore>,
     pub pool: &'static str,
     /// What the network adds to each round trip, in microseconds.
     pub delay: u64,
@@ -51,6 +54,24 @@ pub enum Store {
     None,
     Redis,
     Sql,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub enum LimitStore {
+    Redis,
+    Sentinels,
+    Sqlite,
+}
+
+/// The options of a task, by the names in `app.py`.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub enum Limit {
+    Concurrency,
+    /// The same with a rate.
+    Rate,
+    Unique,
+    /// Celery's `rate_limit`, which needs no key.
+    Throttle,
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -81,6 +102,7 @@ pub struct Call {
     pub hangs: bool,
     /// Only one call with this key may run.
     pub key: Option<usize>,
+    pub limit: Option<Limit>,
     pub result: Kept,
     /// The step that sends it, and the calls of its workflow that it waits for.
     pub step: usize,
@@ -219,6 +241,7 @@ impl fmt::Display for Deployment {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Deployment { name, broker, queues, store, pool, delay, .. } = self;
         write!(f, "{name}: {broker}, {queues} queues, store {store:?}, pool {pool}, delay {delay} µs")?;
+        self.limits.iter().try_for_each(|limits| write!(f, ", limits in {limits:?}"))?;
         let flags = [
             (self.has_quorum_queues, "quorum queues"),
             (self.are_apart, "separate machines"),

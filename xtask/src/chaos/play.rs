@@ -101,8 +101,10 @@ fn run(site: &Site, sought: &[Symptom]) -> Result<Vec<f64>> {
 fn play_step(site: &Site, number: usize, step: &Step) -> Result<Option<f64>> {
     let before = site.history()?.starts;
     // A client that meets a fault would not know which calls the broker has. So it ends first, and tasks wait for that.
-    let hits_servers =
-        step.faults.iter().any(|fault| !matches!(fault.target, Target::Worker(_) | Target::Connection(..)));
+    let hits_servers = step
+        .faults
+        .iter()
+        .any(|fault| !matches!(fault.target, Target::Worker(_) | Target::Connection(..) | Target::Limits));
     let gate = (hits_servers && !step.jobs.is_empty()).then(|| site.files.write("gate", ""));
     let client = (!step.jobs.is_empty()).then(|| site.client(&["send", &number.to_string()]));
     let is_sent = |history: &History| client.is_none() || history.sent.contains_key(&number);

@@ -47,7 +47,7 @@ pub fn try_out(deployment: &Deployment, programs: &Programs, replays: usize) -> 
         fs::write(logs.join("violations"), describe(deployment, &history, &found)?)?;
     }
     for replay in 1..=replays {
-        if found.is_empty() || deployment.demands.is_strict {
+        if found.is_empty() || deployment.demands.is_strict || found.keys().any(|one| !one.can_be_excused()) {
             break;
         }
         let (celery, logs) = (

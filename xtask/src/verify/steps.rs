@@ -52,6 +52,7 @@ pub const STEPS: &[Step] = &[
     // The step `browser` runs its own, and the macros ignore only what is written for another compiler.
     Step::new("ignored", "the tests that are marked `ignore`", &["test --run-ignored=only -E !test(a_browser)&!package(celeriac-macro-errors)"]),
     Step::new("chaos-seeds", "50 deployments from new seeds", &["chaos --seeds 50"]),
+    Step::new("chaos-limits", "50 deployments with limits from new seeds", &["chaos --limits --seeds 50"]),
     Step::new("chaos-scenarios", "every scenario at its full size, beside 0.2.0", &["chaos --scenario all --released 961b953"]),
     Step::new("chaos-beat", "a long run for schedulers, beside 0.2.0", &["chaos --beat --released 961b953"]),
     Step::new("kills", "workers that are killed 100 times under load", &["test hosted::kills"]).with(&[("CELERIAC_TEST_KILLS", "100")]),

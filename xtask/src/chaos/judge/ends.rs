@@ -34,7 +34,7 @@ impl Judge<'_> {
         let (call, runs) = (&self.deployment.calls[number], self.history.runs_of(number));
         let state = self.history.states.get(&number).map(String::as_str);
         let has_failed = self.history.errbacks.contains_key(&number) || state == Some("FAILURE");
-        if !runs.iter().all(|run| self.is_tested(run.life)) {
+        if !runs.iter().all(|run| self.is_tested(run.life)) || self.is_duplicate(number) {
             return None;
         }
         if self.is_interrupted(number) {
@@ -107,16 +107,41 @@ impl Judge<'_> {
             self.outages_of(run.life)
                 .any(|(_, outage)| outage.overlaps(joining) && outage.overlaps(Span(at, at)))
         };
-        let last =
-            self.senders(body, 0).into_iter().map(|(_, run)| run).max_by(|a, b| a.end.total_cmp(&b.end));
-        last.filter(|_| !self.deployment.demands.is_strict).is_some_and(|run| {
-            self.errors(body).any(|(error, at)| error == "ChordError" && meets_outage(run, *at))
+        let mut errors = self
+            .errors(body)
+            .filter(|(error, _)| error == "ChordError" && !self.deployment.demands.is_strict);
+        errors.any(|(_, at)| {
+            // A late part may run again afterwards.
+            let before = self.senders(body, 0).into_iter().map(|(_, run)| run).filter(|run| run.end <= *at);
+            before.max_by(|a, b| a.end.total_cmp(&b.end)).is_some_and(|last| meets_outage(last, *at))
         })
+    }
+
+    /// Whether it was dropped for a task of its key that had not ended when it was due.
+    fn is_duplicate(&self, number: usize) -> bool {
+        let (call, Some(sent)) = (&self.deployment.calls[number], self.history.sending.get(&number)) else {
+            return false;
+        };
+        let does_its_work = |other: usize, run: &Run| {
+            let due = sent + call.countdown;
+            self.history.death(run) + AFTERMATH > due
+                && self.calm(run.life, Span(self.span(other, run).1, due)) < AFTERMATH
+        };
+        let mut equal =
+            self.history.sending.keys().filter(|other| self.deployment.calls[**other].key == call.key);
+        // A kill may come between its result and its errback.
+        let is_revoked = self.history.states.get(&number).is_some_and(|state| state == "REVOKED");
+        (is_revoked || self.errors(number).any(|(error, _)| error == "TaskRevokedError"))
+            && equal.any(|other| self.history.runs_of(*other).iter().any(|run| does_its_work(*other, run)))
     }
 
     fn is_over(&self, call: usize) -> bool {
         let has_hung = self.deployment.calls[call].hangs && !self.history.runs_of(call).is_empty();
-        has_hung || self.success(call).is_some() || self.is_interrupted(call) || self.has_failed_to_send(call)
+        has_hung
+            || self.is_duplicate(call)
+            || self.success(call).is_some()
+            || self.is_interrupted(call)
+            || self.has_failed_to_send(call)
     }
 
     fn is_owed(&self, number: usize) -> bool {

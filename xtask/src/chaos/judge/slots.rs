@@ -102,8 +102,12 @@ impl Judge<'_> {
     /// The times in which a call may be with a worker whose death nobody can see.
     fn waits_for_dead_workers(&self, call: usize) -> Vec<Span> {
         let deployment = self.deployment;
+        let call = &deployment.calls[call];
+        let is_behind_late = || {
+            deployment.calls.iter().any(|other| other.is_late && other.key.is_some() && other.key == call.key)
+        };
         let applies =
-            deployment.are_apart && (deployment.broker == "redis" || deployment.calls[call].is_late);
+            deployment.are_apart && (deployment.broker == "redis" || call.is_late || is_behind_late());
         let dead = self.history.lives.iter().filter(|life| applies && life.is_killed);
         dead.map(|life| Span(life.ended, life.ended + LOST_AFTER + NOTICED)).collect()
     }

@@ -150,6 +150,17 @@ fn tasks_of_one_key_overlap_only_beside_a_frozen_holder() {
 }
 
 #[test]
+fn a_call_is_dropped_only_for_one_that_has_not_ended() {
+    let case = |sending| {
+        Case::new(false, &["sending 0 0", ONCE[0], ONCE[1], sending, "errback 1 TaskRevokedError 12"])
+            .with(|plan, _| plan.calls = vec![Call { key: Some(0), ..plan.calls[0].clone() }; 2])
+    };
+    assert_eq!(case("sending 1 5").broken(), []);
+    assert_eq!(case("sending 1 11").broken(), [Rule::Lost]);
+    assert_eq!(case("sending 1 5").fault(Kind::Kill, 3.0, 0.0).broken(), [Rule::Lost]);
+}
+
+#[test]
 fn a_sender_that_is_left_with_the_broker_runs_again_and_so_loses_nothing() {
     let chain = |is_late, notes| {
         Case::new(is_late, notes)

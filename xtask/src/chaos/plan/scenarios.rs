@@ -185,14 +185,27 @@ fn limits(size: Size) -> Deployment {
     let (tasks, times) = (size.tasks.unwrap_or(10_000), size.times.unwrap_or(3));
     // A task that two kills happen to hit would wait for a minute. Generated deployments have the default.
     let settings = json!({"celeriac_recovery_backoff": 0});
-    let mut deployment =
-        Deployment { pool: "threads", settings, ..base(&[(Program::Tested, 40); 4], strict(15.0)) };
+    let mut deployment = Deployment {
+        pool: "threads",
+        settings,
+        limits: Some(super::LimitStore::Redis),
+        ..base(&[(Program::Tested, 40); 4], strict(15.0))
+    };
     deployment.steps.push(Step { starts: 100, ..Step::default() });
     let (mut dice, seconds) = (Dice(0), times as f64 * TURN * 100.0 / tasks as f64);
     for number in 0..tasks {
         let (key, seconds) = (Some(number % 100), dice.seconds(0.5, 1.5) * seconds);
-        deployment
-            .send(false, [Call { key, seconds, is_late: true, result: Kept::Ignored, ..Call::default() }]);
+        deployment.send(
+            false,
+            [Call {
+                key,
+                limit: Some(super::Limit::Concurrency),
+                seconds,
+                is_late: true,
+                result: Kept::Ignored,
+                ..Call::default()
+            }],
+        );
     }
     for turn in 0..times {
         let worker = |offset| Target::Worker((turn + offset) % 4);

@@ -111,6 +111,17 @@ fn on_node(site: &Site, Fault { kind, seconds, .. }: Fault, node: usize) -> Resu
 }
 
 fn on_server(site: &Site, Fault { kind, target, seconds }: Fault) -> Result<()> {
+    if let Some(sentinels) = site.servers.sentinels.as_ref().filter(|_| target == Target::Limits) {
+        if kind == Kind::Kill {
+            let [master, replica] = sentinels.settled();
+            master.kill();
+            sentinels.wait_for(replica);
+            master.restart();
+        } else {
+            sentinels.switch();
+        }
+        return Ok(());
+    }
     let mut server = site.servers.server(target);
     let server = server.as_mut().context("there is no such server")?;
     match (kind, &mut *server) {

@@ -1,5 +1,7 @@
 //! Writes the app of a deployment, and what it reads.
 
+use std::collections::BTreeSet;
+
 use celeriac_testkit::TempDir;
 use serde_json::{Value, json};
 
@@ -7,16 +9,17 @@ use crate::chaos::plan::{Call, Deployment, Kept, RETRY_AFTER, TIME_LIMIT};
 
 pub fn write(deployment: &Deployment) -> TempDir {
     let files = TempDir::new();
+    let calls: Vec<_> = deployment.calls.iter().map(|call| describe(deployment, call)).collect();
     let plan = json!({
+        "tasks": calls.iter().map(|call| call["task"].as_str()).collect::<BTreeSet<_>>(),
         "queues": (0..deployment.queues).map(queue_name).collect::<Value>(),
         "has_quorum_queues": deployment.has_quorum_queues,
         "settings": deployment.settings,
         "retry_after": RETRY_AFTER,
     });
-    let calls: Value = deployment.calls.iter().map(|call| describe(deployment, call)).collect();
     files.write("app.py", include_str!("../app.py"));
     files.write("plan.json", plan.to_string());
-    files.write("calls.json", calls.to_string());
+    files.write("calls.json", Value::from(calls).to_string());
     files.write("notes", "");
     files.write("clock", "+0");
     for (number, step) in deployment.steps.iter().enumerate() {
@@ -37,11 +40,8 @@ pub fn store_of(deployment: &Deployment, queue: usize) -> u8 {
 }
 
 fn describe(deployment: &Deployment, call: &Call) -> Value {
-    let kind = match call.key {
-        Some(_) => "limited",
-        None if call.is_late => "late",
-        None => "early",
-    };
+    let limit = call.limit.map(|limit| format!(".{limit:?}").to_lowercase()).unwrap_or_default();
+    let kind = format!("{}{limit}", if call.is_late { "late" } else { "early" });
     let (queue, suffix) =
         (queue_name(call.queue), if call.result == Kept::Ignored { ".ignored" } else { "" });
     // A worker sends jobs ahead only for a task whose calls it has measured as short.

@@ -4,12 +4,12 @@ use std::path::Path;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use celeriac_testkit::{RabbitMqCluster, Redis, eventually};
+use celeriac_testkit::{RabbitMqCluster, Redis, Sentinels, eventually};
 use serde_json::json;
 
 use crate::broker::Broker;
 use crate::chaos::history::sleep;
-use crate::chaos::plan::{Deployment, Store, Target};
+use crate::chaos::plan::{Deployment, LimitStore, Store, Target};
 
 /// Nodes notice a partition within 10 s instead of 75 s, and the one that is alone closes its connections.
 const CLUSTER: &str = "net_ticktime = 8\ncluster_partition_handling = pause_minority\n";
@@ -20,6 +20,8 @@ pub struct Servers {
     broker: Mutex<Option<Broker>>,
     store: Mutex<Option<Broker>>,
     limits: Mutex<Option<Broker>>,
+    pub sentinels: Option<Sentinels>,
+    has_sql_limits: bool,
     has_sql_store: bool,
 }
 
@@ -53,7 +55,14 @@ impl Servers {
             cluster,
             broker: broker.into(),
             store: (deployment.store == Store::Redis).then(redis).into(),
-            limits: deployment.calls.iter().any(|call| call.key.is_some()).then(redis).into(),
+            limits: (deployment.limits == Some(LimitStore::Redis)).then(redis).into(),
+            sentinels: (deployment.limits == Some(LimitStore::Sentinels)).then(Sentinels::start).inspect(
+                |sentinels| {
+                    sentinels.set_down_after(Duration::from_secs(5));
+                    sentinels.settled();
+                },
+            ),
+            has_sql_limits: deployment.limits == Some(LimitStore::Sqlite),
             has_sql_store: deployment.store == Store::Sql,
         }
     }
@@ -90,9 +99,12 @@ impl Servers {
         variables.extend(
             self.has_sql_store.then(|| ("BACKEND", format!("db+sqlite:///{files}/resultsNUMBER.db"))),
         );
-        variables.extend(
-            self.server(Target::Limits).iter().map(|one| ("CELERIAC_LIMITS_URL", one.url(one.port()))),
-        );
+        let limits = [
+            self.server(Target::Limits).as_ref().map(|one| one.url(one.port())),
+            self.sentinels.as_ref().map(|all| all.url(0, &format!("?master_name={}", Sentinels::MASTER))),
+            self.has_sql_limits.then(|| format!("sqlite:///{files}/limits.db")),
+        ];
+        variables.extend(limits.into_iter().flatten().map(|url| ("CELERIAC_LIMITS_URL", url)));
         variables
     }
 }
