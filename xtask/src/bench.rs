@@ -45,7 +45,7 @@ const BENCHMARKS: [Benchmark; 20] = [
         "how long tasks of 0.1 s and 12 s wait among four workers, and how soon new workers help"),
     ("shapes", "--seed 160 --count 30 --program -", shapes::shapes,
         "how busy the slots are in random deployments; `--program` names another build"),
-    ("limits", "--count 2000 --backlog 100000 --unlimited 20000 --rounds 3", limits::limits,
+    ("limits", "--count 2000 --backlog 100000 --unlimited 20000 --rounds 3 --program -", limits::limits,
         "limits for the whole cluster: beside a lock with retries, a rate, a backlog under one key, tasks without limits"),
     ("hosted", "--count 40000 --rounds 3 --seconds 60", noop::hosted,
         "a Python app on RabbitMQ: speed, latency when idle and at 100 tasks/s, start, memory"),

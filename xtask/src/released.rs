@@ -49,6 +49,9 @@ pub fn released(args: &[&str]) -> Result<ExitCode> {
         if has_ledgers(commit) {
             schedulers::check(&released, &current, &python)?;
         }
+        if build::has_recovery(commit) {
+            cluster::check_limits(&released, &current, &python)?;
+        }
         cluster::check(&released.join(HELLO), &current.join(HELLO), &python)
     };
     match args {

@@ -28,7 +28,9 @@ type Scenario = (&'static str, usize, &'static str, &'static str);
 
 pub fn limits(options: &Options) -> Result<()> {
     use Contender::{Celeriac, Celery, WithoutStore};
-    let (celeriac, server) = (&build_as_pip()?, &RabbitMq::start_plain());
+    let program: String = options.get("--program")?;
+    let celeriac = if program == "-" { build_as_pip()? } else { Path::new(&program).canonicalize()? };
+    let (celeriac, server) = (&celeriac, &RabbitMq::start_plain());
     let row = |scenario: Scenario, contenders: Vec<(&str, Contender)>| {
         let count: u32 = options.get(scenario.3)?;
         anyhow::Ok(Row::new(scenario.0, contenders, move |contender| {

@@ -3,6 +3,7 @@
 //! Each check runs twice: once the released version comes first and leads, once this one.
 
 mod leases;
+mod limits;
 mod membership;
 mod site;
 
@@ -11,6 +12,7 @@ use std::path::Path;
 use anyhow::{Result, bail};
 
 use self::site::Site;
+use super::deployment::in_parallel;
 use crate::broker::Broker;
 
 type Check = fn(&Site<'_>) -> Result<()>;
@@ -21,6 +23,19 @@ const CHECKS: [(&str, &[&str], Check); 3] = [
     ("revokes", &Broker::NAMES, membership::revokes),
     ("leases", &["redis"], leases::leases),
 ];
+
+/// Deploys this version over one that has limits, and goes back, on each store.
+///
+/// # Errors
+/// When a limit is exceeded, or a task does not run exactly once.
+pub fn check_limits(released: &Path, current: &Path, python: &Path) -> Result<()> {
+    in_parallel(&["redis", "sqlite"], |store| {
+        limits::deploy(store, [released, current], python)?;
+        limits::deploy(store, [current, released], python)?;
+        println!("limits in {store}, each version first: ok");
+        Ok(())
+    })
+}
 
 /// Runs every check on every broker.
 ///
