@@ -80,7 +80,7 @@ def wrong_options(words: list[str], documented: dict[str, set[str]]) -> Iterator
     for word in words:
         if command == "celeriac" and word in CELERYS:
             return
-        if command == "celeriac" and word in documented.keys() | {"list", "redis", "schedule", "failed"}:
+        if command == "celeriac" and word in documented.keys() | {"list", "redis", "schedule", "failed", "limits"}:
             command = word
             known = documented.get(SUBCOMMANDS.get(word, word), set()) | {"--help", "-h"}
             if word in ("inspect", "control"):
