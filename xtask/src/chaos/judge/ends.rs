@@ -84,11 +84,15 @@ impl Judge<'_> {
     /// kombu does not survive every outage of Redis, whatever its retry policy says. That is no matter of the worker.
     fn has_failed_to_send(&self, call: usize) -> bool {
         let faults = self.history.runs_of(call).iter().flat_map(|run| self.outages_of(run.life));
-        faults.filter(|(fault, _)| fault.target == Target::Broker && !self.deployment.demands.is_strict).any(
-            |(_, outage)| {
+        faults
+            .filter(|(fault, _)| {
+                (fault.target == Target::Broker
+                    || matches!(fault.kind, Kind::Drop | Kind::Cut) && self.deployment.broker == "redis")
+                    && !self.deployment.demands.is_strict
+            })
+            .any(|(_, outage)| {
                 self.errors(call).any(|(error, at)| error != WORKER_LOST && outage.overlaps(Span(*at, *at)))
-            },
-        )
+            })
     }
 
     /// Celery's code deletes the size of a chord when it has sent the body, so no repeat of the parts sends that again.

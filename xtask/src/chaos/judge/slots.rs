@@ -84,15 +84,15 @@ impl Judge<'_> {
         let needs_store = call.result != Kept::Ignored;
         let (due, delay) =
             (self.due(number, attempt), if attempt == 0 { call.countdown } else { RETRY_AFTER });
-        let is_delayed_in = |span: &Span| {
-            self.deployment.has_quorum_queues && delay > 0.0 && span.overlaps(Span(due - delay, due))
-        };
+        // A further fault in the time until RabbitMQ forwards it has that time begin anew.
+        let mut delayed =
+            (self.deployment.has_quorum_queues && delay > 0.0).then_some(Span(due - delay, due));
         let faults = self.history.faults.iter().filter(|(fault, _)| !ends_a_process(fault));
         faults
             .filter(|(fault, _)| needs_store || fault.target != Target::Store)
             .map(|(fault, span)| match fault.target {
-                Target::Broker | Target::Node(_) if is_delayed_in(span) => {
-                    Span(span.0, span.1 + FORWARDED + delay)
+                Target::Broker | Target::Node(_) if delayed.is_some_and(|time| span.overlaps(time)) => {
+                    *delayed.insert(Span(span.0, span.1 + FORWARDED + delay))
                 }
                 _ => *span,
             })
