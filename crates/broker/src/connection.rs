@@ -181,6 +181,15 @@ pub trait Connection: Send + Sync {
         Ok(false)
     }
 
+    /// Stores a number for a day, and returns the one before. `None` on a broker that never goes back in time.
+    ///
+    /// # Errors
+    /// Those of [`publish`](Self::publish).
+    #[doc(hidden)]
+    async fn stamp(&self, _name: &str, _number: u64) -> Result<Option<u64>, Error> {
+        Ok(None)
+    }
+
     /// Waits until the connection is lost or closed, and returns the reason.
     async fn closed(&self) -> Error;
 

@@ -154,6 +154,14 @@ impl Connection for RedisConnection {
             == redis::Value::Int(1))
     }
 
+    async fn stamp(&self, name: &str, number: u64) -> Result<Option<u64>, Error> {
+        let (client, key) = (&self.state.client, self.state.client.keys.own(&format!("stamp.{name}")));
+        self.state.check()?;
+        let before = crate::reply::text(client.query(redis::cmd("GET").arg(&key)).await?);
+        client.query(redis::cmd("SET").arg(&key).arg(number).arg("EX").arg(86_400)).await?;
+        Ok(before.and_then(|before| before.parse().ok()))
+    }
+
     async fn has_mark(&self, mark: &str) -> Result<bool, Error> {
         self.state.check()?;
         self.state.client.has_mark(mark).await

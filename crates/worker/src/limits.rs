@@ -13,6 +13,7 @@
 //! | `keeper` | talks to the store for the worker's whole life, whatever the broker does |
 //! | `offer` | makes the keys of a request, and its form in the store |
 //! | `others` | warns of workers and tasks that do not obey limits |
+//! | `reruns` | runs a late task again whose messages the broker may have lost |
 //! | `brokers` | finds out which tasks in the store are from this worker's broker |
 
 mod brokers;
@@ -21,6 +22,7 @@ mod limiter;
 mod offer;
 mod others;
 mod permits;
+mod reruns;
 
 pub(crate) use self::keeper::keep_during;
 pub(crate) use self::limiter::{Answer, Limiter, Round};

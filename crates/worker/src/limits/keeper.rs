@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::limiter::{Answer, Limiter, Round, View};
 use super::permits::{Permit, Rejected};
-use super::{brokers, others};
+use super::{brokers, others, reruns};
 use crate::acks::Receipt;
 use crate::base::backoff::Backoff;
 use crate::base::lock::lock;
@@ -56,6 +56,7 @@ pub(crate) async fn keep_during<T>(consumer: &Arc<Consumer>, life: impl Future<O
         outcome = life => outcome,
         _ = &mut keeping => unreachable!("it ends only when it is told to"),
         never = brokers::identify(consumer, limiter) => match never {},
+        never = reruns::watch(consumer, limiter) => match never {},
         never = others::warn(consumer, limiter) => match never {},
     };
     ended.notify_one();

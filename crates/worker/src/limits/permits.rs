@@ -16,6 +16,9 @@ use crate::request::RequestInfo;
 /// Shorter tasks in a row do not wait for their acknowledgements, which would double the exchanges.
 const SHORT: Duration = Duration::from_millis(30);
 
+/// The most late tasks that are kept after their ends.
+pub(super) const MAX_ENDED: usize = 4_096;
+
 /// The permits of a worker.
 #[derive(Default)]
 pub(crate) struct Permits {
@@ -24,6 +27,8 @@ pub(crate) struct Permits {
     pub(super) changed: Notify,
     /// Wakes the delivery loop: a permit has ended, or the store has answered.
     pub(crate) news: Notify,
+    /// Tells of a late task that has run.
+    pub(super) has_ended: Notify,
 }
 
 #[derive(Default)]
@@ -36,6 +41,7 @@ struct Table {
     /// When the last one ended, and for how long it was held.
     last_end: Option<(Instant, Duration)>,
     rejected: Vec<Rejected>,
+    ended: Vec<Arc<RequestInfo>>,
     /// Whether the last exchange has failed.
     is_away: bool,
     /// When the last one was sent that has not.
@@ -129,6 +135,11 @@ impl Permits {
         lock(&self.table).is_away
     }
 
+    /// The late tasks that have run since the last call.
+    pub(super) fn take_ended(&self) -> Vec<Arc<RequestInfo>> {
+        std::mem::take(&mut lock(&self.table).ended)
+    }
+
     pub(super) fn take_rejected(&self) -> Vec<Rejected> {
         std::mem::take(&mut lock(&self.table).rejected)
     }
@@ -137,7 +148,16 @@ impl Permits {
         let mut table = lock(&self.table);
         let Some(held) = table.by_id.get_mut(id) else { return };
         held.hold.state = state;
-        held.request.take_if(|_| state.is_final());
+        let has_run = matches!(state, HoldState::Ended | HoldState::Succeeded | HoldState::Retried);
+        if let Some(info) = held.request.take_if(|_| state.is_final())
+            && has_run
+            && info.policy.acks_late
+            && info.progress.started().is_some()
+            && table.ended.len() < MAX_ENDED
+        {
+            table.ended.push(info);
+            self.has_ended.notify_one();
+        }
         table.unreported.insert(id.to_owned());
         self.changed.notify_one();
     }

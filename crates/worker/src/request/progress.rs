@@ -154,7 +154,7 @@ impl Progress {
         self.is_doubtful.store(true, Ordering::Relaxed);
     }
 
-    pub(super) fn is_doubtful(&self) -> bool {
+    pub(crate) fn is_doubtful(&self) -> bool {
         self.is_doubtful.load(Ordering::Relaxed)
     }
 

@@ -175,3 +175,27 @@ sync.delay('next')"
     assert_eq!(project.started(2), "first next");
     stop(&worker);
 }
+
+#[test]
+fn a_late_task_runs_again_only_if_the_broker_forgets_what_it_has_sent() {
+    let broker = Redis::start_with(&["--appendonly", "no"]);
+    let project = Project::at(APP, broker.url(0), broker.url(1)).with(URL, "sqlite:limits.db");
+    let worker = project.limited_worker("only", "2");
+    project.in_app(
+        "late.delay('kept')\n(late.si('step', waits=True) | plain.si('next').set(queue='other')).delay()",
+    );
+    let stamped = |count| {
+        let stamp = || broker.cli(&["GET", broker.cli(&["KEYS", "*stamp*"]).trim()]);
+        eventually(DEADLINE, "the stamp", || (stamp().trim() == count).then_some(()));
+    };
+    project.started(2);
+    stamped("1");
+    broker.cli(&["SAVE"]);
+    project.release("step");
+    stamped("2");
+    broker.kill();
+    broker.restart();
+    assert_eq!(project.started(3), "kept step step");
+    eventually(DEADLINE, "the next step", || (broker.cli(&["LLEN", "other"]).trim() == "1").then_some(()));
+    stop(&worker);
+}

@@ -47,8 +47,11 @@ impl<T: Task> Machine<T> {
         self.slots().saturating_sub(self.busy())
     }
 
-    /// How many tasks of the store of limits would start at once.
+    /// How many tasks of the store of limits would start at once. While the broker is silent, they could send nothing.
     pub(crate) fn free_for_store(&self) -> usize {
+        if !self.facts.has_claim {
+            return 0;
+        }
         let before = if self.owes_queues() { self.waiting.line.len() + self.waiting.due.len() } else { 0 };
         let promised = self.waiting.admitted.len() + self.stored_turns();
         self.free().saturating_sub(before + promised + usize::from(self.waiting.checking.is_some()))
