@@ -115,6 +115,13 @@ pub trait Session: Send + Sync {
         false
     }
 
+    /// The id that its sender has given the message of a recent delivery. A broker that [may roll back](Self::may_roll_back)
+    /// delivers a message again without marking it, and only this tells it from an equal one.
+    #[doc(hidden)]
+    fn publication(&self, _tag: u64) -> Option<String> {
+        None
+    }
+
     /// Whether it has [`renew`](Self::renew).
     #[doc(hidden)]
     fn can_renew(&self) -> bool {

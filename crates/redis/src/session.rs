@@ -29,7 +29,7 @@ use futures_util::future::try_join;
 use tokio::sync::{mpsc, oneshot};
 
 use self::command::{Command, Reply};
-use self::consumer::Consumer;
+use self::consumer::{Consumer, Publications};
 use crate::connection_state::ConnectionState;
 use crate::endpoint::LostSession;
 use crate::fanout::FanoutSubscriptions;
@@ -38,6 +38,7 @@ use crate::lock::lock;
 /// A handle to a session, which closes when the handle is dropped.
 pub(crate) struct RedisSession {
     id: u64,
+    publications: Publications,
     commands: mpsc::UnboundedSender<Command>,
     connection: Arc<ConnectionState>,
     copies: Arc<Mutex<Vec<Arc<Delivery>>>>,
@@ -52,9 +53,18 @@ impl RedisSession {
         let (sender, inbox) = mpsc::unbounded_channel();
         let (commands, receiver) = mpsc::unbounded_channel();
         let consumer = Consumer::new(connection.clone(), fanout.clone(), prefetch, sender);
-        let id = consumer.id;
+        let (id, publications) = (consumer.id, consumer.publications.clone());
         connection.runtime.spawn(task::run(consumer, receiver));
-        (RedisSession { id, commands, connection: connection.clone(), copies: Arc::default() }, inbox)
+        (
+            RedisSession {
+                id,
+                publications,
+                commands,
+                connection: connection.clone(),
+                copies: Arc::default(),
+            },
+            inbox,
+        )
     }
 
     /// Sends a command and waits for the answer. The command is carried out even when the caller stops waiting.
@@ -99,6 +109,10 @@ impl Session for RedisSession {
 
     fn keep_fresh(&self, tag: u64, header: Option<(&'static str, u32)>) -> bool {
         self.commands.send(Command::KeepFresh(tag, header)).is_ok()
+    }
+
+    fn publication(&self, tag: u64) -> Option<String> {
+        lock(&self.publications).iter().find(|(own, _)| *own == tag).map(|(_, id)| id.clone())
     }
 
     fn claim(&self) -> Option<Arc<Claim>> {

@@ -1,8 +1,8 @@
 //! Takes messages from the queues of a session, delivers them, and settles them.
 
-use std::collections::HashSet;
-use std::sync::Arc;
+use std::collections::{HashSet, VecDeque};
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
 use bytes::Bytes;
@@ -26,9 +26,15 @@ use crate::lock::lock;
 use crate::options::Order;
 use crate::signals::Signals;
 
+const MAX_PUBLICATIONS: usize = 4 * MAX_FETCH;
+
+/// The tags of the last deliveries, each with the `delivery_tag` that kombu has given its message.
+pub(super) type Publications = Arc<Mutex<VecDeque<(u64, String)>>>;
+
 pub(super) struct Consumer {
     connection: Arc<ConnectionState>,
     pub id: u64,
+    pub publications: Publications,
     pub signals: Arc<Signals>,
     inbox: mpsc::UnboundedSender<Event>,
     pub queues: ConsumedQueues,
@@ -58,6 +64,7 @@ impl Consumer {
         let queues = ConsumedQueues::new(connection.clone(), fanout, signals.clone(), id);
         Consumer {
             id,
+            publications: Publications::default(),
             signals,
             inbox,
             queues,
@@ -338,6 +345,10 @@ impl Consumer {
     }
 
     fn deliver(&self, tag: u64, queue: &Arc<str>, envelope: Envelope, redelivered: bool) {
+        let mut publications = lock(&self.publications);
+        publications.truncate(MAX_PUBLICATIONS - 1);
+        publications.push_front((tag, envelope.delivery_tag));
+        drop(publications);
         // Without a receiver the session is about to close, and requeues the message.
         let _ = self.inbox.send(Event::Delivery(Delivery {
             tag,

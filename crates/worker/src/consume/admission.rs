@@ -106,9 +106,14 @@ impl Admission {
     }
 
     /// Takes a limited request that is due.
-    pub(super) async fn offer(&mut self, request: Box<Request>, receiver: &mut Receiver) {
+    pub(super) async fn offer(
+        &mut self,
+        request: Box<Request>,
+        publication: Option<String>,
+        receiver: &mut Receiver,
+    ) {
         self.wake_at = Some(Instant::now());
-        match offer(&self.consumer, &request.info).await {
+        match offer(&self.consumer, &request.info, publication).await {
             Ok(offer) => self.offers.push(Pending { request, offer, since: Instant::now() }),
             Err(NoOffer::Unfit(reason)) => receiver.dismiss(request, Dismissal::Unfit(reason)).await,
             Err(NoOffer::NotNow) => receiver.requeue_undecoded(request).await,

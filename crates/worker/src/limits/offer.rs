@@ -31,7 +31,12 @@ pub(crate) fn rule(task: &TaskEntry) -> Rule {
     Rule { concurrency, interval }
 }
 
-pub(crate) async fn offer(consumer: &Consumer, info: &RequestInfo) -> Result<Offer, NoOffer> {
+/// By its `publication`, the store knows a message that a broker delivers again as new.
+pub(crate) async fn offer(
+    consumer: &Consumer,
+    info: &RequestInfo,
+    publication: Option<String>,
+) -> Result<Offer, NoOffer> {
     let (origin, task) = (&info.origin, &info.task.name);
     let keys = match &info.task.task.limits {
         Ok(None) => Keys::of_source(&origin.queue, task),
@@ -52,7 +57,10 @@ pub(crate) async fn offer(consumer: &Consumer, info: &RequestInfo) -> Result<Off
     let message = envelope
         .encode()
         .map_err(|error| NoOffer::Unfit(format!("its message cannot be stored: {error}")))?;
-    let delivery = Uuid::new_v4().simple().to_string();
+    let delivery = match info.key.zip(publication.and_then(|id| Uuid::try_parse(&id).ok())) {
+        Some((key, id)) => format!("{key}{}", id.simple()),
+        None => Uuid::new_v4().simple().to_string(),
+    };
     // Of two equal messages, nobody knows which has come again.
     let key = info.key.filter(|key| !consumer.requests.acknowledged.has_twins(*key));
     Ok(Offer {

@@ -169,10 +169,14 @@ fn a_message_that_comes_again_does_not_repeat_the_task_that_the_store_has_given_
         "{client}
 message = json.loads(broker.get('copy'))
 message['headers']['redelivered'] = message['properties']['delivery_info']['redelivered'] = True
-broker.lpush('celery', json.dumps(message))
-sync.delay('next')"
+twin = json.loads(broker.get('copy'))
+for other in message, twin: other['properties']['delivery_tag'] = str(uuid.uuid4())
+for again in json.dumps(message), broker.get('copy'):  # after a kill, and after a rollback
+    broker.lpush('celery', again)
+    outcome(sync.delay('next'))
+broker.lpush('celery', json.dumps(twin))"
     ));
-    assert_eq!(project.started(2), "first next");
+    assert_eq!(project.started(4), "first next next first", "an equal call that is sent anew runs");
     stop(&worker);
 }
 

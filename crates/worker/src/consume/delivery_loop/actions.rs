@@ -55,7 +55,8 @@ impl DeliveryLoop {
                 }
                 Action::Offer(task) => {
                     if let Some(admission) = &mut self.admission {
-                        admission.offer(task, &mut self.dispatcher.receiver).await;
+                        let publication = task.ack.tag().and_then(|tag| self.session.publication(tag));
+                        admission.offer(task, publication, &mut self.dispatcher.receiver).await;
                     }
                 }
                 Action::Ask { question, is_first } => {
