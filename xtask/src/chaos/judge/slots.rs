@@ -2,7 +2,7 @@
 
 use super::{Judge, LOST_AFTER, Rule, Violation, ends_a_process};
 use crate::chaos::history::{NEVER, Run, Span};
-use crate::chaos::plan::{Kept, RETRY_AFTER, Target};
+use crate::chaos::plan::{Kept, RETRY_AFTER, Store, Target};
 
 /// The seconds beyond `celeriac_lost_after` in which a silent worker is found.
 const NOTICED: f64 = 15.0;
@@ -84,9 +84,12 @@ impl Judge<'_> {
         let needs_store = call.result != Kept::Ignored;
         let (due, delay) =
             (self.due(number, attempt), if attempt == 0 { call.countdown } else { RETRY_AFTER });
+        let is_polled = attempt == 0 && call.after.len() > 1 && self.deployment.store == Store::Sql;
+        // `chord_unlock` waits in delayed messages from the chord's start on.
+        let polled = self.history.sent.get(&call.step).copied().filter(|_| is_polled);
+        let since = polled.or((delay > 0.0).then_some(due - delay));
         // A further fault in the time until RabbitMQ forwards it has that time begin anew.
-        let mut delayed =
-            (self.deployment.has_quorum_queues && delay > 0.0).then_some(Span(due - delay, due));
+        let mut delayed = since.filter(|_| self.deployment.has_quorum_queues).map(|since| Span(since, due));
         let faults = self.history.faults.iter().filter(|(fault, _)| !ends_a_process(fault));
         faults
             .filter(|(fault, _)| needs_store || fault.target != Target::Store)
