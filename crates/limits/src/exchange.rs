@@ -67,9 +67,9 @@ pub struct Exchange {
     pub brokers: Vec<String>,
     /// It counts up when the worker has given up the retries that it has seen.
     pub term: u64,
-    /// The sources that it runs, whether it has a free slot or not. Entries of others may be passed.
+    /// The sources that it runs in its next free slot. Entries of others may be passed.
     pub serves: Vec<Source>,
-    /// Further ones, which its own `rate_limit` holds back for a while. They may be passed too.
+    /// Further ones, which its own `rate_limit` or long tasks hold back for a while. They may be passed too.
     pub rests: Vec<Source>,
     /// The state of some of its permits.
     pub holds: Vec<Hold>,

@@ -7,6 +7,7 @@
 mod demand;
 mod holders;
 mod offers;
+mod turns;
 
 use std::collections::BTreeSet;
 use std::num::NonZero;
@@ -20,6 +21,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 use self::demand::Demand;
 use self::holders::Holders;
 use self::offers::{Offers, Pending};
+use self::turns::Turns;
 use super::dispatcher::{Dispatcher, usual_count};
 use super::receive::Receiver;
 use crate::acks::AckHandle;
@@ -52,6 +54,7 @@ pub(super) struct Admission {
     limiter: Arc<Limiter>,
     offers: Offers,
     holders: Holders,
+    turns: Turns,
     /// How many clients the store had last.
     clients: Option<u32>,
     flight: Option<Flight>,
@@ -91,6 +94,7 @@ impl Admission {
             consumer: consumer.clone(),
             offers: Offers::default(),
             holders: Holders::default(),
+            turns: Turns::default(),
             clients: None,
             flight: None,
             takes_at: now,
@@ -190,6 +194,7 @@ impl Admission {
             if let Some(info) = dispatcher.receive(delivery, AckHandle::of(permit), None).await {
                 info.progress.set_arrived(wall::now() - waited);
                 self.limiter.permits.bind(&id, &info);
+                self.turns.note_start(&info.origin.queue, &info.task.name);
             }
         }
         if has_had_turn {
@@ -222,8 +227,13 @@ impl Admission {
     fn plan(&mut self, machine: &Machine<Box<Request>>, now: Instant) {
         let Some(view) = self.limiter.view() else { return };
         let offers = if now >= self.offers_at { self.offers.next_round() } else { Vec::new() };
-        let Demand { wants, rests, due, disagrees } =
-            Demand::of((&self.consumer, machine), (&view.backlogs, view.at), &offers, &mut self.unknown);
+        self.turns.update(&view.backlogs, machine.is_stuck(), now);
+        let Demand { wants, rests, due, disagrees } = Demand::of(
+            (&self.consumer, machine, &self.turns),
+            (&view.backlogs, view.at),
+            &offers,
+            &mut self.unknown,
+        );
         self.limiter.set_rests(rests);
         if wants.is_empty() {
             self.is_due = false;

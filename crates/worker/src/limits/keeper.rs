@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use celeriac_broker::{Address, Delivery, Envelope};
+use celeriac_broker::{Delivery, Envelope};
 use celeriac_limits::{Client, Exchange, HoldState, Reply, Source, Taken};
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
@@ -13,6 +13,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::limiter::{Answer, Limiter, Round, View};
 use super::permits::{Permit, Rejected};
+use super::reruns::resend;
 use super::{brokers, others, reruns};
 use crate::acks::Receipt;
 use crate::base::backoff::Backoff;
@@ -283,13 +284,5 @@ impl Keeper<'_> {
 async fn dead_letter(consumer: &Consumer, rejected: &Rejected) {
     let Ok(Envelope { mut message, .. }) = Envelope::decode(rejected.message.clone()) else { return };
     condemn(&mut message.headers, "it was rejected after it had waited for its limits");
-    while let Err(error) =
-        consumer.producer.publisher().publish(&Address::queue(&*rejected.queue), message.clone()).await
-    {
-        tracing::error!("Cannot dead-letter a task of {}: {error}", rejected.queue);
-        if !error.is_recoverable() {
-            return;
-        }
-        sleep(PULSE).await;
-    }
+    resend(consumer, &rejected.queue, message).await;
 }

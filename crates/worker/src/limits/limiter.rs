@@ -85,7 +85,7 @@ impl Limiter {
         self.knows_broker.load(Ordering::Relaxed) && self.view().is_some()
     }
 
-    /// Sets the sources that the worker's own `rate_limit` holds back.
+    /// Sets the sources that the worker does not start soon.
     pub(crate) fn set_rests(&self, rests: Vec<Source>) {
         lock(&self.outbox).rests = rests;
     }

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use celeriac_broker::{Address, Error};
+use celeriac_protocol::Message;
 use tokio::time::{Instant, sleep, timeout};
 use uuid::Uuid;
 
@@ -98,10 +99,16 @@ async fn send_again(consumer: &Consumer, info: &RequestInfo) {
     let mut message = info.message().into_message();
     // The store would take it for one that has run.
     message.headers.insert("celeriac_rerun", Uuid::new_v4().simple().to_string());
-    let (publisher, queue) = (consumer.producer.publisher(), Address::queue(&*info.origin.queue));
-    while let Err(error) = publisher.publish(&queue, message.clone()).await {
+    resend(consumer, &info.origin.queue, message).await;
+}
+
+/// Sends a message of the store to its queue, and outlasts an outage of the broker.
+pub(super) async fn resend(consumer: &Consumer, queue: &str, message: Message) {
+    while let Err(error) =
+        consumer.producer.publisher().publish(&Address::queue(queue), message.clone()).await
+    {
         if !error.is_recoverable() {
-            return tracing::error!("Cannot send {} again: {error}", info.label());
+            return tracing::error!("Cannot send a task from the store of limits to {queue}: {error}");
         }
         sleep(CHECK).await;
     }

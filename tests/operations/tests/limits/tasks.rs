@@ -100,6 +100,29 @@ fn the_calls_of_a_stopped_queue_do_not_block_their_key() {
 }
 
 #[test]
+fn a_call_whose_workers_are_busy_is_passed_and_does_not_starve() {
+    on_each(|project| {
+        let bulk = project.worker(Program::Celeriac, &["-Q", "bulk", "-c", "1", "--without-mingle"]);
+        let worker = project.limited_worker("quick", "1");
+        project.send("sync.delay('holder', waits=True)");
+        project.wait_for_store(1, 0);
+        project.send("sync.apply_async(['load'], queue='bulk')");
+        project.wait_for_store(1, 1);
+        project.send("plain.apply_async(['long', True], queue='bulk')");
+        assert_eq!(project.started(2), "holder long");
+        project.send("sync.delay('edit', waits=True), sync.delay('last'), open('holder', 'w')");
+        assert_eq!(project.started(3), "holder long edit");
+
+        // The key is taken when the slot comes free, so the slot goes to another long task.
+        project.send("plain.apply_async(['longer', 7.0], queue='bulk'), open('long', 'w')");
+        assert_eq!(project.started(4), "holder long edit longer");
+        project.send("time.sleep(2), open('edit', 'w')");
+        assert_eq!(project.started(6), "holder long edit longer load last");
+        [bulk, worker].iter().for_each(stop);
+    });
+}
+
+#[test]
 fn a_call_that_waits_for_the_rate_of_its_worker_does_not_block_its_key() {
     on_each(|project| {
         let worker = project.limited_worker("only", "1");

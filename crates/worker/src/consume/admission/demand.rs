@@ -6,6 +6,7 @@ use std::time::Duration;
 use celeriac_limits::{Backlog, Offer, Source, Want};
 use tokio::time::Instant;
 
+use super::turns::Turns;
 use crate::dispatch::Machine;
 use crate::limits::rule;
 use crate::request::Request;
@@ -19,7 +20,7 @@ const SOON: Duration = Duration::from_secs(1);
 #[derive(Default)]
 pub(super) struct Demand {
     pub wants: Vec<Want>,
-    /// Those whose `rate_limit` allows no start soon.
+    /// Those that it does not start soon, for their `rate_limit` or for lack of a slot.
     pub rests: Vec<Source>,
     /// When the first of their tasks may start.
     pub due: Option<Instant>,
@@ -30,7 +31,7 @@ pub(super) struct Demand {
 impl Demand {
     /// `backlogs` are from the time `at`. Sources whose task the worker lacks are left to others, and added to `unknown`.
     pub(super) fn of(
-        (consumer, machine): (&Consumer, &Machine<Box<Request>>),
+        (consumer, machine, turns): (&Consumer, &Machine<Box<Request>>, &Turns),
         (backlogs, at): (&[Backlog], Instant),
         offers: &[Offer],
         unknown: &mut BTreeSet<Source>,
@@ -50,11 +51,11 @@ impl Demand {
             };
             let is_consumed = consumer.queues.lock().iter().any(|queue| queue.name() == source.queue);
             let (count, allowed) = machine.allowance(&task.name, task.rate());
-            demand.rests.extend((allowed > Some(at + SOON)).then(|| source.clone()));
+            demand.rests.extend((turns.yields(source) || allowed > Some(at + SOON)).then(|| source.clone()));
             let want = Want {
                 source: source.clone(),
                 rule: rule(&task),
-                count: if is_consumed { count } else { 0 },
+                count: if is_consumed && !turns.yields(source) { count } else { 0 },
             };
             demand.disagrees |= backlog.is_some_and(|backlog| backlog.rule != want.rule);
             let wait = backlog.and_then(|backlog| backlog.due_in).filter(|_| is_consumed);

@@ -32,7 +32,7 @@ impl<T: Task> Machine<T> {
     }
 
     /// Whether all slots have long tasks.
-    fn is_stuck(&self) -> bool {
+    pub(crate) fn is_stuck(&self) -> bool {
         self.free() == 0 && self.has_waited(self.progress)
     }
 
