@@ -9,6 +9,7 @@ mod source;
 
 use std::collections::{BTreeSet, VecDeque};
 use std::path::Path;
+use std::process::Command;
 use std::{fs, io};
 
 use modules::{Imports, Modules};
@@ -31,7 +32,24 @@ pub fn check(root: &Path) -> io::Result<Vec<String>> {
             }
         }
     }
+    let cycles = describe_cycles(&python_imports(&root.join("python/celeriac"))?);
+    wrong.extend(cycles.iter().map(|cycle| format!("python/celeriac: {cycle}")));
     Ok(wrong)
+}
+
+fn python_imports(package: &Path) -> io::Result<Imports> {
+    let output =
+        Command::new("python3").args(["-c", include_str!("cycles/python.py")]).arg(package).output()?;
+    if !output.status.success() {
+        return Err(io::Error::other(String::from_utf8_lossy(&output.stderr)));
+    }
+    let mut imports = Imports::new();
+    for (file, other) in
+        String::from_utf8_lossy(&output.stdout).lines().filter_map(|line| line.split_once(' '))
+    {
+        imports.entry(file.to_owned()).or_default().insert(other.to_owned());
+    }
+    Ok(imports)
 }
 
 /// A line for each group of files that import each other: their number, and a shortest cycle among them.
@@ -88,6 +106,15 @@ mod tests {
 
     fn cycles(files: &[(&str, &str)]) -> Vec<String> {
         describe_cycles(&Modules::of_files(files).imports())
+    }
+
+    #[test]
+    fn an_import_within_a_python_function_counts() {
+        let package = celeriac_testkit::TempDir::new();
+        package.write("a.py", "from .b import f");
+        package.write("b.py", "def f():\n    from . import a");
+        let cycles = describe_cycles(&python_imports(package.path()).unwrap());
+        assert_eq!(cycles, ["2 files import each other, for example a.py → b.py → a.py"]);
     }
 
     #[test]
