@@ -138,7 +138,6 @@ SITUATIONS = [
         when="after",
         patience=8,
         shows=["exit code"],
-        intended="celeriac reconnects for as long as `broker_connection_max_retries` allows.",
     ),
     Situation(
         "the broker is away at the start, broker_connection_retry_on_startup=False",

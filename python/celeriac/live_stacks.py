@@ -1,12 +1,11 @@
 """Tells the messenger where the tasks of this process are (`crates/python/src/host/stacks.rs`).
 
 A thread answers, because a signal would interrupt a system call of the task. It waits in `recv` and costs nothing
-until then. While C code holds the GIL, the messenger has `faulthandler` answer in that same thread.
+until then. While C code holds the GIL, there is no answer: to read frames without it can crash the process.
 """
 
 from __future__ import annotations
 
-import faulthandler
 import gc
 import json
 import linecache
@@ -22,7 +21,7 @@ from typing import Any
 
 from celery._state import _task_stack
 
-from . import stacks, wire
+from . import wire
 
 Frames = list[FrameType]
 
@@ -33,28 +32,23 @@ MAX_FRAMES, MAX_LENGTH = 64, 300
 class Reporter:
     """The thread of one process. Forked processes inherit the address, and start their own."""
 
-    #: The messenger's `name` for an abstract socket, and the `signal` for `faulthandler`.
-    address: dict[str, Any] | None = None
+    #: The messenger's abstract socket.
+    address: str | None = None
     socket: Any = None
 
     def start(self, follow: Callable[[Frames], Frames] = lambda frames: frames) -> None:
         """`follow` gets the frames of a tracer, and returns those of its task if that runs elsewhere."""
         if self.socket or not self.address:
             return
-        signum = self.address["signal"]
         # The thread inherits the mask, and must not get the signals of the task.
         mask = signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())
         with suppress(OSError, RuntimeError, ValueError):  # in a sandbox, or at a limit; the messenger says so
             self.socket = socket(AF_UNIX, SOCK_STREAM)
             self.socket.settimeout(1)
-            self.socket.connect("\0" + self.address["name"])
+            self.socket.connect("\0" + self.address)
             self.socket.settimeout(None)
-            stacks.print_at(signum, file=self.socket.fileno())
-            greeting = wire.allocate_lock()
-            greeting.acquire()
-            wire.start_new_thread(answer_all, (self.socket, signum, follow, greeting))
-            # The first task may keep the GIL from its first moment.
-            greeting.acquire(timeout=1)
+            self.socket.sendall(b"%d\n" % os.getpid())
+            wire.start_new_thread(answer_all, (self.socket, follow))
         signal.pthread_sigmask(signal.SIG_SETMASK, mask)
 
     def stop(self) -> None:
@@ -64,8 +58,7 @@ class Reporter:
         self.forget()
 
     def forget(self) -> None:
-        if self.socket and self.address:
-            faulthandler.unregister(self.address["signal"])
+        if self.socket:
             self.socket.close()
             self.socket = None
 
@@ -74,12 +67,9 @@ REPORTER = Reporter()
 os.register_at_fork(after_in_child=REPORTER.forget)
 
 
-def answer_all(messenger: socket, signum: int, follow: Callable[[Frames], Frames], greeting: Any) -> None:
+def answer_all(messenger: socket, follow: Callable[[Frames], Frames]) -> None:
     """Each question is a line with a number and an id, or `null` for all tasks."""
-    signal.pthread_sigmask(signal.SIG_UNBLOCK, [signum])
     with suppress(OSError):  # the worker has ended
-        messenger.sendall(b"%d %d\n" % (os.getpid(), wire.get_native_id()))
-        greeting.release()
         unread = b""
         while data := messenger.recv(4096):
             *questions, unread = (unread + data).split(b"\n")

@@ -5,6 +5,7 @@ each of Celery's loggers, or imports its module, at the same stage of the start 
 """
 
 import logging
+import sys
 from datetime import datetime
 from logging.handlers import WatchedFileHandler
 
@@ -29,29 +30,24 @@ def create_consumer_loggers() -> None:
             logging.getLogger(name)
 
 
-def level(worker):
-    """The lowest level that any of these logs; None where they log as Celery sets them up, which the messenger can do."""
-    if worker._custom_logging or signals.after_setup_logger.receivers or is_changed(worker):
-        return min(logging.getLogger(name).getEffectiveLevel() for name in LOGGERS)
-    return None
+def level():
+    """The lowest level that any of these logs."""
+    return min(logging.getLogger(name).getEffectiveLevel() for name in LOGGERS)
 
 
-def is_changed(worker):
+def is_configured(worker):
+    """Whether records take another way than the one that Celery sets up. `log_probe.py` examines that way."""
     root = logging.getLogger()
     return (
-        root.level != worker.loglevel
+        worker._custom_logging
+        or signals.after_setup_logger.receivers
+        or root.level != worker.loglevel
+        or root.manager.disable
         or is_own(root)
         or is_own(logging.getLogger("multiprocessing"))  # Celery gives it a handler, too
         or any(has_own_way(logging.getLogger(name)) for name in LOGGERS + PARENTS)
-        # As Sentry does, to see every record.
-        or logging.Logger.callHandlers.__globals__ is not vars(logging)
-        # As apps do that redact their lines.
-        or any(map(is_patch, (logging.Formatter.format, logging.LogRecord.getMessage, logging.StreamHandler.emit)))
+        or not (worker.logfile or root.handlers[0].stream is sys.__stderr__)
     )
-
-
-def is_patch(function):
-    return getattr(function, "__globals__", None) is not vars(logging)
 
 
 def is_own(logger):

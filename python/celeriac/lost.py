@@ -6,18 +6,21 @@ import copy
 import logging
 import signal
 from contextlib import contextmanager, nullcontext
+from types import SimpleNamespace
 
 from billiard.einfo import ExceptionInfo
 from celery import states
+from celery.app.task import Context
 from celery.app.trace import task_has_custom
 from celery.exceptions import InvalidTaskError, NotRegistered, Reject, TaskRevokedError, TimeLimitExceeded, WorkerLostError
 from celery.utils.imports import symbol_by_name
 from celery.utils.serialization import create_exception_cls
+from celery.utils.threads import LocalStack
 from celery.worker.request import Request
 from kombu.message import Message
 from kombu.serialization import prepare_accept_content
 
-from . import versions
+from . import guards, versions
 from .carried import pack_each
 from .plain import plain
 from .request import complete, headers_of
@@ -92,11 +95,13 @@ def settle(worker, name, id, request, body, content_type, content_encoding, kind
     actions = Actions()
     given = request, body, content_type, content_encoding
     if kind == "unregistered":
-        unregistered(worker, actions, name, *given)
+        task = SimpleNamespace(name=name, backend=worker.app.backend, request=Context(id=id), request_stack=LocalStack())
+        with guards.storing(task, task.request):
+            unregistered(worker, actions, name, *given)
         return actions.wanted
     lost = request_of(worker, actions, name, *given)
     try:
-        with last_delivery(lost.task) if arguments.pop("is_last", False) else nullcontext():
+        with guards.storing(lost.task, lost._context), last_delivery(lost.task) if arguments.pop("is_last", False) else nullcontext():
             KINDS[kind](lost, **arguments)
     except Exception:
         # Celery acknowledges before it stores a failure: that stands when the result backend is away.

@@ -6,6 +6,7 @@ import pkgutil
 import signal
 import sys
 import traceback
+from contextlib import suppress
 
 from . import stacks, wire
 from .messenger import link
@@ -84,9 +85,11 @@ def forked(process, close):
 
 
 def show_stacks_when_asked():
-    """Not by a handler of Python's, which waits for what runs; whatever is forked from here does so, too."""
+    """Whatever is forked from here does so, too."""
     if sys.__stderr__ is not None and not sys.__stderr__.closed:
-        stacks.print_at(signal.SIGTRAP)
+        with suppress(ValueError):  # outside of the main thread
+            signal.signal(signal.SIGTRAP, stacks.print_other_threads)
+        stacks.print_at(signal.SIGTRAP, chain=callable(signal.getsignal(signal.SIGTRAP)))
 
 
 def pool_process(cls, target, index, number=None):

@@ -1,18 +1,36 @@
-"""Prints the stacks of all threads at a signal, even while C code runs."""
+"""Prints the stacks of all threads at a signal.
+
+`faulthandler` works while C code runs, but crashes on the frames of another thread that change meanwhile. So it prints
+only the thread that the signal has stopped, and a Python handler prints the others.
+"""
 
 from __future__ import annotations
 
 import faulthandler
+import os
 import sys
+import traceback
 from contextlib import suppress
+from typing import Any
+
+from .live_stacks import frames_of_threads
 
 #: A `stack_t` with `SS_DISABLE`, in the layout of 64-bit Linux.
 NO_STACK = bytes(8) + (2).to_bytes(4, sys.byteorder) + bytes(12)
 
 
-def print_at(signum: int, chain: bool = False, file: int | None = None) -> None:
+def print_other_threads(*_: Any) -> None:
+    for frame in frames_of_threads():
+        if frame.f_globals.get("__name__") != "celeriac.live_stacks":
+            places = ((one.f_code.co_filename, line, one.f_code.co_name) for one, line in traceback.walk_stack(frame))
+            lines = "".join(f'  File "{file}", line {line} in {name}\n' for file, line, name in places)
+            with suppress(OSError):
+                os.write(2, f"Thread (most recent call first):\n{lines}".encode(errors="backslashreplace"))
+
+
+def print_at(signum: int, chain: bool) -> None:
     """Raises what `faulthandler.register` raises without a standard error."""
-    faulthandler.register(signum, file=sys.__stderr__ if file is None else file, chain=chain)  # type: ignore[arg-type]
+    faulthandler.register(signum, file=sys.__stderr__, all_threads=False, chain=chain)  # type: ignore[arg-type]
     if faulthandler.is_enabled() or sys.maxsize < 2**32:
         return
     # faulthandler installs a small signal stack, which all of Python's handlers then use. Six signals that are pending

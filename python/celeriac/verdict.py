@@ -48,6 +48,7 @@ def fail(worker: Any, actions: Any, task: Any, task_id: str, call: tuple[Any, ..
     """Returns false for a task that had ended."""
     backend = (task or worker.app).backend
     chords.install(backend)
+    reachability.drop_closed_connections()
     meta = stored(backend, task_id) if reachability.can_be_asked(backend) else {}
     context, is_readable = context_of(worker.app, call)
     # This failure itself is repeated: the worker that stored it may have died before it called the errbacks.
@@ -92,6 +93,7 @@ def confirm(worker: Any, name: str, task_id: str, call: tuple[Any, ...]) -> bool
 
 
 def has_ended(backend: Any, task_id: str) -> bool:
+    reachability.drop_closed_connections()
     return reachability.can_be_asked(backend) and stored(backend, task_id)["status"] in states.READY_STATES
 
 

@@ -19,7 +19,6 @@ except ImportError:
 close, fork, getppid, pread, waitpid = os.close, os.fork, os.getppid, os.pread, os.waitpid
 poll, POLLIN = select.poll, select.POLLIN
 allocate_lock, sleep, start_new_thread = _thread.allocate_lock, time.sleep, _thread.start_new_thread
-get_native_id = _thread.get_native_id
 
 FORMAT = 2
 PACKET = 64 * 1024

@@ -78,7 +78,7 @@ def wrong_options(words: list[str], documented: dict[str, set[str]]) -> Iterator
     """Options that the page of the command line does not have for their command."""
     known, command = documented["global options"], "celeriac"
     for word in words:
-        if command == "celeriac" and word in CELERYS:
+        if command == "celeriac" and word in (*CELERYS, "run"):
             return
         if command == "celeriac" and word in documented.keys() | {"list", "redis", "schedule", "failed", "limits"}:
             command = word

@@ -22,6 +22,7 @@ mod setup;
 mod snippets;
 mod test;
 mod tutorial;
+mod upstream;
 mod verify;
 mod wheel;
 
@@ -44,6 +45,7 @@ cargo xtask browser        the monitor's pages in Chromium; --screenshots: also 
 cargo xtask chaos          plays generated deployments with faults, and fails where celeriac does worse than Celery (--help)
 cargo xtask chaos --beat   faults for three schedulers on each broker, and counts missing and repeated runs (--times N)
 cargo xtask parity         what becomes of tasks with celeriac and with Celery, side by side (--help)
+cargo xtask upstream       Celery's own integration tests, with celeriac's worker; arguments go to pytest
 cargo xtask released       programs, files and workers of the released versions work with this one (--api, --help)
 cargo xtask tutorial       follows the Rust tutorial outside the checkout, with the last commit as its git dependency;
                            --prebuilt: only its requests, to the example `tutorial`
@@ -96,6 +98,7 @@ fn run(args: &[&str]) -> Result<ExitCode> {
         ["browser", args @ ..] => browser::browser(args),
         ["chaos", args @ ..] => chaos::chaos(args),
         ["parity", args @ ..] => parity::parity(args),
+        ["upstream", args @ ..] => upstream::upstream(args).map(|()| ExitCode::SUCCESS),
         ["released", args @ ..] => released::released(args),
         ["tutorial", args @ ..] => tutorial::tutorial(args).map(|()| ExitCode::SUCCESS),
         ["wheel", args @ ..] => wheel::wheel(args).map(|()| ExitCode::SUCCESS),

@@ -83,6 +83,7 @@ fn check(words: &[String], at: usize, source: Source) -> Result<ExitCode, Stop> 
 async fn examine(options: &Options, source: Source, findings: &mut Findings) -> Result<(), NotLoaded> {
     let warnings = app::collect_warnings();
     let process = AppProcess::start(options, source).await?;
+    python::surroundings::adopt(&process.report);
     let worker = app::examine(&process, &options.given, findings);
     if let Some(worker) = &worker {
         broker::examine(worker, &process, findings).await;

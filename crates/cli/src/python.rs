@@ -30,6 +30,7 @@ pub mod parse;
 pub mod plugin;
 pub mod run;
 pub mod start_message;
+pub mod surroundings;
 pub mod system;
 pub mod worker;
 

@@ -117,7 +117,9 @@ impl Pool {
         let scheduler = Scheduler::new(kind, concurrency, timeout, Instant::now());
         let state = Arc::new(SharedState::new(scheduler, parts.clone()));
         let settler = Arc::new(MainSettler::new(Some(kind), parts.clone(), main.clone()));
-        let interrupts = Arc::new(Interrupts::new(kind, settings.floats, parts.clone(), settler.clone()));
+        let is_green = ["gevent", "eventlet"].contains(&main.pool_name());
+        let interrupts =
+            Arc::new(Interrupts::new(kind, is_green, settings.floats, parts.clone(), settler.clone()));
         let cancellation = Arc::new(Cancellation::new(kind, settler.clone()));
         let driver = Arc::new(Driver {
             kind,

@@ -9,7 +9,7 @@ use celeriac_worker::control::{CommandError, call_builtin};
 use futures_util::future::join_all;
 
 use crate::host::MainProcess;
-use crate::host::stacks::{Found, Patience};
+use crate::host::stacks::{Found, PATIENCE};
 
 /// The worker's answer to `stacks`, with the `stack` of each task, and a `note` where that needs one.
 ///
@@ -29,8 +29,7 @@ pub async fn inspect(
     for (id, task) in tasks.iter() {
         wanted.entry(pid_of(task).unwrap_or(0)).and_modify(|only| *only = None).or_insert(Some(id));
     }
-    let asking =
-        wanted.into_iter().map(async |(pid, id)| (pid, main.stacks().ask(pid, id, Patience::USUAL).await));
+    let asking = wanted.into_iter().map(async |(pid, id)| (pid, main.stacks().ask(pid, id, PATIENCE).await));
     let found: HashMap<_, _> = join_all(asking.collect::<Vec<_>>()).await.into_iter().collect();
     let completed = tasks.iter().map(|(id, task)| {
         let (stack, note) = found.get(&pid_of(task).unwrap_or(0)).unwrap_or(&Found::Nothing).of(id);
@@ -46,7 +45,7 @@ pub async fn inspect(
 
 /// Prints the tasks that run in the main process. Its own dump lacks the greenlets and coroutines that wait.
 pub async fn print_those_of_main_process(main: &MainProcess) {
-    if let Found::Tasks(tasks) = main.stacks().ask(main.pid(), None, Patience::USUAL).await {
+    if let Found::Tasks(tasks) = main.stacks().ask(main.pid(), None, PATIENCE).await {
         for (id, stack) in tasks {
             eprintln!("\n==== Task {} ====\n  {}", id.escape_debug(), stack.join("\n  "));
         }

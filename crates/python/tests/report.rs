@@ -242,7 +242,7 @@ fn settings_that_are_read_are_honoured() {
     let own = Config::DECLARED.iter().filter(|setting| setting.by == HonouredBy::Nobody);
     for name in others.chain(own.map(|setting| setting.name)) {
         let is_read = source.contains(&format!("\"{name}\""));
-        assert!(!is_read || name == "broker_connection_retry", "{name} is read");
+        assert!(!is_read, "{name} is read");
     }
 }
 

@@ -12,7 +12,7 @@ pub static DESCRIPTION: Description = Description::new("Redis", SCHEMES)
         #[cfg(feature = "tls")]
         "rediss://",
         "sentinel://",
-        "redis+cluster://",
+        "redis+cluster:// (not for Python apps)",
     ])
     .extras(&[Durable, KeptPlaces, Ledgers])
     .read_settings(read_settings)

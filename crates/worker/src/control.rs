@@ -12,6 +12,7 @@ mod error;
 mod events;
 mod inspect;
 mod memory;
+mod order;
 mod pool;
 mod queues;
 mod revoke;

@@ -69,6 +69,7 @@ impl Worker {
         settings: Settings,
     ) -> Self {
         let assembly = Assembly {
+            reconnects: true,
             settings,
             transport,
             store,
@@ -180,6 +181,14 @@ impl Worker {
     #[must_use]
     pub fn control_command(mut self, name: impl Into<String>, handler: impl Handler) -> Self {
         self.commands.add(name, handler);
+        self
+    }
+
+    /// `broker_connection_retry`. Without it, the worker ends when it loses the broker, after its running tasks.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn reconnects(mut self, reconnects: bool) -> Self {
+        self.assembly.reconnects = reconnects;
         self
     }
 

@@ -12,6 +12,7 @@ from billiard.context import ForkProcess
 
 from .. import process
 from ..messenger import link
+from ..messenger.program import name_program
 from ..pools.green import libraries
 from ..pools.processes import Processes
 
@@ -58,8 +59,7 @@ class Beat:
         time.sleep(self.pause)
         from .service import Service
 
-        if restart := self.options.get("restart"):
-            os.environ["CELERIAC_PROGRAM"] = os.fsdecode(restart["command"][0])
+        name_program(self.options)
         worker = self.worker
         service = Service(worker.app, schedule_filename=worker.schedule_filename, scheduler_cls=worker.scheduler)
         service.embedding = {"is_embedded": True, "metrics_socket": self.options.get("beat_metrics")}

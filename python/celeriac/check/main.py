@@ -25,7 +25,6 @@ from ..receivers import has_receivers_of_app
 from ..report import report
 from ..report.credentials import ask_provider
 from ..start import command
-from ..start.subcommands import Check
 from .prerequisites import problems
 from .redis_rights import broker_rights
 from .store import examine_store
@@ -65,7 +64,8 @@ def load(find_app: Callable[[Any], Any], given: dict[str, Any]) -> Any:
     # Celery's command finds what an import adds only if it loads the app while it reads its options.
     group = getattr(sys.modules.get("celery.bin.celery"), "celery", None)
     loads_early = group is not None and any(option.type.name == "application" for option in group.params)
-    if group and loads_early and not isinstance(group.commands["check"], Check) and given["check_may_be_hidden"]:
+    added = group and loads_early and group.commands.get("check")
+    if added and not type(added).__module__.startswith("celeriac.") and given["check_may_be_hidden"]:
         fail(OWN_COMMAND, "the app has a command of this name")
     return app
 

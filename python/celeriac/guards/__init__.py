@@ -2,21 +2,44 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from typing import Any
 
 from celery.app import trace
 
 from .. import wire
-from . import chords, errbacks, memory, outage, publishing, repeats
+from . import chords, errbacks, memory, outage, publishing, reachability, repeats
 
 
 def install(app: Any, messenger: wire.Packets, page: Any = None) -> None:
     """Guards the backend in a process that runs tasks. With a `page`, a task's time limits pause during an outage."""
     publishing.install()
+    follow_sentinel(app)
     with suppress(Exception):  # the backend cannot be created, which the first task reports
         chords.install(app.backend)
-        outage.install(app.backend, messenger, page)
+        if outage.install(app.backend):
+            outage.OUTAGE.reset(messenger, page)
+
+
+def follow_sentinel(app: Any) -> None:
+    if any("sentinel" in str(url) for url in (app.conf.broker_write_url, app.conf.result_backend, app.backend_cls)):
+        with suppress(ImportError):  # the first task reports it
+            from . import sentinel
+
+            sentinel.install()
+
+
+@contextmanager
+def storing(task: Any, request: Any) -> Iterator[None]:
+    """Guards the main process while it stores the outcome of a task."""
+    reachability.drop_closed_connections()
+    chords.install(task.backend)
+    token = outage.SETTLED.set((task, request) if outage.install(task.backend) else None)
+    try:
+        yield
+    finally:
+        outage.SETTLED.reset(token)
 
 
 def finish() -> None:

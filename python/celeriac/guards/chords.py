@@ -18,18 +18,12 @@ from celery.exceptions import WorkerLostError
 from kombu.utils.encoding import str_to_bytes
 
 from .. import versions
-from ..fast.path import replace
+from .patch import replace
 from .repeats import is_random
-
-_is_installed = False
 
 
 def install(backend: Any) -> None:
-    global _is_installed
     redis = sys.modules.get("celery.backends.redis")
-    if _is_installed:
-        return
-    _is_installed = True
     if redis and isinstance(backend, redis.RedisBackend):
         if not versions.IS_5_7:
             guard_redis(redis.RedisBackend)

@@ -11,6 +11,7 @@ import threading
 import time
 from collections.abc import Callable, Hashable, Iterator
 from contextlib import contextmanager, suppress
+from contextvars import ContextVar
 from functools import partial
 from typing import Any
 
@@ -21,9 +22,9 @@ from celery.utils.serialization import strtobool
 from kombu.exceptions import EncodeError
 
 from .. import limits, wire
-from ..fast.path import replace
 from ..own_settings import own_setting
 from . import held
+from .patch import replace
 from .reachability import can_be_asked, can_read, is_in_transaction, is_outage
 
 #: For so many seconds of an outage, tasks wait in their slots.
@@ -33,16 +34,18 @@ PAUSED = 2**63
 
 Call = Callable[[], Any]
 
+#: The task and the request whose outcome the main process stores.
+SETTLED: ContextVar[tuple[Any, Any] | None] = ContextVar("settled", default=None)
+
 
 class Outage:
     """Repeats the calls of one process, and tells the messenger while any of them waits."""
 
     def __init__(self) -> None:
-        self.is_installed = False
         self.reset()
 
     def reset(self, messenger: wire.Packets | None = None, page: Any = None) -> None:
-        """Without a messenger, every call is made once."""
+        """Without a messenger, the calls of tasks are made once."""
         self.messenger, self.page = messenger, page
         self.waiting = 0
         #: When tasks stop waiting for the current outage.
@@ -51,10 +54,12 @@ class Outage:
         self.held = held.HeldWrites(self.count)
 
     def applies(self) -> bool:
-        return self.messenger is not None and not self.held.is_own_thread()
+        return bool(self.messenger or SETTLED.get()) and not self.held.is_own_thread()
 
     def insist(self, backend: Any, call: Call) -> Any:
-        """For a call whose answer the task needs."""
+        """For a call whose answer the task needs. The main process never waits: it has to answer the messenger."""
+        if SETTLED.get():
+            return call()
         while True:
             try:
                 answer, self.deadline = call(), None
@@ -68,7 +73,7 @@ class Outage:
 
     def write(self, backend: Any, call: Call, value: Any, later: Call | None = None, key: Hashable = None) -> Any:
         """For a call of the current task that stores this value, and can be repeated. `later` stands in for it then."""
-        if not self.applies() or _task_stack.top is None:
+        if not self.applies() or current() is None:
             return call()
         if self.must_queue(backend):
             return None if self.held.add(write_of(backend, later or call, value), key) else call()
@@ -83,7 +88,7 @@ class Outage:
 
     def write_once(self, backend: Any, call: Call) -> Any:
         """For a call that cannot be repeated, and has to follow the held writes of its task."""
-        must_follow = self.applies() and self.held.has_write_of(_task_stack.top.request)
+        must_follow = self.applies() and self.held.has_write_of(current()[1])
         is_held = must_follow and self.held.add(write_of(backend, call, None)._replace(is_repeatable=False))
         return None if is_held else call()
 
@@ -91,7 +96,7 @@ class Outage:
         """It would overtake an earlier write of its task. Any other gets Celery's attempts: a kill loses memory."""
         if not self.held.writes or is_in_transaction(backend):
             return False
-        return self.held.has_write_of(_task_stack.top.request)
+        return self.held.has_write_of(current()[1])
 
     def notice(self, error: Exception) -> float:
         """Returns the deadline."""
@@ -126,24 +131,27 @@ OUTAGE = Outage()
 os.register_at_fork(after_in_child=OUTAGE.reset)
 
 
-def install(backend: Any, messenger: wire.Packets, page: Any) -> None:
+def current() -> Any:
+    """The task and the request for which the store is called, or `None`."""
+    task = _task_stack.top
+    return SETTLED.get() if task is None else (task, task.request)
+
+
+def install(backend: Any) -> bool:
+    """Returns whether the guard applies to this backend."""
     setting = own_setting(backend.app, "celeriac_hold_results")
     if not (setting is None or strtobool(setting or False)) or not can_be_asked(backend):
-        return
-    OUTAGE.reset(messenger, page)
-    if OUTAGE.is_installed:
-        return
-    OUTAGE.is_installed = True
+        return False
     guard(type(backend), "store_result", store_result)
     guard(type(backend), "on_chord_part_return", count_part)
     for name in ("save_group", "set_chord_size", "on_task_call"):
         guard(type(backend), name, OUTAGE.insist)
+    return True
 
 
 def guard(cls: type, name: str, perform: Callable[[Any, partial[Any]], Any]) -> None:
     def method(backend: Any, *args: Any, **kwargs: Any) -> Any:
-        # Outside of a task, this is the main process, which has to answer the messenger.
-        if _task_stack.top is None:
+        if current() is None:
             return original(backend, *args, **kwargs)
         return perform(backend, partial(original, backend, *args, **kwargs))
 
@@ -178,5 +186,5 @@ def count_part(backend: Any, call: Call) -> Any:
 
 
 def write_of(backend: Any, call: Call, value: Any) -> held.Write:
-    task = _task_stack.top
-    return held.Write(backend, task, task.request, call, held.size_of(value, task.request.args, task.request.kwargs))
+    task, request = current()
+    return held.Write(backend, task, request, call, held.size_of(value, request.args, request.kwargs))

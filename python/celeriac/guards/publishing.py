@@ -7,7 +7,7 @@ from typing import Any
 from kombu import Producer
 
 from .. import sends
-from ..fast.path import replace
+from .patch import replace
 
 
 def install() -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 import sys
+from contextlib import suppress
 from typing import Any
 from uuid import UUID
 
@@ -56,6 +57,15 @@ def django_connection(backend: Any) -> Any:
     if not (hasattr(backend, "TaskModel") and "django.db" in sys.modules):
         return None
     return sys.modules["django.db"].connections[backend.TaskModel._default_manager.db]
+
+
+def drop_closed_connections() -> None:
+    """Django looks at its connections around tasks, but the main process keeps them for hours between two uses."""
+    if db := sys.modules.get("django.db"):
+        with suppress(Exception):  # Django is not configured
+            for connection in db.connections.all():
+                if connection.connection and not connection.in_atomic_block and not connection.is_usable():
+                    connection.close()
 
 
 def can_read(backend: Any) -> bool:

@@ -25,11 +25,14 @@ BATCH = 256
 
 
 class Loop:
+    requests_class = Requests
+
     def __init__(self, worker: Any) -> None:
         self.worker = worker
         self.link = link.current()
-        self.requests = Requests(worker, self.link)
+        self.requests = self.requests_class(worker, self.link)
         setting = own_setting(worker.app, "celeriac_live_stacks")
+        REPORTER.stop()  # it serves the newest worker
         REPORTER.address = self.link.options.get("stacks") if setting is None or strtobool(setting) else None
 
     def run(self) -> None:
@@ -43,7 +46,7 @@ class Loop:
             REPORTER.stop()
             state.detach()
             self.link.end()
-            process_signals.restore()
+            self.requests.hooks.close()
         self.worker.exitcode = end.code
         self.worker.on_close()
         if end.restart or self.worker.runner.has_abandoned_tasks():
@@ -59,8 +62,9 @@ class Loop:
             worker.pidfile = pidfile
             worker.runner.start(self.requests.processes)
             worker.consumer.update_strategies()
-            process_signals.install(worker)
-            self.link.send(("ready", report(worker, worker.report_notes)))
+            guards.follow_sentinel(worker.app)
+            self.take_process()
+            self.link.send(("ready", self.report()))
         except Exception as error:
             worker_logger.critical("Unrecoverable error: %r", error, exc_info=True)
             link.report_failure(1, repr(error))
@@ -69,8 +73,15 @@ class Loop:
             return False
         if self.link.options.get("detach"):
             process.leave_terminal()
-        process.show_stacks_when_asked()
         return True
+
+    def take_process(self) -> None:
+        self.requests.hooks.callback(process_signals.restore)
+        process_signals.install(self.worker)
+        process.show_stacks_when_asked()
+
+    def report(self) -> Any:
+        return report(self.worker, self.worker.report_notes)
 
     def serve(self) -> Exit:
         phases, runner = self.requests.phases, self.worker.runner

@@ -52,6 +52,8 @@ def restore() -> None:
 
 def handle(worker: Any, main_pid: int, name: str, *_: Any) -> None:
     if os.getpid() == main_pid:
+        if name == "SIGUSR1":
+            stacks.print_other_threads()
         calls.outside_of_calls(partial(forward, worker, name))
     elif name == "SIGINT":  # in a process that a task has forked
         raise KeyboardInterrupt

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 import os
+from contextlib import ExitStack
 from functools import partial
 from typing import Any, NamedTuple
 
@@ -17,12 +18,14 @@ from ..beat.embedded import Beat
 from ..carried import pack, unpack
 from ..messenger import calls
 from ..messenger.link import Link
+from ..messenger.program import name_program
+from ..own_settings import own_setting
 from ..plain import plain
 from ..pools.processes import Processes
 from ..report.credentials import ask_provider
 from ..report.worker import listened
 from ..steps.phases import Phases
-from . import process_signals, state
+from . import process_signals, revokes, state
 
 #: These have no number and get no answer.
 NOTIFICATIONS = ("log", "signal", "quiet", "task")
@@ -41,6 +44,8 @@ class Requests:
         self.link = link
         self.phases = Phases(worker)
         self.processes = Processes(worker.hub)
+        #: Undoes the changes to the process when the worker ends.
+        self.hooks = ExitStack()
         self.is_relaying = False
         self.is_running_builtin = False
 
@@ -100,10 +105,17 @@ class Requests:
         # Before the report, these would count as logging of the app's own.
         for name in ("celery.worker.control", "celery.worker.strategy"):
             logging.getLogger(name).addFilter(self.is_news)
+            self.hooks.callback(logging.getLogger(name).removeFilter, self.is_news)
         state.attach(self.worker.app)
         self.worker.consumer.attach()
         self.follow_receivers()
         process_signals.forward_early(self.worker)
+        if self.worker.purge and own_setting(app := self.worker.app, "celeriac_limits_url"):
+            from ..client.purge import purge_limited
+
+            name_program(self.link.options)
+            if not purge_limited(app, app.amqp.queues.consume_from):
+                worker_logger.error("purge: The tasks that wait for their limits are not purged")
         if self.worker.options.get("beat"):
             self.worker.beat = Beat(self.worker, self.processes)
             self.worker.beat.start()
@@ -118,6 +130,7 @@ class Requests:
             return receiver
 
         for signal in (signals.heartbeat_sent, signals.task_received, signals.task_rejected):
+            self.hooks.callback(setattr, signal, "_connect_signal", signal._connect_signal)
             signal._connect_signal = partial(connect, signal._connect_signal)
         messenger.call("signals", names=listened(self.worker))
 
@@ -155,6 +168,9 @@ class Requests:
 
     def on_confirm(self, name: str, task_id: str, *call: Any) -> bool | None:
         return verdict.confirm(self.worker, name, task_id, call)
+
+    def on_mark(self, ids: list[str], is_late: bool) -> list[str]:
+        return revokes.store(self.worker.app.backend, list(ids), is_late)
 
     def on_ended(self, name: str, task_id: str) -> bool:
         return verdict.has_ended(self.worker.app.tasks[name].backend, task_id)

@@ -27,7 +27,7 @@ class WorkerBlueprint(blueprint.Blueprint):
         """Adds what Celery's own steps would, then creates the app's steps of the worker and of the consumer."""
         worker = parent
         logs.create_consumer_loggers()
-        worker.hub = get_event_loop() or set_event_loop(Hub())
+        worker.hub = worker.create_hub()
         worker.timer = worker.hub.timer
         worker.autoscale = bounds(options.get("autoscale"))
         worker.max_concurrency, worker.min_concurrency = worker.autoscale or (None, worker.concurrency)
@@ -47,7 +47,12 @@ class Worker:
 
     Blueprint = WorkerBlueprint
     beat = None
+    #: Whether the process belongs to tests.
+    is_embedded = False
     _persistence = blueprint.Missing("worker._persistence")
+
+    def create_hub(self) -> Any:
+        return get_event_loop() or set_event_loop(Hub())
 
     def start(self: Any) -> None:
         if not isinstance(self.blueprint, WorkerBlueprint):

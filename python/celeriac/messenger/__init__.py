@@ -4,6 +4,7 @@
 |---|---|
 | `link` | starts or adopts the messenger, and receives its requests |
 | `calls` | asks the messenger, from any thread |
+| `sockets` | finds those of the worker that a thread belongs to |
 | `program` | finds the command `celeriac` |
 """
 

@@ -10,10 +10,10 @@ from typing import Any
 from .. import wire
 from ..carried import loads_leniently, unpack
 from ..plain import plain
+from . import sockets
 
 #: Calls take turns. A call never yields to another greenlet, and this lock is not patched.
 _lock: Any = _thread.RLock()
-_channel: Channel | None = None
 #: Signal handlers that wait for the end of a call in their thread, with the id of that thread.
 _deferred: list[tuple[int, Callable[[], None]]] = []
 _thread_id = _thread.get_ident
@@ -53,24 +53,23 @@ class Channel:
 
 
 def connect(stream: wire.Stream) -> None:
-    global _channel
-    _channel = Channel(stream)
+    sockets.current().channel = Channel(stream)
 
 
-def disconnect() -> None:
-    global _channel, _lock
-    _channel, _lock = None, _thread.RLock()
+def after_fork() -> None:
+    global _lock
+    _lock = _thread.RLock()
     _deferred.clear()
 
 
 def is_connected() -> bool:
     """Whether the worker runs, and this is its main process."""
-    return _channel is not None
+    return sockets.current().channel is not None
 
 
 def call(method: str, /, **arguments: Any) -> Any:
     """Runs a remote control command or another call in the messenger, and returns its answer."""
-    channel, lock = _channel, _lock
+    channel, lock = sockets.current().channel, _lock
     if channel is None:
         raise RuntimeError(f"{method} needs a running worker: use it in the main process, from a bootstep's start() on")
     if lock._is_owned():

@@ -13,11 +13,8 @@ from typing import Any
 import celeriac
 
 from .. import wire
-from . import calls
+from . import calls, sockets
 from .program import find_program, start_messenger
-
-#: The link of this process, from the messenger's start to its end.
-_current: Link | None = None
 
 
 class Link(wire.Stream):
@@ -43,34 +40,37 @@ class Link(wire.Stream):
     def has_message(self) -> bool:
         return bool(self.poller.poll(0))
 
+    def outlive_messenger(self) -> None:
+        fcntl.fcntl(self.lifeline, fcntl.F_SETFL, 0)
+
     def end(self) -> None:
         """Lets the messenger exit, and waits for it."""
-        fcntl.fcntl(self.lifeline, fcntl.F_SETFL, 0)
+        self.outlive_messenger()
         with suppress(OSError):
             self.socket.shutdown(2)  # also for processes that C code has forked
-        forget()
+        forget(sockets.current())
         with suppress(ChildProcessError):  # it is the parent of this process, or the app has reaped it
             wire.waitpid(self.options["messenger"], 0)
 
 
 def adopt(fd: int) -> Link:
     """Takes the link of a messenger that runs already."""
-    global _current
-    _current = Link(fd)
+    link = sockets.current().link = Link(fd)
     atexit.register(end)
-    return _current
+    return link
 
 
 def end() -> None:
     """An interpreter that exits closes the link, and the end of the messenger would kill it in the middle of that."""
-    if _current is not None:
-        _current.end()
+    if link := sockets.current().link:
+        link.end()
 
 
 def current() -> Link:
     """The link of this process. The messenger starts now, unless the command `celeriac` has started it."""
-    if _current is not None:
-        return _current
+    link: Link | None = sockets.current().link
+    if link:
+        return link
     try:
         _, fd = start_messenger("messenger", os.environ)
     except OSError as error:
@@ -85,16 +85,20 @@ def current() -> Link:
 
 def report_failure(code: int, text: str) -> None:
     """Tells the messenger that the app did not start. This does nothing after the worker has run."""
-    if _current is not None:
+    if link := sockets.current().link:
         with suppress(OSError):
-            _current.send(("failed", code, text))
+            link.send(("failed", code, text))
 
 
-def forget() -> None:
-    """Closes this process's descriptors. Every forked process does so."""
-    global _current
-    calls.disconnect()
-    link, _current = _current, None
+def after_fork() -> None:
+    calls.after_fork()
+    for one in sockets.ALL:
+        forget(one)
+
+
+def forget(owner: sockets.Sockets) -> None:
+    """Closes this process's descriptors."""
+    link, owner.link, owner.channel = owner.link, None, None
     if link is not None:
         link.close()
         link.calls.close()
@@ -112,4 +116,4 @@ def package_descriptor() -> int | None:
     return int(name) if folder in ("/dev/fd", "/proc/self/fd") else None
 
 
-os.register_at_fork(after_in_child=forget)
+os.register_at_fork(after_in_child=after_fork)

@@ -3,6 +3,7 @@
 import os
 from _socket import socketpair
 from collections.abc import Mapping
+from typing import Any
 
 
 def start_messenger(command: str, variables: Mapping[str, str]) -> tuple[int, int]:
@@ -13,6 +14,12 @@ def start_messenger(command: str, variables: Mapping[str, str]) -> tuple[int, in
         return os.posix_spawnp(program, [program, command, str(theirs.fileno())], variables), ours.detach()
     finally:
         theirs.close()
+
+
+def name_program(options: Mapping[str, Any]) -> None:
+    """Further messengers are the program that has started the worker with these options."""
+    if restart := options.get("restart"):
+        os.environ["CELERIAC_PROGRAM"] = os.fsdecode(restart["command"][0])
 
 
 def find_program() -> str:

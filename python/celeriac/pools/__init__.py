@@ -8,3 +8,6 @@
 | `green` | gevent, eventlet | greenlets of the main process |
 | `celery_pool` | the app's own; any, if a task has its own `Request` or `Strategy` | Celery's pool class |
 """
+
+#: The pools that Celery does not have.
+ALIASES = {"asyncio": "celeriac.pools.classes:Asyncio", "spawn": "celeriac.pools.classes:Spawn"}

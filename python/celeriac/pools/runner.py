@@ -76,7 +76,9 @@ class InMainProcess(Runner):
         self.notes = Notes(self.app, *notes)
         os.register_at_fork(after_in_child=packets.close)
         guards.install(self.app, packets)
-        fast.install(self.app, packets)
+        # They would outlast the worker, and bypass the mocks of later tests.
+        if not self.worker.is_embedded:
+            fast.install(self.app, packets)
         self.take_jobs(packets, page)
         REPORTER.start(self.frames_of_task)
         packets.send(("up", os.getpid()))

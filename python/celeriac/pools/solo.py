@@ -85,7 +85,7 @@ class Solo(InMainProcess):
     def close(self) -> None:
         if self.packets is not None:
             self.worker.hub.remove(self.packets.socket.fileno())
-            self.packets.close()
+            self.jobs.disown()
 
 
 def info_of(error: Exception) -> Any:

@@ -56,6 +56,8 @@ class Threads(InMainProcess):
             if messenger.is_connected():
                 worker_logger.critical("Unrecoverable error: %r", error, exc_info=True)
                 messenger.call("exit", code=1, cold=True)
+        else:
+            self.packets.close()
 
     def receive(self) -> Any:
         return self.packets.receive()

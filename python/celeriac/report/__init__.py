@@ -12,6 +12,7 @@ import kombu
 from ..plain import plain
 from .connection import connection_facts
 from .controls import control_facts
+from .process import process_facts
 from .queues import queue_facts
 from .settings import setting_facts
 from .tasks import task_facts
@@ -26,6 +27,7 @@ def report(worker: Any, notes: Notes) -> Any:
         **setting_facts(app, notes),
         "worker": worker_facts(worker),
         "main": main_facts(worker),
+        "process": process_facts(),
         "tasks": {name: task_facts(task, notes) for name, task in app.tasks.items()},
         "queues": queue_facts(app, notes),
         "connection": {

@@ -18,6 +18,11 @@ from .values import Notes, timeout
 #: `app.connection_for_read` or `app.connection_for_write`. Neither connects.
 Connect = Callable[..., Connection]
 
+NO_CLUSTER = (
+    "broker_url: kombu does not know redis+cluster://, and sends this app's calls, retries and workflows to "
+    "localhost:6379 instead. Use the redis:// URL of the node that has the keys, with global_keyprefix."
+)
+
 
 def connection_facts(connect: Connect, notes: Notes) -> dict[str, Any]:
     """The first address of a broker, and in `alternates` those to fail over to."""
@@ -46,6 +51,8 @@ def address_facts(conn: Connection, notes: Notes) -> dict[str, Any]:
     """The URL, and what is no part of a URL."""
     url = url_of(conn)
     scheme = url.partition(":")[0].lower()
+    if scheme.endswith("+cluster") and conn.uri_prefix and type(conn.transport).__module__ == "kombu.transport.redis":
+        notes.append(NO_CLUSTER)
     return {
         "transport": conn.transport_cls,
         "url": url,

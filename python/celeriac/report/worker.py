@@ -11,7 +11,7 @@ from celery.utils.imports import symbol_by_name
 from kombu.serialization import prepare_accept_content, registry
 from kombu.utils import json
 
-from .. import logs, process, statedb
+from .. import log_probe, logs, process, statedb
 from ..pools.runner import has_own_strategy
 from ..steps.blueprint import CANNOT_LEAVE_OUT, overrides
 
@@ -58,6 +58,7 @@ def main_facts(worker: Any) -> dict[str, Any]:
     return {
         **{name: worker.options.get(name) for name in names},
         "app_name": str(worker.app.main or "celery"),
+        "is_embedded": worker.is_embedded,
         "purge": worker.purge,
         "no_color": worker.no_color,
         "uses_celery_pool": worker.runner.uses_celery_pool,
@@ -99,7 +100,8 @@ def worker_facts(worker: Any) -> dict[str, Any]:
     facts["pool"] = worker.runner.name
     facts["processes"], facts["jobs"] = worker.runner.shape()
     facts["prefetch_is_open"] = prefetch_is_open(worker)
-    facts["log_through_app"] = logs.level(worker)
+    facts["log_samples"] = log_probe.samples(worker)
+    facts["log_through_app"] = None if facts["log_samples"] else logs.level()
     facts["identity"] = process.identity()
     facts["revoked"] = statedb.revoked(worker)
     facts["app"] = worker.app.main or "__main__"

@@ -6,8 +6,8 @@
 | `celeriac -A proj check` | `check`, then the same |
 | `celeriac -A proj inspect`, and Celery's other commands | `celerys` |
 | `celeriac multi` | `multi` |
-| `celeriac run COMMAND` | `sitecustomize`, then `hook` |
-| `celeriac.install()` | `hook`, which also adds `subcommands` to Celery's command |
+| `celeriac run COMMAND` | `sitecustomize`, then `program` |
+| `celeriac.install()` | `program`, which installs `hook` and adds `subcommands` to Celery's command |
 
 `bootstrap.py` calls `prepare` of the first module, removes the package from the module path, and calls the result.
 `demo`, `has_celery` and `plugin` only answer a question about the interpreter.

@@ -95,7 +95,8 @@ def create_context(create: Callable[..., Any], fallback: Fallback, /, *args: Any
         fallback.program = ""
     try:
         if command == "purge" and own_setting(context.app, "celeriac_limits_url"):
-            print("celeriac: tasks that wait for their limits stay; `limits purge` deletes them", file=sys.stderr)
+            purge = sys.modules["celery.bin.purge"].purge
+            purge.callback = partial(purge_with_limited, purge.callback, context.app)
         if command in BROADCASTING:
             if prefers_own_client(context.app):
                 fallback.run()
@@ -108,6 +109,16 @@ def create_context(create: Callable[..., Any], fallback: Fallback, /, *args: Any
         fallback.run(repr(error))
         raise
     return context
+
+
+def purge_with_limited(purge: Callable[..., None], app: Any, /, **options: Any) -> None:
+    from ..client.purge import purge_limited
+
+    queues = set(options["queues"] or app.amqp.queues) - set(options["exclude_queues"] or ())
+    purge(**options)
+    app.loader.import_default_modules()
+    if queues and not purge_limited(app, queues):
+        sys.exit("Error: the tasks that wait for their limits are not purged")
 
 
 def try_redis_rights(app: Any) -> None:

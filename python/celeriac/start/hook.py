@@ -9,17 +9,19 @@ from functools import partial, wraps
 from types import ModuleType
 from typing import Any
 
-#: The pools that Celery does not have.
-POOLS = {"asyncio": "celeriac.pools.classes:Asyncio", "spawn": "celeriac.pools.classes:Spawn"}
+from ..pools import ALIASES
+
+_installed: dict[str, Callable[[Any], None]] = {}
 
 
-def install() -> None:
-    if any(isinstance(finder, Finder) for finder in sys.meta_path):
-        return
-    sys.meta_path.insert(0, Finder())
-    for name, change in CHANGES.items():
-        if name in sys.modules:
-            change(sys.modules[name])
+def install(changes: dict[str, Callable[[Any], None]]) -> None:
+    """Each module is changed once."""
+    if not any(isinstance(finder, Finder) for finder in sys.meta_path):
+        sys.meta_path.insert(0, Finder())
+    added = {name: change for name, change in changes.items() if name not in _installed}
+    _installed.update(added)
+    for name in [name for name in added if name in sys.modules]:
+        added[name](sys.modules[name])
 
 
 def change_worker(module: Any) -> None:
@@ -27,12 +29,12 @@ def change_worker(module: Any) -> None:
     from .. import versions  # noqa: F401
     from ..main import worker
 
-    sys.modules["celery.concurrency"].ALIASES.update(POOLS)
+    sys.modules["celery.concurrency"].ALIASES.update(ALIASES)
     worker.install(module.Worker)
 
 
 def change_command(module: Any) -> None:
-    module.concurrency.ALIASES.update(POOLS)
+    module.concurrency.ALIASES.update(ALIASES)
     module.WORKERS_POOL.choices = module.concurrency.get_available_pool_names()
     module.detach = partial(detach, module.detach)
 
@@ -65,13 +67,6 @@ def change_service(module: Any) -> None:
     module.Service.start = warn_and_start
 
 
-def change_group(module: Any) -> None:
-    from . import subcommands
-
-    if hasattr(module, "celery"):  # not yet, if the import of a plugin calls `install`
-        subcommands.add_to(module.celery)
-
-
 def change_loader(module: Any) -> None:
     from ..own_settings import with_type
 
@@ -88,7 +83,6 @@ CHANGES: dict[str, Callable[[Any], None]] = {
     "celery.apps.beat": change_beat,
     "celery.apps.worker": change_worker,
     "celery.beat": change_service,
-    "celery.bin.celery": change_group,
     "celery.bin.worker": change_command,
     "celery.loaders.base": change_loader,
 }
@@ -102,7 +96,7 @@ class Finder:
         self.searching: set[str] = set()
 
     def find_spec(self, name: str, path: Any = None, target: ModuleType | None = None) -> Any:
-        if name not in CHANGES or name in self.searching:
+        if name not in _installed or name in self.searching:
             return None
         from importlib.util import find_spec
 
@@ -112,7 +106,7 @@ class Finder:
         finally:
             self.searching.remove(name)
         if spec is not None and not isinstance(spec.loader, Loader):
-            spec.loader = Loader(spec.loader, CHANGES[name])
+            spec.loader = Loader(spec.loader, _installed[name])
         return spec
 
 

@@ -6,6 +6,8 @@ would measure that code, and its report would fail for lack of the source. It sk
 
 from __future__ import annotations
 
+import _imp
+import marshal
 import os
 import sys
 from importlib.machinery import ModuleSpec
@@ -36,7 +38,49 @@ class Importer(zipimporter):
 
     def exec_module(self, module: Any) -> None:
         name = module.__file__.replace(self.archive, "<embedded>", 1)
-        exec(compile(self.get_data(module.__file__), name, "exec", dont_inherit=True), vars(module))
+        exec(code_of(self.get_data(module.__file__), name, module.__name__), vars(module))
+
+
+def code_of(source: bytes, name: str, module: str) -> Any:
+    """Compiles a module, unless the cache has it. Its checksum covers the source, the interpreter and the code."""
+    file, folder = f"{module}.{sys.implementation.cache_tag}.{sys.flags.optimize}", open_cache()
+    if folder is None:
+        return compile(source, name, "exec", dont_inherit=True)
+
+    def checksum(data: bytes) -> bytes:
+        return _imp.source_hash(0, sys.version.encode() + source + data)
+
+    code = None
+    try:
+        flags = os.O_NOFOLLOW | os.O_RDWR | (0 if sys.dont_write_bytecode else os.O_CREAT)
+        with open(os.open(file, flags, 0o600, dir_fd=folder), "r+b") as cached:
+            if cached.read(8) == checksum(data := cached.read()):
+                return marshal.loads(data)
+            data = marshal.dumps(code := compile(source, name, "exec", dont_inherit=True))
+            if not sys.dont_write_bytecode:
+                cached.seek(0)
+                cached.truncate(cached.write(checksum(data) + data))
+    except OSError:
+        pass
+    finally:
+        os.close(folder)
+    return code or compile(source, name, "exec", dont_inherit=True)
+
+
+def open_cache() -> int | None:
+    """The descriptor of a folder that no other user can write to."""
+    path = os.path.join(os.environ.get("TMPDIR") or "/tmp", f"celeriac-{os.geteuid()}-bytecode")
+    try:
+        if not (sys.dont_write_bytecode or os.path.lexists(path)):
+            os.mkdir(path, 0o700)
+        folder = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW)
+    except OSError:
+        return None
+    found = os.fstat(folder)
+    if found.st_uid == os.geteuid() and not found.st_mode & 0o077:
+        return folder
+    os.close(folder)
+    return None
 
 
 def install(archive: str) -> None:

@@ -27,7 +27,7 @@ def prepare(*descriptors: str) -> Callable[[], None]:
         return partial(spawn.main, fd, *known)
     given = link.adopt(fd).options
     patch(given.get("pool"))
-    hook.install()
+    hook.install(hook.CHANGES)
     # Before the current folder is in the module path, where an app's `celery.py` would hide Celery.
     # `celery.apps.worker` follows after the app, because of its logger (`logs.py`).
     from .. import versions  # noqa: F401

@@ -33,11 +33,21 @@ fn time_limits_reach_only_the_body_of_a_task() {
         let project = Project::on_redis(APP);
         let worker = project.worker(Program::Celeriac, &[&OPTIONS[..], &["-P", pool]].concat());
         project.python("from proj import *; exceed_limits_outside_the_body()");
-        worker.wait_for_line("Hard time limit (0.2s) exceeded for proj.spin", DEADLINE);
+        worker.wait_for_line("Hard time limit (0.2s) exceeded for proj.slow_end", DEADLINE);
         worker.wait_for_line("Soft time limit (0.1s) exceeded for proj.late", DEADLINE);
         project.dir.write("exceeded", "");
-        let seen = project.python("from proj import *; show_results('spin', 'link', 'late')");
+        let seen = project.python("from proj import *; show_results('end', 'link', 'late')");
         assert_eq!(seen, "21\n42\nSoftTimeLimitExceeded()", "{}", worker.log());
+    }
+}
+
+#[test]
+fn a_task_that_never_yields_ends_at_its_hard_limit_and_at_a_revoke() {
+    for pool in POOLS {
+        let project = Project::on_redis(APP);
+        let worker = project.worker(Program::Celeriac, &[&OPTIONS[..], &["-P", pool]].concat());
+        let seen = project.in_app("never_yield()");
+        assert_eq!(seen, "TimeLimitExceeded(0.2)\nTaskRevokedError('terminated') 2", "{}", worker.log());
     }
 }
 

@@ -15,6 +15,7 @@ pub const STEPS: &[Step] = &[
     Step::new("wheel", "what pip installs", &["wheel --debug"]),
     Step::new("browser", "the monitor in Chromium, behind nginx, and its alerts", &["browser"]),
     Step::new("parity", "each situation on Celery's worker and on ours", &["parity", "parity --only results --without-fast-paths"]),
+    Step::new("upstream", "Celery's own integration tests on our worker", &["upstream"]),
     Step::new(
         "chaos",
         "the faults that lose most if something is wrong, with time for a slow machine",

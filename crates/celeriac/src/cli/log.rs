@@ -50,6 +50,12 @@ impl Log {
         })
     }
 
+    /// The line that it would write at this time, in seconds since 1970.
+    pub fn line_at(&self, level: Level, time: f64, message: &str) -> String {
+        let time = DateTime::from_timestamp_micros((time * 1e6) as i64).unwrap_or_default().into();
+        line(&self.format, level, &time, message, level.colour().filter(|_| self.colour))
+    }
+
     /// Writes one line, whatever its level.
     pub fn write(&self, level: Level, message: &str) {
         let colour = level.colour().filter(|_| self.colour);

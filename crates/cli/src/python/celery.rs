@@ -28,6 +28,7 @@ fn exec(words: &[String], at: usize, fallback: &Path) -> Result<ExitCode, Stop> 
     let error = python_with_package(&python, BOOTSTRAP).map_or_else(
         |error| error,
         |mut command| {
+            command.envs(std::env::current_exe().map(|own| ("CELERIAC_PROGRAM", own)));
             command.arg("start.celerys").arg(fallback).args(without_interpreter(globals)).args(rest).exec()
         },
     );

@@ -38,7 +38,7 @@ use super::beat::metrics;
 use super::error::Stop;
 use super::parse::{Given, parse_own_variables, parse_worker};
 use super::start_message::start_message;
-use super::{inherited, system};
+use super::{inherited, surroundings, system};
 
 /// How long the messenger of a worker that was just killed may keep the port of `--http`.
 const PORT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -69,6 +69,7 @@ async fn serve(link: UnixStream, words: &[String]) -> Result<(), Stop> {
         Err(StartError::Ended { .. }) => return Ok(()),
         started => started?,
     };
+    surroundings::adopt(&report);
     let main = Arc::new(main);
     if report.as_map().and_then(|report| report.get("has_beat")).is_some_and(Value::is_true) {
         health.add_metrics(move || metrics::fetch(beat_metrics.clone()));

@@ -89,7 +89,7 @@ pub(super) async fn purge(monitor: &Monitor, queue: &str) -> Result<String, Erro
     publisher.notice(&connection, &purged).await;
     let mut purged = purged?;
     if let Some(store) = &monitor.client.limits {
-        let filter = Filter { queue: Some(queue.to_owned()), ..Filter::default() };
+        let filter = Filter { queue: vec![queue.to_owned()], ..Filter::default() };
         let mut removal = Removal::new(&monitor.client, store, &filter, Fate::Delete);
         removal.run(|| false).await?;
         purged += removal.removed;

@@ -31,9 +31,9 @@ pub struct Filter {
     /// Only the calls of this task, even if the app does not have it.
     #[arg(long)]
     pub name: Option<String>,
-    /// Only the tasks of this queue.
+    /// Only the tasks of this queue. Repeat it for several.
     #[arg(long)]
-    pub queue: Option<String>,
+    pub queue: Vec<String>,
     /// Also the tasks that came from other brokers.
     #[arg(long)]
     pub all_brokers: bool,
@@ -178,7 +178,7 @@ impl<'a> Removal<'a> {
     fn chooses(&mut self, Entry { source, .. }: &Entry, own: &[Backlog]) -> bool {
         let Filter { name, queue, .. } = self.filter;
         if name.as_ref().is_some_and(|name| *name != source.task)
-            || queue.as_ref().is_some_and(|queue| *queue != source.queue)
+            || !queue.is_empty() && !queue.contains(&source.queue)
         {
             return false;
         }

@@ -239,6 +239,12 @@ impl MainProcess {
         Ok(self.ask(|seq| messages::ended(seq, name, id)).await?.is_true())
     }
 
+    /// Stores tasks as revoked, and returns those that are left.
+    pub(crate) async fn mark_revoked(&self, ids: &[String], is_late: bool) -> Result<Vec<String>, HostError> {
+        let left = self.ask(|seq| messages::mark_revoked(seq, ids, is_late)).await?;
+        celeriac_protocol::from_value(left).map_err(|error| HostError::Refused(error.to_string()))
+    }
+
     /// Runs a remote control command and returns its reply.
     ///
     /// # Errors

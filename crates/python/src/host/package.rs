@@ -16,6 +16,12 @@ pub const BOOTSTRAP: &str = include_str!("../../package/bootstrap.py");
 /// What installs the hook in every interpreter that has the package in its path.
 const SITE: &[u8] = include_bytes!("../../package/start/sitecustomize.py");
 
+/// What makes pytest find its plugin. The name `celeriac` would hide an installed distribution.
+const PLUGIN: &[(&str, &[u8])] = &[
+    ("celeriac_run-0.dist-info/METADATA", b"Metadata-Version: 2.1\nName: celeriac-run\nVersion: 0\n"),
+    ("celeriac_run-0.dist-info/entry_points.txt", b"[pytest11]\nceleriac = celeriac.pytest_plugin\n"),
+];
+
 macro_rules! files {
     ($($name:literal)*) => {
         &[$((concat!("celeriac/", $name), include_bytes!(concat!("../../package/", $name)))),*]
@@ -25,7 +31,9 @@ macro_rules! files {
 const FILES: &[(&str, &[u8])] = files! {
     "__init__.py" "__main__.py" "amqp_fields.py" "answers.py" "application.py" "bootstrap.py" "carried.py" "child.py" "limits.py"
     "logs.py" "lost.py" "notes.py" "options.py" "plain.py" "process.py" "request.py" "serializer.py" "spawn.py" "statedb.py"
-    "sends.py"
+    "sends.py" "log_probe.py" "pytest_plugin.py"
+    "client/purge.py" "guards/patch.py" "guards/sentinel.py" "main/revokes.py" "messenger/sockets.py" "report/process.py"
+    "start/program.py" "testing/__init__.py" "testing/memory.py" "testing/thread.py" "testing/worker.py"
     "growth.py" "live_stacks.py" "module_path.py" "own_settings.py" "receivers.py" "stacks.py" "verdict.py" "versions.py" "wire.py"
     "beat/__init__.py" "beat/command.py" "beat/embedded.py" "beat/entries.py" "beat/leased.py"
     "beat/producer.py" "beat/schedule_file.py" "beat/service.py" "beat/shared.py" "beat/start.py"
@@ -79,7 +87,7 @@ pub fn package_file() -> io::Result<PathBuf> {
         )));
     }
     let content =
-        zip(&[FILES, &[("sitecustomize.py", SITE), ("fallback/celery/__init__.py", SITE)]].concat());
+        zip(&[FILES, PLUGIN, &[("sitecustomize.py", SITE), ("fallback/celery/__init__.py", SITE)]].concat());
     let path = folder.join(format!("{}-{:08x}.zip", env!("CARGO_PKG_VERSION"), crc32fast::hash(&content)));
     // Running workers read the same file, so it is replaced in one step.
     let draft = path.with_extension(std::process::id().to_string());

@@ -1,59 +1,35 @@
 //! Asks the processes that run tasks where these are (`python/celeriac/live_stacks.py`).
 //!
 //! Each process connects to an abstract socket, because the children of Celery's own pool have no other link. It says its
-//! id and that of the thread which answers. A question and its answer are a line of JSON each, with the same number.
+//! id. A question and its answer are a line of JSON each, with the same number.
 
 use std::collections::{BTreeMap, HashMap};
 use std::io;
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixListener as StdListener};
-use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
-use celeriac_protocol::{Map, Value};
-use rustix::process::{Pid, Signal, geteuid, kill_process};
+use celeriac_protocol::Value;
+use rustix::process::geteuid;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::task::AbortHandle;
 use tokio::time::{sleep, timeout};
 
-/// Nothing else uses this signal.
-const DUMP: Signal = Signal::STKFLT;
-/// How long a process may take to answer before its threads are watched.
-const PROMPT: Duration = Duration::from_millis(20);
-/// How long `faulthandler` may take to begin. It has ended when it writes nothing for [`SILENCE`].
-const FIRST_LINE: Duration = Duration::from_millis(100);
-const SILENCE: Duration = Duration::from_millis(20);
-/// The most bytes of an answer, and the most lines of `faulthandler` that are kept.
+/// The most bytes of an answer.
 const MAX_ANSWER: u64 = 16 << 20;
-const MAX_LINES: usize = 200;
-
-/// How long a question may take.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Patience {
-    /// C code holds the GIL if no thread has paused for this long.
-    standstill: Duration,
-    total: Duration,
-}
-
-impl Patience {
-    /// With the sample of the CPU, it stays below the second for which `inspect` waits.
-    pub(crate) const USUAL: Self =
-        Patience { standstill: Duration::from_millis(250), total: Duration::from_millis(700) };
-    /// The process is killed next, and a task that ends meanwhile has exceeded its time limit.
-    pub(crate) const BEFORE_KILL: Self =
-        Patience { standstill: Duration::from_millis(20), total: Duration::from_millis(300) };
-}
+/// How long a question may take. With the sample of the CPU, it stays below the second for which `inspect` waits.
+pub(crate) const PATIENCE: Duration = Duration::from_millis(700);
+/// The same if the process is killed next. A task that ends meanwhile has exceeded its time limit.
+pub(crate) const PATIENCE_BEFORE_KILL: Duration = Duration::from_millis(300);
 
 /// Where the tasks of a process are. Each stack has the outermost frame first.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Found {
     /// By the ids of the tasks.
     Tasks(BTreeMap<String, Vec<String>>),
-    /// C code holds the GIL, so nobody knows which thread has which task.
-    Threads(Vec<String>),
-    /// Its threads compete for the GIL.
+    /// The thread that answers does not get the GIL.
     Busy,
     Nothing,
 }
@@ -66,7 +42,6 @@ impl Found {
                 Some(stack) => (stack, None),
                 None => (&[], Some("Its process is just starting or ending it.")),
             },
-            Found::Threads(lines) => (lines, Some("C code holds the GIL. This is what its process runs.")),
             Found::Busy => (&[], Some("Its process is too busy to answer, or C code holds the GIL.")),
             Found::Nothing => (&[], Some("Its process does not answer, or celeriac_live_stacks is false.")),
         }
@@ -103,15 +78,16 @@ impl Stacks {
             return (Stacks::default(), Value::Null);
         };
         let accepting = tokio::spawn(accept(listener, Arc::downgrade(&reporters))).abort_handle();
-        let address = Map::from_iter([("name", Value::from(name)), ("signal", DUMP.as_raw().into())]);
-        (Stacks { reporters, accepting: Some(accepting) }, address.into())
+        (Stacks { reporters, accepting: Some(accepting) }, name.into())
     }
 
     /// Asks a process about one task or all.
-    pub(crate) async fn ask(&self, pid: u32, id: Option<&str>, patience: Patience) -> Found {
+    pub(crate) async fn ask(&self, pid: u32, id: Option<&str>, patience: Duration) -> Found {
         let Some(reporter) = self.reporters.lock().get(&pid).cloned() else { return Found::Nothing };
-        let asking = async { reporter.lock().await.ask(id, patience.standstill).await };
-        timeout(patience.total, asking).await.map_or(Found::Busy, |found| found.unwrap_or(Found::Nothing))
+        let asking = async { reporter.lock().await.exchange(id).await };
+        timeout(patience, asking)
+            .await
+            .map_or(Found::Busy, |found| found.map_or(Found::Nothing, Found::Tasks))
     }
 }
 
@@ -146,7 +122,6 @@ async fn accept(listener: UnixListener, reporters: Weak<Reporters>) {
 /// The thread of one process.
 struct Reporter {
     socket: BufReader<UnixStream>,
-    thread: i32,
     /// The number of the last question, and whether it has no answer yet.
     number: u64,
     is_behind: bool,
@@ -157,26 +132,13 @@ struct Reporter {
 impl Reporter {
     async fn greet(socket: UnixStream) -> Option<(u32, Self)> {
         let socket = BufReader::with_capacity(1024, socket);
-        let mut reporter = Reporter { socket, thread: 0, number: 0, is_behind: false, line: Vec::new() };
-        let greeting = reporter.read_line().await.ok()?;
-        let (pid, thread) = greeting.split_once(' ')?;
-        reporter.thread = thread.parse().ok()?;
-        Some((pid.parse().ok()?, reporter))
+        let mut reporter = Reporter { socket, number: 0, is_behind: false, line: Vec::new() };
+        Some((reporter.read_line().await.ok()?.parse().ok()?, reporter))
     }
 
     fn is_connected(&self) -> bool {
         let flags = rustix::net::RecvFlags::PEEK | rustix::net::RecvFlags::DONTWAIT;
         !matches!(rustix::net::recv(self.socket.get_ref(), &mut [0; 1], flags), Ok((0, _)))
-    }
-
-    async fn ask(&mut self, id: Option<&str>, standstill: Duration) -> io::Result<Found> {
-        let thread = self.thread;
-        tokio::select! {
-            biased;
-            tasks = self.exchange(id) => return tasks.map(Found::Tasks),
-            () = gil_is_held(thread, standstill) => {}
-        }
-        self.dump().await
     }
 
     /// One question at a time, so that they do not pile up behind the GIL.
@@ -204,22 +166,6 @@ impl Reporter {
         Some(tasks).filter(|_| !self.is_behind)
     }
 
-    async fn dump(&mut self) -> io::Result<Found> {
-        let Some(thread) = Pid::from_raw(self.thread) else { return Ok(Found::Nothing) };
-        // Linux prefers the thread with this id.
-        kill_process(thread, DUMP)?;
-        let mut lines = Vec::new();
-        while let Ok(line) =
-            timeout(if lines.is_empty() { FIRST_LINE } else { SILENCE }, self.read_line()).await
-        {
-            let line = line?;
-            if self.take_answer(&line).is_none() {
-                lines.push(line);
-            }
-        }
-        Ok(Some(threads(&lines)).filter(|lines| !lines.is_empty()).map_or(Found::Nothing, Found::Threads))
-    }
-
     /// Cancelling it loses nothing.
     async fn read_line(&mut self) -> io::Result<String> {
         let room = MAX_ANSWER.saturating_sub(self.line.len() as u64);
@@ -227,85 +173,5 @@ impl Reporter {
         let line = std::mem::take(&mut self.line);
         let line = line.strip_suffix(b"\n").ok_or(io::ErrorKind::UnexpectedEof)?;
         Ok(String::from_utf8_lossy(line).into_owned())
-    }
-}
-
-/// Returns when `faulthandler` may run in this thread. It reads frames without the GIL, and crashes if they change.
-///
-/// A thread pauses whenever it waits for the GIL or hands it over. So if no other thread has paused, one has the GIL and
-/// nobody else wants it. When its C code returns, Python makes it wait until this thread has taken the GIL.
-async fn gil_is_held(thread: i32, standstill: Duration) {
-    sleep(PROMPT).await;
-    loop {
-        let before = pauses_of_others(thread);
-        sleep(standstill).await;
-        let own = status(Path::new(&format!("/proc/{thread}")));
-        let caught = u128::from_str_radix(field(&own, "SigCgt:"), 16).unwrap_or(0);
-        // A thread that is ready to run is only slow, and so is its process.
-        let is_ready_for_signal =
-            field(&own, "State:").starts_with('S') && caught >> (DUMP.as_raw() - 1) & 1 == 1;
-        if is_ready_for_signal && before.is_some() && before == pauses_of_others(thread) {
-            return;
-        }
-    }
-}
-
-/// How often each other thread of the process has paused.
-fn pauses_of_others(thread: i32) -> Option<Vec<u64>> {
-    let folders = std::fs::read_dir(format!("/proc/{thread}/task")).ok()?.flatten();
-    let others = folders.filter(|folder| folder.file_name() != *thread.to_string());
-    others.map(|folder| field(&status(&folder.path()), "voluntary_ctxt_switches:").parse().ok()).collect()
-}
-
-fn status(folder: &Path) -> String {
-    String::from_utf8_lossy(&std::fs::read(folder.join("status")).unwrap_or_default()).into_owned()
-}
-
-fn field<'a>(status: &'a str, name: &str) -> &'a str {
-    status.lines().find_map(|line| line.strip_prefix(name)).unwrap_or_default().trim()
-}
-
-/// The frames of the threads in the output of `faulthandler`. Threads that do not run the app's code are left out.
-fn threads(output: &[String]) -> Vec<String> {
-    let frame = |line: &String| {
-        let (file, place) = line.strip_prefix("  File \"")?.rsplit_once("\", line ")?;
-        Some(format!("{file}:{place}"))
-    };
-    let is_tracer = |frame: &String| frame.ends_with(" in trace_task");
-    let is_wrapper =
-        |frame: &String| frame.contains("/celery/app/trace.py:") || frame.contains("/celeriac/pools/");
-    let stacks = output.split(|line| line.ends_with("(most recent call first):")).filter_map(|lines| {
-        let frames: Vec<_> = lines.iter().filter_map(frame).collect();
-        let is_own = |frame: &String| frame.contains("celeriac/");
-        // The loop of asyncio has no tracer, and a deep stack is cut off before it.
-        let end = frames.iter().position(is_tracer).or_else(|| {
-            let is_coroutine = frames.iter().any(|frame| frame.contains("/asyncio/events.py:"));
-            (!frames.first().is_some_and(is_own) && (is_coroutine || frames.len() >= 100))
-                .then_some(frames.len())
-        })?;
-        Some(frames[..end].iter().rev().filter(|frame| !is_wrapper(frame)).cloned().collect::<Vec<_>>())
-    });
-    let mut lines = stacks.collect::<Vec<_>>().join(&"(another thread)".to_owned());
-    lines.truncate(MAX_LINES);
-    lines
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_the_frames_of_tasks_are_taken_from_faulthandler() {
-        let output = r#"Current thread 0x1 (most recent call first):
-  File "<embedded>/celeriac/live_stacks.py", line 1 in answer_all
-
-Thread 0x2 (most recent call first):
-  File "/lib/re.py", line 7 in match
-  File "/app/tasks.py", line 12 in parse
-  File "/lib/celery/app/trace.py", line 9 in __protected_call__
-  File "/lib/celery/app/trace.py", line 5 in trace_task
-  File "/lib/billiard/pool.py", line 3 in workloop"#;
-        let output: Vec<_> = output.lines().map(str::to_owned).collect();
-        assert_eq!(threads(&output), ["/app/tasks.py:12 in parse", "/lib/re.py:7 in match"]);
     }
 }

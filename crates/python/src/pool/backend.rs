@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use celeriac_protocol::{Map, TaskMessage, Value, repr};
+use celeriac_protocol::{Map, TaskMessage, repr};
 use celeriac_worker::{Backend, Dismissal, ExecutorContext, Loss, Origin, Request, Revocation};
 
 use super::main_settler::MainSettler;
@@ -86,11 +86,18 @@ impl<R: HoldsRequests> Backend for AppBackend<R> {
     }
 
     async fn mark_revoked(&self, id: &str) -> Result<(), String> {
-        if self.spares_running && self.requests.with_requests(|requests| requests.is_running(id)) {
-            return Ok(());
+        let left = self.mark_all_revoked(vec![id.to_owned()], false).await;
+        if left.is_empty() { Ok(()) } else { Err("the result store is unreachable".to_owned()) }
+    }
+
+    async fn mark_all_revoked(&self, mut ids: Vec<String>, is_late: bool) -> Vec<String> {
+        if self.spares_running {
+            self.requests.with_requests(|requests| ids.retain(|id| !requests.is_running(id)));
         }
-        let arguments = Map::from_iter([("task_id", Value::from(id))]);
-        self.main.control("revoke", &arguments).await.map(drop).map_err(|error| error.to_string())
+        self.main.mark_revoked(&ids, is_late).await.unwrap_or_else(|error| {
+            tracing::warn!("Failed to mark {} tasks as revoked in backend: {error}", ids.len());
+            Vec::new()
+        })
     }
 
     async fn lost(&self, message: &TaskMessage, loss: Loss<'_>) -> Result<bool, String> {

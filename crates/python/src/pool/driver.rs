@@ -15,7 +15,7 @@ use super::kind::Kind;
 use super::look_up::look_up_overdue;
 use super::scheduler::Action;
 use super::state::{SharedState, State};
-use crate::host::stacks::Patience;
+use crate::host::stacks::{PATIENCE, PATIENCE_BEFORE_KILL};
 use crate::host::{Child, Event, Events, HostError, MainProcess, Message, Signal};
 
 /// Connects the scheduler with the processes.
@@ -124,7 +124,7 @@ impl Driver {
 
     async fn locate(self: Arc<Self>, token: Token, info: Arc<RequestInfo>) {
         let (pid, id) = (info.progress.pid().unwrap_or(0), &info.headers.id);
-        let patience = if self.kind.is_shared() { Patience::USUAL } else { Patience::BEFORE_KILL };
+        let patience = if self.kind.is_shared() { PATIENCE } else { PATIENCE_BEFORE_KILL };
         let found = self.main.stacks().ask(pid, Some(id), patience).await;
         Interrupts::located(&mut self.state.lock(), token, found.of(id).0);
         self.turn();

@@ -63,6 +63,7 @@
 //!
 //! Greenlets count as coroutines here, and get the same messages (`python/celeriac/pools/green/pool.py`). A hard limit ends a
 //! greenlet together with its tracer, so it is answered by "ignore" like a revoke, and the main process stores it.
+//! A greenlet that never yields keeps its process from reading the message. So signals follow as for `solo`, until it answers.
 //!
 //! # Threads: `threads`
 //!
@@ -89,6 +90,8 @@ use crate::report::FloatLimits;
 
 /// When to try again to interrupt a job that has not begun, or whose process takes no message.
 const RETRY: Duration = Duration::from_millis(5);
+/// How long a greenlet has to answer before each signal. An exception where it waits is safer than one at any line.
+const GRACE: Duration = Duration::from_millis(500);
 /// The start of a job that waits for the result store (`python/celeriac/guards/outage.py`).
 const PAUSED: u64 = 1 << 63;
 /// The finding that says where a job was.
@@ -97,6 +100,7 @@ const STACK: &str = "stack";
 /// Interrupts one job at a time, for its time limits or a revoke.
 pub struct Interrupts {
     kind: Kind,
+    is_green: bool,
     floats: FloatLimits,
     parts: Arc<ExecutorContext>,
     settler: Arc<MainSettler>,
@@ -105,11 +109,12 @@ pub struct Interrupts {
 impl Interrupts {
     pub fn new(
         kind: Kind,
+        is_green: bool,
         floats: FloatLimits,
         parts: Arc<ExecutorContext>,
         settler: Arc<MainSettler>,
     ) -> Self {
-        Interrupts { kind, floats, parts, settler }
+        Interrupts { kind, is_green, floats, parts, settler }
     }
 
     /// Remote control has revoked a request with `terminate`: asks the scheduler for an interrupt now.
@@ -150,6 +155,19 @@ impl Interrupts {
             return None;
         }
         state.started(id, token, true);
+        if self.is_green && interrupt != Interrupt::SoftLimit {
+            let held = state.requests.get(token)?;
+            let is_told = if interrupt == Interrupt::HardLimit {
+                held.timed_out.is_some()
+            } else {
+                held.revoked_by.is_some()
+            };
+            if is_told {
+                let _ = state.processes.get(id)?.signal(Signal::TERM, token); // it may have ended
+                self.insist(state, token, interrupt);
+                return None;
+            }
+        }
         match interrupt {
             Interrupt::SoftLimit => self.soft_time_limit(state, id, token, &info),
             Interrupt::HardLimit if state.requests.get(token)?.findings.get(STACK).is_none() => {
@@ -159,6 +177,14 @@ impl Interrupts {
             Interrupt::Terminate(signal) => self.terminate(state, id, token, &info, signal),
         }
         None
+    }
+
+    /// The page names one job at a time, so their periods differ.
+    fn insist(&self, state: &mut State, token: Token, interrupt: Interrupt) {
+        if self.is_green {
+            let at = Instant::now() + GRACE + Duration::from_millis(token * 7 % 500);
+            state.scheduler.interrupt_at(token, interrupt, at);
+        }
     }
 
     /// Notes where a job is at its hard limit, and has it ended.
@@ -197,12 +223,16 @@ impl Interrupts {
         if let Some(stack @ [_, ..]) = stack {
             let frames: Vec<_> = stack.iter().filter_map(Value::as_str).collect();
             tracing::warn!("{} was at:\n  {}", info.label(), frames.join("\n  "));
+        } else if let Some(child) = state.processes.get(id).filter(|child| !child.is_main_process()) {
+            // C code holds the GIL. The outcome is decided, so the process may print its own stack, whatever the risk.
+            let _ = child.show_stacks();
         }
         if !self.kind.is_shared() {
             delivery::end_job(state, id, token, delivery::UNWIND_TIMEOUT);
             self.settle(state, token, Unfinished::TimedOut(limit));
         } else if let Some(held) = state.requests.get_mut(token) {
             held.timed_out = Some(Box::new(limit)); // settled by its answer, see `interrupted`
+            self.insist(state, token, Interrupt::HardLimit);
         }
     }
 
@@ -225,6 +255,7 @@ impl Interrupts {
                     && let Some(held) = state.requests.get_mut(token)
                 {
                     held.revoked_by = Some(signal); // settled by its answer, see `interrupted`
+                    self.insist(state, token, interrupt);
                 }
             }
             Kind::Threads => {

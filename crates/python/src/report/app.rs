@@ -43,6 +43,7 @@ pub struct Report {
     /// What the app's bootsteps need: `worker`, `consumer`, `info` (`python/celeriac/report/worker.py`, `features`).
     pub(crate) steps: HashSet<String>,
     pub(crate) main: MainOptions,
+    log_samples: Vec<(i64, f64, String, String)>,
     /// The app's own remote control commands, by name.
     pub controls: HashMap<String, Command>,
     /// Features of the app that are not supported, one line each.
@@ -93,6 +94,8 @@ impl Report {
             signals: report.texts("signals").into_iter().collect(),
             steps: report.texts("steps").into_iter().collect(),
             main: MainOptions::read(report.value("main"))?,
+            log_samples: celeriac_protocol::from_value(worker.value("log_samples").clone())
+                .unwrap_or_default(),
             controls: controls
                 .parts()
                 .map(|(name, one)| Ok((name, Command::read(&one?))))
@@ -126,6 +129,18 @@ impl Report {
     #[doc(hidden)]
     pub fn app_id(&self) -> String {
         celeriac_beat::app_id(&self.main.app_name, self.text("task_default_queue").unwrap_or_default())
+    }
+
+    /// The level, time and message of some log records, and the lines that Python writes for them.
+    #[doc(hidden)]
+    pub fn log_samples(&self) -> &[(i64, f64, String, String)] {
+        &self.log_samples
+    }
+
+    /// Whether the main process belongs to tests.
+    #[doc(hidden)]
+    pub fn is_embedded(&self) -> bool {
+        self.main.is_embedded
     }
 
     /// `--purge`.

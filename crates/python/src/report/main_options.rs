@@ -16,6 +16,7 @@ pub(crate) struct MainOptions {
     pub without_mingle: bool,
     pub without_heartbeat: bool,
     pub heartbeat_interval: Option<Duration>,
+    pub is_embedded: bool,
     pub purge: bool,
     pub no_color: bool,
     /// Whether Celery's own pool, or the app's, runs the tasks.
@@ -43,6 +44,7 @@ impl MainOptions {
             } else {
                 None
             },
+            is_embedded: options.truth("is_embedded"),
             purge: options.truth("purge"),
             no_color: options.truth("no_color"),
             uses_celery_pool: options.truth("uses_celery_pool"),

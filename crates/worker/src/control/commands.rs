@@ -63,6 +63,8 @@ pub(crate) struct Commands {
     samples: MemorySamples,
     /// Whether later commands may overtake one of the program's own that is slow.
     pub(crate) may_overtake: bool,
+    /// The command that changes the worker has it (`order.rs`).
+    pub(super) turn: tokio::sync::Mutex<()>,
 }
 
 impl Commands {

@@ -55,9 +55,9 @@ fn revoke_ids(
     };
     let unreported = ids.iter().filter(|id| !(ends && is_reported(id))).cloned().collect();
     let backend = consumer.pool.backend.clone();
-    consumer.revoked_results.store(unreported, move |id| {
+    consumer.revoked_results.store(unreported, move |ids, is_late| {
         let backend = backend.clone();
-        async move { backend.mark_revoked(&id).await }
+        async move { backend.mark_all_revoked(ids, is_late).await }
     });
 
     let Some(signal) = signal? else {
@@ -142,7 +142,9 @@ fn is_active(info: &RequestInfo) -> bool {
 fn ids(value: Value) -> Result<Vec<String>, CommandError> {
     let mut seen = HashSet::new();
     let mut ids = Vec::new();
-    for id in maybe_list(value) {
+    // The size of the message is their only bound: the reply confirms them all.
+    let given = if let Value::List(items) = value { items } else { maybe_list(value) };
+    for id in given {
         let Some(id) = id.to_name() else {
             let text = format!("a task id must be str, not {}", type_name(&id));
             return Err(CommandError::Argument(text));

@@ -9,11 +9,13 @@ use celeriac_broker::{Address, Delivery, Error};
 use celeriac_protocol::codec::Foreign;
 use celeriac_protocol::control::{ReplyTo, Request};
 use celeriac_protocol::{Map, Message, Value};
+use futures_util::FutureExt;
 use tokio::task::{JoinHandle, JoinSet};
 
 use super::arguments::cut;
 use super::commands::Commands;
-use super::inspect;
+use super::error::CommandError;
+use super::{inspect, order};
 use crate::base::wall::now;
 use crate::broker::connection::Mailbox;
 use crate::broker::topology::{decode, encode};
@@ -29,7 +31,7 @@ const MAILBOX_RETRY: Duration = Duration::from_millis(500);
 /// The longest ticket that an answer repeats, in bytes: a header that is too large would close the
 /// connection.
 const TICKET: usize = 1024;
-/// After this time, later commands may overtake one of the program's own.
+/// After this time, later commands may overtake one of the program's own. A revoke is overtaken at once.
 const SLOW: Duration = Duration::from_millis(100);
 /// The most overtaken commands that run at once.
 const MAX_OVERTAKEN: usize = 1000;
@@ -128,12 +130,22 @@ async fn answer(consumer: &Arc<Consumer>, commands: &Arc<Commands>, mut mailbox:
         }
         let Some((request, foreign)) = accept(consumer, commands, &delivery).await else { continue };
         while overtaken.try_join_next().is_some() {}
-        let may_overtake =
-            commands.may_overtake && commands.is_own(&request.method) && overtaken.len() < MAX_OVERTAKEN;
+        if overtaken.len() >= MAX_OVERTAKEN {
+            overtaken.join_next().await;
+        }
+        let is_revoke = order::is_revoke(commands, &request.method);
+        if is_revoke {
+            consumer.revoked_results.room().await;
+        }
+        let may_be_slow = commands.is_own(&request.method) || commands.turn.try_lock().is_err();
         let mut handling = Box::pin(handle(consumer.clone(), commands.clone(), delivery, request, foreign));
-        if !may_overtake {
-            handling.await;
-        } else if tokio::time::timeout(SLOW, &mut handling).await.is_err() {
+        let is_done = if is_revoke {
+            tokio::task::unconstrained(&mut handling).now_or_never().is_some()
+        } else {
+            let patience = if commands.may_overtake && may_be_slow { SLOW } else { Duration::MAX };
+            tokio::time::timeout(patience, &mut handling).await.is_ok()
+        };
+        if !is_done {
             overtaken.spawn(handling);
         }
     }
@@ -172,19 +184,22 @@ async fn handle(
     // needs it.
     let is_unanswered = method == "hello"
         && (has_expired(&delivery.message) || destination.is_none() && !answers_hello(consumer, &arguments));
-    let outcome = if is_unanswered && !commands.is_own(&method) {
-        inspect::learn_from_hello(consumer, &arguments).map(|()| Value::Null)
-    } else {
-        commands.call(consumer, &method, arguments).await
+    let method = method.as_str();
+    let answer = |outcome: Result<Value, CommandError>| async move {
+        let outcome = outcome.unwrap_or_else(|error| {
+            consumer.counters.invalid_control.count();
+            tracing::error!("pidbox command error: {}: {error}", cut(method));
+            Map::from_iter([("error", Value::from(error.to_string()))]).into()
+        });
+        // As in Celery, `shutdown` has no answer.
+        if let Some(reply_to) = reply_to.filter(|_| !is_unanswered && method != "shutdown") {
+            reply(consumer, &reply_to, ticket, outcome, foreign).await;
+        }
     };
-    let outcome = outcome.unwrap_or_else(|error| {
-        consumer.counters.invalid_control.count();
-        tracing::error!("pidbox command error: {}: {error}", cut(&method));
-        Map::from_iter([("error", Value::from(error.to_string()))]).into()
-    });
-    // As in Celery, `shutdown` has no answer.
-    if let Some(reply_to) = reply_to.filter(|_| !is_unanswered && method != "shutdown") {
-        reply(consumer, &reply_to, ticket, outcome, foreign).await;
+    if is_unanswered && !commands.is_own(method) {
+        answer(inspect::learn_from_hello(consumer, &arguments).map(|()| Value::Null)).await;
+    } else {
+        order::call(consumer, &commands, (method, arguments), answer).await;
     }
 }
 

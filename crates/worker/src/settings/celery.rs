@@ -27,9 +27,8 @@ pub const OTHERS: &[Row] = &[
     row(Celeriac, &["broker_use_ssl"],
         "as py-amqp and redis-py apply it, see [TLS](../guides/tls.md)"),
     row(Celeriac, &["broker_heartbeat", "broker_connection_timeout"], ""),
-    row(Nobody, &["broker_connection_retry", "broker_channel_error_retry"],
-        "a worker that loses the broker always reconnects, within `broker_connection_max_retries`; \
-         the first is the default of `broker_connection_retry_on_startup`"),
+    row(Celeriac, &["broker_connection_retry"], "a Rust program always reconnects, within `broker_connection_max_retries`"),
+    row(Nobody, &["broker_channel_error_retry"], "a lost channel counts as a lost connection"),
     row(Nobody, &["broker_heartbeat_checkrate"],
         "heartbeats are answered at once, since tasks run in other processes"),
     row(Nobody, &["broker_failover_strategy"],

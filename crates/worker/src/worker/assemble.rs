@@ -31,6 +31,7 @@ use crate::task::{NativeTask, Registry};
 
 /// What a program provides for its worker.
 pub(super) struct Assembly {
+    pub reconnects: bool,
     pub(super) settings: Settings,
     pub(super) transport: Arc<dyn Transport>,
     pub(super) store: Arc<dyn ResultStore>,
@@ -121,6 +122,7 @@ impl Assembly {
             tasks,
             requests: HeldRequests::new(acknowledged),
             revokes,
+            reconnects: self.reconnects,
             revoked_results: RevokedResults::default(),
             producer: self.producer,
             store: self.store,

@@ -47,6 +47,8 @@ pub struct Consumer {
     pub(crate) requests: Arc<HeldRequests>,
     pub(crate) revokes: Arc<Revokes>,
     pub(crate) revoked_results: RevokedResults,
+    /// `broker_connection_retry`.
+    pub(crate) reconnects: bool,
     pub(crate) producer: Arc<Producer>,
     pub(crate) store: Arc<dyn ResultStore>,
     pub(crate) cluster: Cluster,

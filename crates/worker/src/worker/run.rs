@@ -25,8 +25,8 @@ pub(super) async fn run(consumer: &Arc<Consumer>, blueprint: &mut Blueprint) -> 
     let running = async {
         let outcome = consume(consumer, blueprint).await;
         if outcome.is_err() {
-            // Tasks that wait for the broker would wait forever.
-            consumer.shutdown.request(Shutdown::Cold);
+            // Tasks that wait for the broker would wait forever. Where the app has chosen to give up, they finish as in Celery.
+            consumer.shutdown.request(if consumer.reconnects { Shutdown::Cold } else { Shutdown::Warm });
         }
         consumer.lifecycle.enter(State::Draining);
         let waits_on_idle = outcome.is_ok() && consumer.settings.soft_shutdown_on_idle;
@@ -65,12 +65,19 @@ async fn consume(consumer: &Arc<Consumer>, blueprint: &mut Blueprint) -> Result<
             () = shutdown.reached(Shutdown::Warm) => return Ok(State::Consuming),
         };
         consumer.lifecycle.enter(State::Connecting);
-        tracing::warn!(
-            "consumer: Connection to broker lost. Trying to re-establish the connection... ({error})"
-        );
+        if consumer.reconnects {
+            tracing::warn!(
+                "consumer: Connection to broker lost. Trying to re-establish the connection... ({error})"
+            );
+        } else {
+            tracing::error!(
+                "Retrying to re-establish a connection to the message broker after a connection loss has been disabled \
+                 (app.conf.broker_connection_retry=False). Shutting down..."
+            );
+        }
         blueprint.stop().await;
         discard_undelivered(consumer);
-        if !error.is_recoverable() {
+        if !error.is_recoverable() || !consumer.reconnects {
             return Err(error.into());
         }
     }
@@ -158,8 +165,8 @@ async fn drain_and_stop(
         consumer.requests.acknowledged.confirm();
     }
     returned.log();
-    if tokio::time::timeout(STORE_TIMEOUT, consumer.revoked_results.settled()).await.is_err() {
-        tracing::warn!("The result store is not responding: some revoked tasks were not marked as revoked");
+    if let left @ 1.. = consumer.revoked_results.settled(STORE_TIMEOUT).await {
+        tracing::warn!("The result store is not responding: {left} revoked tasks were not marked as revoked");
     }
 }
 

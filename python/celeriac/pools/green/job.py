@@ -8,6 +8,7 @@ from functools import wraps
 from typing import Any
 
 from celery.app.trace import task_has_custom
+from greenlet import GreenletExit, getcurrent
 
 
 class Phase(Enum):
@@ -25,16 +26,30 @@ class GreenJob:
         self.greenlet = greenlet
         self.phase = Phase.BEFORE_BODY
         self.early_limit: BaseException | None = None
+        self.is_unwinding = self.has_raised = False
 
     def revoke(self, error: BaseException) -> None:
         if self.phase is not Phase.ENDED:
-            self.greenlet.throw(error)
+            self.throw(error)
 
     def exceed_limit(self, error: BaseException) -> None:
         if self.phase is Phase.BEFORE_BODY:
             self.early_limit = error
         elif self.phase is Phase.BODY:
-            self.greenlet.throw(error)
+            self.throw(error)
+
+    def raise_if_current(self, error: BaseException) -> None:
+        if self.phase is Phase.BODY and self.greenlet is getcurrent() and not self.is_unwinding:
+            self.is_unwinding = self.has_raised = True
+            raise error
+
+    def throw(self, error: BaseException) -> None:
+        # The message follows its signal, and must not interrupt the task's cleanup.
+        if self.has_raised:
+            self.has_raised = not isinstance(error, GreenletExit)
+            return
+        self.is_unwinding |= isinstance(error, GreenletExit)
+        self.greenlet.throw(error)
 
 
 def track_body(task: Any, current_job: Callable[[], GreenJob | None]) -> None:

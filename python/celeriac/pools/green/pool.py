@@ -6,9 +6,11 @@ from typing import Any
 
 import greenlet
 from billiard.exceptions import SoftTimeLimitExceeded
+from celery import platforms
 from celery.exceptions import Ignore
 
-from ... import wire
+from ... import child, limits, wire
+from ...messenger import calls
 from ..processes import Processes
 from ..threads import Threads
 from . import backends, libraries
@@ -44,8 +46,14 @@ class Greenlets(Threads):
         super().update_tasks()
 
     def take_jobs(self, packets: wire.Packets, page: int) -> None:
-        wire.close(page)
+        self.page = child.page_of(page)
+        platforms.signals["SIGURG"] = lambda *_: calls.outside_of_calls(self.interrupt)
         self.library.spawn(self.read_jobs)
+
+    def interrupt(self) -> None:
+        """The page names a job that has not ended when it was told to. If it never yields, this handler runs in it."""
+        if job := self.running.get(self.page[limits.SIGNALLED]):
+            job.raise_if_current(greenlet.GreenletExit())
 
     def receive(self) -> Any:
         # The messenger may take a packet back after it has woken this greenlet.

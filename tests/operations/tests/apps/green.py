@@ -81,10 +81,28 @@ def sleep():
 
 
 @app.task
-def spin():
-    while not Path("exceeded").exists():
-        pass
+def spin(name):
+    Path(f"{name}.began").touch()
+    try:
+        while True:
+            pass
+    finally:
+        time.sleep(0.1)
+        Path(f"{name}.unwound").touch()
+
+
+@app.task(on_success=lambda *_: wait_for("exceeded"))
+def slow_end():
     return 21
+
+
+def never_yield():
+    print(repr(spin.apply_async(["limited"], time_limit=0.2).get(PATIENCE, propagate=False)))
+    revoked = spin.delay("revoked")
+    wait_for("revoked.began")
+    revoked.revoke(terminate=True)
+    print(repr(revoked.get(PATIENCE, propagate=False)), double.delay(1).get(PATIENCE))
+    assert Path("limited.unwound").exists() and Path("revoked.unwound").exists()
 
 
 class Late(app.Task):
@@ -148,7 +166,7 @@ def soft_limit():
 def exceed_limits_outside_the_body():
     late.apply_async(task_id="late", soft_time_limit=0.1)
     wait_for("late.began")
-    spin.apply_async(task_id="spin", soft_time_limit=0.1, time_limit=0.2, link=double.s().set(task_id="link"))
+    slow_end.apply_async(task_id="end", soft_time_limit=0.1, time_limit=0.2, link=double.s().set(task_id="link"))
 
 
 def show_results(*ids):

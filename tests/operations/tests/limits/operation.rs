@@ -11,6 +11,21 @@ fn run(project: &Project, line: &str) -> (Option<i32>, String) {
 }
 
 #[test]
+fn a_purge_reaches_the_waiting_tasks_of_its_queues() {
+    let project = super::on_redis();
+    let _worker = project.worker(Program::Celeriac, &["-Q", "celery,a,b", "-c", "2", "--without-mingle"]);
+    project.send("sync.delay('holder', waits=True)");
+    project.wait_for_store(1, 0);
+    project.send("for queue in 'celery', 'a', 'b': sync.apply_async([queue], queue=queue)");
+    project.wait_for_store(1, 3);
+    assert!(output(&project.line(Program::Celeriac, "purge -f -Q a,b -X b")).contains("Deleted 1 task."));
+    stop(&project.worker(Program::Celeriac, &["--purge", "-n", "second", "-c", "1", "--without-mingle"]));
+    project.wait_for_store(1, 1);
+    project.release("holder");
+    assert_eq!(project.started(2), "holder b");
+}
+
+#[test]
 fn the_command_the_monitor_and_the_metrics_show_holders_and_waiting_tasks() {
     let project = on_rabbitmq();
     let [health, web] = [free_port(), free_port()].map(|port| format!("127.0.0.1:{port}"));

@@ -28,6 +28,8 @@ pub(super) struct LivenessFile {
 impl LivenessFile {
     pub(super) fn create(path: PathBuf) -> Result<Self, Error> {
         write(&path, STARTING).map_err(|error| Error::file(&path, error))?;
+        // The process follows an app that changes its directory.
+        let path = std::path::absolute(&path).unwrap_or(path);
         Ok(LivenessFile { path, is_closed: Mutex::new(false) })
     }
 

@@ -66,17 +66,21 @@ impl Setup {
         Ok(Setup { settings, pidfile, celery_statedb, logfile })
     }
 
-    /// Starts the log as the app has configured it: by the app's own logging, or in Celery's format.
+    /// Starts the log here if that gives the lines of Python's probe, and else in the app's own logging.
     pub fn start_log(&self, report: &Report, main: &Arc<MainProcess>) -> Result<(), Stop> {
         let format = report.text("worker_log_format").map(Format::parse).unwrap_or_default();
         // Like Celery, colours are used on terminals only, even if the app asks for them.
         let plain = report.is_colourless();
         let level = Level::from_number(report.worker.loglevel);
         let log = parts::open_log(level, format, self.logfile.clone(), plain.then_some(false))?;
-        let installed = match report.worker.log_through_app.map(Level::from_number) {
-            Some(level) => tracing::subscriber::set_global_default(relay(level, main.clone(), log)),
-            None => tracing::subscriber::set_global_default(log.lines()),
-        };
+        let differs = report.log_samples().iter().any(|(level, time, message, line)| {
+            log.line_at(Level::from_number(*level), *time, message) != *line
+        });
+        let installed =
+            match report.worker.log_through_app.map(Level::from_number).or(differs.then_some(level)) {
+                Some(level) => tracing::subscriber::set_global_default(relay(level, main.clone(), log)),
+                None => tracing::subscriber::set_global_default(log.lines()),
+            };
         Ok(installed.map_err(anyhow::Error::from)?)
     }
 }
@@ -110,12 +114,6 @@ pub fn notes(report: &Report) -> Vec<String> {
     }
     if let Some(mode) = report.text("celeriac_gossip").filter(|mode| GossipMode::from_name(mode).is_none()) {
         notes.push(format!("celeriac_gossip: {mode:?} is ignored; expected watch, classic or stream"));
-    }
-    if report.purges() && report.has("celeriac_limits_url") {
-        notes.push(
-            "--purge leaves the tasks that wait for their limits; `celeriac limits purge` deletes them"
-                .to_owned(),
-        );
     }
     if report.uses_celery_pool() && report.has("celeriac_max_deliveries") {
         notes.push(

@@ -72,6 +72,7 @@ pub async fn run(
         setup.settings.clone(),
     );
     let worker = with_pool(worker.limits(limits), &report, main.clone(), events)?
+        .reconnects(report.flag("broker_connection_retry") != Some(false))
         .revoked(report.worker.revoked.clone());
     let facts = &report.worker;
     let worker = AppCodec::attach(worker, &setup.settings, &report, &main).await;
@@ -104,7 +105,7 @@ pub async fn run(
     };
     let is_proper = tokio::select! {
         biased;
-        () = signals.until_forced(own, &main) => false,
+        () = signals.until_forced(own, &main), if !report.is_embedded() => false,
         () = main.ended() => {
             // Another worker may start at once. It finds the port free and the pidfile stale, as after Celery's death.
             drop(health);
@@ -116,7 +117,7 @@ pub async fn run(
             }
             false
         }
-        never = shutdown::kill_if_hung(&main, &handle, soft_timeout) => match never {},
+        never = shutdown::kill_if_hung(&main, &handle, soft_timeout), if !report.is_embedded() => match never {},
         is_proper = life => is_proper,
     };
     let mut progress = signals.progress();

@@ -182,6 +182,16 @@ pub fn keep_revoked(seq: u64, path: &str, ids: &[String]) -> Writer {
     writer
 }
 
+pub fn mark_revoked(seq: u64, ids: &[String], is_late: bool) -> Writer {
+    let mut writer = Writer::new();
+    writer.tuple(4).str("mark").uint(seq).tuple(ids.len());
+    for id in ids {
+        writer.str(id);
+    }
+    writer.bool(is_late);
+    writer
+}
+
 pub fn lost(seq: u64, call: &Call<'_>, why: Lost<'_>) -> Writer {
     let mut writer = Writer::new();
     let texts = |writer: &mut Writer, kind: &str, what: &str, text: &str, traceback: &str| {

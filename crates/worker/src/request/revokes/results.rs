@@ -1,62 +1,80 @@
-//! Stores revoked tasks as revoked in the result store, in the background: the store may be unavailable.
+//! Stores revoked tasks as revoked in the result store, in order and in the background: the store may be unavailable.
 
 #[cfg(test)]
 mod tests;
 
+use std::collections::VecDeque;
 use std::sync::Arc;
+use std::time::Duration;
 
-use futures_util::{StreamExt, stream};
-use tokio::sync::Semaphore;
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
 
-use crate::base::log_target;
-
-/// The most ids that wait to be stored as revoked. Further ones are not stored, but do not run either.
+/// With more ids that wait, remote control takes no further revoke.
 const CAPACITY: usize = 50_000;
-/// The number of ids that are stored concurrently.
-const CONCURRENCY: usize = 64;
+/// The most ids that the store gets at once.
+const BATCH: usize = 500;
+/// The first and the longest pause after a batch of which nothing was stored.
+const PAUSES: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(30));
 
 /// The revoked tasks that wait for the result store.
-pub(crate) struct RevokedResults(Arc<Semaphore>);
+#[derive(Default)]
+pub(crate) struct RevokedResults(Arc<watch::Sender<Queue>>);
 
-impl Default for RevokedResults {
-    fn default() -> Self {
-        RevokedResults(Arc::new(Semaphore::new(CAPACITY)))
-    }
+#[derive(Default)]
+struct Queue {
+    ids: VecDeque<String>,
+    /// How many have been added so far, and how many are stored.
+    added: usize,
+    stored: usize,
 }
 
 impl RevokedResults {
-    /// Waits until all of them are stored.
-    pub(crate) async fn settled(&self) {
-        // This cannot fail: the semaphore is never closed.
-        let _ = self.0.acquire_many(u32::try_from(CAPACITY).unwrap_or(u32::MAX)).await;
-    }
-
-    /// Stores tasks as revoked in the background; `store` stores one id.
-    pub(crate) fn store<F>(&self, ids: Vec<String>, store: impl Fn(String) -> F + Send + Sync + 'static)
+    /// `store` gets a batch and whether the store has failed since its revoke. It returns those that it has left.
+    pub(crate) fn store<F>(&self, ids: Vec<String>, store: impl Fn(Vec<String>, bool) -> F + Send + 'static)
     where
-        F: Future<Output = Result<(), String>> + Send,
+        F: Future<Output = Vec<String>> + Send,
     {
-        let count = u32::try_from(ids.len()).unwrap_or(u32::MAX);
-        let Ok(slots) = self.0.clone().try_acquire_many_owned(count) else {
-            return tracing::warn!(
-                target: log_target::REVOKED_RESULTS,
-                "Failed to mark {count} tasks as revoked in backend: too many writes are pending"
-            );
-        };
+        let (shared, mut goes_on) = (self.0.clone(), false);
+        shared.send_modify(|queue| {
+            goes_on = queue.added == queue.stored && !ids.is_empty();
+            queue.added += ids.len();
+            queue.ids.extend(ids);
+        });
         tokio::spawn(async move {
-            let store = &store;
-            let storing = stream::iter(ids).for_each_concurrent(CONCURRENCY, |id| async move {
-                if let Err(error) = store(id.clone()).await {
-                    tracing::warn!(target: log_target::REVOKED_RESULTS, "Failed to mark task {} as revoked in backend: {error}", cut(&id));
+            let (mut batch, mut pause, mut is_late) = (Vec::new(), PAUSES.0, false);
+            while goes_on {
+                if batch.is_empty() {
+                    shared.send_modify(|queue| batch.extend(queue.ids.drain(..BATCH.min(queue.ids.len()))));
                 }
-            });
-            storing.await;
-            drop(slots);
+                let count = batch.len();
+                batch = store(batch, is_late).await;
+                shared.send_modify(|queue| {
+                    queue.stored += count.saturating_sub(batch.len());
+                    goes_on = queue.stored < queue.added;
+                });
+                if batch.len() >= count {
+                    sleep(pause).await;
+                    (pause, is_late) = (PAUSES.1.min(2 * pause), true);
+                }
+            }
         });
     }
-}
 
-/// At most the first 1,024 characters of an id: clients choose it.
-fn cut(id: &str) -> &str {
-    id.char_indices().nth(1024).map_or(id, |(end, _)| &id[..end])
+    /// Waits until further ids may be added.
+    pub(crate) async fn room(&self) {
+        let _ = self.0.subscribe().wait_for(|queue| queue.ids.len() < CAPACITY).await;
+    }
+
+    /// Waits for those that were added so far, unless none is stored for so long. Returns how many are left.
+    pub(crate) async fn settled(&self, patience: Duration) -> usize {
+        let (mut queue, added) = (self.0.subscribe(), self.0.borrow().added);
+        loop {
+            let stored = queue.borrow().stored;
+            if stored >= added || timeout(patience, queue.wait_for(|now| now.stored > stored)).await.is_err()
+            {
+                return added.saturating_sub(stored);
+            }
+        }
+    }
 }

@@ -1,102 +1,36 @@
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::Duration;
+use std::sync::Mutex;
 
-use async_trait::async_trait;
 use celeriac_protocol::result::Exception;
 use celeriac_protocol::{State, TaskMeta, Value};
-use celeriac_results::{Error, MemoryStore, ReplyTo, ResultStore, Settings};
+use celeriac_results::{MemoryStore, ResultStore, Settings};
 use futures_util::FutureExt;
-use futures_util::future::BoxFuture;
-use tokio::sync::watch;
+use tokio::time::Instant;
 
 use super::*;
 use crate::execute::mark_revoked;
 
-/// A store that is unavailable until its gate opens.
-struct Gated {
-    open: watch::Receiver<bool>,
-    asked: AtomicUsize,
-    stored: AtomicUsize,
-}
+const SECOND: Duration = Duration::from_secs(1);
 
-#[async_trait]
-impl ResultStore for Gated {
-    fn name(&self) -> &'static str {
-        "gated"
+#[tokio::test(start_paused = true)]
+async fn all_revokes_outlast_an_outage_in_order_and_a_slow_store_gets_its_time() {
+    let (marks, stored, back) =
+        (RevokedResults::default(), Arc::new(Mutex::new(Vec::new())), Instant::now() + 60 * SECOND);
+    let ids: Vec<_> = (0..2 * CAPACITY).map(|id| id.to_string()).collect();
+    for half in ids.chunks(CAPACITY) {
+        let stored = stored.clone();
+        marks.store(half.to_vec(), move |mut batch, is_late| {
+            if Instant::now() >= back {
+                assert!(is_late);
+                stored.lock().unwrap().extend(batch.drain(..batch.len().min(300)));
+            }
+            sleep(SECOND).map(|()| batch)
+        });
     }
-
-    fn display_url(&self) -> String {
-        "gated://".to_owned()
-    }
-
-    async fn store(&self, _: &TaskMeta, _: Option<&ReplyTo>) -> Result<(), Error> {
-        self.asked.fetch_add(1, Ordering::Relaxed);
-        let _ = self.open.clone().wait_for(|open| *open).await;
-        self.stored.fetch_add(1, Ordering::Relaxed);
-        Ok(())
-    }
-
-    async fn expect(&self, _: &str) -> Result<(), Error> {
-        Ok(())
-    }
-
-    async fn fetch(&self, id: &str) -> Result<TaskMeta, Error> {
-        Ok(TaskMeta::pending(id))
-    }
-
-    async fn wait(&self, _: &str) -> Result<TaskMeta, Error> {
-        std::future::pending().await
-    }
-
-    async fn forget(&self, _: &str) -> Result<(), Error> {
-        Ok(())
-    }
-
-    fn reply_to(&self) -> Option<String> {
-        None
-    }
-
-    async fn close(&self) {}
-}
-
-async fn until(what: impl Fn() -> bool) {
-    let look = async {
-        while !what() {
-            tokio::task::yield_now().await;
-        }
-    };
-    tokio::time::timeout(Duration::from_secs(60), look).await.unwrap();
-}
-
-fn marking(
-    store: &Arc<dyn ResultStore>,
-) -> impl Fn(String) -> BoxFuture<'static, Result<(), String>> + use<> {
-    let store = store.clone();
-    move |id| {
-        let store = store.clone();
-        async move { mark_revoked(&store, &id).await.map_err(|error| error.to_string()) }.boxed()
-    }
-}
-
-#[tokio::test]
-async fn revoked_tasks_wait_for_an_unavailable_store_within_bounds() {
-    let (gate, open) = watch::channel(false);
-    let gated = Arc::new(Gated { open, asked: AtomicUsize::new(0), stored: AtomicUsize::new(0) });
-    let store: Arc<dyn ResultStore> = gated.clone();
-    let marks = RevokedResults::default();
-    let mark = |ids| marks.store(ids, marking(&store));
-    let stored = || gated.stored.load(Ordering::Relaxed);
-    mark((0..CAPACITY).map(|id| id.to_string()).collect());
-    mark(vec!["one too many".to_owned()]);
-    until(|| gated.asked.load(Ordering::Relaxed) == CONCURRENCY).await;
-    for _ in 0..100 {
-        tokio::task::yield_now().await;
-    }
-    assert_eq!((gated.asked.load(Ordering::Relaxed), stored()), (CONCURRENCY, 0));
-    gate.send_replace(true);
-    until(|| stored() == CAPACITY && marks.0.available_permits() == CAPACITY).await;
-    mark(vec!["later".to_owned()]);
-    until(|| stored() == CAPACITY + 1).await;
+    assert_eq!(marks.settled(2 * SECOND).await, ids.len());
+    marks.room().await;
+    assert!(stored.lock().unwrap().len() >= CAPACITY);
+    assert_eq!(marks.settled(2 * SECOND).await, 0);
+    assert!(*stored.lock().unwrap() == ids);
 }
 
 #[tokio::test]
@@ -111,11 +45,9 @@ async fn a_revoke_keeps_the_results_of_tasks_that_ended_or_run() {
     for meta in &known {
         store.store(meta, None).await.unwrap();
     }
-    let marks = RevokedResults::default();
-    marks.store(["done", "failed", "runs", "unknown"].map(str::to_owned).to_vec(), marking(&store));
-    marks.settled().await;
     let mut states = Vec::new();
     for id in ["done", "failed", "runs", "unknown"] {
+        mark_revoked(&store, id).await.unwrap();
         states.push(store.fetch(id).await.unwrap().state);
     }
     assert_eq!(states, [State::Success, State::Failure, State::Started, State::Revoked]);

@@ -1,0 +1,58 @@
+//! Keeps the effects of commands in order, although a slow one does not hold up the mailbox.
+//!
+//! | command | waits for |
+//! |---|---|
+//! | one that only reads, `shutdown`, `heartbeat` | nothing |
+//! | a revoke | nothing. It is repeated after the commands that it has overtaken, which might undo it. |
+//! | any other | those before it. The program's own also waits until earlier revokes are stored. |
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use celeriac_protocol::control::commands::{self, Kind};
+use celeriac_protocol::{Map, Value};
+
+use super::commands::{Commands, call_builtin};
+use super::error::CommandError;
+use crate::worker::consumer::Consumer;
+
+/// Nothing waits for a store that has taken no revoke for so long. Clients wait a second for a reply.
+const STALLED: Duration = Duration::from_millis(500);
+
+pub(super) fn is_revoke(commands: &Commands, method: &str) -> bool {
+    ["revoke", "terminate"].contains(&method) && !commands.is_own(method)
+}
+
+/// Carries out a command, and passes its outcome to `reply`.
+pub(super) async fn call<F: Future>(
+    consumer: &Arc<Consumer>,
+    commands: &Commands,
+    (method, arguments): (&str, Map),
+    reply: impl FnOnce(Result<Value, CommandError>) -> F,
+) {
+    if is_revoke(commands, method) {
+        let overtakes = commands.turn.try_lock().is_err();
+        let again = arguments.get("task_id").filter(|_| overtakes).cloned();
+        let outcome = commands.call(consumer, method, arguments).await;
+        let repeat = async {
+            let ids = again?;
+            let _turn = commands.turn.lock().await;
+            call_builtin(consumer, "revoke", Map::from_iter([("task_id", ids)])).await.ok()
+        };
+        let answer = async {
+            consumer.revoked_results.settled(STALLED).await;
+            reply(outcome).await;
+        };
+        tokio::join!(repeat, answer);
+        return;
+    }
+    let is_free = ["shutdown", "heartbeat", "revoke_by_stamped_headers"].contains(&method)
+        || commands::find(method).map_or(!commands.is_own(method), |command| command.kind == Kind::Inspect);
+    let turn = if is_free { None } else { Some(commands.turn.lock().await) };
+    if !is_free && commands.is_own(method) {
+        consumer.revoked_results.settled(STALLED).await;
+    }
+    let outcome = commands.call(consumer, method, arguments).await;
+    drop(turn);
+    reply(outcome).await;
+}

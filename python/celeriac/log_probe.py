@@ -1,0 +1,71 @@
+"""Finds out what Python would write for the messenger's log lines, which the messenger compares with its own."""
+
+from __future__ import annotations
+
+import gc
+import io
+import logging
+import os
+import sys
+import time
+from collections.abc import Iterator
+from types import FrameType
+from typing import Any
+
+from . import logs
+
+#: Any other code may treat each line differently, or send it somewhere.
+KNOWN = (
+    "abc", "billiard", "celeriac", "celery", "eventlet", "genericpath", "gevent", "kombu", "logging",
+    "multiprocessing", "os", "posixpath", "threading",
+)  # fmt: skip
+#: With one line in each season, daylight saving time shows.
+SEASON = 91 * 86_400
+LEVELS = (logging.DEBUG, logging.INFO, logging.WARNING, logging.ERROR, logging.CRITICAL)
+
+
+class UnknownCode(BaseException):
+    """Ends a probe before that code sees the record."""
+
+
+def samples(worker: Any) -> list[tuple[int, float, str, str]] | None:
+    """The level, time, message and line of some records. `None` if only the app's own logging can handle them."""
+    if logs.is_configured(worker) or sys.getprofile():
+        return None
+    # A collection would run the app's finalizers within the probe.
+    restore = gc.enable if gc.isenabled() else gc.disable
+    gc.disable()
+    try:
+        return list(written())
+    except (UnknownCode, Exception):
+        return None
+    finally:
+        restore()
+
+
+def written() -> Iterator[tuple[int, float, str, str]]:
+    for name in ("celery.worker.strategy", "celery.worker", "multiprocessing"):
+        for index, level in enumerate(LEVELS):
+            created = int(time.time()) + index * SEASON + 1 / 32
+            data = {"name": "größe", "id": "1"} if name.endswith("strategy") else {}
+            text = "Task größe[1] received"
+            yield level, created, text, line_of(logging.getLogger(name), level, text, data, created)
+
+
+def line_of(logger: logging.Logger, level: int, text: str, data: Any, created: float) -> str:
+    handler: Any = (logging.getLogger() if logger.propagate else logger).handlers[0]
+    with handler.lock:
+        stream, output, was_raising = handler.stream, io.StringIO(), logging.raiseExceptions
+        handler.stream, logging.raiseExceptions = output, False
+        sys.setprofile(refuse_unknown_code)
+        try:
+            logger.handle(logs.record(logger, level, text, data, created, os.getpid()))
+        finally:
+            sys.setprofile(None)
+            handler.stream, logging.raiseExceptions = stream, was_raising
+    return output.getvalue().encode(stream.encoding, stream.errors).decode()
+
+
+def refuse_unknown_code(frame: FrameType, event: str, _: Any) -> None:
+    if event == "call" and str(frame.f_globals.get("__name__")).partition(".")[0] not in KNOWN:
+        raise UnknownCode

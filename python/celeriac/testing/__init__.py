@@ -1,0 +1,29 @@
+"""Runs celeriac's worker in the process of a test, as `celery.contrib.testing` runs Celery's.
+
+| module | job |
+|---|---|
+| `thread` | starts and stops a worker |
+| `worker` | the worker's class, which leaves the process to the tests |
+| `memory` | moves a broker and a result store from memory into files |
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from typing import Any
+
+__all__ = ["start_worker"]
+
+
+@contextmanager
+def start_worker(app: Any, *args: Any, **options: Any) -> Iterator[Any]:
+    """Takes the arguments of `celery.contrib.testing.worker.start_worker`, and yields the worker once it is ready."""
+    from celery.contrib.testing import tasks, worker  # noqa: F401, since it registers `celery.ping`
+
+    from .thread import in_place_of_celerys
+
+    with ExitStack() as stack:
+        with in_place_of_celerys():
+            started = stack.enter_context(worker.start_worker(app, *args, **options))
+        yield started

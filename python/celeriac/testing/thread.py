@@ -1,0 +1,113 @@
+"""Starts a worker in a thread, and stops it (`celery/contrib/testing/worker.py`)."""
+
+from __future__ import annotations
+
+import gc
+import os
+import signal
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from threading import Thread
+from typing import Any
+from unittest.mock import patch
+
+from celery import concurrency as pools
+from celery._state import _set_task_join_will_block
+from celery.app import trace
+from celery.contrib.testing import worker as celerys
+from celery.utils.nodenames import anon_nodename
+from kombu.serialization import prepare_accept_content
+
+from ..guards.outage import OUTAGE
+from ..messenger import sockets
+from ..pools import ALIASES
+from . import memory
+from .worker import EmbeddedWorker
+
+#: The workers that run, the newest last.
+WORKERS: list[Any] = []
+
+
+def in_place_of_celerys() -> Any:
+    """A context manager. Tests import `start_worker` by name, so it replaces what that calls."""
+    return patch.object(celerys, "_start_worker_thread", running)
+
+
+@contextmanager
+def running(
+    app: Any,
+    WorkController: Any = celerys.TestWorkController,
+    perform_ping_check: bool = True,
+    shutdown_timeout: float = 10.0,
+    **options: Any,
+) -> Iterator[Any]:
+    celerys.setup_app_for_worker(app, options["loglevel"], options["logfile"])
+    # Without a broker, the worker would try to connect for minutes.
+    with app.connection(hostname=os.environ.get("TEST_BROKER")) as connection:
+        connection.default_channel  # noqa: B018
+    pools.ALIASES.update(ALIASES)
+    cls = type(WorkController.__name__, (WorkController, EmbeddedWorker), {})
+    defaults = dict.fromkeys(("without_heartbeat", "without_mingle", "without_gossip"), True)
+    hostname = anon_nodename(prefix=f"gen{len(WORKERS)}-" if WORKERS else "gen")
+    with ExitStack() as stack:
+        sockets.ALL.append(sockets.Sockets())
+        stack.callback(sockets.ALL.remove, sockets.ALL[-1])
+        worker = cls(app=app, **{**defaults, "hostname": hostname, **options})
+        stack.enter_context(tracing(worker))
+        thread = Thread(target=worker.start, name="celeriac", daemon=True)
+        thread.start()
+        stack.callback(stop, worker, thread, shutdown_timeout)
+        while not worker.is_ready.wait(0.05):
+            if not thread.is_alive():
+                raise RuntimeError(f"celeriac's worker did not start: {worker.failure or 'see its log and stderr'}")
+        _set_task_join_will_block(False)
+        yield worker
+
+
+@contextmanager
+def tracing(worker: Any) -> Iterator[None]:
+    """Celery's tracer knows one app and one node name in a process."""
+    if not WORKERS:
+        _shared.enter_context(patch.object(trace, "fast_trace_task", by_hostname(trace.fast_trace_task)))
+        _shared.enter_context(patch.object(trace, "_localized", []))
+        for undo in (memory.forget_tasks, OUTAGE.reset, gc.unfreeze):
+            _shared.callback(undo)
+    WORKERS.append(worker)
+    trace._localized[:] = tracer_state(worker)
+    try:
+        yield
+    finally:
+        WORKERS.remove(worker)
+        if WORKERS:
+            trace._localized[:] = tracer_state(WORKERS[-1])
+        else:
+            _shared.close()
+
+
+#: What is undone after the last worker.
+_shared = ExitStack()
+
+
+def tracer_state(worker: Any) -> tuple[Any, Any, str]:
+    return worker.app.tasks, prepare_accept_content(worker.app.conf.accept_content), worker.hostname
+
+
+def by_hostname(original: Any) -> Any:
+    def fast_trace_task(name: str, task_id: str, request: Any, *body: Any, **options: Any) -> Any:
+        for worker in reversed(WORKERS):
+            if worker.hostname == request.get("hostname"):
+                options.setdefault("_loc", tracer_state(worker))
+        return original(name, task_id, request, *body, **options)
+
+    return fast_trace_task
+
+
+def stop(worker: Any, thread: Thread, timeout: float) -> None:
+    if worker.is_ready.is_set():
+        with suppress(OSError, RuntimeError):  # it has ended
+            worker.terminate()
+        thread.join(timeout)
+    if thread.is_alive() and (link := worker.sockets.link):
+        os.kill(link.options["messenger"], signal.SIGKILL)
+    if thread.is_alive() and worker.is_ready.is_set():
+        raise RuntimeError(f"The worker has not stopped within {timeout} s. Raise `shutdown_timeout` for long tasks.")

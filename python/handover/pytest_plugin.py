@@ -1,0 +1,12 @@
+"""`pytest --celeriac`. A project's configuration may have it, so the tests run, with Celery's worker."""
+
+from typing import Any
+
+
+def pytest_addoption(parser: Any) -> None:
+    parser.addoption("--celeriac", action="store_true", help="has no effect, because this system has no celeriac")
+
+
+def pytest_terminal_summary(terminalreporter: Any, config: Any) -> None:
+    if config.getoption("celeriac"):
+        terminalreporter.write_line("celeriac: this system has no build, so the workers were Celery's", yellow=True)

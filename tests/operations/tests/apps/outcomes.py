@@ -1,0 +1,50 @@
+"""Tasks whose outcomes the main process stores, and commands that change its revokes."""
+
+import json
+import os
+import time
+
+from celery import Celery
+from celery.worker import control, state
+
+app = Celery("proj")
+app.conf.update(json.loads(os.environ.get("SETTINGS", "{}")))
+REPLY = {"reply": True, "limit": 1, "timeout": 100}
+
+
+@app.task(name="hang")
+def hang():
+    time.sleep(1000)
+
+
+@app.task
+def echo(value):
+    return value
+
+
+@app.task
+def gated(size):
+    with open("gated.notes", "a") as notes:
+        notes.write("began\n")
+    wait_for("gate")
+    return "x" * size
+
+
+@control.control_command()
+def unrevoke(_, task_id, gate="."):
+    wait_for(gate)
+    state.revoked.discard(task_id)
+    app.backend.forget(task_id)
+
+
+def wait_for(file):
+    while not os.path.exists(file):
+        time.sleep(0.01)
+
+
+def outcome(task_id):
+    return type(app.AsyncResult(task_id).get(100, interval=0.05, propagate=False)).__name__
+
+
+def send_without_store(name, **options):
+    app.send_task(name, ignore_result=True, headers={"ignore_result": False}, **options)

@@ -1,0 +1,127 @@
+//! What the worker has to store arrives: behind a reply, after an outage, and after a silent failover.
+
+use std::time::Duration;
+
+use celeriac_testkit::{Process, Redis, Sentinels, Signal, postgres};
+
+use crate::project::{DEADLINE, Program, Project, redis_cli, stop};
+
+const APP: &str = include_str!("apps/outcomes.py");
+
+fn worker(project: &Project) -> Process {
+    project.worker(Program::Celeriac, &["-c", "2", "--without-mingle"])
+}
+
+#[test]
+fn no_command_undoes_a_later_one() {
+    let project = Project::on_rabbitmq(APP);
+    let _worker = worker(&project);
+    let seen = project.in_app(
+        "
+ask = app.control.broadcast
+app.control.revoke([*map(str, range(2000)), 'freed'])
+ask('unrevoke', {'task_id': 'freed'})
+ask('unrevoke', {'task_id': 'again', 'gate': 'gate'})
+app.control.revoke('again', **REPLY)
+open('gate', 'w')
+ask('unrevoke', {'task_id': '0'}, **REPLY)
+[revoked] = ask('revoked', **REPLY)[0].values()
+print('freed' in revoked, 'again' in revoked, outcome('again'), app.AsyncResult('freed').state)",
+    );
+    assert_eq!(seen, "False True TaskRevokedError PENDING");
+}
+
+#[test]
+fn the_outcomes_of_the_main_process_outlast_an_outage() {
+    let store = Redis::start();
+    let once =
+        r#"{"result_backend_transport_options": {"retry_policy": {"max_retries": 1, "interval_start": 0}}}"#;
+    let mut project = Project::on_redis(APP).with("SETTINGS", once);
+    project.backend = store.url(0);
+    let worker = worker(&project);
+    store.kill();
+    project.in_app(
+        "send_without_store('unknown', task_id='unknown')\n\
+         send_without_store('hang', task_id='expired', countdown=1, expires=0.5)\n\
+         send_without_store('hang', task_id='limit', time_limit=2)\n\
+         app.control.revoke('revoked', **REPLY)",
+    );
+    worker.wait_for_line("Task handler raised error: TimeLimitExceeded", DEADLINE);
+    store.restart();
+    let seen = project.in_app("print(*map(outcome, ['unknown', 'expired', 'limit', 'revoked']))");
+    assert_eq!(seen, "NotRegistered TaskRevokedError TimeLimitExceeded TaskRevokedError");
+    stop(&worker);
+}
+
+#[test]
+fn a_connection_that_djangos_database_has_closed_is_replaced() {
+    let server = postgres();
+    let database = server.fresh_django_database();
+    let mut project = Project::on_redis(&format!("import django\ndjango.setup()\n{APP}"))
+        .with("DJANGO_SETTINGS_MODULE", "settings")
+        .with("DATABASE", server.url(&database));
+    project.backend = "django-db".to_owned();
+    project.dir.write(
+        "settings.py",
+        "import os, psycopg\nINSTALLED_APPS = ['django_celery_results']\n\
+         parts = psycopg.conninfo.conninfo_to_dict(os.environ['DATABASE'])\n\
+         DATABASES = {'default': {'ENGINE': 'django.db.backends.postgresql', 'NAME': parts['dbname'], 'OPTIONS': parts}}",
+    );
+    let worker = worker(&project);
+    for _ in 0..2 {
+        assert_eq!(
+            project.in_app("print(outcome(hang.apply_async(time_limit=0.2).id))"),
+            "TimeLimitExceeded"
+        );
+        server.sql(&database, "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname = current_database() AND pid <> pg_backend_pid()");
+    }
+    assert!(!worker.log().contains("OperationalError"), "{}", worker.log());
+}
+
+#[test]
+fn results_and_messages_of_tasks_leave_a_silent_master() {
+    let sentinels = Sentinels::start();
+    let (url, name) = (sentinels.url(0, ""), Sentinels::MASTER);
+    let options = format!(r#"{{"master_name": "{name}"}}"#);
+    let settings = format!(
+        r#"{{"broker_transport_options": {options}, "result_backend_transport_options": {options}, "redis_socket_timeout": 1000}}"#
+    );
+    let project = Project::at(APP, url.clone(), url).with("SETTINGS", settings);
+    let _worker = worker(&project);
+    // The first round opens the connections of both processes. A large message waits to be written, a small one for its answer.
+    let send = |round| {
+        format!("for size in 1, 8 << 20: (gated.s(size) | echo.s().set(task_id=f'{round}{{size}}')).delay()")
+    };
+    for round in 1..=2 {
+        project.in_app(&send(round));
+        project.wait_for_notes("gated", 2 * round);
+        if round == 2 {
+            sentinels.wait_until_replicated();
+            sentinels.set_down_after(Duration::from_secs(1));
+            sentinels.first().signal(Signal::STOP);
+            sentinels.wait_for(sentinels.second());
+            sentinels.set_down_after(DEADLINE);
+        }
+        project.release("gate");
+        assert_eq!(
+            project
+                .in_app(&format!("print(outcome('{round}1'), outcome('{round}8388608'))\nos.remove('gate')")),
+            "str str"
+        );
+    }
+    sentinels.first().kill();
+}
+
+mod ci {
+    use super::*;
+
+    #[test]
+    fn all_of_a_large_revoke_are_stored_and_a_success_stays() {
+        let project = Project::on_redis(APP);
+        let worker = worker(&project);
+        project.in_app("echo.apply_async([1], task_id='7').get(100)\napp.control.revoke([*map(str, range(51_000))], **REPLY)");
+        stop(&worker);
+        assert_eq!(redis_cli(&project.backend, &["DBSIZE"]), "51000");
+        assert_eq!(project.in_app("print(outcome('7'), outcome('50999'))"), "int TaskRevokedError");
+    }
+}

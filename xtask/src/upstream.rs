@@ -1,0 +1,59 @@
+//! Runs Celery's own integration tests, from its source package, with `pytest --celeriac`.
+
+use std::env;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context, Result};
+use celeriac_testkit::{RabbitMq, Redis, workspace_root};
+
+use crate::cargo::{output, run};
+use crate::setup::setup;
+use crate::test::build;
+
+/// The other files start no worker by a fixture, or need Docker or servers at fixed addresses.
+const FILES: [&str; 6] = ["canvas", "inspect", "loader", "prefork_shutdown", "security", "tasks"];
+/// The tests that are left out, each with its reason.
+const LEFT_OUT: &[(&str, &str)] = &[];
+
+/// `args` are for pytest.
+///
+/// # Errors
+/// When a test fails.
+pub fn upstream(args: &[&str]) -> Result<()> {
+    let python = setup()?;
+    build()?;
+    let source = source(&python)?;
+    let (rabbitmq, redis) = (RabbitMq::start(), Redis::start());
+    let mut pytest =
+        Command::new(env::current_exe().context("the path of xtask")?.with_file_name("celeriac"));
+    pytest
+        .arg("run")
+        .arg(python)
+        .args(
+            "-m pytest --celeriac -p celery.contrib.pytest -p no:ddtrace -p no:django --timeout 300"
+                .split(' '),
+        )
+        .args(FILES.map(|name| format!("t/integration/test_{name}.py")))
+        .envs([("TEST_BROKER", rabbitmq.url()), ("TEST_BACKEND", redis.url(0))])
+        .envs([("REDIS_HOST", "127.0.0.1".to_owned()), ("REDIS_PORT", redis.port().to_string())])
+        .current_dir(source);
+    for (test, reason) in LEFT_OUT {
+        eprintln!("left out: {test}: {reason}");
+        pytest.arg(format!("--deselect=t/integration/{test}"));
+    }
+    run(pytest.args(args))
+}
+
+/// The source of the installed version.
+fn source(python: &Path) -> Result<PathBuf> {
+    let version =
+        output(Command::new(python).args(["-c", "import celery; print(celery.__version__, end='')"]))?;
+    let (folder, name) = (workspace_root().join("target/upstream"), format!("celery-{version}"));
+    if !folder.join(&name).exists() {
+        let download = "-m pip download --quiet --no-deps --no-binary celery --dest".split(' ');
+        run(Command::new(python).args(download).arg(&folder).arg(format!("celery=={version}")))?;
+        run(Command::new("tar").args(["xf", &format!("{name}.tar.gz")]).current_dir(&folder))?;
+    }
+    Ok(folder.join(name))
+}
