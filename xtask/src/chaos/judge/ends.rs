@@ -25,7 +25,9 @@ impl Judge<'_> {
             }
             let is_allowed = allowed > 0 && !self.deployment.calls[call].is_late;
             allowed -= usize::from(is_allowed);
-            (!is_allowed).then(|| Rule::Lost.of(call))
+            let mut parts = self.deployment.calls[call].after.clone();
+            let is_listed = parts.len() > 1 && parts.any(|part| self.is_held_result_killed(part));
+            (!is_allowed).then(|| Violation { is_listed, ..Rule::Lost.of(call) })
         };
         self.open_calls().filter_map(judge).collect()
     }
@@ -50,7 +52,21 @@ impl Judge<'_> {
             return Some(Violation { is_listed, ..rule.of(number) });
         }
         let is_missing = call.result == Kept::Stored && state != Some("SUCCESS");
-        (is_missing && !self.has_lost_results()).then(|| Rule::NoResult.of(number))
+        (is_missing && !self.has_lost_results())
+            .then(|| Violation { is_listed: self.is_held_result_killed(number), ..Rule::NoResult.of(number) })
+    }
+
+    /// Whether it returned while the store was down, and a task that hangs then took its process. Celery drops such a
+    /// result at once.
+    fn is_held_result_killed(&self, call: usize) -> bool {
+        let Some(run) = self.success(call) else { return false };
+        let hanging = self.history.runs.iter().filter(|(other, _)| self.deployment.calls[**other].hangs);
+        let mut successors = hanging.flat_map(|(_, runs)| runs).filter(|next| next.pid == run.pid);
+        successors.any(|next| {
+            self.history.faults.iter().any(|(fault, span)| {
+                fault.target == Target::Store && [span.0, run.end, next.start, span.1].is_sorted()
+            })
+        })
     }
 
     pub(super) fn exits(&self) -> impl Iterator<Item = Violation> {

@@ -187,3 +187,16 @@ fn a_loss_excuses_only_one_of_its_kind() {
     assert_eq!(symptom(false, &ONCE), "a task is lost (early, from a task)");
     assert_eq!(symptom(true, &ONCE), "a task is lost (late, from a task)");
 }
+
+#[test]
+fn a_time_limit_may_take_a_result_only_while_the_store_is_down() {
+    let down = |until| {
+        Case::new(false, &[ONCE[0], ONCE[1], "start 1 0 0 10 11"]).with(|plan, history| {
+            plan.calls.push(Call { hangs: true, ..plan.calls[0].clone() });
+            plan.calls[0].result = Kept::Stored;
+            history.faults.push((Fault::new(Kind::Restart, Target::Store, until - 8.0), Span(8.0, until)));
+        })
+    };
+    assert_eq!(down(12.0).broken(), []);
+    assert_eq!(down(10.0).broken(), [Rule::NoResult]);
+}
