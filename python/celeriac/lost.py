@@ -14,7 +14,7 @@ from celery.app.task import Context
 from celery.app.trace import task_has_custom
 from celery.exceptions import InvalidTaskError, NotRegistered, Reject, TaskRevokedError, TimeLimitExceeded, WorkerLostError
 from celery.utils.imports import symbol_by_name
-from celery.utils.serialization import create_exception_cls
+from celery.utils.serialization import create_exception_cls, strtobool
 from celery.utils.threads import LocalStack
 from celery.worker.request import Request
 from kombu.message import Message
@@ -22,6 +22,7 @@ from kombu.serialization import prepare_accept_content
 
 from . import guards, versions
 from .carried import pack_each
+from .own_settings import own_setting
 from .plain import plain
 from .request import complete, headers_of
 
@@ -100,8 +101,11 @@ def settle(worker, name, id, request, body, content_type, content_encoding, kind
             unregistered(worker, actions, name, *given)
         return actions.wanted
     lost = request_of(worker, actions, name, *given)
+    # These have a second attempt that outlasts the worker: a duplicate is delivered again, and recovery fails a lost task.
+    is_recovered = kind == "lost" and not lost.task.acks_late and has_recovery(worker)
+    holds = not (is_recovered or str(arguments.get("reason")).startswith("duplicate of "))
     try:
-        with guards.storing(lost.task, lost._context), last_delivery(lost.task) if arguments.pop("is_last", False) else nullcontext():
+        with guards.storing(lost.task, lost._context, holds), last_delivery(lost.task) if arguments.pop("is_last", False) else nullcontext():
             KINDS[kind](lost, **arguments)
     except Exception:
         # Celery acknowledges before it stores a failure: that stands when the result backend is away.
@@ -109,6 +113,12 @@ def settle(worker, name, id, request, body, content_type, content_encoding, kind
             raise
         logging.getLogger("celery.worker").critical("Cannot store the outcome of %s", lost.humaninfo(), exc_info=True)
     return actions.wanted
+
+
+def has_recovery(worker) -> bool:
+    setting = own_setting(worker.app, "celeriac_recovery")
+    has_log = worker._conninfo.transport.driver_type in ("amqp", "redis", "sql")
+    return has_log and (setting is None or strtobool(setting or False))
 
 
 @contextmanager

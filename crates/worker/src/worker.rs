@@ -192,6 +192,14 @@ impl Worker {
         self
     }
 
+    /// Says that commands of the program's own change nothing, so that no other one waits for them.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn reading_commands(mut self, names: impl IntoIterator<Item = String>) -> Self {
+        self.commands.reading.extend(names);
+        self
+    }
+
     /// Lets later remote control commands overtake one of the program's own that is slow. This is for commands that wait
     /// for another process, so that they cannot delay a revoke.
     #[must_use]

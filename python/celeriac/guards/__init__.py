@@ -31,11 +31,11 @@ def follow_sentinel(app: Any) -> None:
 
 
 @contextmanager
-def storing(task: Any, request: Any) -> Iterator[None]:
+def storing(task: Any, request: Any, holds: bool = True) -> Iterator[None]:
     """Guards the main process while it stores the outcome of a task."""
     reachability.drop_closed_connections()
     chords.install(task.backend)
-    token = outage.SETTLED.set((task, request) if outage.install(task.backend) else None)
+    token = outage.SETTLED.set((task, request) if holds and outage.install(task.backend) else None)
     try:
         yield
     finally:

@@ -53,8 +53,14 @@ def install() -> None:
 
     def read_response(self: Any, *args: Any, **options: Any) -> Any:
         # Subscribers poll before they read, or wait without an end.
-        if self._sock and self.connection_pool.is_master and not options.get("push_request"):
-            wait(self, self.can_read, self.socket_timeout)
+        is_subscriber = options.get("push_request") or "timeout" in options
+        if self._sock and self.connection_pool.is_master and not is_subscriber:
+            try:
+                wait(self, self.can_read, self.socket_timeout)
+            except BaseException:  # after a time limit, the next command would get this one's answer
+                if options.get("disconnect_on_error", True):
+                    self.disconnect()
+                raise
         return read(self, *args, **options)
 
     def in_pieces(self: Any, command: Iterable[bytes]) -> Iterator[memoryview]:

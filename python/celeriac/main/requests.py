@@ -43,6 +43,7 @@ class Requests:
         self.worker = worker
         self.link = link
         self.phases = Phases(worker)
+        self.revokes = revokes.Revokes(worker.app)
         self.processes = Processes(worker.hub)
         #: Undoes the changes to the process when the worker ends.
         self.hooks = ExitStack()
@@ -170,7 +171,7 @@ class Requests:
         return verdict.confirm(self.worker, name, task_id, call)
 
     def on_mark(self, ids: list[str], is_late: bool) -> list[str]:
-        return revokes.store(self.worker.app.backend, list(ids), is_late)
+        return self.revokes.store(list(ids), is_late)
 
     def on_ended(self, name: str, task_id: str) -> bool:
         return verdict.has_ended(self.worker.app.tasks[name].backend, task_id)

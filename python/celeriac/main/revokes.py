@@ -4,41 +4,72 @@ from __future__ import annotations
 
 from collections import deque
 from contextlib import suppress
-from time import monotonic
+from threading import Thread
+from time import monotonic, sleep
 from typing import Any
 
+import celery
 from celery import states
 from celery.utils.log import get_logger
+from celery.worker import state
 
 from .. import versions
 from ..fast.path import require_stock
-from ..guards import reachability
+from ..guards import held, reachability
 
 #: The seconds after which the messenger's other requests get their turn.
 TURN = 0.1
+#: A store that can be read may refuse so many writes in a row, as in a failover.
+MAX_REFUSALS = 120
 #: Celery 5.7 overwrites only these.
 NOT_BEGUN = (states.PENDING, states.RECEIVED, states.RETRY, states.REJECTED)
 
 
-def store(backend: Any, ids: list[str], is_late: bool) -> list[str]:
-    """Returns those that are left, which are all if the store is unreachable. A late revoke replaces no outcome."""
-    reachability.drop_closed_connections()
-    deadline, left = monotonic() + TURN, deque(store_in_bulk(backend, ids))
-    while left:
-        try:
-            spares = (versions.IS_5_7 or is_late) and reachability.can_be_asked(backend)
-            if not spares or backend.get_state(left[0]) in NOT_BEGUN:
-                backend.mark_as_revoked(left[0], reason="revoked", store_result=True)
-        except Exception as error:
-            get_logger("celery.worker.control").warning(
-                "Failed to mark task %s as revoked in backend: %s", left[0], error
-            )
-            if reachability.is_unreachable(error) and not (is_late and reachability.can_read(backend)):
+class Revokes:
+    def __init__(self, app: Any) -> None:
+        self.app = app
+        #: It waits for a store that is away, because each attempt can block for minutes.
+        self.probe: Thread | None = None
+        self.refusals = 0
+
+    def store(self, ids: list[str], is_late: bool) -> list[str]:
+        """Returns those that are left. A late revoke replaces no outcome."""
+        if celery.VERSION < (5, 6):  # it stores a revoke when the task would run
+            return []
+        if self.probe and self.probe.is_alive():
+            return ids
+        reachability.drop_closed_connections()
+        has_own_backends = versions.IS_5_7 and any(task._backend for task in self.app.tasks.values())
+        own = {id: request.task.backend for id, request in state.requests.items()} if has_own_backends else {}
+        deadline, left = monotonic() + TURN, deque(ids if own else store_in_bulk(self.app.backend, ids))
+        while left and self.store_one(own.get(left[0], self.app.backend), left[0], versions.IS_5_7 or is_late):
+            left.popleft()
+            if monotonic() > deadline:
                 break
-        left.popleft()
-        if monotonic() > deadline:
-            break
-    return list(left)
+        return list(left)
+
+    def store_one(self, backend: Any, task_id: str, spares: bool) -> bool:
+        """Returns false if it has to be tried again."""
+        try:
+            if not (spares and reachability.can_be_asked(backend)) or backend.get_state(task_id) in NOT_BEGUN:
+                backend.mark_as_revoked(task_id, reason="revoked", store_result=True)
+            self.refusals = 0
+        except Exception as error:
+            logger = get_logger("celery.worker.control")
+            logger.warning("Failed to mark task %s as revoked in backend: %s", task_id, error)
+            if reachability.is_unreachable(error) and self.refusals < MAX_REFUSALS:
+                self.refusals += 1
+                self.probe = Thread(target=self.wait_for_store, name="celeriac-revokes", daemon=True)
+                self.probe.start()
+                return False
+        return True
+
+    def wait_for_store(self) -> None:
+        sleep(held.PAUSE)
+        while not reachability.can_read(self.app.backend):
+            sleep(held.PAUSE)
+        if connection := reachability.django_connection(self.app.backend):
+            connection.close()
 
 
 def store_in_bulk(backend: Any, ids: list[str]) -> list[str]:

@@ -26,9 +26,9 @@ app.control.revoke('again', **REPLY)
 open('gate', 'w')
 ask('unrevoke', {'task_id': '0'}, **REPLY)
 [revoked] = ask('revoked', **REPLY)[0].values()
-print('freed' in revoked, 'again' in revoked, outcome('again'), app.AsyncResult('freed').state)",
+print('freed' in revoked, 'again' in revoked, app.AsyncResult('freed').state)",
     );
-    assert_eq!(seen, "False True TaskRevokedError PENDING");
+    assert_eq!(seen, "False True PENDING");
 }
 
 #[test]

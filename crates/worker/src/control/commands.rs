@@ -1,6 +1,6 @@
 //! Calls commands by name: those of the program, then the built-in ones.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
@@ -60,6 +60,8 @@ pub async fn call_builtin(
 pub(crate) struct Commands {
     /// The program's own commands by name. They replace built-in ones.
     own: HashMap<String, Arc<dyn Handler>>,
+    /// Those of them that change nothing.
+    pub(crate) reading: HashSet<String>,
     samples: MemorySamples,
     /// Whether later commands may overtake one of the program's own that is slow.
     pub(crate) may_overtake: bool,

@@ -3,7 +3,7 @@
 //! | command | waits for |
 //! |---|---|
 //! | one that only reads, `shutdown`, `heartbeat` | nothing |
-//! | a revoke | nothing. It is repeated after the commands that it has overtaken, which might undo it. |
+//! | a revoke | nothing. Its ids are flagged again after the commands that it has overtaken, which might undo it. |
 //! | any other | those before it. The program's own also waits until earlier revokes are stored. |
 
 use std::sync::Arc;
@@ -12,8 +12,9 @@ use std::time::Duration;
 use celeriac_protocol::control::commands::{self, Kind};
 use celeriac_protocol::{Map, Value};
 
-use super::commands::{Commands, call_builtin};
+use super::commands::Commands;
 use super::error::CommandError;
+use super::revoke;
 use crate::worker::consumer::Consumer;
 
 /// Nothing waits for a store that has taken no revoke for so long. Clients wait a second for a reply.
@@ -37,7 +38,7 @@ pub(super) async fn call<F: Future>(
         let repeat = async {
             let ids = again?;
             let _turn = commands.turn.lock().await;
-            call_builtin(consumer, "revoke", Map::from_iter([("task_id", ids)])).await.ok()
+            revoke::ids(ids).map(|ids| revoke::flag(consumer, &ids)).ok()
         };
         let answer = async {
             consumer.revoked_results.settled(STALLED).await;
@@ -47,6 +48,7 @@ pub(super) async fn call<F: Future>(
         return;
     }
     let is_free = ["shutdown", "heartbeat", "revoke_by_stamped_headers"].contains(&method)
+        || commands.reading.contains(method)
         || commands::find(method).map_or(!commands.is_own(method), |command| command.kind == Kind::Inspect);
     let turn = if is_free { None } else { Some(commands.turn.lock().await) };
     if !is_free && commands.is_own(method) {

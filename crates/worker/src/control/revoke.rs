@@ -35,18 +35,22 @@ pub(super) fn terminate(consumer: &Arc<Consumer>, mut arguments: Arguments) -> R
     revoke_ids(consumer, ids, Some(arguments.take("signal")))
 }
 
+pub(super) fn flag(consumer: &Consumer, ids: &[String]) {
+    let now = now();
+    consumer.revokes.change_ids(|revoked| {
+        for id in ids {
+            revoked.revoke(id, now);
+        }
+    });
+}
+
 /// As in Celery, an invalid signal is reported after the tasks were revoked.
 fn revoke_ids(
     consumer: &Arc<Consumer>,
     ids: Vec<String>,
     signal: Option<Value>,
 ) -> Result<Value, CommandError> {
-    let now = now();
-    consumer.revokes.change_ids(|revoked| {
-        for id in &ids {
-            revoked.revoke(id, now);
-        }
-    });
+    flag(consumer, &ids);
     let signal = signal.map(|signal| signum(&signal)).transpose();
     let ends = matches!(signal, Ok(Some(_)));
     let is_reported = |id: &str| {
@@ -139,7 +143,7 @@ fn is_active(info: &RequestInfo) -> bool {
 }
 
 /// The ids of a list or a single id, without duplicates.
-fn ids(value: Value) -> Result<Vec<String>, CommandError> {
+pub(super) fn ids(value: Value) -> Result<Vec<String>, CommandError> {
     let mut seen = HashSet::new();
     let mut ids = Vec::new();
     // The size of the message is their only bound: the reply confirms them all.

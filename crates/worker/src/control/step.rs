@@ -134,9 +134,6 @@ async fn answer(consumer: &Arc<Consumer>, commands: &Arc<Commands>, mut mailbox:
             overtaken.join_next().await;
         }
         let is_revoke = order::is_revoke(commands, &request.method);
-        if is_revoke {
-            consumer.revoked_results.room().await;
-        }
         let may_be_slow = commands.is_own(&request.method) || commands.turn.try_lock().is_err();
         let mut handling = Box::pin(handle(consumer.clone(), commands.clone(), delivery, request, foreign));
         let is_done = if is_revoke {
@@ -148,6 +145,7 @@ async fn answer(consumer: &Arc<Consumer>, commands: &Arc<Commands>, mut mailbox:
         if !is_done {
             overtaken.spawn(handling);
         }
+        consumer.revoked_results.room().await;
     }
 }
 

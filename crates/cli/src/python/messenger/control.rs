@@ -28,6 +28,9 @@ pub fn add_commands(mut worker: Worker, report: &Report, main: &Arc<MainProcess>
     if report.uses_celery_pool() {
         worker = in_both(worker, "time_limit", main);
     }
+    let reading = report.controls.iter().filter(|(_, command)| command.inspects);
+    let reading = reading.flat_map(|(name, command)| std::iter::once(name).chain(&command.alias));
+    worker = worker.reading_commands(reading.cloned());
     let own = report.controls.iter().flat_map(|(name, command)| std::iter::once(name).chain(&command.alias));
     let restart = report.worker.pool_restarts.then_some("pool_restart");
     own.map(String::as_str).chain(restart).fold(worker, |worker, name| in_main_process(worker, name, main))

@@ -10,12 +10,12 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-/// With more ids that wait, remote control takes no further revoke.
-const CAPACITY: usize = 50_000;
+/// With more ids that wait, remote control takes no further command.
+const CAPACITY: usize = 500_000;
 /// The most ids that the store gets at once.
 const BATCH: usize = 500;
-/// The first and the longest pause after a batch of which nothing was stored.
-const PAUSES: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(30));
+/// The pause after a batch of which nothing was stored.
+const PAUSE: Duration = Duration::from_millis(200);
 
 /// The revoked tasks that wait for the result store.
 #[derive(Default)]
@@ -42,7 +42,7 @@ impl RevokedResults {
             queue.ids.extend(ids);
         });
         tokio::spawn(async move {
-            let (mut batch, mut pause, mut is_late) = (Vec::new(), PAUSES.0, false);
+            let (mut batch, mut is_late) = (Vec::new(), false);
             while goes_on {
                 if batch.is_empty() {
                     shared.send_modify(|queue| batch.extend(queue.ids.drain(..BATCH.min(queue.ids.len()))));
@@ -54,8 +54,8 @@ impl RevokedResults {
                     goes_on = queue.stored < queue.added;
                 });
                 if batch.len() >= count {
-                    sleep(pause).await;
-                    (pause, is_late) = (PAUSES.1.min(2 * pause), true);
+                    sleep(PAUSE).await;
+                    is_late = true;
                 }
             }
         });
