@@ -19,7 +19,7 @@ import celeriac_pure
 from celeriac_pure import DOCUMENTS, ROOT
 
 FILES = (*DOCUMENTS, "CHANGELOG.md", "Cargo.lock", "Cargo.toml", "README.md", "pyproject.toml")
-PACKAGES = ("patches", "python/backend", "python/celeriac", "python/handover")
+PACKAGES = ("python/backend", "python/celeriac", "python/handover")
 #: The members of the workspace, as in `Cargo.toml`.
 MEMBERS = ("benches/chatter", "benches/load", "benches/state", "crates/*", "testkit", "tests/*", "xtask")
 #: What a member needs in order to compile.

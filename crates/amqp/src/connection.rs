@@ -1,17 +1,14 @@
 //! A connection, as the worker and clients use it.
 
-mod callbacks;
 mod channel_pool;
 mod declare;
 mod delayed;
 mod operation_channel;
 
-use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
 
-use amqprs::connection::{Connection as Client, OpenConnectionArguments};
 use async_trait::async_trait;
 use celeriac_broker::ledger::{Ledger, Purpose, Rows};
 use celeriac_broker::{
@@ -19,18 +16,15 @@ use celeriac_broker::{
     Topology,
 };
 use celeriac_protocol::Message;
-use futures_util::future::poll_immediate;
-use tokio::sync::watch;
 
-use self::callbacks::Callbacks;
 use self::channel_pool::ChannelPool;
-use crate::close_reason::{CloseReason, lost};
+use crate::client::Client;
 use crate::declared_queues::DeclaredQueues;
 use crate::ledger::{Declared, alarm};
 use crate::link::Link;
 use crate::publish::Publishers;
 use crate::session::AmqpSession;
-use crate::{convert, io, ledger};
+use crate::{io, ledger};
 
 /// The first version of RabbitMQ that can refuse queues that are neither durable nor exclusive.
 const DENIES_TRANSIENT: (u32, u32) = (3, 13);
@@ -50,41 +44,21 @@ struct Inner {
     channels: ChannelPool,
     publishers: Arc<Publishers>,
     declared: DeclaredQueues,
-    /// Why the connection has ended; `None` while it is open.
-    end: watch::Sender<Option<Error>>,
 }
 
 impl AmqpConnection {
-    /// Opens a connection. This has to run on the I/O thread.
-    pub async fn open(
-        arguments: OpenConnectionArguments,
-        max_message_size: Arc<AtomicUsize>,
-    ) -> Result<Self, amqprs::error::Error> {
-        let client = Client::open(&arguments).await?;
-        let close_reason = CloseReason::default();
-        client.register_callback(Callbacks(close_reason.clone())).await?;
-        let (end, ended) = watch::channel(None);
-        io::spawn(watch_end(client.clone(), end.clone(), close_reason.clone()));
-        let link = Link::new(client.clone(), close_reason, ended);
+    pub fn new(client: Client, max_message_size: Arc<AtomicUsize>) -> Self {
+        let link = Link::new(client.clone());
         let channels = ChannelPool::new(link.clone());
         let publishers = Arc::new(Publishers::new(link.clone(), max_message_size));
-        let declared = DeclaredQueues::default();
-        let inner = Inner { client, link, channels, publishers, declared, end };
-        Ok(AmqpConnection(Arc::new(inner)))
+        AmqpConnection(Arc::new(Inner {
+            client,
+            link,
+            channels,
+            publishers,
+            declared: DeclaredQueues::default(),
+        }))
     }
-}
-
-/// Waits until the connection is lost, and sets the reason.
-async fn watch_end(client: Client, end: watch::Sender<Option<Error>>, close_reason: CloseReason) {
-    // The library notifies only those who listen when the connection ends, and marks it as closed before. So
-    // this listens first and then checks, and misses no end.
-    let mut ending = pin!(client.listen_network_io_failure());
-    if poll_immediate(&mut ending).await.is_none() && client.is_open() {
-        ending.await;
-    }
-    let cause = "the broker closed the connection or does not answer".to_owned();
-    let error = close_reason.or(amqprs::error::Error::NetworkError(cause));
-    end.send_if_modified(|ended| ended.is_none() && ended.replace(error).is_none());
 }
 
 #[async_trait]
@@ -96,8 +70,8 @@ impl Connection for AmqpConnection {
     }
 
     fn shares_transient_queues(&self) -> bool {
-        let server = self.0.client.server_properties();
-        server.product() != "RabbitMQ" || version(server.version()) < DENIES_TRANSIENT
+        let server = self.0.client.terms();
+        server.product != "RabbitMQ" || version(&server.version) < DENIES_TRANSIENT
     }
 
     async fn declare_delayed(&self, kind: QueueKind, queues: &Topology) -> Result<(), Error> {
@@ -112,7 +86,7 @@ impl Connection for AmqpConnection {
 
     async fn open_session(&self, prefetch: Prefetch) -> Result<(Arc<dyn Session>, Inbox), Error> {
         let (session, inbox) =
-            AmqpSession::open(self.0.link.of_channel(), self.0.declared.clone(), prefetch).await?;
+            AmqpSession::open(self.0.link.clone(), self.0.declared.clone(), prefetch).await?;
         Ok((Arc::new(session), inbox))
     }
 
@@ -128,7 +102,6 @@ impl Connection for AmqpConnection {
     }
 
     async fn purge(&self, queue: &str) -> Result<u64, Error> {
-        convert::check_short_string("the queue's name", queue)?;
         let queue = queue.to_owned();
         let inner = self.0.clone();
         io::run(async move { inner.channels.with(async move |channel| channel.purge(&queue).await).await })
@@ -136,7 +109,6 @@ impl Connection for AmqpConnection {
     }
 
     async fn delete_queue(&self, queue: &str) -> Result<(), Error> {
-        convert::check_short_string("the queue's name", queue)?;
         let queue = queue.to_owned();
         let inner = self.0.clone();
         io::run(
@@ -150,8 +122,8 @@ impl Connection for AmqpConnection {
     }
 
     async fn has_label(&self, name: &str) -> Result<bool, Error> {
-        let (inner, name) = (self.0.clone(), Exchange::label(name).name);
-        match io::run(async move { inner.channels.take().await?.find_exchange(&name).await }).await {
+        let (inner, label) = (self.0.clone(), Exchange::label(name));
+        match io::run(async move { inner.channels.take().await?.find_exchange(&label).await }).await {
             Err(Error::NotFound(_)) => Ok(false),
             found => found.map(|()| true),
         }
@@ -171,8 +143,8 @@ impl Connection for AmqpConnection {
         purpose: Purpose,
         waiting: &(dyn Fn() + Send + Sync),
     ) -> Result<(Box<dyn Ledger>, Rows), Error> {
-        let server = self.0.client.server_properties();
-        if server.product() != "RabbitMQ" || version(server.version()) < HAS_LEDGERS {
+        let server = self.0.client.terms();
+        if server.product != "RabbitMQ" || version(&server.version) < HAS_LEDGERS {
             return Err(Error::Unsupported {
                 transport: "amqp",
                 what: "keep a schedule without RabbitMQ 3.8",
@@ -180,7 +152,7 @@ impl Connection for AmqpConnection {
         }
         let Inner { link, publishers, .. } = &*self.0;
         let queue = ledger::declaration(name, purpose);
-        let (name, may_delay) = (queue.name.clone(), version(server.version()) >= DELAYS_RETURNS);
+        let (name, may_delay) = (queue.name.clone(), version(&server.version) >= DELAYS_RETURNS);
         let declaring = async {
             let is_new = matches!(self.queue_len(&name).await, Err(Error::NotFound(_)));
             self.declare(&Topology { queues: vec![queue], ..Topology::default() }).await.map(|()| is_new)
@@ -203,21 +175,18 @@ impl Connection for AmqpConnection {
     }
 
     async fn close(&self) {
-        let closed = Error::Lost("the connection was closed".to_owned());
-        if !self.0.end.send_if_modified(|ended| ended.is_none() && ended.replace(closed).is_none()) {
+        if self.0.client.ensure_open().is_err() {
             return;
         }
-        let client = self.0.client.clone();
-        let closing = io::run(async move { client.close().await.map_err(lost) });
+        self.0.client.close();
         // A broker that does not answer must not delay the end of the program.
-        let _ = tokio::time::timeout(Duration::from_secs(5), closing).await;
+        let _ = tokio::time::timeout(Duration::from_secs(5), self.0.client.finished()).await;
     }
 }
 
 impl Drop for AmqpConnection {
     fn drop(&mut self) {
-        let client = self.0.client.clone();
-        io::spawn(async move { drop(client.close().await) });
+        self.0.client.close();
     }
 }
 

@@ -1,4 +1,4 @@
-//! The AMQP 0-9-1 transport of celeriac, for RabbitMQ. It uses the client library `amqprs`.
+//! The AMQP 0-9-1 transport of celeriac, for RabbitMQ.
 //!
 //! | file | purpose |
 //! |---|---|
@@ -8,8 +8,7 @@
 //! | `session` | one channel that consumes, with one or more consumers for each queue |
 //! | `ledger` | a table that one connection holds at a time, as a log in a queue |
 //! | `link` | the deadline of each request |
-//! | `convert` | AMQP's tables and properties |
-//! | `close_reason`, `channel_watch` | why the broker has closed a connection or a channel |
+//! | `client`, `wire` | the protocol: connections and channels, and their bytes |
 //! | `io` | the thread that serves all connections of the process |
 //!
 //! The thread answers heartbeats while tasks block other threads, and a delivery stays on it until it is
@@ -21,10 +20,8 @@
 //! - one for each session and each ledger;
 //! - one for declarations and other single operations, kept for a few seconds.
 
-mod channel_watch;
-mod close_reason;
+mod client;
 mod connection;
-mod convert;
 mod declared_queues;
 mod description;
 mod io;
@@ -37,10 +34,11 @@ mod session;
 #[cfg(feature = "tls")]
 mod tls;
 mod transport;
+mod wire;
 
-#[doc(hidden)]
-pub use convert::typed::use_python_types;
 #[doc(hidden)]
 pub use description::DESCRIPTION;
 pub use io::{STACK, serve_here};
 pub use transport::AmqpTransport;
+#[doc(hidden)]
+pub use wire::typed::use_python_types;

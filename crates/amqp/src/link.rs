@@ -9,43 +9,27 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
-use amqprs::callbacks::ChannelCallback;
-use amqprs::channel::Channel;
-use amqprs::connection::Connection as Client;
 use celeriac_broker::Error;
-use tokio::sync::{mpsc, watch};
+use futures_util::stream::{FuturesUnordered, StreamExt};
 use tokio::time::{sleep, timeout};
 
-use crate::close_reason::CloseReason;
-use crate::io;
+use crate::client::{Channel, Client, Notice};
 
 /// How long an answer may take before the broker is asked whether it reads the connection.
 pub(crate) const GRACE: Duration = Duration::from_secs(5);
 /// How long an answer may take after that, once the broker has read the request.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(25);
 
-/// What the client library returns.
-pub(crate) type Answer<T> = Result<T, amqprs::error::Error>;
-
 /// A connection, as its channels use it.
 #[derive(Clone)]
 pub(crate) struct Link {
     client: Client,
-    /// Why the broker has closed the connection, or the channel of this link.
-    pub reason: CloseReason,
-    /// Why the connection has ended; `None` while it is open.
-    ended: watch::Receiver<Option<Error>>,
     has_published: Arc<AtomicBool>,
 }
 
 impl Link {
-    pub fn new(client: Client, reason: CloseReason, ended: watch::Receiver<Option<Error>>) -> Self {
-        Link { client, reason, ended, has_published: Arc::default() }
-    }
-
-    /// The link of a new channel.
-    pub fn of_channel(&self) -> Self {
-        Link { reason: self.reason.of_channel(), ..self.clone() }
+    pub fn new(client: Client) -> Self {
+        Link { client, has_published: Arc::default() }
     }
 
     /// Call this before the first message is published: an alarm can block the connection from then on.
@@ -55,28 +39,20 @@ impl Link {
 
     /// Fails once the connection has ended.
     pub fn ensure_open(&self) -> Result<(), Error> {
-        self.ended.borrow().clone().map_or(Ok(()), Err)
+        self.client.ensure_open()
     }
 
-    /// The client library knows of the end a moment before [`ended`](Self::ended) does.
-    pub fn is_open(&self) -> bool {
-        self.client.is_open()
+    pub async fn open_channel(&self, report: impl Fn(Notice) + Send + 'static) -> Result<Channel, Error> {
+        self.ask("channel.open", self.client.open_channel(report)).await
     }
 
-    /// Opens a channel. This has to run on the I/O thread.
-    pub async fn open_channel(
+    /// Waits for the answer to a request, whose name is `method`. After an error the channel must not be used: if the
+    /// answer is lost, the next one would be taken for it.
+    pub async fn ask<T>(
         &self,
-        callbacks: impl ChannelCallback + Send + 'static,
-    ) -> Result<Channel, Error> {
-        self.ensure_open()?;
-        let channel = self.ask("channel.open", self.client.open_channel(None)).await?;
-        channel.register_callback(callbacks).await.map_err(|error| self.reason.or(error))?;
-        Ok(channel)
-    }
-
-    /// Waits for the answer to a request, whose name is `method`. After an error the channel must not be used: a late
-    /// answer would be taken for that of the next request.
-    pub async fn ask<T>(&self, method: &str, request: impl Future<Output = Answer<T>>) -> Result<T, Error> {
+        method: &str,
+        request: impl Future<Output = Result<T, Error>>,
+    ) -> Result<T, Error> {
         self.ask_within(PATIENCE, method, request).await
     }
 
@@ -85,21 +61,19 @@ impl Link {
         &self,
         patience: Duration,
         method: &str,
-        request: impl Future<Output = Answer<T>>,
+        request: impl Future<Output = Result<T, Error>>,
     ) -> Result<T, Error> {
         tokio::select! {
             biased;
-            answer = request => answer.map_err(|error| self.reason.or(error)),
+            answer = request => answer,
             error = self.overdue(patience, method) => Err(error),
         }
     }
 
     /// Waits until the deadline of a request that was just sent, and returns its error.
     pub async fn overdue(&self, patience: Duration, method: &str) -> Error {
-        // Not even the end of the connection cuts this short: the client library panics if a request is dropped
-        // before it is sent.
-        sleep(GRACE).await;
         let waiting = async {
+            sleep(GRACE).await;
             self.until_read().await;
             sleep(patience).await;
         };
@@ -118,22 +92,17 @@ impl Link {
 
     /// The interval of heartbeats that both sides have agreed on.
     pub fn heartbeat(&self) -> Duration {
-        Duration::from_secs(self.client.heartbeat().max(1).into())
+        self.client.terms().heartbeat
     }
 
     /// Waits until the broker has opened a channel, or the connection has failed.
     pub async fn round_trip(&self) {
-        let (answer, mut answers) = mpsc::channel(1);
+        let mut questions = FuturesUnordered::new();
         // The answer may get lost as well. The pauses grow, since each question takes a channel while an alarm lasts.
         let mut pause = GRACE;
         loop {
-            let (client, answer) = (self.client.clone(), answer.clone());
-            // The client library ends the connection when nobody waits for this answer.
-            io::spawn(async move {
-                drop(client.open_channel(None).await);
-                let _ = answer.try_send(());
-            });
-            if timeout(pause, answers.recv()).await.is_ok() {
+            questions.push(self.client.open_channel(drop));
+            if timeout(pause, questions.next()).await.is_ok() {
                 return;
             }
             pause *= 2;
@@ -142,8 +111,11 @@ impl Link {
 
     /// Waits until the connection has ended, and returns the reason.
     pub async fn ended(&self) -> Error {
-        let mut ended = self.ended.clone();
-        let known = ended.wait_for(Option::is_some).await.ok().and_then(|ended| ended.clone());
-        known.unwrap_or_else(|| Error::Lost("the connection was closed".to_owned()))
+        self.client.ended().await
     }
+}
+
+/// The queue was consumed a moment ago. Whatever is wrong with it now, the caller has to connect again.
+pub(crate) fn as_loss(error: Error) -> Error {
+    if matches!(error, Error::Lost(_)) { error } else { Error::Lost(error.to_string()) }
 }

@@ -6,7 +6,7 @@
 //! consumers: `consumers` decides which ones. A worker decides by itself, and keeps one for each queue (`renew`).
 //!
 //! ```text
-//!  broker ─▶ client library ─▶ deliveries (one task for each consumer) ─▶ inbox
+//!  broker ─▶ client ─▶ deliveries (one task for each consumer) ─▶ inbox
 //! ```
 
 mod claim;
@@ -23,10 +23,10 @@ use celeriac_broker::{Claim, Error, Event, Inbox, Prefetch, Session, Settlement,
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-use self::consuming_channel::{ConsumingChannel, as_loss};
+use self::consuming_channel::ConsumingChannel;
 use crate::declared_queues::DeclaredQueues;
 use crate::io;
-use crate::link::Link;
+use crate::link::{Link, as_loss};
 
 /// A handle to a session, which closes when the handle is dropped.
 pub(crate) struct AmqpSession(Arc<ConsumingChannel>, Arc<Claim>);

@@ -1,12 +1,13 @@
-//! TLS. The client library takes nothing but rustls.
+//! TLS.
 
 use std::io;
 use std::sync::Arc;
 
-use amqprs::tls::TlsAdaptor;
 use celeriac_broker::BrokerUrl;
 use celeriac_tls::Tls;
+use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
+use tokio_rustls::client::TlsStream;
 
 /// RabbitMQ's names of parameters, and those of [`Tls`].
 const ALIASES: [(&str, &str); 4] = [
@@ -37,8 +38,13 @@ pub(crate) fn read(url: &BrokerUrl) -> Result<Tls, String> {
     Tls::read(&query, "")
 }
 
-/// Reads the files for one connection to `host`.
-pub(crate) async fn adaptor(tls: &Tls, host: &str) -> io::Result<TlsAdaptor> {
+/// Reads the files for one connection to `host`, and does the handshake.
+pub(crate) async fn connect(
+    tls: &Tls,
+    host: &str,
+    socket: impl Future<Output = io::Result<TcpStream>>,
+) -> io::Result<TlsStream<TcpStream>> {
     let connector = TlsConnector::from(Arc::new(tls.rustls(host).await?));
-    Ok(TlsAdaptor::new(connector, tls.server_name(host).to_owned()))
+    let name = tls.server_name(host).to_owned().try_into().map_err(io::Error::other)?;
+    connector.connect(name, socket.await?).await
 }

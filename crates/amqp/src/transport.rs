@@ -2,15 +2,16 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
 
-use amqprs::connection::OpenConnectionArguments;
-use amqprs::security::SecurityCredentials;
 use async_trait::async_trait;
 use celeriac_broker::description::Description;
 use celeriac_broker::url::UrlError;
 use celeriac_broker::{BrokerUrl, Connection, Error, Transport};
+use tokio::net::TcpStream;
 
+use crate::client::{Client, Login};
 use crate::connection::AmqpConnection;
 use crate::description::{DESCRIPTION, SCHEMES};
+use crate::wire::fields::put_table;
 use crate::{io, probe};
 
 /// The default of Celery's `broker_connection_timeout`.
@@ -57,8 +58,7 @@ impl AmqpTransport {
         };
         let heartbeat = match url.parameter("heartbeat") {
             None => HEARTBEAT,
-            // Zero disables heartbeats. The client library would send them without pause, so this is the
-            // longest interval instead.
+            // Claims on deliveries need an interval, so this leaves it to the broker.
             Some("0") => u16::MAX,
             Some(text) => {
                 text.parse().map_err(|_| fail("heartbeat must be a number of seconds, at most 65535"))?
@@ -97,28 +97,33 @@ impl AmqpTransport {
         (host, port)
     }
 
-    async fn arguments(&self) -> Result<OpenConnectionArguments, String> {
-        let url = &self.url;
-        let (host, port) = self.address();
+    async fn log_in(&self) -> Result<Client, Error> {
+        let (url, (host, port)) = (&self.url, self.address());
         // `amqp://host` and `amqp://host//` both mean the virtual host `/`.
-        let vhost = if url.path.is_empty() { "/" } else { &url.path };
-        let mut arguments = OpenConnectionArguments::default();
-        arguments.host(&host).port(port).virtual_host(vhost).credentials(credentials(url)?);
-        arguments.heartbeat(self.heartbeat);
-        arguments.connection_name(&format!("celeriac {}", std::process::id()));
+        let vhost = if url.path.is_empty() { "/" } else { &url.path }.to_owned();
+        let login =
+            Login { credentials: credentials(url).map_err(Error::Lost)?, vhost, heartbeat: self.heartbeat };
+        let socket = async {
+            let socket = TcpStream::connect(format!("{host}:{port}")).await?;
+            socket.set_nodelay(true).map(|()| socket)
+        };
         #[cfg(feature = "tls")]
         if let Some(tls) = &self.tls {
-            arguments
-                .tls_adaptor(crate::tls::adaptor(tls, self.host()).await.map_err(|error| error.to_string())?);
+            return Client::open(
+                crate::tls::connect(tls, self.host(), socket).await.map_err(explain)?,
+                &login,
+            )
+            .await;
         }
-        Ok(arguments.finish())
+        Client::open(socket.await.map_err(explain)?, &login).await
     }
 
     /// This has to run on the I/O thread.
     async fn open(&self) -> Result<AmqpConnection, String> {
-        let opening = AmqpConnection::open(self.arguments().await?, self.max_message_size.clone());
-        match tokio::time::timeout(self.timeout, opening).await {
-            Ok(opened) => opened.map_err(|error| explain(&error)),
+        match tokio::time::timeout(self.timeout, self.log_in()).await {
+            Ok(Ok(client)) => Ok(AmqpConnection::new(client, self.max_message_size.clone())),
+            Ok(Err(Error::Lost(reason))) => Err(reason),
+            Ok(Err(error)) => Err(error.to_string()),
             Err(_) => Err(format!("no answer within {} s", self.timeout.as_secs_f64())),
         }
     }
@@ -156,43 +161,26 @@ impl Transport for AmqpTransport {
 }
 
 /// The credentials, according to `auth_mechanism`.
-fn credentials(url: &BrokerUrl) -> Result<SecurityCredentials, String> {
+fn credentials(url: &BrokerUrl) -> Result<(&'static str, Vec<u8>), String> {
     let (user, password) =
         (url.user.as_deref().unwrap_or("guest"), url.password.as_deref().unwrap_or("guest"));
     match url.parameter("auth_mechanism") {
-        None | Some("plain") => Ok(SecurityCredentials::new_plain(user, password)),
-        // The client library panics if the length is not an ASCII character.
-        Some("amqplain") if user.len().max(password.len()) > 127 => {
-            Err("with amqplain, the user name and the password must be at most 127 bytes long".to_owned())
+        None | Some("plain") => Ok(("PLAIN", format!("\0{user}\0{password}").into_bytes())),
+        Some("amqplain") => {
+            let mut table = Vec::new();
+            put_table(&mut table, [("LOGIN", &user.into()), ("PASSWORD", &password.into())].into_iter(), 0)
+                .map_err(|error| error.to_string())?;
+            // It is a table without its size.
+            Ok(("AMQPLAIN", table.split_off(4)))
         }
-        Some("amqplain") => Ok(SecurityCredentials::new_amqplain(user, password)),
-        Some("external") => Ok(SecurityCredentials::new_external()),
+        Some("external") => Ok(("EXTERNAL", Vec::new())),
         Some(other) => Err(format!("unknown auth_mechanism {other}; use plain, amqplain or external")),
     }
 }
 
-/// The message of the operating system. RabbitMQ explains a refused login only to clients that ask for it,
-/// which the client library does not do.
-fn explain(error: &amqprs::error::Error) -> String {
-    let text = match error {
-        amqprs::error::Error::NetworkError(text) => {
-            let text = text.strip_prefix("network io error: ").unwrap_or(text);
-            // rustls puts this before the reason for which OpenSSL has refused a certificate.
-            text.strip_prefix("unexpected error: ").unwrap_or(text).to_owned()
-        }
-        amqprs::error::Error::ConnectionOpenError(text) => reply_text(text).unwrap_or(text).to_owned(),
-        other => other.to_string(),
-    };
-    if text.to_lowercase().contains("peer shutdown") || text.contains("Connection reset") {
-        return format!("{text} (during login; check the user name, password and virtual host)");
-    }
-    text
-}
-
-/// The broker's reason for refusing a virtual host. The client library gives only the debug form of the frame.
-fn reply_text(frame: &str) -> Option<&str> {
-    let (_, quoted) = frame.split_once("reply_text: ")?.1.split_once('"')?;
-    Some(quoted.rsplit_once('"')?.0)
+/// rustls puts some words before the reason for which OpenSSL has refused a certificate.
+fn explain(error: std::io::Error) -> Error {
+    Error::Lost(error.to_string().trim_start_matches("unexpected error: ").to_owned())
 }
 
 #[cfg(test)]
@@ -209,10 +197,5 @@ mod tests {
             assert_eq!(refused(&format!("amqp://a:b@c//?auth_mechanism={mechanism}")), "");
         }
         assert!(refused("amqp://a:b@c//?auth_mechanism=gssapi").contains("use plain, amqplain or external"));
-        let long = "x".repeat(128);
-        assert!(
-            refused(&format!("amqp://a:{long}@c//?auth_mechanism=amqplain")).contains("at most 127 bytes")
-        );
-        assert_eq!(refused(&format!("amqp://a:{long}@c//")), "");
     }
 }

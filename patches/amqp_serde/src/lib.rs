@@ -3,7 +3,7 @@
 //! py-amqp writes integers beyond 32 bits with the tag `L`, and any bytes as a string (`amqp/serialization.py`).
 //! The original reads neither, and amqprs then ends the connection at each delivery of the message.
 //!
-//! The types here have no method that the original lacks, so `celeriac-amqp` also compiles without this patch.
+//! celeriac no longer uses amqprs. This stays for programs that name its path, and that may use amqprs themselves.
 
 mod fields;
 mod short_string;

@@ -6,8 +6,7 @@ use std::time::Duration;
 use celeriac_broker::Error;
 
 use super::operation_channel::OperationChannel;
-use crate::channel_watch::ChannelWatch;
-use crate::io::{self, OnIo};
+use crate::io;
 use crate::link::Link;
 use crate::lock::lock;
 
@@ -45,19 +44,21 @@ impl ChannelPool {
         if let Some(channel) = kept.filter(|channel| channel.channel.is_open()) {
             return Ok(channel);
         }
-        let link = self.link.of_channel();
-        let channel = link.open_channel(ChannelWatch { reason: link.reason.clone(), report: drop }).await?;
-        Ok(OperationChannel { channel: OnIo::new(channel), link, no_wait: false })
+        Ok(OperationChannel {
+            channel: self.link.open_channel(drop).await?,
+            link: self.link.clone(),
+            no_wait: false,
+        })
     }
 
     /// Keeps the channel of a successful operation for a while.
     pub fn keep(&self, channel: OperationChannel) {
-        let (id, kept) = (channel.channel.channel_id(), self.kept.clone());
+        let (id, kept) = (channel.channel.number, self.kept.clone());
         // The channel that was kept before closes when it is dropped.
         drop(lock(&kept).replace(channel));
         io::spawn(async move {
             tokio::time::sleep(KEPT).await;
-            let is_same = |channel: &mut OperationChannel| channel.channel.channel_id() == id;
+            let is_same = |channel: &mut OperationChannel| channel.channel.number == id;
             drop(lock(&kept).take_if(is_same));
         });
     }

@@ -75,13 +75,13 @@ pub(super) async fn read(
         found.add(delivery);
         if found.others.len() > MAX_OTHERS {
             // One stays, in case the queue has nothing else.
-            queue.acknowledge(&found.others.split_off(1)).await?;
+            queue.acknowledge(&found.others.split_off(1))?;
         }
         delivery = queue.next_soon().await?;
     }
     if !found.is_complete() && queue.may_delay {
         // The marker is delayed as long as the log was, so it comes back after it.
-        queue.requeue(delivery.0).await?;
+        queue.requeue(delivery.0)?;
         found.read_on(queue, GRACE + PATIENCE, |_, entry| entry == Some(&marker)).await?;
         if found.has_snapshot() {
             tracing::warn!("Each handover of {} waits for RabbitMQ's policy delayed-retry-min", queue.name);
@@ -146,7 +146,7 @@ impl Found {
         while let Ok(delivery) = timeout_at(deadline, queue.next()).await {
             let (tag, entry) = delivery?;
             if matches!(entry, Some(Entry::Knock(_))) {
-                queue.acknowledge(&[tag]).await?;
+                queue.acknowledge(&[tag])?;
                 continue;
             }
             self.add((tag, entry.clone()));

@@ -81,7 +81,7 @@ impl<'a> Holder<'a> {
                     Some(Request::Commit(changes, outcomes)) => drop(outcomes.send(self.commit(changes).await?)),
                     Some(Request::Confirm(confirmed)) => {
                         let tag = self.echo(Entry::Marker(self.id.clone())).await?;
-                        self.queue.acknowledge(&[tag]).await?;
+                        self.queue.acknowledge(&[tag])?;
                         let _ = confirmed.send(());
                     }
                     Some(Request::Release) | None if self.changes > 0 => return self.compact().await,
@@ -100,7 +100,7 @@ impl<'a> Holder<'a> {
             Some(Entry::Knock(id)) if id != self.id => drop(self.state.send_replace(Ok(true))),
             _ => {}
         }
-        self.queue.acknowledge(&[tag]).await
+        self.queue.acknowledge(&[tag])
     }
 
     /// Publishes an entry and receives all up to it, which proves that this consumer is still the active one. Returns its
@@ -124,7 +124,7 @@ impl<'a> Holder<'a> {
         self.changes = 0;
         let age = MIN_AGE + Duration::from_secs((self.size / BYTES_PER_SECOND) as u64);
         self.renewal = Instant::now() + age.min(MAX_AGE);
-        self.queue.acknowledge(&old).await
+        self.queue.acknowledge(&old)
     }
 
     async fn commit(&mut self, mut changes: Vec<Change>) -> Result<Vec<Result<(), Error>>, Error> {

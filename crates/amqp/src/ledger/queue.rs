@@ -2,21 +2,17 @@
 
 use std::sync::Arc;
 
-use amqprs::channel::{
-    BasicAckArguments, BasicConsumeArguments, BasicQosArguments, BasicRejectArguments, Channel,
-    ConsumerMessage, QueueDeclareArguments,
-};
 use celeriac_broker::ledger::{Purpose, UNUSED};
-use celeriac_broker::{Address, Error, Queue, QueueKind};
+use celeriac_broker::{Address, Error, Queue, QueueKind, Subscription};
 use celeriac_protocol::{Message, Properties};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::log::Entry;
-use crate::channel_watch::{ChannelWatch, Ended};
-use crate::close_reason::lost;
-use crate::link::{GRACE, Link, PATIENCE};
+use crate::client::{Channel, Delivered, Notice};
+use crate::link::{GRACE, Link, PATIENCE, as_loss};
 use crate::publish::Publishers;
+use crate::wire::method;
 
 /// The most that a quorum queue allows. The broker's default may be lower than the length of the log.
 const PREFETCH: u16 = 2000;
@@ -55,27 +51,26 @@ pub(super) struct LedgerQueue {
     link: Link,
     channel: Channel,
     pub publishers: Arc<Publishers>,
-    deliveries: mpsc::UnboundedReceiver<ConsumerMessage>,
+    deliveries: mpsc::UnboundedReceiver<Delivered>,
     /// Why the broker has ended the consumer or its channel.
-    ends: mpsc::UnboundedReceiver<Ended>,
+    ends: mpsc::UnboundedReceiver<Notice>,
 }
 
 impl LedgerQueue {
     /// This has to run on the I/O thread.
     pub async fn consume(link: Link, publishers: Arc<Publishers>, declared: Declared) -> Result<Self, Error> {
         let Declared { name, is_new, may_delay, .. } = declared;
-        let (link, (end, ends)) = (link.of_channel(), mpsc::unbounded_channel());
-        let report = move |ended| drop(end.send(ended));
-        let channel = link.open_channel(ChannelWatch { reason: link.reason.clone(), report }).await?;
+        let (end, ends) = mpsc::unbounded_channel();
+        let channel = link.open_channel(move |notice| drop(end.send(notice))).await?;
         // A consumer of a queue that is still being created would end this connection; a confirm shows that it runs. One
         // with messages runs too, and at its length limit it would refuse the marker, or drop the log for it.
         if is_new || counts(&link, &channel, &name).await? == (0, 0) {
             let id = if is_new { CREATED } else { "" };
             publish(&publishers, &name, &Entry::Marker(id.to_owned())).await?;
         }
-        link.ask("basic.qos", channel.basic_qos(BasicQosArguments::new(0, PREFETCH, false))).await?;
-        let consuming = channel.basic_consume_rx(BasicConsumeArguments::new(&name, ""));
-        let (_, deliveries) = link.ask("basic.consume", consuming).await?;
+        link.ask("basic.qos", channel.call(method::qos(PREFETCH))).await?;
+        let deliveries =
+            link.ask("basic.consume", channel.consume(&Subscription::new(&name), "celeriac")).await?;
         Ok(LedgerQueue { name, is_new, may_delay, link, channel, publishers, deliveries, ends })
     }
 
@@ -90,11 +85,11 @@ impl LedgerQueue {
             biased;
             error = self.link.ended() => Err(error),
             Some(ended) = self.ends.recv() => Err(match ended {
-                Ended::Channel(error) => error,
-                Ended::Consumer { .. } => Error::Lost("the broker has cancelled the consumer of a ledger".to_owned()),
+                Notice::Closed(_, text) => Error::Lost(text),
+                _ => Error::Lost("the broker has cancelled the consumer of a ledger".to_owned()),
             }),
-            Some(ConsumerMessage { deliver: Some(deliver), content, .. }) = self.deliveries.recv() => {
-                Ok((deliver.delivery_tag(), serde_json::from_slice(&content.unwrap_or_default()).ok()))
+            Some(Delivered { tag, message, .. }) = self.deliveries.recv() => {
+                Ok((tag, serde_json::from_slice(&message.body).ok()))
             }
         }
     }
@@ -109,15 +104,12 @@ impl LedgerQueue {
         publish(&self.publishers, &self.name, entry).await
     }
 
-    pub async fn acknowledge(&self, tags: &[u64]) -> Result<(), Error> {
-        for tag in tags {
-            self.channel.basic_ack(BasicAckArguments::new(*tag, false)).await.map_err(lost)?;
-        }
-        Ok(())
+    pub fn acknowledge(&self, tags: &[u64]) -> Result<(), Error> {
+        self.channel.send(tags.iter().map(|tag| method::ack(*tag, false))).map_err(as_loss)
     }
 
-    pub async fn requeue(&self, tag: u64) -> Result<(), Error> {
-        self.channel.basic_reject(BasicRejectArguments::new(tag, true)).await.map_err(lost)
+    pub fn requeue(&self, tag: u64) -> Result<(), Error> {
+        self.channel.send([method::reject(tag, true)]).map_err(as_loss)
     }
 
     /// Ends the consumer and returns the log in one step. A cancelled consumer would have a successor before that.
@@ -129,11 +121,9 @@ impl LedgerQueue {
 }
 
 /// The messages that wait in a queue, and its active consumers.
-async fn counts(link: &Link, channel: &Channel, queue: &str) -> Result<(u32, u32), Error> {
-    let mut arguments = QueueDeclareArguments::new(queue);
-    arguments.passive(true);
-    match link.ask("queue.declare", channel.queue_declare(arguments)).await {
-        Ok(found) => Ok(found.map_or((0, 0), |(_, messages, consumers)| (messages, consumers))),
+async fn counts(link: &Link, channel: &Channel, queue: &str) -> Result<(u64, usize), Error> {
+    match link.ask("queue.declare", channel.count(queue)).await {
+        Ok(found) => Ok((found.messages, found.consumers)),
         Err(Error::NotFound(reason)) => Err(Error::Lost(reason)),
         Err(error) => Err(error),
     }

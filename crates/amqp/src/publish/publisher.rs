@@ -2,25 +2,20 @@
 
 use std::sync::{Arc, Mutex};
 
-use amqprs::callbacks::ChannelCallback;
-use amqprs::channel::{BasicPublishArguments, Channel, ConfirmSelectArguments};
-use amqprs::{Ack, BasicProperties, Cancel, CloseChannel, Nack, Return};
-use async_trait::async_trait;
 use celeriac_broker::{Address, Error, Published};
 use celeriac_protocol::Message;
 use tokio::sync::oneshot;
 
 use super::unconfirmed::{Outcome, Unconfirmed, UnconfirmedMessage};
-use crate::close_reason::closed_channel;
-use crate::convert;
-use crate::io::{self, OnIo};
+use crate::client::{Channel, Notice};
+use crate::io;
 use crate::link::{GRACE, Link, PATIENCE};
 use crate::lock::lock;
+use crate::wire::method;
 
 /// A channel in confirm mode.
 pub(super) struct Publisher {
-    channel: OnIo<Channel>,
-    link: Link,
+    channel: Channel,
     unconfirmed: Arc<Mutex<Unconfirmed>>,
     /// Held while a message gets its number and is sent, so that messages are sent in the order of their
     /// numbers. Whoever else holds it keeps messages from being sent.
@@ -31,12 +26,12 @@ impl Publisher {
     /// Opens a channel.
     pub async fn open(link: Link) -> Result<Self, Error> {
         io::run(async move {
-            let (unconfirmed, order) = (Arc::default(), Arc::default());
-            let confirms = Confirms { unconfirmed: Arc::clone(&unconfirmed), order: Arc::clone(&order) };
-            let channel = link.open_channel(confirms).await?;
-            link.ask("confirm.select", channel.confirm_select(ConfirmSelectArguments::new(false))).await?;
+            let unconfirmed = Arc::<Mutex<Unconfirmed>>::default();
+            let shared = unconfirmed.clone();
+            let channel = link.open_channel(move |notice| note(&mut lock(&shared), notice)).await?;
+            link.ask("confirm.select", channel.call(method::select_confirms())).await?;
             link.will_publish();
-            Ok(Publisher { channel: OnIo::new(channel), link, unconfirmed, order })
+            Ok(Publisher { channel, unconfirmed, order: Arc::default() })
         })
         .await
     }
@@ -74,116 +69,36 @@ impl Publisher {
 
     /// Publishes a message and waits for its confirm.
     pub async fn publish(&self, address: &Address, message: &Message) -> Outcome {
-        convert::check_short_string("the exchange's name", &address.exchange)?;
-        convert::check_short_string("the routing key", &address.routing_key)?;
-        let properties = convert::properties(&message.headers, &message.properties)?;
-        let mut arguments = BasicPublishArguments::new(&address.exchange, &address.routing_key);
-        arguments.mandatory(address.mandatory);
+        let outgoing = self.channel.encode(address, message)?;
         let mandatory = address.mandatory.then(|| (address.routing_key.clone(), message.body.clone()));
         let (sender, receiver) = oneshot::channel();
         {
             let _order = self.order.lock().await;
+            self.channel.room().await;
             let (exchange, size) = (address.exchange.clone(), message.body.len());
             let waiting = UnconfirmedMessage { exchange, size, sender, mandatory, is_returned: false };
             let number = lock(&self.unconfirmed).add(waiting)?;
-            let unsent = CloseIfUnsent(Some(&self.unconfirmed));
-            let sending = self.channel.basic_publish(properties, message.body.to_vec(), arguments);
-            let sent = tokio::select! {
-                biased;
-                sent = sending => sent.map_err(|error| self.link.reason.or(error)),
-                // The client library goes on waiting for a socket that is full.
-                error = self.link.ended() => Err(error),
-            };
-            if let Err(error) = sent {
+            if let Err(error) = self.channel.publish(&outgoing) {
                 let mut unconfirmed = lock(&self.unconfirmed);
                 unconfirmed.remove(number);
                 return Err(unconfirmed.closed.clone().unwrap_or_else(|| error.into()));
             }
-            unsent.sent();
         }
         receiver.await.unwrap_or_else(|_| Err(Error::Lost("the channel was closed".to_owned()).into()))
     }
 }
 
-/// Fails the channel if the caller drops a call between the number of the message and its frame: the numbers
-/// of all later messages would be wrong.
-struct CloseIfUnsent<'a>(Option<&'a Mutex<Unconfirmed>>);
-
-impl CloseIfUnsent<'_> {
-    fn sent(mut self) {
-        self.0 = None;
-    }
-}
-
-impl Drop for CloseIfUnsent<'_> {
-    fn drop(&mut self) {
-        if let Some(unconfirmed) = self.0 {
-            lock(unconfirmed).close(Error::Lost(
-                "publishing was cancelled after a part of the message was sent".to_owned(),
-            ));
-        }
-    }
-}
-
-/// Receives the confirms of a channel.
-struct Confirms {
-    unconfirmed: Arc<Mutex<Unconfirmed>>,
-    order: Arc<tokio::sync::Mutex<()>>,
-}
-
-#[async_trait]
-impl ChannelCallback for Confirms {
-    async fn close(&mut self, _: &Channel, close: CloseChannel) -> Result<(), amqprs::error::Error> {
-        lock(&self.unconfirmed).close(closed_channel(close));
-        // When this function returns, the library confirms that the channel is closed. A later frame would
-        // end the whole connection, so this waits for a message that is being sent.
-        drop(self.order.lock().await);
-        Ok(())
-    }
-
-    async fn cancel(&mut self, _: &Channel, _: Cancel) -> Result<(), amqprs::error::Error> {
-        Ok(())
-    }
-
-    async fn flow(&mut self, _: &Channel, active: bool) -> Result<bool, amqprs::error::Error> {
-        Ok(active)
-    }
-
-    async fn publish_ack(&mut self, _: &Channel, ack: Ack) {
-        lock(&self.unconfirmed).complete(ack.delivery_tag(), ack.mutiple(), || Ok(Published::Accepted));
-    }
-
-    async fn publish_nack(&mut self, _: &Channel, nack: Nack) {
-        let refused = || Err(Error::NotAccepted("the queue refused it".to_owned()).into());
-        lock(&self.unconfirmed).complete(nack.delivery_tag(), nack.multiple(), refused);
-    }
-
-    async fn publish_return(&mut self, _: &Channel, returned: Return, _: BasicProperties, body: Vec<u8>) {
-        lock(&self.unconfirmed).returned(returned.exchange(), returned.routing_key(), &body);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::super::unconfirmed::PublishError;
-    use super::*;
-
-    #[tokio::test]
-    async fn a_message_that_is_never_sent_closes_the_channel() {
-        let unconfirmed = Mutex::new(Unconfirmed::default());
-        let (sender, receiver) = oneshot::channel();
-        let message = UnconfirmedMessage {
-            exchange: String::new(),
-            size: 0,
-            sender,
-            mandatory: None,
-            is_returned: false,
-        };
-        lock(&unconfirmed).add(message).unwrap();
-        CloseIfUnsent(Some(&unconfirmed)).sent();
-        assert_eq!(lock(&unconfirmed).closed, None);
-        drop(CloseIfUnsent(Some(&unconfirmed)));
-        assert!(matches!(receiver.await, Ok(Err(PublishError::Final(Error::Lost(_))))));
-        assert!(matches!(lock(&unconfirmed).closed, Some(PublishError::Final(Error::Lost(_)))));
+fn note(unconfirmed: &mut Unconfirmed, notice: Notice) {
+    match notice {
+        Notice::Closed(error, _) => unconfirmed.close(error),
+        Notice::Confirmed { number, multiple, is_accepted } => unconfirmed.complete(number, multiple, || {
+            if is_accepted {
+                Ok(Published::Accepted)
+            } else {
+                Err(Error::NotAccepted("the queue refused it".to_owned()).into())
+            }
+        }),
+        Notice::Returned(one) => unconfirmed.returned(&one.exchange, &one.routing_key, &one.message.body),
+        Notice::Cancelled(_) => {}
     }
 }

@@ -24,7 +24,7 @@ pub(super) async fn keep(claim: Weak<Claim>, link: Link) {
             if !claim.holds() {
                 link.round_trip().await;
             }
-            if !link.is_open() {
+            if link.ensure_open().is_err() {
                 return;
             }
             claim.extend(now + term(&link));

@@ -4,32 +4,28 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use amqprs::channel::{
-    BasicAckArguments, BasicCancelArguments, BasicConsumeArguments, BasicNackArguments, BasicQosArguments,
-    BasicRejectArguments, Channel,
-};
 use celeriac_broker::{Error, Event, Settlement, Subscription};
-use futures_util::future::OptionFuture;
+use futures_util::future::{OptionFuture, join};
 use tokio::sync::{Mutex, RwLock, mpsc, oneshot};
 
 use super::consumed_queues::ConsumedQueues;
 use super::consumers::{Consumer, Consumers, Step};
 use super::credit::Credit;
 use super::deliveries::forward;
-use crate::channel_watch::{ChannelWatch, Ended};
-use crate::close_reason::lost;
-use crate::convert;
+use crate::client::{Channel, Notice};
 use crate::declared_queues::DeclaredQueues;
-use crate::io::{self, OnIo};
-use crate::link::{Answer, Link, PATIENCE};
+use crate::io;
+use crate::link::{Link, PATIENCE, as_loss};
 use crate::lock::lock;
+use crate::wire::frame::check_short_string;
+use crate::wire::method::{self, Method};
 
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The channel of a session, with its consumers.
 pub(super) struct ConsumingChannel {
     /// `None` once the session is closed.
-    channel: RwLock<Option<OnIo<Channel>>>,
+    channel: RwLock<Option<Channel>>,
     /// Held while settlements are sent, or must not be.
     settling: Mutex<()>,
     link: Link,
@@ -61,14 +57,15 @@ impl ConsumingChannel {
     ) -> Result<Self, Error> {
         let queues = Arc::<ConsumedQueues>::default();
         let (opening, watched, inbox) = (link.clone(), queues.clone(), events.clone());
-        let report = move |ended| match ended {
-            Ended::Channel(error) => drop(inbox.send(Event::Lost(error))),
-            Ended::Consumer { tag } => watched.ended_by_broker(&tag, &inbox),
+        let report = move |notice| match notice {
+            // To a consumer every reason is a loss. An acknowledgement that took too long, for example, is a 406 too.
+            Notice::Closed(_, text) => drop(inbox.send(Event::Lost(Error::Lost(text)))),
+            Notice::Cancelled(tag) => watched.ended_by_broker(&tag, &inbox),
+            Notice::Confirmed { .. } | Notice::Returned(_) => {}
         };
-        let watch = ChannelWatch { reason: link.reason.clone(), report };
-        let channel = io::run(async move { opening.open_channel(watch).await }).await?;
+        let channel = io::run(async move { opening.open_channel(report).await }).await?;
         Ok(ConsumingChannel {
-            channel: RwLock::new(Some(OnIo::new(channel))),
+            channel: RwLock::new(Some(channel)),
             settling: Mutex::new(()),
             link,
             events: std::sync::Mutex::new(Some(events)),
@@ -83,13 +80,13 @@ impl ConsumingChannel {
     async fn ask<T>(
         &self,
         method: &str,
-        request: impl AsyncFnOnce(&Channel) -> Answer<T>,
+        request: impl AsyncFnOnce(&Channel) -> Result<T, Error>,
     ) -> Result<T, Error> {
         let slot = self.channel.read().await;
-        let channel = slot.as_deref().ok_or_else(closed)?;
+        let channel = slot.as_ref().ok_or_else(closed)?;
         let error = tokio::select! {
             biased;
-            answer = request(channel) => return answer.map_err(|error| self.link.reason.or(error)),
+            answer = request(channel) => return answer,
             error = self.link.overdue(PATIENCE, method) => error,
         };
         drop(slot);
@@ -118,17 +115,14 @@ impl ConsumingChannel {
             return Ok(());
         };
         let tag = format!("celeriac-{}", self.next_consumer.fetch_add(1, Ordering::Relaxed));
-        let mut arguments = BasicConsumeArguments::new(queue, &tag);
-        arguments.exclusive(subscription.exclusive).auto_ack(subscription.no_ack);
-        arguments.arguments(convert::consumer_arguments(&subscription)?);
         // No limit applies to a consumer without acknowledgements.
         let events = lock(&self.events).clone().ok_or_else(closed)?;
         let is_new = !subscription.no_ack && limits.next.replace(limit) != Some(limit);
-        let qos = BasicQosArguments::new(0, limit, false);
-        let qos = is_new.then(|| self.ask("basic.qos", async |channel| channel.basic_qos(qos).await));
-        let consume = self.ask("basic.consume", async |channel| channel.basic_consume_rx(arguments).await);
-        let (set, consumed) = io::pipeline(OptionFuture::from(qos), consume).await;
-        let (tag, deliveries) = set.transpose().and(consumed)?;
+        let qos =
+            is_new.then(|| self.ask("basic.qos", async |channel| channel.call(method::qos(limit)).await));
+        let consume = self.ask("basic.consume", async |channel| channel.consume(&subscription, &tag).await);
+        let (set, consumed) = join(OptionFuture::from(qos), consume).await;
+        let deliveries = set.transpose().and(consumed)?;
         let (draining, drained) = oneshot::channel();
         let credit = Arc::new(Credit::new(if subscription.no_ack { 0 } else { limit }));
         let consumer =
@@ -153,14 +147,14 @@ impl ConsumingChannel {
 
     /// Cancels a consumer, and waits until its last delivery is in the inbox.
     async fn end(&self, consumer: Consumer) -> Result<(), Error> {
-        let arguments = BasicCancelArguments::new(&consumer.tag);
-        self.ask("basic.cancel", async |channel| channel.basic_cancel(arguments).await).await?;
+        let cancel = method::cancel(&consumer.tag, false)?;
+        self.ask("basic.cancel", async |channel| channel.call(cancel).await).await?;
         let _ = consumer.drained.await;
         Ok(())
     }
 
     pub async fn subscribe(&self, subscription: Subscription) -> Result<(), Error> {
-        convert::check_short_string("the queue's name", &subscription.queue)?;
+        check_short_string("the queue's name", &subscription.queue)?;
         let queue = subscription.queue.clone();
         let mut limits = self.limits.lock().await;
         let is_single_active = self.declared.has_single_consumer(&queue);
@@ -221,8 +215,7 @@ impl ConsumingChannel {
         for consumer in self.queues.lock().values().flat_map(Consumers::all) {
             consumer.credit.settle(settlements);
         }
-        // The broker does not answer these, but the socket may be full.
-        self.ask("basic.ack", async |channel| settle(channel, settlements).await).await?;
+        self.channel.read().await.as_ref().ok_or_else(closed)?.send(settlements.iter().map(method_for))?;
         if self.queues.have_ended.load(Ordering::Relaxed) {
             for settlement in settlements {
                 if let Settlement::AckThrough(tag) = *settlement {
@@ -253,7 +246,7 @@ impl ConsumingChannel {
         let closing = async {
             // Held until the channel is closed, so that all other calls wait for that.
             let mut slot = self.channel.write().await;
-            if let Some(channel) = slot.take().and_then(OnIo::into_inner) {
+            if let Some(channel) = slot.take() {
                 let this = self.clone();
                 let _ = io::run(async move { this.requeue_and_close(channel).await }).await;
             }
@@ -267,33 +260,21 @@ impl ConsumingChannel {
     async fn requeue_and_close(&self, channel: Channel) -> Result<(), Error> {
         let consumers = std::mem::take(&mut *self.queues.lock());
         for consumer in consumers.into_values().flat_map(Consumers::into_all) {
-            let mut arguments = BasicCancelArguments::new(&consumer.tag);
-            channel.basic_cancel(arguments.no_wait(true).finish()).await.map_err(lost)?;
+            channel.send([method::cancel(&consumer.tag, true)?])?;
         }
-        channel.basic_nack(BasicNackArguments::new(0, true, true)).await.map_err(lost)?;
-        channel.close().await.map_err(lost)
+        channel.send([method::requeue(0, true)])?;
+        channel.close().await
     }
 }
 
-async fn settle(channel: &Channel, settlements: &[Settlement]) -> Answer<()> {
-    for settlement in settlements {
-        match *settlement {
-            // `kept_places` is false, so the caller must not use `Keep`.
-            Settlement::Ack(tag) | Settlement::Keep(tag) => {
-                channel.basic_ack(BasicAckArguments::new(tag, false)).await
-            }
-            Settlement::AckThrough(tag) => channel.basic_ack(BasicAckArguments::new(tag, true)).await,
-            // A quorum queue counts `basic.reject` towards its delivery limit.
-            Settlement::Requeue(tag) => channel.basic_nack(BasicNackArguments::new(tag, false, true)).await,
-            Settlement::Reject(tag) => channel.basic_reject(BasicRejectArguments::new(tag, false)).await,
-        }?;
+fn method_for(settlement: &Settlement) -> Method {
+    match *settlement {
+        // `kept_places` is false, so the caller must not use `Keep`.
+        Settlement::Ack(tag) | Settlement::Keep(tag) => method::ack(tag, false),
+        Settlement::AckThrough(tag) => method::ack(tag, true),
+        Settlement::Requeue(tag) => method::requeue(tag, false),
+        Settlement::Reject(tag) => method::reject(tag, false),
     }
-    Ok(())
-}
-
-/// The queue was consumed a moment ago. Whatever is wrong with it now, the caller has to connect again.
-pub(super) fn as_loss(error: Error) -> Error {
-    if matches!(error, Error::Lost(_)) { error } else { Error::Lost(error.to_string()) }
 }
 
 fn closed() -> Error {

@@ -6,13 +6,11 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use amqprs::channel::QueueDeclareArguments;
 use celeriac_broker::Error;
 use futures_util::future::{OptionFuture, join};
 
 use super::super::credit::Credit;
 use super::ConsumingChannel;
-use crate::io;
 
 /// The time between two counts of a queue, and the longest wait. A queue that is so slow also delays the cancellation.
 const RECOUNT: Duration = Duration::from_millis(50);
@@ -42,7 +40,7 @@ impl ConsumingChannel {
         };
         let replacing = async {
             match self.declared.outlives_consumers(&queue) {
-                true => io::pipeline(end, start).await,
+                true => join(end, start).await,
                 false => (start.await, end.await),
             }
         };
@@ -56,11 +54,9 @@ impl ConsumingChannel {
     async fn drain(&self, queue: &str, credit: &Credit) -> Result<(), Error> {
         let deadline = Instant::now() + MAX_WAIT;
         while credit.left() > 0 && Instant::now() < deadline {
-            let arguments = QueueDeclareArguments::new(queue).passive(true).finish();
-            let found =
-                self.ask("queue.declare", async |channel| channel.queue_declare(arguments).await).await?;
+            let found = self.ask("queue.declare", async |channel| channel.count(queue).await).await?;
             // A queue that is too busy to count reports neither messages nor consumers.
-            if let Some((_, 0, 1..)) = found {
+            if found.messages == 0 && found.consumers > 0 {
                 break;
             }
             let _ = tokio::time::timeout(RECOUNT, credit.until_spent()).await;

@@ -3,7 +3,6 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime};
 
-use amqprs::{DecimalValue, FieldValue};
 use celeriac_protocol::{Value, time};
 
 /// The last second of Python's `datetime`.
@@ -27,28 +26,25 @@ pub(super) fn read_time(seconds: u64) -> Value {
 }
 
 /// py-amqp divides by a power of ten, which drops the zeros at the end of the fraction.
-pub(super) fn read_decimal(decimal: &DecimalValue) -> Option<Value> {
-    // The library shows the parts only to serde.
-    let (scale, number): (usize, i32) =
-        serde_json::to_value(decimal).and_then(serde_json::from_value).ok()?;
+pub(super) fn read_decimal(scale: usize, number: i32) -> Value {
     let digits = format!("{:01$}", number.unsigned_abs(), scale + 1);
     let (whole, fraction) = digits.split_at(digits.len() - scale);
     let text = format!("{}{whole}.{fraction}", if number < 0 { "-" } else { "" });
-    Some(Value::Decimal(text.trim_end_matches('0').trim_end_matches('.').to_owned()))
+    Value::Decimal(text.trim_end_matches('0').trim_end_matches('.').to_owned())
 }
 
 /// The field for a time or a decimal, if AMQP's type holds it exactly.
-pub(super) fn write(value: &Value) -> Option<FieldValue> {
+pub(super) fn write(value: &Value) -> Option<Vec<u8>> {
     match value {
         _ if !HAS_PYTHON_TYPES.load(Ordering::Relaxed) => None,
         Value::DateTime(text) => {
             let seconds = time::parse(text)?.timestamp().try_into().ok()?;
-            (read_time(seconds) == *value).then_some(FieldValue::T(seconds))
+            (read_time(seconds) == *value).then(|| [&b"T"[..], &seconds.to_be_bytes()].concat())
         }
         Value::Decimal(text) => {
             let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
-            let number = format!("{whole}{fraction}").parse().ok()?;
-            Some(FieldValue::D(DecimalValue::new(fraction.len().try_into().ok()?, number)))
+            let number: i32 = format!("{whole}{fraction}").parse().ok()?;
+            Some([&[b'D', fraction.len().try_into().ok()?][..], &number.to_be_bytes()].concat())
         }
         _ => None,
     }

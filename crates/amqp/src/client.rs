@@ -1,0 +1,80 @@
+//! A client of AMQP 0-9-1, with what this transport needs. `docs/internals/decisions.md` says why it is no library.
+//!
+//! Callers append whole frames to a buffer, so they can be cancelled at any time. One task writes the buffer, and reads.
+//!
+//! | file | job |
+//! |---|---|
+//! | `handshake` | logs in |
+//! | `driver` | the task that reads, writes and keeps the heartbeats |
+//! | `state` | the channels of a connection, and what each frame means for them |
+//! | `channel` | sends on one channel |
+
+mod channel;
+mod driver;
+mod handshake;
+mod state;
+
+use std::sync::Arc;
+
+use celeriac_broker::Error;
+use tokio::io::{AsyncRead, AsyncWrite};
+
+pub(crate) use self::channel::Channel;
+use self::driver::Shared;
+pub(crate) use self::handshake::{Login, Terms};
+pub(crate) use self::state::{Delivered, Notice};
+use crate::wire::method;
+
+/// A connection. It stays open until it is closed or lost.
+#[derive(Clone)]
+pub(crate) struct Client(Arc<Shared>);
+
+impl Client {
+    /// This has to run on the I/O thread.
+    pub async fn open(
+        mut stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
+        login: &Login,
+    ) -> Result<Self, Error> {
+        let mut unread = Vec::new();
+        let shared = Arc::new(Shared::new(handshake::run(&mut stream, &mut unread, login).await?));
+        tokio::spawn(driver::run(shared.clone(), stream, unread));
+        Ok(Client(shared))
+    }
+
+    pub fn terms(&self) -> &Terms {
+        &self.0.terms
+    }
+
+    /// `report` must not use the connection, which is locked meanwhile.
+    pub async fn open_channel(&self, report: impl Fn(Notice) + Send + 'static) -> Result<Channel, Error> {
+        let channel = Channel::new(self.0.clone(), Box::new(report))?;
+        channel.call(method::open_channel()).await?;
+        Ok(channel)
+    }
+
+    /// Fails once the connection has ended.
+    pub fn ensure_open(&self) -> Result<(), Error> {
+        self.0.ended.borrow().clone().map_or(Ok(()), Err)
+    }
+
+    /// Waits until the connection has ended, and returns the reason.
+    pub async fn ended(&self) -> Error {
+        let mut ended = self.0.ended.subscribe();
+        ended
+            .wait_for(Option::is_some)
+            .await
+            .ok()
+            .and_then(|ended| ended.clone())
+            .unwrap_or_else(driver::closed)
+    }
+
+    /// Ends the connection after the frames so far.
+    pub fn close(&self) {
+        self.0.end(driver::closed(), Some(method::close(method::CONNECTION_CLOSE)));
+    }
+
+    /// Waits until the socket is closed.
+    pub async fn finished(&self) {
+        let _ = self.0.is_finished.subscribe().wait_for(|is_finished| *is_finished).await;
+    }
+}

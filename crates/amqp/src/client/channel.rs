@@ -1,0 +1,155 @@
+//! Sends on one channel.
+
+use std::sync::{Arc, OnceLock};
+
+use celeriac_broker::{Address, Error, QueueLoad, Subscription};
+use celeriac_protocol::Message;
+use tokio::sync::{mpsc, oneshot};
+
+use super::driver::Shared;
+use super::state::{Delivered, OpenChannel, Report, State};
+use crate::wire::content;
+use crate::wire::frame::{BODY, Frame, HEADER, OVERHEAD, Reader, invalid};
+use crate::wire::method::{self, Method};
+
+/// While more bytes wait for the socket, no further message is published.
+const MAX_OUTPUT: usize = 1 << 20;
+
+/// It closes when it is dropped. Once it is closed, all calls fail with the reason.
+pub(crate) struct Channel {
+    shared: Arc<Shared>,
+    pub number: u16,
+    closed: Arc<OnceLock<Error>>,
+}
+
+/// A message that AMQP can carry.
+pub(crate) struct Outgoing<'a> {
+    method: Method,
+    header: Vec<u8>,
+    body: &'a [u8],
+}
+
+impl Channel {
+    pub(super) fn new(shared: Arc<Shared>, report: Report) -> Result<Self, Error> {
+        let closed = Arc::<OnceLock<_>>::default();
+        let number = shared.with(|state| match &*shared.ended.borrow() {
+            Some(reason) => Err(reason.clone()),
+            None => state.add_channel(shared.terms.max_channels, closed.clone(), report),
+        })?;
+        Ok(Channel { shared, number, closed })
+    }
+
+    pub fn is_open(&self) -> bool {
+        self.closed.get().is_none()
+    }
+
+    fn reason(&self) -> Error {
+        self.closed.get().cloned().unwrap_or_else(closed)
+    }
+
+    fn with(&self, change: impl FnOnce(&mut State)) -> Result<(), Error> {
+        self.shared.with(|state| self.is_open().then(|| change(state))).ok_or_else(|| self.reason())
+    }
+
+    /// Sends methods that have no answer.
+    pub fn send(&self, methods: impl IntoIterator<Item = Method>) -> Result<(), Error> {
+        self.with(|state| methods.into_iter().for_each(|method| state.send(self.number, &method)))
+    }
+
+    /// Sends a request, and returns the arguments of its answer.
+    pub async fn call(&self, method: Method) -> Result<Vec<u8>, Error> {
+        self.request(&method, |_| {})?.await.map_err(|_| self.reason())
+    }
+
+    fn request(
+        &self,
+        method: &Method,
+        prepare: impl FnOnce(&mut OpenChannel),
+    ) -> Result<oneshot::Receiver<Vec<u8>>, Error> {
+        let (sender, answer) = oneshot::channel();
+        self.with(|state| {
+            state.send(self.number, method);
+            if let Some(channel) = state.channels.get_mut(&self.number) {
+                channel.expected.push((method::ok(method.id), sender));
+                prepare(channel);
+            }
+        })?;
+        Ok(answer)
+    }
+
+    /// The messages that wait in an existing queue, and its active consumers.
+    pub async fn count(&self, queue: &str) -> Result<QueueLoad, Error> {
+        let answer = self.call(method::find_queue(queue)?).await?;
+        let mut answer = Reader(&answer);
+        let (messages, consumers) = answer.short().and(answer.u32()).zip(answer.u32()).ok_or_else(invalid)?;
+        Ok(QueueLoad { messages: messages.into(), consumers: consumers as usize })
+    }
+
+    /// The deliveries end when the broker has confirmed the consumer's cancellation, or with the channel.
+    pub async fn consume(
+        &self,
+        subscription: &Subscription,
+        tag: &str,
+    ) -> Result<mpsc::UnboundedReceiver<Delivered>, Error> {
+        let (sender, deliveries) = mpsc::unbounded_channel();
+        let answer = self.request(&method::consume(subscription, tag)?, |channel| {
+            channel.consumers.insert(tag.to_owned(), sender);
+            channel.acknowledges &= !subscription.no_ack;
+        })?;
+        answer.await.map(|_| deliveries).map_err(|_| self.reason())
+    }
+
+    pub fn encode<'a>(&self, address: &Address, message: &'a Message) -> Result<Outgoing<'a>, Error> {
+        let (header, limit) = (content::header(message)?, self.shared.terms.frame_size);
+        // The broker would close the connection.
+        if header.len() > limit {
+            return Err(Error::NotAccepted(format!(
+                "its headers are larger than the broker's frames of {limit} bytes"
+            )));
+        }
+        Ok(Outgoing { method: method::publish(address)?, header, body: &message.body })
+    }
+
+    /// Waits until the socket keeps up, or the connection has ended.
+    pub async fn room(&self) {
+        loop {
+            let changed = self.shared.has_room.notified();
+            if !self.is_open() || self.shared.with(|state| state.output.len() < MAX_OUTPUT) {
+                return;
+            }
+            changed.await;
+        }
+    }
+
+    pub fn publish(&self, Outgoing { method, header, body }: &Outgoing<'_>) -> Result<(), Error> {
+        self.with(|state| {
+            state.send(self.number, method);
+            let parts = body.chunks(self.shared.terms.frame_size - OVERHEAD).map(|part| (BODY, part));
+            for (kind, payload) in [(HEADER, &header[..])].into_iter().chain(parts) {
+                Frame { kind, channel: self.number, payload }.write(&mut state.output);
+            }
+        })
+    }
+
+    /// Returns when the broker has handled all that was sent.
+    pub async fn close(&self) -> Result<(), Error> {
+        self.begin_to_close()?.await.map(drop).map_err(|_| self.reason())
+    }
+
+    fn begin_to_close(&self) -> Result<oneshot::Receiver<Vec<u8>>, Error> {
+        self.request(&method::close(method::CHANNEL_CLOSE), |channel| {
+            let _ = channel.closed.set(closed());
+            channel.consumers.clear();
+        })
+    }
+}
+
+impl Drop for Channel {
+    fn drop(&mut self) {
+        let _ = self.begin_to_close();
+    }
+}
+
+fn closed() -> Error {
+    Error::Lost("the channel was closed".to_owned())
+}

@@ -1,0 +1,157 @@
+//! The task of a connection, and what it shares with the callers.
+
+use std::convert::Infallible;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use celeriac_broker::Error;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::sync::{Notify, watch};
+use tokio::time::timeout;
+
+use super::handshake::Terms;
+use super::state::State;
+use crate::lock::lock;
+use crate::wire::frame::{Frame, HEARTBEAT, METHOD, Reader, invalid};
+use crate::wire::method::{CONNECTION_CLOSE, CONNECTION_CLOSE_OK, Method};
+
+/// The bytes of one read, and the most that an empty buffer keeps.
+const READ: usize = 16 << 10;
+const KEPT: usize = 64 << 10;
+/// How long the answer to the broker's `connection.close` may take to leave.
+const FAREWELL: Duration = Duration::from_secs(1);
+
+pub(super) struct Shared {
+    pub terms: Terms,
+    state: Mutex<State>,
+    has_output: Notify,
+    /// The output has been taken, or the connection has ended.
+    pub has_room: Notify,
+    pub ended: watch::Sender<Option<Error>>,
+    pub is_finished: watch::Sender<bool>,
+}
+
+impl Shared {
+    pub fn new(terms: Terms) -> Self {
+        let (state, has_output, has_room, ended, is_finished) = Default::default();
+        Shared { terms, state, has_output, has_room, ended, is_finished }
+    }
+
+    /// Changes the state, and has the frames written that this adds.
+    pub fn with<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
+        let mut state = lock(&self.state);
+        let (was_empty, outcome) = (state.output.is_empty(), change(&mut state));
+        if was_empty && !state.output.is_empty() {
+            self.has_output.notify_one();
+        }
+        outcome
+    }
+
+    /// Only the first reason counts. No frame follows `last`.
+    pub fn end(&self, reason: Error, last: Option<Method>) {
+        self.with(|state| {
+            if self.ended.borrow().is_none() {
+                self.ended.send_replace(Some(reason.clone()));
+                last.inspect(|last| state.send(0, last));
+                state.end(&reason);
+            }
+        });
+        self.has_room.notify_waiters();
+    }
+}
+
+pub(super) fn closed() -> Error {
+    Error::Lost("the connection was closed".to_owned())
+}
+
+fn lost() -> Error {
+    Error::Lost("the broker closed the connection or does not answer".to_owned())
+}
+
+/// Ends the connection also if the runtime drops its task.
+struct Running(Arc<Shared>);
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        self.0.end(lost(), None);
+        self.0.is_finished.send_replace(true);
+    }
+}
+
+pub(super) fn run(
+    shared: Arc<Shared>,
+    stream: impl AsyncRead + AsyncWrite,
+    unread: Vec<u8>,
+) -> impl Future<Output = ()> {
+    let running = Running(shared);
+    async move {
+        let running = running;
+        let (shared, (input, mut output)) = (&*running.0, tokio::io::split(stream));
+        let mut reading = std::pin::pin!(read(shared, input, unread));
+        let ended = tokio::select! {
+            biased;
+            // The broker's reason may still be in the socket.
+            _ = write(shared, &mut output) => timeout(FAREWELL, &mut reading).await.unwrap_or_else(|_| Err(lost())),
+            ended = &mut reading => ended,
+        };
+        if let Err(error) = ended {
+            return shared.end(error, None);
+        }
+        let rest = shared.with(|state| std::mem::take(&mut state.output));
+        let _ = timeout(FAREWELL, async { output.write_all(&rest).await.and(output.shutdown().await) }).await;
+    }
+}
+
+async fn write(shared: &Shared, mut output: impl AsyncWrite + Unpin) -> std::io::Result<Infallible> {
+    let mut bytes = Vec::new();
+    loop {
+        let is_idle = timeout(shared.terms.heartbeat / 2, shared.has_output.notified()).await.is_err();
+        shared.with(|state| std::mem::swap(&mut state.output, &mut bytes));
+        shared.has_room.notify_waiters();
+        if is_idle {
+            Frame { kind: HEARTBEAT, channel: 0, payload: &[] }.write(&mut bytes);
+        }
+        output.write_all(&bytes).await?;
+        output.flush().await?;
+        bytes.clear();
+        bytes.shrink_to(KEPT);
+    }
+}
+
+/// Returns when either side has closed the connection in order.
+async fn read(shared: &Shared, mut input: impl AsyncRead + Unpin, mut unread: Vec<u8>) -> Result<(), Error> {
+    loop {
+        let mut used = 0;
+        while let Some(frame) = Frame::read(&unread[used..])? {
+            used += frame.size();
+            if frame.channel != 0 {
+                shared.with(|state| state.receive(&frame)).ok_or_else(invalid)?;
+            } else if frame.kind == METHOD && is_last(shared, Reader(frame.payload)).ok_or_else(invalid)? {
+                return Ok(());
+            }
+        }
+        unread.drain(..used);
+        if unread.is_empty() {
+            unread.shrink_to(KEPT);
+        }
+        unread.reserve(READ);
+        // Two waits, because one also passes while this process is frozen.
+        let mut count = timeout(shared.terms.heartbeat, input.read_buf(&mut unread)).await;
+        if count.is_err() {
+            count = timeout(shared.terms.heartbeat, input.read_buf(&mut unread)).await;
+        }
+        if !matches!(count, Ok(Ok(1..))) {
+            return Err(lost());
+        }
+    }
+}
+
+/// Handles a method of the connection itself.
+fn is_last(shared: &Shared, mut method: Reader<'_>) -> Option<bool> {
+    let id = (method.u16()?, method.u16()?);
+    if id == CONNECTION_CLOSE {
+        let text = method.u16().and(method.short())?;
+        shared.end(Error::Lost(text.into()), Some(Method::answer_to(id)));
+    }
+    Some(matches!(id, CONNECTION_CLOSE | CONNECTION_CLOSE_OK))
+}

@@ -1,0 +1,136 @@
+//! Logs in, and agrees on the terms of a connection.
+
+use std::io::{self, ErrorKind};
+use std::time::Duration;
+
+use celeriac_broker::Error;
+use celeriac_protocol::{Map, Value};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+
+use crate::wire::fields::read_table;
+use crate::wire::frame::{Frame, METHOD, Reader, invalid};
+use crate::wire::method::{
+    CONNECTION_CLOSE, CONNECTION_OPEN, CONNECTION_START, CONNECTION_TUNE, Id, Method, ok,
+};
+
+/// The least size of a frame that AMQP allows, and the size for a broker without a limit.
+const FRAME_SIZES: (u32, u32) = (4096, 16 << 20);
+
+/// It contains a password, so it does not implement `Debug`.
+pub(crate) struct Login {
+    /// The mechanism of SASL, and its response.
+    pub credentials: (&'static str, Vec<u8>),
+    pub vhost: String,
+    /// In seconds. The broker may choose a shorter interval.
+    pub heartbeat: u16,
+}
+
+pub(crate) struct Terms {
+    pub product: String,
+    pub version: String,
+    pub heartbeat: Duration,
+    pub max_channels: u16,
+    pub frame_size: usize,
+}
+
+pub(super) async fn run(
+    stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
+    unread: &mut Vec<u8>,
+    Login { credentials: (mechanism, response), vhost, heartbeat }: &Login,
+) -> Result<Terms, Error> {
+    let start = exchange(stream, unread, b"AMQP\0\0\x09\x01".to_vec(), CONNECTION_START).await?;
+    let mut start = Reader(&start);
+    let server = start.u16().and_then(|_version| read_table(&mut start, 0)).ok_or_else(invalid)?;
+    let offered = String::from_utf8_lossy(start.long().ok_or_else(invalid)?);
+    if !offered.split(' ').any(|one| one == *mechanism) {
+        return Err(Error::Lost(format!(
+            "authentication '{mechanism}' is not supported by the server, only {offered}"
+        )));
+    }
+    let login =
+        Method::answer_to(CONNECTION_START).table(&properties())?.short("the mechanism", mechanism)?;
+    let login = login.long(response).short("the locale", "en_US")?;
+
+    let tune = exchange(stream, unread, frames([login]), CONNECTION_TUNE).await?;
+    let mut tune = Reader(&tune);
+    let (Some(channels), Some(size), Some(interval)) = (tune.u16(), tune.u32(), tune.u16()) else {
+        return Err(invalid());
+    };
+    let max_channels = if channels == 0 { u16::MAX } else { channels };
+    let size = if size == 0 { FRAME_SIZES.1 } else { size.clamp(FRAME_SIZES.0, FRAME_SIZES.1) };
+    let interval = if interval == 0 { *heartbeat } else { interval.min(*heartbeat) }.max(1);
+    let agreed =
+        Method::answer_to(CONNECTION_TUNE).u16(max_channels).bytes(&size.to_be_bytes()).u16(interval);
+    let open = Method::new("connection.open", CONNECTION_OPEN).short("the virtual host", vhost)?.u16(0);
+    exchange(stream, unread, frames([agreed, open]), ok(CONNECTION_OPEN)).await?;
+
+    let [product, version] = ["product", "version"]
+        .map(|name| server.get(name).and_then(Value::as_str).unwrap_or_default().to_owned());
+    Ok(Terms {
+        product,
+        version,
+        heartbeat: Duration::from_secs(interval.into()),
+        max_channels,
+        frame_size: size as usize,
+    })
+}
+
+fn properties() -> Map {
+    Map::from_iter([
+        ("product", Value::from("celeriac")),
+        ("version", env!("CARGO_PKG_VERSION").into()),
+        ("platform", "Rust".into()),
+        ("connection_name", format!("celeriac {}", std::process::id()).into()),
+        ("capabilities", Map::from_iter([("consumer_cancel_notify", Value::from(true))]).into()),
+    ])
+}
+
+fn frames<const N: usize>(methods: [Method; N]) -> Vec<u8> {
+    let mut out = Vec::new();
+    methods
+        .iter()
+        .for_each(|method| Frame { kind: METHOD, channel: 0, payload: &method.payload }.write(&mut out));
+    out
+}
+
+/// Sends bytes, and returns the arguments of the method that has to follow.
+async fn exchange(
+    stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
+    unread: &mut Vec<u8>,
+    request: Vec<u8>,
+    expected: Id,
+) -> Result<Vec<u8>, Error> {
+    stream.write_all(&request).await.map_err(explain)?;
+    stream.flush().await.map_err(explain)?;
+    loop {
+        let Some(frame) = Frame::read(unread)? else {
+            unread.reserve(1024);
+            if stream.read_buf(unread).await.map_err(explain)? == 0 {
+                return Err(explain(ErrorKind::UnexpectedEof.into()));
+            }
+            continue;
+        };
+        let mut input = Reader(frame.payload);
+        let answer = input.u16().zip(input.u16()).map(|id| match id {
+            CONNECTION_CLOSE => {
+                Err(input.u16().and(input.short()).map_or_else(invalid, |text| Error::Lost(text.into())))
+            }
+            id if id == expected => Ok(input.0.to_vec()),
+            _ => Err(invalid()),
+        });
+        unread.drain(..frame.size());
+        if let Some(answer) = answer {
+            return answer;
+        }
+    }
+}
+
+/// RabbitMQ refuses a login by closing the socket, as does a load balancer without a node.
+fn explain(error: io::Error) -> Error {
+    let advice = "(during login; check the user name, password and virtual host)";
+    Error::Lost(match error.kind() {
+        ErrorKind::UnexpectedEof => format!("peer shutdown {advice}"),
+        ErrorKind::ConnectionReset => format!("{error} {advice}"),
+        _ => error.to_string(),
+    })
+}

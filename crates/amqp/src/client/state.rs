@@ -1,0 +1,182 @@
+//! The channels of a connection, and what each frame means for them. It does no I/O.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::{Arc, OnceLock};
+
+use celeriac_broker::Error;
+use celeriac_protocol::Message;
+use tokio::sync::{mpsc, oneshot};
+
+use crate::wire::content::read_header;
+use crate::wire::frame::{BODY, Frame, HEADER, METHOD, Reader};
+use crate::wire::method::{self, Id, Method};
+
+/// The most memory that a body gets before it has arrived.
+const RESERVED: u64 = 16 << 20;
+
+/// What the broker says on a channel without a request.
+pub(crate) enum Notice {
+    /// It has closed the channel with this text.
+    Closed(Error, String),
+    /// It has ended the consumer with this tag. Deliveries may follow until the consumer is cancelled here too.
+    Cancelled(String),
+    Confirmed {
+        number: u64,
+        multiple: bool,
+        is_accepted: bool,
+    },
+    /// No queue has taken this mandatory message.
+    Returned(Box<Delivered>),
+}
+
+#[derive(Default)]
+pub(crate) struct Delivered {
+    pub tag: u64,
+    pub redelivered: bool,
+    pub exchange: String,
+    pub routing_key: String,
+    pub message: Message,
+}
+
+pub(super) type Report = Box<dyn Fn(Notice) + Send>;
+
+#[derive(Default)]
+pub(super) struct State {
+    /// The frames that wait for the socket.
+    pub output: Vec<u8>,
+    pub channels: BTreeMap<u16, OpenChannel>,
+    last_channel: u16,
+}
+
+pub(super) struct OpenChannel {
+    /// Once it is set, the channel's handle sends nothing, so the number can be used again.
+    pub closed: Arc<OnceLock<Error>>,
+    /// The answers that are due. RabbitMQ's queues send some of them, so only those of one kind keep their order.
+    pub expected: Vec<(Id, oneshot::Sender<Vec<u8>>)>,
+    pub consumers: HashMap<String, mpsc::UnboundedSender<Delivered>>,
+    /// Whether all its deliveries need an acknowledgement.
+    pub acknowledges: bool,
+    report: Report,
+    arriving: Option<Arriving>,
+}
+
+/// A message between its method and the end of its body.
+struct Arriving {
+    /// `None` for one that is returned.
+    consumer: Option<String>,
+    delivered: Delivered,
+    size: Option<u64>,
+    body: Vec<u8>,
+}
+
+impl State {
+    pub fn add_channel(
+        &mut self,
+        most: u16,
+        closed: Arc<OnceLock<Error>>,
+        report: Report,
+    ) -> Result<u16, Error> {
+        let mut numbers = (self.last_channel..most).chain(0..self.last_channel).map(|before| before + 1);
+        let free = numbers.find(|number| !self.channels.contains_key(number));
+        self.last_channel =
+            free.ok_or_else(|| Error::Lost(format!("the broker allows only {most} channels")))?;
+        let (expected, consumers, arriving) = Default::default();
+        self.channels.insert(
+            self.last_channel,
+            OpenChannel { closed, expected, consumers, acknowledges: true, report, arriving },
+        );
+        Ok(self.last_channel)
+    }
+
+    pub fn send(&mut self, channel: u16, method: &Method) {
+        Frame { kind: METHOD, channel, payload: &method.payload }.write(&mut self.output);
+    }
+
+    /// Fails all requests, and ends all consumers.
+    pub fn end(&mut self, reason: &Error) {
+        for channel in std::mem::take(&mut self.channels).into_values() {
+            let _ = channel.closed.set(reason.clone());
+        }
+    }
+
+    /// Returns `None` for a frame that is invalid.
+    pub fn receive(&mut self, frame: &Frame<'_>) -> Option<()> {
+        let Some(channel) = self.channels.get_mut(&frame.channel) else { return Some(()) };
+        match frame.kind {
+            METHOD => return self.receive_method(frame.channel, Reader(frame.payload)),
+            HEADER => {
+                let (arriving, (size, message)) = (channel.arriving.as_mut()?, read_header(frame.payload)?);
+                (arriving.size, arriving.delivered.message) = (Some(size), message);
+                arriving.body.reserve_exact(size.min(RESERVED) as usize);
+            }
+            BODY => channel.arriving.as_mut().filter(|one| one.size.is_some())?.body.extend(frame.payload),
+            _ => return Some(()),
+        }
+        let whole = channel.arriving.take_if(|one| one.size <= Some(one.body.len() as u64));
+        let Some(Arriving { consumer, mut delivered, body, .. }) = whole else { return Some(()) };
+        delivered.message.body = body.into();
+        match consumer.map(|tag| channel.consumers.get(&tag)) {
+            None => (channel.report)(Notice::Returned(Box::new(delivered))),
+            Some(Some(consumer)) => drop(consumer.send(delivered)),
+            // Its consumer is cancelled. The acknowledgement of a later delivery could include it.
+            Some(None) if channel.acknowledges && channel.closed.get().is_none() => {
+                self.send(frame.channel, &method::requeue(delivered.tag, false));
+            }
+            Some(None) => {}
+        }
+        Some(())
+    }
+
+    fn receive_method(&mut self, number: u16, mut input: Reader<'_>) -> Option<()> {
+        let (channel, id) = (self.channels.get_mut(&number)?, (input.u16()?, input.u16()?));
+        if let Some(at) = channel.expected.iter().position(|(expected, _)| *expected == id) {
+            let _ = channel.expected.remove(at).1.send(input.0.to_vec());
+        }
+        match id {
+            method::DELIVER | method::RETURN => {
+                let (consumer, tag, redelivered) = match id {
+                    method::DELIVER => (Some(input.short()?.into()), input.u64()?, input.flag()?),
+                    _ => input.u16().and(input.short()).map(|_reason| (None, 0, false))?,
+                };
+                let (exchange, routing_key) = (input.short()?.into(), input.short()?.into());
+                let delivered = Delivered { tag, redelivered, exchange, routing_key, ..Delivered::default() };
+                channel.arriving = Some(Arriving { consumer, delivered, size: None, body: Vec::new() });
+            }
+            method::ACK | method::NACK => {
+                (channel.report)(Notice::Confirmed {
+                    number: input.u64()?,
+                    multiple: input.flag()?,
+                    is_accepted: id == method::ACK,
+                });
+            }
+            method::CANCEL => (channel.report)(Notice::Cancelled(input.short()?.into())),
+            method::CANCEL_OK => drop(channel.consumers.remove(&*input.short()?)),
+            method::CHANNEL_FLOW if channel.closed.get().is_none() => {
+                self.send(number, &Method::answer_to(id).bytes(input.0))
+            }
+            method::CHANNEL_CLOSE => {
+                let (code, text) = (input.u16()?, String::from(input.short()?));
+                let error = refusal(code, text.clone());
+                // If both sides close it at once, the number stays in use until the broker's answer.
+                if channel.closed.set(error.clone()).is_ok() {
+                    (channel.report)(Notice::Closed(error, text));
+                    self.channels.remove(&number);
+                }
+                self.send(number, &Method::answer_to(id));
+            }
+            method::CHANNEL_CLOSE_OK if channel.closed.get().is_some() => drop(self.channels.remove(&number)),
+            _ => {}
+        }
+        Some(())
+    }
+}
+
+/// The meaning of a reply code.
+fn refusal(code: u16, reason: String) -> Error {
+    match code {
+        404 => Error::NotFound(reason),
+        406 => Error::Precondition(reason),
+        403 | 405 => Error::AccessRefused { broker: "this queue or exchange".to_owned(), reason },
+        _ => Error::Lost(reason),
+    }
+}
