@@ -17,6 +17,7 @@ OWN = (
     "celeriac_failed_max_size",
     "celeriac_failed_max_age",
     "celeriac_limits_url",
+    "celeriac_rebalance_quorum",
     "celeriac_recovery",
     "celeriac_lost_after",
     "celeriac_recovery_backoff",

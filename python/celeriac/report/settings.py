@@ -89,6 +89,7 @@ READERS: dict[str, Reader] = {
     "celeriac_hold_results": spelled_flag,
     "celeriac_limits_url": text,
     "celeriac_lost_after": SECONDS,
+    "celeriac_rebalance_quorum": spelled_flag,
     "celeriac_recovery": spelled_flag,
     "celeriac_recovery_backoff": SECONDS,
 }

@@ -1,6 +1,6 @@
 //! No task waits in one worker while another has a free process.
 
-use celeriac_testkit::{Process, eventually};
+use celeriac_testkit::{Process, RabbitMqCluster, eventually};
 
 use crate::project::{DEADLINE, Program, Project, stop};
 
@@ -15,7 +15,7 @@ fn on_each_queue(settings: &str, test: impl Fn(&Project, &str) + Sync) {
     sqlite.broker = format!("sqla+sqlite:///{}", sqlite.dir.path().join("broker.db").display());
     let projects = [
         ("classic", Project::on_rabbitmq(APP), ""),
-        ("quorum", Project::on_rabbitmq(APP), QUORUM),
+        ("quorum", Project::on_rabbitmq(APP).with("CELERIAC_REBALANCE_QUORUM", "true"), QUORUM),
         ("redis", Project::on_redis(APP), ""),
         ("sqlite", sqlite, ""),
     ];
@@ -137,6 +137,25 @@ fn tasks_that_were_prefetched_behind_a_long_one_go_to_a_free_worker() {
             assert_eq!([project.notes("long").len(), project.notes("quick").len()], [4, 300], "{kind}");
         });
     }
+}
+
+#[test]
+fn the_crash_of_a_node_strands_no_task_of_a_quorum_queue() {
+    let cluster = RabbitMqCluster::start(3, "");
+    let [leader, own, _] = cluster.nodes() else { panic!("three nodes") };
+    let mut project =
+        Project::on_redis(APP).with("SETTINGS", format!(r#"{{{QUORUM}, "task_ignore_result": true}}"#));
+    project.broker = leader.url();
+    project
+        .in_app("quick.delay(0)\nwith app.connection() as used: used.default_channel.queue_purge('celery')");
+    project.broker = format!("{};{}", own.url(), leader.url());
+    let worker = stall(&project);
+    // In this time, a worker that rebalances replaces its consumer.
+    project.in_app("app.control.ping(timeout=2)");
+    own.kill();
+    worker.wait_for_line("Connection to broker lost", DEADLINE);
+    project.release("long");
+    project.wait_for_notes("long", 4);
 }
 
 #[test]

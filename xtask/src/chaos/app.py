@@ -98,6 +98,7 @@ def make_app(store: int, queues: list[str]) -> Celery:
         quorum = {"x-queue-type": "quorum"}
         app.conf.task_queues = [Queue(name, Exchange(name, "topic"), name, queue_arguments=quorum) for name in queues]
         app.conf.task_create_missing_queue_type = "quorum"
+        app.conf.celeriac_rebalance_quorum = PLAN["has_one_node"]
         app.conf.task_create_missing_queue_exchange_type = "topic"
     app.conf.update(PLAN["settings"] or {})
     for queue in queues:

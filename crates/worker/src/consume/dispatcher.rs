@@ -54,8 +54,8 @@ pub(super) fn rules(consumer: &Consumer, session: &dyn Session) -> Rules {
     };
     let is_exact = matches!(broker, Broker::Credit | Broker::Exact);
     // Such a queue would drop tasks that are safe in Celery's worker.
-    let drops =
-        broker == Broker::Credit && consumer.queues.lock().iter().any(|queue| queue_rules(queue).drops);
+    let drops = broker == Broker::Credit
+        && consumer.queues.lock().iter().any(|queue| queue_rules(consumer, queue).drops);
     Rules {
         broker,
         grows: consumer.pool.prefetches_by_time,

@@ -122,16 +122,21 @@ impl Subscriber {
 }
 
 /// The broker would delete some queues that have no consumer, and pass others on.
-pub(super) fn queue_rules(task_queue: &TaskQueue) -> QueueRules {
+pub(super) fn queue_rules(consumer: &Consumer, task_queue: &TaskQueue) -> QueueRules {
     let queue = &task_queue.queue;
     let may_go = queue.auto_delete || queue.expires.is_some() || queue.arguments.get("x-expires").is_some();
+    // When a node crashes, a quorum queue takes back only the deliveries of consumers that are not cancelled (`rabbit_fifo`).
+    let may_strand = queue.kind == QueueKind::Quorum
+        && consumer.broker.transport.name() == "amqp"
+        && !consumer.producer.recovery.as_ref().is_some_and(|own| own.config.celeriac_rebalance_quorum);
     let is_ordered = queue.kind == QueueKind::Stream || queue.has_single_active_consumer();
     let can_pause = !(task_queue.no_declare || may_go || is_ordered);
+    let keeps_consumer = is_ordered || may_strand;
     let limit = queue.arguments.get("x-delivery-limit").and_then(|limit| limit.as_i64());
     let has_bound = ["x-message-ttl", "x-max-length", "x-max-length-bytes"]
         .iter()
         .any(|name| queue.arguments.get(name).is_some());
     let drops =
         has_bound || queue.message_ttl.is_some() || limit.is_some_and(|limit| (0..3).contains(&limit));
-    QueueRules { can_pause, drops, counts_deliveries: queue.kind != QueueKind::Classic, is_ordered }
+    QueueRules { can_pause, drops, counts_deliveries: queue.kind != QueueKind::Classic, keeps_consumer }
 }

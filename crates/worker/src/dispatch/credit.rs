@@ -102,7 +102,7 @@ impl Queue {
             return is_needed.then(|| self.fitting(need));
         }
         match need.count {
-            count if self.rules.is_ordered || count == Some(UNLIMITED) => {
+            count if self.rules.keeps_consumer || count == Some(UNLIMITED) => {
                 Some(count.unwrap_or(need.slots)).filter(|count| self.limit != *count || self.usable() == 0)
             }
             Some(count) => self.for_count(count, need),

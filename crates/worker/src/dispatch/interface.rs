@@ -72,8 +72,8 @@ pub(crate) struct QueueRules {
     pub counts_deliveries: bool,
     /// It drops messages for their age, their number, or a few returns.
     pub drops: bool,
-    /// A new consumer loses its place: to the next worker, or in a stream.
-    pub is_ordered: bool,
+    /// A new consumer would lose its place, to the next worker or in a stream, or put the old one's deliveries at risk.
+    pub keeps_consumer: bool,
 }
 
 /// What the worker measures before each step.

@@ -37,6 +37,8 @@ settings! {
         celeriac_failed_max_age: Duration = Duration::from_secs(14 * 86_400), Celeriac;
         /// URL of the Redis or the SQLite file in which limited tasks wait; none means that cluster-wide limits have no effect.
         celeriac_limits_url: Option<String> = None, Celeriac "see [limits](../guides/limits.md)";
+        /// Whether busy workers leave the tasks of quorum queues to idle ones. The crash of a cluster's node can then strand tasks.
+        celeriac_rebalance_quorum: bool = false, Celeriac "see [RabbitMQ](../brokers/rabbitmq.md#quorum-queues-have-a-fixed-count)";
         /// Whether workers record their long tasks with the broker, so that others end or recover them after a death.
         celeriac_recovery: bool = true, Celeriac "see [dead workers](../guides/dead-workers.md)";
         /// The silence after which others fail or take the tasks of a worker; with 0, they do only if its death is certain.

@@ -14,6 +14,7 @@ pub fn write(deployment: &Deployment) -> TempDir {
         "tasks": calls.iter().map(|call| call["task"].as_str()).collect::<BTreeSet<_>>(),
         "queues": (0..deployment.queues).map(queue_name).collect::<Value>(),
         "has_quorum_queues": deployment.has_quorum_queues,
+        "has_one_node": deployment.broker == "rabbitmq",
         "settings": deployment.settings,
         "retry_after": RETRY_AFTER,
     });

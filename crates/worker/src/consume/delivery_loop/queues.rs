@@ -36,7 +36,7 @@ impl DeliveryLoop {
 
     fn opening(&mut self) -> (Vec<TaskQueue>, Prefetch) {
         let queues = self.consumer.queues.all();
-        let rules: Vec<_> = queues.iter().map(queue_rules).collect();
+        let rules: Vec<_> = queues.iter().map(|queue| queue_rules(&self.consumer, queue)).collect();
         (queues, self.dispatcher.machine.opening(&rules))
     }
 
@@ -44,7 +44,7 @@ impl DeliveryLoop {
         self.open.last_queue += 1;
         let id = self.open.queues.get(queue.name()).map_or(self.open.last_queue, |(id, _)| *id);
         self.open.queues.insert(queue.name().to_owned(), (id, None));
-        self.dispatcher.handle(Input::Subscribed(id, queue_rules(queue)));
+        self.dispatcher.handle(Input::Subscribed(id, queue_rules(&self.consumer, queue)));
     }
 
     fn unsubscribed(&mut self, name: &str) {

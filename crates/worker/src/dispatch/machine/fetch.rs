@@ -29,7 +29,7 @@ impl<T: Task> Machine<T> {
         self.link.limit = None;
         self.link.opening = match need.count {
             _ if self.rules.broker != Broker::Credit => self.session_limit(),
-            _ if queues.iter().any(|queue| queue.is_ordered) => self.fixed_count().unwrap_or(need.slots),
+            _ if queues.iter().any(|queue| queue.keeps_consumer) => self.fixed_count().unwrap_or(need.slots),
             Some(UNLIMITED) => UNLIMITED,
             Some(count) => (count / queues.len().max(1)).max(1),
             None if queues.len() == 1 => queue.fitting(&need),
@@ -59,7 +59,7 @@ impl<T: Task> Machine<T> {
     fn is_flexible(&self) -> bool {
         !(self.facts.usual == 0
             || self.facts.is_from_step
-            || self.queues.values().any(|queue| queue.rules.is_ordered))
+            || self.queues.values().any(|queue| queue.rules.keeps_consumer))
     }
 
     /// Whether the worker keeps no task that will not start soon.

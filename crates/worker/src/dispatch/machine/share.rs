@@ -80,7 +80,7 @@ impl<T: Task> Machine<T> {
                 || has_credit
                     && (queue.limit == 0 || may_stand_back || is_overdue && queue.all[State::Ready] > 0)
         };
-        let open = self.queues.iter().filter(|(_, queue)| !queue.is_changing && !queue.rules.is_ordered);
+        let open = self.queues.iter().filter(|(_, queue)| !queue.is_changing && !queue.rules.keeps_consumer);
         let times = open.filter(|(_, queue)| needs_poll(queue)).map(|(id, queue)| (queue.poll_at, *id));
         let (at, id) = times.min().filter(|_| !self.link.is_polling)?;
         self.link.is_polling = at <= Some(self.facts.now);

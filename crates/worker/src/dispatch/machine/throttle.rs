@@ -124,7 +124,7 @@ impl<T: Task> Machine<T> {
         let rules = self.queues.get(&ticket.queue).map(|queue| queue.rules).unwrap_or_default();
         let needs_copy =
             rules.counts_deliveries || ticket.was_scheduled && self.rules.broker == Broker::Credit;
-        let stays = ticket.consumer == 0 || rules.is_ordered || rules.counts_deliveries && rules.drops;
+        let stays = ticket.consumer == 0 || rules.keeps_consumer || rules.counts_deliveries && rules.drops;
         (!stays && (ticket.can_be_copied || !needs_copy)).then_some(needs_copy)
     }
 
