@@ -15,7 +15,7 @@ impl Target {
     /// As [`server`](Self::server), and when rustls refuses a file.
     #[deprecated(since = "0.2.0", note = "use `Target::server`")]
     pub async fn find(&self, patience: Duration) -> RedisResult<Client> {
-        let Server { address, access } = self.server(patience).await?;
+        let Server { address, access, .. } = self.server(patience).await?;
         let info = match address.clone() {
             Address::Tcp(host, port) => ConnectionAddr::Tcp(host, port),
             Address::Unix(path) => ConnectionAddr::Unix(path),

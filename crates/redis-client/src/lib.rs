@@ -13,6 +13,7 @@ mod deprecated;
 mod dialect;
 mod discovery;
 mod failure;
+mod replaced;
 mod replica;
 mod sentinel;
 mod server;

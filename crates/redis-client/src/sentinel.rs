@@ -2,6 +2,7 @@
 //! `SentinelBackend`; redis-py's `Sentinel.discover_master`).
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use celeriac_broker::url::UrlError;
@@ -10,6 +11,7 @@ use redis::{Cmd, ErrorKind, RedisConnectionInfo, RedisError, RedisResult, Value}
 use crate::access::Access;
 use crate::discovery::{ask_all, at};
 use crate::failure::is_refused;
+use crate::replaced::Question;
 use crate::server::Server;
 use crate::tls::{self, Tls};
 use crate::urls::Urls;
@@ -61,6 +63,19 @@ impl Sentinels {
     pub async fn master(&self, access: &Access, patience: Duration) -> RedisResult<Server> {
         let failure = (ErrorKind::MasterNameNotFoundBySentinel, "no sentinel reports a usable master");
         ask_all(&self.hosts, failure, |host, port| self.ask(host, port, access, patience)).await
+    }
+
+    /// The same, with connections that end when it is silent and replaced.
+    pub async fn watched_master(self: Arc<Self>, access: &Access, patience: Duration) -> RedisResult<Server> {
+        let master = self.master(access, patience).await?;
+        let known = master.clone();
+        let question = Question(Arc::new(move |patience| {
+            let (sentinels, known) = (self.clone(), known.clone());
+            Box::pin(async move {
+                sentinels.master(&known.access, patience).await.is_ok_and(|now| now.address != known.address)
+            })
+        }));
+        Ok(Server { sentinels: Some(question), ..master })
     }
 
     async fn ask(&self, host: &str, port: u16, access: &Access, patience: Duration) -> RedisResult<Server> {

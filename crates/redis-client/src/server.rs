@@ -14,6 +14,7 @@ use crate::access::Access;
 use crate::connection::Connection;
 use crate::credentials::Credentials;
 use crate::failure::is_refused;
+use crate::replaced::{Question, Watched};
 use crate::replica;
 use crate::stream::Stream;
 
@@ -22,6 +23,8 @@ use crate::stream::Stream;
 pub struct Server {
     pub(crate) address: Address,
     pub(crate) access: Access,
+    /// Those that have named it as the master.
+    pub(crate) sentinels: Option<Question>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -32,7 +35,7 @@ pub(crate) enum Address {
 
 impl Server {
     pub(crate) fn at(host: &str, port: u16, access: &Access) -> Self {
-        Server { address: Address::Tcp(host.to_owned(), port), access: access.clone() }
+        Server { address: Address::Tcp(host.to_owned(), port), access: access.clone(), sentinels: None }
     }
 
     /// The same server, spoken to in this protocol instead of RESP2.
@@ -96,9 +99,13 @@ impl Server {
             return Err(io::Error::new(io::ErrorKind::NotFound, format!("cannot resolve {host}")).into());
         }
         let socket = select_ok(attempts).await?.0;
-        Ok(match &self.access.tls {
+        let stream = match &self.access.tls {
             Some(tls) => tls.connect(host, socket).await?,
             None => Box::new(socket),
+        };
+        Ok(match &self.sentinels {
+            Some(sentinels) => Box::new(Watched::new(stream, sentinels.clone())),
+            None => stream,
         })
     }
 

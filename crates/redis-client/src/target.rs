@@ -131,8 +131,10 @@ impl Target {
     /// When none of them knows the server, with the answer of each.
     pub async fn server(&self, patience: Duration) -> RedisResult<Server> {
         match &self.place {
-            Place::Server(address) => Ok(Server { address: address.clone(), access: self.access.clone() }),
-            Place::Sentinel(sentinels) => sentinels.master(&self.access, patience).await,
+            Place::Server(address) => {
+                Ok(Server { address: address.clone(), access: self.access.clone(), sentinels: None })
+            }
+            Place::Sentinel(sentinels) => sentinels.clone().watched_master(&self.access, patience).await,
             Place::Cluster(cluster) => cluster.master(&self.access, patience).await,
         }
     }

@@ -54,6 +54,16 @@ fn the_outcomes_of_the_main_process_outlast_an_outage() {
 }
 
 #[test]
+fn a_process_that_is_killed_with_held_results_says_so() {
+    let (store, mut project) = (Redis::start(), Project::on_redis(APP));
+    project.backend = store.url(0);
+    let worker = project.worker(Program::Celeriac, &["-c", "1", "--without-mingle"]);
+    store.kill();
+    project.in_app("send_without_store('proj.echo', args=[1])\nsend_without_store('hang', time_limit=1)");
+    worker.wait_for_line("the results that it held are lost", DEADLINE);
+}
+
+#[test]
 fn a_connection_that_djangos_database_has_closed_is_replaced() {
     let server = postgres();
     let database = server.fresh_django_database();
@@ -82,7 +92,7 @@ fn a_connection_that_djangos_database_has_closed_is_replaced() {
 fn results_and_messages_of_tasks_leave_a_silent_master() {
     let sentinels = Sentinels::start();
     let (url, name) = (sentinels.url(0, ""), Sentinels::MASTER);
-    let options = format!(r#"{{"master_name": "{name}"}}"#);
+    let options = format!(r#"{{"master_name": "{name}", "socket_timeout": 1000}}"#);
     let settings = format!(
         r#"{{"broker_transport_options": {options}, "result_backend_transport_options": {options}, "redis_socket_timeout": 1000}}"#
     );
