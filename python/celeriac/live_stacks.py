@@ -16,7 +16,7 @@ from _socket import AF_UNIX, SHUT_RDWR, SOCK_STREAM, socket
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from operator import methodcaller
-from types import FrameType
+from types import BuiltinFunctionType, FrameType
 from typing import Any
 
 from celery._state import _task_stack
@@ -38,7 +38,8 @@ class Reporter:
 
     def start(self, follow: Callable[[Frames], Frames] = lambda frames: frames) -> None:
         """`follow` gets the frames of a tracer, and returns those of its task if that runs elsewhere."""
-        if self.socket or not self.address:
+        # A test suite may patch threads before it imports this package. A greenlet would block the process in `recv`.
+        if self.socket or not self.address or not isinstance(wire.start_new_thread, BuiltinFunctionType):
             return
         # The thread inherits the mask, and must not get the signals of the task.
         mask = signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())

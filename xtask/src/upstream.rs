@@ -1,8 +1,8 @@
 //! Runs Celery's own integration tests, from its source package, with `pytest --celeriac`.
 
-use std::env;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::{env, fs};
 
 use anyhow::{Context, Result};
 use celeriac_testkit::{RabbitMq, Redis, workspace_root};
@@ -55,5 +55,11 @@ fn source(python: &Path) -> Result<PathBuf> {
         run(Command::new(python).args(download).arg(&folder).arg(format!("celery=={version}")))?;
         run(Command::new("tar").args(["xf", &format!("{name}.tar.gz")]).current_dir(&folder))?;
     }
+    // The tests block for longer than the default timeout of redis-py 8, and fail with any worker.
+    let helpers = folder.join(&name).join("t/integration/tasks.py");
+    fs::write(
+        &helpers,
+        fs::read_to_string(&helpers)?.replace("port=port)", "port=port, socket_timeout=None)"),
+    )?;
     Ok(folder.join(name))
 }

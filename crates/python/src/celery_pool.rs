@@ -31,8 +31,6 @@ pub struct CeleryPool {
     main: Arc<MainProcess>,
     parts: Arc<ExecutorContext>,
     settler: Arc<MainSettler>,
-    /// The tasks that have a strategy of their own.
-    own_strategies: HashSet<String>,
     state: Mutex<State>,
     /// How many requests wait for a slot or have one.
     load: watch::Sender<usize>,
@@ -46,6 +44,8 @@ struct State {
     slots: HashSet<Token>,
     /// Requests whose messages are back in their queues. Their failures are not final.
     requeued: HashSet<Token>,
+    /// The tasks that have a strategy of their own.
+    own_strategies: HashSet<String>,
     concurrency: usize,
     is_closed: bool,
 }
@@ -63,6 +63,7 @@ impl CeleryPool {
             waiting: VecDeque::new(),
             slots: HashSet::new(),
             requeued: HashSet::new(),
+            own_strategies: report.main.own_strategies.clone(),
             concurrency: parts.settings.concurrency,
             is_closed: false,
         };
@@ -70,7 +71,6 @@ impl CeleryPool {
             main: main.clone(),
             parts: parts.clone(),
             settler: settler.clone(),
-            own_strategies: report.main.own_strategies.clone(),
             state: Mutex::new(state),
             load: watch::Sender::new(0),
             keeping: watch::Sender::new(0),
@@ -87,6 +87,12 @@ impl CeleryPool {
                 pool.upgrade().ok_or("the worker has ended")?.call(change, arguments)
             });
         }
+        let weak = Arc::downgrade(&pool);
+        main.on_call("own_strategy", move |arguments| {
+            let task = arguments.get("task").and_then(Value::to_name);
+            weak.upgrade().ok_or("the worker has ended")?.lock().own_strategies.extend(task);
+            Ok(Value::Null)
+        });
         main.set_pool(Arc::downgrade(&pool));
         tokio::spawn(close_with_main_process(main.clone(), Arc::downgrade(&pool)));
         let spares_running = report.is_celery_5_7();
@@ -253,7 +259,7 @@ impl Executor for CeleryPool {
         if state.is_closed {
             return;
         }
-        let has_own_strategy = self.own_strategies.contains(&request.info.task.name);
+        let has_own_strategy = state.own_strategies.contains(&request.info.task.name);
         let held = state.requests.hold(request);
         let (token, _) = state.requests.insert(held);
         if has_own_strategy {

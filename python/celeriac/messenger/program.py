@@ -5,6 +5,9 @@ from _socket import socketpair
 from collections.abc import Mapping
 from typing import Any
 
+#: A test may clear the environment later.
+_GIVEN = os.environ.get("CELERIAC_PROGRAM")
+
 
 def start_messenger(command: str, variables: Mapping[str, str]) -> tuple[int, int]:
     """Returns its process id, and the descriptor of this end of the link."""
@@ -24,7 +27,7 @@ def name_program(options: Mapping[str, Any]) -> None:
 
 def find_program() -> str:
     """The program of `celeriac run`, or the one that was installed with this package. It need not be in `PATH`."""
-    if program := os.environ.get("CELERIAC_PROGRAM"):
+    if program := os.environ.get("CELERIAC_PROGRAM", _GIVEN):
         return program
     from importlib import metadata
     from pathlib import Path

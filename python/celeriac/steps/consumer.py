@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import sys
 from functools import partial
 from typing import Any
 
@@ -12,7 +13,7 @@ from kombu import Exchange, Queue, binding
 from kombu.utils.limits import TokenBucket
 
 from .. import messenger
-from ..pools.runner import needs_celery_pool
+from ..pools.runner import has_own_strategy, needs_celery_pool
 from ..report.tasks import task_facts
 from . import proxies
 from .blueprint import Blueprint, Missing, Unsupported
@@ -80,6 +81,11 @@ class Consumer:
     def __repr__(self) -> str:
         return f"<Consumer: {self.hostname} ({self.blueprint.human_state()})>"
 
+    @property  # type: ignore[misc]
+    def __class__(self) -> Any:
+        """`isinstance` takes it for Celery's class too. As a base, that would bring methods that do not work here."""
+        return getattr(sys.modules.get("celery.worker.consumer"), "Consumer", Consumer)
+
     @property
     def gossip(self) -> Any:
         """It is created when the app first uses it. Until then the messenger sends no changes of the cluster."""
@@ -133,6 +139,8 @@ class Consumer:
         for name in changed:
             if needs_celery_pool(self.app.tasks[name]) and not runner.uses_celery_pool:
                 worker_logger.error("%s has its own Request or Strategy; restart the worker to use it", name)
+            elif has_own_strategy(self.app.tasks[name]):
+                messenger.call("own_strategy", task=name)
         if changed:
             messenger.call("tasks", tasks=changed)
 
@@ -201,6 +209,10 @@ class TaskConsumer:
     def consume(self) -> None:
         while self.paused:
             self.add_queue(self.paused.pop())
+
+    def purge(self) -> int:
+        with self.consumer.connection_for_write() as connection:
+            return sum(queue(connection).purge() for queue in self.queues)
 
     def qos(self, prefetch_size: int = 0, prefetch_count: int = 0, apply_global: bool = False) -> None:
         messenger.call("prefetch", count=prefetch_count)

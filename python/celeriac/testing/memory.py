@@ -11,7 +11,6 @@ import os
 import pickle
 import shutil
 import sqlite3
-import subprocess
 import tempfile
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
@@ -41,7 +40,10 @@ def folder() -> Path:
     atexit.register(lambda: shutil.rmtree(path, ignore_errors=True) if os.getpid() == pid else None)
     # Any command creates the tables.
     command = [find_program(), "-b", f"sqlite:///{path}/broker.db", "list", "bindings"]
-    subprocess.run(command, env={}, stdout=subprocess.DEVNULL, check=True)
+    # A test may have mocked `subprocess`.
+    quiet = [(os.POSIX_SPAWN_OPEN, 1, os.devnull, os.O_WRONLY, 0)]
+    if os.waitpid(os.posix_spawnp(command[0], command, {}, file_actions=quiet), 0)[1]:
+        raise RuntimeError(f"{command[0]} has not created the broker's file")
     return path
 
 

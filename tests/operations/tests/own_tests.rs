@@ -33,6 +33,14 @@ fn a_suite_that_does_not_reach_celeriac_says_so() {
 }
 
 #[test]
+fn a_suite_may_patch_threads_and_processes_and_add_a_strategy() {
+    let project = Project::without_servers(include_str!("apps/suite/test_patches.py"));
+    project.dir.write("conftest.py", "from gevent import monkey\nmonkey.patch_all()");
+    let shown = pytest(&project, "--celeriac");
+    assert!(shown.contains("1 passed"), "{shown}");
+}
+
+#[test]
 fn the_context_manager_uses_the_servers_of_the_app() {
     let project = Project::on_rabbitmq("from celery import Celery\napp = Celery('proj')");
     let script = "from proj import app\nfrom celeriac.testing import start_worker\n\

@@ -12,6 +12,9 @@ use proc_macro2::{TokenStream, TokenTree};
 use super::graph::Target;
 use crate::test::LATER;
 
+/// It runs the suites that it names, as a team runs its own.
+const PYTEST_RUNNER: &str = "tests/operations/tests/own_tests.rs";
+
 /// The folders whose `test_*.py` are run.
 const PYTHON: [&str; 2] = ["python/tests", "python/tests/long"];
 
@@ -38,7 +41,11 @@ pub fn check<'a>(root: &Path, targets: impl IntoIterator<Item = &'a Target>) -> 
             Some("py") => {
                 let is_run = name.starts_with("test_")
                     && PYTHON.iter().any(|folder| root.join(folder).join(&*name) == file);
-                !is_run && String::from_utf8_lossy(&fs::read(&file)?).contains("def test_")
+                let is_input = || {
+                    let runner = fs::read_to_string(root.join(PYTEST_RUNNER)).unwrap_or_default();
+                    file.ends_with(format!("apps/suite/{name}")) && runner.contains(&*name)
+                };
+                !is_run && !is_input() && String::from_utf8_lossy(&fs::read(&file)?).contains("def test_")
             }
             _ => false,
         };
