@@ -12,6 +12,7 @@ mod dice;
 mod dist;
 mod files;
 mod lint;
+mod moved_task;
 mod neighbours;
 mod openssl;
 mod parity;
@@ -49,6 +50,7 @@ cargo xtask upstream       Celery's own integration tests, with celeriac's worke
 cargo xtask released       programs, files and workers of the released versions work with this one (--api, --help)
 cargo xtask tutorial       follows the Rust tutorial outside the checkout, with the last commit as its git dependency;
                            --prebuilt: only its requests, to the example `tutorial`
+                           --move: the guide that moves a task, with seeded workflows
 cargo xtask wheel          installs the checkout by pip, and runs an app; --git: from a git URL; --sdist: from the sdist;
                            --debug: with the build of the tests, and the pure Python wheel too
 cargo xtask dist           builds and tries the sdist and all wheels, in target/dist (--target NAME, --debug, --help)
@@ -100,6 +102,7 @@ fn run(args: &[&str]) -> Result<ExitCode> {
         ["parity", args @ ..] => parity::parity(args),
         ["upstream", args @ ..] => upstream::upstream(args).map(|()| ExitCode::SUCCESS),
         ["released", args @ ..] => released::released(args),
+        ["tutorial", "--move"] => moved_task::follow().map(|()| ExitCode::SUCCESS),
         ["tutorial", args @ ..] => tutorial::tutorial(args).map(|()| ExitCode::SUCCESS),
         ["wheel", args @ ..] => wheel::wheel(args).map(|()| ExitCode::SUCCESS),
         ["dist", args @ ..] => dist::dist(args).map(|()| ExitCode::SUCCESS),

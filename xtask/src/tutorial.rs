@@ -17,7 +17,7 @@ use crate::test::build;
 
 const PAGE: &str = "docs/guides/tutorial-rust.md";
 /// What stands on the page for the reader's checkout.
-const GIT_URL: &str = "file:///path/to/celeriac";
+pub const GIT_URL: &str = "file:///path/to/celeriac";
 const ADDRESS: &str = "127.0.0.1:3000";
 /// The block that starts the service.
 const START: &str = "cargo run\n";
@@ -37,7 +37,7 @@ pub fn tutorial(args: &[&str]) -> Result<()> {
             build()?;
             Some(env::current_exe()?.with_file_name("examples/tutorial"))
         }
-        _ => bail!("usage: cargo xtask tutorial [--prebuilt]"),
+        _ => bail!("usage: cargo xtask tutorial [--prebuilt | --move]"),
     };
     need(&[("curl", "curl")])?;
     let page = fs::read_to_string(workspace_root().join(PAGE)).context(PAGE)?;
@@ -78,15 +78,15 @@ pub fn tutorial(args: &[&str]) -> Result<()> {
 }
 
 /// The reader's terminal.
-struct Reader {
-    folder: PathBuf,
-    address: String,
-    prebuilt: Option<PathBuf>,
+pub struct Reader {
+    pub folder: PathBuf,
+    pub address: String,
+    pub prebuilt: Option<PathBuf>,
 }
 
 impl Reader {
     /// Runs a block, and returns what it prints. Later blocks run in the folder that it changes to.
-    fn run(&mut self, block: &str) -> Result<String> {
+    pub fn run(&mut self, block: &str) -> Result<String> {
         let url = format!("'file://{}'", workspace_root().display());
         let script = block.replace(GIT_URL, &url).replace(ADDRESS, &self.address);
         eprint!("{script}");
@@ -109,7 +109,7 @@ impl Reader {
         service
     }
 
-    fn shell(&self, script: &str) -> Command {
+    pub fn shell(&self, script: &str) -> Command {
         let mut shell = Command::new("bash");
         shell.args(["-euo", "pipefail", "-c", script]).current_dir(&self.folder);
         // The dependencies are compiled once for all runs.
@@ -129,6 +129,6 @@ fn stop(service: &Process, signal: Signal) -> Result<()> {
 }
 
 /// The language and the text of each fenced block.
-fn blocks(page: &str) -> impl Iterator<Item = (&str, &str)> {
+pub fn blocks(page: &str) -> impl Iterator<Item = (&str, &str)> {
     page.split("```").skip(1).step_by(2).filter_map(|block| block.split_once('\n'))
 }

@@ -150,7 +150,7 @@ impl App {
     /// # Errors
     /// [`SendError`]. After [`SendError::Broker`] the call may or may not have been sent.
     pub async fn send<T>(&self, call: TaskCall<T>) -> Result<AsyncResult<T>, SendError> {
-        let Inner { config, store, producer, .. } = &*self.0;
+        let Inner { store, producer, .. } = &*self.0;
         let mut call = call.into_call()?;
         let options = &mut call.options;
         let id = options.task_id.take().unwrap_or_else(|| Uuid::new_v4().to_string());
@@ -158,7 +158,7 @@ impl App {
             options.root_id.get_or_insert_with(|| root.to_owned());
             options.parent_id.get_or_insert_with(|| parent.to_owned());
         }
-        let ignored = *options.ignore_result.get_or_insert(config.task_ignore_result);
+        let ignored = *options.ignore_result.get_or_insert_with(|| self.ignores_result(&call.task));
         if !ignored {
             store.expect(&id).await?;
             options.reply_to = options.reply_to.take().or_else(|| store.reply_to());
@@ -218,6 +218,10 @@ impl App {
         }
         let mut registry = registry.clone();
         registry.add_state(self.clone());
+        if let Some(exported) = &self.0.exported {
+            let differences = registry.inherit(&exported.twins, &settings.queues.default);
+            differences.iter().for_each(|line| tracing::warn!("{line}"));
+        }
         let by_time = settings.prefetch_multiplier == Settings::default().prefetch_multiplier;
         let worker = Worker::new(transport.clone(), store.clone(), producer.clone(), registry, settings);
         fitting(worker.prefetch_by_time(by_time).limits(self.limit_store()))
@@ -232,6 +236,13 @@ impl App {
     /// Makes what this handle sends a child of a task, as in Celery. Monitors draw workflows by that.
     pub(crate) fn set_parent(&mut self, task: Arc<TaskHeaders>) {
         self.1 = Some(task);
+    }
+
+    /// Whether a task without that option here ignores its result: by its twin in Python, or else by the setting.
+    pub(crate) fn ignores_result(&self, task: &str) -> bool {
+        let of_twin =
+            self.0.exported.as_ref().and_then(|exported| exported.twins.get(task)?.ignores_result());
+        of_twin.unwrap_or(self.0.config.task_ignore_result)
     }
 
     /// The ids of the root and the parent of what this handle sends.

@@ -113,7 +113,7 @@ struct AppSender {
 impl AppSender {
     async fn prepare_one(&self, id: String, mut call: Call) -> Result<Prepared, SendError> {
         let id = call.options.task_id.take().unwrap_or(id);
-        call.options.ignore_result.get_or_insert(self.app.config().task_ignore_result);
+        call.options.ignore_result.get_or_insert(self.app.ignores_result(&call.task));
         let producer = self.app.producer();
         if self.publishes {
             return producer.send(id, call).await.map(|()| Prepared::Ready(None, None));

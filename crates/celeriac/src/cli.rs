@@ -65,6 +65,7 @@ mod remote;
 mod result;
 mod runtime;
 mod schedule;
+#[cfg(feature = "cli")]
 mod screen;
 mod settings;
 mod signals;

@@ -42,11 +42,11 @@ use celeriac_protocol::control::commands::find;
 pub use self::commands::AddConsumer;
 pub use self::inspect::Inspect;
 pub use self::options::BroadcastOptions;
-#[cfg(feature = "cli")]
+#[cfg(feature = "cli-core")]
 #[doc(hidden)]
 pub use self::purge::purge;
 pub use self::reply::Reply;
-#[cfg(feature = "cli")]
+#[cfg(feature = "cli-core")]
 pub(crate) use self::reply::by_node;
 use crate::ControlError;
 use crate::client_context::ClientContext;

@@ -1,5 +1,6 @@
 //! The file that `celeriac export-config` writes: what a Rust program needs of a Python app's settings.
 
+mod app;
 mod queue;
 mod urls;
 
@@ -7,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use celeriac_worker::settings::{Config, ConfigError, ExtraConfig, Route, SettingError};
-use celeriac_worker::{Queues, Registry, Router, Settings, TaskQueue};
+use celeriac_worker::{Queues, Registry, Router, Settings, TaskQueue, Twin};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
@@ -32,6 +33,8 @@ pub struct Exported {
     /// The app's tasks, with the queues to which the app sends them.
     pub tasks: BTreeMap<String, String>,
     queues: Vec<ExportedQueue>,
+    #[serde(skip)]
+    pub(crate) twins: BTreeMap<String, Twin>,
 }
 
 /// Sets a setting to a value of JSON.
@@ -86,7 +89,8 @@ impl Exported {
             if serde_json::from_str::<Head>(text)?.version != VERSION {
                 Err("a newer celeriac has written it; update this program's")?;
             }
-            let exported: Exported = serde_json::from_str(text)?;
+            let mut exported: Exported = serde_json::from_str(text)?;
+            exported.read_newer_parts()?;
             exported.settings.iter().try_for_each(|(name, value)| set(config, extra, name, value))?;
             Ok(exported)
         };

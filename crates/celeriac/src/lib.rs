@@ -67,10 +67,12 @@
 //! | `sqlite` | an SQLite file as broker and result store |
 //! | `tls` | encrypted connections to all of these servers |
 //! | `statedb` | keeps revoked tasks, clock and counters over restarts |
-//! | `cli` | Celery's command line |
+//! | `cli` | Celery's command line; `cli-core` leaves out the full-screen view of `events` |
 //!
 //! The brokers `sqs` and `gcpubsub`, `postgres` for results in PostgreSQL, and `otel` for OpenTelemetry, are off. The
 //! broker in memory and results by `rpc://` need no feature.
+
+#![cfg_attr(docsrs, feature(doc_cfg))]
 
 mod app;
 mod async_result;
@@ -78,7 +80,7 @@ mod beat;
 mod binding;
 pub mod broker;
 mod call;
-#[cfg(feature = "cli")]
+#[cfg(feature = "cli-core")]
 pub mod cli;
 mod client_context;
 pub mod cluster;

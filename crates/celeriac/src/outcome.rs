@@ -16,9 +16,9 @@ use serde::Serialize;
 
 use crate::probe::Probe;
 
-/// What a task returns under a name that ends with `Result`: a `Result`, or a plain value such as a `SearchResult`.
+/// What a task returns under a name that may be an alias: a `Result`, or a plain value.
 #[diagnostic::on_unimplemented(
-    message = "`{Self}` is not a `Result`, although its name ends in `Result`",
+    message = "`{Self}` is not a `Result`",
     note = "a task that retries its errors returns a `Result`, such as `Result<{Self}, celeriac::TaskError>`"
 )]
 pub trait Fallible<const IS_RESULT: bool = true> {
@@ -80,10 +80,12 @@ impl<T> NoResult for Probe<T> {}
 pub fn value<T: Serialize + 'static>(value: T) -> Result<Value, TaskError> {
     let mut value = Some(value);
     // A `Value` needs no conversion.
-    if let Some(value) = (&mut value as &mut dyn Any).downcast_mut::<Option<Value>>().and_then(Option::take) {
-        return Ok(value);
-    }
-    to_value(&value).map_err(|error| {
+    let converted = match (&mut value as &mut dyn Any).downcast_mut::<Option<Value>>().and_then(Option::take)
+    {
+        Some(value) => value.check().map(|()| value),
+        None => to_value(&value),
+    };
+    converted.map_err(|error| {
         let module = Some("kombu.exceptions".to_owned());
         TaskError::Failure(Failure { module, ..Failure::new("EncodeError", error.to_string()) })
     })
@@ -227,6 +229,7 @@ pub fn is_caused_by<T: Error + 'static>(error: &(dyn Error + 'static)) -> bool {
 
 /// Turns a failure into a retry, while one is left.
 pub fn retry(task: &Task, options: &TaskOptions, error: TaskError) -> TaskError {
+    let options = task.inherited_options().unwrap_or(options);
     match (error, options.automatic_retry_delay(task.retries())) {
         (TaskError::Failure(cause), countdown @ Some(_)) => {
             task.retry_with(RetryOptions { countdown, cause: Some(cause), ..RetryOptions::default() })

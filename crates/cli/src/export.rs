@@ -1,6 +1,7 @@
 //! `export-config`. Python loads the app (`python/celeriac/client/export.py`), and starts `celeriac export-messenger FD`,
 //! which writes the file.
 
+mod check;
 mod settings;
 
 use std::collections::BTreeMap;
@@ -30,6 +31,9 @@ pub struct Options {
     /// The file to write; - for standard output.
     #[arg(short, long, value_name = "FILE", default_value = "celeriac.json")]
     output: PathBuf,
+    /// Write nothing. Fail if the file differs from the app, or if a Rust program cannot work with it.
+    #[arg(long)]
+    check: bool,
 }
 
 /// What Python reports beside the facts that a monitor gets.
@@ -41,6 +45,10 @@ struct Facts {
     any_result_url: String,
     routes: Vec<Value>,
     tasks: BTreeMap<String, String>,
+    /// The options of the tasks, as JSON.
+    twins: BTreeMap<String, String>,
+    /// As the app's workers have it.
+    result_backend: Value,
     not_exported: Vec<String>,
 }
 
@@ -70,9 +78,17 @@ async fn serve(link: Arc<AppLink>, start: Value) -> Result<(), Stop> {
 fn export(start: &Value) -> Result<()> {
     let app = MonitorStart::read(start)?;
     let mut start = start.as_map().cloned().unwrap_or_default();
-    let Facts { settings: mut conf, any_connection, any_result_url, routes, tasks, not_exported } =
-        from_value(start.remove("export").unwrap_or(Value::Null))?;
-    let Options { output } = Options::try_parse_from(&app.words)?;
+    let Facts {
+        settings: mut conf,
+        any_connection,
+        any_result_url,
+        routes,
+        tasks,
+        twins,
+        result_backend,
+        not_exported,
+    } = from_value(start.remove("export").unwrap_or(Value::Null))?;
+    let Options { output, check } = Options::try_parse_from(&app.words)?;
     start.insert("connection", any_connection);
     let any_broker_url = MonitorStart::read(&start.into())?.broker.url;
 
@@ -84,6 +100,20 @@ fn export(start: &Value) -> Result<()> {
     conf.insert("broker_url", app.broker.urls().collect::<Vec<_>>().join(";"));
     exported.settings = settings::changed(&conf, &mut secrets, &mut exported.not_exported);
     exported.url_options = settings::url_options([&any_broker_url, &any_result_url], &mut secrets);
+    exported.set_newer_settings_aside();
+    twins.into_iter().for_each(|(task, json)| exported.set_twin(&task, json));
+    // A worker must be able to read the recovery log that it may come to keep.
+    let is_json = |setting| conf.get(setting).and_then(Value::as_str) == Some("json");
+    if is_json("event_serializer")
+        && app.settings.control.accept.allows("application/json")
+        && !app.replaces_json
+    {
+        exported.set_app(&app.app_id, result_backend.as_str().unwrap_or_default());
+    } else {
+        let reason =
+            "the app's workers do not talk JSON, so only Rust workers end the tasks of a dead Rust worker";
+        exported.not_exported.push(format!("celeriac_recovery: {reason}"));
+    }
     for route in routes {
         match checked(route) {
             Ok(route) => exported.routes.push(route),
@@ -91,6 +121,9 @@ fn export(start: &Value) -> Result<()> {
         }
     }
 
+    if check {
+        return check::run(&output, &exported);
+    }
     let json = serde_json::to_string_pretty(&exported)? + "\n";
     if output.as_os_str() == "-" {
         std::io::stdout().write_all(json.as_bytes()).context("cannot write to standard output")?;

@@ -173,6 +173,7 @@ fn native(function: &Function, options: &Options) -> TokenStream {
     };
     let fields = options.fields.iter().map(|(field, value)| quote!(options.#field = #value;));
     let mutable = (!options.fields.is_empty()).then(|| quote!(mut));
+    let named = &options.named;
     let bindings = bindings(function);
     let signature = signature(function);
     let run = run::run(function, options);
@@ -193,6 +194,10 @@ fn native(function: &Function, options: &Options) -> TokenStream {
             let #mutable options = ::celeriac::TaskOptions::default();
             #(#fields)*
             options
+        }
+
+        fn named_options(&self) -> &'static [&'static str] {
+            &[#(#named),*]
         }
 
         #(fn period(&self) -> ::core::option::Option<::celeriac::__private::Period> {

@@ -246,11 +246,11 @@ fn check_type(ty: &Type) -> syn::Result<()> {
 
 fn output(output: &ReturnType) -> syn::Result<Output> {
     let ReturnType::Type(_, ty) = output else { return Ok(Output::Unit) };
-    let ends_with_result = |ty: &Type| match ty {
-        Type::Path(path) => {
-            path.path.segments.last().is_some_and(|last| last.ident.to_string().ends_with("Result"))
-        }
-        _ => false,
+    // Any name may be an alias, so the compiler decides. The usual types keep their simpler signatures and errors.
+    let may_be_result = |ty: &Type| {
+        let path = path(ty);
+        let name = path.rsplit("::").next().unwrap_or_default();
+        name.starts_with(char::is_uppercase) && !["String", "Vec", "Option"].contains(&name)
     };
     match &**ty {
         Type::ImplTrait(_) => {
@@ -265,7 +265,7 @@ fn output(output: &ReturnType) -> syn::Result<Output> {
             ))
         }
         Type::Never(_) => Err(Error::new_spanned(ty, "a task cannot return `!`; return `()` instead")),
-        ty if ends_with_result(ty) => Ok(Output::Fallible(ty.clone())),
+        ty if may_be_result(ty) => Ok(Output::Fallible(ty.clone())),
         ty => Ok(Output::Plain(ty.clone())),
     }
 }

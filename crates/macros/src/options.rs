@@ -13,6 +13,8 @@ use syn::{Error, Expr, ExprLit, ExprPath, Ident, Lit, LitBool, LitInt, LitStr, T
 #[derive(Default)]
 pub(crate) struct Options {
     pub(crate) name: Option<LitStr>,
+    /// The names of all that are given.
+    pub(crate) named: Vec<String>,
     pub(crate) bind: Option<Ident>,
     /// The option `every` or `cron`, and its `Period`.
     pub(crate) period: Option<(Ident, TokenStream)>,
@@ -145,6 +147,7 @@ impl Parse for Options {
                 return Err(Error::new(key.span(), format!("`{key}` needs `{limit}`")));
             }
         }
+        options.named = seen.iter().map(Ident::to_string).collect();
         options.period = period(every, cron, timezone)?;
         match limits {
             (Some(hard), Some((soft, span))) if soft > hard => {

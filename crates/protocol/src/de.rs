@@ -9,8 +9,12 @@ use serde::de::{
 };
 use serde::forward_to_deserialize_any;
 
+use crate::codec::{Foreign, json};
 use crate::types::marker;
 use crate::{Value, ValueError};
+
+/// The levels that are read of a value which a decoder has kept as text.
+const FOREIGN_DEPTH: usize = 32;
 
 /// Converts a [`Value`] to a Rust type.
 ///
@@ -30,6 +34,11 @@ macro_rules! numbers {
                     Ok(number) => visitor.$visit(number),
                     Err(_) => self.deserialize_any(visitor),
                 },
+                Value::Decimal(_) | Value::DateTime(_) | Value::Date(_) | Value::Time(_) | Value::Uuid(_) => {
+                    let found = Unexpected::Other(self.type_name());
+                    let error = ValueError::invalid_type(found, &visitor);
+                    self.deserialize_any(visitor).map_err(|_| error)
+                }
                 _ => self.deserialize_any(visitor),
             }
         })*
@@ -54,6 +63,9 @@ impl<'de> de::Deserializer<'de> for Value {
                 Ok(value)
             }
             Value::Map(map) => {
+                if let Some(json) = map.as_verbatim() {
+                    return read_foreign(json)?.deserialize_any(visitor);
+                }
                 let mut entries = MapDeserializer::new(map.into_iter().map(|(key, value)| (Key(key), value)));
                 let value = visitor.visit_map(&mut entries)?;
                 entries.end()?;
@@ -68,7 +80,14 @@ impl<'de> de::Deserializer<'de> for Value {
         }
     }
 
+    fn deserialize_ignored_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, ValueError> {
+        visitor.visit_unit()
+    }
+
     numbers! {
+        deserialize_i32 visit_i32 i32,
+        deserialize_i64 visit_i64 i64,
+        deserialize_u32 visit_u32 u32,
         deserialize_u64 visit_u64 u64,
         deserialize_i128 visit_i128 i128,
         deserialize_u128 visit_u128 u128,
@@ -96,6 +115,10 @@ impl<'de> de::Deserializer<'de> for Value {
         name: &'static str,
         visitor: V,
     ) -> Result<V::Value, ValueError> {
+        if let Some(json) = self.as_verbatim().filter(|_| name == marker::VALUE) {
+            return visitor.visit_enum(Typed { kind: marker::VERBATIM, text: json.to_owned() });
+        }
+        let found = self.type_name();
         let (kind, text) = match self {
             Value::BigInt(text) => (marker::BIG_INT, text),
             Value::DateTime(text) => (marker::DATE_TIME, text),
@@ -111,7 +134,6 @@ impl<'de> de::Deserializer<'de> for Value {
             marker::DATE_TIME | marker::DATE | marker::TIME | marker::DECIMAL | marker::UUID
                 if name != kind =>
             {
-                let found = kind.trim_start_matches("$celeriac::");
                 Err(ValueError::invalid_type(Unexpected::Other(found), &visitor))
             }
             _ => visitor.visit_newtype_struct(Value::String(text)),
@@ -138,9 +160,19 @@ impl<'de> de::Deserializer<'de> for Value {
     }
 
     forward_to_deserialize_any! {
-        bool i8 i16 i32 i64 u8 u16 u32 char str string bytes byte_buf unit unit_struct tuple tuple_struct
-        map struct identifier ignored_any
+        bool i8 i16 u8 u16 char str string bytes byte_buf unit unit_struct tuple tuple_struct
+        map struct identifier
     }
+}
+
+/// Reads a value that only Python has, for another type than [`Value`].
+fn read_foreign(json: &str) -> Result<Value, ValueError> {
+    let value = json::read(json.as_bytes(), FOREIGN_DEPTH, Foreign::Refuse).map_err(ValueError::custom)?;
+    // What is read without an error has been kept for its surrogate, or for its depth.
+    if json.contains("\\ud") {
+        tracing::warn!("A lone surrogate becomes U+FFFD in a String; a celeriac::Value keeps such text");
+    }
+    Ok(value)
 }
 
 fn big_int<'de, V: Visitor<'de>>(digits: &str, visitor: V) -> Result<V::Value, ValueError> {
@@ -149,9 +181,7 @@ fn big_int<'de, V: Visitor<'de>>(digits: &str, visitor: V) -> Result<V::Value, V
     }
     match digits.parse::<i128>() {
         Ok(number) => visitor.visit_i128(number),
-        Err(_) => {
-            Err(ValueError::invalid_type(Unexpected::Other("an integer of more than 128 bits"), &visitor))
-        }
+        Err(_) => Err(ValueError::invalid_type(Unexpected::Other("int of more than 128 bits"), &visitor)),
     }
 }
 

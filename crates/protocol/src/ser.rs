@@ -11,7 +11,8 @@ use crate::{Map, Value, ValueError};
 /// become text.
 ///
 /// # Errors
-/// When Celery's data model does not support the value, for example a map whose keys are lists.
+/// When Celery's data model does not support the value, for example a map whose keys are lists, or a `Decimal`
+/// that is no number.
 pub fn to_value<T: Serialize + ?Sized>(value: &T) -> Result<Value, ValueError> {
     value.serialize(ToValue)
 }
@@ -28,7 +29,10 @@ impl Serialize for Value {
             Value::String(text) => serializer.serialize_str(text),
             Value::Bytes(bytes) => serializer.serialize_bytes(bytes),
             Value::List(items) => serializer.collect_seq(items),
-            Value::Map(map) => map.serialize(serializer),
+            Value::Map(map) => match map.as_verbatim() {
+                Some(json) => serializer.serialize_newtype_struct(marker::VERBATIM, json),
+                None => map.serialize(serializer),
+            },
             Value::DateTime(text) => serializer.serialize_newtype_struct(marker::DATE_TIME, text),
             Value::Date(text) => serializer.serialize_newtype_struct(marker::DATE, text),
             Value::Time(text) => serializer.serialize_newtype_struct(marker::TIME, text),
@@ -124,7 +128,8 @@ impl ser::Serializer for ToValue {
         name: &'static str,
         value: &T,
     ) -> Result<Value, ValueError> {
-        let kind = match name {
+        let kind: fn(String) -> Value = match name {
+            marker::VERBATIM => |json| Value::verbatim(&json),
             marker::BIG_INT => Value::BigInt,
             marker::DATE_TIME => Value::DateTime,
             marker::DATE => Value::Date,
@@ -133,10 +138,11 @@ impl ser::Serializer for ToValue {
             marker::UUID => Value::Uuid,
             _ => return value.serialize(self),
         };
-        match value.serialize(self)? {
-            Value::String(text) => Ok(kind(text)),
-            value => Ok(value),
-        }
+        let value = match value.serialize(self)? {
+            Value::String(text) => kind(text),
+            value => value,
+        };
+        value.check().map(|()| value)
     }
 
     fn serialize_newtype_variant<T: Serialize + ?Sized>(

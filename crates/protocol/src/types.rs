@@ -34,6 +34,7 @@ use crate::time;
 /// the types.
 pub(crate) mod marker {
     pub(crate) const VALUE: &str = "$celeriac::Value";
+    pub(crate) const VERBATIM: &str = "$celeriac::Verbatim";
     pub(crate) const BIG_INT: &str = "$celeriac::BigInt";
     pub(crate) const DATE_TIME: &str = "$celeriac::DateTime";
     pub(crate) const DATE: &str = "$celeriac::Date";

@@ -1,7 +1,11 @@
+mod check;
+mod error;
 mod map;
 mod verbatim;
 
 use std::borrow::Cow;
+
+pub use self::error::ValueError;
 
 /// A value of Celery's data model: JSON's types, and those that kombu adds.
 ///
@@ -161,22 +165,5 @@ from! {
 impl<T: Into<Value>> From<Option<T>> for Value {
     fn from(value: Option<T>) -> Self {
         value.map_or(Value::Null, Into::into)
-    }
-}
-
-/// A value that does not fit the requested type, or a Rust value that Celery's data model does not support.
-#[derive(Debug, Clone, PartialEq, thiserror::Error)]
-#[error("{0}")]
-pub struct ValueError(pub(crate) String);
-
-impl serde::de::Error for ValueError {
-    fn custom<T: std::fmt::Display>(message: T) -> Self {
-        ValueError(message.to_string())
-    }
-}
-
-impl serde::ser::Error for ValueError {
-    fn custom<T: std::fmt::Display>(message: T) -> Self {
-        ValueError(message.to_string())
     }
 }

@@ -79,7 +79,7 @@ fn python_types() {
     both(Date("2026-01-02".to_owned()), Value::Date("2026-01-02".into()));
     both(Time("03:04:05".to_owned()), Value::Time("03:04:05".into()));
     both(Decimal("1.10".to_owned()), Value::Decimal("1.10".into()));
-    both(Uuid("c0ffee".to_owned()), Value::Uuid("c0ffee".into()));
+    both(Uuid("c0de".repeat(8)), Value::Uuid("c0de".repeat(8)));
     both(Bytes(vec![0, 255]), Value::Bytes(vec![0, 255]));
     // These types are also read from text, because a sender may use `isoformat()`. Dates can be read as text.
     assert_eq!(from_value::<Date>(Value::from("2026-01-02")).unwrap(), Date("2026-01-02".to_owned()));
@@ -110,7 +110,7 @@ fn structs_with_all_types() {
             sizes: BTreeMap::from([(-1, true), (2, false)]),
             at: DateTime("2026-01-02T03:04:05".to_owned()),
             blob: Bytes(b"x".to_vec()),
-            extra: Value::List(vec![Value::Uuid("c0ffee".into()), Value::BigInt("9".repeat(60))]),
+            extra: Value::List(vec![Value::Uuid("c0de".repeat(8)), Value::BigInt("9".repeat(60))]),
         },
         map([
             ("id", Value::Int(1)),
@@ -120,7 +120,7 @@ fn structs_with_all_types() {
             ("sizes", map([("-1", Value::Bool(true)), ("2", Value::Bool(false))])),
             ("at", Value::DateTime("2026-01-02T03:04:05".into())),
             ("blob", Value::Bytes(b"x".to_vec())),
-            ("extra", Value::List(vec![Value::Uuid("c0ffee".into()), Value::BigInt("9".repeat(60))])),
+            ("extra", Value::List(vec![Value::Uuid("c0de".repeat(8)), Value::BigInt("9".repeat(60))])),
         ]),
     );
 }
@@ -141,12 +141,17 @@ fn other_formats_use_text() {
 #[test]
 fn errors_contain_the_actual_type() {
     let error = |result: Result<i64, ValueError>| result.unwrap_err().to_string();
-    assert_eq!(error(from_value(Value::from("a"))), "invalid type: string \"a\", expected i64");
-    assert_eq!(error(from_value(Value::Float(1.5))), "invalid type: floating point `1.5`, expected i64");
-    assert!(error(from_value(Value::BigInt("9".repeat(60)))).contains("expected i64"));
-    assert!(error(from_value(Value::from(u64::MAX))).contains("expected i64"));
+    assert_eq!(error(from_value(Value::from("a"))), "expected int, got str 'a'");
+    assert_eq!(error(from_value(Value::Float(1.5))), "expected int, got float 1.5");
+    assert_eq!(error(from_value(Value::Decimal("1".into()))), "expected int, got Decimal");
+    assert_eq!(
+        from_value::<u8>(Value::Int(-1)).unwrap_err().to_string(),
+        "expected int from 0 to 255, got int -1"
+    );
+    assert!(error(from_value(Value::BigInt("9".repeat(60)))).contains("expected int"));
+    assert!(error(from_value(Value::from(u64::MAX))).contains("expected int"));
     let error = from_value::<Decimal>(Value::Date("2026-01-02".into())).unwrap_err();
-    assert_eq!(error.to_string(), "invalid type: Date, expected a Decimal");
+    assert_eq!(error.to_string(), "expected a Decimal, got date");
     let error = from_value::<Shape>(Value::from("Star")).unwrap_err();
     assert!(error.to_string().contains("unknown variant `Star`"), "{error}");
     assert!(to_value(&HashMap::from([(vec![1], 2)])).is_err());

@@ -1,7 +1,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use celeriac_protocol::codec::{Accept, Compression, Serializer};
+use celeriac_protocol::codec::{Accept, Compression, Foreign, Serializer};
 use celeriac_protocol::{EncodedBody, TaskMeta};
 #[cfg(feature = "redis")]
 use celeriac_protocol::{Value, codec};
@@ -84,6 +84,12 @@ impl Settings {
     /// [`Error::Invalid`].
     pub fn decode(&self, id: &str, data: impl Into<Bytes>) -> Result<TaskMeta, Error> {
         self.decode_body(id, &self.body(data.into()))
+    }
+
+    /// The settings for reading the parts of a chord. A worker only passes them on, so they keep what only Python has.
+    #[cfg_attr(not(any(feature = "redis", feature = "sqlite", feature = "postgres")), expect(dead_code))]
+    pub(crate) fn for_parts(&self) -> Self {
+        Settings { accept: self.accept.with_foreign(Foreign::Keep), ..self.clone() }
     }
 
     /// Adds the content type to stored data. Stores do not keep it: as in Celery, the settings determine it.

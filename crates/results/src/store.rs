@@ -113,6 +113,12 @@ pub trait ResultStore: Send + Sync {
     /// [`Error::Unavailable`], [`Error::Invalid`].
     async fn fetch(&self, id: &str) -> Result<TaskMeta, Error>;
 
+    /// Like [`fetch`](Self::fetch), for `celery.chord_unlock`. The result keeps the values that only Python has.
+    #[doc(hidden)]
+    async fn fetch_part(&self, id: &str) -> Result<TaskMeta, Error> {
+        self.fetch(id).await
+    }
+
     /// Waits until a task has a final state. Dropping the future stops waiting.
     ///
     /// By default this calls [`fetch`](Self::fetch) again and again, up to twice a second. A store that can

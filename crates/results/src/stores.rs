@@ -74,7 +74,10 @@ const STORES: &[Entry] = &[
             )
         },
         #[cfg(feature = "postgres")]
-        open: |source| Ok(Arc::new(postgres::PostgresStore::open(&source.parse_url()?, source.settings)?)),
+        open: |source| {
+            let source = Source { url: &postgres::with_hosts_as_parameter(source.url), ..source };
+            Ok(Arc::new(postgres::PostgresStore::open(&source.parse_url()?, source.settings)?))
+        },
         #[cfg(not(feature = "postgres"))]
         open: |source| source.refuse("results in PostgreSQL need the feature `postgres` of celeriac"),
     },

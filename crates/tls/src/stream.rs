@@ -4,8 +4,10 @@ use std::io;
 use std::net::IpAddr;
 use std::pin::Pin;
 
+use openssl::hash::MessageDigest;
+use openssl::nid::Nid;
 use openssl::ssl::{self, ErrorCode, Ssl};
-use openssl::x509::X509VerifyResult;
+use openssl::x509::{X509, X509VerifyResult};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_openssl::SslStream;
@@ -23,6 +25,19 @@ impl Tls {
         host: &str,
         socket: TcpStream,
     ) -> io::Result<impl AsyncRead + AsyncWrite + Send + Unpin + use<>> {
+        Ok(self.connect_bound(host, socket).await?.0)
+    }
+
+    /// Also returns the hash of the server's certificate, to which a login can be bound (RFC 5929, `tls-server-end-point`).
+    ///
+    /// # Errors
+    /// Those of [`connect`](Self::connect).
+    #[doc(hidden)]
+    pub async fn connect_bound(
+        &self,
+        host: &str,
+        socket: TcpStream,
+    ) -> io::Result<(impl AsyncRead + AsyncWrite + Send + Unpin + use<>, Option<Vec<u8>>)> {
         let name = self.server_name(host);
         let mut ssl = Ssl::new(&self.load().await?.ssl)?;
         if name.parse::<IpAddr>().is_err() && !name.contains('\0') {
@@ -43,8 +58,15 @@ impl Tls {
                 host::check(chain, name).map_err(refused)?;
             }
         }
-        Ok(stream)
+        let hash = stream.ssl().peer_certificate().as_ref().and_then(end_point);
+        Ok((stream, hash))
     }
+}
+
+fn end_point(certificate: &X509) -> Option<Vec<u8>> {
+    let own = certificate.signature_algorithm().object().nid().signature_algorithms()?.digest;
+    let digest = if [Nid::MD5, Nid::SHA1].contains(&own) { Nid::SHA256 } else { own };
+    Some(certificate.digest(MessageDigest::from_nid(digest)?).ok()?.to_vec())
 }
 
 fn failed(error: ssl::Error) -> io::Error {

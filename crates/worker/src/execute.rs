@@ -24,6 +24,7 @@ mod load;
 mod native;
 mod outcome;
 mod overdue;
+mod overruns;
 mod pool;
 mod repeats;
 mod retry;
@@ -32,6 +33,7 @@ mod run_queue;
 mod threads;
 mod time_limits;
 mod tracer;
+mod unreadable;
 mod writer;
 
 pub(crate) use self::autoscaler::Autoscaler;

@@ -88,7 +88,7 @@ pub use task::{
     TaskError, TaskOptions,
 };
 #[doc(hidden)]
-pub use task::{Period, Replacement, StateType};
+pub use task::{Period, Replacement, StateType, Twin};
 pub use worker::Worker;
 pub use worker::consumer::{Cluster, Consumer};
 pub use worker::shutdown::{Shutdown, ShutdownHandle};

@@ -3,10 +3,13 @@
 mod code;
 mod context;
 mod error;
+mod inherit;
+mod map;
 mod options;
 mod rate;
 mod registry;
 mod status;
+mod twin;
 mod type_map;
 
 pub use code::Run;
@@ -18,4 +21,5 @@ pub use options::TaskOptions;
 pub use rate::{Rate, RateError};
 pub use registry::{NativeTask, Period, Registered, Registry};
 pub(crate) use status::Status;
+pub use twin::Twin;
 pub use type_map::StateType;

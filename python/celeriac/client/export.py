@@ -19,6 +19,7 @@ from .deployment import places_of
 from .link import Link
 from .result_url import ANY_HOST, any_result_url, result_url
 from .routes import routes_of
+from .twins import twin_of
 
 
 def run(app: Any, words: list[str]) -> None:
@@ -30,6 +31,8 @@ def run(app: Any, words: list[str]) -> None:
         # This comes first, because it adds the queues of the routes to the app's.
         "routes": routes_of(app, notes),
         "tasks": queues_of(app),
+        "twins": {name: twin_of(task) for name, task in app.tasks.items() if not name.startswith("celery.")},
+        "result_backend": setting_facts(app, [])["conf"]["result_backend"],
         "settings": settings_of(app, notes),
         "any_connection": any_connection(app),
         "any_result_url": any_result_url(app),
@@ -91,9 +94,4 @@ def settings_of(app: Any, notes: Notes) -> dict[str, Any]:
         notes.append("result_serializer: Rust writes JSON instead, which this app cannot read")
     if app.conf.task_inherit_parent_priority:
         notes.append("task_inherit_parent_priority: a step after a Rust task has only its own priority")
-    stored = sorted(name for name in queues_of(app) if not app.tasks[name].ignore_result)
-    if conf["task_ignore_result"] and stored:
-        notes.append(f"ignore_result=False: repeat it in #[celeriac::task] when you move {', '.join(stored)}")
-    if conf["task_annotations"]:
-        notes.append("task_annotations: Rust tasks have their options in #[celeriac::task]; routing is exported")
     return conf

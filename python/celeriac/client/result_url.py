@@ -17,7 +17,9 @@ from ..report.values import Notes
 ANY_HOST = "any.invalid"
 #: Options of PostgreSQL's clients that a Rust program reads besides those of TLS, and those that it lacks.
 PASSED = {"application_name", "channel_binding", "connect_timeout", "gssencmode", "host", "options", "port"}
-LACKING = {"hostaddr", "passfile", "password", "require_auth", "service", "target_session_attrs"}
+LACKING = {"hostaddr", "passfile", "password", "require_auth", "service"}
+#: Those that choose among several hosts. Programs of version 0.3.0 refuse them, so one host goes without.
+CHOOSING = {"load_balance_hosts", "target_session_attrs"}
 
 
 def result_url(app: Any, notes: Notes) -> str:
@@ -68,7 +70,8 @@ def sqlalchemy_url(backend: Any, notes: Notes) -> str:
     url = make_url(backend.url)
     server = authority(url.username, url.password, url.host or "", url.port)
     given = backend.engine_options.get("connect_args") or {}
-    options, conf = {**url.query, **libpq_options(given, "database_engine_options", notes)}, backend.app.conf
+    hosts, conf = f"{url.host} {url.query.get('host')}", backend.app.conf
+    options = {**url.query, **libpq_options(given, hosts, "database_engine_options", notes)}
     for part, given in (("table", conf.database_table_names), ("schema", conf.database_table_schemas)):
         options.update({f"{kind}_{part}": (given or {}).get(kind) for kind in ("task", "group")})
     return f"db+postgresql://{server}/{quote(url.database or '', safe='')}{query(options)}"
@@ -81,24 +84,23 @@ def django_url(backend: Any, notes: Notes) -> str:
     if connection.vendor != "postgresql":
         return ""
     database = connection.settings_dict
-    options = libpq_options(database["OPTIONS"], "DATABASES", notes)
-    host = database["HOST"] or "/var/run/postgresql"
-    if "," in host:
-        notes.append("DATABASES: HOST: a Rust program has one host; give it the URL in CELERIAC_RESULT_BACKEND")
+    host, port = database["HOST"] or "/var/run/postgresql", database["PORT"]
+    options = libpq_options(database["OPTIONS"], host, "DATABASES", notes)
     if role := database["OPTIONS"].get("assume_role"):
         escaped = re.sub(r"[\\\s]", r"\\\g<0>", role)
         options["options"] = f"{options.get('options', '')} -c role={escaped}".strip()
-    if host.startswith("/"):
-        host, options = "", {"host": host, **options}
-    server = authority(database["USER"], database["PASSWORD"], host, database["PORT"])
+    if host.startswith("/") or "," in host:
+        host, port, options = "", None, {"host": host, "port": port or None, **options}
+    server = authority(database["USER"], database["PASSWORD"], host, port)
     return f"django-db+postgresql://{server}/{quote(str(database['NAME']), safe='')}{query(options)}"
 
 
-def libpq_options(given: dict[str, Any], setting: str, notes: Notes) -> dict[str, Any]:
+def libpq_options(given: dict[str, Any], hosts: str, setting: str, notes: Notes) -> dict[str, Any]:
     """Options that are neither passed on nor named are for Django or the driver."""
-    for name in sorted(name for name in given if name in LACKING or re.match("ssl($|_)", name)):
+    passed = PASSED | CHOOSING if "," in f"{hosts}{given.get('host')}" else PASSED
+    for name in sorted(name for name in given if name in LACKING | (CHOOSING - passed) or re.match("ssl($|_)", name)):
         notes.append(f"{setting}: {name}: give the program the whole URL in CELERIAC_RESULT_BACKEND")
-    return {name: value for name, value in given.items() if name in PASSED or re.match("ssl[a-z]", name)}
+    return {name: value for name, value in given.items() if name in passed or re.match("ssl[a-z]", name)}
 
 
 def redis_url(app: Any, given: dict[str, Any], notes: Notes) -> str:

@@ -1,5 +1,8 @@
 //! Tasks of a Python app that have moved to a Rust program.
 
+mod seeded;
+mod twins;
+
 use celeriac::extract::State;
 use celeriac::{App, Task, TaskCall, TaskError, TaskMeta, Value};
 use celeriac_testkit::{Process, example_bin, free_port, postgres, redis, workspace_root};
@@ -48,6 +51,27 @@ fn export(project: &Project) -> Ended {
     let ended = project.run(Program::Celeriac, &["-A", project.app, "export-config"]);
     assert_eq!(ended.code, Some(0), "{ended:?}");
     ended
+}
+
+fn check(project: &Project) -> Ended {
+    project.run(Program::Celeriac, &["-A", project.app, "export-config", "--check"])
+}
+
+/// A copy of the guide's project, and the name of its database.
+fn catalog(mut project: Project) -> (Project, String) {
+    let database = postgres().fresh_django_database();
+    let url = postgres().url(&database);
+    let (user, password) = url.split(['/', '@']).nth(2).unwrap().split_once(':').unwrap();
+    (project.app, project.backend) = ("catalog", String::new());
+    let project = project
+        .with("PGHOST", "127.0.0.1")
+        .with("PGPORT", postgres().port().to_string())
+        .with("PGDATABASE", &database)
+        .with("PGUSER", user)
+        .with("PGPASSWORD", password)
+        .with("CELERIAC_RESULT_PASSWORD", password);
+    output(project.any_command("cp").arg("-r").arg(workspace_root().join("examples/catalog/.")).arg("."));
+    (project, database)
 }
 
 /// A part of a chord is delivered twice before the other one starts.
@@ -109,6 +133,9 @@ fn a_program_gets_passwords_from_the_environment_and_fails_over() {
         "{ended:?}"
     );
 
+    let mut help = hello(&["worker", "--help"]);
+    output(help.env("CELERIAC_CONFIG", "celeriac.json").env_remove("CELERIAC_RESULT_PASSWORD"));
+
     let worker: Process =
         start(hello(&["worker", "-l", "info"]).env("CELERIAC_CONFIG", "celeriac.json"), " ready.");
     let call = "app.conf.broker_url = os.environ['STORE']\nprint(app.send_task('tasks.add', [2, 3]).get(timeout=60))";
@@ -148,6 +175,18 @@ fn another_address_gets_the_settings_but_not_the_parameters_of_the_exported_one(
 }
 
 #[test]
+fn the_check_fails_for_a_missing_or_stale_file() {
+    let url = redis().fresh_url();
+    let project =
+        Project::without_servers(ROUTED).with("ADDRESSES", &url).with("STORE", &url).with("QUEUE", "rust");
+    assert!(check(&project).stderr.contains("cannot read celeriac.json"));
+    export(&project);
+    assert_eq!(check(&project).code, Some(0));
+    let stale = check(&project.with("QUEUE", "other"));
+    assert!(stale.code == Some(1) && stale.stderr.contains("differs in: queues, routes"), "{stale:?}");
+}
+
+#[test]
 fn what_rust_lacks_is_named() {
     let app = "from celery import Celery\n\
                app = Celery(broker='redis://127.0.0.1:1', backend='cache+memory://', task_serializer='pickle')\n\
@@ -166,11 +205,11 @@ fn settings_that_would_hide_a_result_are_named() {
                from celery.backends.redis import RedisBackend\n\
                class Own(RedisBackend): pass\n\
                app = Celery(broker='redis://127.0.0.1:1', backend='proj:Own+redis://127.0.0.1:1')\n\
-               app.conf.update(task_ignore_result=True, result_serializer='pickle', task_inherit_parent_priority=True)\n\
-               @app.task(name='loud', ignore_result=False)\n\
-               def loud(): pass";
-    let told = export(&Project::without_servers(app)).stderr;
-    for part in ["Own is Python code", "when you move loud", "cannot read", "task_inherit_parent_priority"] {
+               app.conf.update(task_ignore_result=True, result_serializer='pickle', task_inherit_parent_priority=True)";
+    let project = Project::without_servers(app);
+    let (told, checked) = (export(&project).stderr, check(&project));
+    assert!(checked.code == Some(1) && checked.stderr.contains("result_serializer"), "{checked:?}");
+    for part in ["Own is Python code", "cannot read", "task_inherit_parent_priority"] {
         assert!(told.contains(part), "{part}: {told}");
     }
 }
@@ -191,17 +230,7 @@ fn the_options_of_sqlalchemy_reach_the_url() {
 /// The steps of `docs/guides/move-a-task.md`.
 #[test]
 fn a_task_of_a_django_project_moves_to_rust_and_back() {
-    let (server, database) = (postgres(), postgres().fresh_django_database());
-    let url = server.url(&database);
-    let (user, password) = url.split(['/', '@']).nth(2).unwrap().split_once(':').unwrap();
-    let mut project = Project::at("", redis().fresh_url(), String::new())
-        .with("PGHOST", "127.0.0.1")
-        .with("PGPORT", server.port().to_string())
-        .with("PGDATABASE", &database)
-        .with("PGUSER", user)
-        .with("PGPASSWORD", password);
-    project.app = "catalog";
-    output(project.any_command("cp").arg("-r").arg(workspace_root().join("examples/catalog/.")).arg("."));
+    let (server, (project, database)) = (postgres(), catalog(Project::on_redis("")));
     let search = || {
         let found = output(project.any_command("python").args(["duplicates.py", "60"]));
         let workers = "WITH gone AS (DELETE FROM django_celery_results_taskresult RETURNING *) \
@@ -224,7 +253,7 @@ fn a_task_of_a_django_project_moves_to_rust_and_back() {
     assert!(!export(&project).stderr.contains("Not exported"));
     let mut command = project.any_command(example_bin("catalog"));
     command.args("--config celeriac.json worker -l info -n rust@test".split(' '));
-    let (rust, worker) = (start(command.env("CELERIAC_RESULT_PASSWORD", password), " ready."), python());
+    let (rust, worker) = (start(&command, " ready."), python());
     assert_eq!(search(), (duplicates, "rust@test|8".to_owned()));
 
     stop(&rust);

@@ -45,6 +45,7 @@ pub const STEPS: &[Step] = &[
     )
     .with(&[("CELERIAC_TEST_CELERY", "5.3.6")]),
     Step::new("tutorial", "the Rust tutorial in a new project that depends on the last commit", &["tutorial"]),
+    Step::new("moved-task", "seeded workflows in Python, and with a task in a new Rust project", &["tutorial --move"]),
     Step::new("neighbours", "the crate beside others that link native libraries", &["neighbours"]),
     Step::new("clouds", "SQS and Pub/Sub on their emulators", &["test --clouds"]),
     Step::new("rustdoc", "the API documentation and its tests", &["check --rustdoc", "test --doc"]),

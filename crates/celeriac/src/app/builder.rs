@@ -301,12 +301,12 @@ impl AppBuilder {
             producer = producer.control_broker(connect::control_transport(url)?);
         }
         let broker = transport.display_url();
+        let recovery =
+            exported.as_ref().and_then(|exported| exported.recovery(&config, &extra)).unwrap_or_else(|| {
+                RecoverySettings::new(&app_id(&name, default_queue), Some(&config.result_backend), &extra)
+            });
         producer = producer
-            .recover(RecoverySettings::new(
-                &app_id(&name, &config.task_default_queue),
-                Some(&config.result_backend),
-                &extra,
-            ))
+            .recover(recovery)
             .keep_failed(&extra)
             .map_err(|error| ConfigError::Broker { url: broker, reason: error.to_string() })?;
         extra.show_in(&mut settings);

@@ -2,8 +2,8 @@
 
 use super::args::Events;
 use super::console::Console;
+use super::dump;
 use super::error::Error;
-use super::{dump, screen};
 use crate::App;
 
 /// Shows events until the user quits.
@@ -19,5 +19,8 @@ pub(super) async fn run(app: &App, console: Console, options: &Events) -> Result
             "-c: snapshot cameras are not supported; use --dump to print the events".to_owned(),
         ));
     }
-    screen::run(app, console).await
+    #[cfg(feature = "cli")]
+    return super::screen::run(app, console).await;
+    #[cfg(not(feature = "cli"))]
+    Err(Error::Usage("the full-screen view needs the feature `cli` of celeriac; use --dump".to_owned()))
 }

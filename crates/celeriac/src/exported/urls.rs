@@ -68,7 +68,13 @@ fn is_public(name: &str, value: &str) -> bool {
 
 /// Replaces each `${NAME}` by the value of that variable.
 pub(super) fn fill(url: &str) -> Result<String, String> {
-    fill_from(url, environment::variable)
+    // A program builds its app before the command line prints its help.
+    let only_prints = || {
+        std::env::args_os()
+            .last()
+            .is_some_and(|word| ["--help", "-h", "--version"].iter().any(|flag| word == *flag))
+    };
+    fill_from(url, |name| environment::variable(name).or_else(|| only_prints().then(|| name.to_owned())))
 }
 
 fn fill_from(url: &str, variable: impl Fn(&str) -> Option<String>) -> Result<String, String> {

@@ -120,8 +120,8 @@ impl Plan {
 pub(super) struct Caller<'a> {
     /// Its queue for `rpc://`.
     pub(super) reply_to: Option<&'a str>,
-    /// `task_ignore_result`.
-    pub(super) ignores_results: bool,
+    /// The default of that option, by the name of a task.
+    pub(super) ignores_result: Option<&'a dyn Fn(&str) -> bool>,
     /// The ids of the root and the parent, if a task starts the workflow.
     pub(super) ancestors: Option<(&'a str, &'a str)>,
 }
@@ -156,8 +156,12 @@ impl Step {
     fn freeze(self, caller: Caller<'_>, lineage: &mut Lineage) -> Signature {
         let Step { header, mut task } = self;
         let id = task.options.get("task_id").and_then(Value::as_str).map_or_else(new_id, str::to_owned);
-        let is_ignored =
-            task.options.get("ignore_result").and_then(Value::as_bool).unwrap_or(caller.ignores_results);
+        let is_ignored = task
+            .options
+            .get("ignore_result")
+            .and_then(Value::as_bool)
+            .or_else(|| Some(caller.ignores_result?(&task.task)))
+            == Some(true);
         task.options.insert("ignore_result", is_ignored);
         if let Some(queue) = caller.reply_to.filter(|_| task.options.get("reply_to").is_none()) {
             task.options.insert("reply_to", queue);

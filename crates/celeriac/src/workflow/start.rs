@@ -30,11 +30,11 @@ impl App {
         if plan.has_chord() {
             self.ensure_chords().await?;
         }
-        let (store, ignores_results) = (self.result_store(), self.config().task_ignore_result);
+        let store = self.result_store();
         let reply_to = store.reply_to();
         let Frozen { steps, group, results, earlier } = plan.freeze(Caller {
             reply_to: reply_to.as_deref(),
-            ignores_results,
+            ignores_result: Some(&|task| self.ignores_result(task)),
             ancestors: self.ancestors(),
         });
         for lineage in results.iter().chain([&*earlier]) {

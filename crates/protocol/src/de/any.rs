@@ -2,6 +2,7 @@ use std::fmt;
 
 use serde::de::{self, Deserialize, EnumAccess, Error, Unexpected, VariantAccess, Visitor};
 
+use crate::codec::{Foreign, json};
 use crate::types::marker;
 use crate::{Map, Value};
 
@@ -103,6 +104,8 @@ impl<'de> Visitor<'de> for AnyValue {
         let (kind, content): (String, _) = access.variant()?;
         let text: String = content.newtype_variant()?;
         Ok(match kind.as_str() {
+            // Another format could name this variant too, so the text is not taken on trust.
+            marker::VERBATIM => json::read(text.as_bytes(), 0, Foreign::Keep).map_err(A::Error::custom)?,
             marker::BIG_INT => Value::BigInt(text),
             marker::DATE_TIME => Value::DateTime(text),
             marker::DATE => Value::Date(text),

@@ -159,7 +159,7 @@ impl TaskMeta {
                 "task_id" => meta.id = text("task_id", value)?.unwrap_or_default(),
                 "status" => status = text("status", value)?,
                 "result" => meta.result = value,
-                "traceback" => meta.traceback = text("traceback", value)?,
+                "traceback" => meta.traceback = text("traceback", value.approximate())?,
                 "children" => meta.children = list("children", value)?,
                 "date_done" => meta.date_done = text("date_done", value)?,
                 "group_id" => meta.group_id = text("group_id", value)?,

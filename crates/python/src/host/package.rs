@@ -40,6 +40,7 @@ const FILES: &[(&str, &[u8])] = files! {
     "check/__init__.py" "check/main.py" "check/prerequisites.py" "check/redis_rights.py" "check/store.py"
     "client/__init__.py" "client/answers.py" "client/deployment.py" "client/link.py" "client/monitor.py" "client/shield.py"
     "client/export.py" "client/result_url.py" "client/routes.py"
+    "client/twins.py"
     "fast/__init__.py" "fast/log_line.py" "fast/lookups.py" "fast/path.py" "fast/publishing.py" "fast/redis_results.py"
     "fast/amqp_properties.py" "fast/redis_script.py" "fast/reprs.py" "fast/deferred.py"
     "fast/redis_pipeline.py" "fast/sentry.py"

@@ -106,7 +106,9 @@ impl ChildTracker {
         }
         if child.reported().has_outage {
             let name = self.kind.process_name(id);
-            tracing::error!("Process '{name}' has ended before the result store is back: the results that it held are lost");
+            tracing::error!(
+                "Process '{name}' has ended before the result store is back: the results that it held are lost"
+            );
         }
         if !state.is_closed {
             self.lost(state, lost, status);

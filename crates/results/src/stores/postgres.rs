@@ -18,6 +18,8 @@ mod chords;
 mod django;
 mod encryption;
 mod fault;
+mod hosts;
+mod link;
 mod pickle;
 mod poller;
 mod pool;
@@ -37,6 +39,7 @@ use celeriac_protocol::{TaskMeta, Value};
 
 use self::address::Address;
 use self::chords::Chords;
+pub(super) use self::hosts::with_hosts_as_parameter;
 use self::poller::Poller;
 use self::pool::Pool;
 use self::results::Results;
@@ -128,7 +131,12 @@ impl ResultStore for PostgresStore {
     }
 
     async fn fetch(&self, id: &str) -> Result<TaskMeta, Error> {
-        self.read(id, || self.results.fetch(id)).await
+        self.read(id, || self.results.fetch(id, &self.results.settings)).await
+    }
+
+    async fn fetch_part(&self, id: &str) -> Result<TaskMeta, Error> {
+        let settings = self.results.settings.for_parts();
+        self.read(id, || self.results.fetch(id, &settings)).await
     }
 
     async fn wait(&self, id: &str) -> Result<TaskMeta, Error> {

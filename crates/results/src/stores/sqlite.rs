@@ -131,7 +131,8 @@ impl ResultStore for SqliteStore {
             )
         };
         let Some(parts) = Claim::wait(count).await? else { return Ok(None) };
-        let parts = parts.into_iter().map(|meta| self.settings.decode(part.group, meta));
+        let settings = self.settings.for_parts();
+        let parts = parts.into_iter().map(|meta| settings.decode(part.group, meta));
         Ok(Some(ChordHeader { parts: parts.collect::<Result<_, _>>()?, saved: None }))
     }
 

@@ -3,7 +3,7 @@
 use celeriac_protocol::{State, TaskMeta};
 use celeriac_results::conformance::DEADLINE;
 use celeriac_results::{Error, Settings};
-use celeriac_testkit::{Postgres, Proxy, Tls, eventually, postgres};
+use celeriac_testkit::{PgBouncer, Postgres, Proxy, Tls, eventually, free_port, postgres};
 use futures_util::future::join_all;
 use tokio::time::timeout;
 
@@ -24,6 +24,8 @@ async fn mistakes_are_explained_without_the_password() {
         (format!("django-db+{url}"), "manage.py migrate"),
         (format!("db+{url}?password=not-secret"), "password authentication failed"),
         (format!("db+{url}?sslmode=require"), "does not offer TLS"),
+        (format!("db+{url}?channel_binding=require"), "channel binding"),
+        (format!("db+{url}?target_session_attrs=standby"), "does not meet target_session_attrs"),
         (format!("db+{url}?task_schema=missing"), "cannot create \"missing\".\"celery_taskmeta\""),
     ] {
         let error = refusal(&url).await;
@@ -62,6 +64,36 @@ mod long {
     use super::*;
 
     #[tokio::test]
+    async fn results_follow_the_server_that_takes_writes() {
+        let servers = [Postgres::start(), Postgres::start()];
+        let set_read_only = |value| {
+            servers[0].sql(
+                "template1",
+                &format!("ALTER DATABASE postgres SET default_transaction_read_only = {value}"),
+            )
+        };
+        let hosts =
+            [free_port(), servers[0].port(), servers[1].port()].map(|port| format!("127.0.0.1:{port}"));
+        let url = servers[0].url("postgres").replace(&hosts[1], &hosts.join(","));
+        let store = open(&format!("db+{url}?target_session_attrs=read-write"));
+        for (read_only, server) in [("on", &servers[1]), ("off", &servers[0])] {
+            set_read_only(read_only);
+            store.store(&TaskMeta::success(read_only, 1), None).await.unwrap();
+            assert_eq!(server.sql("postgres", "SELECT task_id FROM celery_taskmeta"), read_only);
+            server.crash();
+        }
+    }
+
+    #[tokio::test]
+    async fn a_role_is_assumed_behind_pgbouncer() {
+        let (bouncer, database) = (PgBouncer::start(postgres()), postgres().fresh_database());
+        let url = format!("db+{}?options=-c%20role%3D", bouncer.url(&database));
+        assert_eq!(refusal(&format!("{url}celeriac")).await, "");
+        let error = refusal(&format!("{url}no%5C%20one")).await;
+        assert!(error.contains("role \"no one\" does not exist"), "{error}");
+    }
+
+    #[tokio::test]
     async fn tls_follows_sslmode() {
         let (tls, stranger) = (Tls::generate(), Tls::generate());
         tls.issue("server", "rsa:2048", "subjectAltName=DNS:localhost");
@@ -71,6 +103,7 @@ mod long {
             (String::new(), ""),
             ("sslmode=allow".to_owned(), ""),
             ("sslmode=require".to_owned(), ""),
+            ("sslmode=require&channel_binding=require".to_owned(), ""),
             (format!("sslmode=verify-ca&{own}"), ""),
             (format!("sslmode=verify-full&{own}&host=localhost"), ""),
             (format!("sslmode=verify-full&host={}", server.socket_dir().display()), ""),

@@ -4,7 +4,7 @@ use std::panic::AssertUnwindSafe;
 use std::pin::pin;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use async_trait::async_trait;
 use celeriac_protocol::Map;
@@ -16,7 +16,8 @@ use tokio::task::JoinHandle;
 use super::executor::{Executor, PoolStats};
 use super::finisher::Finisher;
 use super::load::{Load, Loaded};
-use super::run;
+use super::overruns::Overruns;
+use super::run::{self, Aftermath};
 use super::run_queue::RunQueue;
 use super::threads::Threads;
 use super::tracer::Tracer;
@@ -38,6 +39,7 @@ struct Shared {
     queue: RunQueue<(Box<Request>, Loaded)>,
     load: Arc<Load>,
     finisher: Finisher,
+    overruns: Overruns,
     /// The wanted number of runners. Surplus ones end.
     concurrency: AtomicUsize,
     /// The current number of runners.
@@ -56,6 +58,7 @@ impl NativeExecutor {
             queue: RunQueue::new(),
             load,
             finisher,
+            overruns: Overruns::new(concurrency),
             concurrency: AtomicUsize::new(0),
             running: AtomicUsize::new(0),
             runners: Mutex::new(vec![finishing]),
@@ -171,7 +174,7 @@ impl Shared {
 /// A runner: runs one request after the other.
 async fn runner(shared: Arc<Shared>, tracer: Arc<Tracer>, mut cancelled: watch::Receiver<()>) {
     let queue = &shared.queue;
-    while let Some((request, _counted)) = queue.pop(|| shared.is_surplus()).await {
+    while let Some((request, counted)) = queue.pop(|| shared.is_surplus()).await {
         if !request.may_start() {
             // It is delivered again.
             drop(request);
@@ -182,12 +185,16 @@ async fn runner(shared: Arc<Shared>, tracer: Arc<Tracer>, mut cancelled: watch::
         if !pace.is_short() {
             queue.wake();
         }
-        let (begun, mut waited) = (Instant::now(), Duration::ZERO);
-        let running = run_or_cancel(&shared, &tracer, request, &mut cancelled, &mut waited);
+        let (begun, mut aftermath) = (Instant::now(), Aftermath::default());
+        let running = run_or_cancel(&shared, &tracer, request, &mut cancelled, &mut aftermath);
         if !running.await {
             tracer.announce_cancelled(&info).await;
         }
-        pace.note(begun.elapsed().saturating_sub(waited));
+        pace.note(begun.elapsed().saturating_sub(aftermath.waited));
+        drop(counted);
+        if let Some(thread) = aftermath.thread {
+            shared.overruns.make_room(thread, || info.label()).await;
+        }
         // A queue that is never empty must not block the other tasks of the thread.
         tokio::task::consume_budget().await;
     }
@@ -199,11 +206,11 @@ async fn run_or_cancel(
     tracer: &Tracer,
     request: Box<Request>,
     cancelled: &mut watch::Receiver<()>,
-    waited: &mut Duration,
+    aftermath: &mut Aftermath,
 ) -> bool {
     let needs_broker = request.needs_broker();
     // A panic in this crate must not end the runner. Dropping the request returns its delivery.
-    let running = run::run(tracer, &shared.finisher, request, waited);
+    let running = run::run(tracer, &shared.finisher, request, aftermath);
     let mut running = pin!(AssertUnwindSafe(running).catch_unwind().map(|caught| {
         if caught.is_err() {
             tracing::error!("a runner panicked");

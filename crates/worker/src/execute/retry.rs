@@ -17,7 +17,9 @@ impl Running {
     /// Handles a failure: with `autoretry`, the task runs again while a retry is left.
     pub(super) async fn fail_or_retry(&mut self, tracer: &Tracer, failure: Failure) {
         let countdown = self.options().automatic_retry_delay(self.task.retries());
-        if countdown.is_none() || !self.options().autoretry {
+        let is_retried =
+            self.options().autoretry || tracer.environment.python.retries(self.task.name(), &failure);
+        if countdown.is_none() || !is_retried {
             return self.fail(tracer, failure, Cause::Error).await;
         }
         self.retry(tracer, RetryOptions { countdown, cause: Some(failure), ..RetryOptions::default() }).await;

@@ -13,9 +13,10 @@ use tokio::time::Instant;
 use super::backend::Backend;
 use super::finisher::Finisher;
 use super::outcome::{Cause, Running};
-use super::repeats;
+use super::overruns::ThreadEnd;
 use super::time_limits::{self, Outcome};
 use super::tracer::Tracer;
+use super::{repeats, unreadable};
 use crate::base::wall::now;
 use crate::error::SendError;
 use crate::observe::counters::TaskState;
@@ -27,8 +28,21 @@ use crate::task::{ArgumentError, Context, Failure, Run, SoftLimit, Status, Task,
 /// A task of this length starts after its early acknowledgement has left. For a shorter one that would take longer than its run.
 const AWAITS_ACK: Duration = Duration::from_millis(2);
 
-/// Runs a request and settles it. `waited` becomes the time for which its acknowledgement has delayed it.
-pub(super) async fn run(tracer: &Tracer, finisher: &Finisher, request: Box<Request>, waited: &mut Duration) {
+/// What a run leaves for its runner.
+#[derive(Default)]
+pub(super) struct Aftermath {
+    /// The time for which its acknowledgement has delayed it.
+    pub(super) waited: Duration,
+    pub(super) thread: Option<ThreadEnd>,
+}
+
+/// Runs a request and settles it.
+pub(super) async fn run(
+    tracer: &Tracer,
+    finisher: &Finisher,
+    request: Box<Request>,
+    aftermath: &mut Aftermath,
+) {
     if let Some(revocation) = tracer.revokes.check(&request.info, tracer.producer.now()) {
         return tracer.discard(request, revocation).await;
     }
@@ -36,7 +50,7 @@ pub(super) async fn run(tracer: &Tracer, finisher: &Finisher, request: Box<Reque
         return tracer.discard(request, Revocation::Id).await;
     }
     let span = OptionalSpan::running(&request.info, &tracer.hostname);
-    span.around(pin!(run_steps(span.clone(), tracer, finisher, request, waited))).await;
+    span.around(pin!(run_steps(span.clone(), tracer, finisher, request, aftermath))).await;
 }
 
 /// The way of a native task, from its message to its settlement.
@@ -45,14 +59,14 @@ async fn run_steps(
     tracer: &Tracer,
     finisher: &Finisher,
     request: Box<Request>,
-    waited: &mut Duration,
+    aftermath: &mut Aftermath,
 ) {
     let (mut running, code, soft_limit) = match request.info.body.decode_lazily(&tracer.accept) {
         Ok(body) => match_arguments(span, tracer, request, body),
-        Err(error) => return tracer.reject_body(request, &error.to_string()).await,
+        Err(error) => return unreadable::settle(tracer, request, &error.to_string()).await,
     };
     let (code, blocks) = match code {
-        Ok(code) => running.add_middleware(code),
+        Ok(code) => running.add_middleware(code, aftermath),
         Err(error) => {
             return running
                 .fail(tracer, Failure::new("TypeError", error.to_string()), Cause::Unrunnable)
@@ -75,7 +89,7 @@ async fn run_steps(
     if awaits_ack {
         let since = std::time::Instant::now();
         running.request.until_ack_is_sent().await;
-        *waited = since.elapsed();
+        aftermath.waited = since.elapsed();
         code.restart_clock();
         drop(go);
     }
@@ -146,14 +160,18 @@ fn match_arguments(
 
 impl Running {
     /// Puts the span and the middleware around the code. Also returns whether the task's own code blocks.
-    fn add_middleware(&self, code: Run) -> (Run, bool) {
-        let code = match (self.span.around_blocking(code), self.request.keep_permit()) {
+    fn add_middleware(&self, code: Run, aftermath: &mut Aftermath) -> (Run, bool) {
+        let code = match self.span.around_blocking(code) {
             // A thread goes on after its time limit or a revoke.
-            (Run::Blocking(code), Some(permit)) => Run::Blocking(Box::new(move || {
-                let _permit = permit;
-                code()
-            })),
-            (code, _) => code,
+            Run::Blocking(code) => {
+                let ((running, end), permit) = (oneshot::channel(), self.request.keep_permit());
+                aftermath.thread = Some(end);
+                Run::Blocking(Box::new(move || {
+                    let _held = (running, permit);
+                    code()
+                }))
+            }
+            code @ Run::Async(_) => code,
         };
         let blocks = matches!(code, Run::Blocking(_));
         (self.task.with_middleware(code), blocks)

@@ -3,7 +3,7 @@
 //! - At the **soft limit**, the task is notified ([`Task::soft_time_limit`]). An async task that does not
 //!   handle the limit is dropped and fails with `SoftTimeLimitExceeded`. Blocking code cannot be stopped: it
 //!   runs on until the hard limit.
-//! - At the **hard limit**, an async task is dropped. Blocking code runs on without a slot, and its outcome
+//! - At the **hard limit**, an async task is dropped. Blocking code runs on (`overruns.rs`), and its outcome
 //!   is ignored. The task fails with `TimeLimitExceeded` (`outcome.rs`).
 
 use std::panic::AssertUnwindSafe;

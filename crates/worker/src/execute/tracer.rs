@@ -12,6 +12,7 @@ use celeriac_results::{Error, Report, ResultStore};
 use chrono::Utc;
 
 use super::backend::{Backend, Dismissal, Loss};
+use super::unreadable;
 use super::writer::Writer;
 use crate::failed::Failed;
 use crate::observe::counters::Counters;
@@ -107,19 +108,6 @@ impl Tracer {
         }
     }
 
-    /// Rejects a message whose body cannot be decoded: a retry does not help.
-    pub(super) async fn reject_body(&self, mut request: Box<Request>, reason: &str) {
-        let info = request.info.clone();
-        self.counters.invalid.count();
-        tracing::error!("Received invalid task message: {}: {reason}", info.label());
-        if info.policy.store_errors {
-            let exception = Exception::new("InvalidTaskError", "celery.exceptions", reason);
-            let meta = TaskMeta::failure(&info.headers.id, exception, None);
-            self.store(meta, Report::new(&info.headers, &info.reply_to(), true)).await;
-        }
-        request.refuse(false);
-    }
-
     /// Stores the state of a task. Returns an error that it has logged.
     ///
     /// If its message is settled already, the store may keep the result and write it later. Otherwise this waits for
@@ -201,6 +189,11 @@ impl Backend for Tracer {
     }
 
     async fn dismiss(&self, mut request: Box<Request>, why: Dismissal) {
+        if !matches!(why, Dismissal::Duplicate(_))
+            && let Err(error) = request.info.body.decode_lazily(&self.accept)
+        {
+            return unreadable::settle(self, request, &error.to_string()).await;
+        }
         let (info, text) = (request.info.clone(), why.tell(&request.info, &self.counters));
         let RequestInfo { headers, body, .. } = &*info;
         if let Dismissal::Duplicate(_) = why {

@@ -175,6 +175,8 @@ impl Call {
         headers.root_id = options.root_id.or(headers.root_id);
         headers.parent_id = options.parent_id;
         headers.ignore_result = options.ignore_result.unwrap_or_default();
+        // In Celery 5.7, a header would override the option of a next step, which this worker may not know.
+        headers.ignore_result_unsaid = options.ignore_result.is_none() && headers.parent_id.is_some();
         headers.argsrepr = Some(repr::args(&args));
         headers.kwargsrepr = Some(repr::kwargs(&kwargs));
         headers.origin = Some(origin.to_owned());

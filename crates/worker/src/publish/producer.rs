@@ -289,6 +289,12 @@ impl Producer {
         self.deliver(Route { address, queue: None, delayed }, task).await
     }
 
+    /// Publishes a received task message to another queue.
+    pub(crate) async fn move_to(&self, queue: &str, task: TaskMessage) -> Result<(), SendError> {
+        let mut options = CallOptions { queue: Some(queue.to_owned()), ..CallOptions::default() };
+        self.deliver(self.route(&mut options), task).await
+    }
+
     async fn deliver(&self, route: Route, mut task: TaskMessage) -> Result<(), SendError> {
         if let Some(testing) = &self.testing {
             testing.record(&task, &route.address);

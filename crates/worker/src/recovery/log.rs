@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use celeriac_broker::presence::{self, Presence};
 use celeriac_broker::{Address, Error, Published, PublisherConnection, Topology};
+use celeriac_protocol::codec::Foreign;
 use celeriac_protocol::{Message, from_value, to_value};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
@@ -146,7 +147,7 @@ impl RecoveryLog {
         let task = match info.policy.acks_late {
             true => Task::Late(late(info, self.worker_settings.max_deliveries, reply_to)),
             false => {
-                let accept = &self.worker_settings.accept;
+                let accept = &self.worker_settings.accept.with_foreign(Foreign::Keep);
                 Task::Early(early(info, accept, needs(info, accept, &self.settings.store, &self.tasks))?)
             }
         };

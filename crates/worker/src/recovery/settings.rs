@@ -36,9 +36,20 @@ impl RecoverySettings {
             queue: format!("celeriac.recovery.{readable}.{:016x}", xxh3_64(app.as_bytes())),
             lost_after: lost_after.map(|silence| silence.clamp(Duration::from_secs(1), UNUSED)),
             backoff: config.celeriac_recovery_backoff.min(UNUSED),
-            store: format!("{:016x}", xxh3_64(sanitize(store.unwrap_or_default(), "").as_bytes())),
+            store: Self::hash_store(store.unwrap_or_default()),
             config: config.clone(),
         }
+    }
+
+    /// What tells workers that they have the same `result_backend`.
+    pub fn hash_store(url: &str) -> String {
+        format!("{:016x}", xxh3_64(sanitize(url, "").as_bytes()))
+    }
+
+    /// For a program that reaches the store with this hash by another URL.
+    #[must_use]
+    pub fn with_store(self, hash: String) -> Self {
+        RecoverySettings { store: hash, ..self }
     }
 
     /// Whether the log is on, and a broker can have it: it has exclusive consumers, and outlasts a worker.

@@ -1,6 +1,7 @@
 //! Fails a task whose worker has died, as if only its process had, or reports that its outcome is unknown.
 
 use celeriac_broker::{Connection, Envelope};
+use celeriac_protocol::codec::Foreign;
 use celeriac_protocol::{TaskMessage, repr};
 
 use super::entry::{Case, Early, Entry};
@@ -53,7 +54,11 @@ pub(super) async fn carry_out(consumer: &Consumer, log: &RecoveryLog, case: &Cas
     let is_overdue = (wall::now() as u64).saturating_sub(case.decided) > REFERRED;
     let read = read(consumer, task);
     let name = read.as_ref().ok().map(|(message, _)| &*message.headers.task);
-    let is_competent = is_competent(consumer, log, task, name);
+    // A Rust worker may share the log of a Python app, and would miss the workflow in a pickle.
+    let accept = consumer.settings.accept.with_foreign(Foreign::Keep);
+    let is_opaque =
+        |(message, _): &(TaskMessage, _)| consumer.codec.is_none() && message.body.decode(&accept).is_err();
+    let is_competent = is_competent(consumer, log, task, name) && !read.as_ref().is_ok_and(is_opaque);
     if !is_competent && !is_overdue {
         return Outcome::NotCompetent;
     }

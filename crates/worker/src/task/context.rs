@@ -13,7 +13,9 @@ use serde::Serialize;
 use tokio::sync::watch;
 
 use super::code::Run;
+use super::options::TaskOptions;
 use super::status::Status;
+use super::twin::PythonApp;
 use super::type_map::TypeMap;
 use super::{Failure, Replaced, RetryOptions, TaskError};
 use crate::base::lock::lock;
@@ -51,6 +53,7 @@ pub(crate) struct Environment {
     pub(super) state: TypeMap,
     /// The outermost first.
     pub(super) middleware: Vec<Arc<Middleware>>,
+    pub(crate) python: Arc<PythonApp>,
 }
 
 type Middleware = dyn Fn(Task, Next) -> BoxFuture<'static, Result<Value, TaskError>> + Send + Sync;
@@ -271,6 +274,12 @@ impl Task {
         meta: &(impl Serialize + ?Sized),
     ) -> Result<(), StoreError> {
         self.0.status.runtime.block_on(self.update_state(state, meta))
+    }
+
+    /// Its options with those of its twin in Python, if it has one.
+    #[doc(hidden)]
+    pub fn inherited_options(&self) -> Option<&TaskOptions> {
+        self.0.environment.python.options(self.name())
     }
 
     /// Whether the worker has ended the task: by remote control, at its hard time limit, or in a cold shutdown.

@@ -58,7 +58,8 @@ pub struct RetryOptions {
 pub struct ArgumentError(String);
 
 impl TaskError {
-    /// A failure that Python clients see as the built-in exception `kind`, for example `ValueError`.
+    /// A failure that Python clients see as the exception `kind`: a built-in one such as `ValueError`, or a class of the
+    /// app by its dotted name, such as `shop.errors.OutOfStock`.
     pub fn new(kind: impl Into<String>, message: impl Into<String>) -> Self {
         TaskError::Failure(Failure::new(kind, message))
     }
@@ -152,11 +153,16 @@ fn causes(error: &dyn Error) -> Vec<String> {
 }
 
 impl Failure {
-    /// A failure by one of Python's built-in exceptions.
+    /// A failure by one of Python's built-in exceptions, or by the class with this dotted name.
     pub fn new(kind: impl Into<String>, message: impl Into<String>) -> Self {
+        let name = kind.into();
+        // A class may be inside another one: `shop.models.Order.DoesNotExist`.
+        let mut dots = name.match_indices('.').map(|(at, _)| at);
+        let dot = dots.find(|at| name[at + 1..].starts_with(char::is_uppercase)).or_else(|| name.rfind('.'));
+        let (module, kind) = dot.map_or(("builtins", &*name), |at| (&name[..at], &name[at + 1..]));
         Failure {
-            kind: kind.into(),
-            module: Some("builtins".to_owned()),
+            kind: kind.to_owned(),
+            module: Some(module.to_owned()),
             message: message.into(),
             causes: Vec::new(),
         }

@@ -20,6 +20,12 @@ pub trait NativeTask: Send + Sync + 'static {
     /// Its options.
     fn options(&self) -> TaskOptions;
 
+    /// The options that its attribute names. They win over exported ones, even with their default values.
+    #[doc(hidden)]
+    fn named_options(&self) -> &'static [&'static str] {
+        &[]
+    }
+
     /// When it runs by itself, from the options `every` and `cron`.
     #[doc(hidden)]
     fn period(&self) -> Option<Period> {

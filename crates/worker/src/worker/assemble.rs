@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use celeriac_broker::{StandardFeature, Transport};
 use celeriac_cluster::heart::Heart;
+use celeriac_protocol::codec::Foreign;
 use celeriac_results::ResultStore;
 use chrono::Utc;
 
@@ -190,6 +191,7 @@ impl Assembly {
             retry: settings.result_retry,
             join_timeout: settings.result_chord_join_timeout,
         };
+        self.registry.add_maps();
         if self.registry.task(Accumulate.name()).is_none() {
             self.registry.add(Accumulate);
         }
@@ -200,7 +202,7 @@ impl Assembly {
         let tracer = Arc::new(Tracer {
             pid: std::process::id(),
             hostname: settings.hostname.as_str().into(),
-            accept: settings.accept.clone(),
+            accept: settings.accept.with_foreign(Foreign::Keep),
             result_extended: settings.result_extended,
             writer: Writer::new(chords.clone()),
             store: self.store.clone(),

@@ -1,18 +1,18 @@
 //! Reads a URL. Its parameters and the environment variables have libpq's names, because Python's drivers use libpq.
 
 use std::collections::HashMap;
-use std::path::PathBuf;
 use std::time::Duration;
 
 use celeriac_broker::BrokerUrl;
 use tokio_postgres::Config;
-use tokio_postgres::config::SslMode;
+use tokio_postgres::config::{ChannelBinding, SslMode, SslNegotiation};
 
 use super::encryption::Encryption;
+use super::hosts::Hosts;
 use super::tables::{Layout, Name};
 
 /// libpq's parameters, and the variables that apply where a URL lacks them.
-const LIBPQ: [(&str, &str); 16] = [
+const LIBPQ: [(&str, &str); 18] = [
     ("host", "PGHOST"),
     ("port", "PGPORT"),
     ("dbname", "PGDATABASE"),
@@ -28,25 +28,20 @@ const LIBPQ: [(&str, &str); 16] = [
     ("sslpassword", ""),
     ("channel_binding", "PGCHANNELBINDING"),
     ("gssencmode", "PGGSSENCMODE"),
+    ("target_session_attrs", "PGTARGETSESSIONATTRS"),
+    ("load_balance_hosts", "PGLOADBALANCEHOSTS"),
     ("client_encoding", ""),
 ];
 const OWN: [&str; 3] = ["query_timeout", "pool_size", "cleanup"];
 /// `database_table_names` and `database_table_schemas`.
 const TABLES: [&str; 4] = ["task_table", "task_schema", "group_table", "group_schema"];
-/// Where Debian's and Red Hat's libpq look for the socket.
-const DEFAULT_HOST: &str = "/var/run/postgresql";
-
-/// Where the server listens.
-#[derive(Debug, Clone, PartialEq)]
-pub(super) enum Endpoint {
-    Tcp(String, u16),
-    Socket(PathBuf),
-}
 
 /// All that a URL says.
 pub(super) struct Address {
-    pub(super) endpoint: Endpoint,
+    pub(super) hosts: Hosts,
     pub(super) login: Config,
+    /// The role that `options` end with, and the login without it.
+    pub(super) role: Option<(String, Config)>,
     pub(super) encryption: Encryption,
     pub(super) layout: Layout,
     pub(super) connect_timeout: Duration,
@@ -70,20 +65,9 @@ impl Address {
             Some(digits) => (digits.parse().ok().filter(|number| *number > 0))
                 .ok_or_else(|| format!("{name} must be a number from 1 to 65535, not {digits:?}")),
         };
-        if let Some(name) =
-            ["channel_binding", "gssencmode"].iter().find(|name| text(name) == Some("require"))
-        {
-            return Err(format!("{name}=require is not supported; use sslmode=verify-full"));
+        if text("gssencmode") == Some("require") {
+            return Err("gssencmode=require is not supported; use sslmode=verify-full".to_owned());
         }
-        let (host, port) = (text("host").unwrap_or(DEFAULT_HOST), number("port", 5432)?);
-        if host.contains(',') {
-            return Err("it must name a single host".to_owned());
-        }
-        let endpoint = if host.starts_with('/') {
-            Endpoint::Socket(PathBuf::from(host).join(format!(".s.PGSQL.{port}")))
-        } else {
-            Endpoint::Tcp(host.to_owned(), port)
-        };
         let name = |schema, table, default| Name::new(text(schema), text(table).unwrap_or(default));
         let layout = if is_django {
             Layout::Django
@@ -92,8 +76,9 @@ impl Address {
             Layout::Celery { tasks, groups: name("group_schema", "group_table", "celery_tasksetmeta") }
         };
         Ok(Address {
-            endpoint,
-            login: login(&given),
+            hosts: Hosts::read(&given)?,
+            login: login(&given)?,
+            role: role(&given),
             encryption: Encryption::read(&given, variable("HOME").as_deref())?,
             layout,
             connect_timeout: Duration::from_secs(number("connect_timeout", 10)?.into()),
@@ -133,13 +118,27 @@ fn parameters(
         ("password", url.password.clone()),
     ];
     let all = variables.chain(parts).filter_map(|(name, value)| Some((name.to_owned(), value?)));
-    Ok(all.chain(url.query.iter().cloned()).filter(|(_, value)| !value.is_empty()).collect())
+    // SQLAlchemy repeats the parameter for each host.
+    let hosts: Vec<_> =
+        url.query.iter().filter(|(name, _)| name == "host").map(|(_, host)| &**host).collect();
+    let query = url.query.iter().cloned().chain([("host".to_owned(), hosts.join(","))]);
+    Ok(all.chain(query).filter(|(_, value)| !value.is_empty()).collect())
 }
 
-fn login(given: &HashMap<String, String>) -> Config {
+/// `export-config` writes Django's `assume_role` in this way.
+fn role(given: &HashMap<String, String>) -> Option<(String, Config)> {
+    let (others, role) = given.get("options")?.rsplit_once("-c role=")?;
+    let role = role.split(r"\\").map(|part| part.replace('\\', "")).collect::<Vec<_>>().join(r"\");
+    let mut given = given.clone();
+    given.insert("options".to_owned(), others.trim().to_owned());
+    given.retain(|_, value| !value.is_empty());
+    Some((role, login(&given).ok()?))
+}
+
+fn login(given: &HashMap<String, String>) -> Result<Config, String> {
     let mut login = Config::new();
-    // The driver gets a stream that is encrypted already.
-    login.ssl_mode(SslMode::Disable).application_name("celeriac");
+    // The driver leaves all of TLS to `link.rs` then.
+    login.ssl_mode(SslMode::Require).ssl_negotiation(SslNegotiation::Direct).application_name("celeriac");
     for (name, value) in given {
         match &**name {
             "user" => login.user(value),
@@ -147,33 +146,53 @@ fn login(given: &HashMap<String, String>) -> Config {
             "dbname" => login.dbname(value),
             "options" => login.options(value),
             "application_name" => login.application_name(value),
+            "channel_binding" => login.channel_binding(match &**value {
+                "disable" => ChannelBinding::Disable,
+                "prefer" => ChannelBinding::Prefer,
+                "require" => ChannelBinding::Require,
+                _ => {
+                    return Err(format!("channel_binding must be disable, prefer or require, not {value:?}"));
+                }
+            }),
             _ => continue,
         };
     }
-    login
+    Ok(login)
 }
 
 #[cfg(test)]
 mod tests {
+    use super::super::hosts::{Endpoint, with_hosts_as_parameter};
     use super::*;
 
     fn read(url: &str) -> Result<Address, String> {
         let variable = |name: &str| (name == "PGPASSWORD").then(|| "from the environment".to_owned());
-        Address::read(&BrokerUrl::parse(url).unwrap(), &variable)
+        Address::read(&BrokerUrl::parse(&with_hosts_as_parameter(url)).unwrap(), &variable)
     }
 
     #[test]
     fn the_environment_fills_what_the_url_lacks() {
         let address =
             read("django-db+postgresql://shop@:6432/orders?host=/run/pg&keepalives_idle=5").unwrap();
-        assert_eq!(address.endpoint, Endpoint::Socket("/run/pg/.s.PGSQL.6432".into()));
+        assert_eq!(address.hosts.endpoints, [Endpoint::Socket("/run/pg/.s.PGSQL.6432".into())]);
         assert_eq!((address.login.get_user(), address.login.get_dbname()), (Some("shop"), Some("orders")));
         assert_eq!(address.login.get_password(), Some(&b"from the environment"[..]));
         assert!(!address.cleanup);
 
         let address = read("db+postgresql+psycopg://shop:p%40ss@[::1]/orders").unwrap();
-        assert_eq!(address.endpoint, Endpoint::Tcp("::1".to_owned(), 5432));
+        assert_eq!(address.hosts.endpoints, [Endpoint::Tcp("::1".to_owned(), 5432)]);
         assert_eq!(address.login.get_password(), Some(&b"p@ss"[..]));
+    }
+
+    #[test]
+    fn several_hosts_have_the_spellings_of_libpq_and_sqlalchemy() {
+        let expected =
+            [("a", 1), ("::1", 2), ("c", 5432)].map(|(host, port)| Endpoint::Tcp(host.into(), port));
+        for rest in
+            ["a:1,[::1]:2,c/shop", "/shop?host=a,::1,c&port=1,2,", "/shop?host=a:1&host=[::1]:2&host=c"]
+        {
+            assert_eq!(read(&format!("db+postgresql://u:p,w@{rest}")).unwrap().hosts.endpoints, expected);
+        }
     }
 
     #[test]
@@ -183,10 +202,11 @@ mod tests {
             "sslmode=yes",
             "sslmode=verify-ca",
             "sslrootcert=system&sslmode=require",
-            "channel_binding=require",
+            "channel_binding=yes",
+            "target_session_attrs=master",
             "pool_size=0",
             "cleanup=1",
-            "host=a,b",
+            "port=1,2",
             "task_table=results",
         ] {
             let error = read(&format!("django-db+postgresql://localhost/shop?{parameter}")).err().unwrap();

@@ -215,9 +215,10 @@ impl Chords {
     }
 
     fn read_header(&self, group: &str, complete: Complete) -> Result<ChordHeader, Error> {
+        let settings = self.results.settings.for_parts();
         let (saved, rows) = match complete {
             Complete::Parts(parts) => {
-                let parts = parts.into_iter().map(|part| self.results.settings.decode(group, part));
+                let parts = parts.into_iter().map(|part| settings.decode(group, part));
                 return Ok(ChordHeader { parts: parts.collect::<Result<_, _>>()?, saved: None });
             }
             Complete::Members(saved, rows) => (saved, rows),
@@ -225,7 +226,7 @@ impl Chords {
         let by_id: HashMap<&str, _> =
             rows.iter().filter_map(|row| Some((row.try_get(0).ok()?, row))).collect();
         let ids = Saved::ids(&saved);
-        let parts = ids.iter().filter_map(|id| by_id.get(id)).map(|row| self.results.read(row));
+        let parts = ids.iter().filter_map(|id| by_id.get(id)).map(|row| self.results.read(row, &settings));
         let parts = parts.collect::<Result<Vec<_>, _>>()?;
         let is_result = |member| matches!(Saved::read(member), Some(Saved::Result(_)));
         let is_flat =

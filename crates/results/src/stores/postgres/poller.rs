@@ -92,8 +92,9 @@ impl Poller {
                 .run("", |session| async move { results.select(&session, ids, READY).await })
                 .await?
             {
-                let notice =
-                    results.read(&row).map_or_else(Notice::Failed, |meta| Notice::Ready(Arc::new(meta)));
+                let notice = results
+                    .read(&row, &results.settings)
+                    .map_or_else(Notice::Failed, |meta| Notice::Ready(Arc::new(meta)));
                 self.waiters.notify(row.try_get(0).unwrap_or_default(), notice);
             }
         }

@@ -85,13 +85,11 @@ impl Pool {
     }
 
     async fn connect(&self) -> Result<Arc<Session>, Error> {
-        let limit = self.address.connect_timeout;
         // Boxed, so that the futures of all operations stay small.
-        match timeout(limit, Box::pin(Session::connect(&self.address))).await {
-            Ok(Ok(session)) => Ok(Arc::new(session)),
-            Ok(Err(fault)) => Err(self.report_outage(fault.to_string())),
-            Err(_) => Err(self.report_outage(format!("it has not accepted a connection within {limit:?}"))),
-        }
+        Box::pin(Session::connect(&self.address))
+            .await
+            .map(Arc::new)
+            .map_err(|reason| self.report_outage(reason))
     }
 
     fn report_outage(&self, reason: String) -> Error {

@@ -64,10 +64,10 @@ impl Results {
         self.pool.run(&meta.id, store).await
     }
 
-    pub(super) async fn fetch(&self, id: &str) -> Result<TaskMeta, Error> {
+    pub(super) async fn fetch(&self, id: &str, settings: &Settings) -> Result<TaskMeta, Error> {
         let found =
             self.pool.run(id, |session| async move { self.select(&session, &[id], "true").await }).await?;
-        found.first().map_or_else(|| Ok(TaskMeta::pending(id)), |row| self.read(row))
+        found.first().map_or_else(|| Ok(TaskMeta::pending(id)), |row| self.read(row, settings))
     }
 
     pub(super) async fn forget(&self, id: &str) -> Result<(), Error> {
@@ -137,12 +137,12 @@ impl Results {
     }
 
     /// Decodes a row of [`select`](Self::select).
-    pub(super) fn read(&self, row: &Row) -> Result<TaskMeta, Error> {
+    pub(super) fn read(&self, row: &Row, settings: &Settings) -> Result<TaskMeta, Error> {
         let id: &str = row.try_get(0).unwrap_or_default();
         let read = || {
             let meta = match self.pool.address.layout {
-                Layout::Django => django::read_task(row, &self.settings)?,
-                Layout::Celery { .. } => celery::read_task(row, &self.settings)?,
+                Layout::Django => django::read_task(row, settings)?,
+                Layout::Celery { .. } => celery::read_task(row, settings)?,
             };
             let state = column(row, "status")?.map(State::from_name).unwrap_or_default();
             Ok(TaskMeta {

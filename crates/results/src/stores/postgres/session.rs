@@ -7,11 +7,14 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpStream, UnixStream};
 use tokio::sync::oneshot;
 use tokio::time::timeout;
-use tokio_postgres::{CancelToken, Client, NoTls};
+use tokio_postgres::types::Type;
+use tokio_postgres::{CancelToken, Client, Config};
 
-use super::address::{Address, Endpoint};
+use super::address::Address;
 use super::encryption::Attempt;
 use super::fault::Fault;
+use super::hosts::Endpoint;
+use super::link::Binding;
 use super::tables::Tables;
 
 /// The message `SSLRequest`: its length, and the code 1234 5679.
@@ -29,25 +32,73 @@ pub(super) struct Session {
     _in_use: oneshot::Sender<()>,
 }
 
+/// A client, and what closes its connection when it is dropped.
+type LoggedIn = (Client, oneshot::Sender<()>);
+
 impl Session {
-    /// The caller sets the time limit.
-    pub(super) async fn connect(address: &Address) -> Result<Self, Fault> {
-        let (client, in_use) =
-            match (attempt(address, address.encryption.first).await, address.encryption.second) {
-                (Err(first @ Fault::NotAdmitted(_)), Some(second)) => {
-                    attempt(address, second).await.or(Err(first))?
-                }
-                (connected, _) => connected?,
+    /// Connects to the first server that will do. The error says why none does.
+    pub(super) async fn connect(address: &Address) -> Result<Self, String> {
+        let (limit, mut reasons) = (address.connect_timeout, Vec::new());
+        for (endpoint, condition) in address.hosts.candidates() {
+            let reason = match timeout(limit, Self::connect_to(address, endpoint, condition)).await {
+                Ok(Ok(session)) => return Ok(session),
+                Ok(Err(fault)) => fault.to_string(),
+                Err(_) => format!("it has not accepted a connection within {limit:?}"),
             };
+            reasons.push(if address.hosts.endpoints.len() > 1 {
+                format!("{endpoint}: {reason}")
+            } else {
+                reason
+            });
+        }
+        Err(reasons.join("; "))
+    }
+
+    async fn connect_to(
+        address: &Address,
+        endpoint: &Endpoint,
+        condition: Option<&str>,
+    ) -> Result<Self, Fault> {
+        let (client, in_use) = match (open(address, endpoint, &address.login).await, &address.role) {
+            // PgBouncer refuses the option, so the role is set as by Django.
+            (Err(Fault::Unavailable(reason)), Some((role, login)))
+                if reason.contains("startup parameter") =>
+            {
+                let (client, in_use) = open(address, endpoint, login).await?;
+                client.query_typed("SELECT set_config('role', $1, false)", &[(role, Type::TEXT)]).await?;
+                (client, in_use)
+            }
+            (opened, _) => opened?,
+        };
+        if let Some(condition) = condition
+            && client.query_typed(&format!("SELECT 1 WHERE {condition}"), &[]).await?.is_empty()
+        {
+            return Err(Fault::Unavailable("it does not meet target_session_attrs".to_owned()));
+        }
         let tables = Tables::find(&client, &address.layout).await?;
         Ok(Session { client, tables, _in_use: in_use })
     }
 }
 
-async fn attempt(address: &Address, attempt: Attempt) -> Result<(Client, oneshot::Sender<()>), Fault> {
-    let (host, port) = match &address.endpoint {
+async fn open(address: &Address, endpoint: &Endpoint, login: &Config) -> Result<LoggedIn, Fault> {
+    let attempt = |kind| attempt(address, endpoint, login, kind);
+    match (attempt(address.encryption.first).await, address.encryption.second) {
+        (Err(first @ Fault::NotAdmitted(_)), Some(second)) => attempt(second).await.or(Err(first)),
+        (connected, _) => connected,
+    }
+}
+
+async fn attempt(
+    address: &Address,
+    endpoint: &Endpoint,
+    login: &Config,
+    attempt: Attempt,
+) -> Result<LoggedIn, Fault> {
+    let (host, port) = match endpoint {
         // libpq ignores `sslmode` here too.
-        Endpoint::Socket(path) => return log_in(address, UnixStream::connect(path).await?).await,
+        Endpoint::Socket(path) => {
+            return log_in(endpoint, login, (UnixStream::connect(path).await?, None)).await;
+        }
         Endpoint::Tcp(host, port) => (host.as_str(), *port),
     };
     let mut socket = TcpStream::connect((host, port)).await?;
@@ -56,21 +107,25 @@ async fn attempt(address: &Address, attempt: Attempt) -> Result<(Client, oneshot
         socket.write_all(&TLS_REQUEST).await?;
         // A single byte, so that nothing that was sent before the handshake passes for encrypted.
         match socket.read_u8().await? {
-            b'S' => return log_in(address, address.encryption.tls.connect(host, socket).await?).await,
+            b'S' => {
+                return log_in(endpoint, login, address.encryption.tls.connect_bound(host, socket).await?)
+                    .await;
+            }
             b'N' if attempt == Attempt::IfOffered => {}
             _ => return Err(Fault::Unavailable("the server does not offer TLS".to_owned())),
         }
     }
-    log_in(address, socket).await
+    log_in(endpoint, login, (socket, None)).await
 }
 
 async fn log_in(
-    address: &Address,
-    stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
-) -> Result<(Client, oneshot::Sender<()>), Fault> {
-    let (client, connection) = address.login.connect_raw(stream, NoTls).await?;
+    endpoint: &Endpoint,
+    login: &Config,
+    (stream, binding): (impl AsyncRead + AsyncWrite + Send + Unpin + 'static, Option<Vec<u8>>),
+) -> Result<LoggedIn, Fault> {
+    let (client, connection) = login.connect_raw(stream, Binding(binding)).await?;
     let (in_use, dropped) = oneshot::channel();
-    let (token, endpoint) = (client.cancel_token(), address.endpoint.clone());
+    let (token, endpoint) = (client.cancel_token(), endpoint.clone());
     tokio::spawn(async move {
         let mut connection = pin!(connection);
         tokio::select! {
@@ -91,9 +146,11 @@ async fn log_in(
 /// before 17, the request is not encrypted.
 async fn cancel(endpoint: &Endpoint, token: CancelToken) -> Result<(), Fault> {
     match endpoint {
-        Endpoint::Socket(path) => token.cancel_query_raw(UnixStream::connect(path).await?, NoTls).await?,
+        Endpoint::Socket(path) => {
+            token.cancel_query_raw(UnixStream::connect(path).await?, Binding(None)).await?
+        }
         Endpoint::Tcp(host, port) => {
-            token.cancel_query_raw(TcpStream::connect((host.as_str(), *port)).await?, NoTls).await?;
+            token.cancel_query_raw(TcpStream::connect((host.as_str(), *port)).await?, Binding(None)).await?;
         }
     }
     Ok(())

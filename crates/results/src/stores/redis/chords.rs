@@ -138,8 +138,9 @@ impl Chords {
         read.arg(self.keys.group(group, ".j")).arg(0).arg(-1);
         let parts = denial::run(&self.connection, &read).await?;
         let parts = parts.into_sequence().map_err(|other| invalid(group, &other))?;
+        let settings = self.settings.for_parts();
         let decode = |part| match part {
-            Value::BulkString(data) => chord_part::decode(&self.settings, group, data),
+            Value::BulkString(data) => chord_part::decode(&settings, group, data),
             other => Err(invalid(group, &other)),
         };
         let mut parts = parts.into_iter().map(decode).collect::<Result<Vec<TaskMeta>, _>>()?;

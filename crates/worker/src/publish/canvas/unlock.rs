@@ -71,7 +71,7 @@ async fn header(chords: &Chords, group: &str, members: Vec<Value>) -> Result<Opt
     let (ids, mut parts) = (Saved::ids(&saved), Vec::new());
     // The last part is the most likely to be missing.
     for id in ids.iter().rev() {
-        match chords.store.fetch(id).await {
+        match chords.store.fetch_part(id).await {
             Ok(part) if part.state.is_ready() => parts.push(part),
             Ok(_) => return Ok(None),
             Err(error) if error.is_recoverable() => return Err(error),

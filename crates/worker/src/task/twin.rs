@@ -1,0 +1,69 @@
+//! What a task that has moved to Rust keeps of its twin in Python (`python/celeriac/client/twins.py`).
+
+use std::collections::BTreeMap;
+
+use celeriac_protocol::Map;
+use serde::Deserialize;
+
+use super::error::Failure;
+use super::options::TaskOptions;
+
+/// The class of all errors.
+pub(super) const ANY_ERROR: &str = "builtins.Exception";
+
+/// A task of a Python app, as far as it differs from the app's settings.
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(default)]
+pub struct Twin {
+    pub(super) options: Map,
+    /// The dotted names of classes, with their subclasses.
+    pub(super) autoretry_for: Vec<String>,
+    pub(super) dont_autoretry_for: Vec<String>,
+    pub(super) limits: TwinLimits,
+}
+
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(default)]
+pub(super) struct TwinLimits {
+    pub(super) values: Map,
+    pub(super) names: Vec<String>,
+    pub(super) defaults: Map,
+    pub(super) positional: usize,
+    pub(super) has_args: bool,
+    pub(super) has_kwargs: bool,
+}
+
+/// The Python app from which tasks have moved.
+#[derive(Default)]
+pub(crate) struct PythonApp {
+    pub(super) default_queue: String,
+    /// The moved tasks, with the options that apply.
+    pub(super) tasks: BTreeMap<String, (Twin, TaskOptions)>,
+}
+
+impl PythonApp {
+    /// Where Python's workers run a task, if they have it.
+    pub(crate) fn queue_for(&self, task: &str) -> Option<&str> {
+        let is_known = self.tasks.contains_key(task) || task.starts_with("celery.") && !self.tasks.is_empty();
+        is_known.then_some(&self.default_queue)
+    }
+
+    pub(crate) fn retries(&self, task: &str, failure: &Failure) -> bool {
+        let class = format!("{}.{}", failure.module.as_deref().unwrap_or_default(), failure.kind);
+        let has = |classes: &[String]| classes.iter().any(|one| *one == class || one == ANY_ERROR);
+        self.tasks
+            .get(task)
+            .is_some_and(|(twin, _)| has(&twin.autoretry_for) && !has(&twin.dont_autoretry_for))
+    }
+
+    pub(super) fn options(&self, task: &str) -> Option<&TaskOptions> {
+        self.tasks.get(task).map(|(_, options)| options)
+    }
+}
+
+impl Twin {
+    /// Its own `ignore_result`.
+    pub fn ignores_result(&self) -> Option<bool> {
+        self.options.get("ignore_result")?.as_bool()
+    }
+}

@@ -1,0 +1,76 @@
+"""The options that a task keeps when it moves to Rust (`crates/worker/src/task/twin.rs`)."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable
+from typing import Any
+
+from celery import exceptions
+
+from ..report.tasks import INHERITED, task_facts
+from ..report.values import LIMIT, TIME_LIMIT, flag, normalised
+
+#: The options whose defaults are settings. These are exported by themselves, so that a program can change them.
+SETTINGS = {
+    **INHERITED,
+    **{name: f"task_{name}" for name in ("acks_late", "acks_on_failure_or_timeout", "track_started")},
+    **{name: f"task_{name}" for name in ("ignore_result", "store_errors_even_if_ignored")},
+}
+DEFAULTS = {
+    "send_events": True,
+    "max_retries": 3,
+    "default_retry_delay": 180,
+    "retry_backoff": 0,
+    "retry_backoff_max": 600,
+    "retry_jitter": True,
+}
+
+
+def twin_of(task: Any) -> str:
+    """As JSON, without what is empty or has its default."""
+    facts = {**task_facts(task, []), **retry_facts(task)}
+    defaults = {**DEFAULTS, **{name: task.app.conf[setting] for name, setting in SETTINGS.items()}}
+    parts = {
+        "options": {name: facts[name] for name, default in defaults.items() if facts[name] != default},
+        "limits": facts["limits"] and without_unused_defaults(facts["limits"]),
+        **{name: class_names(getattr(task, name, None) or ()) for name in ("autoretry_for", "dont_autoretry_for")},
+    }
+    return json.dumps({name: part for name, part in parts.items() if part}, default=str)
+
+
+def retry_facts(task: Any) -> dict[str, Any]:
+    """`celery/app/autoretry.py`"""
+    facts = {name: getattr(task, name, DEFAULTS[name]) for name in DEFAULTS if name.startswith("retry_")}
+    facts["retry_backoff"] = int(max(1, float(facts["retry_backoff"]))) if facts["retry_backoff"] else 0
+    facts["retry_backoff_max"] = int(facts["retry_backoff_max"])
+    readers = {"retry_jitter": flag}
+    given = (getattr(task, "autoretry_for", None) and getattr(task, "retry_kwargs", None)) or {}
+    for name, option, reader in ("max_retries", "max_retries", LIMIT), ("countdown", "default_retry_delay", TIME_LIMIT):
+        if given.get(name) is not None:
+            facts[option], readers[option] = given[name], reader
+    return normalised(facts, readers, [])
+
+
+def class_names(classes: Iterable[type]) -> list[str]:
+    """With their subclasses of the same package. Those of others depend on what happens to be imported."""
+    pending = list(classes)
+    names: dict[str, None] = {}
+    if Exception in pending or BaseException in pending:
+        return ["builtins.Exception"]
+    for kind in pending:
+        names[f"{kind.__module__}.{kind.__qualname__}"] = None
+        if getattr(exceptions, kind.__name__, None) is kind:  # such as billiard's SoftTimeLimitExceeded
+            names[f"celery.exceptions.{kind.__name__}"] = None
+        package = kind.__module__.partition(".")[0]
+        subclasses: list[type] = kind.__subclasses__()
+        pending += sorted((one for one in subclasses if one.__module__.partition(".")[0] == package), key=repr)
+    return list(names)
+
+
+def without_unused_defaults(limits: dict[str, Any]) -> dict[str, Any]:
+    """The default of a parameter may be a secret. A unique task without a key needs all of them."""
+    values = limits["values"]
+    uses_all = values.get("unique") and "unique_key" not in values
+    defaults = {name: value for name, value in limits["defaults"].items() if uses_all or f"{{{name}" in str(values)}
+    return {**limits, "defaults": defaults}
