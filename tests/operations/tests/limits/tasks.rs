@@ -116,11 +116,11 @@ fn a_call_whose_workers_are_busy_is_passed_and_does_not_starve() {
         project.send("sync.delay('edit', waits=True), sync.delay('last'), open('holder', 'w')");
         assert_eq!(project.started(3), "holder long edit");
 
-        // The key is taken when the slot comes free, so the slot goes to another long task.
-        project.send("plain.apply_async(['longer', 7.0], queue='bulk'), open('long', 'w')");
-        assert_eq!(project.started(4), "holder long edit longer");
+        // The key is taken whenever the slot comes free, so the slot goes to another long task.
+        project.send("for name in 'abc': plain.apply_async([name, 7.0], queue='bulk')\nopen('long', 'w')");
+        assert_eq!(project.started(6), "holder long edit a b c");
         project.send("time.sleep(2), open('edit', 'w')");
-        assert_eq!(project.started(6), "holder long edit longer load last");
+        assert_eq!(project.started(8), "holder long edit a b c load last");
         [bulk, worker].iter().for_each(stop);
     });
 }

@@ -1,7 +1,7 @@
 //! Decides whether a busy worker lets other tasks of a key go first.
 //!
 //! A key would idle while its first task waits for a slot, so the worker yields. But a task that always yields starts only if
-//! a slot and its key happen to be free together. So after one missed slot, the key is kept for the next.
+//! a slot and its key happen to be free together. So after some missed slots, the key is kept for the next.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,10 +12,13 @@ use tokio::time::Instant;
 /// The store passes no source that has yielded for less.
 const UNNOTICED: Duration = Duration::from_secs(2);
 
-#[derive(Clone, Copy)]
-enum Turn {
-    YieldedAt(Instant),
-    Kept,
+/// Most keys are free most of the time, so further chances usually spare the key its wait.
+const MAX_MISSES: u8 = 3;
+
+#[derive(Clone, Copy, Default)]
+struct Turn {
+    yields_since: Option<Instant>,
+    misses: u8,
 }
 
 /// The sources whose tasks have waited for a slot of this worker.
@@ -27,17 +30,18 @@ impl Turns {
     pub(super) fn update(&mut self, backlogs: &[Backlog], is_stuck: bool, now: Instant) {
         let before = std::mem::take(&mut self.0);
         for Backlog { source, .. } in backlogs.iter().filter(|backlog| backlog.waiting > 0) {
-            let turn = match before.get(source) {
-                Some(Turn::YieldedAt(at)) if !is_stuck => (now >= *at + UNNOTICED).then_some(Turn::Kept),
-                Some(turn) => Some(*turn),
-                None => is_stuck.then_some(Turn::YieldedAt(now)),
-            };
-            self.0.extend(turn.map(|turn| (source.clone(), turn)));
+            let mut turn = before.get(source).copied().unwrap_or_default();
+            if is_stuck && turn.misses < MAX_MISSES {
+                turn.yields_since.get_or_insert(now);
+            } else if let Some(since) = turn.yields_since.take() {
+                turn.misses += u8::from(now >= since + UNNOTICED);
+            }
+            self.0.extend((turn.yields_since.is_some() || turn.misses > 0).then(|| (source.clone(), turn)));
         }
     }
 
     pub(super) fn yields(&self, source: &Source) -> bool {
-        matches!(self.0.get(source), Some(Turn::YieldedAt(_)))
+        self.0.get(source).is_some_and(|turn| turn.yields_since.is_some())
     }
 
     pub(super) fn note_start(&mut self, queue: &str, task: &str) {
