@@ -16,7 +16,7 @@ from . import logs
 
 #: Any other code may treat each line differently, or send it somewhere.
 KNOWN = (
-    "abc", "billiard", "celeriac", "celery", "eventlet", "genericpath", "gevent", "kombu", "logging",
+    "abc", "billiard", "celeriac", "celery", "collections", "eventlet", "genericpath", "gevent", "kombu", "logging",
     "multiprocessing", "os", "posixpath", "threading",
 )  # fmt: skip
 #: With one line in each season, daylight saving time shows.
