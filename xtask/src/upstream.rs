@@ -12,7 +12,8 @@ use crate::setup::setup;
 use crate::test::build;
 
 /// The other files start no worker by a fixture, or need Docker or servers at fixed addresses.
-const FILES: [&str; 6] = ["canvas", "inspect", "loader", "prefork_shutdown", "security", "tasks"];
+const FILES: [&str; 6] = ["tasks", "inspect", "loader", "canvas", "prefork_shutdown", "security"];
+const PYTEST: &str = "-m pytest --celeriac -p celery.contrib.pytest -p no:ddtrace -p no:django --timeout 300";
 /// The tests that are left out, each with its reason.
 const LEFT_OUT: &[(&str, &str)] = &[];
 
@@ -25,24 +26,22 @@ pub fn upstream(args: &[&str]) -> Result<()> {
     build()?;
     let source = source(&python)?;
     let (rabbitmq, redis) = (RabbitMq::start(), Redis::start());
-    let mut pytest =
-        Command::new(env::current_exe().context("the path of xtask")?.with_file_name("celeriac"));
-    pytest
-        .arg("run")
-        .arg(python)
-        .args(
-            "-m pytest --celeriac -p celery.contrib.pytest -p no:ddtrace -p no:django --timeout 300"
-                .split(' '),
-        )
-        .args(FILES.map(|name| format!("t/integration/test_{name}.py")))
-        .envs([("TEST_BROKER", rabbitmq.url()), ("TEST_BACKEND", redis.url(0))])
-        .envs([("REDIS_HOST", "127.0.0.1".to_owned()), ("REDIS_PORT", redis.port().to_string())])
-        .current_dir(source);
-    for (test, reason) in LEFT_OUT {
-        eprintln!("left out: {test}: {reason}");
-        pytest.arg(format!("--deselect=t/integration/{test}"));
-    }
-    run(pytest.args(args))
+    let celeriac = env::current_exe().context("the path of xtask")?.with_file_name("celeriac");
+    LEFT_OUT.iter().for_each(|(test, reason)| eprintln!("left out: {test}: {reason}"));
+    // Each file has its own process: one stops all workers of the session, and one makes its app sign messages.
+    let run_file = |name| {
+        run(Command::new(&celeriac)
+            .arg("run")
+            .arg(&python)
+            .args(PYTEST.split(' '))
+            .arg(format!("t/integration/test_{name}.py"))
+            .args(LEFT_OUT.iter().map(|(test, _)| format!("--deselect=t/integration/{test}")))
+            .args(args)
+            .envs([("TEST_BROKER", rabbitmq.url()), ("TEST_BACKEND", redis.url(0))])
+            .envs([("REDIS_HOST", "127.0.0.1".to_owned()), ("REDIS_PORT", redis.port().to_string())])
+            .current_dir(&source))
+    };
+    FILES.map(run_file).into_iter().collect()
 }
 
 /// The source of the installed version.
