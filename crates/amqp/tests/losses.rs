@@ -85,19 +85,19 @@ async fn values_that_amqp_cannot_represent_are_refused_before_they_are_sent() {
     let connection = transport(&vhost.url()).connect().await.unwrap();
     let long = "x".repeat(256);
     let refused = connection.publish(&Address::queue(&long), Message::default()).await;
-    assert!(matches!(refused, Err(Error::NotAccepted(_))), "{refused:?}");
+    assert!(matches!(refused, Err(Error::Unsupported { .. })), "{refused:?}");
     let mut message = Message::default();
     message.properties.correlation_id = Some(long.clone());
     let refused = connection.publish(&Address::queue("q"), message).await;
-    assert!(matches!(refused, Err(Error::NotAccepted(_))), "{refused:?}");
+    assert!(matches!(refused, Err(Error::Unsupported { .. })), "{refused:?}");
     let mut message = Message::default();
     message.headers.insert(long, Value::Null);
     let refused = connection.publish(&Address::queue("q"), message).await;
-    assert!(matches!(refused, Err(Error::NotAccepted(_))), "{refused:?}");
+    assert!(matches!(refused, Err(Error::Unsupported { .. })), "{refused:?}");
     let mut headers = Map::new();
     headers.insert("deep", (0..600).fold(Value::Null, |inner, _| Value::List(vec![inner])));
     let refused = connection.publish(&Address::queue("q"), Message { headers, ..Message::default() }).await;
-    assert!(matches!(refused, Err(Error::NotAccepted(_))), "{refused:?}");
+    assert!(matches!(refused, Err(Error::Unsupported { .. })), "{refused:?}");
     blocking(move || drop(vhost)).await;
 }
 

@@ -31,7 +31,7 @@ def run(app: Any, words: list[str]) -> None:
         # This comes first, because it adds the queues of the routes to the app's.
         "routes": routes_of(app, notes),
         "tasks": queues_of(app),
-        "twins": {name: twin_of(task) for name, task in app.tasks.items() if not name.startswith("celery.")},
+        "twins": {name: twin_of(task, notes) for name, task in app.tasks.items() if not name.startswith("celery.")},
         "result_backend": setting_facts(app, [])["conf"]["result_backend"],
         "settings": settings_of(app, notes),
         "any_connection": any_connection(app),

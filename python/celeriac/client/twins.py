@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable
 from typing import Any
 
 from celery import exceptions
 
 from ..report.tasks import INHERITED, task_facts
-from ..report.values import LIMIT, TIME_LIMIT, flag, normalised
+from ..report.values import LIMIT, TIME_LIMIT, Notes, flag, normalised
 
 #: The options whose defaults are settings. These are exported by themselves, so that a program can change them.
 SETTINGS = {
@@ -27,19 +26,19 @@ DEFAULTS = {
 }
 
 
-def twin_of(task: Any) -> str:
+def twin_of(task: Any, notes: Notes) -> str:
     """As JSON, without what is empty or has its default."""
-    facts = {**task_facts(task, []), **retry_facts(task)}
+    facts = {**task_facts(task, []), **retry_facts(task, notes)}
     defaults = {**DEFAULTS, **{name: task.app.conf[setting] for name, setting in SETTINGS.items()}}
     parts = {
         "options": {name: facts[name] for name, default in defaults.items() if facts[name] != default},
         "limits": facts["limits"] and without_unused_defaults(facts["limits"]),
-        **{name: class_names(getattr(task, name, None) or ()) for name in ("autoretry_for", "dont_autoretry_for")},
+        **{name: class_names(task, name) for name in ("autoretry_for", "dont_autoretry_for")},
     }
     return json.dumps({name: part for name, part in parts.items() if part}, default=str)
 
 
-def retry_facts(task: Any) -> dict[str, Any]:
+def retry_facts(task: Any, notes: Notes) -> dict[str, Any]:
     """`celery/app/autoretry.py`"""
     facts = {name: getattr(task, name, DEFAULTS[name]) for name in DEFAULTS if name.startswith("retry_")}
     facts["retry_backoff"] = int(max(1, float(facts["retry_backoff"]))) if facts["retry_backoff"] else 0
@@ -49,12 +48,13 @@ def retry_facts(task: Any) -> dict[str, Any]:
     for name, option, reader in ("max_retries", "max_retries", LIMIT), ("countdown", "default_retry_delay", TIME_LIMIT):
         if given.get(name) is not None:
             facts[option], readers[option] = given[name], reader
+    notes += [f"task {task.name}: retry_kwargs: {name}" for name in given if name not in ("max_retries", "countdown")]
     return normalised(facts, readers, [])
 
 
-def class_names(classes: Iterable[type]) -> list[str]:
-    """With their subclasses of the same package. Those of others depend on what happens to be imported."""
-    pending = list(classes)
+def class_names(task: Any, option: str) -> list[str]:
+    """With their subclasses in their own package and the task's. Others depend on what happens to be imported."""
+    pending = list(getattr(task, option, None) or ())
     names: dict[str, None] = {}
     if Exception in pending or BaseException in pending:
         return ["builtins.Exception"]
@@ -62,9 +62,9 @@ def class_names(classes: Iterable[type]) -> list[str]:
         names[f"{kind.__module__}.{kind.__qualname__}"] = None
         if getattr(exceptions, kind.__name__, None) is kind:  # such as billiard's SoftTimeLimitExceeded
             names[f"celery.exceptions.{kind.__name__}"] = None
-        package = kind.__module__.partition(".")[0]
+        packages = [owner.__module__.partition(".")[0] for owner in (kind, task.run)]
         subclasses: list[type] = kind.__subclasses__()
-        pending += sorted((one for one in subclasses if one.__module__.partition(".")[0] == package), key=repr)
+        pending += sorted((one for one in subclasses if one.__module__.partition(".")[0] in packages), key=repr)
     return list(names)
 
 

@@ -100,14 +100,16 @@ impl Channel {
     }
 
     pub fn encode<'a>(&self, address: &Address, message: &'a Message) -> Result<Outgoing<'a>, Error> {
-        let (header, limit) = (content::header(message)?, self.shared.terms.frame_size);
-        // The broker would close the connection.
-        if header.len() > limit {
-            return Err(Error::NotAccepted(format!(
-                "its headers are larger than the broker's frames of {limit} bytes"
-            )));
+        // The broker would close the connection. No later attempt helps, so the error must not be a recoverable one.
+        let refuse = |what| Error::Unsupported { transport: "amqp", what };
+        let invalid = |_| {
+            refuse("send a name or a property of more than 255 bytes, or headers that are nested too deeply")
+        };
+        let header = content::header(message).map_err(invalid)?;
+        if header.len() > self.shared.terms.frame_size {
+            return Err(refuse("send headers that are larger than the broker's frame_max"));
         }
-        Ok(Outgoing { method: method::publish(address)?, header, body: &message.body })
+        Ok(Outgoing { method: method::publish(address).map_err(invalid)?, header, body: &message.body })
     }
 
     /// Waits until the socket keeps up, or the connection has ended.

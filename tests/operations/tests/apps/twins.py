@@ -61,6 +61,7 @@ def check_foreign():
     # The part in Rust starts when Python's is counted, since that worker has one slot.
     expect(chord([same.s(FOREIGN), same.s(2) | half.s()], same.s()), [FOREIGN, 1])
     expect(half.s(2).set(serializer="pickle") | same.s(), "Python")
+    expect(half.s(2) | same.s().set(serializer="pickle"), 1)
     (half.s(FOREIGN[0]) | same.s()).on_error(errback.s()).delay()
     assert noted("errback") == "TypeError"
     (half.s(2) | quiet.s()).delay()

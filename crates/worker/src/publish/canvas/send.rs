@@ -103,6 +103,9 @@ impl SignatureSender<'_> {
         let mut call = Call::from_signature(signature, None);
         route_name.iter().for_each(|task| self.producer.router.follow(task, &mut call.options));
         if let Some(parent) = self.parent {
+            if call.options.serializer.take_if(|name| name == "pickle").is_some() {
+                tracing::warn!("Rust writes no pickle, so {} is sent with the usual serializer", call.task);
+            }
             call.options.root_id = parent.root_id.clone().or_else(|| Some(parent.id.clone()));
             call.options.parent_id = Some(parent.id.clone());
         }
