@@ -20,6 +20,8 @@ const READ: usize = 16 << 10;
 const KEPT: usize = 64 << 10;
 /// How long the answer to the broker's `connection.close` may take to leave.
 const FAREWELL: Duration = Duration::from_secs(1);
+/// How long the broker may take to answer ours. During an alarm it never reads it, but goes on sending heartbeats.
+const LINGER: Duration = Duration::from_secs(10);
 
 pub(super) struct Shared {
     pub terms: Terms,
@@ -88,11 +90,16 @@ pub(super) fn run(
         let running = running;
         let (shared, (input, mut output)) = (&*running.0, tokio::io::split(stream));
         let mut reading = std::pin::pin!(read(shared, input, unread));
+        let given_up = async {
+            drop(shared.ended.subscribe().wait_for(Option::is_some).await);
+            tokio::time::sleep(LINGER).await;
+        };
         let ended = tokio::select! {
             biased;
             // The broker's reason may still be in the socket.
             _ = write(shared, &mut output) => timeout(FAREWELL, &mut reading).await.unwrap_or_else(|_| Err(lost())),
             ended = &mut reading => ended,
+            () = given_up => return,
         };
         if let Err(error) = ended {
             return shared.end(error, None);
