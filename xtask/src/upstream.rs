@@ -15,10 +15,16 @@ use crate::test::build;
 const FILES: [&str; 6] = ["tasks", "inspect", "loader", "canvas", "prefork_shutdown", "security"];
 const PYTEST: &str = "-m pytest --celeriac -p celery.contrib.pytest -p no:ddtrace -p no:django --timeout 300";
 /// The tests that are left out, each with its reason.
-const LEFT_OUT: &[(&str, &str)] = &[(
-    "test_tasks.py::test_tasks::test_expired",
-    "it needs Celery's prefetch count: RabbitMQ drops a task that expires in its queue, and stores no result",
-)];
+const LEFT_OUT: &[(&str, &str)] = &[
+    (
+        "test_tasks.py::test_tasks::test_expired",
+        "it needs Celery's prefetch count: RabbitMQ drops a task that expires in its queue, and stores no result",
+    ),
+    (
+        "test_tasks.py::test_tasks::test_revoked_by_headers_simple_canvas",
+        "it clears `state.revoked_stamps`, which does not reach the messenger",
+    ),
+];
 
 /// `args` are for pytest.
 ///
@@ -42,6 +48,7 @@ pub fn upstream(args: &[&str]) -> Result<()> {
             .args(args)
             .envs([("TEST_BROKER", rabbitmq.url()), ("TEST_BACKEND", redis.url(0))])
             .envs([("REDIS_HOST", "127.0.0.1".to_owned()), ("REDIS_PORT", redis.port().to_string())])
+            .env("WORKER_LOGLEVEL", "INFO")
             .current_dir(&source))
     };
     FILES.map(run_file).into_iter().collect()

@@ -88,6 +88,7 @@ def priorities(heard):
         eventually(lambda: queue.queue_declare(passive=True).message_count == len(results))
     said = app.control.add_consumer("ranked", **asked)
     ranks = {result.id: result.get(timeout=TIMEOUT) for result in results}
+    eventually(lambda: set(ranks) <= {event["uuid"] for event in heard.events if event["type"] == "task-received"})
     received = [event["uuid"] for event in heard.events if event["type"] == "task-received"]
     return [said, [ranks[task_id] for task_id in received if task_id in ranks]]
 
