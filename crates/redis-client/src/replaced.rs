@@ -1,5 +1,6 @@
 //! Ends a connection to a silent master as soon as the sentinels name another one.
 
+use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
@@ -19,6 +20,10 @@ const SILENCE: Duration = Duration::from_secs(2);
 /// Asks the sentinels, with this patience, whether a master is replaced.
 #[derive(Clone)]
 pub(crate) struct Question(pub(crate) Arc<dyn Fn(Duration) -> BoxFuture<'static, bool> + Send + Sync>);
+
+// It changes no state.
+impl UnwindSafe for Question {}
+impl RefUnwindSafe for Question {}
 
 impl fmt::Debug for Question {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
