@@ -11,7 +11,6 @@ use crate::test::test_with;
 use crate::tutorial::{GIT_URL, Reader, blocks};
 
 const PAGE: &str = "docs/guides/move-a-task.md";
-const WITH_AMQP: &str = "cargo build --release --manifest-path similar/Cargo.toml --features celeriac/amqp\n";
 const CRATES: &str =
     "cargo tree --manifest-path similar/Cargo.toml --prefix none | cut -d' ' -f1,2 | sort -u";
 
@@ -24,12 +23,12 @@ pub fn follow() -> Result<()> {
         blocks(&page).find(|(_, text)| text.contains(GIT_URL)).context("the page adds no crate")?;
     fs::copy(root.join("examples/catalog/main.rs"), folder.path().join("main.rs"))?;
     let mut reader = Reader { folder: folder.path().to_owned(), address: String::new(), prebuilt: None };
-    for (build, broker) in [(commands, "redis"), (WITH_AMQP, "rabbitmq")] {
-        reader.run(build)?;
-        let program = [("MOVED_PROGRAM", root.join("target/tutorial/release/similar"))];
-        let ended = test_with(&["--long", &format!("seeded::workflows_are_equal_on_{broker}")], &program)?;
-        ensure!(ended == ExitCode::SUCCESS, "the workflows differ on {broker}");
-    }
+    reader.run(commands)?;
+    let program = [("MOVED_PROGRAM", root.join("target/tutorial/release/similar"))];
+    ensure!(
+        test_with(&["--long", "moved_task::seeded"], &program)? == ExitCode::SUCCESS,
+        "the workflows differ"
+    );
     let crates = output(&mut reader.shell(CRATES))?;
     ensure!(
         !crates.contains("ratatui") && !crates.contains("sqlite"),

@@ -60,7 +60,7 @@ def class_names(task: Any, option: str) -> list[str]:
         return ["builtins.Exception"]
     for kind in pending:
         names[f"{kind.__module__}.{kind.__qualname__}"] = None
-        if getattr(exceptions, kind.__name__, None) is kind:  # such as billiard's SoftTimeLimitExceeded
+        if kind in vars(exceptions).values():  # such as billiard's SoftTimeLimitExceeded
             names[f"celery.exceptions.{kind.__name__}"] = None
         packages = [owner.__module__.partition(".")[0] for owner in (kind, task.run)]
         subclasses: list[type] = kind.__subclasses__()
