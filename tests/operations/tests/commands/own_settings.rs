@@ -42,6 +42,7 @@ fn settings(control_url: &str) -> Map<String, Value> {
         "celeriac_live_stacks": false,
         "celeriac_lost_after": 90.5,
         "celeriac_max_deliveries": 4,
+        "celeriac_rebalance_quorum": true,
         "celeriac_recovery": false,
         "celeriac_recovery_backoff": 2.5,
     });
