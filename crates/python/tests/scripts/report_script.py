@@ -8,6 +8,7 @@ celeriac.install()
 import celery.apps.worker
 from celeriac.report import report
 from celeriac.start import command
+from kombu.utils.json import dumps
 
 found = {}
 
@@ -26,4 +27,4 @@ except SystemExit as end:
     if end.code:
         raise
 # JSON has no infinity.
-sys.__stdout__.write(json.dumps(json.loads(json.dumps(found), parse_constant=lambda _: 1e300)))
+sys.__stdout__.write(json.dumps(json.loads(dumps(found), parse_constant=lambda _: 1e300)))
