@@ -14,6 +14,13 @@ DOCUMENTS = ("LICENSE-APACHE", "LICENSE-MIT", "python/description.md")
 SCRIPTS = b'\n[project.scripts]\nceleriac = "celeriac.command:main"\n'
 
 
+def copy_package(folder: Path) -> None:
+    """Resumable tasks run on Celery's worker too."""
+    shutil.copytree(ROOT / "python/handover", folder)
+    shutil.copytree(ROOT / "python/celeriac/resumable", folder / "resumable")
+    shutil.copy(ROOT / "python/celeriac/own_settings.py", folder)
+
+
 def build(folder: str) -> str:
     """Writes the wheel into the folder, and returns its name."""
     from flit_core import buildapi
@@ -21,7 +28,7 @@ def build(folder: str) -> str:
     folder, previous = os.path.abspath(folder), os.getcwd()
     with TemporaryDirectory() as temporary:
         project = Path(temporary)
-        shutil.copytree(ROOT / "python/handover", project / "celeriac")
+        copy_package(project / "celeriac")
         for name in DOCUMENTS:
             (project / name).parent.mkdir(exist_ok=True)
             shutil.copy(ROOT / name, project / name)

@@ -4,6 +4,21 @@ PYTEST_DONT_REWRITE: pytest would warn that `celeriac run` has imported the pack
 """
 
 __version__ = "0.4.0"
+__all__ = ["CheckpointError", "each", "idempotency_key", "install", "start_over", "step"]
+
+# To import `typing` would slow the start of every interpreter under `celeriac run`.
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from .resumable import CheckpointError, each, idempotency_key, start_over, step
+else:
+
+    def __getattr__(name: str) -> object:
+        """These import Celery, which has to wait for the patches of gevent or eventlet."""
+        if name not in __all__:
+            raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+        from . import resumable
+
+        return getattr(resumable, name)
 
 
 def install() -> None:

@@ -17,6 +17,8 @@ TEXT = 28 * 1024
 class StoredAsRevoked(Ignore):
     """The task does not run, and the messenger reports it as revoked."""
 
+    celeriac_stop = "revoked"
+
 
 def answer(token, returned, value, since, rss, exit_state="exit"):
     """The answer for what the tracer returned, or for the exception that came out of it; the job began at `since`."""
@@ -59,7 +61,7 @@ def failure(info):
             return "refused", safe_str(error.reason), safe_str(info.traceback)
         return "reject", "" if error.reason is None else safe_str(error.reason), "requeue" if error.requeue else ""
     if isinstance(error, Ignore):
-        return "ignore", "revoked" if isinstance(error, StoredAsRevoked) else "", ""
+        return "ignore", getattr(error, "celeriac_stop", ""), ""
     if isinstance(error, Retry):
         return "retry", safe_repr(error.exc), safe_str(info.traceback)
     return "failure", safe_repr(get_pickled_exception(error)), safe_str(info.traceback)

@@ -16,6 +16,7 @@ OWN = (
     "celeriac_failed_max_count",
     "celeriac_failed_max_size",
     "celeriac_failed_max_age",
+    "celeriac_handover_after",
     "celeriac_limits_url",
     "celeriac_rebalance_quorum",
     "celeriac_recovery",

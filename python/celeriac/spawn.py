@@ -38,6 +38,7 @@ def known(worker, given, index, number):
         "number": number,
         "parent": os.getpid(),
         "stacks": REPORTER.address,
+        "checkpoints": worker.app.celeriac_checkpoints,
     }
     os.write(fd, wire.dumps(facts))
     return fd
@@ -73,6 +74,7 @@ def main(sock, fd, *fds):
     sys.path[:] = facts["given"].get("path", sys.path)
     REPORTER.address = facts["stacks"]
     app = application.of(facts["given"])
+    app.celeriac_checkpoints = facts["checkpoints"]
     app.conf.update(facts["changes"])
     target = child.Worker(SimpleNamespace(app=app, **facts), (sock, *fds), facts["parent"])
     new = process.pool_process(SpawnProcess, target, facts["index"], facts["number"])

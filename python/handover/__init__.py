@@ -1,6 +1,21 @@
 """The package `celeriac` of the pure Python wheel, for systems without a build. Celery's own worker runs there."""
 
 __version__ = "0.4.0"
+__all__ = ["CheckpointError", "each", "idempotency_key", "install", "start_over", "step"]
+
+# The build adds `resumable` from the full package.
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from .resumable import CheckpointError, each, idempotency_key, start_over, step
+else:
+
+    def __getattr__(name: str) -> object:
+        """These import Celery, which has to wait for the patches of gevent or eventlet."""
+        if name not in __all__:
+            raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+        from . import resumable
+
+        return getattr(resumable, name)
 
 
 def install() -> None:

@@ -10,3 +10,10 @@ def start_worker(app: Any, *args: Any, **options: Any) -> Any:
 
     announce("Celery's worker", may_schedule=False)
     return worker.start_worker(app, *args, **options)
+
+
+def run_interrupted(task: Any, /, *args: Any, **kwargs: Any) -> Any:
+    """Calls a resumable task eagerly, and anew after each step and item. Returns its value, or raises its exception."""
+    from .resumable import testing
+
+    return testing.run_interrupted(task, args, kwargs)

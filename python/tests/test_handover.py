@@ -30,8 +30,17 @@ class HandOver(unittest.TestCase):
     def setUp(self):
         self.folder = Path(tempfile.mkdtemp())
         self.addCleanup(shutil.rmtree, self.folder)
-        shutil.copytree(ROOT / "python/handover", self.folder / "celeriac")
+        runpy.run_path(str(ROOT / "python/backend/celeriac_pure.py"))["copy_package"](self.folder / "celeriac")
         (self.folder / "monitor.py").write_text(APP)
+
+    def test_resumable_tasks_run(self):
+        script = (
+            "from celeriac import step, testing; import celery\n"
+            "@celery.shared_task(resumable=True)\n"
+            "def two(): step('a', print, 1), step('b', print, 2)\n"
+            "testing.run_interrupted(two)"
+        )
+        self.assertEqual(self.python("-c", script), (0, "1\n2\n", []))
 
     def python(self, *words, **variables):
         inherited = {name: value for name, value in os.environ.items() if not name.startswith("CELER")}

@@ -15,6 +15,7 @@ mod long_chains;
 mod middleware;
 mod python_types;
 mod result_store;
+mod resumable;
 mod routes;
 mod tasks;
 mod testing;

@@ -173,7 +173,7 @@ fn native(function: &Function, options: &Options) -> TokenStream {
     };
     let fields = options.fields.iter().map(|(field, value)| quote!(options.#field = #value;));
     let mutable = (!options.fields.is_empty()).then(|| quote!(mut));
-    let named = &options.named;
+    let (named, is_resumable) = (&options.named, options.is_resumable);
     let bindings = bindings(function);
     let signature = signature(function);
     let run = run::run(function, options);
@@ -205,6 +205,10 @@ fn native(function: &Function, options: &Options) -> TokenStream {
         })*
 
         #limits
+
+        fn is_resumable(&self) -> ::core::primitive::bool {
+            #is_resumable
+        }
 
         fn states(&self) -> ::std::vec::Vec<::celeriac::__private::StateType> {
             ::celeriac::__private::states([#(#states),*])

@@ -16,6 +16,7 @@ pub(crate) struct Options {
     /// The names of all that are given.
     pub(crate) named: Vec<String>,
     pub(crate) bind: Option<Ident>,
+    pub(crate) is_resumable: bool,
     /// The option `every` or `cron`, and its `Period`.
     pub(crate) period: Option<(Ident, TokenStream)>,
     /// The option `retry_if`, a function of the error.
@@ -100,7 +101,7 @@ impl Parse for Options {
         let settings = Punctuated::<Setting, Token![,]>::parse_terminated(input)?;
         let mut options = Options::default();
         let mut seen: Vec<Ident> = Vec::new();
-        let mut limits = (None, None);
+        let (mut limits, mut acks_early) = ((None, None), None);
         let (mut every, mut cron, mut timezone) = (None, None, None);
         for setting in settings {
             if seen.contains(&setting.name) {
@@ -113,6 +114,7 @@ impl Parse for Options {
                 "every" => every = Some((setting.text()?, setting.name)),
                 "cron" => cron = Some((setting.text()?, setting.name)),
                 "timezone" => timezone = Some((setting.text()?, setting.name)),
+                "resumable" => options.is_resumable = setting.flag()?,
                 "retry_if" => options.retry_if = Some(setting.function()?),
                 "autoretry_for" => options.autoretry_for = setting.types()?,
                 "bind" if setting.value.is_none() => options.bind = Some(setting.name),
@@ -124,6 +126,7 @@ impl Parse for Options {
                     let kind = FIELDS.iter().find(|(field, _)| *field == name).map(|(_, kind)| *kind);
                     let value = setting.value_of(kind.ok_or_else(|| setting.unknown())?)?;
                     match name.as_str() {
+                        "acks_late" if !setting.flag()? => acks_early = Some(setting.name.span()),
                         "time_limit" => limits.0 = setting.seconds().ok(),
                         "soft_time_limit" => {
                             limits.1 = setting.seconds().ok().map(|soft| (soft, setting.name.span()))
@@ -139,6 +142,9 @@ impl Parse for Options {
             let message =
                 format!("`autoretry` retries all errors, and `{choice}` only some: remove one of them");
             return Err(Error::new(all.span(), message));
+        }
+        if let Some(span) = acks_early.filter(|_| options.is_resumable) {
+            return Err(Error::new(span, "`resumable` contradicts `acks_late = false`"));
         }
         for [limit, key] in LIMITS {
             if let Some(key) =
@@ -333,7 +339,7 @@ impl Setting {
             .into_iter()
             .chain(FIELDS.iter().map(|(name, _)| *name))
             .chain(LIMITS[..3].as_flattened().iter().copied())
-            .chain(["unique_period"])
+            .chain(["unique_period", "resumable"])
             .collect();
         let message = format!("unknown option `{}`; the options are {}", self.name, known.join(", "));
         Error::new(self.name.span(), message)

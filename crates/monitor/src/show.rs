@@ -14,7 +14,7 @@ use clap::{Parser, Subcommand};
 use rusqlite::Connection;
 
 use self::json::{OverdueAnswer, QueueAnswer, TaskAnswer};
-use crate::answers::running::{Process, Progress, overdue};
+use crate::answers::running::{Checkpoint, Process, Progress, overdue};
 use crate::answers::timing::{self, Column};
 use crate::answers::waiting::{Waiting, browse};
 use crate::app::Client;
@@ -134,6 +134,10 @@ async fn task(client: &Client, db: Option<&Connection>, id: &str) -> Result<Task
         (answer.state, answer.worker) = (task.label(now()).to_owned(), task.worker().map(str::to_owned));
         (answer.progress, answer.stack_at_time_limit) = (Progress::of_event(&task), task.stack.clone());
         answer.name.clone_from(&task.name);
+        if task.state() == State::Failed {
+            answer.checkpoint =
+                tokio::time::timeout(REPLIES, Checkpoint::stored(client, id)).await.ok().flatten();
+        }
         if task.state().is_final() {
             return Ok(answer);
         }
@@ -158,10 +162,13 @@ async fn task(client: &Client, db: Option<&Connection>, id: &str) -> Result<Task
             break;
         }
     }
-    answer.progress = Progress::stored(client, id).await.or(answer.progress);
+    let (progress, checkpoint) = tokio::join!(Progress::stored(client, id), Checkpoint::stored(client, id));
+    (answer.progress, answer.checkpoint) = (progress.or(answer.progress), checkpoint);
     if answer.state.is_empty() {
         let stored = if client.app.has_results() { client.app.result(id).await.ok() } else { None };
-        let state = stored.map(|stored| stored.state).filter(|state| state != State::Pending.in_celery());
+        let state = stored
+            .map(|stored| stored.state)
+            .filter(|state| state != State::Pending.in_celery() || answer.checkpoint.is_some());
         let state = state
             .ok_or_else(|| Error::Refused(format!("no worker, result or history knows the task {id:?}")))?;
         answer.state = State::from_name(&state).map_or(state, |known| known.name().to_owned());

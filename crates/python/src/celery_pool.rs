@@ -7,7 +7,7 @@
 //!            settles the message ◀─ task_started, task_ack, task_reject, task_finished
 //! ```
 //!
-//! A request that waits here can be revoked and returned as usual. One that is handed over stays until Python has settled
+//! A request that waits here can be revoked and returned as usual. One that Python has got stays until Python has settled
 //! it, or the worker ends. A task with a strategy of its own takes no slot until it starts: the strategy may collect many.
 
 use std::collections::{HashSet, VecDeque};
@@ -16,7 +16,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use async_trait::async_trait;
 use celeriac_protocol::{Map, Value};
 use celeriac_worker::{
-    Executor, ExecutorContext, HostedExecutor, PoolStats, Request, RequestInfo, Stage, TaskState, wall,
+    Executor, ExecutorContext, HostedExecutor, PoolStats, Request, RequestInfo, Revocation, Stage, TaskState,
+    wall,
 };
 use chrono::Utc;
 use tokio::sync::watch;
@@ -34,7 +35,7 @@ pub struct CeleryPool {
     state: Mutex<State>,
     /// How many requests wait for a slot or have one.
     load: watch::Sender<usize>,
-    /// How many failed tasks are on their way to the broker.
+    /// How many tasks have left their slots, and are still on their way to the broker or the store.
     keeping: watch::Sender<usize>,
 }
 
@@ -75,10 +76,11 @@ impl CeleryPool {
             load: watch::Sender::new(0),
             keeping: watch::Sender::new(0),
         });
-        let calls: [(_, Change); 4] = [
+        let calls: [(_, Change); 5] = [
             ("task_started", Self::started),
             ("task_ack", Self::acknowledged),
             ("task_reject", Self::rejected),
+            ("task_stopped", Self::stopped),
             ("task_finished", Self::finished),
         ];
         for (name, change) in calls {
@@ -146,21 +148,36 @@ impl CeleryPool {
         held.request.info.count(outcome, &self.parts.counters);
         if matches!(outcome, TaskState::Failed) && is_final && self.parts.producer.keeps_failed() {
             let exception = arguments.get("exception").and_then(Value::as_str).unwrap_or_default().to_owned();
-            let (parts, keeping, info) =
-                (self.parts.clone(), self.keeping.clone(), held.request.info.clone());
-            keeping.send_modify(|count| *count += 1);
-            tokio::spawn(async move {
-                parts.keep_failed(&info, &exception, "").await;
-                keeping.send_modify(|count| *count -= 1);
-            });
+            let (parts, info) = (self.parts.clone(), held.request.info.clone());
+            self.before_idle(async move { parts.keep_failed(&info, &exception, "").await });
         }
+    }
+
+    /// A resumable task has stopped at a checkpoint.
+    fn stopped(&self, state: &mut State, token: Token, arguments: &Map) {
+        state.slots.remove(&token);
+        let (Some(held), settler) = (state.requests.remove(token), self.settler.clone()) else { return };
+        if arguments.get("stop").and_then(Value::as_str) == Some("handover") {
+            return self.before_idle(settler.hand_over_soon(held));
+        }
+        Revocation::Id.tell(&held.request.info, &self.parts.counters);
+        self.before_idle(async move { settler.settle(held, Unfinished::Revoked(Revocation::Id)).await });
+    }
+
+    fn before_idle(&self, work: impl Future + Send + 'static) {
+        let keeping = self.keeping.clone();
+        keeping.send_modify(|count| *count += 1);
+        tokio::spawn(async move {
+            work.await;
+            keeping.send_modify(|count| *count -= 1);
+        });
     }
 
     fn fill_slots(&self, state: &mut State) {
         while state.slots.len() < state.concurrency
             && let Some(token) = state.waiting.pop_front()
         {
-            if self.hand_over(state, token) {
+            if self.pass_to_python(state, token) {
                 state.slots.insert(token);
             }
         }
@@ -168,7 +185,7 @@ impl CeleryPool {
     }
 
     /// Sends a request to its strategy. Returns false if it is not to run any more.
-    fn hand_over(&self, state: &mut State, token: Token) -> bool {
+    fn pass_to_python(&self, state: &mut State, token: Token) -> bool {
         let Some(info) = state.requests.info(token) else { return false };
         let is_void = state.requests.get(token).is_some_and(|held| !held.request.may_start());
         let revocation = self.parts.revokes.check(&info, Utc::now());
@@ -263,7 +280,7 @@ impl Executor for CeleryPool {
         let held = state.requests.hold(request);
         let (token, _) = state.requests.insert(held);
         if has_own_strategy {
-            self.hand_over(&mut state, token);
+            self.pass_to_python(&mut state, token);
         } else {
             state.waiting.push_back(token);
         }

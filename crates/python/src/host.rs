@@ -6,12 +6,14 @@
 
 mod async_fd;
 mod call;
+mod checkpoints;
 mod child;
 mod deprecated;
 mod error;
 mod event;
 mod find;
 pub(crate) mod link;
+mod listener;
 mod main_process;
 pub mod marshal;
 mod message;

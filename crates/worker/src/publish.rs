@@ -6,6 +6,7 @@ pub mod canvas;
 mod delay;
 mod producer;
 mod retry;
+mod route;
 mod router;
 mod sent_event;
 mod settings;

@@ -8,7 +8,9 @@ mod map;
 mod options;
 mod rate;
 mod registry;
+mod resume;
 mod status;
+mod steps;
 mod twin;
 mod type_map;
 
@@ -20,6 +22,8 @@ pub use error::{ArgumentError, Failure, Replaced, RetryOptions, TaskError};
 pub use options::TaskOptions;
 pub use rate::{Rate, RateError};
 pub use registry::{NativeTask, Period, Registered, Registry};
+pub use resume::{CheckpointError, Each, checkpoint_id};
+pub(crate) use resume::{Checkpoints, Past, Stop};
 pub(crate) use status::Status;
 pub use twin::Twin;
 pub use type_map::StateType;

@@ -302,10 +302,17 @@ impl Worker {
     /// users.
     ///
     /// # Errors
-    /// When the broker cannot be used and no retry is left or would help, the state file cannot be used, or
-    /// the steps cannot be ordered.
+    /// When the broker cannot be used and no retry is left or would help, the state file cannot be used, the
+    /// result store cannot keep checkpoints, or the steps cannot be ordered.
     pub async fn run(self) -> Result<(), WorkerError> {
         let Worker { mut assembly, commands, handlers, steps, revoked, monitor, health } = self;
+        if assembly.executor.is_none() {
+            let is_durable = assembly.transport.capabilities().durable;
+            assembly
+                .registry
+                .check_checkpoints(assembly.store.name(), is_durable)
+                .map_err(WorkerError::Settings)?;
+        }
         let health = health.into_inner().map(|health| health.0);
         assembly.measures_tasks |= health.is_some();
         let mut blueprint = Blueprint::new(builtin_steps::all(steps, commands, handlers))?;

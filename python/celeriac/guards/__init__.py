@@ -49,7 +49,7 @@ def finish() -> None:
 
 def trace_job(name: str, task_id: Any, request: dict[str, Any], *body: Any) -> Any:
     """Celery's `fast_trace_task`, which is looked up late because instrumentation libraries replace it."""
-    if request.get("eta"):
+    if request.get("eta") or "celeriac_handovers" in request:
         repeats.check_revoked(name, task_id, request)
     if repeats.may_be_repeated(request):
         body = repeats.decoded(*body)

@@ -34,6 +34,8 @@ class Loop:
         setting = own_setting(worker.app, "celeriac_live_stacks")
         REPORTER.stop()  # it serves the newest worker
         REPORTER.address = self.link.options.get("stacks") if setting is None or strtobool(setting) else None
+        worker.app.celeriac_checkpoints = self.link.options.get("checkpoints")
+        self.requests.hooks.callback(setattr, worker.app, "celeriac_checkpoints", None)
 
     def run(self) -> None:
         """Returns when the worker has ended, with its `exitcode` set. A restart does not return."""

@@ -98,6 +98,8 @@ class CeleryPool(Runner):
 
         def ending(method: Callable[..., Any], outcome: Callable[..., str | None]) -> Callable[..., Any]:
             def end(*args: Any, **kwargs: Any) -> Any:
+                if stop := stop_of(*args):  # before the request acknowledges it as ignored
+                    delivery.call("task_stopped", stop=stop)
                 try:
                     return method(*args, **kwargs)
                 finally:
@@ -282,6 +284,12 @@ def outcome_of_return(returned: Any, **_: Any) -> str:
         return "failed"
     has_failed, value, _runtime = returned
     return outcome_of_error(value) if has_failed else "succeeded"
+
+
+def stop_of(ending: Any = None, *_: Any) -> str | None:
+    """Why a resumable task has stopped at a checkpoint, from the first argument of `on_success` or `on_failure`."""
+    info = ending[1] if isinstance(ending, tuple) else ending
+    return getattr(answers.exception(info), "celeriac_stop", None) if hasattr(info, "exception") else None
 
 
 def exception_of(ending: Any = None, *_: Any) -> str:

@@ -86,6 +86,7 @@ READERS: dict[str, Reader] = {
     "celeriac_failed_max_count": KEPT,
     "celeriac_failed_max_size": KEPT,
     "celeriac_failed_max_age": SECONDS,
+    "celeriac_handover_after": SECONDS,
     "celeriac_hold_results": spelled_flag,
     "celeriac_limits_url": text,
     "celeriac_lost_after": SECONDS,

@@ -37,6 +37,9 @@ def task_facts(task: Any, notes: Notes) -> dict[str, Any]:
     facts = {name: getattr(task, name, None) for name in (*READERS, *SHOWN, "serializer")}
     if versions.IS_5_7:  # what follows a timeout is decided with it
         facts["acks_on_failure_or_timeout"] = task.acks_on_failure
+    facts["resumable"] = getattr(task, "celeriac_resumable", False)
+    if getattr(task, "resumable", False) is True and not facts["resumable"]:
+        notes.append(f"task {task.name}: resumable has no effect without `from celeriac import each, step`")
     # A setting has one note, and not one for each task.
     inherited = {name: READERS[name] for name, setting in INHERITED.items() if facts[name] is task.app.conf[setting]}
     facts = normalised(facts, {**SHOWN, **inherited}, [])

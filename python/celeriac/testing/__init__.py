@@ -13,7 +13,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from typing import Any
 
-__all__ = ["start_worker"]
+__all__ = ["run_interrupted", "start_worker"]
 
 
 @contextmanager
@@ -27,3 +27,10 @@ def start_worker(app: Any, *args: Any, **options: Any) -> Iterator[Any]:
         with in_place_of_celerys():
             started = stack.enter_context(worker.start_worker(app, *args, **options))
         yield started
+
+
+def run_interrupted(task: Any, /, *args: Any, **kwargs: Any) -> Any:
+    """Calls a resumable task eagerly, and anew after each step and item. Returns its value, or raises its exception."""
+    from ..resumable import testing
+
+    return testing.run_interrupted(task, args, kwargs)

@@ -37,6 +37,7 @@ mod redis_access;
 mod redis_credentials;
 mod redis_list;
 mod redis_sharing;
+mod resumable;
 mod rust_client;
 mod rust_traces;
 mod servers;

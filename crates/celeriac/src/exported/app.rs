@@ -11,7 +11,8 @@ use serde_json::Value;
 use super::Exported;
 use crate::environment;
 
-const NEWER_SETTINGS: [&str; 2] = ["celeriac_rebalance_quorum", "celeriac_recovery"];
+const NEWER_SETTINGS: [&str; 3] =
+    ["celeriac_handover_after", "celeriac_rebalance_quorum", "celeriac_recovery"];
 const APP_ID: &str = "app id";
 const APP_STORE: &str = "app store";
 /// It stands before the name of a task, whose text is JSON.

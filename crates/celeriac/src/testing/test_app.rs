@@ -68,6 +68,15 @@ impl TestApp {
         Ok(TestApp { app, broker, record, worker: OnceCell::new() })
     }
 
+    /// Like [`new`](Self::new), and its worker hands resumable tasks over after each step and item.
+    ///
+    /// # Errors
+    /// Those of `new`.
+    pub fn interrupting(app: impl Into<AppBuilder>) -> Result<Self, ConfigError> {
+        // Runs are measured in whole milliseconds, so this is over even if the clock is paused.
+        Self::new(app.into().extra_config(|extra| extra.celeriac_handover_after = Duration::from_nanos(1)))
+    }
+
     /// All calls that were sent so far, in their order.
     pub fn sent(&self) -> Vec<Sent> {
         self.record.calls().sent.clone()

@@ -20,13 +20,13 @@ const RECOVERY: Row = Row {
     switch: "`celeriac_recovery = False`",
 };
 const WAITING: Row = Row {
-    gain: "A late-acknowledged task does not run beside itself after a lost connection.",
+    gain: "A late-acknowledged task does not run twice at the same time after a lost connection.",
     price: "After a death on another machine, it waits for `celeriac_lost_after`.",
     switch: "`celeriac_recovery = False`",
 };
 const BACKOFF: Row = Row {
     gain: "A late-acknowledged task that kills whole workers does not kill them all.",
-    price: "After two deaths it waits a minute or more. After three it has its worker alone, for up to 10 \
+    price: "After two deaths it waits a minute or more. After three it blocks its worker's other tasks for up to 10 \
             minutes.",
     switch: "`celeriac_recovery_backoff = 0`",
 };
@@ -42,7 +42,7 @@ const SQS_LEASES: Row = Row {
 };
 const HELD_RESULTS: Row = Row {
     gain: "Results outlast an outage of the result store.",
-    price: "They wait in memory, and end with their process. A task that needs the store waits up to 10 s more.",
+    price: "They wait in memory, and are lost if their process exits. A task that needs the store waits up to 10 s more.",
     switch: "`celeriac_hold_results = False`",
 };
 const PREFETCHING: Row = Row {

@@ -5,6 +5,7 @@ use std::collections::hash_map::Entry;
 
 use celeriac::control::Control;
 use celeriac_protocol::{Map, Value, from_value, repr};
+use celeriac_worker::task::checkpoint_id;
 use rusqlite::Connection;
 use serde::{Deserialize, Serialize};
 
@@ -100,6 +101,26 @@ impl Progress {
     pub fn of_event(task: &Task) -> Option<Self> {
         let fields = task.progress.as_ref()?;
         Some(Progress { state: None, meta: repr::value(fields), percent: percent(fields) })
+    }
+}
+
+/// Where a resumable task would continue.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Checkpoint {
+    /// The name of the step or the loop that has last finished something.
+    pub step: Option<String>,
+    /// The repr of a loop's last key.
+    pub cursor: Option<String>,
+    pub handovers: u32,
+}
+
+impl Checkpoint {
+    pub async fn stored(client: &Client, id: &str) -> Option<Self> {
+        let app = Some(&client.app).filter(|app| app.has_results())?;
+        let Checkpoint { step, cursor, handovers } =
+            from_value(app.result(&checkpoint_id(id)).await.ok()?.value).ok()?;
+        let [step, cursor] = [step, cursor].map(|text| text.map(|text| cut(&text, 1000)));
+        Some(Checkpoint { step, cursor, handovers })
     }
 }
 

@@ -34,6 +34,7 @@ impl Task {
             "failed" => self.on_ended(event, State::Failed),
             "retried" | "cancelled" => self.on_ended(event, State::Retrying),
             "revoked" => self.on_ended(event, State::Revoked),
+            "rejected" if own(event, "handover").is_some() => self.on_ended(event, State::Pending),
             "rejected" => self.on_ended(event, State::Rejected),
             _ => self.on_own_kind(event),
         };
@@ -182,7 +183,7 @@ impl Task {
         let exception = event.fields.get("exception").and_then(Value::as_str);
         let exception =
             exception.map(|text| cut(true_exception(text, traceback.unwrap_or_default()), MAX_TEXT));
-        (attempt.ended, attempt.state) = (ended, state);
+        (attempt.ended, attempt.state, attempt.is_handed_over) = (ended, state, state == State::Pending);
         let holder =
             own(event, "duplicate_of").and_then(Value::as_str).map(|id| format!("duplicate of {id}"));
         attempt.exception = exception.as_ref().or(holder.as_ref()).map(|exception| cut(exception, MAX_NAME));

@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-use crate::answers::running::{Overdue, Process, Progress};
+use crate::answers::running::{Checkpoint, Overdue, Process, Progress};
 use crate::answers::waiting::Waiting;
 
 #[derive(Default, Serialize)]
@@ -12,6 +12,8 @@ pub(super) struct TaskAnswer {
     pub state: String,
     pub worker: Option<String>,
     pub progress: Option<Progress>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub checkpoint: Option<Checkpoint>,
     pub process: Option<Process>,
     pub stack_at_time_limit: Vec<String>,
 }

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use super::looks::Looks;
 use crate::actions::Action;
-use crate::answers::running::{Process, Progress};
+use crate::answers::running::{Checkpoint, Process, Progress};
 use crate::answers::waiting::Browsed;
 use crate::limits::keys::Keys;
 use crate::monitor::Monitor;
@@ -24,6 +24,7 @@ pub struct Site {
     /// By the ids of tasks, and by the names of queues.
     pub processes: Looks<Process>,
     pub reasons: Looks<Option<String>>,
+    pub checkpoints: Looks<Option<Checkpoint>>,
     pub progress: Looks<Option<Progress>>,
     pub next_tasks: Looks<Browsed>,
     /// By a key, or by none for the longest.
@@ -39,6 +40,7 @@ impl Site {
             notices: Recent(Mutex::default()),
             processes: Looks::default(),
             reasons: Looks::default(),
+            checkpoints: Looks::default(),
             progress: Looks::default(),
             next_tasks: Looks::default(),
             limits: Looks::default(),

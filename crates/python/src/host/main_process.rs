@@ -35,6 +35,7 @@ use self::driver::Driver;
 pub use self::messages::{About, Action, Lost};
 use self::serializer::Serializer;
 use super::call::Call;
+use super::checkpoints::Checkpoints;
 use super::child::{Child, PendingChild};
 use super::error::HostError;
 use super::event::Events;
@@ -67,6 +68,7 @@ pub(super) struct Connection {
     /// The kernel kills the main process when this is closed (`python/celeriac/messenger/link.py`).
     pub lifeline: PipeWriter,
     pub stacks: Stacks,
+    pub checkpoints: Checkpoints,
 }
 
 /// What the pool tells the health checks.
@@ -95,12 +97,14 @@ struct Shared {
     has_task_receivers: AtomicBool,
     keeps_unknown_tasks: AtomicBool,
     stacks: Stacks,
+    checkpoints: Checkpoints,
     _lifeline: PipeWriter,
 }
 
 impl MainProcess {
     pub(super) fn connected(connection: Connection, report: &Value) -> (Self, Events) {
-        let Connection { process, child, sender, receiver, calls, lifeline, stacks } = connection;
+        let Connection { process, child, sender, receiver, calls, lifeline, stacks, checkpoints } =
+            connection;
         let (link, process) = (Arc::new(Link::new(sender)), Arc::new(process));
         let handlers = Arc::<Handlers>::default();
         let (reporter, events) = mpsc::unbounded_channel();
@@ -124,6 +128,7 @@ impl MainProcess {
             has_task_receivers: false.into(),
             keeps_unknown_tasks: false.into(),
             stacks,
+            checkpoints,
             _lifeline: lifeline,
         };
         (MainProcess(Arc::new(shared)), Events(events))
@@ -131,6 +136,10 @@ impl MainProcess {
 
     pub(crate) fn stacks(&self) -> &Stacks {
         &self.0.stacks
+    }
+
+    pub(crate) fn checkpoints(&self) -> &Checkpoints {
+        &self.0.checkpoints
     }
 
     /// Its process id.

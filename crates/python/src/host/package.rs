@@ -56,6 +56,8 @@ const FILES: &[(&str, &[u8])] = files! {
     "report/__init__.py" "report/connection.py" "report/controls.py" "report/credentials.py" "report/options.py"
     "report/queues.py" "report/tls.py" "report/limits.py"
     "report/settings.py" "report/tasks.py" "report/transport_options.py" "report/values.py" "report/worker.py"
+    "resumable/__init__.py" "resumable/loops.py" "resumable/run.py" "resumable/steps.py" "resumable/store.py"
+    "resumable/stored_run.py" "resumable/task.py" "resumable/testing.py" "resumable/transactions.py" "resumable/workers.py"
     "start/__init__.py" "start/command.py" "start/hook.py" "start/launch.py" "start/sitecustomize.py"
     "start/celerys.py" "start/check.py" "start/importer.py" "start/subcommands.py" "start/titles.py"
     "start/demo.py" "start/has_celery.py" "start/multi.py" "start/plugin.py"

@@ -1,21 +1,18 @@
 //! Asks the processes that run tasks where these are (`python/celeriac/live_stacks.py`).
 //!
-//! Each process connects to an abstract socket, because the children of Celery's own pool have no other link. It says its
-//! id. A question and its answer are a line of JSON each, with the same number.
+//! Each process connects, and says its id. A question and its answer are a line of JSON each, with the same number.
 
 use std::collections::{BTreeMap, HashMap};
 use std::io;
-use std::os::linux::net::SocketAddrExt;
-use std::os::unix::net::{SocketAddr, UnixListener as StdListener};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use celeriac_protocol::Value;
-use rustix::process::geteuid;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
-use tokio::net::{UnixListener, UnixStream};
-use tokio::task::AbortHandle;
-use tokio::time::{sleep, timeout};
+use tokio::net::UnixStream;
+use tokio::time::timeout;
+
+use super::listener::Listener;
 
 /// The most bytes of an answer.
 const MAX_ANSWER: u64 = 16 << 20;
@@ -59,26 +56,19 @@ impl Reporters {
 }
 
 /// The messenger's end.
-#[derive(Default)]
 pub(crate) struct Stacks {
     reporters: Arc<Reporters>,
-    accepting: Option<AbortHandle>,
+    _listener: Option<Listener>,
 }
 
 impl Stacks {
     /// Returns the address for the start message too. Where that is `None`, no process answers.
     pub(super) fn listen() -> (Self, Value) {
-        let name = format!("celeriac.stacks.{}", uuid::Uuid::new_v4().simple());
-        let bind = || -> io::Result<_> {
-            let listener = StdListener::bind_addr(&SocketAddr::from_abstract_name(&name)?)?;
-            listener.set_nonblocking(true)?;
-            UnixListener::from_std(listener)
-        };
-        let (Ok(listener), reporters) = (bind(), Arc::<Reporters>::default()) else {
-            return (Stacks::default(), Value::Null);
-        };
-        let accepting = tokio::spawn(accept(listener, Arc::downgrade(&reporters))).abort_handle();
-        (Stacks { reporters, accepting: Some(accepting) }, name.into())
+        let reporters = Arc::<Reporters>::default();
+        let weak = Arc::downgrade(&reporters);
+        let listener = Listener::bind("stacks", move |socket| register(socket, weak.clone())).ok();
+        let address = listener.as_ref().map(|listener| &*listener.address).into();
+        (Stacks { reporters, _listener: listener }, address)
     }
 
     /// Asks a process about one task or all.
@@ -91,32 +81,12 @@ impl Stacks {
     }
 }
 
-impl Drop for Stacks {
-    fn drop(&mut self) {
-        self.accepting.iter().for_each(AbortHandle::abort);
-    }
-}
-
-async fn accept(listener: UnixListener, reporters: Weak<Reporters>) {
-    loop {
-        let Ok((socket, _)) = listener.accept().await else {
-            // This process has no descriptor left.
-            sleep(Duration::from_secs(1)).await;
-            continue;
-        };
-        // An abstract socket has no permissions.
-        if !socket.peer_cred().is_ok_and(|peer| [0, geteuid().as_raw()].contains(&peer.uid())) {
-            continue;
-        }
-        let reporters = reporters.clone();
-        tokio::spawn(async move {
-            let (pid, reporter) = Reporter::greet(socket).await?;
-            let reporters = reporters.upgrade()?;
-            let mut reporters = reporters.lock();
-            reporters.retain(|_, other| other.try_lock().ok().is_none_or(|other| other.is_connected()));
-            reporters.insert(pid, Arc::new(reporter.into()))
-        });
-    }
+async fn register(socket: UnixStream, reporters: Weak<Reporters>) -> Option<()> {
+    let (pid, reporter) = Reporter::greet(socket).await?;
+    let reporters = reporters.upgrade()?;
+    let mut reporters = reporters.lock();
+    reporters.retain(|_, other| other.try_lock().ok().is_none_or(|other| other.is_connected()));
+    reporters.insert(pid, Arc::new(reporter.into())).map(drop)
 }
 
 /// The thread of one process.

@@ -12,6 +12,7 @@ use rustix::io::{FdFlags, fcntl_setfd};
 use rustix::process::Signal;
 use tokio::net::UnixStream;
 
+use super::checkpoints::Checkpoints;
 use super::error::{HostError, StartError};
 use super::event::Events;
 use super::main_process::{Connection, MainProcess};
@@ -127,6 +128,8 @@ async fn greet(
     options.insert("messenger", std::process::id());
     let (stacks, address) = Stacks::listen();
     options.insert("stacks", address);
+    let (checkpoints, address) = Checkpoints::listen();
+    options.insert("checkpoints", address);
     let mut message = Writer::new();
     message.tuple(2).str("start").map(&options);
     let fds: [BorrowedFd<'_>; 2] = [their_calls.as_fd(), their_lifeline.as_fd()];
@@ -137,7 +140,8 @@ async fn greet(
     let answer = next_message(&mut receiver, &process).await?;
     let text = match answer.as_ref().map(|answer| (answer, parts(answer))) {
         Some((_, Some(("ready", [report])))) => {
-            let connection = Connection { process, child, sender, receiver, calls, lifeline, stacks };
+            let connection =
+                Connection { process, child, sender, receiver, calls, lifeline, stacks, checkpoints };
             let (zygote, events) = MainProcess::connected(connection, report);
             return Ok(Started { zygote, events, report: report.clone() });
         }

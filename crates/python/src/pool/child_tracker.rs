@@ -159,6 +159,9 @@ impl ChildTracker {
                 }
                 self.settler.settle_soon(held, why);
             }
+            None if answer.state == AnswerState::Ignore && answer.text == "handover" => {
+                self.settler.hand_over_soon(held);
+            }
             None if answer.state == AnswerState::Failure && self.parts.producer.keeps_failed() => {
                 let parts = self.parts.clone();
                 tokio::spawn(async move {

@@ -33,6 +33,16 @@ impl MainSettler {
         tokio::spawn(async move { settler.settle(held, why).await });
     }
 
+    /// Hands a resumable task over in the background.
+    pub fn hand_over_soon(&self, held: HeldRequest) -> tokio::task::JoinHandle<()> {
+        let parts = self.parts.clone();
+        tokio::spawn(async move {
+            // All of it moves here, so that a shutdown waits for it.
+            let mut held = held;
+            held.request.hand_over(&parts.producer, &parts.events).await;
+        })
+    }
+
     /// Settles a request.
     pub async fn settle(&self, mut held: HeldRequest, why: Unfinished) {
         self.count(&held.request.info, &why);

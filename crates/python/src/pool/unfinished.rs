@@ -36,7 +36,7 @@ impl Unfinished {
             AnswerState::Internal => Unfinished::Internal,
             AnswerState::Exit => Unfinished::Exited,
             AnswerState::Refused => Unfinished::Refused,
-            // The child has found it revoked in the result store (`python/celeriac/guards/repeats.py`).
+            // The child has found it revoked at a checkpoint, or in the result store (`python/celeriac/guards/repeats.py`).
             AnswerState::Ignore if answer.text == "revoked" => {
                 return Some(Unfinished::Revoked(Revocation::Id));
             }

@@ -28,6 +28,7 @@ pub struct Report {
     pub tasks: HashMap<String, TaskOptions>,
     /// The limits for the whole cluster, of the tasks that have any.
     limits: HashMap<String, celeriac_limits::Options>,
+    resumable: Vec<String>,
     /// Which time limits are floats.
     pub floats: FloatLimits,
     /// The queues to consume.
@@ -86,6 +87,10 @@ impl Report {
                 .parts()
                 .filter_map(|(name, task)| Some((name, tasks::limits(&task.ok()?)?)))
                 .collect(),
+            resumable: tasks
+                .parts()
+                .filter_map(|(name, task)| task.ok()?.truth("resumable").then_some(name))
+                .collect(),
             floats: FloatLimits::read(&tasks, &worker)?,
             consume,
             known,
@@ -117,6 +122,7 @@ impl Report {
                 self.limits.get(name).cloned().unwrap_or_default(),
             );
         }
+        self.resumable.iter().for_each(|name| registry.declare_resumable(name));
         registry
     }
 

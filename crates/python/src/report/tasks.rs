@@ -54,7 +54,10 @@ pub(crate) fn added_tasks(tasks: &Value) -> Result<Registry, ReportError> {
     let mut registry = Registry::default();
     for (name, task) in Fields::of("tasks", tasks)?.parts() {
         let task = task?;
-        registry.declare_limited(name, options(&task)?, limits(&task).unwrap_or_default());
+        registry.declare_limited(&name, options(&task)?, limits(&task).unwrap_or_default());
+        if task.truth("resumable") {
+            registry.declare_resumable(&name);
+        }
     }
     Ok(registry)
 }

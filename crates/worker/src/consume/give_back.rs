@@ -1,16 +1,44 @@
-//! Returns a task to its queue for another worker, or as a copy that counts its deaths (`request/deaths.rs`).
+//! Returns a task to its queue for another worker, or as a copy that counts its deaths or handovers.
 
 use std::time::Duration;
 
 use celeriac_broker::{Address, Published, Session};
-use celeriac_protocol::{TaskHeaders, TaskMessage};
+use celeriac_protocol::{Map, TaskHeaders, TaskMessage};
 
+use crate::observe::events::Dispatcher;
 use crate::publish::Producer;
 use crate::request::{Origin, Request, with_deaths};
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long the broker may take for the copy of a task that is handed over.
+const COPY_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Request {
+    /// Lets a task that has stopped at a checkpoint continue on any worker.
+    ///
+    /// It goes as a copy, because brokers limit redeliveries. A limited task keeps its place in the store instead.
+    #[doc(hidden)]
+    pub async fn hand_over(&mut self, producer: &Producer, events: &Dispatcher) {
+        let info = self.info.clone();
+        info.progress.hand_over();
+        tracing::info!("Task {} is handed over: it continues from its checkpoint", info.label());
+        events.task("task-rejected", &info, |fields| {
+            fields.insert("requeue", true);
+            fields.insert("celeriac", Map::from_iter([("handover", true.into())]));
+        });
+        if !info.progress.is_from_store() {
+            let copy = producer.send_to_queue(&info.origin.queue, info.continuation());
+            match tokio::time::timeout(COPY_TIMEOUT, copy).await {
+                Ok(Ok(())) => return self.ack_now(),
+                Ok(Err(error)) => tracing::warn!("Requeueing {} as it came: {error}", info.label()),
+                Err(_) => {
+                    tracing::warn!("Requeueing {} as it came: the broker does not answer", info.label())
+                }
+            }
+        }
+        self.refuse(true);
+    }
+
     /// Returns it to the end of its queue with this count of fatal deliveries. With a reason, it does not run
     /// again.
     pub async fn give_back_counted(&mut self, producer: &Producer, deliveries: u32, reason: Option<&str>) {

@@ -128,7 +128,7 @@ pub(super) fn queue_rules(consumer: &Consumer, task_queue: &TaskQueue) -> QueueR
     // When a node crashes, a quorum queue takes back only the deliveries of consumers that are not cancelled (`rabbit_fifo`).
     let may_strand = queue.kind == QueueKind::Quorum
         && consumer.broker.transport.name() == "amqp"
-        && !consumer.producer.recovery.as_ref().is_some_and(|own| own.config.celeriac_rebalance_quorum);
+        && !consumer.producer.extra_config().celeriac_rebalance_quorum;
     let is_ordered = queue.kind == QueueKind::Stream || queue.has_single_active_consumer();
     let can_pause = !(task_queue.no_declare || may_go || is_ordered);
     let keeps_consumer = is_ordered || may_strand;

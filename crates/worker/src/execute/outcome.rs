@@ -17,7 +17,7 @@ use crate::observe::counters::TaskState;
 use crate::observe::spans::OptionalSpan;
 use crate::publish::canvas::{after_success, in_place_of};
 use crate::request::{Policy, Request, RequestInfo};
-use crate::task::{Failure, Task, TaskOptions};
+use crate::task::{Checkpoints, Failure, Task, TaskOptions};
 
 /// A request whose arguments were passed to its task.
 pub(super) struct Running {
@@ -63,6 +63,16 @@ impl Running {
 
     pub(super) fn label(&self) -> String {
         self.info.label()
+    }
+
+    pub(super) fn checkpoints(&self) -> Option<&Checkpoints> {
+        self.task.request().checkpoints.as_deref()
+    }
+
+    pub(super) async fn remove_checkpoints(&mut self) {
+        if let Some(checkpoints) = self.checkpoints() {
+            Box::pin(checkpoints.remove()).await;
+        }
     }
 
     pub(super) fn may_be_repeated(&self) -> bool {
@@ -126,6 +136,7 @@ impl Running {
         if self.policy().acks_late {
             self.request.ack();
         }
+        self.remove_checkpoints().await;
     }
 
     /// Handles the hard time limit.
@@ -143,6 +154,7 @@ impl Running {
         tracing::info!("Task {} terminated by remote control (signal {signal})", self.label());
         tracer.announce_revoked(&self.info, "terminated", Some(signal), false).await;
         self.request.ack();
+        self.remove_checkpoints().await;
     }
 
     /// Handles a failure, and settles the message as its cause and its options say.
@@ -152,6 +164,9 @@ impl Running {
             span.set_state(&State::Failure);
             span.set_failure(&failure);
         });
+        if let Some(checkpoints) = self.checkpoints() {
+            Box::pin(checkpoints.save(true)).await;
+        }
         let (shown, traceback) = (failure.repr(), traceback(&self.label(), &tracer.hostname, &failure));
         tracing::error!("Task {} raised unexpected: {shown}\n{traceback}", self.label());
         let meta = TaskMeta::failure(self.task.id(), exception(&failure), Some(traceback.clone()));
@@ -198,11 +213,12 @@ impl Running {
     }
 
     /// Handles `Ignore`: no state is stored.
-    pub(super) fn ignore(&mut self, tracer: &Tracer) {
+    pub(super) async fn ignore(&mut self, tracer: &Tracer) {
         self.info.count(TaskState::Rejected, &tracer.counters);
         self.span.record(|span| span.set_state(&State::from_name("IGNORED")));
         tracing::info!("Task {} ignored", self.label());
         self.request.ack();
+        self.remove_checkpoints().await;
     }
 
     /// Sends the steps that take the place of the task, which then ends as by `Ignore`.
@@ -213,7 +229,7 @@ impl Running {
             Err(error) => Err(error),
         };
         match sent {
-            Ok(_) => self.ignore(tracer),
+            Ok(_) => self.ignore(tracer).await,
             Err(error) => self.fail(tracer, Failure::from_error(&error), Cause::Error).await,
         }
     }

@@ -20,9 +20,9 @@ const AGAIN: &str = "celeriac_again";
 /// How long a task waits for the store. Without an answer, it runs.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Whether a task with an ETA is stored as revoked. An id that is not random may be that of an earlier call.
+/// Whether a task with an ETA, or one that was handed over, is stored as revoked. An id that is not random may be that of an earlier call.
 pub(super) async fn is_revoked(tracer: &Tracer, info: &RequestInfo) -> bool {
-    info.headers.eta.is_some()
+    (info.headers.eta.is_some() || info.handovers() > 0)
         && (info.origin.redelivered || info.key.is_some())
         && stored(tracer, &info.headers.id).await.is_some_and(|meta| {
             meta.state == State::Revoked && meta.exception().is_none_or(|reason| reason.text() != "expired")

@@ -23,7 +23,9 @@ use crate::observe::counters::TaskState;
 use crate::observe::spans::OptionalSpan;
 use crate::request::Request;
 use crate::request::revokes::Revocation;
-use crate::task::{ArgumentError, Context, Failure, Run, SoftLimit, Status, Task, TaskError};
+use crate::task::{
+    ArgumentError, Checkpoints, Context, Failure, Run, SoftLimit, Status, Stop, Task, TaskError,
+};
 
 /// A task of this length starts after its early acknowledgement has left. For a shorter one that would take longer than its run.
 const AWAITS_ACK: Duration = Duration::from_millis(2);
@@ -76,6 +78,11 @@ async fn run_steps(
     if running.may_be_repeated() && repeats::has_succeeded(tracer, &running.request, &running.embed).await {
         return running.skip();
     }
+    if let Some(checkpoints) = running.checkpoints()
+        && let Some(stop) = Box::pin(checkpoints.load()).await
+    {
+        return Box::pin(running.stop(tracer, stop)).await;
+    }
     // Blocking code runs at once, and its first state must follow `STARTED`.
     let tracked = running.policy().track_started.then(|| running.task.clone());
     let reserved = OptionFuture::from(tracked.as_ref().map(|task| task.request().status.reserve())).await;
@@ -101,6 +108,12 @@ async fn run_steps(
         let run = pin!(time_limits::run(&running.task, code, blocks, &running.info, soft_limit));
         running.task.request().status.during(run, |outcome| matches!(outcome, Outcome::Returned(_))).await
     };
+    if let Some(checkpoints) = running.checkpoints()
+        && let Some(stop) = Box::pin(checkpoints.end()).await
+        && matches!(&outcome, Outcome::Returned(returned) if returned.is_ok() || !running.task.has_middleware())
+    {
+        return Box::pin(running.stop(tracer, stop)).await;
+    }
     if let Some(steps) = running.replacement(&outcome) {
         return Box::pin(running.replace(tracer, steps)).await;
     }
@@ -115,7 +128,7 @@ async fn run_steps(
         Outcome::Returned(Err(TaskError::Reject { requeue, reason })) => {
             running.decline(tracer, requeue, &reason)
         }
-        Outcome::Returned(Err(TaskError::Ignore)) => running.ignore(tracer),
+        Outcome::Returned(Err(TaskError::Ignore)) => running.ignore(tracer).await,
         Outcome::TimedOut(limit) => running.time_out(tracer, limit).await,
         Outcome::Terminated(signal) => running.terminate(tracer, signal).await,
     }
@@ -132,7 +145,13 @@ fn match_arguments(
     let soft_limit = info.policy.soft_time_limit.map(|_| watch::channel(false));
     let (notify, soft_limit) = soft_limit.map(|(notify, watch)| (notify, SoftLimit::new(watch))).unzip();
     let extended = tracer.extended(&info.headers, &info.origin, &body);
+    let checkpoints = info.task.task.task.is_resumable().then(|| {
+        let (handovers, asking) = (tracer.handovers.clone(), info.clone());
+        let ask = Box::new(move |ran, has_progress| handovers.stop(&asking, ran, has_progress));
+        Box::new(Checkpoints::new(info.headers.clone(), info.past(), tracer.store.clone(), ask))
+    });
     let task = Task::new(Context {
+        checkpoints,
         headers: info.headers.clone(),
         queue: info.origin.queue.clone(),
         routing_key: info.origin.routing_key.clone(),
@@ -208,6 +227,24 @@ impl Running {
     fn replacement(&self, outcome: &Outcome) -> Option<Result<Vec<Signature>, SendError>> {
         let Outcome::Returned(returned) = outcome else { return None };
         self.task.take_replacement(returned.is_ok())
+    }
+
+    /// Handles a task that has stopped at a checkpoint.
+    async fn stop(mut self, tracer: &Tracer, stop: Stop) {
+        match stop {
+            Stop::Handover => self.request.hand_over(&tracer.producer, &tracer.events).await,
+            Stop::Revoked => {
+                self.remove_checkpoints().await;
+                tracer.discard(self.request, Revocation::Id).await;
+            }
+            Stop::Superseded => {
+                tracing::warn!(
+                    "Task {} stops here, because a later message of it runs elsewhere",
+                    self.label()
+                );
+                self.request.ack();
+            }
+        }
     }
 
     /// Handles `Reject`: no state is stored.

@@ -20,7 +20,7 @@ use crate::observe::events::Dispatcher;
 use crate::publish::Producer;
 use crate::publish::canvas::{Chords, Ended, Received, after_failure, describe_failure, stamped_headers};
 use crate::request::revokes::{Revocation, Revokes};
-use crate::request::{Origin, Request, RequestInfo, log_unregistered, reply_to};
+use crate::request::{Handovers, Origin, Request, RequestInfo, log_unregistered, reply_to};
 use crate::task::Environment;
 
 /// The services that native tasks need around their code (`celery/app/trace.py`, `build_tracer`).
@@ -37,6 +37,7 @@ pub(crate) struct Tracer {
     pub(crate) counters: Arc<Counters>,
     pub(crate) events: Arc<Dispatcher>,
     pub(crate) revokes: Arc<Revokes>,
+    pub(crate) handovers: Arc<Handovers>,
     pub(crate) environment: Arc<Environment>,
 }
 

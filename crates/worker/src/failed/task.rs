@@ -7,6 +7,8 @@ pub const QUEUE: &str = "celeriac.failed";
 const HEADER: &str = "celeriac_failure";
 /// The header of a retry with the id of the task that has failed.
 pub const RETRY_OF: &str = "celeriac_retry_of";
+/// The header that counts the handovers of a resumable task.
+pub(crate) const HANDOVERS: &str = "celeriac_handovers";
 /// The most bytes of an exception and of a traceback. All headers have to fit into one frame of AMQP.
 const MAX_TEXT: usize = 8192;
 /// Headers with these beginnings count the deliveries of a message.
@@ -15,7 +17,7 @@ const DELIVERY_COUNTS: [&str; 8] = [
     "x-first-death-",
     "x-last-death-",
     "x-delivery-count",
-    "celeriac_again",
+    "x-acquired-count",
     "celeriac_alone",
     "celeriac_deliveries",
     "celeriac_dead_letter_reason",
@@ -49,15 +51,12 @@ impl FailedTask {
     /// The body stays as it is, with the rest of a chain and with a signature.
     pub fn again(&self, id: &str) -> TaskMessage {
         let mut message = self.message.clone();
+        forget_deliveries(&mut message);
         let headers = &mut message.headers;
         headers.parent_id = Some(std::mem::replace(&mut headers.id, id.to_owned()));
-        (headers.retries, headers.eta, headers.expires) = (0, None, None);
-        (headers.group, headers.group_index) = (None, None);
-        let is_count = |name: &str| DELIVERY_COUNTS.iter().any(|start| name.starts_with(start));
-        headers.other = std::mem::take(&mut headers.other)
-            .into_iter()
-            .filter(|(name, _)| !is_count(name) && name != "timestamp_in_ms")
-            .collect();
+        (headers.retries, headers.group, headers.group_index) = (0, None, None);
+        headers.other.remove("celeriac_again");
+        headers.other.remove(HANDOVERS);
         headers.other.insert(RETRY_OF, headers.parent_id.clone());
         if let Some(Value::Map(mut extra)) = headers.other.remove(Properties::EXTRA_HEADER) {
             // An old id that is not text would be written over the new one.
@@ -65,7 +64,6 @@ impl FailedTask {
             headers.other.insert(Properties::EXTRA_HEADER, extra);
         }
         message.properties.correlation_id = Some(id.to_owned());
-        message.properties.timestamp = None;
         message
     }
 
@@ -112,6 +110,19 @@ impl FailedTask {
             expires: time("expires_ms")?,
         })
     }
+}
+
+/// Makes a received message fit to be sent anew, without a delay or an expiry.
+pub(crate) fn forget_deliveries(TaskMessage { headers, properties, .. }: &mut TaskMessage) {
+    let is_old = |name: &str| {
+        DELIVERY_COUNTS.iter().any(|start| name.starts_with(start))
+            || ["redelivered", "timestamp_in_ms"].contains(&name)
+    };
+    headers.other =
+        std::mem::take(&mut headers.other).into_iter().filter(|(name, _)| !is_old(name)).collect();
+    (headers.eta, headers.expires) = (None, None);
+    // RabbitMQ refuses the name of another user.
+    (properties.expiration, properties.timestamp, properties.user_id) = (None, None, None);
 }
 
 /// The exception of the event `task-failed`. For a lost process and a hard time limit, Celery's is only a wrapper without

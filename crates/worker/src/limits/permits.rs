@@ -239,6 +239,7 @@ impl Drop for Lease {
         table.last_end = Some((Instant::now(), self.since.elapsed()));
         let progress = table.by_id.get(&self.id).and_then(|held| Some(&held.request.as_ref()?.progress));
         let state = match (*settled, progress) {
+            (_, Some(progress)) if progress.is_handed_over() => HoldState::HandedOver,
             (None | Some(Settled::Requeued), Some(progress)) if progress.started().is_some() => {
                 HoldState::Requeued
             }

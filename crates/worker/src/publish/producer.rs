@@ -4,14 +4,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use celeriac_broker::{
-    Address, Error, Exchange, Published, PublisherConnection, QueueKind, StandardFeature, Topology, Transport,
+    Address, Error, Published, PublisherConnection, QueueKind, StandardFeature, Topology, Transport,
 };
 use celeriac_protocol::codec::{Compression, Serializer};
 use celeriac_protocol::{LamportClock, Map, Message, TaskMessage};
 use chrono::{DateTime, Utc};
 
 use super::call::{Call, CallOptions, Expires};
-use super::delay::{Delayed, Delays};
+use super::delay::Delays;
+use super::route::{Route, Routes};
 use super::router::Router;
 use super::sent_event;
 use super::settings::ProducerSettings;
@@ -137,6 +138,11 @@ impl Producer {
         self.testing.as_ref().map(|testing| testing.revoke(more)).unwrap_or_default()
     }
 
+    /// The further settings of its app. The constructors of workers are released without them.
+    pub(crate) fn extra_config(&self) -> ExtraConfig {
+        self.recovery.as_ref().map(|recovery| recovery.config.clone()).unwrap_or_default()
+    }
+
     /// The time by which ETAs and expiry times are set and checked.
     pub(crate) fn now(&self) -> DateTime<Utc> {
         self.testing.as_ref().map_or_else(Utc::now, Testing::now)
@@ -229,7 +235,7 @@ impl Producer {
         let (mut task, route) = self.message(id, call)?;
         let (producer, event) = (self.clone(), self.sent_event(&task, &route.address));
         drop(OptionalSpan::sending(&mut task, &route.address));
-        let address = self.delayed_address(&route).await.map_err(SendError::Broker)?;
+        let address = self.routes().delayed_address(&route).await.map_err(SendError::Broker)?;
         let address = address.unwrap_or(&route.address).clone();
         let announce = async move { producer.announce(event).await };
         Ok((route.queue.unwrap_or_default(), address, task.into_message(), announce))
@@ -326,7 +332,7 @@ impl Producer {
         let mut backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(1));
         let mut tries = 0;
         loop {
-            match self.attempt(route, message.clone()).await {
+            match self.routes().attempt(route, message.clone()).await {
                 Ok(Published::Accepted) => return Ok(()),
                 Ok(Published::Returned) => {
                     let queue = format!("the queue {}", route.address.routing_key);
@@ -342,49 +348,8 @@ impl Producer {
         }
     }
 
-    /// Declares what the broker needs to hold a task until its ETA, and returns the address for that.
-    async fn delayed_address<'a>(&self, route: &'a Route) -> Result<Option<&'a Address>, Error> {
-        let Some(delayed) = &route.delayed else { return Ok(None) };
-        if let Some(queue) = &route.queue {
-            self.publisher.declare(queue).await?;
-        }
-        self.delays.address(&self.publisher, delayed).await
-    }
-
-    async fn attempt(&self, route: &Route, message: Message) -> Result<Published, Error> {
-        if let Some(address) = self.delayed_address(route).await? {
-            return match self.publisher.publish(address, message).await {
-                // The exchange was deleted: the next attempt declares it again.
-                Err(Error::NotFound(reason)) => Err(Error::Lost(reason)),
-                published => published,
-            };
-        }
-        match &route.queue {
-            Some(queue) => self.publisher.publish_to(queue, &route.address, message).await,
-            None => {
-                self.declare_bindings(&route.address).await?;
-                self.publisher.publish(&route.address, message).await
-            }
-        }
-    }
-
-    /// Declares the known queues at an address, where the sender routes messages instead of the broker.
-    async fn declare_bindings(&self, address: &Address) -> Result<(), Error> {
-        if self.publisher.transport().supports(StandardFeature::StoredBindings) {
-            return Ok(());
-        }
-        let is_addressed = |exchange: &Exchange, key: &str| {
-            exchange.name == address.exchange && exchange.kind.matches(key, &address.routing_key)
-        };
-        let queues = &self.settings.queues;
-        for queue in queues.known.iter().chain([&queues.queue(None)]) {
-            if is_addressed(&queue.exchange, &queue.routing_key)
-                || queue.bindings.iter().any(|(exchange, key)| is_addressed(exchange, key))
-            {
-                self.publisher.declare(&queue.topology()).await?;
-            }
-        }
-        Ok(())
+    fn routes(&self) -> Routes<'_> {
+        Routes { publisher: &self.publisher, delays: &self.delays, queues: &self.settings.queues }
     }
 }
 
@@ -393,12 +358,4 @@ impl Producer {
 pub(crate) fn expiration(left: Duration) -> Option<String> {
     let millis = u32::try_from(left.as_millis()).ok()?;
     Some(millis.max(1).to_string())
-}
-
-/// The address of a message, and the queue that must exist for it.
-struct Route {
-    address: Address,
-    queue: Option<Topology>,
-    /// How the broker delays it until its ETA.
-    delayed: Option<Delayed>,
 }

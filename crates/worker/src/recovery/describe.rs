@@ -18,16 +18,23 @@ pub(super) fn call(info: &RequestInfo) -> String {
     for part in [info.headers.id.as_bytes(), &info.headers.retries.to_le_bytes(), &info.body.data] {
         call.update(part);
     }
+    if let handovers @ 1.. = info.handovers() {
+        call.update(&handovers.to_le_bytes());
+    }
     format!("{:032x}", call.digest128())
 }
 
 pub(super) fn late(info: &RequestInfo, max_deliveries: Option<u32>, reply_to: Option<&str>) -> Late {
+    let has_advanced = info.progress.has_advanced();
     Late {
+        has_advanced,
         call: call(info),
         message: info.key.map(|key| key.to_string()),
         // A task that kills its worker within a second leaves no record at its first delivery. One with an ETA has far
         // more likely returned while it waited.
-        deaths: info.fatal_deliveries().max((info.origin.redelivered && info.headers.eta.is_none()).into()),
+        deaths: info
+            .fatal_deliveries()
+            .max((info.origin.redelivered && info.headers.eta.is_none() && !has_advanced).into()),
         is_last: info.is_last_attempt(max_deliveries),
         reply_to: reply_to.map(str::to_owned),
     }

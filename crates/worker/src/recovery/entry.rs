@@ -96,12 +96,15 @@ pub(super) struct Case {
 /// A task whose message the broker delivers again.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(super) struct Late {
-    /// A hash of its id, retries and body.
+    /// A hash of its id, retries, handovers and body.
     pub call: String,
     /// The hash of its whole message, if its id is random.
     pub message: Option<String>,
     /// How many workers have died with it before.
     pub deaths: u32,
+    /// Whether this run has stored a checkpoint, so that no earlier death counts.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_advanced: bool,
     /// Whether it fails if this worker dies too. Only the judges of 0.3.0 need it.
     pub is_last: bool,
     /// The queue for an [`Answer`], if the worker waits for one before it starts the task.

@@ -224,6 +224,10 @@ impl Judge {
     fn answer(&self, asker: &str, asked: &Late) -> Answer {
         let (mut deaths, mut is_running, mut first_deaths) = (0, false, 0);
         let is_returned = self.workers.values().any(|worker| worker.has_returned(&asked.call));
+        let records =
+            self.workers.values().flat_map(|worker| worker.records.values().map(|held| &held.record));
+        let has_advanced = |record: &&Record| matches!(&record.task, Task::Late(late) if late.has_advanced && late.call == asked.call);
+        let advanced = records.filter(has_advanced).map(|record| record.written).max().unwrap_or(0);
         for (_, worker) in self.workers.iter().filter(|(name, _)| *name != asker) {
             for Held { record, .. } in worker.records.values() {
                 let Task::Late(late) = &record.task else { continue };
@@ -235,6 +239,7 @@ impl Judge {
                     State::Finished => {}
                     State::Open if !worker.is_gone && worker.silence < patience(record) => is_running = true,
                     State::Open if worker.is_draining() => {}
+                    _ if record.written < advanced => {}
                     // These workers have taken the return for a death.
                     State::Open | State::Abandoned if is_returned && late.deaths <= 1 => first_deaths += 1,
                     State::Open | State::Abandoned => deaths = deaths.max(late.deaths.saturating_add(1)),

@@ -27,6 +27,8 @@ pub(super) struct Records {
 struct Own {
     info: Arc<RequestInfo>,
     written: Option<(State, Instant)>,
+    /// Whether its task is known to have stored a checkpoint.
+    has_advanced: bool,
 }
 
 impl Records {
@@ -35,7 +37,7 @@ impl Records {
         info.progress.set_recorded(true);
         self.newest += 1;
         let written = is_written.then(|| (State::Open, Instant::now()));
-        self.by_serial.insert(self.newest, Own { info, written });
+        self.by_serial.insert(self.newest, Own { info, written, has_advanced: false });
         self.newest
     }
 
@@ -61,7 +63,10 @@ impl Records {
     pub(super) fn update(&mut self) -> Vec<(u64, State, Arc<RequestInfo>)> {
         let (mut due, before) = (Vec::new(), self.by_serial.len());
         let mut acknowledged = 0;
-        self.by_serial.retain(|serial, Own { info, written }| {
+        self.by_serial.retain(|serial, Own { info, written, has_advanced }| {
+            if info.progress.has_advanced() && !std::mem::replace(has_advanced, true) {
+                *written = None;
+            }
             let state = match info.progress.end() {
                 None => State::Open,
                 Some(End::Orderly) => {

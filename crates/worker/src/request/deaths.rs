@@ -64,9 +64,11 @@ pub(crate) fn with_deaths(
 }
 
 impl RequestInfo {
-    /// The number of deliveries of its message that ended with the crash of a process.
+    /// The number of deliveries of its message that ended with the crash of a process. The progress of a resumable task
+    /// resets it.
     pub fn fatal_deliveries(&self) -> u32 {
-        header(&self.headers, COUNT).and_then(|count| count.as_i64()?.try_into().ok()).unwrap_or(0)
+        let count = header(&self.headers, COUNT).filter(|_| !self.progress.has_advanced());
+        count.and_then(|count| count.as_i64()?.try_into().ok()).unwrap_or(0)
     }
 
     /// Whether it is a late task whose first delivery this worker has given back, which would look like a death.

@@ -64,6 +64,13 @@ impl HeldRequests {
         lock(&self.held).get(id).map(|entry| entry.0.clone())
     }
 
+    /// The same, but one that runs goes before a later one that waits.
+    pub(crate) fn find_running(&self, id: &str) -> Option<Arc<RequestInfo>> {
+        let runs = |info: &&Arc<RequestInfo>| info.headers.id == id && info.progress.stage() == Stage::Active;
+        let (newest, replaced) = (self.find(id), lock(&self.replaced));
+        newest.iter().chain(replaced.values()).find(runs).cloned().or(newest)
+    }
+
     /// Finds out whether a message was delivered again although its task has run or still runs.
     pub(crate) fn recognize(
         &self,

@@ -34,18 +34,20 @@ pub struct Progress {
     /// The seconds that its process has measured, as the bits of a float; zero if it has not.
     runtime: AtomicU32,
     pub(crate) acknowledged: AtomicBool,
-    /// [`ABANDONED`], [`RETRIED`], [`SUCCEEDED`], or 0 for any other.
+    /// [`ABANDONED`], [`RETRIED`], [`SUCCEEDED`], [`HANDED_OVER`], or 0 for any other.
     outcome: AtomicU8,
     /// Whether it was acknowledged late, and after its connection was lost.
     has_lost_ack: AtomicBool,
     is_doubtful: AtomicBool,
     is_dropped: AtomicBool,
     is_recorded: AtomicBool,
+    has_advanced: AtomicBool,
 }
 
 const ABANDONED: u8 = 1;
 const RETRIED: u8 = 2;
 const SUCCEEDED: u8 = 3;
+const HANDED_OVER: u8 = 4;
 
 /// How a worker's part in a request has ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -97,7 +99,7 @@ impl Progress {
         Some(f64::from_bits(self.arrived.load(Ordering::Relaxed))).filter(|arrived| *arrived > 0.0)
     }
 
-    pub(super) fn is_from_store(&self) -> bool {
+    pub(crate) fn is_from_store(&self) -> bool {
         self.arrived().is_some()
     }
 
@@ -165,6 +167,25 @@ impl Progress {
     /// Whether it has sent a retry.
     pub(crate) fn is_retried(&self) -> bool {
         self.outcome.load(Ordering::Relaxed) == RETRIED
+    }
+
+    /// Says that this run has stored a step or an item.
+    pub(super) fn advance(&self) {
+        self.has_advanced.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn has_advanced(&self) -> bool {
+        self.has_advanced.load(Ordering::Relaxed)
+    }
+
+    /// Its checkpoints are stored, so a second delivery would repair nothing.
+    pub(crate) fn hand_over(&self) {
+        self.outcome.store(HANDED_OVER, Ordering::Relaxed);
+        self.is_doubtful.store(false, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_handed_over(&self) -> bool {
+        self.outcome.load(Ordering::Relaxed) == HANDED_OVER
     }
 
     pub(super) fn lose_ack(&self) {

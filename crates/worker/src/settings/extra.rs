@@ -35,6 +35,8 @@ settings! {
         celeriac_failed_max_size: usize = 65_536, Celeriac;
         /// How long a failed task is kept.
         celeriac_failed_max_age: Duration = Duration::from_secs(14 * 86_400), Celeriac;
+        /// How long a resumable task runs before it returns to its queue; 0 is no limit.
+        celeriac_handover_after: Duration = Duration::from_secs(900), Celeriac "see [resumable tasks](../guides/resumable-tasks.md#handovers)";
         /// URL of the Redis or the SQLite file in which limited tasks wait; none means that cluster-wide limits have no effect.
         celeriac_limits_url: Option<String> = None, Celeriac "see [limits](../guides/limits.md)";
         /// Whether busy workers leave the tasks of quorum queues to idle ones. The crash of a cluster's node can then strand tasks.

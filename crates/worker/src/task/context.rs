@@ -14,6 +14,7 @@ use tokio::sync::watch;
 
 use super::code::Run;
 use super::options::TaskOptions;
+use super::resume::Checkpoints;
 use super::status::Status;
 use super::twin::PythonApp;
 use super::type_map::TypeMap;
@@ -43,6 +44,8 @@ pub struct Context {
     /// The soft time limit, if there is one.
     pub(crate) soft_limit: Option<SoftLimit>,
     pub(crate) status: Status,
+    /// Those of a resumable task.
+    pub(crate) checkpoints: Option<Box<Checkpoints>>,
     pub(crate) environment: Arc<Environment>,
     pub(crate) additions: Mutex<Additions>,
 }
@@ -95,8 +98,8 @@ pub struct Next {
 }
 
 impl Next {
-    /// Runs the rest, and returns its outcome. A panic of the task is a failure. A task that has replaced itself has
-    /// succeeded, with a null value.
+    /// Runs the rest, and returns its outcome. A panic of the task is a failure. A task that has replaced itself, or
+    /// has stopped at a checkpoint, has succeeded, with a null value.
     ///
     /// # Errors
     /// The error of the task or of later middleware.
@@ -195,22 +198,31 @@ impl Task {
         Err(Replaced.into())
     }
 
-    /// A task that is replaced has succeeded, whichever type of error it has made of [`Replaced`].
+    /// A task that is replaced or has stopped has succeeded, whichever type of error it has made of that.
     fn or_replaced(&self, outcome: Result<Value, TaskError>) -> Result<Value, TaskError> {
         outcome.or_else(|error| {
-            if lock(&self.0.additions).replacement.is_some() { Ok(Value::Null) } else { Err(error) }
+            let has_stopped =
+                self.0.checkpoints.as_ref().is_some_and(|checkpoints| checkpoints.has_stopped());
+            if has_stopped || lock(&self.0.additions).replacement.is_some() {
+                Ok(Value::Null)
+            } else {
+                Err(error)
+            }
         })
     }
 
     /// The steps that take the place of the task. There are none if middleware has failed it.
     pub(crate) fn take_replacement(&self, has_succeeded: bool) -> Option<Result<Vec<Signature>, SendError>> {
-        let counts = has_succeeded || self.0.environment.middleware.is_empty();
-        lock(&self.0.additions).replacement.take().filter(|_| counts)
+        lock(&self.0.additions).replacement.take().filter(|_| has_succeeded || !self.has_middleware())
+    }
+
+    pub(crate) fn has_middleware(&self) -> bool {
+        !self.0.environment.middleware.is_empty()
     }
 
     /// Puts the app's middleware around the code.
     pub(crate) fn with_middleware(&self, code: Run) -> Run {
-        if self.0.environment.middleware.is_empty() {
+        if !self.has_middleware() {
             return code;
         }
         Run::Async(Box::pin(Next { task: self.clone(), entered: 0, code }.run()))

@@ -137,6 +137,10 @@ impl NativeTask for Moved {
         self.limits.clone()
     }
 
+    fn is_resumable(&self) -> bool {
+        self.own.task.is_resumable()
+    }
+
     fn prepare(&self, task: &Task, args: Vec<Value>, kwargs: Map) -> Result<Run, ArgumentError> {
         self.own.task.prepare(task, args, kwargs)
     }

@@ -38,6 +38,12 @@ pub trait NativeTask: Send + Sync + 'static {
         LimitOptions::default()
     }
 
+    /// Whether it has checkpoints, from the option `resumable`.
+    #[doc(hidden)]
+    fn is_resumable(&self) -> bool {
+        false
+    }
+
     /// The types of the state that it takes.
     #[doc(hidden)]
     fn states(&self) -> Vec<StateType> {
@@ -114,7 +120,7 @@ impl Pace {
 }
 
 /// A declared task that only another executor can run.
-struct Declared(String, TaskOptions, LimitOptions);
+struct Declared(String, TaskOptions, LimitOptions, bool);
 
 impl NativeTask for Declared {
     fn name(&self) -> &str {
@@ -127,6 +133,10 @@ impl NativeTask for Declared {
 
     fn limits(&self) -> LimitOptions {
         self.2.clone()
+    }
+
+    fn is_resumable(&self) -> bool {
+        self.3
     }
 
     fn prepare(&self, _: &Task, _: Vec<Value>, _: Map) -> Result<Run, ArgumentError> {
@@ -144,7 +154,8 @@ pub struct Registry {
 impl Registry {
     /// Adds a task and replaces one with the same name.
     pub fn add(&mut self, task: impl NativeTask) {
-        let (name, options) = (task.name().to_owned(), task.options());
+        let (name, mut options) = (task.name().to_owned(), task.options());
+        options.acks_late = task.is_resumable().then_some(true).or(options.acks_late);
         let limits = read_limits(&name, task.limits());
         self.tasks.insert(
             name,
@@ -160,7 +171,29 @@ impl Registry {
     /// The same for a task that may have limits for the whole cluster.
     #[doc(hidden)]
     pub fn declare_limited(&mut self, name: impl Into<String>, options: TaskOptions, limits: LimitOptions) {
-        self.add(Declared(name.into(), options, limits));
+        self.add(Declared(name.into(), options, limits, false));
+    }
+
+    /// Says that a declared task is resumable.
+    #[doc(hidden)]
+    pub fn declare_resumable(&mut self, name: &str) {
+        if let Some(known) = self.tasks.get(name) {
+            self.add(Declared(name.to_owned(), known.options.clone(), known.task.limits(), true));
+        }
+    }
+
+    /// Why the result store with this name cannot serve the resumable tasks.
+    pub(crate) fn check_checkpoints(&self, store: &str, is_broker_durable: bool) -> Result<(), String> {
+        let reason = match store {
+            "disabled" => "no result_backend is set",
+            "rpc" => "workers cannot read rpc://",
+            "memory" if is_broker_durable => "memory:// ends with this process",
+            _ => return Ok(()),
+        };
+        let task = self.names().into_iter().find(|name| self.tasks[*name].task.is_resumable());
+        task.map_or(Ok(()), |name| {
+            Err(format!("the resumable task {name} needs a result store for its checkpoints, but {reason}"))
+        })
     }
 
     /// Returns the names of the tasks that have limits for the whole cluster.

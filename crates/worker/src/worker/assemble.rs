@@ -26,7 +26,7 @@ use crate::publish::Producer;
 use crate::publish::canvas::{Accumulate, Chords, Unlock};
 use crate::recovery::RecoveryLog;
 use crate::request::revokes::{RevokedResults, Revokes};
-use crate::request::{HeldRequests, TaskEntries};
+use crate::request::{Handovers, HeldRequests, TaskEntries};
 use crate::settings::{GossipMode, Settings};
 use crate::task::{NativeTask, Registry};
 
@@ -75,14 +75,22 @@ impl Assembly {
             self.counters.clone(),
             traffic.clone(),
         ));
-        let pool = self.pool(ExecutorContext {
+        let handovers = Arc::new(Handovers {
+            shutdown: self.shutdown.clone(),
+            revokes: revokes.clone(),
+            after: self.producer.extra_config().celeriac_handover_after,
+            queues: settings.queues.clone(),
+            is_durable: self.transport.capabilities().durable,
+        });
+        let context = ExecutorContext {
             settings: self.settings.clone(),
             events: events.clone(),
             revokes: revokes.clone(),
             counters: self.counters.clone(),
             producer: self.producer.clone(),
             acknowledged: acknowledged.file(),
-        });
+        };
+        let pool = self.pool(context, &handovers);
         let connection = |transport| Arc::new(BrokerConnection::new(transport));
         let heart = Heart::new(
             settings.heartbeat_interval.as_secs_f64(),
@@ -123,6 +131,7 @@ impl Assembly {
             tasks,
             requests: HeldRequests::new(acknowledged),
             revokes,
+            handovers,
             reconnects: self.reconnects,
             revoked_results: RevokedResults::default(),
             producer: self.producer,
@@ -172,18 +181,18 @@ impl Assembly {
     }
 
     /// Starts the program's executor or the one for native tasks.
-    fn pool(&mut self, context: ExecutorContext) -> Pool {
+    fn pool(&mut self, context: ExecutorContext, handovers: &Arc<Handovers>) -> Pool {
         let by_time = self.prefetches_by_time && self.executor.is_none();
         let HostedExecutor { executor, backend } = match self.executor.take() {
             Some(create) => create(context),
-            None => self.native_executor(context),
+            None => self.native_executor(context, handovers.clone()),
         };
         let prefetches_by_time = by_time || executor.prefetches_by_time();
         let autoscaler = self.settings.autoscale.map(|bounds| Autoscaler::new(executor.clone(), bounds));
         Pool { executor, autoscaler, backend, prefetches_by_time }
     }
 
-    fn native_executor(&mut self, context: ExecutorContext) -> HostedExecutor {
+    fn native_executor(&mut self, context: ExecutorContext, handovers: Arc<Handovers>) -> HostedExecutor {
         let ExecutorContext { settings, events, revokes, counters, producer, .. } = context;
         let chords = Chords {
             producer: producer.clone(),
@@ -208,6 +217,7 @@ impl Assembly {
             store: self.store.clone(),
             environment: Arc::new(self.registry.environment.clone()),
             chords,
+            handovers,
             events,
             revokes,
             producer,

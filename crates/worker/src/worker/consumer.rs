@@ -27,9 +27,9 @@ use crate::observe::metrics::TaskMetrics;
 use crate::publish::Producer;
 use crate::recovery::RecoveryLog;
 use crate::request::revokes::{RevokedResults, Revokes};
-use crate::request::{HeldRequests, TaskEntries};
+use crate::request::{Handovers, HeldRequests, TaskEntries};
 use crate::settings::Settings;
-use crate::task::{Registry, TaskOptions};
+use crate::task::{Registry, Stop, TaskOptions};
 
 /// A running worker, as its steps and its remote control commands see it (Celery's `Consumer`).
 pub struct Consumer {
@@ -46,6 +46,7 @@ pub struct Consumer {
     pub(crate) tasks: Arc<TaskEntries>,
     pub(crate) requests: Arc<HeldRequests>,
     pub(crate) revokes: Arc<Revokes>,
+    pub(crate) handovers: Arc<Handovers>,
     pub(crate) revoked_results: RevokedResults,
     /// `broker_connection_retry`.
     pub(crate) reconnects: bool,
@@ -140,6 +141,22 @@ impl Consumer {
             queues.push(queue.clone());
             self.queues.notify(Change::AddQueue(Box::new(queue)));
         }
+    }
+
+    /// Why a task of its executor should stop at a checkpoint: `handover` or `revoked`.
+    #[doc(hidden)]
+    pub fn at_checkpoint(
+        &self,
+        id: &str,
+        ran: std::time::Duration,
+        has_progress: bool,
+    ) -> Option<&'static str> {
+        let stop = match self.requests.find_running(id) {
+            Some(info) => self.handovers.stop(&info, ran, has_progress),
+            // A thread outlasts its request.
+            None => self.revokes.contains(id).then_some(Stop::Revoked),
+        };
+        stop.map(|stop| if stop == Stop::Handover { "handover" } else { "revoked" })
     }
 
     /// Whether it holds a task that waits or runs.

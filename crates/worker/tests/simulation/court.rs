@@ -62,6 +62,7 @@ impl Court {
                 message: None,
                 deaths,
                 is_last: false,
+                has_advanced: false,
                 reply_to,
             }),
         };

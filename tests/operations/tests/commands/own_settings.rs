@@ -36,6 +36,7 @@ fn settings(control_url: &str) -> Map<String, Value> {
         "celeriac_gossip": "classic",
         "celeriac_gossip_beat": 1.5,
         "celeriac_gossip_watchers": 3,
+        "celeriac_handover_after": 77.5,
         "celeriac_hold_results": false,
         "celeriac_keep_failed": true,
         "celeriac_limits_url": "sqlite:limits.db",

@@ -41,10 +41,10 @@ local function release(client, permit, state)
   call('HDEL', P .. 'holders:' .. lane, permit)
   local entry, key = read_entry(id), P .. 'entry:' .. id
   if entry and entry.permit == permit then
-    if (state == 'skipped' or state == 'returned') and entry.charged then refund(entry) end
-    if (state == 'returned' or state == 'requeued') and call('HEXISTS', key, 'message') == 1 then
+    if (state == 'skipped' or state == 'returned' or state == 'handed_over') and entry.charged then refund(entry) end
+    if (state == 'returned' or state == 'requeued' or state == 'handed_over') and call('HEXISTS', key, 'message') == 1 then
       call('HDEL', key, 'permit', 'worker', 'started', 'charged', 'before')
-      if state == 'requeued' then call('HSET', key, 'redelivered', 1) end
+      if state ~= 'returned' then call('HSET', key, 'redelivered', 1) end
       enqueue(entry)
       count(entry, 1, -1)
     else

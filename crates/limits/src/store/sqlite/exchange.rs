@@ -213,18 +213,18 @@ impl Step<'_> {
     }
 
     fn release(&self, hold: &Hold) -> Result<()> {
-        use HoldState::{Requeued, Returned, Skipped};
+        use HoldState::{HandedOver, Requeued, Returned, Skipped};
         self.db.change("DELETE FROM celeriac_limit_permit WHERE id = ?1", [&hold.permit])?;
         if let Some(entry) =
             self.entry(&hold.entry)?.filter(|entry| entry.permit.as_ref() == Some(&hold.permit))
         {
-            if matches!(hold.state, Skipped | Returned) {
+            if matches!(hold.state, Skipped | Returned | HandedOver) {
                 self.lanes.refund(&entry.id)?;
             }
-            if matches!(hold.state, Returned | Requeued) && entry.has_message {
+            if matches!(hold.state, Returned | Requeued | HandedOver) && entry.has_message {
                 let sql = "UPDATE celeriac_limit_entry SET permit = NULL, worker = NULL, started = NULL, charged = NULL,
                            redelivered = redelivered OR ?2 WHERE id = ?1";
-                self.db.change(sql, params![entry.id, hold.state == Requeued])?;
+                self.db.change(sql, params![entry.id, hold.state != Returned])?;
                 self.lanes.count(&entry.source, &entry.lane, 1, -1)?;
             } else {
                 self.finish(&entry, hold.state)?;

@@ -13,7 +13,7 @@ use super::limits;
 use super::show::{When, filter, megabytes, number, seconds, tasks_path};
 use super::tasks::Row;
 use crate::actions::retry::{is_candidate, queue_by_result};
-use crate::answers::running::{Process, Progress, why_it_waits};
+use crate::answers::running::{Checkpoint, Process, Progress, why_it_waits};
 use crate::history::{Attempt, State as TaskState, Task, tasks};
 use crate::limits::keys::Keys;
 use crate::web::site::Site;
@@ -40,6 +40,7 @@ struct TaskPage {
     /// For a running task.
     process: Option<Process>,
     progress: Option<Progress>,
+    checkpoint: Option<Checkpoint>,
     attempts: Vec<Line>,
     /// The length of the timeline.
     span: String,
@@ -88,7 +89,8 @@ pub async fn show(State(site): State<Arc<Site>>, Path(id): Path<String>, frame: 
             Err(reason) => Err(format!("This task cannot be retried: {reason}.")),
         }),
     };
-    let (process, stored) = tokio::join!(process(&site, &task), stored_progress(&site, &task));
+    let (process, stored, checkpoint) =
+        tokio::join!(process(&site, &task), stored_progress(&site, &task), checkpoint(&site, &task));
     let may_wait =
         !task.state().is_final() && task.state() != TaskState::Started && Row::from(&task).due.is_none();
     let limited = if may_wait { keys_of(&site, &id).await.and_then(|keys| keys.whereabouts()) } else { None };
@@ -104,6 +106,7 @@ pub async fn show(State(site): State<Arc<Site>>, Path(id): Path<String>, frame: 
         limited,
         process,
         progress,
+        checkpoint,
         attempts,
         span: seconds(Some(span)),
         tree,
@@ -162,6 +165,14 @@ async fn stored_progress(site: &Site, task: &Task) -> Option<Progress> {
     } else {
         None
     }
+}
+
+async fn checkpoint(site: &Site, task: &Task) -> Option<Checkpoint> {
+    if matches!(task.state(), TaskState::Succeeded | TaskState::Revoked) {
+        return None;
+    }
+    let (client, id) = (site.monitor.client.clone(), task.id.clone());
+    site.checkpoints.get(&task.id, async move { Checkpoint::stored(&client, &id).await }).await?
 }
 
 fn timeline(task: &Task) -> (Vec<Line>, f64) {

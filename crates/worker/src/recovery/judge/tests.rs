@@ -95,8 +95,14 @@ fn early(worker: &str, serial: u64) -> Record {
 }
 
 fn late(worker: &str, deaths: u32, state: State) -> Record {
-    let late =
-        Late { call: "call".into(), message: Some("message".into()), deaths, is_last: false, reply_to: None };
+    let late = Late {
+        call: "call".into(),
+        message: Some("message".into()),
+        deaths,
+        has_advanced: false,
+        is_last: false,
+        reply_to: None,
+    };
     Record { task: Task::Late(late), state, ..early(worker, 1) }
 }
 
@@ -308,5 +314,19 @@ fn a_refused_tick_leaves_the_outcome_unknown_until_the_worker_is_heard() {
             court.heartbeat("a", 2, 1, &[1]);
         }
         assert_eq!(court.evidence(), expected);
+    }
+}
+
+#[test]
+fn deaths_before_a_checkpoint_do_not_count() {
+    for (has_advanced, deaths) in [(false, 3), (true, 1)] {
+        let mut court = Court { gone: vec!["a", "b"], ..Court::new() };
+        let mut last = Record { written: 9, ..late("b", 0, State::Open) };
+        if let Task::Late(late) = &mut last.task {
+            late.has_advanced = has_advanced;
+        }
+        court.record(late("a", 2, State::Open));
+        court.record(last);
+        assert_eq!(court.ask(1), Answer::Deaths(deaths));
     }
 }

@@ -1,0 +1,168 @@
+//! Resumable tasks in Rust.
+
+use std::convert::Infallible;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use celeriac::extract::State;
+use celeriac::testing::TestApp;
+use celeriac::{App, AppBuilder, Shutdown, Task, TaskError, Value};
+use celeriac_testkit::TempDir;
+use tokio::time::sleep;
+
+const SECOND: Duration = Duration::from_secs(1);
+
+#[derive(Clone, Default)]
+struct Notes(Arc<Mutex<Vec<String>>>);
+
+impl Notes {
+    async fn add(&self, note: impl ToString) -> Result<Value, Infallible> {
+        self.0.lock().unwrap().push(note.to_string());
+        Ok(Value::Decimal("1.10".to_owned()))
+    }
+
+    fn all(&self) -> String {
+        self.0.lock().unwrap().join(" ")
+    }
+}
+
+/// `how` names what it does wrong.
+#[celeriac::task(name = "export", bind, resumable, default_retry_delay = 0)]
+async fn export(
+    task: Task,
+    State(notes): State<Notes>,
+    count: u32,
+    how: String,
+) -> Result<Value, TaskError> {
+    let upload = task.step("open", notes.add("open")).await??;
+    let page = |after: Option<u32>| {
+        let first = after.filter(|_| how != "ignores").map_or(0, |after| after + 1);
+        std::future::ready(Ok::<_, Infallible>((first..count).take(2).collect()))
+    };
+    let mut items = task.each("items", page, |item: &u32| *item);
+    while let Some(item) = items.next().await?? {
+        notes.add(item).await?;
+        match (&*how, item, task.retries()) {
+            ("retries", 1, 0) => return Err(task.retry()),
+            ("restarts", 1, 0) => return Err(task.start_over().await.map(|()| task.retry())?),
+            ("nests", ..) => drop(task.step("inner", notes.add("inner")).await?),
+            _ => {}
+        }
+        sleep(if how == "hurries" { SECOND / 100 } else { SECOND }).await;
+    }
+    if how == "grows" {
+        task.step("large", async { Ok::<_, Infallible>("x".repeat(300_000)) }).await??;
+    }
+    task.step("close", notes.add("close")).await??;
+    Ok(upload)
+}
+
+fn builder(notes: &Notes) -> AppBuilder {
+    App::builder("test").task(export).state(notes.clone())
+}
+
+async fn has_checkpoint(app: &App, id: &str) -> bool {
+    app.result::<Value>(format!("{id}.checkpoint")).state().await != Ok(celeriac::State::Pending)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_task_does_the_same_whether_or_not_it_is_interrupted() {
+    for (how, work, error) in [
+        ("", "open 0 1 2 close", None),
+        ("retries", "open 0 1 1 2 close", None),
+        ("restarts", "open 0 1 open 0 1 2 close", None),
+        ("grows", "open 0 1 2", Some("exceed 262144 bytes")),
+    ] {
+        for create in [TestApp::new, TestApp::interrupting] {
+            let notes = Notes::default();
+            let app = create(builder(&notes)).unwrap();
+            let result = app.send(export::new(3, how.to_owned()).expires(SECOND / 2)).await.unwrap();
+            app.run_until_idle().await;
+            assert_eq!((&*notes.all(), has_checkpoint(&app, result.id()).await), (work, error.is_some()));
+            match error {
+                None => assert_eq!(result.get().await.unwrap(), Value::Decimal("1.10".to_owned())),
+                Some(text) => assert!(result.get().await.unwrap_err().to_string().contains(text)),
+            }
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn misuse_fails_whether_or_not_the_task_is_interrupted() {
+    for (how, text) in [("nests", "cannot be nested"), ("ignores", "comes twice")] {
+        for create in [TestApp::new, TestApp::interrupting] {
+            let app = create(builder(&Notes::default())).unwrap();
+            let result = app.send(export::new(3, how.to_owned())).await.unwrap();
+            app.run_until_idle().await;
+            let error = result.get().await.unwrap_err().to_string();
+            assert!(error.contains(text), "{error}");
+        }
+    }
+    let error = builder(&Notes::default())
+        .broker("memory://")
+        .result_backend("rpc://")
+        .build()
+        .unwrap()
+        .worker()
+        .run()
+        .await;
+    assert!(error.unwrap_err().to_string().contains("the resumable task export needs a result store"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_run_is_bounded_and_always_finishes_something() {
+    for (after, messages) in [(Duration::ZERO, 1), (4 * SECOND, 3), (Duration::from_nanos(1), 12)] {
+        let builder = builder(&Notes::default()).extra_config(|extra| extra.celeriac_handover_after = after);
+        let app = TestApp::new(builder).unwrap();
+        app.send(export::new(10, String::new())).await.unwrap();
+        app.run_until_idle().await;
+        assert_eq!(app.sent().len(), messages);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_revoke_stops_a_task_after_its_item() {
+    let notes = Notes::default();
+    let app = TestApp::new(builder(&notes)).unwrap();
+    app.start_worker().await;
+    let result = app.send(export::new(10, String::new())).await.unwrap();
+    sleep(SECOND * 5 / 2).await;
+    result.revoke(&app).await.unwrap();
+    app.run_until_idle().await;
+    assert_eq!((&*notes.all(), result.state().await), ("open 0 1 2", Ok(celeriac::State::Revoked)));
+    assert!(!has_checkpoint(&app, result.id()).await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_cancelled_run_repeats_only_the_items_since_its_last_write() {
+    let notes = Notes::default();
+    let app =
+        builder(&notes).broker("memory://resumable").result_backend("memory://resumable").build().unwrap();
+    let (result, worker) = (app.send(export::new(8, String::new())).await.unwrap(), app.worker());
+    let (shutdown, running) = (worker.shutdown_handle(), tokio::spawn(worker.run()));
+    until(&notes, " 5").await;
+    shutdown.request(Shutdown::Now);
+    running.await.unwrap().unwrap();
+    app.worker().run_until(result.get()).await.unwrap();
+    assert_eq!(notes.all(), "open 0 1 2 3 4 5 4 5 6 7 close");
+}
+
+#[tokio::test]
+async fn a_warm_shutdown_hands_a_task_to_the_next_worker() {
+    let (notes, dir) = (Notes::default(), TempDir::new());
+    let url = format!("sqlite:///{}", dir.path().join("all.db").display());
+    let app = builder(&notes).broker(&url).result_backend(&url).build().unwrap();
+    app.send(export::new(u32::MAX, "hurries".to_owned())).await.unwrap();
+    for _ in 0..3 {
+        let next = format!(" {}", notes.all().split(' ').count() + 2);
+        app.worker().run_until(until(&notes, &next)).await.unwrap();
+    }
+    let all = notes.all();
+    assert!(all.split(' ').skip(1).enumerate().all(|(index, item)| item == index.to_string()), "{all}");
+}
+
+async fn until(notes: &Notes, text: &str) {
+    while !notes.all().contains(text) {
+        sleep(SECOND / 100).await;
+    }
+}

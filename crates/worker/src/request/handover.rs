@@ -1,0 +1,68 @@
+//! When a resumable task stops, and the message with which it continues.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use celeriac_broker::QueueKind;
+use celeriac_protocol::TaskMessage;
+use chrono::DateTime;
+
+use super::info::RequestInfo;
+use super::revokes::Revokes;
+use crate::broker::topology::Queues;
+use crate::failed::{HANDOVERS, RETRY_OF, forget_deliveries};
+use crate::task::{Past, Stop};
+use crate::worker::shutdown::{Shutdown, ShutdownHandle};
+
+/// What a worker goes by when a task asks whether it should stop.
+pub(crate) struct Handovers {
+    pub shutdown: ShutdownHandle,
+    pub revokes: Arc<Revokes>,
+    /// `celeriac_handover_after`.
+    pub after: Duration,
+    pub queues: Queues,
+    /// Whether the broker outlasts the worker.
+    pub is_durable: bool,
+}
+
+impl Handovers {
+    /// `has_progress` says that this run has stored a step or an item.
+    pub(crate) fn stop(&self, info: &RequestInfo, ran: Duration, has_progress: bool) -> Option<Stop> {
+        if has_progress {
+            info.progress.advance();
+        }
+        // A task that has started does not expire.
+        if self.revokes.check(info, DateTime::<chrono::Utc>::MIN_UTC).is_some() {
+            return Some(Stop::Revoked);
+        }
+        let is_due = match self.shutdown.current() {
+            Shutdown::No => !self.after.is_zero() && ran.as_millis() >= self.after.as_millis(),
+            _ => self.is_durable,
+        };
+        // A temporary queue ends with this worker, and every reader of a stream would get the copy.
+        let queue = is_due.then(|| self.queues.queue(Some(&info.origin.queue)).queue)?;
+        (!(queue.auto_delete || queue.exclusive || queue.kind == QueueKind::Stream)).then_some(Stop::Handover)
+    }
+}
+
+impl RequestInfo {
+    /// The number of messages of its call that a handover has replaced.
+    pub(crate) fn handovers(&self) -> u32 {
+        self.headers.other.get(HANDOVERS).and_then(|count| count.as_i64()?.try_into().ok()).unwrap_or(0)
+    }
+
+    pub(crate) fn past(&self) -> Past {
+        Past {
+            handovers: self.handovers(),
+            is_repeated: self.origin.redelivered || self.fatal_deliveries() > 0,
+            failed: self.headers.other.get(RETRY_OF).and_then(|id| id.as_str()).map(str::to_owned),
+        }
+    }
+
+    pub(crate) fn continuation(&self) -> TaskMessage {
+        let mut message = self.message();
+        forget_deliveries(&mut message);
+        message.headers.other.insert(HANDOVERS, self.handovers().saturating_add(1));
+        message
+    }
+}

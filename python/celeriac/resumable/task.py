@@ -1,0 +1,131 @@
+"""Gives `resumable=True` its meaning. Celery has no hook for options, and its signals would slow every other task."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Callable
+from contextvars import ContextVar
+from functools import partial
+from inspect import iscoroutine
+from typing import Any
+
+from celery import Task, signals
+from celery._state import _get_active_apps
+from celery.app.trace import task_has_custom
+from celery.exceptions import ImproperlyConfigured
+
+from .run import CheckpointError, Run
+from .store import Store, obstacle
+from .stored_run import StoredRun
+from .workers import CeleryWorker, worker_of
+
+#: What runs an eager call. A test helper replaces it.
+EAGER: ContextVar[Callable[[Any, Callable[[], Any]], Any]] = ContextVar("eager")
+
+
+class Resumable:
+    """The first base class of a resumable task."""
+
+    #: For the report. An app that never imports this package may have an option `resumable` of its own.
+    celeriac_resumable = True
+    request: Any
+    app: Any
+    backend: Any
+    run: Callable[..., Any]
+    #: Whether the task's own classes define `__call__`.
+    has_own_call: bool
+
+    def __call__(self, /, *args: Any, **kwargs: Any) -> Any:
+        request, inner = self.request, super().__call__  # type: ignore[misc]
+        if request.called_directly or hasattr(request, "celeriac_run"):
+            return perform(Run(self.app), partial(inner, *args, **kwargs))
+        request.celeriac_run = None
+        # As Celery's tracer does: `Task.__call__` would hide the request of an eager call.
+        call = partial(inner if self.has_own_call else self.run, *args, **kwargs)
+        if request.is_eager:
+            return EAGER.get(perform_eagerly)(self, call)
+        if reason := why_not_resumable(self):
+            raise CheckpointError(reason)
+        return perform_stored(StoredRun(self, Store(self.backend), worker_of(self.app, request)), call)
+
+    def retry(self, args: Any = None, kwargs: Any = None, *more: Any, **options: Any) -> Any:
+        request, inner = self.request, super().retry  # type: ignore[misc]
+        if not (run := request.get("celeriac_run")):
+            return inner(args, kwargs, *more, **options)
+        run.raise_if_stopped()
+        if (args is None or list(args) == list(request.args)) and (kwargs is None or kwargs == request.kwargs):
+            # They identify the call, and a tuple has become a list since.
+            options.update({name: request.get(name) or "" for name in ("argsrepr", "kwargsrepr")})
+        elif not run.is_closed:
+            run.start_over()
+        with run.retrying():
+            return inner(args, kwargs, *more, **{"expires": None, **options})
+
+    def on_success(self, *args: Any, **kwargs: Any) -> Any:
+        """The result is stored by now, so a kill up to here repeats no step."""
+        if run := self.request.get("celeriac_run"):
+            run.remove()
+        return super().on_success(*args, **kwargs)  # type: ignore[misc]
+
+
+def perform(run: Run, call: Callable[[], Any]) -> Any:
+    async def awaited() -> Any:
+        with run.active():
+            return await value
+
+    with run.active():
+        value = call()
+    return awaited() if iscoroutine(value) else value
+
+
+def perform_eagerly(task: Any, call: Callable[[], Any]) -> Any:
+    return perform(Run(task.app), call)
+
+
+def perform_stored(run: StoredRun, call: Callable[[], Any]) -> Any:
+    run.request.celeriac_run = run
+    run.load()
+    return perform(run, call)
+
+
+def why_not_resumable(task: Any) -> str | None:
+    if task.Strategy != Task.Strategy:
+        return f"the resumable task {task.name} cannot have a Strategy of its own"
+    reason = obstacle(task.backend)
+    return reason and f"the resumable task {task.name} needs a result store for its checkpoints, but {reason}"
+
+
+def adopt_all(app: Any) -> None:
+    # `app.tasks` would finalize the app.
+    for task in list(app._tasks.values()):
+        if getattr(task, "resumable", False) is True and not isinstance(task, Resumable):
+            cls, options = task.__class__, {"acks_late": True, "has_own_call": bool(task_has_custom(task, "__call__"))}
+            names = {name: getattr(cls, name) for name in ("__module__", "__qualname__", "__doc__")}
+            task.__class__ = type(cls)(cls.__name__, (Resumable, cls), {**names, **options})
+            task.reject_on_worker_lost = True
+
+
+def on_worker_init(sender: Any, **_: Any) -> None:
+    CeleryWorker.on_start()
+    adopt_all(sender.app)
+    for task in sender.app.tasks.values():
+        if isinstance(task, Resumable) and (reason := why_not_resumable(task)):
+            sys.exit(f"Error: {reason}")
+
+
+def install() -> None:
+    def bind(cls: Any, app: Any) -> Any:
+        own = {} if "__bound__" in vars(cls) else vars(cls)
+        refused = [name for name in ("acks_late", "reject_on_worker_lost") if own.get(name) is False]
+        bound = original(cls, app)
+        if getattr(cls, "resumable", False) is True:
+            if refused:
+                raise ImproperlyConfigured(f"{cls.name}: resumable=True contradicts {refused[0]}=False")
+            adopt_all(app)
+        return bound
+
+    original, Task.bind = Task.bind.__func__, classmethod(bind)
+    for app in list(_get_active_apps()):
+        adopt_all(app)
+    signals.worker_init.connect(on_worker_init)
+    signals.worker_shutting_down.connect(CeleryWorker.on_shutdown, weak=False)

@@ -1,0 +1,90 @@
+"""How a task learns that it should stop, and how it returns to its queue."""
+
+from __future__ import annotations
+
+import json
+import mmap
+import socket
+from typing import Any, Protocol
+
+from celery.exceptions import Ignore, Reject
+
+from ..own_settings import own_setting
+
+HANDOVER, REVOKED = "handover", "revoked"
+#: The default of `celeriac_handover_after`, in seconds.
+HANDOVER_AFTER = 900
+
+
+class Worker(Protocol):
+    def ask(self, seconds: float, has_progress: bool) -> str | None:
+        """Why the task should stop after a run of this length. `has_progress` says that the run has stored some."""
+
+    def outcome(self, stop: str) -> Exception:
+        """What a task that has stopped raises to Celery's tracer."""
+
+
+class Stopped(Ignore):
+    """The messenger settles the task (`answers.py`)."""
+
+    def __init__(self, stop: str) -> None:
+        super().__init__(stop)
+        self.celeriac_stop = stop
+
+
+class Messenger:
+    """celeriac's worker (`crates/python/src/host/checkpoints.rs`)."""
+
+    def __init__(self, address: str, task_id: str) -> None:
+        self.address, self.task_id = address, task_id
+
+    def ask(self, seconds: float, has_progress: bool) -> str | None:
+        try:
+            with socket.socket(socket.AF_UNIX) as link:
+                link.settimeout(1)
+                link.connect("\0" + self.address)
+                link.sendall(json.dumps([self.task_id, seconds, has_progress]).encode() + b"\n")
+                return link.recv(64).decode() or None
+        except OSError:  # it is busy, or has ended
+            return None
+
+    def outcome(self, stop: str) -> Exception:
+        return Stopped(stop)
+
+
+class CeleryWorker:
+    """Celery's worker. It requeues the message as it is, so a task stops only where that cannot lose it."""
+
+    #: A byte that the main process shares with the processes which it forks.
+    is_shutting_down: Any = bytearray(1)
+
+    def __init__(self, app: Any, request: Any) -> None:
+        setting = own_setting(app, "celeriac_handover_after")
+        setting = setting.total_seconds() if hasattr(setting, "total_seconds") else setting
+        self.longest = float(HANDOVER_AFTER if setting is None else setting or 0)
+        route = [(request.delivery_info or {}).get(name) for name in ("exchange", "routing_key")]
+        temporary = (one for one in app.amqp.queues.consume_from.values() if one.auto_delete or one.exclusive)
+        is_temporary = any(one.name == route[1] or one.exchange and one.exchange.name == route[0] for one in temporary)
+        with app.connection_for_read() as connection:
+            is_counted = connection.transport.driver_type not in ("amqp", "redis") or request.get("x-delivery-count")
+        self.can_requeue = not (request.expires or is_temporary or is_counted)
+
+    @classmethod
+    def on_start(cls) -> None:
+        cls.is_shutting_down = mmap.mmap(-1, 1)
+
+    @classmethod
+    def on_shutdown(cls, **_: Any) -> None:
+        cls.is_shutting_down[0] = 1
+
+    def ask(self, seconds: float, has_progress: bool) -> str | None:
+        return HANDOVER if self.can_requeue and (self.is_shutting_down[0] or 0 < self.longest <= seconds) else None
+
+    def outcome(self, stop: str) -> Exception:
+        error: Exception = Reject("it continues from its checkpoint", requeue=True)
+        return error
+
+
+def worker_of(app: Any, request: Any) -> Worker:
+    address = getattr(app, "celeriac_checkpoints", None)
+    return Messenger(address, str(request.id)) if address else CeleryWorker(app, request)

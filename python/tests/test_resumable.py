@@ -1,0 +1,215 @@
+"""The rules of steps and loops, in Celery's own tracer."""
+
+import asyncio
+import subprocess
+import sys
+import unittest
+from contextlib import suppress
+from functools import partial
+from unittest import mock
+from uuid import uuid4
+
+import sqlalchemy
+from celeriac import CheckpointError, each, idempotency_key, start_over, step
+from celeriac.resumable import stored_run
+from celeriac.resumable.workers import Stopped
+from celeriac.testing import run_interrupted
+from celery import Celery
+from celery.app.trace import build_tracer
+from celery.exceptions import ImproperlyConfigured
+from sqlalchemy.orm import Session
+
+
+def three(after):
+    return range(0 if after is None else after + 1, 3)
+
+
+def consume(*arguments):
+    for _ in each("items", *arguments):
+        pass
+
+
+class Case(unittest.TestCase):
+    def setUp(self):
+        self.app = Celery(broker="memory://", backend="cache+memory://", set_as_current=False)
+        self.notes, self.id = [], str(uuid4())
+        self.note = self.notes.append
+
+    def task(self, function, **options):
+        options = {"name": str(uuid4()), "resumable": True, "shared": False, "lazy": False, **options}
+        return self.app.task(function, **options)
+
+
+class Interrupted(Case):
+    def test_every_kind_of_call_does_the_same(self):
+        @self.task
+        def export(shop):
+            pair = step("open", lambda: (self.note("open"), shop))
+            pair.append("changed")
+            for item in each("items", lambda after: three(after and after[0])[:2], key=lambda item: (item, shop)):
+                self.note(item)
+            return step("close", list, pair)
+
+        for call in (export, export.run, lambda shop: export.apply([shop]).get(), partial(run_interrupted, export)):
+            self.notes.clear()
+            self.assertEqual((call(7), self.notes), ([None, 7, "changed"], ["open", 0, 1, 2]))
+
+    def test_the_interruption_passes_handlers_and_runs_no_further_step(self):
+        @partial(self.task, autoretry_for=(Exception,), max_retries=0)
+        def export():
+            self.note(idempotency_key("run"))
+            try:
+                with suppress(Exception):
+                    consume(three)
+            finally:
+                with suppress(BaseException):
+                    step("close", self.note, "close")
+
+        run_interrupted(export)
+        self.assertEqual(self.notes, [self.notes[0]] * 4 + ["close"])
+
+    def test_concurrent_steps_finish_before_it_and_a_break_ends_a_loop(self):
+        async def slow(number):
+            self.note(number)
+            return await asyncio.sleep(number / 100, number)
+
+        async def lane(*numbers):
+            return [await step(str(number), slow, number) for number in numbers]
+
+        @self.task
+        async def export():
+            async for _ in each("items", three):
+                break
+            return await asyncio.gather(lane(5), lane(1, 2, 3))
+
+        for call in (partial(run_interrupted, export), lambda: asyncio.run(export())):
+            self.notes.clear()
+            self.assertEqual((call(), sorted(self.notes)), ([[5], [1, 2, 3]], [1, 2, 3, 5]))
+
+    def test_a_retry_continues_at_its_item_unless_it_starts_over_or_has_other_arguments(self):
+        @partial(self.task, bind=True)
+        def export(task, how):
+            for item in each("items", three):
+                self.note(item)
+                if item == 1 and not task.request.retries:
+                    if how == "anew":
+                        start_over()
+                    raise task.retry(["changed"] if how == "other" else None)
+
+        for how, expected in ("", [0, 1, 1, 2]), ("anew", [0, 1, 0, 1, 2]), ("other", [0, 1, 0, 1, 2]):
+            self.notes.clear()
+            run_interrupted(export, how)
+            self.assertEqual(self.notes, expected)
+
+    def test_misuse_fails_in_every_kind_of_call(self):
+        def uncommitted():
+            with Session(sqlalchemy.create_engine("sqlite://")) as session:
+                for _ in each("items", three):
+                    session.execute(sqlalchemy.text("CREATE TABLE rows (id)"))
+                    session.execute(sqlalchemy.table("rows").delete())
+
+        @self.task
+        def export(number):
+            cases[number][1]()
+
+        cases = [
+            ("used twice", lambda: [step("a", int), step("b", int), step("a", int)]),
+            ("cannot be nested", lambda: [step("a", int) for _ in each("items", three)]),
+            ("cannot be nested", lambda: step("a", step, "b", int)),
+            ("json cannot store", lambda: step("a", object)),
+            ("json cannot store", lambda: consume(lambda _: [object()])),
+            ("exceed 262144 bytes", lambda: [step(name, str, "x" * 200_000) for name in "ab"]),
+            ("a name and a function", lambda: consume([1])),
+            ("returns an awaitable", lambda: step("a", lambda: asyncio.sleep(0))),
+            ("comes twice", lambda: consume(lambda _: [(1, 2), (1, 3)])),
+            ("comes twice", lambda: consume(lambda after: range(after or 0, 3))),
+            ("is None", lambda: consume(lambda _: [None])),
+            ("use a for loop", lambda: list(each("items", three))),
+            ("open transaction", uncommitted),
+        ]
+        for number, (text, _) in enumerate(cases):
+            for call in (export, partial(run_interrupted, export)):
+                with self.subTest(number), self.assertRaisesRegex(CheckpointError, text):
+                    call(number)
+        self.assertRaisesRegex(CheckpointError, "needs resumable=True", self.task(export.run, resumable=False), 0)
+        self.assertRaisesRegex(ImproperlyConfigured, "contradicts", self.task, three, acks_late=False)
+
+    def test_djangos_transaction_may_surround_the_call_but_no_step(self):
+        script = """
+from django.conf import settings
+settings.configure(DATABASES={"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": ":memory:"}})
+from django.db.transaction import atomic
+from celery import shared_task
+from celeriac import step
+@shared_task(resumable=True)
+def export():
+    step("outside", atomic(print))
+    atomic(step)("inside", print)
+atomic()(export)()
+"""
+        done = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True)
+        self.assertIn("'inside' is inside an open transaction", done.stderr)
+
+
+class OnAWorker(Case):
+    def setUp(self):
+        super().setUp()
+        self.names, self.work = "ab", self.note
+
+        def export():
+            for name in self.names:
+                step(name, self.work, name)
+
+        self.export = self.task(export)
+
+    def deliver(self, stop=None, **request):
+        """Returns the state in which the run ends."""
+        worker = mock.Mock(ask=lambda *_: stop, outcome=Stopped)
+        with mock.patch("celeriac.resumable.task.worker_of", return_value=worker):
+            info = build_tracer("export", self.export, app=self.app)(self.id, (), {}, {"id": self.id, **request}).info
+        return info.state if info else "SUCCESS"
+
+    def test_a_deploy_may_add_and_remove_steps(self):
+        self.assertEqual(self.deliver("handover"), "IGNORED")
+        self.names = "cad"
+        self.assertEqual((self.deliver(celeriac_handovers=1), self.notes), ("SUCCESS", list("acd")))
+        self.assertEqual(self.app.AsyncResult(f"{self.id}.checkpoint").state, "PENDING")
+
+    def test_another_call_with_the_same_id_skips_nothing(self):
+        for self.id, names, stop, request in (
+            (str(uuid4()), "ab", "handover", {"argsrepr": "(2,)", "delivery_info": {"redelivered": True}}),
+            (str(uuid4()), "ab", "handover", {"replaced_task_nesting": 1}),
+            (str(uuid4()), "aa", None, {}),
+            ("nightly", "ab", "handover", {}),
+        ):
+            self.notes.clear()
+            self.names = names
+            self.deliver(stop)
+            self.names = "ab"
+            self.assertEqual((self.deliver(**request), self.notes), ("SUCCESS", list("aab")))
+
+    def test_a_task_goes_on_while_its_checkpoints_cannot_be_stored(self):
+        with mock.patch.object(stored_run.Store, "write", side_effect=OSError), self.assertLogs(level="WARNING"):
+            self.assertEqual((self.deliver("handover"), self.notes), ("SUCCESS", list("ab")))
+
+    def test_a_task_that_continues_waits_for_its_store(self):
+        self.deliver("handover")
+        failing = mock.patch.object(stored_run.Store, "read", side_effect=OSError)
+        failing.start()
+        self.addCleanup(failing.stop)
+        with mock.patch("time.sleep", lambda _: failing.stop()):
+            self.assertEqual((self.deliver(celeriac_handovers=1), self.notes), ("SUCCESS", list("ab")))
+
+    def test_a_run_stops_when_the_copy_of_its_message_runs_too(self):
+        def start_copy(name):
+            self.work = self.note
+            self.deliver("handover", celeriac_handovers=1)
+
+        self.work = start_copy
+        self.assertEqual((self.deliver(), self.notes), ("IGNORED", ["a"]))
+        self.assertEqual((self.deliver(celeriac_handovers=2), self.notes), ("SUCCESS", list("ab")))
+
+    def test_a_step_that_outlasts_a_deploy_is_named(self):
+        with mock.patch.object(stored_run, "monotonic", lambda: 30 * len(self.notes)), self.assertLogs() as logs:
+            self.deliver()
+        self.assertIn("could not stop for 30 s, up to 'a'", logs.output[0])

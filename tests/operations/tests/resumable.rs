@@ -1,0 +1,214 @@
+//! Resumable tasks of a Python app. `python/tests/test_resumable.py` has the rules of steps and loops.
+
+use celeriac_testkit::{Process, eventually, workspace_root};
+
+use crate::project::{DEADLINE, Program, Project, output, redis_cli, start, stop};
+
+const APP: &str = include_str!("apps/resumable.py");
+const SUCCESS: &str = "SUCCESS Decimal('1.10')";
+
+struct Exports(Project);
+
+impl Exports {
+    fn new(project: fn(&str) -> Project, settings: &str, options: &str) -> Self {
+        let project = project(APP).with("PACKAGE", workspace_root().join("python").display().to_string());
+        Exports(project.with("SETTINGS", format!("{{{settings}}}")).with("OPTIONS", format!("{{{options}}}")))
+    }
+
+    fn worker(&self) -> Process {
+        self.0.worker(Program::Celeriac, &["-c", "2", "-E", "--without-mingle"])
+    }
+
+    /// Returns the id, once the task `a` is in its loop.
+    fn begin(&self, call: &str) -> String {
+        let id = self.0.in_app(&format!("print({call})"));
+        self.advance();
+        id
+    }
+
+    fn advance(&self) {
+        self.0.wait_for_notes("a", self.0.notes("a").len() + 3);
+    }
+
+    fn deploy(&self, old: &Process, new: impl FnOnce() -> Process) -> Process {
+        stop(old);
+        let new = new();
+        self.advance();
+        new
+    }
+
+    fn outcome(&self, id: &str) -> String {
+        self.0.in_app(&format!("print(outcome({id:?}))"))
+    }
+
+    fn finish(&self, id: &str) -> String {
+        self.0.release("a");
+        self.outcome(id)
+    }
+
+    fn checkpoints(&self) -> String {
+        redis_cli(&self.0.backend, &["keys", "*.checkpoint"])
+    }
+
+    fn assert_each_ran_once(&self) {
+        let notes = self.0.notes("a");
+        let items: String = (0..notes.len() - 2).map(|item| format!("{item} ")).collect();
+        assert_eq!(notes.join(" "), format!("open {items}close"));
+        eventually(DEADLINE, "no checkpoints", || self.checkpoints().is_empty().then_some(()));
+    }
+
+    fn count(&self, note: &str) -> usize {
+        self.0.notes("a").iter().filter(|one| *one == note).count()
+    }
+}
+
+mod ci {
+    use super::*;
+
+    #[test]
+    fn a_chord_notices_no_deploy_although_one_goes_back_to_celery() {
+        for project in [Project::on_rabbitmq, Project::on_redis] {
+            let site = Exports::new(project, "", r#""max_retries": 0"#);
+            let first = site.worker();
+            let id = site.begin("chord([export.s('a') | echo.s(), echo.s(1)], echo.s())()");
+            let celery =
+                site.deploy(&first, || site.0.worker(Program::Celery, &["-c", "1", "--without-mingle"]));
+            let _last = site.deploy(&celery, || site.worker());
+            assert_eq!(site.finish(&id), r#"SUCCESS ["Decimal('1.10')", 1]"#);
+            site.assert_each_ran_once();
+            assert_eq!(site.0.notes("echo").len(), 3);
+        }
+    }
+
+    #[test]
+    fn a_store_that_cannot_serve_keeps_both_workers_from_starting() {
+        for (program, backend) in [(Program::Celeriac, ""), (Program::Celery, "rpc://")] {
+            let mut site = Exports::new(Project::on_redis, "", "");
+            site.0.backend = backend.to_owned();
+            let ended = site.0.run(program, &["-A", "proj", "worker"]);
+            assert!(
+                ended.code == Some(1) && ended.stderr.contains("resumable task proj.export"),
+                "{ended:?}"
+            );
+        }
+    }
+}
+
+#[test]
+fn every_pool_hands_over_and_obeys_a_revoke() {
+    let pools =
+        ["prefork", "spawn", "threads", "solo", "gevent", "eventlet", "asyncio"].map(|pool| (pool, ""));
+    for (pool, options) in pools.into_iter().chain([("prefork", r#""Request": "proj:OwnRequest""#)]) {
+        let site = Exports::new(Project::on_redis, "", options);
+        let worker = || site.0.worker(Program::Celeriac, &["-P", pool, "-c", "1", "--without-mingle"]);
+        let (first, task) = (worker(), if pool == "asyncio" { "export_async" } else { "export" });
+        let id = site.begin(&format!("{task}.delay('a')"));
+        let second = site.deploy(&first, worker);
+        assert_eq!(site.finish(&id), SUCCESS, "{pool}");
+        let id = site.0.in_app(&format!("print({task}.delay('b'))"));
+        site.0.wait_for_notes("b", 3);
+        site.0.in_app(&format!("app.control.revoke({id:?})"));
+        second.wait_for_line("Discarding revoked task", DEADLINE);
+        assert_eq!(site.outcome(&id), "REVOKED revoked", "{pool}");
+        site.assert_each_ran_once();
+    }
+}
+
+#[test]
+fn bounded_runs_outlast_the_expiry_and_the_delivery_limit() {
+    let queue = r#""task_queues": {"celery": {"queue_arguments": {"x-queue-type": "quorum", "x-delivery-limit": 2}}}"#;
+    for store in ["null", r#""sqlite:///limits.db""#] {
+        let settings = format!(r#"{queue}, "celeriac_handover_after": 1, "celeriac_limits_url": {store}"#);
+        let site = Exports::new(Project::on_rabbitmq, &settings, r#""global_rate_limit": "1/h""#);
+        let _worker = site.worker();
+        let id = site.begin("export.apply_async(['a'], expires=8)");
+        site.0.wait_for_notes("runs", 10);
+        assert_eq!(site.finish(&id), SUCCESS);
+        site.assert_each_ran_once();
+    }
+}
+
+#[test]
+fn a_limited_task_keeps_its_place_its_key_and_its_rate() {
+    let limits = r#""unique": true, "concurrency_limit": 1, "global_rate_limit": "1/h""#;
+    let mut site = Exports::new(Project::on_rabbitmq, "", limits);
+    site.0.variables.insert("CELERIAC_LIMITS_URL", site.0.backend.clone());
+    let first = site.worker();
+    let id = site.begin("export.delay('a')");
+    stop(&first);
+    let duplicate = site.0.in_app("export.delay('b')\nprint(export.delay('a'))");
+    let _second = site.worker();
+    assert_eq!(site.outcome(&duplicate), format!("REVOKED duplicate of {id}"));
+    assert_eq!((&*site.finish(&id), &*site.0.notes("runs").concat()), (SUCCESS, "aa"));
+    site.assert_each_ran_once();
+}
+
+#[test]
+fn a_retry_and_a_failed_task_continue_at_their_item() {
+    let site = Exports::new(Project::on_rabbitmq, r#""celeriac_keep_failed": true"#, "");
+    let worker = site.worker();
+    let id = site.begin("export.delay('a')");
+    site.0.release("retry");
+    site.0.wait_for_notes("runs", 2);
+    site.0.release("fail");
+    assert!(site.outcome(&id).starts_with("FAILURE"));
+    stop(&worker);
+    output(&site.0.line(Program::Celeriac, &format!("failed retry {id}")));
+    let worker = site.worker();
+    site.advance();
+    site.0.release("a");
+    worker.wait_for_line("succeeded", DEADLINE);
+    site.assert_each_ran_once();
+}
+
+#[test]
+fn deaths_do_not_add_up_while_the_task_makes_progress() {
+    let site = Exports::new(Project::on_rabbitmq, r#""celeriac_max_deliveries": 2"#, "");
+    let mut worker = site.worker();
+    let id = site.begin("export.delay('a')");
+    for run in 2..=7 {
+        // So many items take more than the time between two writes.
+        site.0.wait_for_notes("a", site.0.notes("a").len() + 130);
+        if run <= 4 {
+            site.0.release("crash");
+        } else {
+            worker.kill();
+            worker = site.worker();
+        }
+        site.0.wait_for_notes("runs", run);
+    }
+    assert_eq!((&*site.finish(&id), site.count("open"), site.count("0")), (SUCCESS, 1, 1));
+}
+
+#[test]
+fn a_lost_checkpoint_is_logged_and_the_task_starts_over() {
+    let site = Exports::new(Project::on_redis, "", "");
+    let first = site.worker();
+    let id = site.begin("export.delay('a')");
+    let second = site.deploy(&first, || {
+        redis_cli(&site.0.backend, &["set", &site.checkpoints(), "damaged"]);
+        site.worker()
+    });
+    second.wait_for_line("has no checkpoint, so it starts from the beginning", DEADLINE);
+    assert_eq!((&*site.finish(&id), site.count("open"), site.count("0")), (SUCCESS, 2, 2));
+}
+
+#[test]
+fn the_monitor_shows_step_cursor_and_handovers() {
+    let site = Exports::new(Project::on_rabbitmq, "", "");
+    let monitor = start(&site.0.line(Program::Celeriac, "monitor --port 0"), "Connected to");
+    let line = monitor.wait_for_line("http://127.0.0.1", DEADLINE);
+    let url = line.split_whitespace().find(|word| word.starts_with("http://")).unwrap().trim_end_matches('/');
+    let worker = site.worker();
+    let id = site.begin("export.delay('a')");
+    stop(&worker);
+    let cursor = site.0.notes("a").pop().unwrap();
+    let parts =
+        [">handed over<", r#""step">items<"#, &format!(r#""cursor"><code>{cursor}<"#), r#""handovers">1<"#];
+    eventually(DEADLINE, "the task's page", || {
+        let page = output(site.0.any_command("curl").args(["-s", &format!("{url}/task/{id}")]));
+        parts.iter().all(|part| page.contains(part)).then_some(())
+    });
+    let shown = output(&site.0.line(Program::Celeriac, &format!("show task {id}")));
+    assert!(shown.contains(&format!("step      items\ncursor    {cursor}\nhandovers 1")), "{shown}");
+}
