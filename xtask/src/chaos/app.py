@@ -30,12 +30,18 @@ ONE_AT_ONCE = {"concurrency_limit": 1, "concurrency_key": "key:{key}"}
 OPTIONS: dict[str, dict[str, Any]] = {
     # Without the second option, a task fails for good when its process is killed.
     "late": {"acks_late": True, "reject_on_worker_lost": True},
+    "resumable": {"resumable": True, "acks_late": True, "reject_on_worker_lost": True},
     "ignored": {"ignore_result": True},
     "concurrency": ONE_AT_ONCE,
     "rate": {**ONE_AT_ONCE, "global_rate_limit": "20/s", "global_rate_key": "key:{key}"},
     "unique": {"unique": True, "unique_key": "key:{key}"},
     "throttle": {"rate_limit": "50/s"},
 }
+
+each: Any = None
+if any(".resumable." in name for name in PLAN["tasks"]):
+    sys.path.append(PLAN["package"])  # for Celery's workers
+    each = getattr(__import__("celeriac"), "each", None)  # older releases lack it
 
 if "LD_PRELOAD" in os.environ:
     # Where the clock is faked, `time.sleep` fails. kombu sleeps between its retries, and celeriac while it waits.
@@ -55,12 +61,15 @@ def note(*words: Any) -> None:
     os.write(NOTES, " ".join(map(str, (*words, time.monotonic()))).encode() + b"\n")
 
 
-def work(task: Any, number: int, seconds: float, retries: int, key: int | None) -> int:
+def work(task: Any, number: int, seconds: float, retries: int, key: int | None, items: int) -> int:
     run = (number, task.request.retries, os.environ["LIFE"], os.getpid())
     note("start", *run)
     while os.path.exists("gate"):
         time.sleep(0.01)
-    time.sleep(seconds)
+    if items and each:
+        work_through(items, seconds / items, run)
+    else:
+        time.sleep(seconds)
     note("end", *run)
     if task.request.retries < retries:
         try:
@@ -70,6 +79,17 @@ def work(task: Any, number: int, seconds: float, retries: int, key: int | None) 
             errback(task.request, error, number=number)
             raise
     return number
+
+
+def work_through(items: int, seconds: float, run: tuple[Any, ...]) -> None:
+    try:
+        for item in each("items", lambda after: range(0 if after is None else after + 1, items)):
+            time.sleep(seconds)
+            note(f"item-{item}", *run)
+    except BaseException as error:
+        if type(error).__name__ == "Interrupted":
+            note("pause", *run)
+        raise
 
 
 def errback(request: Any, error: Any = None, traceback: Any = None, *, number: int) -> None:
@@ -125,7 +145,7 @@ class Client:
     def signature(self, number: int) -> Any:
         call = self.calls[number]
         app, queue = self.apps[call["store"]], call["queue"]
-        task = app.tasks[call["task"]].si(number, call["seconds"], call["retries"], call["key"])
+        task = app.tasks[call["task"]].si(number, call["seconds"], call["retries"], call["key"], call["items"])
         options = {name: value for name, value in call["options"].items() if value}
         task.set(task_id=id_of(number), queue=queue, **options)
         return task.on_error(app.tasks[f"on_{queue}.errback"].s(number=number).set(queue=queue))

@@ -46,6 +46,9 @@ pub struct Run {
     pub start: f64,
     /// When the function returned.
     pub end: f64,
+    /// When it stopped at a checkpoint instead, and the items that it has finished.
+    pub paused: f64,
+    pub items: Vec<usize>,
 }
 
 /// A worker from one start to its end.
@@ -78,15 +81,29 @@ impl History {
     /// When it is none of its notes.
     pub fn note(&mut self, line: &str) -> Result<()> {
         match line.split(' ').collect::<Vec<_>>()[..] {
-            [kind @ ("start" | "end"), number, attempt, life, pid, at] => {
+            [kind, number, attempt, life, pid, at] => {
                 let (attempt, life, pid, at) = (attempt.parse()?, life.parse()?, pid.parse()?, at.parse()?);
                 let runs = self.runs.entry(number.parse()?).or_default();
                 if kind == "start" {
-                    runs.push(Run { attempt, life, pid, start: at, end: NEVER });
+                    runs.push(Run {
+                        attempt,
+                        life,
+                        pid,
+                        start: at,
+                        end: NEVER,
+                        paused: NEVER,
+                        items: Vec::new(),
+                    });
                     self.starts += 1;
-                } else {
-                    let is_open = |run: &&mut Run| (run.attempt, run.pid, run.end) == (attempt, pid, NEVER);
-                    runs.iter_mut().find(is_open).context("an end without a start")?.end = at;
+                    return Ok(());
+                }
+                let is_open =
+                    |run: &&mut Run| (run.attempt, run.pid, run.end.min(run.paused)) == (attempt, pid, NEVER);
+                let run = runs.iter_mut().find(is_open).context("a note without a start")?;
+                match kind {
+                    "end" => run.end = at,
+                    "pause" => run.paused = at,
+                    item => run.items.push(item.trim_start_matches("item-").parse()?),
                 }
             }
             ["errback", number, error, at] => {
@@ -127,8 +144,14 @@ impl History {
             let all = [(life.ready, "is ready"), (life.stopped, "gets SIGTERM"), (life.ended, end)];
             events.extend(all.map(|(at, what)| (at, format!("w{}-{number} {what}", life.worker))));
         }
-        for Run { attempt, life, pid, start, end } in call.map_or(&[][..], |call| self.runs_of(call)) {
+        for Run { attempt, life, pid, start, end, paused, items } in
+            call.map_or(&[][..], |call| self.runs_of(call))
+        {
             let place = format!("attempt {attempt} on w{}-{life}, process {pid}", self.lives[*life].worker);
+            let items =
+                items.first().zip(items.last()).map(|(first, last)| format!(", items {first} to {last}"));
+            let place = place + &items.unwrap_or_default();
+            events.push((*paused, format!("* stops at a checkpoint: {place}")));
             events.extend([(*start, format!("* starts: {place}")), (*end, format!("* returns: {place}"))]);
         }
         let errbacks = call.and_then(|call| self.errbacks.get(&call)).into_iter().flatten();

@@ -4,6 +4,7 @@
 //! workers would break it in most replays, and so excuse everything.
 
 mod ends;
+mod items;
 mod repeats;
 mod slots;
 #[cfg(test)]
@@ -37,6 +38,8 @@ pub enum Rule {
     Unfinished,
     NoResult,
     OverLimit,
+    SkippedItem,
+    RepeatedItems,
     Exit,
 }
 
@@ -66,6 +69,7 @@ impl Judge<'_> {
     pub fn violations(&self) -> Vec<Violation> {
         let mut found = [self.losses(), self.repeats(), self.overlaps_of_keys(), self.idle_slots()].concat();
         found.extend((0..self.deployment.calls.len()).filter_map(|call| self.outcome(call)));
+        found.extend(self.history.runs.keys().filter_map(|call| self.items(*call)));
         found.extend(self.exits().chain(self.coming_repeats()));
         found
     }
@@ -117,7 +121,7 @@ impl Judge<'_> {
     /// For how long a run had its slot.
     fn span(&self, call: usize, run: &Run) -> Span {
         let limit = if self.deployment.calls[call].hangs { run.start + TIME_LIMIT } else { NEVER };
-        let end = [run.end, limit, self.history.death(run), self.history.lives[run.life].ended];
+        let end = [run.end, run.paused, limit, self.history.death(run), self.history.lives[run.life].ended];
         Span(run.start, end.into_iter().fold(NEVER, f64::min))
     }
 
@@ -126,7 +130,7 @@ impl Judge<'_> {
         self.faults_of(run.life).any(|(fault, span)| {
             matches!((fault.kind, fault.target), (Kind::Freeze | Kind::Stall, Target::Worker(_)))
                 && fault.seconds >= seconds
-                && span.overlaps(Span(run.start, run.end + AFTERMATH))
+                && span.overlaps(Span(run.start, run.end.min(run.paused) + AFTERMATH))
         })
     }
 
@@ -158,9 +162,9 @@ impl Rule {
 }
 
 impl Symptom {
-    /// Celery's workers ignore limits, so it means nothing that they exceed one.
+    /// Celery's workers ignore limits, so it means nothing that they exceed one. Their checkpoints are celeriac's code.
     pub fn can_be_excused(self) -> bool {
-        self.rule != Rule::OverLimit
+        !matches!(self.rule, Rule::OverLimit | Rule::SkippedItem | Rule::RepeatedItems)
     }
 }
 
@@ -187,6 +191,8 @@ impl fmt::Display for Rule {
             Rule::Unfinished => "a task is left with the broker",
             Rule::NoResult => "a task has no outcome",
             Rule::OverLimit => "two tasks of one key run at once",
+            Rule::SkippedItem => "a resumable task skips an item",
+            Rule::RepeatedItems => "a resumable task repeats too many items",
             Rule::Exit => "a worker exits by itself, or not after SIGTERM",
         })
     }

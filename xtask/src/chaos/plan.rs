@@ -17,6 +17,8 @@ pub use self::scenarios::{SCENARIOS, Size, scenarios};
 pub const TIME_LIMIT: f64 = 2.0;
 /// The seconds between two attempts of a call.
 pub const RETRY_AFTER: f64 = 1.0;
+/// The seconds for an item of a resumable call.
+pub const ITEM: f64 = 0.25;
 
 #[derive(Debug, Clone, Default)]
 pub struct Deployment {
@@ -100,6 +102,8 @@ pub struct Call {
     pub retries: usize,
     /// Whether it runs until its time limit.
     pub hangs: bool,
+    /// If it is resumable, the number of items that it works through.
+    pub items: usize,
     /// Only one call with this key may run.
     pub key: Option<usize>,
     pub limit: Option<Limit>,
@@ -258,13 +262,14 @@ impl fmt::Display for Deployment {
             let count = |is: fn(&Call) -> bool| {
                 self.calls.iter().filter(|call| call.step == number && is(call)).count()
             };
-            let [calls, late] = [count(|_| true), count(|call| call.is_late)];
+            let [calls, late, resumable] =
+                [count(|_| true), count(|call| call.is_late), count(|call| call.items > 0)];
             let [forgotten, hanging] =
                 [count(|call| call.result == Kept::Forgotten), count(|call| call.hangs)];
             let faults = faults.iter().map(Fault::to_string).collect::<Vec<_>>().join(", ");
             write!(
                 f,
-                "\n  step {number}: {calls} calls ({late} late, {forgotten} forgotten, {hanging} hang)"
+                "\n  step {number}: {calls} calls ({late} late, {resumable} resumable, {forgotten} forgotten, {hanging} hang)"
             )?;
             write!(f, "; {pause:.1} s after {starts} starts: {faults}")?;
         }

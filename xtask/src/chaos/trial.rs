@@ -7,7 +7,7 @@ use std::fs;
 use anyhow::Result;
 use celeriac_testkit::workspace_root;
 
-use super::history::{History, now};
+use super::history::{History, NEVER, now};
 use super::judge::{Judge, Symptom, Violation};
 use super::plan::Deployment;
 use super::play::{Played, Programs, play};
@@ -37,6 +37,9 @@ pub fn try_out(deployment: &Deployment, programs: &Programs, replays: usize) -> 
     let (listed, found): (Vec<_>, _) = judge.violations().into_iter().partition(|one| one.is_listed);
     let (listed, mut found, mut shared) = (group(&judge, listed), group(&judge, found), Vec::new());
     let mut report = format!("{}: {} starts in {:.0} s", deployment.name, history.starts, now() - begun);
+    if let handovers @ 1.. = history.runs.values().flatten().filter(|run| run.paused < NEVER).count() {
+        write!(report, ", {handovers} handovers")?;
+    }
     if let [first, _, .., last] = memory[..] {
         write!(report, ", {first:.1} to {last:.1} MiB")?;
     }

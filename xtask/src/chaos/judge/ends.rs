@@ -180,7 +180,7 @@ impl Judge<'_> {
         is_spared && !is_chord_lost && call.after.clone().all(goes_on)
     }
 
-    fn has_lost_results(&self) -> bool {
+    pub(super) fn has_lost_results(&self) -> bool {
         self.deployment.faults().any(|fault| (fault.kind, fault.target) == (Kind::Rollback, Target::Store))
     }
 
@@ -195,7 +195,9 @@ impl Judge<'_> {
         let killed = lives.filter(|(number, life)| life.is_killed && turns_over(*number, life.ended));
         let slots = killed.map(|(number, life)| {
             let busy = runs().filter(|run| {
-                run.life == number && run.end == NEVER && self.history.death(run) == life.ended
+                run.life == number
+                    && run.end.min(run.paused) == NEVER
+                    && self.history.death(run) == life.ended
             });
             self.deployment.workers[life.worker].concurrency.saturating_sub(busy.count())
         });

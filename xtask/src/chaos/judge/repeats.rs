@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::{AFTERMATH, COVERED, Judge, LOST_AFTER, RECONNECT, Rule, Violation};
-use crate::chaos::history::{Run, Span};
+use crate::chaos::history::{NEVER, Run, Span};
 use crate::chaos::plan::{Deployment, Kind, Target};
 
 /// The seconds before its fault whose acknowledgements a broker may forget.
@@ -105,8 +105,10 @@ impl Judge<'_> {
             && self.outages_of(first.life).any(|(fault, outage)| {
                 matches!(fault.kind, Kind::Restart | Kind::Kill) && (outage.0 - span.1).abs() < AFTERMATH
             });
-        let has_cause =
-            self.is_cut_short(first) || is_provisional || is_disturbed && !self.deployment.demands.once;
+        let has_cause = first.paused < NEVER
+            || self.is_cut_short(first)
+            || is_provisional
+            || is_disturbed && !self.deployment.demands.once;
         (!has_cause).then_some(Rule::Repeated)
     }
 

@@ -200,3 +200,15 @@ fn a_time_limit_may_take_a_result_only_while_the_store_is_down() {
     assert_eq!(down(12.0).broken(), []);
     assert_eq!(down(10.0).broken(), [Rule::NoResult]);
 }
+
+#[test]
+fn a_task_that_is_handed_over_continues_with_its_next_item() {
+    let broken = |items: &[&str]| {
+        let before = [ONCE[0], "item-0 0 0 0 10 2", "pause 0 0 0 10 3", "start 0 0 1 11 4"];
+        let case = Case::new(true, &[&before, items, &["end 0 0 1 11 9"]].concat());
+        case.with(|deployment, _| deployment.calls[0].items = 2).broken()
+    };
+    assert_eq!(broken(&["item-1 0 0 1 11 5"]), []);
+    assert_eq!(broken(&["item-0 0 0 1 11 5", "item-1 0 0 1 11 6"]), [Rule::RepeatedItems]);
+    assert_eq!(broken(&[]), [Rule::SkippedItem]);
+}

@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use super::{Call, Demands, Deployment, Fault, Kept, Kind, Program, Step, Store, Target, Worker};
+use super::{Call, Demands, Deployment, Fault, ITEM, Kept, Kind, Program, Step, Store, Target, Worker};
 use crate::dice::Dice;
 
 /// Longer than a reconnect takes on a busy machine.
@@ -21,6 +21,7 @@ pub fn generate(seed: u64) -> Deployment {
     let steps = generator.dice.count(2, 4);
     let long_step = generator.dice.chance(25).then(|| generator.dice.count(0, steps - 1));
     (0..steps).for_each(|step| generator.step(long_step == Some(step)));
+    generator.make_resumable();
     generator.deployment
 }
 
@@ -109,6 +110,15 @@ impl Generator {
         }
         if let Some(step) = self.deployment.steps.last_mut() {
             (step.starts, step.pause, step.faults) = (starts, pause, faults);
+        }
+    }
+
+    fn make_resumable(&mut self) {
+        let share = if self.deployment.store == Store::None { 0 } else { self.dice.pick(&[0, 30, 70]) };
+        for call in self.deployment.calls.iter_mut().filter(|call| call.seconds > 4.0 * ITEM) {
+            if self.dice.chance(share) {
+                (call.items, call.is_late) = ((call.seconds / ITEM) as usize, true);
+            }
         }
     }
 

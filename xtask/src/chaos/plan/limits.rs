@@ -1,6 +1,6 @@
 //! Gives a generated deployment a store of limits, limited tasks, and failovers.
 
-use super::{Call, Deployment, Fault, Job, Kind, Limit, LimitStore, Program, Target, generate};
+use super::{Call, Deployment, Fault, ITEM, Job, Kind, Limit, LimitStore, Program, Target, generate};
 use crate::dice::Dice;
 
 /// The keys that the calls of a step share. A longer task has its own, or the step would take many minutes.
@@ -39,7 +39,8 @@ pub fn generate_limited(seed: u64) -> Deployment {
             let (number, seconds, countdown) =
                 (deployment.calls.len(), dice.seconds(0.1, 4.0), dice.seconds(-4.0, 12.0).max(0.0).floor());
             let (key, limit, after) = (dice.pick(&keys), Some(Limit::Unique), number..number);
-            deployment.calls.push(Call { key, limit, seconds, countdown, after, ..model.clone() });
+            let items = model.items.min((seconds / ITEM) as usize);
+            deployment.calls.push(Call { items, key, limit, seconds, countdown, after, ..model.clone() });
             step.jobs.insert(0, Job { is_chord: false, calls: number..number + 1 });
         }
     }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use celeriac_testkit::TempDir;
+use celeriac_testkit::{TempDir, workspace_root};
 use serde_json::{Value, json};
 
 use crate::chaos::plan::{Call, Deployment, Kept, RETRY_AFTER, TIME_LIMIT};
@@ -17,6 +17,7 @@ pub fn write(deployment: &Deployment) -> TempDir {
         "has_one_node": deployment.broker == "rabbitmq",
         "settings": deployment.settings,
         "retry_after": RETRY_AFTER,
+        "package": workspace_root().join("python"),
     });
     files.write("app.py", include_str!("../app.py"));
     files.write("plan.json", plan.to_string());
@@ -42,7 +43,16 @@ pub fn store_of(deployment: &Deployment, queue: usize) -> u8 {
 
 fn describe(deployment: &Deployment, call: &Call) -> Value {
     let limit = call.limit.map(|limit| format!(".{limit:?}").to_lowercase()).unwrap_or_default();
-    let kind = format!("{}{limit}", if call.is_late { "late" } else { "early" });
+    let kind = format!(
+        "{}{limit}",
+        if call.items > 0 {
+            "resumable"
+        } else if call.is_late {
+            "late"
+        } else {
+            "early"
+        }
+    );
     let (queue, suffix) =
         (queue_name(call.queue), if call.result == Kept::Ignored { ".ignored" } else { "" });
     // A worker sends jobs ahead only for a task whose calls it has measured as short.
@@ -54,6 +64,7 @@ fn describe(deployment: &Deployment, call: &Call) -> Value {
         "seconds": if call.hangs { 3600.0 } else { call.seconds },
         "retries": call.retries,
         "key": call.key,
+        "items": call.items,
         "is_forgotten": call.result == Kept::Forgotten,
         "options": {"countdown": call.countdown, "time_limit": call.hangs.then_some(TIME_LIMIT)},
     })
