@@ -21,7 +21,9 @@ mod monitor;
 mod noop;
 mod options;
 mod programs;
+mod readme;
 mod redis_cluster;
+mod resumable;
 mod sender;
 mod shapes;
 mod sqlite;
@@ -37,7 +39,11 @@ use self::options::Options;
 type Benchmark = (&'static str, &'static str, fn(&Options) -> Result<()>, &'static str);
 
 #[rustfmt::skip]
-const BENCHMARKS: [Benchmark; 20] = [
+const BENCHMARKS: [Benchmark; 22] = [
+    ("readme", "--count 10000 --rounds 3", readme::readme,
+        "the README's table: a Python app with default settings"),
+    ("resumable", "--count 100000 --rounds 3", resumable::resumable,
+        "a task with so many items in a chord, under 20 deploys and under kills; what an item costs"),
     ("workloads", "--count 6000 --rounds 3 --delay 0", workloads::workloads,
         "Python apps with results, logs, events, Django and workflows; on Redis also Taskiq and Dramatiq. \
          `--delay` adds microseconds to each round trip"),

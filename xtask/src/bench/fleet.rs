@@ -14,7 +14,7 @@ use super::programs::{both, build_as_pip, celery};
 use crate::files::workspace_file;
 
 const DEADLINE: Duration = Duration::from_secs(200);
-const WORKERS: usize = 4;
+pub const WORKERS: usize = 4;
 
 pub fn fleet(options: &Options) -> Result<()> {
     let (celeriac, server) = (build_as_pip()?, &RabbitMq::start_plain());
@@ -25,7 +25,7 @@ pub fn fleet(options: &Options) -> Result<()> {
 }
 
 /// So many workers start before the tasks are sent, and the others after that.
-fn round(server: &RabbitMq, program: Option<&Path>, scenario: &str, first: usize) -> Result<Figures> {
+pub fn round(server: &RabbitMq, program: Option<&Path>, scenario: &str, first: usize) -> Result<Figures> {
     let (vhost, dir) = (server.vhost(), TempDir::new());
     dir.write("fleetapp.py", workspace_file("benches/fleet/fleetapp.py"));
     let start = |command: &mut Command| {

@@ -1,8 +1,8 @@
 //! Python apps with the settings that deployments use, run in turn by Celery, by celeriac, and on Redis by their peers.
 
-mod catalog;
-mod programs;
-mod site;
+pub mod catalog;
+pub mod programs;
+pub mod site;
 
 use std::time::Duration;
 

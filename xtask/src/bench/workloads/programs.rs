@@ -14,7 +14,7 @@ pub struct Programs {
     python: PathBuf,
     /// The interpreter that has Taskiq and Dramatiq.
     peers: PathBuf,
-    celeriac: PathBuf,
+    pub celeriac: PathBuf,
 }
 
 impl Programs {

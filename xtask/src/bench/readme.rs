@@ -1,0 +1,57 @@
+//! The figures of the README in one run. The app sets only its broker and its result store.
+
+use std::path::Path;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use anyhow::Result;
+use celeriac_testkit::{Process, RabbitMq, TempDir};
+
+use super::driver::{Figures, Row, run};
+use super::fleet;
+use super::options::Options;
+use super::programs::{both, celery};
+use super::workloads::catalog::{Contender, RESULTS};
+use super::workloads::programs::Programs;
+use super::workloads::site::Site;
+
+const IDLE_WORKERS: usize = 40;
+/// How long they get to settle, and for how long their messages are counted.
+const REST: Duration = Duration::from_secs(20);
+const DEADLINE: Duration = Duration::from_secs(300);
+
+pub fn readme(options: &Options) -> Result<()> {
+    let (count, programs) = (options.get("--count")?, &Programs::install()?);
+    let (server, workers) = (&RabbitMq::start_plain(), both(&programs.celeriac));
+    let site =
+        |contender, delay| Site::new(&RESULTS, contender, programs, server, Duration::from_millis(delay));
+    let contenders = [("Celery", Contender::Celery), ("celeriac", Contender::Celeriac)];
+    // One row, so that a drift of the machine cannot favour the network.
+    let networks = [0, 1].into_iter().flat_map(|delay| {
+        contenders.map(|(name, contender)| (format!("{name}, {delay} ms"), (contender, delay)))
+    });
+    let rows = vec![
+        Row::new("speed", networks, move |(contender, delay)| site(*contender, *delay).drain(count)),
+        Row::new("memory", contenders, move |contender| site(*contender, 0).memory()).once(),
+        Row::new("waiting", workers, |program| fleet::round(server, *program, "mixed", fleet::WORKERS))
+            .once(),
+        Row::new("gossip", workers, |program| Ok(gossip(*program))).once(),
+    ];
+    run(options, rows)
+}
+
+fn gossip(program: Option<&Path>) -> Figures {
+    let (server, dir) = (RabbitMq::start_counted(), TempDir::new());
+    let vhost = server.vhost();
+    let start = |number| {
+        let arguments =
+            ["-b", &vhost.url(), "worker", "-c", "1", "-l", "info", "-n", &format!("w{number}@h")];
+        Process::start(celery(program).args(arguments).current_dir(dir.path()))
+    };
+    let workers: Vec<_> = (0..IDLE_WORKERS).map(start).collect();
+    workers.iter().for_each(|worker| drop(worker.wait_for_line(" ready.", DEADLINE)));
+    sleep(REST);
+    let (before, since) = (server.totals().delivered, Instant::now());
+    sleep(REST);
+    vec![("messages/s", (server.totals().delivered - before) as f64 / since.elapsed().as_secs_f64())]
+}

@@ -1,0 +1,101 @@
+//! A long task under deploys and kills: resumable on celeriac, and with `acks_late` on Celery.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, ensure};
+use celeriac_testkit::{Process, Python, RabbitMq, Redis, Signal, TempDir, Vhost, eventually};
+
+use super::driver::{Figures, Row, run};
+use super::options::Options;
+use super::programs::{both, build_as_pip, celery, start_until_ready};
+use crate::files::workspace_file;
+
+const DEADLINE: Duration = Duration::from_secs(900);
+/// The time between SIGTERM and SIGKILL. As in a real deploy, it is far shorter than the task.
+const GRACE: Duration = Duration::from_secs(3);
+
+pub fn resumable(options: &Options) -> Result<()> {
+    let (count, celeriac) = (options.get("--count")?, build_as_pip()?);
+    let (server, workers) = (&RabbitMq::start_plain(), both(&celeriac));
+    let sizes = [count, 100 * count].map(|count| (format!("{count} items"), count));
+    let rows = vec![
+        Row::new("deploys", workers, move |program| Site::new(server, *program).interrupt(count, 20, GRACE))
+            .once(),
+        Row::new("kills", workers, move |program| {
+            Site::new(server, *program).interrupt(count, 2, Duration::ZERO)
+        })
+        .once(),
+        Row::new("cost", sizes, |count| Site::new(server, Some(&celeriac)).cost(*count)),
+    ];
+    run(options, rows)
+}
+
+struct Site<'a> {
+    program: Option<&'a Path>,
+    vhost: Vhost,
+    redis: Redis,
+    dir: TempDir,
+}
+
+impl<'a> Site<'a> {
+    fn new(server: &RabbitMq, program: Option<&'a Path>) -> Self {
+        let dir = TempDir::new();
+        dir.write("exportapp.py", workspace_file("benches/resumable/exportapp.py"));
+        Site { program, vhost: server.vhost(), redis: Redis::start(), dir }
+    }
+
+    /// Replaces the task's worker so many times.
+    fn interrupt(&self, count: u64, times: u64, grace: Duration) -> Result<Figures> {
+        // Each item notes its number and its time.
+        let done = || fs::metadata(self.dir.path().join("items")).map_or(0, |file| file.len() / 16);
+        let (mut old, client, mut longest) = (self.worker(0)?, self.client("export", count), Duration::ZERO);
+        for number in 1..=times {
+            let due = done() + count / times / 2;
+            eventually(DEADLINE, "items", || (done() >= due - count / times / 4).then_some(()));
+            let new = self.worker(number)?;
+            eventually(DEADLINE, "items", || (done() >= due || client.exit_status().is_some()).then_some(()));
+            ensure!(client.exit_status().is_none(), "the task has ended before deploy {number}");
+            let since = Instant::now();
+            old.signal(if grace.is_zero() { Signal::KILL } else { Signal::TERM });
+            while old.exit_status().is_none() && since.elapsed() < grace {
+                sleep(Duration::from_millis(5));
+            }
+            longest = longest.max(since.elapsed());
+            std::mem::replace(&mut old, new).kill();
+        }
+        let figures = figures(&client, &["items run", "most work repeated, s", "all done, s"])?;
+        Ok([figures, vec![("longest exit, s", longest.as_secs_f64())]].concat())
+    }
+
+    fn cost(&self, count: u64) -> Result<Figures> {
+        let _worker = self.worker(0)?;
+        figures(&self.client("cost", count), &["an item beyond a plain loop, us", "peak RSS, MiB"])
+    }
+
+    fn worker(&self, number: u64) -> Result<Process> {
+        let arguments = ["-A", "exportapp", "worker", "-l", "info", "-c", "2", "-n", &format!("w{number}@h")];
+        Ok(start_until_ready(self.here(celery(self.program).args(arguments)))?.0)
+    }
+
+    fn client(&self, scenario: &str, count: u64) -> Process {
+        Process::start(self.here(Python::find().command().args([
+            "exportapp.py",
+            scenario,
+            &count.to_string(),
+        ])))
+    }
+
+    fn here<'c>(&self, command: &'c mut Command) -> &'c mut Command {
+        command.env("CELERY_BROKER_URL", self.vhost.url()).env("CELERY_RESULT_BACKEND", self.redis.url(0));
+        command.current_dir(self.dir.path())
+    }
+}
+
+fn figures(client: &Process, names: &[&'static str]) -> Result<Figures> {
+    ensure!(client.wait(DEADLINE).success(), "the client failed:\n{}", client.log());
+    Ok(names.iter().copied().zip(serde_json::from_str::<Vec<f64>>(&client.stdout())?).collect())
+}
