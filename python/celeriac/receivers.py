@@ -10,4 +10,5 @@ def has_receivers_of_app(signal: Any) -> bool:
     receivers = (one() if isinstance(one, weakref.ReferenceType) else one for _, one in signal.receivers)
     # Celery's dispatcher wraps a receiver that is connected with `retry=True`.
     modules = (str(getattr(one, "__module__", "")) for one in receivers if one)
-    return any(not module.startswith("celery.") or module.startswith("celery.utils.") for module in modules)
+    own = "celery.", "celeriac.resumable."
+    return any(not module.startswith(own) or module.startswith("celery.utils.") for module in modules)

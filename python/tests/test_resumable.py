@@ -10,6 +10,7 @@ from unittest import mock
 from uuid import uuid4
 
 import sqlalchemy
+from asgiref.sync import sync_to_async
 from celeriac import CheckpointError, each, idempotency_key, start_over, step
 from celeriac.resumable import stored_run
 from celeriac.resumable.workers import Stopped
@@ -86,6 +87,35 @@ class Interrupted(Case):
             self.notes.clear()
             self.assertEqual((call(), sorted(self.notes)), ([[5], [1, 2, 3]], [1, 2, 3, 5]))
 
+    def test_steps_that_always_overlap_are_interrupted_too(self):
+        async def lane(name, event, other):
+            async def overlap():
+                other.set()
+                with suppress(asyncio.TimeoutError):
+                    await asyncio.wait_for(event.wait(), 0.1)
+                event.clear()
+
+            for number in range(4):
+                await step(f"{name}{number}", overlap)
+
+        @self.task
+        async def export():
+            self.note("run")
+            events = asyncio.Event(), asyncio.Event()
+            await asyncio.gather(lane("a", *events), lane("b", *events[::-1]))
+
+        run_interrupted(export)
+        self.assertGreaterEqual(len(self.notes), 4)
+
+    def test_a_step_that_has_failed_may_be_tried_again_and_djangos_wrapper_is_async(self):
+        @self.task
+        async def export():
+            for text in "x7":
+                with suppress(ValueError):
+                    return await step("parse", sync_to_async(int), text)
+
+        self.assertEqual(run_interrupted(export), 7)
+
     def test_a_retry_continues_at_its_item_unless_it_starts_over_or_has_other_arguments(self):
         @partial(self.task, bind=True)
         def export(task, how):
@@ -94,19 +124,20 @@ class Interrupted(Case):
                 if item == 1 and not task.request.retries:
                     if how == "anew":
                         start_over()
-                    raise task.retry(["changed"] if how == "other" else None)
+                    raise task.retry([how.pop() and how] if how == ["other"] else None)
 
-        for how, expected in ("", [0, 1, 1, 2]), ("anew", [0, 1, 0, 1, 2]), ("other", [0, 1, 0, 1, 2]):
+        for how, expected in ("", [0, 1, 1, 2]), ("anew", [0, 1, 0, 1, 2]), (["other"], [0, 1, 0, 1, 2]):
             self.notes.clear()
             run_interrupted(export, how)
             self.assertEqual(self.notes, expected)
 
     def test_misuse_fails_in_every_kind_of_call(self):
-        def uncommitted():
+        def uncommitted(statement):
             with Session(sqlalchemy.create_engine("sqlite://")) as session:
+                session.execute(sqlalchemy.text("CREATE TABLE rows (id)"))
+                session.commit()
                 for _ in each("items", three):
-                    session.execute(sqlalchemy.text("CREATE TABLE rows (id)"))
-                    session.execute(sqlalchemy.table("rows").delete())
+                    session.execute(statement)
 
         @self.task
         def export(number):
@@ -125,7 +156,8 @@ class Interrupted(Case):
             ("comes twice", lambda: consume(lambda after: range(after or 0, 3))),
             ("is None", lambda: consume(lambda _: [None])),
             ("use a for loop", lambda: list(each("items", three))),
-            ("open transaction", uncommitted),
+            ("open transaction", lambda: uncommitted(sqlalchemy.table("rows").delete())),
+            ("open transaction", lambda: uncommitted(sqlalchemy.text("DELETE FROM rows"))),
         ]
         for number, (text, _) in enumerate(cases):
             for call in (export, partial(run_interrupted, export)):
@@ -181,6 +213,7 @@ class OnAWorker(Case):
             (str(uuid4()), "ab", "handover", {"replaced_task_nesting": 1}),
             (str(uuid4()), "aa", None, {}),
             ("nightly", "ab", "handover", {}),
+            ("nightly", "aa", None, {"delivery_info": {"redelivered": True}}),
         ):
             self.notes.clear()
             self.names = names

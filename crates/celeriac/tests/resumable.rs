@@ -28,12 +28,7 @@ impl Notes {
 
 /// `how` names what it does wrong.
 #[celeriac::task(name = "export", bind, resumable, default_retry_delay = 0)]
-async fn export(
-    task: Task,
-    State(notes): State<Notes>,
-    count: u32,
-    how: String,
-) -> Result<Value, TaskError> {
+async fn export(task: Task, State(notes): State<Notes>, count: u32, how: String) -> Result<Value, TaskError> {
     let upload = task.step("open", notes.add("open")).await??;
     let page = |after: Option<u32>| {
         let first = after.filter(|_| how != "ignores").map_or(0, |after| after + 1);

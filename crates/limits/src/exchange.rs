@@ -212,7 +212,7 @@ pub enum HoldState {
     Returned,
     /// It returns to its lane after a start.
     Requeued,
-    /// The same for a task that continues from a checkpoint, so its rate key gets that start back.
+    /// The same for a task that continues from a checkpoint. It no longer expires, and its rate key gets that start back.
     HandedOver,
     /// It is deleted and forgotten, so that its message can be stored anew.
     Removed,

@@ -36,7 +36,7 @@ pub struct CeleryPool {
     /// How many requests wait for a slot or have one.
     load: watch::Sender<usize>,
     /// How many tasks have left their slots, and are still on their way to the broker or the store.
-    keeping: watch::Sender<usize>,
+    settling: watch::Sender<usize>,
 }
 
 struct State {
@@ -74,7 +74,7 @@ impl CeleryPool {
             settler: settler.clone(),
             state: Mutex::new(state),
             load: watch::Sender::new(0),
-            keeping: watch::Sender::new(0),
+            settling: watch::Sender::new(0),
         });
         let calls: [(_, Change); 5] = [
             ("task_started", Self::started),
@@ -165,11 +165,11 @@ impl CeleryPool {
     }
 
     fn before_idle(&self, work: impl Future + Send + 'static) {
-        let keeping = self.keeping.clone();
-        keeping.send_modify(|count| *count += 1);
+        let settling = self.settling.clone();
+        settling.send_modify(|count| *count += 1);
         tokio::spawn(async move {
             work.await;
-            keeping.send_modify(|count| *count -= 1);
+            settling.send_modify(|count| *count -= 1);
         });
     }
 
@@ -306,8 +306,8 @@ impl Executor for CeleryPool {
 
     async fn idle(&self) {
         let _ = self.load.subscribe().wait_for(|load| *load == 0).await; // `self` is the sender
-        let mut keeping = self.keeping.subscribe();
-        let _ = keeping.wait_for(|count| *count == 0).await;
+        let mut settling = self.settling.subscribe();
+        let _ = settling.wait_for(|count| *count == 0).await;
     }
 
     fn terminate(&self, info: &RequestInfo, signal: i32) {

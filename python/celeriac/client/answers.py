@@ -40,7 +40,8 @@ class Answers:
     def result(self, task_id: str) -> Any:
         meta = self.app.backend.get_task_meta(task_id, cache=False)
         value, traceback, call = meta.get("result"), meta.get("traceback"), self.stored_call(meta)
-        if task_id.endswith(".checkpoint") and isinstance(value, dict):  # the values of steps need not be JSON
+        # The values of a resumable task's steps need not be JSON.
+        if task_id.endswith(".checkpoint") and isinstance(value, dict) and "handovers" in value:
             value = {name: value.get(name) for name in ("step", "cursor", "handovers")}
         shown = (repr(value) if isinstance(value, BaseException) else saferepr(value, MAX_REPR))[: 4 * MAX_REPR]
         try:

@@ -34,6 +34,8 @@ class WorkerBlueprint(blueprint.Blueprint):
         worker.autoscaler = proxies.Autoscaler() if worker.autoscale else None
         worker.report_notes = []
         normalise_options(worker, worker.report_notes)
+        if resumable := sys.modules.get("celeriac.resumable.task"):
+            resumable.check_tasks(worker.app)  # `celeriac check` sends no `worker_init`
         worker.runner = choice.create_runner(worker)
         worker.pool = worker.runner.pool
         super().apply(worker, **options)

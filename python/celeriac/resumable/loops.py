@@ -103,7 +103,7 @@ class Loop(Generic[T]):
         """Returns whether a checkpoint is due."""
         run = self.run
         is_due = monotonic() >= run.due
-        if is_due or run.sessions:
+        if is_due or run.transactions:
             run.require_commit(self.name)
         run.cursors[self.name] = self.last
         return is_due

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sys
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -65,19 +64,20 @@ class Run:
         self.has_advanced = False
         #: The time of a loop's next checkpoint.
         self.due = 0.0
-        self.sessions: dict[Any, bool] = {}
+        self.transactions: dict[Any, bool] = {}
         #: The caller's transactions, such as that of a test, do not count.
         self.outer_depth = transactions.django_depth()
+        transactions.follow_sqlalchemy()
 
     @contextmanager
     def active(self) -> Iterator[None]:
-        run, sessions = CURRENT.set(self), transactions.SESSIONS.set(self.sessions)
+        run, opened = CURRENT.set(self), transactions.OPEN.set(self.transactions)
         ACTIVE.add(self)
         try:
             yield
         finally:
             ACTIVE.discard(self)
-            transactions.SESSIONS.reset(sessions)
+            transactions.OPEN.reset(opened)
             CURRENT.reset(run)
 
     def begin(self, name: str, function: Any) -> None:
@@ -90,14 +90,13 @@ class Run:
             raise CheckpointError(f"the name {name!r} is used twice")
         if len(self.names) >= MAX_NAMES:
             raise CheckpointError(f"{name!r}: a task has at most {MAX_NAMES} steps and loops; use each() for items")
-        if "sqlalchemy.orm" in sys.modules:
-            transactions.follow_sessions()
+        transactions.follow_sqlalchemy()
         self.names.add(name)
         self.require_commit(name)
 
     def require_commit(self, name: str) -> None:
         # A session may be that of a concurrent step.
-        has_changes = not self.steps and transactions.have_changes(self.sessions)
+        has_changes = not self.steps and transactions.have_changes(self.transactions)
         if has_changes or transactions.django_depth() > self.outer_depth:
             raise CheckpointError(f"{name!r} is inside an open transaction; commit within each step or item")
 
@@ -133,7 +132,7 @@ class Run:
         self.checkpoint(is_end)
 
     def start_over(self) -> None:
-        """No later run knows of this one."""
+        """It has stored nothing that it could discard."""
 
 
 def current() -> Run:

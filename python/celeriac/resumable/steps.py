@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from inspect import isawaitable, iscoroutine, iscoroutinefunction
+from inspect import isawaitable, iscoroutine, iscoroutinefunction, unwrap
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 from .run import WITHIN_STEP, CheckpointError, Run, current
@@ -21,8 +21,15 @@ def step(name: str, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwar
 
     The value passes through the app's `result_serializer` in every run, so with JSON a tuple is always a list.
     """
-    perform = perform_async if iscoroutinefunction(function) else perform_sync
+    perform = perform_async if is_async(function) else perform_sync
     return cast(T, perform(current(), name, function, args, kwargs))
+
+
+def is_async(function: Any) -> bool:
+    """Before Python 3.12, `sync_to_async` has only asyncio's mark. A manager of Django wraps its queryset's methods."""
+    if hasattr(getattr(function, "__self__", None), "get_queryset"):
+        function = unwrap(function)
+    return iscoroutinefunction(function) or type(getattr(function, "_is_coroutine", None)) is object
 
 
 def perform_sync(run: Run, name: str, function: Any, args: Any, kwargs: Any) -> Any:
@@ -54,6 +61,9 @@ def within(run: Run, name: str) -> Iterator[None]:
     run.steps[name], token = False, WITHIN_STEP.set(run)
     try:
         yield
+    except BaseException:
+        run.names.remove(name)  # the task may try it again
+        raise
     finally:
         del run.steps[name]
         WITHIN_STEP.reset(token)

@@ -50,31 +50,36 @@ class StoredRun(Run):
         self.storing = threading.RLock()
         self.began = self.last_chance = self.store_at = monotonic()
         self.has_progress = self.is_failing = self.is_superseded = self.is_closed = self.has_warned = False
+        self.is_timed = True
+        #: Until when new steps wait for concurrent ones, so that the task can stop.
+        self.drains_until: float | None = None
         self.outer_error = sys.exc_info()[1]
         self.stop: str | None = None
 
     def load(self) -> None:
         request, failed = self.request, self.request.get("celeriac_retry_of")
         is_repeated = (request.delivery_info or {}).get("redelivered") or request.get("celeriac_deliveries")
-        is_first = not (any(self.message) or is_repeated or failed)
+        is_original = not (any(self.message) or failed)
+        is_first = is_original and not is_repeated
         while True:
             with self.tolerating("read"):
-                found, is_final = self.store.read(self.id)
-                if found is None and failed:
-                    found = self.store.read(str(failed))[0]
-                elif found and (found["call"] != self.call or is_first and (is_final or not is_random(self.id))):
-                    found = None  # an earlier call had this id
+                own, is_final = self.store.read(self.id)
+                found = self.store.read(str(failed))[0] if own is None and failed else own
                 break
             if is_first:
                 return
             if stop := self.worker.ask(monotonic() - self.began, False):
                 raise self.worker.outcome(stop)
             time.sleep(INTERVAL)
+        if own and (own["call"] != self.call or is_original and is_final or is_first and not is_random(self.id)):
+            found = None  # an earlier call had this id
         if found:
             self.record = {**found, "call": self.call}
             logger.info("Task %s continues from its checkpoint", self.label)
         elif not is_first:
             logger.warning("Task %s has no checkpoint, so it starts from the beginning", self.label)
+        # A task that waits in its queue for longer than `result_expires` would start over for ever.
+        self.is_timed = bool(found or own or not self.message[1])
         self.save()
         if failed and self.stored:
             with self.tolerating("remove"):
@@ -104,13 +109,20 @@ class StoredRun(Run):
 
     async def async_checkpoint(self, is_end: bool = False) -> None:
         self.keep_cursors()
-        self.obey(await asyncio.wrap_future(in_thread(partial(self.exchange, is_end))))
+        stop = await asyncio.wrap_future(in_thread(partial(self.exchange, is_end)))
+        if stop == HANDOVER and self.has_advanced and len(self.steps) > 1:
+            self.drains_until = self.drains_until or monotonic() + LONG_STEP
+            while any(self.steps.values()) and monotonic() < self.drains_until:
+                await asyncio.sleep(0.02)
+        if stop == HANDOVER and self.stored is not self.record:  # a concurrent step has ended
+            stop = await asyncio.wrap_future(in_thread(partial(self.exchange, is_end)))
+        self.obey(stop)
 
     def exchange(self, is_end: bool) -> str | None:
         """Stores what is due, and returns why the task should stop."""
         if monotonic() >= self.store_at or is_end and not self.is_failing:
             self.save()
-        stop = self.worker.ask(monotonic() - self.began, self.has_progress)
+        stop = self.worker.ask(monotonic() - self.began if self.is_timed else 0, self.has_progress)
         if stop == HANDOVER and not self.is_failing:
             self.save()
         return SUPERSEDED if self.is_superseded else None if is_end else stop

@@ -13,6 +13,7 @@ from celery import Task, signals
 from celery._state import _get_active_apps
 from celery.app.trace import task_has_custom
 from celery.exceptions import ImproperlyConfigured
+from celery.utils.saferepr import saferepr
 
 from .run import CheckpointError, Run
 from .store import Store, obstacle
@@ -52,14 +53,14 @@ class Resumable:
         request, inner = self.request, super().retry  # type: ignore[misc]
         if not (run := request.get("celeriac_run")):
             return inner(args, kwargs, *more, **options)
-        run.raise_if_stopped()
-        if (args is None or list(args) == list(request.args)) and (kwargs is None or kwargs == request.kwargs):
-            # They identify the call, and a tuple has become a list since.
-            options.update({name: request.get(name) or "" for name in ("argsrepr", "kwargsrepr")})
-        elif not run.is_closed:
-            run.start_over()
+        # The reprs identify the call. They stay although a tuple has become a list, and change although they are cut.
+        reprs = {name: request.get(name) or "" for name in ("argsrepr", "kwargsrepr")}
+        given = request.args if args is None else args, request.kwargs if kwargs is None else kwargs
+        if digest(*given) != request.celeriac_arguments:
+            new = options.get("argsrepr") or saferepr(given[0], self.app.amqp.argsrepr_maxsize)
+            reprs = {"argsrepr": new + " " * (new == reprs["argsrepr"])}
         with run.retrying():
-            return inner(args, kwargs, *more, **{"expires": None, **options})
+            return inner(args, kwargs, *more, **{"expires": None, **options, **reprs})
 
     def on_success(self, *args: Any, **kwargs: Any) -> Any:
         """The result is stored by now, so a kill up to here repeats no step."""
@@ -83,9 +84,14 @@ def perform_eagerly(task: Any, call: Callable[[], Any]) -> Any:
 
 
 def perform_stored(run: StoredRun, call: Callable[[], Any]) -> Any:
-    run.request.celeriac_run = run
+    run.request.update(celeriac_run=run, celeriac_arguments=digest(run.request.args, run.request.kwargs))
     run.load()
     return perform(run, call)
+
+
+def digest(args: Any, kwargs: Any) -> int:
+    """It shows a change that the task has made in place, too."""
+    return hash(repr((list(args), sorted(kwargs.items()))))
 
 
 def why_not_resumable(task: Any) -> str | None:
@@ -107,8 +113,12 @@ def adopt_all(app: Any) -> None:
 
 def on_worker_init(sender: Any, **_: Any) -> None:
     CeleryWorker.on_start()
-    adopt_all(sender.app)
-    for task in sender.app.tasks.values():
+    check_tasks(sender.app)
+
+
+def check_tasks(app: Any) -> None:
+    adopt_all(app)
+    for task in app.tasks.values():
         if isinstance(task, Resumable) and (reason := why_not_resumable(task)):
             sys.exit(f"Error: {reason}")
 

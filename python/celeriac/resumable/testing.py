@@ -14,7 +14,7 @@ from celery.exceptions import Ignore
 from .run import CheckpointError, Record
 from .store import Store
 from .stored_run import StoredRun
-from .task import EAGER, perform_eagerly, perform_stored
+from .task import EAGER, digest, perform_eagerly, perform_stored
 from .workers import HANDOVER
 
 
@@ -39,12 +39,16 @@ class Interrupter(Store):
     def __init__(self, message: dict[str, Any]) -> None:
         self.id, self.message = str(uuid4()), message
         self.has_stopped = self.is_running = False
+        self.arguments = 0
         self.record: Record | None = None
 
     def perform(self, task: Any, call: Callable[[], Any]) -> Any:
         request = task.request
         if request.id != self.id or self.is_running:  # a subtask or a replacement
             return perform_eagerly(task, call)
+        if request.retries != self.message.get("retries", 0) and digest(request.args, request.kwargs) != self.arguments:
+            self.record = None
+        self.arguments = digest(request.args, request.kwargs)
         self.message = deepcopy({name: request.get(name) for name in ("args", "kwargs", "retries")})
         run, self.is_running = StoredRun(task, self, self), True
         run.pause = 0.0

@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+import re
 import sys
 from contextvars import ContextVar
 from functools import cache
 from typing import Any
 
-#: The SQLAlchemy sessions in which the task has begun a transaction, and whether each has written in it.
-SESSIONS: ContextVar[dict[Any, bool]] = ContextVar("sessions")
+#: SQLAlchemy's sessions and connections in which the task has begun a transaction, and whether it has written.
+OPEN: ContextVar[dict[Any, bool]] = ContextVar("open")
+WRITES = re.compile(r"\s*(insert|update|delete|merge|replace)\b", re.IGNORECASE)
 
 
 def django_connections() -> list[Any]:
@@ -22,33 +24,35 @@ def django_depth() -> int:
     return sum(1 + len(one.savepoint_ids) for one in django_connections() if not one.autocommit)
 
 
-def have_changes(sessions: dict[Any, bool]) -> bool:
-    """Every query begins a transaction, so only changes count."""
-    return any(has_written or one.new or one.dirty or one.deleted for one, has_written in list(sessions.items()))
+def have_changes(owners: dict[Any, bool]) -> bool:
+    """Every query begins a transaction, so only changes count. A session holds some until it is flushed."""
+    return any(
+        has_written or hasattr(one, "dirty") and (one.new or one.dirty or one.deleted)
+        for one, has_written in list(owners.items())
+    )
+
+
+def follow_sqlalchemy() -> None:
+    if "sqlalchemy" in sys.modules:
+        listen_to_sqlalchemy()
 
 
 @cache
-def follow_sessions() -> None:
-    from sqlalchemy import event, orm
+def listen_to_sqlalchemy() -> None:
+    from sqlalchemy import engine, event, orm
 
-    def begun(session: Any, transaction: Any) -> None:
-        if transaction.parent is None:
-            SESSIONS.get({})[session] = False
+    def begun(owner: Any, transaction: Any = None) -> None:
+        OPEN.get({}).setdefault(owner, False)
 
-    def written(session: Any, *_: Any) -> None:
-        if session in (sessions := SESSIONS.get({})):
-            sessions[session] = True
+    def executed(connection: Any, cursor: Any, statement: str, *_: Any) -> None:
+        if connection in (owners := OPEN.get({})) and WRITES.match(statement):
+            owners[connection] = True
 
-    def executed(state: Any) -> None:
-        if state.is_insert or state.is_update or state.is_delete:
-            written(state.session)
+    def ended(owner: Any, transaction: Any = None) -> None:
+        if transaction is None or transaction.parent is None:
+            OPEN.get({}).pop(owner, None)
 
-    def ended(session: Any, transaction: Any) -> None:
-        if transaction.parent is None:
-            SESSIONS.get({}).pop(session, None)
-
+    for name, listener in dict(begin=begun, after_cursor_execute=executed, commit=ended, rollback=ended).items():
+        event.listen(engine.Engine, name, listener)
     event.listen(orm.Session, "after_transaction_create", begun)
-    event.listen(orm.Session, "after_flush", written)
     event.listen(orm.Session, "after_transaction_end", ended)
-    if hasattr(orm, "ORMExecuteState"):  # SQLAlchemy 1.4
-        event.listen(orm.Session, "do_orm_execute", executed)

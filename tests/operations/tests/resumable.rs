@@ -1,6 +1,6 @@
 //! Resumable tasks of a Python app. `python/tests/test_resumable.py` has the rules of steps and loops.
 
-use celeriac_testkit::{Process, eventually, workspace_root};
+use celeriac_testkit::{Process, eventually, redis, workspace_root};
 
 use crate::project::{DEADLINE, Program, Project, output, redis_cli, start, stop};
 
@@ -82,12 +82,16 @@ mod ci {
 
     #[test]
     fn a_store_that_cannot_serve_keeps_both_workers_from_starting() {
-        for (program, backend) in [(Program::Celeriac, ""), (Program::Celery, "rpc://")] {
+        for (program, command, backend) in [
+            (Program::Celeriac, "worker", ""),
+            (Program::Celeriac, "check", "rpc://"),
+            (Program::Celery, "worker", "rpc://"),
+        ] {
             let mut site = Exports::new(Project::on_redis, "", "");
             site.0.backend = backend.to_owned();
-            let ended = site.0.run(program, &["-A", "proj", "worker"]);
+            let ended = site.0.run(program, &["-A", "proj", command]);
             assert!(
-                ended.code == Some(1) && ended.stderr.contains("resumable task proj.export"),
+                ended.code == Some(1) && format!("{ended:?}").contains("resumable task proj.export"),
                 "{ended:?}"
             );
         }
@@ -117,12 +121,19 @@ fn every_pool_hands_over_and_obeys_a_revoke() {
 #[test]
 fn bounded_runs_outlast_the_expiry_and_the_delivery_limit() {
     let queue = r#""task_queues": {"celery": {"queue_arguments": {"x-queue-type": "quorum", "x-delivery-limit": 2}}}"#;
-    for store in ["null", r#""sqlite:///limits.db""#] {
+    for store in ["null", r#""sqlite:///limits.db""#, &format!("{:?}", redis().fresh_url())] {
         let settings = format!(r#"{queue}, "celeriac_handover_after": 1, "celeriac_limits_url": {store}"#);
-        let site = Exports::new(Project::on_rabbitmq, &settings, r#""global_rate_limit": "1/h""#);
+        let site =
+            Exports::new(Project::on_rabbitmq, &settings, r#""unique": true, "global_rate_limit": "1/h""#);
         let _worker = site.worker();
         let id = site.begin("export.apply_async(['a'], expires=8)");
         site.0.wait_for_notes("runs", 10);
+        if store != "null" {
+            assert_eq!(
+                site.outcome(&site.0.in_app("print(export.delay('a'))")),
+                format!("REVOKED duplicate of {id}")
+            );
+        }
         assert_eq!(site.finish(&id), SUCCESS);
         site.assert_each_ran_once();
     }

@@ -27,7 +27,7 @@ impl Request {
             fields.insert("celeriac", Map::from_iter([("handover", true.into())]));
         });
         if !info.progress.is_from_store() {
-            let copy = producer.send_to_queue(&info.origin.queue, info.continuation());
+            let copy = producer.copy_to(&info.origin.queue, info.continuation());
             match tokio::time::timeout(COPY_TIMEOUT, copy).await {
                 Ok(Ok(())) => return self.ack_now(),
                 Ok(Err(error)) => tracing::warn!("Requeueing {} as it came: {error}", info.label()),

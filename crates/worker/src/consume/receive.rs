@@ -120,11 +120,9 @@ impl Receiver {
             return None;
         };
         // The store of limits hands a task over with its first message.
-        if !is_from_broker && origin.redelivered && task.task.task.is_resumable() {
-            message
-                .headers
-                .expires
-                .take_if(|_| message.headers.other.get(celeriac_limits::CANCELLED).is_none());
+        let continues = !is_from_broker && origin.redelivered && task.task.task.is_resumable();
+        if continues && message.headers.other.get(celeriac_limits::CANCELLED).is_none() {
+            message.headers.expires = None;
         }
         let (connection, metrics) =
             (self.consumer.requests.acknowledged.connection(), self.consumer.metrics.as_deref());

@@ -39,8 +39,9 @@ impl Running {
         let mut message = self.info.message();
         message.headers.retries = message.headers.retries.saturating_add(1);
         message.headers.eta = Some(eta);
-        // A handover drops it too.
-        message.headers.expires.take_if(|_| self.checkpoints().is_some());
+        if self.checkpoints().is_some() {
+            message.headers.expires = None; // a resumable task would expire when it is half done
+        }
         // The expiration is relative: it is the remaining time from now on.
         let left = message.headers.expires.map(|expires| (expires - now).to_std().unwrap_or_default());
         message.properties.expiration = left.and_then(expiration);

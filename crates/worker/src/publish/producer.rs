@@ -301,13 +301,28 @@ impl Producer {
         self.deliver(self.route(&mut options), task).await
     }
 
-    async fn deliver(&self, route: Route, mut task: TaskMessage) -> Result<(), SendError> {
+    /// Sends a copy of a message that its sender still holds. There is one attempt, because each one may leave a copy.
+    pub(crate) async fn copy_to(&self, queue: &str, task: TaskMessage) -> Result<(), SendError> {
+        let route = Route { address: Address::queue(queue).mandatory(), queue: None, delayed: None };
+        self.deliver_within(0, route, task).await
+    }
+
+    async fn deliver(&self, route: Route, task: TaskMessage) -> Result<(), SendError> {
+        self.deliver_within(self.settings.max_retries, route, task).await
+    }
+
+    async fn deliver_within(
+        &self,
+        max_retries: u32,
+        route: Route,
+        mut task: TaskMessage,
+    ) -> Result<(), SendError> {
         if let Some(testing) = &self.testing {
             testing.record(&task, &route.address);
         }
         let event = self.sent_event(&task, &route.address);
         let span = OptionalSpan::sending(&mut task, &route.address);
-        let published = self.publish(&route, task.into_message()).await;
+        let published = self.publish(&route, task.into_message(), max_retries).await;
         published.inspect_err(|error| span.record(|span| span.set_failure(&Failure::from_error(error))))?;
         self.announce(event).await;
         Ok(())
@@ -327,7 +342,7 @@ impl Producer {
         }
     }
 
-    async fn publish(&self, route: &Route, message: Message) -> Result<(), SendError> {
+    async fn publish(&self, route: &Route, message: Message, max_retries: u32) -> Result<(), SendError> {
         // Similar to kombu's default, which tries again at once and then waits 0.2 s longer each time.
         let mut backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(1));
         let mut tries = 0;
@@ -338,7 +353,7 @@ impl Producer {
                     let queue = format!("the queue {}", route.address.routing_key);
                     return Err(SendError::Broker(Error::NotFound(queue)));
                 }
-                Err(error) if error.is_recoverable() && tries < self.settings.max_retries => {
+                Err(error) if error.is_recoverable() && tries < max_retries => {
                     tracing::debug!("cannot send yet: {error}");
                     tries += 1;
                     tokio::time::sleep(backoff.next()).await;

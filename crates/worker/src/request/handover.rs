@@ -14,7 +14,7 @@ use crate::failed::{HANDOVERS, RETRY_OF, forget_deliveries};
 use crate::task::{Past, Stop};
 use crate::worker::shutdown::{Shutdown, ShutdownHandle};
 
-/// What a worker goes by when a task asks whether it should stop.
+/// Decides whether a task stops at a checkpoint.
 pub(crate) struct Handovers {
     pub shutdown: ShutdownHandle,
     pub revokes: Arc<Revokes>,

@@ -44,7 +44,7 @@ pub struct Context {
     /// The soft time limit, if there is one.
     pub(crate) soft_limit: Option<SoftLimit>,
     pub(crate) status: Status,
-    /// Those of a resumable task.
+    /// Only a resumable task has them.
     pub(crate) checkpoints: Option<Box<Checkpoints>>,
     pub(crate) environment: Arc<Environment>,
     pub(crate) additions: Mutex<Additions>,
@@ -110,7 +110,7 @@ impl Next {
                 let next = Next { task: task.clone(), entered: entered + 1, code };
                 Run::Async(middleware(task.clone(), next)).outcome().await
             }
-            None => task.or_replaced(code.outcome().await),
+            None => task.or_continued(code.outcome().await),
         }
     }
 }
@@ -199,7 +199,7 @@ impl Task {
     }
 
     /// A task that is replaced or has stopped has succeeded, whichever type of error it has made of that.
-    fn or_replaced(&self, outcome: Result<Value, TaskError>) -> Result<Value, TaskError> {
+    fn or_continued(&self, outcome: Result<Value, TaskError>) -> Result<Value, TaskError> {
         outcome.or_else(|error| {
             let has_stopped =
                 self.0.checkpoints.as_ref().is_some_and(|checkpoints| checkpoints.has_stopped());

@@ -120,27 +120,32 @@ impl Pace {
 }
 
 /// A declared task that only another executor can run.
-struct Declared(String, TaskOptions, LimitOptions, bool);
+struct Declared {
+    name: String,
+    options: TaskOptions,
+    limits: LimitOptions,
+    is_resumable: bool,
+}
 
 impl NativeTask for Declared {
     fn name(&self) -> &str {
-        &self.0
+        &self.name
     }
 
     fn options(&self) -> TaskOptions {
-        self.1.clone()
+        self.options.clone()
     }
 
     fn limits(&self) -> LimitOptions {
-        self.2.clone()
+        self.limits.clone()
     }
 
     fn is_resumable(&self) -> bool {
-        self.3
+        self.is_resumable
     }
 
     fn prepare(&self, _: &Task, _: Vec<Value>, _: Map) -> Result<Run, ArgumentError> {
-        Err(ArgumentError::new(format!("{} is not a Rust task", self.0)))
+        Err(ArgumentError::new(format!("{} is not a Rust task", self.name)))
     }
 }
 
@@ -171,14 +176,15 @@ impl Registry {
     /// The same for a task that may have limits for the whole cluster.
     #[doc(hidden)]
     pub fn declare_limited(&mut self, name: impl Into<String>, options: TaskOptions, limits: LimitOptions) {
-        self.add(Declared(name.into(), options, limits, false));
+        self.add(Declared { name: name.into(), options, limits, is_resumable: false });
     }
 
     /// Says that a declared task is resumable.
     #[doc(hidden)]
     pub fn declare_resumable(&mut self, name: &str) {
         if let Some(known) = self.tasks.get(name) {
-            self.add(Declared(name.to_owned(), known.options.clone(), known.task.limits(), true));
+            let (options, limits) = (known.options.clone(), known.task.limits());
+            self.add(Declared { name: name.to_owned(), options, limits, is_resumable: true });
         }
     }
 

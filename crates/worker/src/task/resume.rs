@@ -17,6 +17,7 @@
 mod checkpoints;
 mod each;
 mod record;
+mod step;
 
 pub use self::checkpoints::CheckpointError;
 pub(crate) use self::checkpoints::{Checkpoints, Past, Stop};

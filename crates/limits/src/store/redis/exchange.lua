@@ -45,6 +45,10 @@ local function release(client, permit, state)
     if (state == 'returned' or state == 'requeued' or state == 'handed_over') and call('HEXISTS', key, 'message') == 1 then
       call('HDEL', key, 'permit', 'worker', 'started', 'charged', 'before')
       if state ~= 'returned' then call('HSET', key, 'redelivered', 1) end
+      if state == 'handed_over' then
+        call('HDEL', key, 'expires')
+        if has_lock(entry) then call('HDEL', P .. entry.unique, 'expires') end
+      end
       enqueue(entry)
       count(entry, 1, -1)
     else

@@ -225,6 +225,16 @@ impl Step<'_> {
                 let sql = "UPDATE celeriac_limit_entry SET permit = NULL, worker = NULL, started = NULL, charged = NULL,
                            redelivered = redelivered OR ?2 WHERE id = ?1";
                 self.db.change(sql, params![entry.id, hold.state != Returned])?;
+                if hold.state == HandedOver {
+                    self.db.change(
+                        "UPDATE celeriac_limit_entry SET expires = NULL WHERE id = ?1",
+                        [&entry.id],
+                    )?;
+                    self.db.change(
+                        "UPDATE celeriac_limit_lock SET expires = NULL WHERE entry = ?1",
+                        [&entry.id],
+                    )?;
+                }
                 self.lanes.count(&entry.source, &entry.lane, 1, -1)?;
             } else {
                 self.finish(&entry, hold.state)?;

@@ -6,12 +6,9 @@ use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use celeriac_protocol::codec::{Serializer, encode};
-use celeriac_protocol::{TaskHeaders, Value, from_value, repr, to_value};
+use celeriac_protocol::{TaskHeaders, repr};
 use celeriac_results::{Error, ResultStore};
-use serde::Serialize;
-use serde::de::DeserializeOwned;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 use uuid::{Uuid, Version};
 
 use super::record::{Record, Store, call_of};
@@ -21,9 +18,6 @@ use crate::base::lock::lock;
 const INTERVAL: Duration = Duration::from_secs(2);
 /// Kubernetes kills a worker 30 s after SIGTERM.
 const LONG_STEP: Duration = Duration::from_secs(25);
-/// The most steps and loops of a task, and the most bytes of their names and values.
-const MAX_NAMES: usize = 1000;
-const MAX_SIZE: usize = 256 << 10;
 
 /// Ends a run at a checkpoint: the task is handed over or revoked, or it cannot be resumed as it is written. Return it.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -56,25 +50,23 @@ type Ask = Box<dyn Fn(Duration, bool) -> Option<Stop> + Send + Sync>;
 
 pub(crate) struct Checkpoints {
     headers: Arc<TaskHeaders>,
-    call: String,
+    pub(super) call: String,
     has_random_id: bool,
     past: Past,
     /// Locked for each write, so that they keep their order.
     store: tokio::sync::Mutex<Store>,
     ask: Ask,
     began: Instant,
-    state: Mutex<State>,
+    pub(super) state: Mutex<State>,
     /// Each step that runs holds a clone of the first, and an open loop one of the second.
-    busy: Arc<()>,
-    looping: Arc<()>,
+    pub(super) busy: Arc<()>,
+    pub(super) looping: Arc<()>,
 }
 
-tokio::task_local!(static WITHIN_STEP: ());
-
 #[derive(Default)]
-struct State {
-    record: Record,
-    names: HashSet<String>,
+pub(super) struct State {
+    pub record: Record,
+    pub names: HashSet<String>,
     /// The number of changes, and up to which one they are stored.
     revision: u64,
     stored: Option<u64>,
@@ -84,10 +76,14 @@ struct State {
     /// The times in the run of its next write, and at which it could last have stopped.
     store_at: Duration,
     last_chance: Duration,
+    /// Until when new steps wait for concurrent ones, so that the task can stop.
+    drains_until: Option<Duration>,
+    /// Whether `celeriac_handover_after` does not apply.
+    is_untimed: bool,
     has_warned: bool,
     is_failing: bool,
     /// Whether it stores nothing more.
-    is_closed: bool,
+    pub is_closed: bool,
     stop: Option<Stop>,
 }
 
@@ -95,7 +91,6 @@ struct State {
 impl RefUnwindSafe for Checkpoints {}
 impl UnwindSafe for Checkpoints {}
 
-/// What the worker calls.
 impl Checkpoints {
     pub(crate) fn new(headers: Arc<TaskHeaders>, past: Past, store: Arc<dyn ResultStore>, ask: Ask) -> Self {
         let has_random_id =
@@ -121,12 +116,13 @@ impl Checkpoints {
     /// Reads what earlier runs have stored. Returns why the task does not start, if it is stopped while the store fails.
     pub(crate) async fn load(&self) -> Option<Stop> {
         let Past { is_repeated, failed, .. } = &self.past;
-        let is_first = self.message() == (0, 0) && !is_repeated && failed.is_none();
+        let is_original = self.message() == (0, 0) && failed.is_none();
+        let is_first = is_original && !is_repeated;
         let read = async || {
             let store = self.store.lock().await;
             Ok(match (store.read(&self.headers.id).await?, failed) {
                 ((None, _), Some(failed)) => store.read(failed).await?.0,
-                ((_, is_final), _) if is_first && (is_final || !self.has_random_id) => None,
+                ((_, is_final), _) if is_original && is_final || is_first && !self.has_random_id => None,
                 ((found, _), _) => found.filter(|found| found.call == self.call),
             })
         };
@@ -144,6 +140,8 @@ impl Checkpoints {
             tracing::info!("Task {self:?} continues from its checkpoint");
         } else if !is_first {
             tracing::warn!("Task {self:?} has no checkpoint, so it starts from the beginning");
+            // A task that waits in its queue for longer than `result_expires` would start over for ever.
+            lock(&self.state).is_untimed = self.past.handovers > 0;
         }
         if let (true, Some(failed)) = (self.save(false).await, failed) {
             self.tolerate("remove", self.store.lock().await.remove(failed)).await;
@@ -167,7 +165,10 @@ impl Checkpoints {
 
     /// Returns whether the store has all checkpoints. `is_final` says that the task has failed.
     pub(crate) async fn save(&self, is_final: bool) -> bool {
-        let (store, id) = (self.store.lock().await, &self.headers.id);
+        // A concurrent step that the task no longer polls may hold the lock.
+        let (Ok(store), id) = (timeout(LONG_STEP, self.store.lock()).await, &self.headers.id) else {
+            return false;
+        };
         let (mut record, revision, has_advanced, has_written) = match &mut *lock(&self.state) {
             state if state.is_closed => return false,
             state if state.stored == Some(state.revision) && !is_final => return true,
@@ -226,93 +227,6 @@ impl Checkpoints {
     fn message(&self) -> (u32, u32) {
         (self.headers.retries, self.past.handovers)
     }
-}
-
-/// What the task calls.
-impl Checkpoints {
-    pub(crate) async fn step<T: Serialize + DeserializeOwned, E>(
-        &self,
-        name: &str,
-        work: impl Future<Output = Result<T, E>>,
-    ) -> Result<Result<T, E>, CheckpointError> {
-        let read = |value| from_value(value).map(Ok).map_err(|error| misuse(name, error));
-        if let Some(value) = self.begin(name, |record| record.steps.get(name).cloned())? {
-            return read(value);
-        }
-        self.checkpoint(false).await?;
-        let _busy = self.busy.clone();
-        let value = match WITHIN_STEP.scope((), work).await {
-            Ok(value) => to_value(&value).map_err(|error| misuse(name, error))?,
-            Err(error) => return Ok(Err(error)),
-        };
-        self.check_size(name, &value)?;
-        self.change(true, |record| {
-            record.steps.insert(name.to_owned(), value.clone());
-            record.step = Some(name.to_owned());
-        });
-        self.checkpoint(true).await?;
-        read(value)
-    }
-
-    pub(crate) fn idempotency_key(&self, name: &str) -> String {
-        format!("{}:{name}", lock(&self.state).record.key)
-    }
-
-    pub(crate) async fn start_over(&self) -> Result<(), CheckpointError> {
-        self.unless_stopped()?;
-        self.change(false, |record| *record = Record::new(&self.call, None));
-        if !self.save(false).await && !lock(&self.state).is_closed {
-            return Err(CheckpointError(
-                "cannot discard the checkpoints while the result store fails".to_owned(),
-            ));
-        }
-        lock(&self.state).is_closed = true;
-        Ok(())
-    }
-
-    /// Returns the cursor or null, and what the loop holds while it is open. One that has ended before gets nothing.
-    pub(super) fn begin_loop(&self, name: &str) -> Result<(Value, Option<Arc<()>>), CheckpointError> {
-        let begun = self.begin(name, |record| {
-            let cursor = record.cursors.get(name).cloned().unwrap_or(Value::Null);
-            (cursor, record.loops.get(name).is_none().then(|| self.looping.clone()))
-        })?;
-        if Arc::strong_count(&self.busy) > 1 {
-            Err(misuse(name, "a loop cannot run beside a step"))
-        } else {
-            Ok(begun)
-        }
-    }
-
-    /// Takes a name, and reads what earlier runs have stored.
-    fn begin<T>(&self, name: &str, read: impl FnOnce(&Record) -> T) -> Result<T, CheckpointError> {
-        self.unless_stopped()?;
-        // A later run skips the outer one, and so could not tell which names that has taken.
-        if Arc::strong_count(&self.looping) > 1 || WITHIN_STEP.try_with(|()| ()).is_ok() {
-            return Err(misuse(name, "steps and loops cannot be nested; drop a loop that is left early"));
-        }
-        let state = &mut *lock(&self.state);
-        if state.names.len() >= MAX_NAMES {
-            return Err(misuse(
-                name,
-                format!("a task has at most {MAX_NAMES} steps and loops; use each for items"),
-            ));
-        }
-        match state.names.insert(name.to_owned()) {
-            true => Ok(read(&state.record)),
-            false => Err(misuse(name, "the name is used twice")),
-        }
-    }
-
-    pub(super) fn check_size(&self, name: &str, added: &Value) -> Result<(), CheckpointError> {
-        let all = to_value(&(&lock(&self.state).record, name, added)).map_err(|error| misuse(name, error))?;
-        match encode(&all, Serializer::Json, None).map_err(|error| misuse(name, error))?.data.len() {
-            ..=MAX_SIZE => Ok(()),
-            _ => Err(misuse(
-                name,
-                format!("the checkpoints exceed {MAX_SIZE} bytes; keep large data elsewhere"),
-            )),
-        }
-    }
 
     pub(super) fn change(&self, is_progress: bool, change: impl FnOnce(&mut Record)) {
         let state = &mut *lock(&self.state);
@@ -325,7 +239,7 @@ impl Checkpoints {
     pub(super) async fn checkpoint(&self, is_end: bool) -> Result<(), CheckpointError> {
         self.unless_stopped()?;
         let (now, is_between) = (self.began.elapsed(), || Arc::strong_count(&self.busy) == 1);
-        let (is_due, is_failing, has_advanced) = {
+        let (is_due, is_failing, has_advanced, ran) = {
             let state = &mut *lock(&self.state);
             let gap = now.saturating_sub(state.last_chance);
             if gap > LONG_STEP && !std::mem::replace(&mut state.has_warned, true) {
@@ -335,21 +249,34 @@ impl Checkpoints {
                 );
             }
             state.last_chance = if is_between() { now } else { state.last_chance };
-            (now >= state.store_at, state.is_failing, state.has_advanced)
+            (
+                now >= state.store_at,
+                state.is_failing,
+                state.has_advanced,
+                if state.is_untimed { Duration::ZERO } else { now },
+            )
         };
-        let is_stored = (is_due || is_end && !is_failing) && self.save(false).await;
+        let has_failed =
+            if is_due || is_end && !is_failing { !self.save(false).await && is_failing } else { is_failing };
         let has_progress = lock(&self.state).has_progress;
-        let mut stop = (self.ask)(now, has_progress).filter(|_| !is_end);
-        if stop == Some(Stop::Handover) {
-            let can_stop =
-                has_advanced && is_between() && (is_stored || !is_failing && self.save(false).await);
-            stop = stop.filter(|_| can_stop && is_between());
+        let stop = match (self.ask)(ran, has_progress).filter(|_| !is_end) {
+            Some(Stop::Handover) if !has_advanced || has_failed => None,
+            Some(Stop::Handover) => {
+                let until = *lock(&self.state).drains_until.get_or_insert(now + LONG_STEP);
+                while !is_between() && self.began.elapsed() < until {
+                    sleep(Duration::from_millis(20)).await;
+                }
+                (is_between() && self.save(false).await && is_between()).then_some(Stop::Handover)
+            }
+            other => other,
+        };
+        if let Some(stop) = stop {
+            lock(&self.state).stop.get_or_insert(stop);
         }
-        stop.inspect(|stop| _ = lock(&self.state).stop.get_or_insert(*stop));
         self.unless_stopped()
     }
 
-    fn unless_stopped(&self) -> Result<(), CheckpointError> {
+    pub(super) fn unless_stopped(&self) -> Result<(), CheckpointError> {
         if self.has_stopped() {
             Err(CheckpointError("the task stops at this checkpoint".to_owned()))
         } else {
