@@ -47,7 +47,7 @@ const HELD_RESULTS: Row = Row {
 };
 const PREFETCHING: Row = Row {
     gain: "No task waits behind a long one while another worker is idle.",
-    price: "On RabbitMQ, tasks stay longer in their queue, where `expires` or a policy may drop them without a result. A kill repeats a task that is just being passed on.",
+    price: "On RabbitMQ, tasks stay longer in their queue, where `expires` or a policy may drop them without a result. A kill or a lost connection repeats a task that is just being passed on.",
     switch: "`worker_prefetch_multiplier = 4`",
 };
 const FAST_PATHS: Row = Row {

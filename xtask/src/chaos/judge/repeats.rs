@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::{AFTERMATH, COVERED, Judge, LOST_AFTER, RECONNECT, Rule, Violation};
 use crate::chaos::history::{NEVER, Run, Span};
-use crate::chaos::plan::{Deployment, Kind, Target};
+use crate::chaos::plan::{Deployment, Fault, Kind, Target};
 
 /// The seconds before its fault whose acknowledgements a broker may forget.
 const FORGOTTEN: f64 = 10.0;
@@ -31,7 +31,8 @@ impl Judge<'_> {
                 };
                 let are_tested = self.is_tested(first.life) && self.is_tested(second.life);
                 if are_tested && !self.may_be_sent_twice(call, second.attempt) {
-                    let is_listed = [first, second].iter().any(|run| self.was_silent(run, LOST_AFTER));
+                    let is_listed = [first, second].iter().any(|run| self.was_silent(run, LOST_AFTER))
+                        || self.may_be_a_copy(call, first);
                     let rule = self.repeat(call, first, second).filter(|rule| {
                         *rule == Rule::Repeated
                             || !(is_unavoidable(call, first)
@@ -42,6 +43,19 @@ impl Judge<'_> {
             }
         }
         found
+    }
+
+    /// Whether another worker of its quorum queue has failed just before its start, and so while it passed the task on.
+    fn may_be_a_copy(&self, call: usize, run: &Run) -> bool {
+        let Deployment { calls, workers, broker, has_quorum_queues, .. } = self.deployment;
+        let has_hit_sender = |(fault, span): &(Fault, Span)| {
+            let (Target::Worker(worker) | Target::Connection(worker, _)) = fault.target else { return false };
+            matches!(fault.kind, Kind::Kill | Kind::Cut | Kind::Drop)
+                && worker != self.history.lives[run.life].worker
+                && workers[worker].queues.contains(&calls[call].queue)
+                && (run.start - span.0).abs() < IN_FLIGHT
+        };
+        *has_quorum_queues && *broker == "rabbitmq" && self.history.faults.iter().any(has_hit_sender)
     }
 
     /// Which fault of its worker has broken the connection before others could know of a start. No worker waits for an

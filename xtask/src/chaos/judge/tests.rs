@@ -84,6 +84,19 @@ fn a_break_may_repeat_the_one_task_that_each_slot_is_starting() {
 }
 
 #[test]
+fn a_task_of_a_quorum_queue_may_repeat_if_a_fault_hits_the_worker_that_passes_it_on() {
+    let cut = |has_quorum_queues, at| {
+        let notes = ["start 0 0 1 11 1", "end 0 0 1 11 9", "start 0 0 0 10 20", "end 0 0 0 10 28"];
+        Case::new(false, &notes)
+            .fault(Kind::Cut, at, 0.0)
+            .with(|plan, _| (plan.broker, plan.has_quorum_queues) = ("rabbitmq", has_quorum_queues))
+    };
+    assert_eq!(cut(true, 1.1).broken(), []);
+    assert_eq!(cut(true, 1.5).broken(), [Rule::EarlyTwice]);
+    assert_eq!(cut(false, 1.1).broken(), [Rule::EarlyTwice]);
+}
+
+#[test]
 fn a_chord_may_fail_only_if_its_last_part_ends_in_an_outage() {
     let chord = |at| {
         let notes = [ONCE[0], ONCE[1], "start 1 0 1 11 1", "end 1 0 1 11 2", "errback 2 ChordError 12"];
