@@ -112,7 +112,7 @@ def adopt_all(app: Any) -> None:
 
 
 def on_worker_init(sender: Any, **_: Any) -> None:
-    CeleryWorker.on_start()
+    CeleryWorker.on_start(sender)
     check_tasks(sender.app)
 
 

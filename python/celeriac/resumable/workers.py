@@ -55,8 +55,11 @@ class Messenger:
 class CeleryWorker:
     """Celery's worker. It requeues the message as it is, so a task stops only where that cannot lose it."""
 
-    #: A byte that the main process shares with the processes which it forks.
-    is_shutting_down: Any = bytearray(1)
+    #: In the main process, whose task may be all that keeps the event loop from ending.
+    has_signal = False
+    #: A byte that forked processes see too. They wait for the end of the event loop: billiard writes a `Reject` in two
+    #: parts, and a loop that ends between them loses it. The worker would then hang for 30 s, and hold the message.
+    has_closed: Any = bytearray(1)
 
     def __init__(self, app: Any, request: Any) -> None:
         setting = own_setting(app, "celeriac_handover_after")
@@ -70,15 +73,21 @@ class CeleryWorker:
         self.can_requeue = not (request.expires or is_temporary or is_counted)
 
     @classmethod
-    def on_start(cls) -> None:
-        cls.is_shutting_down = mmap.mmap(-1, 1)
+    def on_start(cls, worker: Any) -> None:
+        def on_close() -> None:
+            cls.has_closed[0] = 1
+            inner()
+
+        cls.has_signal, cls.has_closed = False, mmap.mmap(-1, 1)
+        inner, worker.on_close = worker.on_close, on_close
 
     @classmethod
     def on_shutdown(cls, **_: Any) -> None:
-        cls.is_shutting_down[0] = 1
+        cls.has_signal = True
 
     def ask(self, seconds: float, has_progress: bool) -> str | None:
-        return HANDOVER if self.can_requeue and (self.is_shutting_down[0] or 0 < self.longest <= seconds) else None
+        is_due = self.has_signal or self.has_closed[0] or 0 < self.longest <= seconds
+        return HANDOVER if self.can_requeue and is_due else None
 
     def outcome(self, stop: str) -> Exception:
         error: Exception = Reject("it continues from its checkpoint", requeue=True)

@@ -1,6 +1,6 @@
 //! Resumable tasks of a Python app. `python/tests/test_resumable.py` has the rules of steps and loops.
 
-use celeriac_testkit::{Process, eventually, redis, workspace_root};
+use celeriac_testkit::{Process, Signal, eventually, redis, workspace_root};
 
 use crate::project::{DEADLINE, Program, Project, output, redis_cli, start, stop};
 
@@ -99,6 +99,19 @@ mod ci {
 }
 
 #[test]
+fn celerys_worker_hands_over_at_a_shutdown_by_remote_control() {
+    let site = Exports::new(Project::on_rabbitmq, "", "");
+    let celery = site.0.worker(Program::Celery, &["-c", "1", "--without-mingle"]);
+    let id = site.begin("export.delay('a')");
+    site.0.send("app.control.shutdown()");
+    celery.wait(DEADLINE);
+    let _second = site.worker();
+    site.advance();
+    assert_eq!(site.finish(&id), SUCCESS);
+    site.assert_each_ran_once();
+}
+
+#[test]
 fn every_pool_hands_over_and_obeys_a_revoke() {
     let pools =
         ["prefork", "spawn", "threads", "solo", "gevent", "eventlet", "asyncio"].map(|pool| (pool, ""));
@@ -137,6 +150,38 @@ fn bounded_runs_outlast_the_expiry_and_the_delivery_limit() {
         assert_eq!(site.finish(&id), SUCCESS);
         site.assert_each_ran_once();
     }
+}
+
+#[test]
+fn a_full_queue_loses_no_task_that_is_handed_over() {
+    let queue = r#""task_queues": {"celery": {"queue_arguments": {"x-max-length": 1, "x-overflow": "reject-publish"}}}"#;
+    for (expires, line) in [("None", "as it came"), ("3600", "waits for room in its queue")] {
+        let site = Exports::new(Project::on_rabbitmq, queue, "");
+        let first = site.0.worker(Program::Celeriac, &["-c", "1", "--prefetch-multiplier", "1"]);
+        let id = site.begin(&format!("export.apply_async(['a'], expires={expires})"));
+        site.0.send("echo.delay(1)");
+        first.signal(Signal::TERM);
+        first.wait_for_line(line, DEADLINE);
+        let _second = site.worker();
+        site.advance();
+        assert!(first.wait(DEADLINE).success());
+        assert_eq!(first.log().contains("as it came"), expires == "None");
+        assert_eq!(site.finish(&id), SUCCESS);
+        site.assert_each_ran_once();
+    }
+}
+
+#[test]
+fn a_revoke_between_two_runs_reaches_a_worker_that_starts_later() {
+    let site = Exports::new(Project::on_redis, "", "");
+    let first = site.worker();
+    let id = site.begin("export.delay('a')");
+    stop(&first);
+    let _other = site.0.worker(Program::Celeriac, &["-c", "1", "-Q", "other", "-n", "other@host"]);
+    site.0.in_app(&format!("app.control.revoke({id:?}, reply=True, limit=1, timeout=100)"));
+    assert_eq!(site.outcome(&id), "REVOKED revoked");
+    site.worker().wait_for_line("Discarding revoked task", DEADLINE);
+    assert_eq!(site.0.notes("runs"), ["a"]);
 }
 
 #[test]

@@ -2,16 +2,20 @@
 
 use std::time::Duration;
 
-use celeriac_broker::{Address, Published, Session};
+use celeriac_broker::{Address, Error, Published, Session};
 use celeriac_protocol::{Map, TaskHeaders, TaskMessage};
 
+use crate::error::SendError;
 use crate::observe::events::Dispatcher;
 use crate::publish::Producer;
-use crate::request::{Origin, Request, with_deaths};
+use crate::request::{Origin, Request, RequestInfo, with_deaths};
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long the broker may take for the copy of a task that is handed over.
 const COPY_TIMEOUT: Duration = Duration::from_secs(10);
+/// The same if its message has an expiry. Requeued as it came, the task could expire when it is half done.
+const EXPIRING_COPY_TIMEOUT: Duration = Duration::from_secs(600);
+const COPY_PAUSE: Duration = Duration::from_secs(1);
 
 impl Request {
     /// Lets a task that has stopped at a checkpoint continue on any worker.
@@ -27,8 +31,8 @@ impl Request {
             fields.insert("celeriac", Map::from_iter([("handover", true.into())]));
         });
         if !info.progress.is_from_store() {
-            let copy = producer.copy_to(&info.origin.queue, info.continuation());
-            match tokio::time::timeout(COPY_TIMEOUT, copy).await {
+            let limit = if info.headers.expires.is_some() { EXPIRING_COPY_TIMEOUT } else { COPY_TIMEOUT };
+            match tokio::time::timeout(limit, send_continuation(producer, &info)).await {
                 Ok(Ok(())) => return self.ack_now(),
                 Ok(Err(error)) => tracing::warn!("Requeueing {} as it came: {error}", info.label()),
                 Err(_) => {
@@ -89,6 +93,22 @@ impl Request {
                 tracing::error!("Requeueing {} without its delivery count: {error}", info.label());
                 self.refuse(true);
             }
+        }
+    }
+}
+
+/// Only a refusal is tried again, because any other failure may have left a copy.
+async fn send_continuation(producer: &Producer, info: &RequestInfo) -> Result<(), SendError> {
+    let mut has_warned = false;
+    loop {
+        match producer.copy_to(&info.origin.queue, info.continuation()).await {
+            Err(SendError::Broker(error @ Error::NotAccepted(_))) if info.headers.expires.is_some() => {
+                if !std::mem::replace(&mut has_warned, true) {
+                    tracing::warn!("Task {} waits for room in its queue: {error}", info.label());
+                }
+                tokio::time::sleep(COPY_PAUSE).await;
+            }
+            sent => return sent,
         }
     }
 }

@@ -39,9 +39,14 @@ impl Handovers {
             Shutdown::No => !self.after.is_zero() && ran.as_millis() >= self.after.as_millis(),
             _ => self.is_durable,
         };
-        // A temporary queue ends with this worker, and every reader of a stream would get the copy.
-        let queue = is_due.then(|| self.queues.queue(Some(&info.origin.queue)).queue)?;
-        (!(queue.auto_delete || queue.exclusive || queue.kind == QueueKind::Stream)).then_some(Stop::Handover)
+        (is_due && self.takes_copies(&info.origin.queue)).then_some(Stop::Handover)
+    }
+
+    /// A temporary queue ends with this worker, and every reader of a stream would get the copy. In a FIFO queue of SQS,
+    /// the later tasks of its group would pass it.
+    fn takes_copies(&self, name: &str) -> bool {
+        let queue = self.queues.queue(Some(name)).queue;
+        !(queue.auto_delete || queue.exclusive || queue.kind == QueueKind::Stream || name.ends_with(".fifo"))
     }
 }
 
