@@ -55,6 +55,16 @@ class Interrupted(Case):
             self.notes.clear()
             self.assertEqual((call(7), self.notes), ([None, 7, "changed"], ["open", 0, 1, 2]))
 
+    def test_a_task_may_change_an_item_that_is_its_own_key(self):
+        @self.task
+        def export():
+            for row in each("rows", lambda after: [{"id": number} for number in three(after and after["id"])]):
+                self.note(row["id"])
+                row["id"] += 1
+
+        run_interrupted(export)
+        self.assertEqual(self.notes, [0, 1, 2])
+
     def test_the_interruption_passes_handlers_and_runs_no_further_step(self):
         @partial(self.task, autoretry_for=(Exception,), max_retries=0)
         def export():
@@ -131,6 +141,14 @@ class Interrupted(Case):
             run_interrupted(export, how)
             self.assertEqual(self.notes, expected)
 
+    def test_a_retry_does_not_pass_a_key_that_comes_twice(self):
+        @partial(self.task, autoretry_for=(Exception,), max_retries=1)
+        def export():
+            consume(lambda after: [key for key in (1, 2, 2, 3) if key > (after or 0)])
+
+        with mock.patch("celeriac.resumable.testing.Interrupter.ask", return_value=None):
+            self.assertRaisesRegex(CheckpointError, "comes twice", run_interrupted, export)
+
     def test_misuse_fails_in_every_kind_of_call(self):
         def uncommitted(statement):
             with Session(sqlalchemy.create_engine("sqlite://")) as session:
@@ -150,6 +168,7 @@ class Interrupted(Case):
             ("json cannot store", lambda: step("a", object)),
             ("json cannot store", lambda: consume(lambda _: [object()])),
             ("exceed 262144 bytes", lambda: [step(name, str, "x" * 200_000) for name in "ab"]),
+            ("at most 1000", lambda: [next(iter(each(str(name), lambda _: [0]))) for name in range(1001)]),
             ("a name and a function", lambda: consume([1])),
             ("returns an awaitable", lambda: step("a", lambda: asyncio.sleep(0))),
             ("comes twice", lambda: consume(lambda _: [(1, 2), (1, 3)])),
@@ -157,7 +176,8 @@ class Interrupted(Case):
             ("is None", lambda: consume(lambda _: [None])),
             ("use a for loop", lambda: list(each("items", three))),
             ("open transaction", lambda: uncommitted(sqlalchemy.table("rows").delete())),
-            ("open transaction", lambda: uncommitted(sqlalchemy.text("DELETE FROM rows"))),
+            ("open transaction", lambda: uncommitted(sqlalchemy.text("/* a */ -- b\nDELETE FROM rows"))),
+            ("open transaction", lambda: uncommitted(sqlalchemy.text("WITH a AS (SELECT 1) UPDATE rows SET id = 1"))),
         ]
         for number, (text, _) in enumerate(cases):
             for call in (export, partial(run_interrupted, export)):
@@ -182,6 +202,26 @@ atomic()(export)()
         done = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True)
         self.assertIn("'inside' is inside an open transaction", done.stderr)
 
+    def test_djangos_default_order_is_not_taken_for_that_of_the_key(self):
+        script = """
+import django.conf
+django.conf.settings.configure(DATABASES={"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": ":memory:"}})
+django.setup()
+from django.db import connection, models
+from celeriac import each
+class Shop(models.Model):
+    name = models.TextField()
+    class Meta:
+        app_label, ordering = "shops", ["name"]
+with connection.schema_editor() as editor:
+    editor.create_model(Shop)
+for name, shops in dict(id=Shop.objects.order_by("id"), none=Shop.objects.none(), name=Shop.objects.all()).items():
+    for _ in each(name, lambda _: shops[:5]):
+        pass
+"""
+        done = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True)
+        self.assertIn("'name': the queryset needs order_by()", done.stderr)
+
 
 class OnAWorker(Case):
     def setUp(self):
@@ -194,9 +234,9 @@ class OnAWorker(Case):
 
         self.export = self.task(export)
 
-    def deliver(self, stop=None, **request):
+    def deliver(self, stop=None, worker=None, **request):
         """Returns the state in which the run ends."""
-        worker = mock.Mock(ask=lambda *_: stop, outcome=Stopped)
+        worker = worker or mock.Mock(ask=lambda *_: stop, outcome=Stopped)
         with mock.patch("celeriac.resumable.task.worker_of", return_value=worker):
             info = build_tracer("export", self.export, app=self.app)(self.id, (), {}, {"id": self.id, **request}).info
         return info.state if info else "SUCCESS"
@@ -220,6 +260,29 @@ class OnAWorker(Case):
             self.deliver(stop)
             self.names = "ab"
             self.assertEqual((self.deliver(**request), self.notes), ("SUCCESS", list("aab")))
+
+    def test_a_failed_task_that_is_sent_again_takes_only_its_own_checkpoints(self):
+        for arguments, expected in ("(1,)", "ab"), ("(2,)", "aab"):
+            self.notes.clear()
+            self.id, self.names = "nightly", "aa"
+            self.assertEqual(self.deliver(argsrepr="(1,)"), "FAILURE")
+            self.id, self.names = str(uuid4()), "ab"
+            self.deliver(argsrepr=arguments, celeriac_retry_of="nightly")
+            self.assertEqual(self.notes, list(expected))
+            self.assertEqual(self.app.AsyncResult("nightly.checkpoint").ready(), arguments == "(2,)")
+
+    def test_a_write_must_be_committed_even_if_its_transaction_is_older_than_the_task(self):
+        for level, state in ("SERIALIZABLE", "FAILURE"), ("AUTOCOMMIT", "SUCCESS"):
+            with Session(sqlalchemy.create_engine("sqlite://", isolation_level=level)) as session:
+                session.execute(sqlalchemy.text("CREATE TABLE rows (id)"))
+                self.id, self.work = str(uuid4()), lambda _: not session.execute(sqlalchemy.text("DELETE FROM rows"))
+                self.assertEqual(self.deliver(), state)
+
+    def test_a_run_has_no_time_bound_if_its_checkpoint_has_expired_in_the_queue(self):
+        worker = mock.Mock(ask=lambda seconds, _: "handover" if seconds else None, outcome=Stopped)
+        self.assertEqual(self.deliver(worker=worker), "IGNORED")
+        self.app.AsyncResult(f"{self.id}.checkpoint").forget()
+        self.assertEqual((self.deliver(worker=worker, celeriac_handovers=1), self.notes), ("SUCCESS", list("aab")))
 
     def test_a_task_goes_on_while_its_checkpoints_cannot_be_stored(self):
         with mock.patch.object(stored_run.Store, "write", side_effect=OSError), self.assertLogs(level="WARNING"):

@@ -29,6 +29,11 @@ impl Notes {
 /// `how` names what it does wrong.
 #[celeriac::task(name = "export", bind, resumable, default_retry_delay = 0)]
 async fn export(task: Task, State(notes): State<Notes>, count: u32, how: String) -> Result<Value, TaskError> {
+    if how == "hangs" {
+        let hanging = task.step("open", std::future::pending::<Result<Value, Infallible>>());
+        assert!(tokio::time::timeout(SECOND / 100, hanging).await.is_err());
+        return Ok(task.step("open", notes.add("open")).await??);
+    }
     let upload = task.step("open", notes.add("open")).await??;
     let page = |after: Option<u32>| {
         let first = after.filter(|_| how != "ignores").map_or(0, |after| after + 1);
@@ -64,6 +69,7 @@ async fn has_checkpoint(app: &App, id: &str) -> bool {
 async fn a_task_does_the_same_whether_or_not_it_is_interrupted() {
     for (how, work, error) in [
         ("", "open 0 1 2 close", None),
+        ("hangs", "open", None),
         ("retries", "open 0 1 1 2 close", None),
         ("restarts", "open 0 1 open 0 1 2 close", None),
         ("grows", "open 0 1 2", Some("exceed 262144 bytes")),
@@ -113,6 +119,16 @@ async fn a_run_is_bounded_and_always_finishes_something() {
         app.run_until_idle().await;
         assert_eq!(app.sent().len(), messages);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_task_is_not_handed_over_where_later_ones_must_not_pass_it() {
+    let builder =
+        builder(&Notes::default()).config(|config| config.task_default_queue = "orders.fifo".to_owned());
+    let app = TestApp::interrupting(builder).unwrap();
+    let result = app.send(export::new(3, String::new())).await.unwrap();
+    app.run_until_idle().await;
+    assert_eq!((app.sent().len(), result.state().await), (1, Ok(celeriac::State::Success)));
 }
 
 #[tokio::test(start_paused = true)]

@@ -4,14 +4,20 @@ from __future__ import annotations
 
 import weakref
 from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable, Iterable, Iterator
+from copy import deepcopy
+from datetime import date, datetime
+from decimal import Decimal
 from inspect import isawaitable
 from time import monotonic
 from typing import Any, Generic, TypeVar
+from uuid import UUID
 
 from .run import CheckpointError, current
 
 T = TypeVar("T")
 G = TypeVar("G")
+#: A copy of these would cost more than the rest of an item.
+IMMUTABLE = frozenset({int, str, float, bytes, date, datetime, Decimal, UUID})
 
 
 def each(
@@ -82,8 +88,8 @@ class Loop(Generic[T]):
             self.run.due = 0.0  # so that the first item shows a transaction which the source holds open
         self.has_items, self.after = False, self.run.copy(self.name, self.last)
         items = self.source(self.run.copy(self.name, self.last))
-        if getattr(items, "ordered", None) is False and hasattr(items, "order_by"):
-            raise CheckpointError(f"{self.name!r}: the queryset has no order; add order_by() for the key")
+        if lacks_order(getattr(items, "query", None)):
+            raise CheckpointError(f"{self.name!r}: the queryset needs order_by() for the key")
         return items
 
     def enter(self, item: T) -> None:
@@ -93,11 +99,14 @@ class Loop(Generic[T]):
             raise CheckpointError(f"{self.name!r}: the key of an item is None")
         stored = key if self.has_items else self.run.copy(self.name, key)
         if key == self.last or stored == self.after or stored == self.first:
-            rule = "keys must be unique, and the source must return only the items after its argument"
+            # After this cursor, a retry would skip the other items with its key.
+            self.run.cursors[self.name] = None
+            rule = "keys must be unique, and the source must return only the items after its argument, ordered by key"
             raise CheckpointError(f"{self.name!r}: the key {key!r} comes twice; {rule}")
         if not self.has_items:
             self.has_items, self.first = True, stored
-        self.last = key
+        is_immutable = type(key) in IMMUTABLE or type(key) is tuple and IMMUTABLE.issuperset(map(type, key))
+        self.last = key if is_immutable else deepcopy(key)
 
     def advance(self) -> bool:
         """Returns whether a checkpoint is due."""
@@ -116,6 +125,11 @@ class Loop(Generic[T]):
         self.run.keep_cursors()
         self.run.keep("loops", self.name, True)
         return True
+
+
+def lacks_order(query: Any) -> bool:
+    """A Django model's default order does not count, because it is seldom that of the key."""
+    return hasattr(query, "extra_order_by") and not (query.order_by or query.extra_order_by or query.is_empty())
 
 
 async def as_async(items: Any) -> AsyncIterator[Any]:

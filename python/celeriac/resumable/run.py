@@ -64,7 +64,7 @@ class Run:
         self.has_advanced = False
         #: The time of a loop's next checkpoint.
         self.due = 0.0
-        self.transactions: dict[Any, bool] = {}
+        self.transactions = transactions.Transactions()
         #: The caller's transactions, such as that of a test, do not count.
         self.outer_depth = transactions.django_depth()
         transactions.follow_sqlalchemy()

@@ -41,9 +41,8 @@ class StoredRun(Run):
         super().__init__(task.app)
         self.request = request = task.request
         self.store, self.worker, self.id, self.label = store, worker, str(request.id), f"{task.name}[{request.id}]"
-        arguments = (request.get(name) or "" for name in ("argsrepr", "kwargsrepr"))
-        call = "\n".join(map(str, (self.id, task.name, request.replaced_task_nesting or 0, *arguments)))
-        self.call = str(uuid5(NAMESPACE_OID, call.encode(errors="replace").decode()))
+        self.name = task.name
+        self.call = self.call_of(self.id)
         self.message = [request.retries or 0, request.get("celeriac_handovers") or 0]
         self.record = new_record(self.call, self.call if is_random(self.id) else None)
         self.stored: Record | None = None
@@ -55,12 +54,20 @@ class StoredRun(Run):
         self.drains_until: float | None = None
         self.outer_error = sys.exc_info()[1]
         self.stop: str | None = None
+        self.transactions.has_caller = bool(request.is_eager)
+
+    def call_of(self, task_id: str) -> str:
+        """Tells this call from others that have had the id."""
+        arguments = (self.request.get(name) or "" for name in ("argsrepr", "kwargsrepr"))
+        call = "\n".join(map(str, (task_id, self.name, self.request.replaced_task_nesting or 0, *arguments)))
+        return str(uuid5(NAMESPACE_OID, call.encode(errors="replace").decode()))
 
     def load(self) -> None:
         request, failed = self.request, self.request.get("celeriac_retry_of")
         is_repeated = (request.delivery_info or {}).get("redelivered") or request.get("celeriac_deliveries")
         is_original = not (any(self.message) or failed)
         is_first = is_original and not is_repeated
+        found: Record | None
         while True:
             with self.tolerating("read"):
                 own, is_final = self.store.read(self.id)
@@ -71,17 +78,20 @@ class StoredRun(Run):
             if stop := self.worker.ask(monotonic() - self.began, False):
                 raise self.worker.outcome(stop)
             time.sleep(INTERVAL)
-        if own and (own["call"] != self.call or is_original and is_final or is_first and not is_random(self.id)):
-            found = None  # an earlier call had this id
-        if found:
+        is_stale = is_original and is_final or is_first and not is_random(self.id)
+        is_same_call = found and found["call"] == self.call_of(self.id if own else failed)
+        continues = bool(is_same_call and not is_stale)
+        if found and continues:
             self.record = {**found, "call": self.call}
             logger.info("Task %s continues from its checkpoint", self.label)
+        elif found and not is_same_call and not is_first:
+            logger.warning("Task %s has a checkpoint of other arguments, so it starts from the beginning", self.label)
         elif not is_first:
             logger.warning("Task %s has no checkpoint, so it starts from the beginning", self.label)
         # A task that waits in its queue for longer than `result_expires` would start over for ever.
         self.is_timed = bool(found or own or not self.message[1])
         self.save()
-        if failed and self.stored:
+        if continues and not own and self.stored:
             with self.tolerating("remove"):
                 self.store.remove(str(failed))
 

@@ -8,9 +8,19 @@ from contextvars import ContextVar
 from functools import cache
 from typing import Any
 
-#: SQLAlchemy's sessions and connections in which the task has begun a transaction, and whether it has written.
-OPEN: ContextVar[dict[Any, bool]] = ContextVar("open")
-WRITES = re.compile(r"\s*(insert|update|delete|merge|replace)\b", re.IGNORECASE)
+
+class Transactions(dict[Any, bool]):
+    """SQLAlchemy's sessions and connections that the task uses in a transaction, and whether it has written."""
+
+    #: Whether those that began before the task are its caller's, such as a test's, and not left by an earlier task.
+    has_caller = True
+
+
+OPEN: ContextVar[Transactions] = ContextVar("open")
+COMMENTS = r"(\s|--[^\n]*\n|/\*([^*]|\*(?!/))*\*/)*"
+WRITES = re.compile(
+    COMMENTS + r"(insert|update|delete|merge|replace|call|with\b.*(\binto|\bset|\bdelete\s+from))\b", re.I | re.DOTALL
+)
 
 
 def django_connections() -> list[Any]:
@@ -42,17 +52,25 @@ def listen_to_sqlalchemy() -> None:
     from sqlalchemy import engine, event, orm
 
     def begun(owner: Any, transaction: Any = None) -> None:
-        OPEN.get({}).setdefault(owner, False)
+        if (owners := OPEN.get(None)) is not None:
+            owners.setdefault(owner, False)
+
+    def used(session: Any, *_: Any) -> None:
+        if (owners := OPEN.get(None)) is not None and not owners.has_caller:
+            begun(session)
 
     def executed(connection: Any, cursor: Any, statement: str, *_: Any) -> None:
-        if connection in (owners := OPEN.get({})) and WRITES.match(statement):
-            owners[connection] = True
+        owners = OPEN.get(None)
+        if owners is not None and (connection in owners or not owners.has_caller) and WRITES.match(statement):
+            owners[connection] = not getattr(connection, "_is_autocommit_isolation", bool)()
 
     def ended(owner: Any, transaction: Any = None) -> None:
-        if transaction is None or transaction.parent is None:
-            OPEN.get({}).pop(owner, None)
+        if (owners := OPEN.get(None)) and (transaction is None or transaction.parent is None):
+            owners.pop(owner, None)
 
     for name, listener in dict(begin=begun, after_cursor_execute=executed, commit=ended, rollback=ended).items():
         event.listen(engine.Engine, name, listener)
     event.listen(orm.Session, "after_transaction_create", begun)
     event.listen(orm.Session, "after_transaction_end", ended)
+    event.listen(orm.Session, "after_attach", used)
+    event.listen(orm.Session, "loaded_as_persistent", used)

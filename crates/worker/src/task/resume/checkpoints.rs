@@ -95,7 +95,7 @@ impl Checkpoints {
     pub(crate) fn new(headers: Arc<TaskHeaders>, past: Past, store: Arc<dyn ResultStore>, ask: Ask) -> Self {
         let has_random_id =
             Uuid::try_parse(&headers.id).is_ok_and(|id| id.get_version() == Some(Version::Random));
-        let call = call_of(&headers);
+        let call = call_of(&headers.id, &headers);
         let state =
             State { record: Record::new(&call, has_random_id.then_some(&call)), ..State::default() }.into();
         let (store, began, busy) = (Store(store).into(), Instant::now(), Arc::default());
@@ -121,7 +121,9 @@ impl Checkpoints {
         let read = async || {
             let store = self.store.lock().await;
             Ok(match (store.read(&self.headers.id).await?, failed) {
-                ((None, _), Some(failed)) => store.read(failed).await?.0,
+                ((None, _), Some(failed)) => {
+                    store.read(failed).await?.0.filter(|found| found.call == call_of(failed, &self.headers))
+                }
                 ((_, is_final), _) if is_original && is_final || is_first && !self.has_random_id => None,
                 ((found, _), _) => found.filter(|found| found.call == self.call),
             })
@@ -134,6 +136,7 @@ impl Checkpoints {
                 (None, stop) => return stop,
             }
         };
+        let is_inherited = found.as_ref().is_some_and(|found| found.call != self.call);
         if let Some(mut found) = found {
             found.call.clone_from(&self.call);
             lock(&self.state).record = found;
@@ -143,7 +146,7 @@ impl Checkpoints {
             // A task that waits in its queue for longer than `result_expires` would start over for ever.
             lock(&self.state).is_untimed = self.past.handovers > 0;
         }
-        if let (true, Some(failed)) = (self.save(false).await, failed) {
+        if let (true, Some(failed)) = (self.save(false).await && is_inherited, failed) {
             self.tolerate("remove", self.store.lock().await.remove(failed)).await;
         }
         None

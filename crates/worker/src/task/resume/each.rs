@@ -74,8 +74,7 @@ impl<'a, T, S, F> Each<'a, T, S, F> {
                 let key = to_value(&(self.key)(item)).map_err(|error| misuse(name, error))?;
                 if key.is_null() || key == last || key == self.last {
                     self.page = vec::IntoIter::default();
-                    let rule =
-                        "keys must be unique, and the source must return only the items after its argument";
+                    let rule = "keys must be unique, and the source must return only the items after its argument, ordered by key";
                     return Err(misuse(
                         name,
                         format!("the key {} comes twice or is none; {rule}", repr::value(&key)),

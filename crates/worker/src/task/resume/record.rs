@@ -43,8 +43,8 @@ impl Record {
     }
 }
 
-pub(super) fn call_of(headers: &TaskHeaders) -> String {
-    let TaskHeaders { id, task, replaced_task_nesting, argsrepr, kwargsrepr, .. } = headers;
+pub(super) fn call_of(id: &str, headers: &TaskHeaders) -> String {
+    let TaskHeaders { task, replaced_task_nesting, argsrepr, kwargsrepr, .. } = headers;
     let [args, kwargs] = [argsrepr, kwargsrepr].map(|text| text.as_deref().unwrap_or_default());
     let call = format!("{id}\n{task}\n{replaced_task_nesting}\n{args}\n{kwargs}");
     Uuid::new_v5(&Uuid::NAMESPACE_OID, call.as_bytes()).to_string()

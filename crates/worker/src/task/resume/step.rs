@@ -17,6 +17,21 @@ const MAX_SIZE: usize = 256 << 10;
 
 tokio::task_local!(static WITHIN_STEP: ());
 
+/// Frees the name of a step that has failed or is cancelled, because the task may try it again.
+struct Taken<'a> {
+    checkpoints: &'a Checkpoints,
+    name: &'a str,
+}
+
+impl Drop for Taken<'_> {
+    fn drop(&mut self) {
+        let state = &mut *lock(&self.checkpoints.state);
+        if state.record.steps.get(self.name).is_none() {
+            state.names.remove(self.name);
+        }
+    }
+}
+
 impl Checkpoints {
     pub(crate) async fn step<T: Serialize + DeserializeOwned, E>(
         &self,
@@ -27,14 +42,12 @@ impl Checkpoints {
         if let Some(value) = self.begin(name, |record| record.steps.get(name).cloned())? {
             return read(value);
         }
+        let _taken = Taken { checkpoints: self, name };
         self.checkpoint(false).await?;
         let _busy = self.busy.clone();
         let value = match WITHIN_STEP.scope((), work).await {
             Ok(value) => to_value(&value).map_err(|error| misuse(name, error))?,
-            Err(error) => {
-                lock(&self.state).names.remove(name); // the task may try it again
-                return Ok(Err(error));
-            }
+            Err(error) => return Ok(Err(error)),
         };
         self.check_size(name, &value)?;
         self.change(true, |record| {
