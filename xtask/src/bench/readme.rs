@@ -42,10 +42,9 @@ pub fn readme(options: &Options) -> Result<()> {
 
 fn gossip(program: Option<&Path>) -> Figures {
     let (server, dir) = (RabbitMq::start_counted(), TempDir::new());
-    let vhost = server.vhost();
     let start = |number| {
         let arguments =
-            ["-b", &vhost.url(), "worker", "-c", "1", "-l", "info", "-n", &format!("w{number}@h")];
+            ["-b", &server.url(), "worker", "-c", "1", "-l", "info", "-n", &format!("w{number}@h")];
         Process::start(celery(program).args(arguments).current_dir(dir.path()))
     };
     let workers: Vec<_> = (0..IDLE_WORKERS).map(start).collect();
