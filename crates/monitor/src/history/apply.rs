@@ -183,7 +183,7 @@ impl Task {
         let exception = event.fields.get("exception").and_then(Value::as_str);
         let exception =
             exception.map(|text| cut(true_exception(text, traceback.unwrap_or_default()), MAX_TEXT));
-        (attempt.ended, attempt.state, attempt.is_handed_over) = (ended, state, state == State::Pending);
+        (attempt.ended, attempt.state) = (ended, state);
         let holder =
             own(event, "duplicate_of").and_then(Value::as_str).map(|id| format!("duplicate of {id}"));
         attempt.exception = exception.as_ref().or(holder.as_ref()).map(|exception| cut(exception, MAX_NAME));

@@ -30,9 +30,6 @@ pub struct Attempt {
     pub is_replaced: bool,
     #[serde(skip_serializing_if = "is_default")]
     pub replaces: bool,
-    /// Whether it has stopped at a checkpoint. The task is pending again.
-    #[serde(skip_serializing_if = "is_default")]
-    pub is_handed_over: bool,
 }
 
 impl Attempt {
@@ -46,7 +43,7 @@ impl Attempt {
         match self.state {
             State::Unknown if self.is_lost => "lost",
             State::Pending if self.is_replaced => "replaced",
-            State::Pending if self.is_handed_over => "handed over",
+            State::Pending if self.ended.is_some() => "handed over",
             state => state.name(),
         }
     }
