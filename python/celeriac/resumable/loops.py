@@ -27,8 +27,8 @@ def each(
 ) -> Loop[T]:
     """The items that no earlier run has finished, for `for` or `async for`.
 
-    `source` gets the key of the last finished item, or `None`. It returns some or all of the items after that one, in a
-    fixed order, and is called again until it has none. An item is finished when the loop asks for the next one.
+    `source` gets the key of the last finished item, or `None`. It returns some or all of the items after that one, in
+    the order of their keys, and is called again until it has none. An item is finished when the loop asks for the next.
     """
     return Loop(name, source, key)
 

@@ -23,8 +23,8 @@ impl Task {
 
     /// The items that no earlier run has finished: `while let Some(order) = orders.next().await?? { … }`.
     ///
-    /// `source` gets the key of the last finished item. It returns a page of the items after that one, in a fixed order,
-    /// and is called again until a page is empty.
+    /// `source` gets the key of the last finished item. It returns a page of the items after that one, in the order of
+    /// their keys, and is called again until a page is empty.
     pub fn each<T, K, E, S, Page, F>(&self, name: &str, source: S, key: F) -> Each<'_, T, S, F>
     where
         S: FnMut(Option<K>) -> Page,
