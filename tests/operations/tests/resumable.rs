@@ -172,6 +172,23 @@ fn a_full_queue_loses_no_task_that_is_handed_over() {
 }
 
 #[test]
+fn a_task_does_not_return_to_a_queue_that_may_drop_it() {
+    for bound in [r#""message_ttl": 600"#, r#""queue_arguments": {"x-max-length": 9}"#] {
+        let settings = format!(r#""task_queues": {{"celery": {{{bound}}}}}, "celeriac_handover_after": 1"#);
+        for program in [Program::Celeriac, Program::Celery] {
+            let site = Exports::new(Project::on_rabbitmq, &settings, "");
+            let worker = site.0.worker(program, &["-c", "1", "--without-mingle"]);
+            let id = site.begin("export.delay('a')");
+            // So many items take three times the limit.
+            site.0.wait_for_notes("a", 150);
+            assert_eq!((&*site.finish(&id), site.0.notes("runs").len()), (SUCCESS, 1), "{bound}");
+            let has_warned = worker.log().contains("runs beyond celeriac_handover_after");
+            assert_eq!(has_warned, matches!(program, Program::Celeriac));
+        }
+    }
+}
+
+#[test]
 fn a_revoke_between_two_runs_reaches_a_worker_that_starts_later() {
     let site = Exports::new(Project::on_redis, "", "");
     let first = site.worker();

@@ -60,6 +60,12 @@ const SIGTERM: Row = Row {
     price: "A task that would retry itself at that signal runs until its end, or until the kill.",
     switch: "`REMAP_SIGTERM=SIGQUIT`",
 };
+const HANDOVERS: Row = Row {
+    gain: "No run of a resumable task reaches RabbitMQ's `consumer_timeout`.",
+    price: "After 15 minutes the task goes to the end of its queue, where a policy may drop it. If a policy refuses it, a \
+            task with `expires` holds its slot for up to 10 minutes, and may then expire.",
+    switch: "`celeriac_handover_after = 0`",
+};
 
 /// Call it when the fast paths are known.
 pub fn list(worker: &Worker, process: &AppProcess, findings: &mut Findings) {
@@ -90,6 +96,7 @@ pub fn list(worker: &Worker, process: &AppProcess, findings: &mut Findings) {
         (PREFETCHING, has_own_pool && report.worker.prefetch_is_open),
         (FAST_PATHS, findings.fast_paths.get("redis_results").is_some_and(|state| state == "on")),
         (SIGTERM, has_own_pool && report.worker.pool == "prefork" && !is_remapped),
+        (HANDOVERS, report.has_resumable_tasks() && !config.celeriac_handover_after.is_zero()),
     ];
     let mut about = findings.about(Area::Defaults, None);
     for (Row { gain, price, switch }, _) in rows.into_iter().filter(|(_, applies)| *applies) {
@@ -106,8 +113,18 @@ mod tests {
     #[test]
     fn the_manual_has_the_same_rows() {
         let page = include_str!("../../../../docs/reference/defaults.md");
-        let rows =
-            [RECOVERY, WAITING, BACKOFF, LEASES, SQS_LEASES, HELD_RESULTS, PREFETCHING, FAST_PATHS, SIGTERM];
+        let rows = [
+            RECOVERY,
+            WAITING,
+            BACKOFF,
+            LEASES,
+            SQS_LEASES,
+            HELD_RESULTS,
+            PREFETCHING,
+            FAST_PATHS,
+            SIGTERM,
+            HANDOVERS,
+        ];
         let rows = rows.map(|Row { gain, price, switch }| format!("| {gain} | {price} | {switch} |"));
         assert_eq!(page.lines().filter(|line| line.starts_with('|')).skip(2).collect::<Vec<_>>(), rows);
     }

@@ -1,6 +1,6 @@
 //! When a resumable task stops, and the message with which it continues.
 
-use std::sync::Arc;
+use std::sync::{Arc, Once};
 use std::time::Duration;
 
 use celeriac_broker::QueueKind;
@@ -23,6 +23,8 @@ pub(crate) struct Handovers {
     pub queues: Queues,
     /// Whether the broker outlasts the worker.
     pub is_durable: bool,
+    /// The worker says once that a queue's bound overrides `after`.
+    pub notice: Once,
 }
 
 impl Handovers {
@@ -36,10 +38,28 @@ impl Handovers {
             return Some(Stop::Revoked);
         }
         let is_due = match self.shutdown.current() {
-            Shutdown::No => !self.after.is_zero() && ran.as_millis() >= self.after.as_millis(),
+            Shutdown::No => self.has_run_out(info, ran),
             _ => self.is_durable,
         };
         (is_due && self.takes_copies(&info.origin.queue)).then_some(Stop::Handover)
+    }
+
+    /// A bounded queue may drop or refuse the copy, or drop another task for it. Only a shutdown is worth that risk.
+    fn has_run_out(&self, info: &RequestInfo, ran: Duration) -> bool {
+        if self.after.is_zero() || ran.as_millis() < self.after.as_millis() {
+            return false;
+        }
+        let queue = &info.origin.queue;
+        let is_bounded = self.queues.queue(Some(queue)).is_bounded();
+        if is_bounded {
+            self.notice.call_once(|| {
+                tracing::warn!(
+                    "Task {} runs beyond celeriac_handover_after, because the queue {queue} has a TTL or a maximum length",
+                    info.label()
+                );
+            });
+        }
+        !is_bounded
     }
 
     /// A temporary queue ends with this worker, and every reader of a stream would get the copy. In a FIFO queue of SQS,

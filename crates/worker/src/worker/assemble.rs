@@ -81,6 +81,7 @@ impl Assembly {
             after: self.producer.extra_config().celeriac_handover_after,
             queues: settings.queues.clone(),
             is_durable: self.transport.capabilities().durable,
+            notice: std::sync::Once::new(),
         });
         let context = ExecutorContext {
             settings: self.settings.clone(),

@@ -60,6 +60,12 @@ impl TaskQueue {
         &self.queue.name
     }
 
+    /// Whether its arguments limit the age, the number or the size of its messages.
+    pub(crate) fn is_bounded(&self) -> bool {
+        let bounds = ["x-message-ttl", "x-max-length", "x-max-length-bytes"];
+        self.queue.message_ttl.is_some() || bounds.iter().any(|name| self.queue.arguments.get(name).is_some())
+    }
+
     /// What is declared before it is consumed. The broker binds every queue to the default exchange itself.
     pub fn topology(&self) -> Topology {
         if self.no_declare {
