@@ -126,12 +126,16 @@ impl Judge<'_> {
         (!has_cause).then_some(Rule::Repeated)
     }
 
-    /// A task sends its successor twice if it runs twice itself, or if the broker's confirmation is lost.
+    /// A task sends its successor twice if it runs twice itself, or if the broker's confirmation is lost. Celery would
+    /// run a late part of a chord again whose process dies as it sends the body.
     fn may_be_sent_twice(&self, call: usize, attempt: usize) -> bool {
+        let calls = &self.deployment.calls;
+        let is_body = attempt == 0 && calls[call].after.len() > 1;
         self.senders(call, attempt).into_iter().any(|(sender, run)| {
             let sending = Span(run.end, run.end + AFTERMATH);
             self.history.runs_of(sender).iter().filter(|other| other.attempt == run.attempt).count() > 1
                 || self.outages_of(run.life).any(|(_, outage)| outage.overlaps(sending))
+                || is_body && calls[sender].is_late && self.is_cut_short(run)
         })
     }
 

@@ -109,6 +109,20 @@ fn a_chord_may_fail_only_if_its_last_part_ends_in_an_outage() {
 }
 
 #[test]
+fn a_body_may_run_twice_if_a_late_part_is_killed_as_it_ends() {
+    let parts = [ONCE[0], ONCE[1], "start 1 0 1 11 1", "end 1 0 1 11 2"];
+    let bodies = ["start 2 0 1 11 10", "end 2 0 1 11 11", "start 2 0 1 11 12", "end 2 0 1 11 13"];
+    let chord = |is_late, at| {
+        Case::new(is_late, &[parts, bodies].concat()).fault(Kind::Kill, at, 0.0).with(|plan, _| {
+            plan.calls.extend([plan.calls[0].clone(), Call { after: 0..2, ..plan.calls[0].clone() }]);
+        })
+    };
+    assert_eq!(chord(true, 9.1).broken(), []);
+    assert_eq!(chord(true, 11.0).broken(), [Rule::Repeated]);
+    assert_eq!(chord(false, 9.1).broken(), [Rule::EarlyTwice]);
+}
+
+#[test]
 fn a_late_task_runs_again_only_after_a_fault() {
     assert_eq!(Case::new(true, &TWICE).broken(), [Rule::Repeated]);
     let cut = Case::new(true, &TWICE).fault(Kind::Cut, 2.0, 0.0);
