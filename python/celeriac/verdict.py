@@ -17,7 +17,7 @@ from celery.utils.log import get_logger
 from kombu.exceptions import KombuError, OperationalError
 
 from . import lost
-from .guards import chords, held, reachability
+from .guards import chords, held, reachability, repeats
 
 #: The action that says that the task has failed now.
 FAILED = ("ack",)
@@ -54,6 +54,7 @@ def fail(worker: Any, actions: Any, task: Any, task_id: str, call: tuple[Any, ..
     # This failure itself is repeated: the worker that stored it may have died before it called the errbacks.
     if meta.get("status") in states.READY_STATES and repr(meta["result"]) != repr(error):
         if context.chord and getattr(backend, "_chord_zset", False):
+            repeats.mark_body(context, worker.app)
             backend.on_chord_part_return(context, meta["status"], meta["result"])
         return False
     if task and is_readable:

@@ -19,6 +19,7 @@ from kombu.exceptions import EncodeError
 from kombu.utils.encoding import bytes_to_str, str_to_bytes
 
 from .. import versions
+from ..guards import repeats
 from ..guards.outage import OUTAGE
 from . import sentry
 from .path import FastPath, Unavailable, replace, require_stock
@@ -214,6 +215,8 @@ def complete_chord(backend: Any, request: Any, result: Any) -> bool:
     is_claimed = holder is not None and not is_other_process(int(holder))
     if is_claimed:
         if is_due:
+            if int(holder) != os.getpid():
+                repeats.mark_body(request, backend.app)
             backend.on_chord_part_return(request, states.SUCCESS, result)
         backend.client.delete(due, claim)
     return is_claimed or not is_due

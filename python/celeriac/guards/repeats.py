@@ -19,7 +19,7 @@ from ..answers import StoredAsRevoked
 from .outage import OUTAGE
 from .reachability import can_be_asked
 
-#: The header of a chain's step whose predecessor may have run twice.
+#: The header of a chain's step or a chord's body that may have been sent before.
 AGAIN = "celeriac_again"
 #: The states that only a worker stores.
 ARRIVED = states.READY_STATES | {states.STARTED, states.RETRY}
@@ -83,6 +83,13 @@ def success(task: Any, task_id: Any, following: Any, needs_arrival: bool) -> dic
         if needs_arrival and not (next_id and stored(task, next_id).get("status") in ARRIVED):
             return {}
     return meta if meta.get("status") == states.SUCCESS else {}
+
+
+def mark_body(request: Any, app: Any) -> None:
+    """The process that has died with this part may have sent its chord's body. The copy stops if that has succeeded."""
+    request.chord = body = maybe_signature(request.chord, app=app)
+    if not body.subtask_type:
+        body.set(headers={**(body.options.get("headers") or {}), AGAIN: True})
 
 
 def continue_once(name: str, task_id: Any, request: dict[str, Any], embed: dict[str, Any]) -> Any:

@@ -107,6 +107,22 @@ fn the_main_process_takes_over_a_chord_from_a_child_that_died_with_its_claim() {
 }
 
 #[test]
+fn a_body_that_a_dead_child_has_sent_does_not_run_again() {
+    let project = project(false);
+    project.in_app("send_chord(quick.s(4))");
+    let project = project.with("CRASH_SENDER", "1");
+    let (first, _network) = worker(&project, SLOW, |_| {});
+    eventually(DEADLINE, "both copies", || {
+        (redis_cli(&project.broker, &["LLEN", "bodies"]).trim() == "2").then_some(())
+    });
+    stop(&first);
+    let before = project.notes("quick").len();
+    let second = project.worker(Program::Celeriac, &["-c", "1", "-Q", "bodies", "--without-mingle"]);
+    second.wait_for_line("has succeeded before", DEADLINE);
+    assert_eq!(project.notes("quick").len(), before + 1);
+}
+
+#[test]
 fn a_chord_goes_on_although_the_task_behind_its_last_part_is_long_or_crashes() {
     for (then, late) in [("long.s('a')", true), ("crashing.s()", false), ("crashing.s()", true)] {
         let project = project(late);

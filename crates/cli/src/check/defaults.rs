@@ -16,7 +16,7 @@ struct Row {
 
 const RECOVERY: Row = Row {
     gain: "The early-acknowledged tasks of a dead worker fail, so errbacks run and chords end.",
-    price: "A task fails wrongly if its worker is silent beyond `celeriac_lost_after`. Long tasks cost messages.",
+    price: "A task fails wrongly if its worker is silent beyond `celeriac_lost_after`. A chord's body may run twice if its sender is killed. Long tasks cost messages.",
     switch: "`celeriac_recovery = False`",
 };
 const WAITING: Row = Row {
@@ -52,7 +52,7 @@ const PREFETCHING: Row = Row {
 };
 const FAST_PATHS: Row = Row {
     gain: "Short tasks do not wait for Redis to confirm their results.",
-    price: "A late acknowledgement follows some milliseconds later.",
+    price: "A late acknowledgement follows some milliseconds later. A chord's body may run twice if its sender is killed.",
     switch: "`celeriac_fast_paths = False`",
 };
 const SIGTERM: Row = Row {

@@ -94,6 +94,13 @@ def crash_producer(**_):
         Connection._establish_connection = establish
 
 
+@signals.worker_process_init.connect
+def crash_sender(**_):
+    """With CRASH_SENDER, a child dies when it has sent a task."""
+    if "CRASH_SENDER" in os.environ:
+        signals.after_task_publish.connect(lambda **_: crashing(), weak=False)
+
+
 def mark_as_sent(headers, **_):
     app.backend.store_result(headers["id"], None, "SENT")
 
