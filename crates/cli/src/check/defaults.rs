@@ -61,7 +61,7 @@ const SIGTERM: Row = Row {
     switch: "`REMAP_SIGTERM=SIGQUIT`",
 };
 const HANDOVERS: Row = Row {
-    gain: "No run of a resumable task reaches RabbitMQ's `consumer_timeout`.",
+    gain: "A resumable task is handed over before RabbitMQ's `consumer_timeout`, unless its queue has a TTL or a maximum length.",
     price: "After 15 minutes the task goes to the end of its queue, where a policy may drop it. If a policy refuses it, a \
             task with `expires` holds its slot for up to 10 minutes, and may then expire.",
     switch: "`celeriac_handover_after = 0`",
