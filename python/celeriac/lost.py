@@ -14,7 +14,7 @@ from celery.app.task import Context
 from celery.app.trace import task_has_custom
 from celery.exceptions import InvalidTaskError, NotRegistered, Reject, TaskRevokedError, TimeLimitExceeded, WorkerLostError
 from celery.utils.imports import symbol_by_name
-from celery.utils.serialization import create_exception_cls, strtobool
+from celery.utils.serialization import create_exception_cls
 from celery.utils.threads import LocalStack
 from celery.worker.request import Request
 from kombu.message import Message
@@ -22,7 +22,7 @@ from kombu.serialization import prepare_accept_content
 
 from . import guards, versions
 from .carried import pack_each
-from .own_settings import own_setting
+from .own_settings import recovers
 from .plain import plain
 from .request import complete, headers_of
 
@@ -116,9 +116,8 @@ def settle(worker, name, id, request, body, content_type, content_encoding, kind
 
 
 def has_recovery(worker) -> bool:
-    setting = own_setting(worker.app, "celeriac_recovery")
     has_log = worker._conninfo.transport.driver_type in ("amqp", "redis", "sql")
-    return has_log and (setting is None or strtobool(setting or False))
+    return has_log and recovers(worker.app)
 
 
 @contextmanager

@@ -40,3 +40,11 @@ def own_setting(app: Any, name: str) -> Any:
     """The value, or `None`. The environment takes precedence; Django and old configurations have upper-case names."""
     values = (os.environ.get(name.upper()) or None, getattr(app.conf, name, None), app.conf.get(name.upper()))
     return next((value for value in values if value is not None), None)
+
+
+def recovers(app: Any) -> bool:
+    """`celeriac_recovery`."""
+    from celery.utils.serialization import strtobool
+
+    setting = own_setting(app, "celeriac_recovery")
+    return setting is None or bool(strtobool(setting or False))

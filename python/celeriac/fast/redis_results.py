@@ -5,8 +5,9 @@ Celery's backend makes the keys and the values. Whatever fails here, it does aga
 
 from __future__ import annotations
 
-import os
+import errno
 import re
+import socket
 import sys
 from contextlib import suppress
 from enum import Enum, auto
@@ -27,6 +28,8 @@ from .redis_script import Script, Unanswered
 
 #: A value of more bytes stays out of Lua. Redis would copy it beyond `maxmemory`, and serve nobody else meanwhile.
 LARGE = 1 << 20
+#: How long Redis keeps a last part that nobody counts.
+LAST_PART_SECONDS = 86400
 
 #: The first key has the result. The arguments are its value, its lifetime, and whether it replaces an older value:
 #: 0 for none, 1 for any, 2 for one that is plainly no success.
@@ -46,7 +49,7 @@ STORE = Script(f"""
     if not KEYS[2] then return KEYS[1] .. 's' end
     local size, added = tonumber(redis.call('GET', KEYS[4])), tonumber(redis.call('GET', KEYS[3])) or 0
     if size and redis.call('ZCOUNT', KEYS[2], '-inf', '+inf') + 1 >= size + added then
-        if KEYS[5] then redis.call('SETEX', KEYS[5], 86400, ARGV[4]) end
+        if KEYS[5] then redis.call('SETEX', KEYS[5], {LAST_PART_SECONDS}, ARGV[4]) end
         return KEYS[1] .. 's'
     end
     redis.call('ZADD', KEYS[2], ARGV[5], ARGV[4])
@@ -55,8 +58,6 @@ STORE = Script(f"""
 """)
 #: The first byte of its reply.
 OLDER, OLDER_IS_LARGE, STORED, COUNTED = b"o", b"l", b"s", b"c"
-#: How long a process may take to count a last part before another one tries.
-CLAIM_SECONDS = 10
 #: The id under which this process has stored a state last.
 LAST_WRITTEN: list[Any] = [None]
 
@@ -207,27 +208,21 @@ def complete_chord(backend: Any, request: Any, result: Any) -> bool:
     """Counts a deferred part if it is the last one. Returns false while the child or the main process is doing that."""
     due = last_part_key(backend, request)
     claim = due + b".claim"
-    with backend.client.pipeline() as pipeline:
-        holder, is_due = (
-            pipeline.set(claim, os.getpid(), nx=True, ex=CLAIM_SECONDS).get(claim).exists(due).execute()[1:]
-        )
-    # Only a child and its main process claim a part. The task would keep its slot until a dead child's claim expires.
-    is_claimed = holder is not None and not is_other_process(int(holder))
-    if is_claimed:
+    with socket.socket(socket.AF_UNIX) as lock:
+        try:
+            # Unlike a lease, this name is free as soon as its holder dies, and not while that waits for the broker.
+            lock.bind(f"\0celeriac-part-{request.id}")
+        except OSError as error:
+            if error.errno == errno.EADDRINUSE:
+                return False
+        with backend.client.pipeline() as pipeline:
+            is_first, is_due = pipeline.set(claim, 1, nx=True, ex=LAST_PART_SECONDS).exists(due).execute()
         if is_due:
-            if int(holder) != os.getpid():
+            if not is_first:
                 repeats.mark_body(request, backend.app)
             backend.on_chord_part_return(request, states.SUCCESS, result)
         backend.client.delete(due, claim)
-    return is_claimed or not is_due
-
-
-def is_other_process(pid: int) -> bool:
-    try:
-        os.kill(pid, 0)
-    except OSError as error:
-        return not isinstance(error, ProcessLookupError)
-    return pid != os.getpid()
+    return True
 
 
 def notice_refusal(path: FastPath, error: Exception) -> None:

@@ -12,14 +12,16 @@ from __future__ import annotations
 import sys
 from typing import Any
 
+from celery import states
 from celery._state import _task_stack
 from celery.canvas import maybe_signature
-from celery.exceptions import WorkerLostError
+from celery.exceptions import TimeLimitExceeded, WorkerLostError
 from kombu.utils.encoding import str_to_bytes
 
 from .. import versions
+from ..own_settings import recovers
 from .patch import replace
-from .repeats import is_random
+from .repeats import is_random, mark_body
 
 
 def install(backend: Any) -> None:
@@ -75,7 +77,16 @@ def guard_django(cls: type, model: Any) -> None:
 
 def guard_redis(cls: type) -> None:
     def on_chord_part_return(self: Any, request: Any, state: str, result: Any, *args: Any, **kwargs: Any) -> Any:
-        if not (request.id and request.group) or (self._chord_zset and not completes(self, request, state, result)):
+        if not (request.id and request.group):
+            return None
+        is_killed = isinstance(result, (WorkerLostError, TimeLimitExceeded))
+        if is_killed and self._chord_zset and (success := counted_success(self, request)):
+            # The body may be on its way, so it must not fail. Celery does nothing, although the chord may then hang.
+            if not recovers(self.app):
+                return None
+            mark_body(request, self.app)
+            state, result = success
+        if self._chord_zset and not completes(self, request, state, result):
             return None
         chord, size_key = request.chord, self.get_key_for_group(request.group, ".s")
         request.chord = body = maybe_signature(chord, app=self.app)
@@ -102,11 +113,24 @@ def guard_redis(cls: type) -> None:
     original = replace(cls, on_chord_part_return)
 
 
+def index_of(request: Any) -> float:
+    return float("inf") if request.group_index is None else request.group_index
+
+
+def counted_success(backend: Any, request: Any) -> tuple[str, Any] | None:
+    """The state and the result of a part that its chord has counted as succeeded."""
+    key, index = backend.get_key_for_group(request.group, ".j"), index_of(request)
+    for _, task_id, state, result in map(backend.decode, backend.client.zrangebyscore(key, index, index)):
+        if (task_id, state) == (request.id, states.SUCCESS):
+            return state, result
+    return None
+
+
 def completes(backend: Any, request: Any, state: str, result: Any) -> bool:
     """Counts a part as Celery does. If it seems to be the last one, deletes repeated parts and counts again."""
     keys = parts, added, size = [backend.get_key_for_group(request.group, suffix) for suffix in (".j", ".t", ".s")]
     own = str_to_bytes(backend.encode([1, request.id, state, backend.encode_result(result, state)]))
-    index = float("inf") if request.group_index is None else request.group_index
+    index = index_of(request)
     with backend.client.pipeline() as pipeline:
         pipeline.zadd(parts, {own: index}).zcount(parts, "-inf", "+inf").get(added).get(size)
         for key in keys if backend.expires else ():

@@ -5,6 +5,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from functools import partial
 from typing import Any
 from uuid import UUID
@@ -87,9 +88,14 @@ def success(task: Any, task_id: Any, following: Any, needs_arrival: bool) -> dic
 
 def mark_body(request: Any, app: Any) -> None:
     """The process that has died with this part may have sent its chord's body. The copy stops if that has succeeded."""
-    request.chord = body = maybe_signature(request.chord, app=app)
-    if not body.subtask_type:
-        body.set(headers={**(body.options.get("headers") or {}), AGAIN: True})
+    request.chord = step = maybe_signature(request.chord, app=app)
+    while step.subtask_type == "chain" and step.tasks:
+        step = step.tasks[0]
+    if not step.subtask_type:
+        with suppress(Exception):  # a router of the app may need the arguments
+            # The headers of a call replace those of its route.
+            headers = app.amqp.router.route(dict(step.options), step.task, step.args, step.kwargs).get("headers")
+            step.set(headers={**(headers or {}), AGAIN: True})
 
 
 def continue_once(name: str, task_id: Any, request: dict[str, Any], embed: dict[str, Any]) -> Any:

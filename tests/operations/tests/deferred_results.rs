@@ -107,19 +107,42 @@ fn the_main_process_takes_over_a_chord_from_a_child_that_died_with_its_claim() {
 }
 
 #[test]
-fn a_body_that_a_dead_child_has_sent_does_not_run_again() {
+fn a_body_that_a_dead_child_has_sent_neither_fails_nor_runs_again() {
+    let chain = "quick, quick.s().set(queue='bodies') | quick.s().set(queue='bodies')";
+    for (chord, recovers, copies, steps) in
+        [("quick", true, "2", 1), (chain, true, "2", 2), ("slow", true, "2", 1), ("slow", false, "1", 1)]
+    {
+        let project = project(false).with("CELERIAC_RECOVERY", recovers.to_string());
+        project.in_app(&format!("send_chord(quick.s(4), {chord})"));
+        let mut project = project.with("CRASH_SENDER", "1");
+        let (first, _network) = worker(&project, SLOW, |_| {});
+        first.wait_for_line("SIGKILL", DEADLINE);
+        project.wait_for_notes("quick", if chord == "slow" { 8 } else { 9 });
+        stop(&first);
+        assert_eq!(redis_cli(&project.broker, &["LLEN", "bodies"]).trim(), copies, "{chord}");
+        assert!(!first.log().contains("ChordError"), "{}", first.log());
+        let before = project.notes("quick").len();
+        project.variables.remove("CRASH_SENDER");
+        let second = project.worker(Program::Celeriac, &["-c", "1", "-Q", "bodies", "--without-mingle"]);
+        project.wait_for_notes("quick", before + steps);
+        if copies == "2" {
+            second.wait_for_line("has succeeded before", DEADLINE);
+        }
+        stop(&second);
+        assert_eq!(project.notes("quick").len(), before + steps, "{chord}");
+    }
+}
+
+#[test]
+fn a_child_does_not_send_a_body_that_its_main_process_is_slow_to_send() {
     let project = project(false);
-    project.in_app("send_chord(quick.s(4))");
-    let project = project.with("CRASH_SENDER", "1");
-    let (first, _network) = worker(&project, SLOW, |_| {});
-    eventually(DEADLINE, "both copies", || {
-        (redis_cli(&project.broker, &["LLEN", "bodies"]).trim() == "2").then_some(())
-    });
-    stop(&first);
-    let before = project.notes("quick").len();
-    let second = project.worker(Program::Celeriac, &["-c", "1", "-Q", "bodies", "--without-mingle"]);
-    second.wait_for_line("has succeeded before", DEADLINE);
-    assert_eq!(project.notes("quick").len(), before + 1);
+    project.in_app("send_chord(long.s('a'))");
+    let project = project.with("STALL_SENDER", "15");
+    let (worker, _network) = worker(&project, SLOW, |_| {});
+    project.wait_for_notes("stalled", 1);
+    project.release("long");
+    stop(&worker);
+    assert_eq!(redis_cli(&project.broker, &["LLEN", "bodies"]).trim(), "1");
 }
 
 #[test]

@@ -32,6 +32,13 @@ def long(self, name):
 
 
 @app.task
+def slow(value):
+    """Its result is not deferred."""
+    time.sleep(0.05)
+    return value
+
+
+@app.task
 def forgetting():
     """Does what the callers of the earlier tasks would, on a connection of its own."""
     store = type(app.backend.client).from_url(os.environ["BACKEND"])
@@ -101,6 +108,18 @@ def crash_sender(**_):
         signals.after_task_publish.connect(lambda **_: crashing(), weak=False)
 
 
+@signals.worker_ready.connect
+def stall_sender(**_):
+    """With STALL_SENDER, the main process stalls for so many seconds when it has sent a task."""
+
+    def stall(**_):
+        note("stalled")
+        time.sleep(float(os.environ["STALL_SENDER"]))
+
+    if "STALL_SENDER" in os.environ:
+        signals.after_task_publish.connect(stall, weak=False)
+
+
 def mark_as_sent(headers, **_):
     app.backend.store_result(headers["id"], None, "SENT")
 
@@ -111,9 +130,9 @@ def bodies():
         return [queue.get(timeout=10).payload[0] for _ in range(queue.qsize())]
 
 
-def send_chord(then):
+def send_chord(then, last=quick, body=None):
     """Earlier tasks show the child that its connection works, and the last part has `then` behind it."""
     for number in range(5):
         quick.delay(number)
-    chord([quick.s(1), quick.s(2), quick.s(3)], quick.s().set(queue="bodies")).delay()
+    chord([quick.s(1), quick.s(2), last.s(3)], body or quick.s().set(queue="bodies")).delay()
     then.delay()
