@@ -5,9 +5,7 @@ Celery's backend makes the keys and the values. Whatever fails here, it does aga
 
 from __future__ import annotations
 
-import errno
 import re
-import socket
 import sys
 from contextlib import suppress
 from enum import Enum, auto
@@ -23,6 +21,7 @@ from .. import versions
 from ..guards import repeats
 from ..guards.outage import OUTAGE
 from . import sentry
+from .local_lock import try_lock
 from .path import FastPath, Unavailable, replace, require_stock
 from .redis_script import Script, Unanswered
 
@@ -208,13 +207,9 @@ def complete_chord(backend: Any, request: Any, result: Any) -> bool:
     """Counts a deferred part if it is the last one. Returns false while the child or the main process is doing that."""
     due = last_part_key(backend, request)
     claim = due + b".claim"
-    with socket.socket(socket.AF_UNIX) as lock:
-        try:
-            # Unlike a lease, this name is free as soon as its holder dies, and not while that waits for the broker.
-            lock.bind(f"\0celeriac-part-{request.id}")
-        except OSError as error:
-            if error.errno == errno.EADDRINUSE:
-                return False
+    with try_lock(request.id) as is_locked:
+        if not is_locked:
+            return False
         with backend.client.pipeline() as pipeline:
             is_first, is_due = pipeline.set(claim, 1, nx=True, ex=LAST_PART_SECONDS).exists(due).execute()
         if is_due:

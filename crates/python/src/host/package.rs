@@ -43,7 +43,7 @@ const FILES: &[(&str, &[u8])] = files! {
     "client/twins.py"
     "fast/__init__.py" "fast/log_line.py" "fast/lookups.py" "fast/path.py" "fast/publishing.py" "fast/redis_results.py"
     "fast/amqp_properties.py" "fast/redis_script.py" "fast/reprs.py" "fast/deferred.py"
-    "fast/redis_pipeline.py" "fast/sentry.py"
+    "fast/local_lock.py" "fast/redis_pipeline.py" "fast/sentry.py"
     "guards/__init__.py" "guards/chords.py" "guards/errbacks.py" "guards/held.py" "guards/memory.py" "guards/outage.py"
     "guards/publishing.py" "guards/reachability.py" "guards/repeats.py"
     "main/__init__.py" "main/loop.py" "main/process_signals.py" "main/requests.py"
