@@ -8,7 +8,8 @@ from types import SimpleNamespace
 from unittest import mock
 from uuid import uuid4
 
-from celeriac.guards import chords, held, outage, reachability
+from celeriac.guards import chords, held, outage, reachability, repeats
+from celery import Celery
 from celery.exceptions import BackendStoreError, WorkerLostError
 
 
@@ -111,3 +112,28 @@ class Counter(unittest.TestCase):
         with mock.patch.object(chords, "_task_stack"):
             counted = [Backend().mark_as_done(id, 1, SimpleNamespace(id=id, chord="body")) for id in (lost, other)]
         self.assertEqual(counted, [None, "body"])
+
+
+class Copies(unittest.TestCase):
+    def setUp(self):
+        self.app = Celery(set_as_current=False)
+        self.app.conf.task_routes = [lambda name, args, *_, task: {"headers": {task.tenancy: args[0]}}]
+
+        @self.app.task(tenancy="tenant", shared=False)
+        def bill(tenant):
+            pass
+
+        self.next = bill.s()
+
+    def test_the_next_step_keeps_the_headers_of_its_route(self):
+        task, embed = mock.Mock(app=self.app, ignore_result=False), {"chain": [self.next]}
+        with mock.patch.multiple(repeats, task_of=lambda _: task, success=lambda *_: {}):
+            with mock.patch.object(self.app, "send_task") as send:
+                repeats.continue_once("step", str(uuid4()), {}, embed)
+                embed["chain"][-1].apply_async(("acme",))
+        self.assertEqual(send.call_args.kwargs["headers"], {"tenant": "acme", repeats.AGAIN: True})
+
+    def test_a_body_leaves_its_headers_to_a_router_that_needs_the_results(self):
+        request = SimpleNamespace(chord=self.next)
+        repeats.mark_body(request, self.app)
+        self.assertNotIn("headers", request.chord.options)

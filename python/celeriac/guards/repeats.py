@@ -91,11 +91,19 @@ def mark_body(request: Any, app: Any) -> None:
     request.chord = step = maybe_signature(request.chord, app=app)
     while step.subtask_type == "chain" and step.tasks:
         step = step.tasks[0]
-    if not step.subtask_type:
-        with suppress(Exception):  # a router of the app may need the arguments
-            # The headers of a call replace those of its route.
-            headers = app.amqp.router.route(dict(step.options), step.task, step.args, step.kwargs).get("headers")
-            step.set(headers={**(headers or {}), AGAIN: True})
+    mark(step, app)
+
+
+def mark(step: Any, app: Any, results: tuple[Any, ...] = ()) -> None:
+    """Gives a single task the header of a possible copy. The headers of a call replace those of its route."""
+    if step.subtask_type:
+        return
+    with suppress(Exception):  # a router of the app may need the results of a chord
+        args, kwargs, options = step._merge(results)
+        task = app.tasks.get(step.task)
+        options = {**(task._get_exec_options() if task else {}), **options}
+        headers = app.amqp.router.route(options, step.task, args, kwargs, task).get("headers")
+        step.set(headers={**(headers or {}), AGAIN: True})
 
 
 def continue_once(name: str, task_id: Any, request: dict[str, Any], embed: dict[str, Any]) -> Any:
@@ -112,8 +120,7 @@ def continue_once(name: str, task_id: Any, request: dict[str, Any], embed: dict[
         send = step.apply_async
 
         def send_once(*args: Any, **options: Any) -> Any:
-            if not step.subtask_type:
-                options["headers"] = {**(step.options.get("headers") or {}), AGAIN: True}
+            mark(step, task.app, *args[:1])
             return None if success(task, task_id, step, needs_arrival) else send(*args, **options)
 
         step.apply_async = send_once
