@@ -66,11 +66,11 @@ class CeleryWorker:
         setting = setting.total_seconds() if hasattr(setting, "total_seconds") else setting
         self.longest = float(HANDOVER_AFTER if setting is None else setting or 0)
         route = [(request.delivery_info or {}).get(name) for name in ("exchange", "routing_key")]
-        lossy = filter(may_drop, app.amqp.queues.consume_from.values())
-        is_lossy = any(one.name == route[1] or one.exchange and one.exchange.name == route[0] for one in lossy)
+        temporary = (one for one in app.amqp.queues.consume_from.values() if one.auto_delete or one.exclusive)
+        is_temporary = any(one.name == route[1] or one.exchange and one.exchange.name == route[0] for one in temporary)
         with app.connection_for_read() as connection:
-            is_counted = connection.transport.driver_type not in ("amqp", "redis") or request.get("x-delivery-count")
-        self.can_requeue = not (request.expires or is_lossy or is_counted)
+            # Other brokers keep a message's age or count its deliveries, and may drop it by a policy that no worker sees.
+            self.can_requeue = connection.transport.driver_type == "redis" and not (request.expires or is_temporary)
 
     @classmethod
     def on_start(cls, worker: Any) -> None:
@@ -92,14 +92,6 @@ class CeleryWorker:
     def outcome(self, stop: str) -> Exception:
         error: Exception = Reject("it continues from its checkpoint", requeue=True)
         return error
-
-
-def may_drop(queue: Any) -> bool:
-    """Whether a queue may drop a requeued message, which keeps its age and is the first to go from a full queue."""
-    arguments = queue.queue_arguments or {}
-    bounds = [queue.message_ttl, queue.max_length, queue.max_length_bytes]
-    bounds += [arguments.get(name) for name in ("x-message-ttl", "x-max-length", "x-max-length-bytes")]
-    return bool(queue.auto_delete or queue.exclusive) or any(bound is not None for bound in bounds)
 
 
 def worker_of(app: Any, request: Any) -> Worker:

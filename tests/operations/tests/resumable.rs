@@ -1,6 +1,7 @@
 //! Resumable tasks of a Python app. `python/tests/test_resumable.py` has the rules of steps and loops.
 
-use celeriac_testkit::{Process, Signal, eventually, redis, workspace_root};
+use celeriac_testkit::{Process, Signal, eventually, rabbitmq, redis, workspace_root};
+use serde_json::{Value, json};
 
 use crate::project::{DEADLINE, Program, Project, output, redis_cli, start, stop};
 
@@ -13,6 +14,13 @@ impl Exports {
     fn new(project: fn(&str) -> Project, settings: &str, options: &str) -> Self {
         let project = project(APP).with("PACKAGE", workspace_root().join("python").display().to_string());
         Exports(project.with("SETTINGS", format!("{{{settings}}}")).with("OPTIONS", format!("{{{options}}}")))
+    }
+
+    fn with_policy(definition: &Value) -> Self {
+        let site = Exports::new(Project::on_rabbitmq, "", "");
+        let policy = json!({"pattern": "^celery$", "apply-to": "queues", "definition": definition});
+        rabbitmq().put(&format!("policies/{}/tasks", site.0.vhost().name()), &policy);
+        site
     }
 
     fn worker(&self) -> Process {
@@ -35,6 +43,15 @@ impl Exports {
         let new = new();
         self.advance();
         new
+    }
+
+    fn finish_in_shutdown(&self, worker: &Process, id: &str) -> String {
+        worker.signal(Signal::TERM);
+        // A task that is handed over stops long before so many items.
+        self.0.wait_for_notes("a", self.0.notes("a").len() + 150);
+        let outcome = self.finish(id);
+        assert!(worker.wait(DEADLINE).success());
+        outcome
     }
 
     fn outcome(&self, id: &str) -> String {
@@ -67,13 +84,13 @@ mod ci {
 
     #[test]
     fn a_chord_notices_no_deploy_although_one_goes_back_to_celery() {
-        for project in [Project::on_rabbitmq, Project::on_redis] {
+        let projects = [Project::on_rabbitmq, Project::on_redis];
+        for (project, program) in projects.into_iter().zip([Program::Celeriac, Program::Celery]) {
             let site = Exports::new(project, "", r#""max_retries": 0"#);
             let first = site.worker();
             let id = site.begin("chord([export.s('a') | echo.s(), echo.s(1)], echo.s())()");
-            let celery =
-                site.deploy(&first, || site.0.worker(Program::Celery, &["-c", "1", "--without-mingle"]));
-            let _last = site.deploy(&celery, || site.worker());
+            let second = site.deploy(&first, || site.0.worker(program, &["-c", "1", "--without-mingle"]));
+            let _last = site.deploy(&second, || site.worker());
             assert_eq!(site.finish(&id), r#"SUCCESS ["Decimal('1.10')", 1]"#);
             site.assert_each_ran_once();
             assert_eq!(site.0.notes("echo").len(), 3);
@@ -100,7 +117,7 @@ mod ci {
 
 #[test]
 fn celerys_worker_hands_over_at_a_shutdown_by_remote_control() {
-    let site = Exports::new(Project::on_rabbitmq, "", "");
+    let site = Exports::new(Project::on_redis, "", "");
     let celery = site.0.worker(Program::Celery, &["-c", "1", "--without-mingle"]);
     let id = site.begin("export.delay('a')");
     site.0.send("app.control.shutdown()");
@@ -154,9 +171,8 @@ fn bounded_runs_outlast_the_expiry_and_the_delivery_limit() {
 
 #[test]
 fn a_full_queue_loses_no_task_that_is_handed_over() {
-    let queue = r#""task_queues": {"celery": {"queue_arguments": {"x-max-length": 1, "x-overflow": "reject-publish"}}}"#;
     for (expires, line) in [("None", "as it came"), ("3600", "waits for room in its queue")] {
-        let site = Exports::new(Project::on_rabbitmq, queue, "");
+        let site = Exports::with_policy(&json!({"max-length": 1, "overflow": "reject-publish"}));
         let first = site.0.worker(Program::Celeriac, &["-c", "1", "--prefetch-multiplier", "1"]);
         let id = site.begin(&format!("export.apply_async(['a'], expires={expires})"));
         site.0.send("echo.delay(1)");
@@ -175,17 +191,37 @@ fn a_full_queue_loses_no_task_that_is_handed_over() {
 fn a_task_does_not_return_to_a_queue_that_may_drop_it() {
     for bound in [r#""message_ttl": 600"#, r#""queue_arguments": {"x-max-length": 9}"#] {
         let settings = format!(r#""task_queues": {{"celery": {{{bound}}}}}, "celeriac_handover_after": 1"#);
-        for program in [Program::Celeriac, Program::Celery] {
-            let site = Exports::new(Project::on_rabbitmq, &settings, "");
-            let worker = site.0.worker(program, &["-c", "1", "--without-mingle"]);
-            let id = site.begin("export.delay('a')");
-            // So many items take three times the limit.
-            site.0.wait_for_notes("a", 150);
-            assert_eq!((&*site.finish(&id), site.0.notes("runs").len()), (SUCCESS, 1), "{bound}");
-            let has_warned = worker.log().contains("runs beyond celeriac_handover_after");
-            assert_eq!(has_warned, matches!(program, Program::Celeriac));
-        }
+        let site = Exports::new(Project::on_rabbitmq, &settings, "");
+        let worker = site.worker();
+        let id = site.begin("export.delay('a')");
+        worker.wait_for_line("is not handed over, because the queue celery could drop", DEADLINE);
+        assert_eq!(site.finish_in_shutdown(&worker, &id), SUCCESS, "{bound}");
+        assert_eq!(site.0.notes("runs"), ["a"], "{bound}");
     }
+}
+
+#[test]
+fn a_bound_that_the_broker_ignores_prevents_no_handover() {
+    let site = Exports::new(
+        Project::on_redis,
+        r#""task_queues": {"celery": {"max_length": 9, "message_ttl": 600}}"#,
+        "",
+    );
+    let first = site.worker();
+    let id = site.begin("export.delay('a')");
+    let _second = site.deploy(&first, || site.worker());
+    assert_eq!(site.finish(&id), SUCCESS);
+    site.assert_each_ran_once();
+}
+
+#[test]
+fn celerys_worker_finishes_a_task_that_a_policy_could_drop() {
+    let site = Exports::with_policy(&json!({"message-ttl": 600_000}));
+    let first = site.worker();
+    let id = site.begin("export.delay('a')");
+    let celery = site.deploy(&first, || site.0.worker(Program::Celery, &["-c", "1", "--without-mingle"]));
+    assert_eq!(site.finish_in_shutdown(&celery, &id), SUCCESS);
+    site.assert_each_ran_once();
 }
 
 #[test]

@@ -133,6 +133,8 @@ pub(super) fn queue_rules(consumer: &Consumer, task_queue: &TaskQueue) -> QueueR
     let can_pause = !(task_queue.no_declare || may_go || is_ordered);
     let keeps_consumer = is_ordered || may_strand;
     let limit = queue.arguments.get("x-delivery-limit").and_then(|limit| limit.as_i64());
-    let drops = task_queue.is_bounded() || limit.is_some_and(|limit| (0..3).contains(&limit));
+    let drops = task_queue.has_ttl()
+        || task_queue.has_max_length()
+        || limit.is_some_and(|limit| (0..3).contains(&limit));
     QueueRules { can_pause, drops, counts_deliveries: queue.kind != QueueKind::Classic, keeps_consumer }
 }

@@ -1,14 +1,16 @@
 //! When a resumable task stops, and the message with which it continues.
 
-use std::sync::{Arc, Once};
+use std::collections::HashSet;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use celeriac_broker::QueueKind;
+use celeriac_broker::{QueueKind, Transport};
 use celeriac_protocol::TaskMessage;
 use chrono::DateTime;
 
 use super::info::RequestInfo;
 use super::revokes::Revokes;
+use crate::base::lock::lock;
 use crate::broker::topology::Queues;
 use crate::failed::{HANDOVERS, RETRY_OF, forget_deliveries};
 use crate::task::{Past, Stop};
@@ -21,10 +23,9 @@ pub(crate) struct Handovers {
     /// `celeriac_handover_after`.
     pub after: Duration,
     pub queues: Queues,
-    /// Whether the broker outlasts the worker.
-    pub is_durable: bool,
-    /// The worker says once that a queue's bound overrides `after`.
-    pub notice: Once,
+    pub transport: Arc<dyn Transport>,
+    /// The queues of which the worker has said that they prevent handovers.
+    pub warned: Mutex<HashSet<Arc<str>>>,
 }
 
 impl Handovers {
@@ -38,35 +39,37 @@ impl Handovers {
             return Some(Stop::Revoked);
         }
         let is_due = match self.shutdown.current() {
-            Shutdown::No => self.has_run_out(info, ran),
-            _ => self.is_durable,
+            Shutdown::No => !self.after.is_zero() && ran.as_millis() >= self.after.as_millis(),
+            _ => self.transport.capabilities().durable,
         };
-        (is_due && self.takes_copies(&info.origin.queue)).then_some(Stop::Handover)
-    }
-
-    /// A bounded queue may drop or refuse the copy, or drop another task for it. Only a shutdown is worth that risk.
-    fn has_run_out(&self, info: &RequestInfo, ran: Duration) -> bool {
-        if self.after.is_zero() || ran.as_millis() < self.after.as_millis() {
-            return false;
+        if !is_due {
+            return None;
         }
         let queue = &info.origin.queue;
-        let is_bounded = self.queues.queue(Some(queue)).is_bounded();
-        if is_bounded {
-            self.notice.call_once(|| {
-                tracing::warn!(
-                    "Task {} runs beyond celeriac_handover_after, because the queue {queue} has a TTL or a maximum length",
-                    info.label()
-                );
-            });
+        let Some(obstacle) = self.obstacle(queue) else { return Some(Stop::Handover) };
+        if lock(&self.warned).insert(queue.clone()) {
+            tracing::warn!("Task {} is not handed over, because the queue {queue} {obstacle}", info.label());
         }
-        !is_bounded
+        None
     }
 
-    /// A temporary queue ends with this worker, and every reader of a stream would get the copy. In a FIFO queue of SQS,
-    /// the later tasks of its group would pass it.
-    fn takes_copies(&self, name: &str) -> bool {
-        let queue = self.queues.queue(Some(name)).queue;
-        !(queue.auto_delete || queue.exclusive || queue.kind == QueueKind::Stream || name.ends_with(".fifo"))
+    /// Why a copy in this queue could do harm.
+    fn obstacle(&self, name: &str) -> Option<&'static str> {
+        let task_queue = self.queues.queue(Some(name));
+        let queue = &task_queue.queue;
+        if queue.auto_delete || queue.exclusive {
+            Some("ends with its workers")
+        } else if queue.kind == QueueKind::Stream {
+            Some("is a stream, all of whose readers would get the task")
+        } else if name.ends_with(".fifo") {
+            Some("would let the later tasks of its group pass it")
+        } else if task_queue.has_ttl() && self.transport.capabilities().expiry {
+            Some("could drop it for its TTL")
+        } else if task_queue.has_max_length() && self.transport.limits_queues() {
+            Some("could drop a task for its maximum length")
+        } else {
+            None
+        }
     }
 }
 

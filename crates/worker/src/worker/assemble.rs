@@ -80,8 +80,8 @@ impl Assembly {
             revokes: revokes.clone(),
             after: self.producer.extra_config().celeriac_handover_after,
             queues: settings.queues.clone(),
-            is_durable: self.transport.capabilities().durable,
-            notice: std::sync::Once::new(),
+            transport: self.transport.clone(),
+            warned: std::sync::Mutex::default(),
         });
         let context = ExecutorContext {
             settings: self.settings.clone(),

@@ -60,10 +60,12 @@ impl TaskQueue {
         &self.queue.name
     }
 
-    /// Whether its arguments limit the age, the number or the size of its messages.
-    pub(crate) fn is_bounded(&self) -> bool {
-        let bounds = ["x-message-ttl", "x-max-length", "x-max-length-bytes"];
-        self.queue.message_ttl.is_some() || bounds.iter().any(|name| self.queue.arguments.get(name).is_some())
+    pub(crate) fn has_ttl(&self) -> bool {
+        self.queue.message_ttl.is_some() || self.queue.arguments.get("x-message-ttl").is_some()
+    }
+
+    pub(crate) fn has_max_length(&self) -> bool {
+        ["x-max-length", "x-max-length-bytes"].iter().any(|name| self.queue.arguments.get(name).is_some())
     }
 
     /// What is declared before it is consumed. The broker binds every queue to the default exchange itself.
