@@ -1,8 +1,10 @@
 //! No task waits in one worker while another has a free process.
 
+use std::time::Duration;
+
 use celeriac_testkit::{Process, RabbitMqCluster, eventually};
 
-use crate::project::{DEADLINE, Program, Project, stop};
+use crate::project::{DEADLINE, Program, Project, behind_proxy, start, stop};
 
 const APP: &str = include_str!("apps/noting.py");
 /// Without the 28 quorum queues of delayed delivery, which take long to declare.
@@ -156,6 +158,26 @@ fn the_crash_of_a_node_strands_no_task_of_a_quorum_queue() {
     worker.wait_for_line("Connection to broker lost", DEADLINE);
     project.release("long");
     project.wait_for_notes("long", 4);
+}
+
+/// The judge of `cargo xtask chaos` allows as many repeats where celeriac has Celery's prefetch count.
+#[test]
+fn celery_repeats_all_that_it_has_prefetched_if_its_node_dies_unnoticed() {
+    let project = Project::on_rabbitmq(APP).with("SETTINGS", format!("{{{QUORUM}}}"));
+    project.in_app("long.delay('a')\nfor number in range(4): quick.delay(number)");
+    let (broker, network) = behind_proxy(&project.broker, Duration::ZERO);
+    let mut command = project.line(Program::Celery, "worker -l info -c 1 --without-mingle");
+    let celery = start(command.env("CELERY_BROKER_URL", broker), " ready.");
+    eventually(DEADLINE, "all tasks", || (celery.log().matches("] received").count() == 5).then_some(()));
+    network.stall(true);
+    project.release("long");
+    let mut ids = project.wait_for_notes("quick", 4);
+    network.cut();
+    let _other = project.worker(Program::Celery, &["-c", "1", "-n", "other@h", "--without-mingle"]);
+    let mut again = project.wait_for_notes("quick", 8).split_off(4);
+    ids.sort();
+    again.sort();
+    assert_eq!(ids, again);
 }
 
 #[test]

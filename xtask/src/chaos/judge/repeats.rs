@@ -17,11 +17,10 @@ impl Judge<'_> {
     /// These are certain before a history is complete.
     pub fn repeats(&self) -> Vec<Violation> {
         let (mut found, mut caught) = (Vec::new(), BTreeMap::new());
-        // A break can catch one start in each slot.
         let mut is_unavoidable = |call: usize, run: &Run| {
             self.break_at_start(call, run).is_some_and(|fault| {
                 let count = caught.entry((run.life, fault)).and_modify(|count| *count += 1).or_insert(1);
-                *count <= self.deployment.workers[self.history.lives[run.life].worker].concurrency
+                *count <= self.starts_without_broker(run.life)
             })
         };
         for (&call, runs) in &self.history.runs {
@@ -43,6 +42,15 @@ impl Judge<'_> {
             }
         }
         found
+    }
+
+    /// How many starts a break can catch. On a cluster a worker has Celery's prefetch count, and starts those tasks as
+    /// Celery does until it notices the break.
+    fn starts_without_broker(&self, life: usize) -> usize {
+        let Deployment { workers, broker, settings, .. } = self.deployment;
+        let multiplier = settings["worker_prefetch_multiplier"].as_u64().unwrap_or(4) as usize;
+        let each = if *broker == "rabbitmq-cluster" { multiplier } else { 1 };
+        workers[self.history.lives[life].worker].concurrency * each
     }
 
     /// Whether another worker of its quorum queue has failed just before its start, and so while it passed the task on.

@@ -81,6 +81,10 @@ fn a_break_may_repeat_the_one_task_that_each_slot_is_starting() {
     let both =
         cut(false, &[other, TWICE].concat(), 1.1).with(|plan, _| plan.calls.push(plan.calls[0].clone()));
     assert_eq!(both.broken(), [Rule::EarlyTwice]);
+    let prefetched = both.with(|plan, _| plan.broker = "rabbitmq-cluster");
+    assert_eq!(prefetched.broken(), []);
+    let settings = serde_json::json!({"worker_prefetch_multiplier": 1});
+    assert_eq!(prefetched.with(|plan, _| plan.settings = settings).broken(), [Rule::EarlyTwice]);
 }
 
 #[test]
