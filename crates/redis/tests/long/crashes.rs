@@ -74,6 +74,8 @@ fn keys(server: &Redis) -> BTreeSet<String> {
 
 /// The bytes that Redis uses, including those for connected clients.
 fn memory(server: &Redis) -> f64 {
+    // On a busy machine, this log fills with copies of commands.
+    server.cli(&["SLOWLOG", "RESET"]);
     let info = server.cli(&["INFO", "memory"]);
     info.lines().find_map(|line| line.strip_prefix("used_memory:")).unwrap().trim().parse().unwrap()
 }
