@@ -79,8 +79,13 @@ fn run(site: &Site, sought: &[Symptom]) -> Result<Vec<f64>> {
     // A verdict on a worker that has gone comes after its silence.
     let has_departures = deployment.faults().any(|fault| matches!(fault.kind, Kind::Kill | Kind::Deploy));
     let verdicts = now() + if has_departures && deployment.are_apart { LOST_AFTER } else { 0.0 };
-    wait(site, QUIET, 0.5, |history| {
-        has_found(history) || Judge { deployment, history }.open_calls().next().is_none()
+    let is_over =
+        |history: &History| has_found(history) || Judge { deployment, history }.open_calls().next().is_none();
+    let patience = if deployment.demands.is_strict { deployment.demands.idle + STEP_QUIET } else { QUIET };
+    wait(site, patience, 0.5, is_over)?;
+    // What a kill may lose never starts. If the broker has it after all, it counts as unfinished.
+    wait(site, QUIET - patience, 0.5, |history| {
+        is_over(history) || Judge { deployment, history }.losses().is_empty()
     })?;
     if has_found(&*site.history()?) {
         return Ok(memory);

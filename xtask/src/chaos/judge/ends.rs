@@ -15,7 +15,7 @@ impl Judge<'_> {
     }
 
     /// A kill can lose an early task between its acknowledgement and its start: one for each slot that was between tasks.
-    pub(super) fn losses(&self) -> Vec<Violation> {
+    pub fn losses(&self) -> Vec<Violation> {
         let mut allowed = self.slots_killed_between_tasks();
         let judge = |call: usize| {
             // A sender that the broker delivers again sends it again.
