@@ -101,11 +101,20 @@ fn celery_and_celeriac_share_a_queue() {
 
 #[test]
 fn short_tasks_raise_the_prefetch_count() {
-    let site = OnSqs::new("conf.task_ignore_result = True");
-    site.project.in_app("for x in range(300): add.delay(x, 0)");
-    let worker = start(&site.command(Program::Celeriac, "-A proj worker -l debug -c 1"), " ready.");
-    site.runs(300);
-    assert!(worker.log().contains("prefetch count: Session(16)"), "{}", worker.log());
+    for (options, is_raised) in [("-c 1", true), ("-c 1 --prefetch-multiplier 4", false)] {
+        let site = OnSqs::new("conf.task_ignore_result = True");
+        site.project.in_app("for x in range(150): add.delay(x, 0)");
+        let line = format!("-A proj worker -l info {options}");
+        let worker = start(&site.command(Program::Celeriac, &line), " ready.");
+        site.runs(150);
+        let (mut held, mut most) = (0, 0);
+        for line in worker.log().lines() {
+            held += i32::from(line.ends_with("] received")) - i32::from(line.contains("] succeeded"));
+            most = most.max(held);
+        }
+        // One request receives up to ten messages.
+        assert_eq!(most >= 10, is_raised, "{options}: {most}");
+    }
 }
 
 #[test]
