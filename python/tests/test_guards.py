@@ -127,10 +127,10 @@ class Copies(unittest.TestCase):
 
     def test_the_next_step_keeps_the_headers_of_its_route(self):
         task, embed = mock.Mock(app=self.app, ignore_result=False), {"chain": [self.next]}
+        self.app.send_task = send = mock.Mock()
         with mock.patch.multiple(repeats, task_of=lambda _: task, success=lambda *_: {}):
-            with mock.patch.object(self.app, "send_task") as send:
-                repeats.continue_once("step", str(uuid4()), {}, embed)
-                embed["chain"][-1].apply_async(("acme",))
+            repeats.continue_once("step", str(uuid4()), {}, embed)
+            embed["chain"][-1].apply_async(("acme",))
         self.assertEqual(send.call_args.kwargs["headers"], {"tenant": "acme", repeats.AGAIN: True})
 
     def test_a_body_leaves_its_headers_to_a_router_that_needs_the_results(self):

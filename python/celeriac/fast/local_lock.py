@@ -1,4 +1,4 @@
-"""A lock for the processes of one machine. Unlike a lease, it is free as soon as its holder dies, and not in a stall."""
+"""A lock for the processes of one machine. Unlike a lease, it outlasts a stall and ends with its holder."""
 
 from __future__ import annotations
 

@@ -69,7 +69,7 @@ class CeleryWorker:
         temporary = (one for one in app.amqp.queues.consume_from.values() if one.auto_delete or one.exclusive)
         is_temporary = any(one.name == route[1] or one.exchange and one.exchange.name == route[0] for one in temporary)
         with app.connection_for_read() as connection:
-            # Other brokers keep a message's age or count its deliveries, and may drop it by a policy that no worker sees.
+            # Other brokers keep a message's age or count its deliveries, and an unseen policy may drop it for that.
             self.can_requeue = connection.transport.driver_type == "redis" and not (request.expires or is_temporary)
 
     @classmethod
