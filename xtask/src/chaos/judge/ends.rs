@@ -56,15 +56,15 @@ impl Judge<'_> {
             .then(|| Violation { is_listed: self.is_held_result_killed(number), ..Rule::NoResult.of(number) })
     }
 
-    /// Whether it returned while the store was down, and a task that hangs then took its process. Celery drops such a
-    /// result at once.
+    /// Whether it returned while the store was down, and a kill or a task that hangs then took its process. Celery drops
+    /// such a result at once.
     fn is_held_result_killed(&self, call: usize) -> bool {
         let Some(run) = self.success(call) else { return false };
         let hanging = self.history.runs.iter().filter(|(other, _)| self.deployment.calls[**other].hangs);
-        let mut successors = hanging.flat_map(|(_, runs)| runs).filter(|next| next.pid == run.pid);
-        successors.any(|next| {
+        let successors = hanging.flat_map(|(_, runs)| runs).filter(|next| next.pid == run.pid);
+        successors.map(|next| next.start).chain([self.history.death(run)]).any(|taken| {
             self.history.faults.iter().any(|(fault, span)| {
-                fault.target == Target::Store && [span.0, run.end, next.start, span.1].is_sorted()
+                fault.target == Target::Store && [span.0, run.end, taken, span.1].is_sorted()
             })
         })
     }

@@ -143,6 +143,19 @@ fn a_success_has_no_errback_unless_its_process_dies_with_it() {
 }
 
 #[test]
+fn a_kill_may_lose_a_result_only_while_the_store_is_down() {
+    let killed = |outage| {
+        Case::new(true, &ONCE).fault(Kind::Kill, 12.0, 0.0).with(|plan, history| {
+            plan.calls[0].result = Kept::Stored;
+            history.faults.push((Fault::new(Kind::Restart, Target::Store, 0.0), outage));
+        })
+    };
+    assert_eq!(killed(Span(8.0, 13.0)).broken(), []);
+    assert_eq!(killed(Span(8.0, 10.0)).broken(), [Rule::NoResult]);
+    assert_eq!(killed(Span(10.0, 13.0)).broken(), [Rule::NoResult]);
+}
+
+#[test]
 fn a_task_may_fail_to_send_only_while_the_broker_is_away() {
     let case = Case::new(false, &[ONCE[0], ONCE[1], "errback 0 OperationalError 10"]);
     assert_eq!(case.broken(), [Rule::WrongFailure]);
