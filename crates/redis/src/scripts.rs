@@ -42,6 +42,7 @@ pub(crate) struct Scripts {
     pub settle_and_fetch: Script,
     pub shared_queues: Script,
     pub unlock: Script,
+    pub untrack_bindings: Script,
 }
 
 /// Lets a script run when Redis is full: Redis refuses only the first write of a script, and never one that removes
@@ -98,6 +99,7 @@ impl Scripts {
             settle_and_fetch: always(lua!("handover", "settle_and_fetch"), &[queues, unacked, index]),
             shared_queues: always(lua!("queues", "shared_queues"), &[queues]),
             unlock: always(lua!("unlock"), &[]),
+            untrack_bindings: always(lua!("queues", "untrack_bindings"), &[]),
         }
     }
 }

@@ -1,5 +1,5 @@
 //! Removes what clients that are gone have left in queues that others use too: a message in a handover list
-//! (`session/claim.rs`), and the memory in which Redis tracks them (`forget_empty_lists.lua`).
+//! (`session/claim.rs`), and the memory in which Redis tracks them (`forget_empty_lists.lua`, `untrack_bindings.lua`).
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -10,7 +10,6 @@ use redis::Value;
 use super::redis_lock::RedisLock;
 use crate::client::RedisClient;
 use crate::connection_state::ConnectionState;
-use crate::scripts::Script;
 
 /// Time between two sweeps; of all owners, one sweeps.
 const INTERVAL: Duration = Duration::from_secs(3600);
@@ -23,7 +22,7 @@ pub(super) async fn sweep(connection: &ConnectionState) -> Result<(), Error> {
     if let Some(lock) = RedisLock::acquire(client, client.keys.own("aired"), INTERVAL).await?
         && let Err(error) = sweep_all(connection).await
     {
-        tracing::warn!("Cannot free the memory of empty lists in Redis until the next sweep: {error}");
+        tracing::warn!("Cannot free the memory in which Redis tracks clients until the next sweep: {error}");
         lock.release().await?;
     }
     Ok(())
@@ -40,21 +39,26 @@ pub(super) async fn empty_handovers(connection: &ConnectionState, owner: &str) -
 async fn sweep_all(connection: &ConnectionState) -> Result<(), Error> {
     let client = &connection.client;
     let owners = client.query(redis::cmd("ZRANGE").arg(client.keys.own("owners")).arg(0).arg(-1)).await?;
-    for queue in queues_of(client, &names(owners)).await? {
-        empty_handover(connection, &queue).await?;
-        call_if_permitted(client, &client.scripts.forget_empty_lists, client.keys.lists(&queue).collect())
-            .await?;
+    let queues = queues_of(client, &names(owners)).await?;
+    for queue in &queues {
+        empty_handover(connection, queue).await?;
+        let mut lists = client.keys.lists(queue).collect();
+        if_permitted(client.call_with(&client.scripts.forget_empty_lists, &mut lists, |call| call).await)?;
     }
     // Redis does not notify a connection of its own changes, and has stopped tracking these lists for it.
     connection.sessions.lists_changed(None);
+    for queue in &queues {
+        if_permitted(client.call(&client.scripts.untrack_bindings, |call| call.arg(queue)).await)?;
+    }
     Ok(())
 }
 
 /// Moves the messages of a queue's handover list to its front. Returns whether there were any.
 pub(crate) async fn empty_handover(connection: &ConnectionState, queue: &str) -> Result<bool, Error> {
     let client = &connection.client;
-    let keys = client.keys.lists(queue).take(1).chain([client.keys.handover(queue)]).collect();
-    let has_moved = call_if_permitted(client, &client.scripts.empty_handover, keys).await? != Value::Int(0);
+    let mut keys = client.keys.lists(queue).take(1).chain([client.keys.handover(queue)]).collect();
+    let moved = client.call_with(&client.scripts.empty_handover, &mut keys, |call| call).await;
+    let has_moved = if_permitted(moved)? != Value::Int(0);
     if has_moved {
         connection.sessions.lists_changed(None);
     }
@@ -69,12 +73,8 @@ async fn queues_of(client: &RedisClient, owners: &[String]) -> Result<BTreeSet<S
     Ok(queues)
 }
 
-async fn call_if_permitted(
-    client: &RedisClient,
-    script: &Script,
-    mut keys: Vec<String>,
-) -> Result<Value, Error> {
-    match client.call_with(script, &mut keys, |call| call).await {
+fn if_permitted(outcome: Result<Value, Error>) -> Result<Value, Error> {
+    match outcome {
         // The queue of another user.
         Err(Error::AccessRefused { .. }) => Ok(Value::Int(0)),
         outcome => outcome,

@@ -88,9 +88,12 @@ fn at_rest(server: &Redis) -> (f64, u64) {
     });
     server.cli(&["SCRIPT", "FLUSH", "SYNC"]);
     server.cli(&["CONFIG", "RESETSTAT"]);
+    (memory(server), statistic(server, "tracking_total_keys:"))
+}
+
+fn statistic(server: &Redis, name: &str) -> u64 {
     let stats = server.cli(&["INFO", "stats"]);
-    let tracked = stats.lines().find_map(|line| line.strip_prefix("tracking_total_keys:"));
-    (memory(server), tracked.unwrap().trim().parse().unwrap())
+    stats.lines().find_map(|line| line.strip_prefix(name)).unwrap().trim().parse().unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -162,6 +165,10 @@ async fn crash(rounds: usize) {
     session.subscribe(&celeriac_broker::Subscription::new("q")).await.unwrap();
     ask(&server, "0", &["DEL", "celeriac.aired", "celeriac.swept"]);
     until(&server, "0", &["EXISTS", "celeriac.aired"], "1").await;
+    eventually(DEADLINE, "Redis tracks none of the clients that are gone", || {
+        (statistic(&server, "tracking_total_items:") < EACH as u64).then_some(())
+    });
+    assert_eq!(ask(&server, "0", &["SCARD", "_kombu.binding.q"]), "1");
     keeper.close().await;
     drop((keeper, session));
     let at_last = at_rest(&server);
