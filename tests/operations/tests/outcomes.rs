@@ -32,6 +32,19 @@ print('freed' in revoked, 'again' in revoked, app.AsyncResult('freed').state)",
 }
 
 #[test]
+fn a_warm_shutdown_waits_for_a_slow_store_to_take_a_revoke() {
+    let store = Redis::start();
+    let mut project = Project::on_redis(APP);
+    project.backend = store.url(0);
+    let worker = worker(&project);
+    project.in_app(
+        "app.backend.client.client_pause(7000, all=False)\napp.control.revoke([*map(str, range(2000))], **REPLY)",
+    );
+    stop(&worker);
+    assert_eq!(redis_cli(&project.backend, &["DBSIZE"]), "2000");
+}
+
+#[test]
 fn the_outcomes_of_the_main_process_outlast_an_outage() {
     let store = Redis::start();
     let once =

@@ -18,6 +18,9 @@ use crate::request::Stage;
 
 /// How long the result store may take to store the last revoked or lost tasks.
 const STORE_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a warm shutdown waits for each batch of revoked tasks. A busy store takes seconds for one, but Docker
+/// and supervisord kill a worker after 10 s.
+const WARM_STORE_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// Consumes until a shutdown is requested or an error makes a retry useless, then drains and stops. Logs
 /// states that take long.
@@ -165,7 +168,16 @@ async fn drain_and_stop(
         consumer.requests.acknowledged.confirm();
     }
     returned.log();
-    if let left @ 1.. = consumer.revoked_results.settled(STORE_TIMEOUT).await {
+    wait_for_revoked_results(consumer).await;
+}
+
+async fn wait_for_revoked_results(consumer: &Consumer) {
+    let results = &consumer.revoked_results;
+    let left = tokio::select! {
+        left = results.settled(WARM_STORE_TIMEOUT) => left,
+        () = consumer.shutdown.reached(Shutdown::Cold) => results.settled(STORE_TIMEOUT).await,
+    };
+    if left > 0 {
         tracing::warn!("The result store is not responding: {left} revoked tasks were not marked as revoked");
     }
 }
