@@ -8,8 +8,11 @@ import socket
 from typing import Any, Protocol
 
 from celery.exceptions import Ignore, Reject
+from celery.utils.log import get_logger
 
 from ..own_settings import own_setting
+
+logger = get_logger("celery.app.trace")
 
 HANDOVER, REVOKED = "handover", "revoked"
 #: The default of `celeriac_handover_after`, in seconds.
@@ -69,8 +72,15 @@ class CeleryWorker:
         temporary = (one for one in app.amqp.queues.consume_from.values() if one.auto_delete or one.exclusive)
         is_temporary = any(one.name == route[1] or one.exchange and one.exchange.name == route[0] for one in temporary)
         with app.connection_for_read() as connection:
+            is_redis = connection.transport.driver_type == "redis"
+        obstacles = {
             # Other brokers keep a message's age or count its deliveries, and an unseen policy may drop it for that.
-            self.can_requeue = connection.transport.driver_type == "redis" and not (request.expires or is_temporary)
+            "Celery's worker hands tasks over only on Redis": not is_redis,
+            "it could expire in its queue": request.expires,
+            "its queue ends with its workers": is_temporary,
+        }
+        self.obstacle = next((reason for reason, applies in obstacles.items() if applies), None)
+        self.label, self.has_warned = f"{request.get('task')}[{request.id}]", False
 
     @classmethod
     def on_start(cls, worker: Any) -> None:
@@ -86,8 +96,12 @@ class CeleryWorker:
         cls.has_signal = True
 
     def ask(self, seconds: float, has_progress: bool) -> str | None:
-        is_due = self.has_signal or self.has_closed[0] or 0 < self.longest <= seconds
-        return HANDOVER if self.can_requeue and is_due else None
+        if not (self.has_signal or self.has_closed[0] or 0 < self.longest <= seconds):
+            return None
+        if self.obstacle and not self.has_warned:
+            self.has_warned = True
+            logger.warning("Task %s is not handed over, because %s", self.label, self.obstacle)
+        return None if self.obstacle else HANDOVER
 
     def outcome(self, stop: str) -> Exception:
         error: Exception = Reject("it continues from its checkpoint", requeue=True)

@@ -221,6 +221,7 @@ fn celerys_worker_finishes_a_task_that_a_policy_could_drop() {
     let id = site.begin("export.delay('a')");
     let celery = site.deploy(&first, || site.0.worker(Program::Celery, &["-c", "1", "--without-mingle"]));
     assert_eq!(site.finish_in_shutdown(&celery, &id), SUCCESS);
+    assert_eq!(celery.log().matches("is not handed over, because Celery's worker").count(), 1);
     site.assert_each_ran_once();
 }
 
