@@ -96,6 +96,20 @@ def errback(request: Any, error: Any = None, traceback: Any = None, *, number: i
     note("errback", number, type(error).__name__)
 
 
+def watch_chord_unlock(sender: Celery, **_: Any) -> None:
+    """A retry of Celery's own task that is not sent loses the chord's body, and no errback says so."""
+
+    def noting_retry(**options: Any) -> Any:
+        try:
+            return retry(**options)
+        except Reject:
+            note("errback", task.request.args[1]["args"][0], "UnlockRejected")
+            raise
+
+    task = sender.tasks["celery.chord_unlock"]
+    retry, task.retry = task.retry, noting_retry
+
+
 def make_app(store: int, queues: list[str]) -> Celery:
     """It has the tasks of these queues, and the result store with this number."""
     app = Celery("tasks", broker=BROKER, backend=os.environ.get("BACKEND", "").replace("NUMBER", str(store)) or None)
@@ -121,6 +135,7 @@ def make_app(store: int, queues: list[str]) -> Celery:
         app.conf.celeriac_rebalance_quorum = PLAN["has_one_node"]
         app.conf.task_create_missing_queue_exchange_type = "topic"
     app.conf.update(PLAN["settings"] or {})
+    app.on_after_finalize.connect(watch_chord_unlock)
     for queue in queues:
         app.task(name=f"on_{queue}.errback", shared=False, ignore_result=True)(errback)
         for name in PLAN["tasks"]:

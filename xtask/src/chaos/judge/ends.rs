@@ -137,6 +137,20 @@ impl Judge<'_> {
         })
     }
 
+    /// Whether the call got this error during an outage that a worker has met.
+    fn has_failed_in_outage(&self, call: usize, name: &str) -> bool {
+        let outages = || (0..self.history.lives.len()).flat_map(|life| self.outages_of(life));
+        let mut errors = self.errors(call).filter(|(error, _)| error == name);
+        !self.deployment.demands.is_strict
+            && errors.any(|(_, at)| outages().any(|(_, outage)| outage.overlaps(Span(*at, *at))))
+    }
+
+    /// As in Celery, the time limit includes the wait for the store to take `STARTED`.
+    fn has_timed_out_before_start(&self, call: usize) -> bool {
+        self.deployment.settings["task_track_started"] == true
+            && self.has_failed_in_outage(call, "TimeLimitExceeded")
+    }
+
     /// Whether it was dropped for a task of its key that had not ended when it was due.
     fn is_duplicate(&self, number: usize) -> bool {
         let (call, Some(sent)) = (&self.deployment.calls[number], self.history.sending.get(&number)) else {
@@ -156,7 +170,8 @@ impl Judge<'_> {
     }
 
     fn is_over(&self, call: usize) -> bool {
-        let has_hung = self.deployment.calls[call].hangs && !self.history.runs_of(call).is_empty();
+        let has_hung = self.deployment.calls[call].hangs
+            && (!self.history.runs_of(call).is_empty() || self.has_timed_out_before_start(call));
         has_hung
             || self.is_duplicate(call)
             || self.success(call).is_some()
@@ -175,7 +190,10 @@ impl Judge<'_> {
                 && !self.history.errbacks.contains_key(&before)
         };
         let is_chord_lost = call.after.len() > 1
-            && (self.has_lost_results() || self.is_chord_cut_off(number) || self.is_body_rolled_back(number));
+            && (self.has_lost_results()
+                || self.is_chord_cut_off(number)
+                || self.is_body_rolled_back(number)
+                || self.deployment.broker == "redis" && self.has_failed_in_outage(number, "UnlockRejected"));
         let is_spared = !is_deleted || self.history.left.contains(&number);
         is_spared && !is_chord_lost && call.after.clone().all(goes_on)
     }

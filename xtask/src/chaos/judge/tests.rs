@@ -113,6 +113,33 @@ fn a_chord_may_fail_only_if_its_last_part_ends_in_an_outage() {
 }
 
 #[test]
+fn chord_unlock_may_fail_to_retry_only_in_an_outage_of_redis() {
+    let chord = |broker, at| {
+        let notes = [ONCE[0], ONCE[1], "start 1 0 1 11 1", "end 1 0 1 11 2", "errback 2 UnlockRejected 5"];
+        Case::new(false, &notes).fault(Kind::Cut, at, 0.0).with(|plan, _| {
+            plan.broker = broker;
+            plan.calls.extend([plan.calls[0].clone(), Call { after: 0..2, ..plan.calls[0].clone() }]);
+        })
+    };
+    assert_eq!(chord("redis", 4.9).broken(), []);
+    assert_eq!(chord("redis", 50.0).broken(), [Rule::Lost]);
+    assert_eq!(chord("rabbitmq", 4.9).broken(), [Rule::Lost]);
+}
+
+#[test]
+fn a_time_limit_may_come_before_the_start_only_while_started_cannot_be_stored() {
+    let timed_out = |is_tracked: bool, at| {
+        Case::new(false, &["errback 0 TimeLimitExceeded 9"]).fault(Kind::Drop, at, 10.0).with(|plan, _| {
+            plan.calls[0].hangs = true;
+            plan.settings = serde_json::json!({"task_track_started": is_tracked});
+        })
+    };
+    assert_eq!(timed_out(true, 1.0).broken(), []);
+    assert_eq!(timed_out(true, 50.0).broken(), [Rule::Lost]);
+    assert_eq!(timed_out(false, 1.0).broken(), [Rule::Lost]);
+}
+
+#[test]
 fn a_body_may_run_twice_if_a_late_part_is_killed_as_it_ends() {
     let parts = [ONCE[0], ONCE[1], "start 1 0 1 11 1", "end 1 0 1 11 2"];
     let bodies = ["start 2 0 1 11 10", "end 2 0 1 11 11", "start 2 0 1 11 12", "end 2 0 1 11 13"];
