@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use celeriac_testkit::{Process, Redis, Sentinels, Signal, postgres};
 
-use crate::project::{DEADLINE, Program, Project, redis_cli, stop};
+use crate::project::{DEADLINE, Program, Project, behind_proxy, redis_cli, stop};
 
 const APP: &str = include_str!("apps/outcomes.py");
 
@@ -33,15 +33,14 @@ print('freed' in revoked, 'again' in revoked, app.AsyncResult('freed').state)",
 
 #[test]
 fn a_warm_shutdown_waits_for_a_slow_store_to_take_a_revoke() {
-    let store = Redis::start();
     let mut project = Project::on_redis(APP);
-    project.backend = store.url(0);
+    // Each batch of 500 takes three round trips.
+    let (slow, _proxy) = behind_proxy(&project.backend, Duration::from_millis(800));
+    project.backend = slow;
     let worker = worker(&project);
-    project.in_app(
-        "app.backend.client.client_pause(7000, all=False)\napp.control.revoke([*map(str, range(2000))], **REPLY)",
-    );
+    project.in_app("app.control.revoke([*map(str, range(5000))], **REPLY)");
     stop(&worker);
-    assert_eq!(redis_cli(&project.backend, &["DBSIZE"]), "2000");
+    assert_eq!(redis_cli(&project.backend, &["DBSIZE"]), "5000");
 }
 
 #[test]
