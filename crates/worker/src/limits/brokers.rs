@@ -18,11 +18,13 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// A broker may lose its labels without a lost connection.
 const RELABEL: Duration = Duration::from_secs(300);
 
-/// The worker stores and takes no task before the first pass.
+/// The worker stores and takes no task before it has examined all names that the store got before its own. Unique keys
+/// belong to a broker's oldest name, on which workers that start together would otherwise disagree.
 pub(super) async fn identify(consumer: &Consumer, limiter: &Limiter) -> Infallible {
     let (mut labelled, mut told) = (None, HashSet::new());
     loop {
         limiter.answered.notified().await;
+        let is_registered = limiter.is_registered();
         while !matches!(timeout(TIMEOUT, examine(consumer, limiter, &mut labelled)).await, Ok(Ok(()))) {
             sleep(AGAIN).await;
         }
@@ -38,7 +40,10 @@ pub(super) async fn identify(consumer: &Consumer, limiter: &Limiter) -> Infallib
                  If that broker is gone, run `celeriac limits return --all-brokers --force`."
             );
         }
-        if !limiter.knows_broker.swap(true, Ordering::Relaxed) {
+        if !is_registered {
+            limiter.is_labelled.store(true, Ordering::Relaxed);
+            limiter.asked.notify_one();
+        } else if !limiter.knows_broker.swap(true, Ordering::Relaxed) {
             limiter.permits.news.notify_one();
             warn_of_risks(limiter).await;
         }

@@ -113,8 +113,9 @@ impl Keeper<'_> {
     }
 
     async fn wait_for_work(&mut self) {
-        let Limiter { permits, outbox, asked, .. } = self.limiter;
-        let has_round = || lock(outbox).round.is_some() || permits.is_urgent();
+        let limiter @ Limiter { permits, outbox, asked, is_labelled, .. } = self.limiter;
+        let must_register = || is_labelled.load(Ordering::Relaxed) && !limiter.is_registered();
+        let has_round = || must_register() || lock(outbox).round.is_some() || permits.is_urgent();
         let round = async || {
             while !has_round() {
                 tokio::select! {
@@ -145,19 +146,16 @@ impl Keeper<'_> {
         let (round, answer) = round.filter(|(_, answer)| !answer.is_closed()).unzip();
         let Round { offers, wants, room } = round.unwrap_or_default();
         let (was_away, room) = (limiter.permits.is_store_away(), if now < self.takes_at { 0 } else { room });
-        let is_complete = leaves || self.completed.is_none_or(|at| now >= at + PULSE);
+        let is_labelled = limiter.is_labelled.load(Ordering::Relaxed);
+        let is_complete =
+            leaves || !limiter.is_registered() || self.completed.is_none_or(|at| now >= at + PULSE);
         let (holds, starts) = limiter.permits.report(is_complete);
         let ended: Vec<_> =
             holds.iter().filter(|hold| hold.state.is_final()).map(|hold| hold.permit.clone()).collect();
         let is_pulse = is_complete || wants.is_empty() && holds.is_empty();
         let (rests, serves) = if is_pulse { self.served() } else { Default::default() };
         let request = Exchange {
-            // Others look for a label as soon as the store has its name.
-            brokers: if limiter.knows_broker.load(Ordering::Relaxed) {
-                limiter.broker.names()
-            } else {
-                Vec::new()
-            },
+            brokers: if is_labelled { limiter.broker.names() } else { Vec::new() },
             serves,
             rests,
             retries: retries.clone(),
@@ -192,7 +190,7 @@ impl Keeper<'_> {
                 limiter.permits.confirm(now, &ended, &reply.lost);
                 let verdicts = std::mem::take(&mut reply.verdicts);
                 let taken = reply.taken.drain(..).filter_map(|taken| self.accept(taken)).collect();
-                self.show(reply, is_complete);
+                self.show(reply, is_complete, is_labelled);
                 // Without a delivery loop, the permits are dropped and their messages return.
                 drop(answer.map(|answer| answer.send(Answer { verdicts, taken })));
             }
@@ -225,7 +223,8 @@ impl Keeper<'_> {
     }
 
     /// Makes the worker's part of a reply its view.
-    fn show(&self, Reply { mut backlogs, brokers, clients, lost_at, .. }: Reply, is_complete: bool) {
+    fn show(&self, reply: Reply, is_complete: bool, is_registered: bool) {
+        let Reply { mut backlogs, brokers, clients, lost_at, .. } = reply;
         let (limiter, before) = (self.limiter, lock(&self.limiter.view).clone());
         if before.as_ref().is_some_and(|view| lost_at > view.lost_at) {
             tracing::error!(
@@ -240,8 +239,8 @@ impl Keeper<'_> {
         let strangers: Vec<_> = others.filter_map(|backlog| backlog.broker).collect();
         let has_news = is_complete || strangers.iter().any(|name| limiter.broker.is_unknown(name));
         let brokers = before.filter(|_| !is_complete).map_or(brokers, |view| view.brokers.clone());
-        *lock(&limiter.view) =
-            Some(Arc::new(View { at: Instant::now(), backlogs, clients, brokers, strangers, lost_at }));
+        let view = View { at: Instant::now(), backlogs, clients, brokers, strangers, is_registered, lost_at };
+        *lock(&limiter.view) = Some(Arc::new(view));
         if has_news {
             limiter.answered.notify_one();
         }

@@ -22,6 +22,8 @@ const MAX_RETRIES: usize = 50_000;
 pub(crate) struct Limiter {
     pub(super) store: Store,
     pub(super) broker: Broker,
+    /// Whether the store may learn the broker's name: others look for its label as soon as they see it.
+    pub(super) is_labelled: AtomicBool,
     pub(super) knows_broker: AtomicBool,
     /// Tells of an answer that names brokers.
     pub(super) answered: Notify,
@@ -66,13 +68,27 @@ pub(crate) struct View {
     /// The names of all brokers, and of those with tasks that are not known to be this worker's.
     pub(super) brokers: Vec<String>,
     pub(super) strangers: Vec<String>,
+    /// Whether the store has the name of this worker's broker, so that `brokers` has all older ones.
+    pub(super) is_registered: bool,
     pub(super) lost_at: Option<f64>,
 }
 
 impl Limiter {
     pub(crate) fn new(store: Store, broker: Broker) -> Arc<Self> {
-        let (knows_broker, answered, bypassed, permits, outbox, asked, view) = Default::default();
-        Arc::new(Limiter { store, broker, knows_broker, answered, bypassed, permits, outbox, asked, view })
+        let (is_labelled, knows_broker, answered, bypassed, permits, outbox, asked, view) =
+            Default::default();
+        Arc::new(Limiter {
+            store,
+            broker,
+            is_labelled,
+            knows_broker,
+            answered,
+            bypassed,
+            permits,
+            outbox,
+            asked,
+            view,
+        })
     }
 
     /// `None` while the store is unavailable.
@@ -83,6 +99,10 @@ impl Limiter {
     /// Whether the worker may store and take tasks.
     pub(crate) fn is_usable(&self) -> bool {
         self.knows_broker.load(Ordering::Relaxed) && self.view().is_some()
+    }
+
+    pub(super) fn is_registered(&self) -> bool {
+        lock(&self.view).as_ref().is_some_and(|view| view.is_registered)
     }
 
     /// Sets the sources that the worker does not start soon.

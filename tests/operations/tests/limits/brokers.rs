@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use celeriac_testkit::{Signal, redis};
+use celeriac_testkit::{Signal, eventually, redis};
 
 use super::{APP, URL};
 use crate::project::{DEADLINE, Program, Project, behind_proxy, end, output, stop};
@@ -30,4 +30,25 @@ fn staging_leaves_the_tasks_of_production_to_any_address_of_its_broker() {
         assert_eq!([moved.started(2), staging.started(1)], ["a0 a1", "own"]);
         [new, stranger].iter().for_each(stop);
     }
+}
+
+#[test]
+fn workers_that_reach_a_new_store_together_share_unique_keys_under_any_address() {
+    // Each reads the store before the other has written to it.
+    let (store, network) = behind_proxy(&redis().fresh_url(), Duration::from_millis(400));
+    network.stall(true);
+    let one = Project::on_rabbitmq(APP).with(URL, &store);
+    let (address, _proxy) = behind_proxy(&one.broker, Duration::ZERO);
+    let other = Project::at(APP, address, one.backend.clone()).with(URL, &store);
+    let workers = [(&one, "a"), (&other, "b")].map(|(project, name)| {
+        project.worker(Program::Celeriac, &["-n", name, "-Q", name, "-c", "1", "--without-mingle"])
+    });
+    one.in_app("for queue in 'ab': once.apply_async([queue], {'waits': True}, queue=queue)");
+    network.stall(false);
+    let started = eventually(DEADLINE, "both calls have started or are dropped", || {
+        let started = one.notes("started").len() + other.notes("started").len();
+        let dropped = workers.iter().filter(|worker| worker.log().contains("duplicate of")).count();
+        (started + dropped == 2).then_some(started)
+    });
+    assert_eq!(started, 1);
 }
