@@ -98,15 +98,19 @@ impl Judge<'_> {
     }
 
     /// kombu does not survive every outage of Redis, whatever its retry policy says. That is no matter of the worker.
+    /// A stalled connection shows the error only afterwards.
     fn has_failed_to_send(&self, call: usize) -> bool {
-        let faults = self.history.runs_of(call).iter().flat_map(|run| self.outages_of(run.life));
-        faults
+        let faults = || self.history.runs_of(call).iter().flat_map(|run| self.outages_of(run.life));
+        faults()
             .filter(|(fault, _)| {
                 (fault.target == Target::Broker
                     || matches!(fault.kind, Kind::Drop | Kind::Cut) && self.deployment.broker == "redis")
                     && !self.deployment.demands.is_strict
             })
             .any(|(_, outage)| {
+                let stalls =
+                    faults().filter(|(fault, span)| fault.kind == Kind::Stall && span.overlaps(outage));
+                let outage = Span(outage.0, stalls.map(|(_, span)| span.1).fold(outage.1, f64::max));
                 self.errors(call).any(|(error, at)| error != WORKER_LOST && outage.overlaps(Span(*at, *at)))
             })
     }

@@ -113,6 +113,17 @@ fn a_chord_may_fail_only_if_its_last_part_ends_in_an_outage() {
 }
 
 #[test]
+fn a_stall_delays_the_error_of_a_send_but_causes_none() {
+    let case = || {
+        Case::new(false, &[ONCE[0], ONCE[1], "errback 0 Reject 40"])
+            .with(|plan, _| (plan.broker, plan.calls[0].retries) = ("redis", 1))
+    };
+    assert_eq!(case().fault(Kind::Cut, 8.0, 0.0).fault(Kind::Stall, 8.0, 32.0).broken(), []);
+    assert_eq!(case().fault(Kind::Cut, 8.0, 0.0).broken(), [Rule::Lost]);
+    assert_eq!(case().fault(Kind::Stall, 8.0, 32.0).broken(), [Rule::Lost]);
+}
+
+#[test]
 fn chord_unlock_may_fail_to_retry_only_in_an_outage_of_redis() {
     let chord = |broker, at| {
         let notes = [ONCE[0], ONCE[1], "start 1 0 1 11 1", "end 1 0 1 11 2", "errback 2 UnlockRejected 5"];
