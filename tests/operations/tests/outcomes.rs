@@ -103,6 +103,8 @@ fn a_connection_that_djangos_database_has_closed_is_replaced() {
 #[test]
 fn results_and_messages_of_tasks_leave_a_silent_master() {
     let sentinels = Sentinels::start();
+    // The large message can keep the master busy for long enough to cause a failover of its own.
+    sentinels.set_down_after(DEADLINE);
     let (url, name) = (sentinels.url(0, ""), Sentinels::MASTER);
     let options = format!(r#"{{"master_name": "{name}", "socket_timeout": 1000}}"#);
     let settings = format!(
