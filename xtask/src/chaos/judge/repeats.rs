@@ -80,6 +80,10 @@ impl Judge<'_> {
             (Kind::Cut, _) | (_, Target::Broker | Target::Node(_)) => {
                 Span(outage.0, outage.1 - RECONNECT).overlaps(unknown)
             }
+            // Heartbeats end a connection that stalls for so long.
+            (Kind::Stall, _) if *broker == "rabbitmq-cluster" && !calls[call].is_late => {
+                fault.seconds > LOST_AFTER && outage.overlaps(unknown)
+            }
             _ => false,
         })
     }

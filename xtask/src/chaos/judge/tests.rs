@@ -88,6 +88,18 @@ fn a_break_may_repeat_the_one_task_that_each_slot_is_starting() {
 }
 
 #[test]
+fn a_long_stall_of_one_connection_is_a_break_only_on_three_nodes() {
+    let stalled = |broker, seconds| {
+        Case::new(false, &TWICE).fault(Kind::Stall, 0.5, seconds).with(|plan, history| {
+            (plan.broker, history.faults[0].0.target) = (broker, Target::Connection(0, 0));
+        })
+    };
+    assert_eq!(stalled("rabbitmq-cluster", 75.0).broken(), []);
+    assert_eq!(stalled("rabbitmq-cluster", 15.0).broken(), [Rule::EarlyTwice]);
+    assert_eq!(stalled("rabbitmq", 75.0).broken(), [Rule::EarlyTwice]);
+}
+
+#[test]
 fn a_task_of_a_quorum_queue_may_repeat_if_a_fault_hits_the_worker_that_passes_it_on() {
     let cut = |has_quorum_queues, at| {
         let notes = ["start 0 0 1 11 1", "end 0 0 1 11 9", "start 0 0 0 10 20", "end 0 0 0 10 28"];
