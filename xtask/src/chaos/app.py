@@ -124,8 +124,10 @@ def make_app(store: int, queues: list[str]) -> Celery:
         "gcpubsub": {"ack_deadline_seconds": 10},
         "sqs": {"visibility_timeout": 10, "wait_time_seconds": 1},
     }.get(BROKER.split(":")[0], {})
-    # The first connection of a process does not follow the retry policy, and would give up after 4 s.
-    app.conf.broker_transport_options.update({"connect_retries_timeout": 3600} if BROKER.startswith("amqp") else {})
+    # The first connection of a process does not follow the retry policy. It would give up after 4 s, or else pause
+    # between its attempts for longer than a slot may idle.
+    first_connection = {"connect_retries_timeout": 3600, "interval_start": 0.2, "interval_step": 0}
+    app.conf.broker_transport_options.update(first_connection if BROKER.startswith("amqp") else {})
     if PLAN["has_quorum_queues"]:
         app.conf.update(task_default_queue_type="quorum", task_default_exchange_type="topic")
         app.conf.update(control_queue_exclusive=True, event_queue_exclusive=True)
