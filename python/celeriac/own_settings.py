@@ -7,6 +7,7 @@ from typing import Any
 
 #: Those that the worker's messenger acts on.
 OWN = (
+    "celeriac_delivery",
     "celeriac_gossip",
     "celeriac_gossip_watchers",
     "celeriac_gossip_beat",
@@ -27,6 +28,13 @@ OWN = (
 REPORTED = (*OWN, "celeriac_hold_results")
 BEAT = ("celeriac_beat_catch_up", "celeriac_beat_name", "celeriac_beat_separate", "celeriac_beat_standalone")
 ALL = (*REPORTED, *BEAT, "celeriac_fast_paths", "celeriac_live_stacks")
+#: What `celeriac_delivery = "celery"` stands for.
+PRESET = {
+    "celeriac_fast_paths": False,
+    "celeriac_hold_results": False,
+    "celeriac_lost_after": 0,
+    "celeriac_recovery": False,
+}
 
 
 def with_type(argument: str) -> str:
@@ -39,7 +47,16 @@ def with_type(argument: str) -> str:
 def own_setting(app: Any, name: str) -> Any:
     """The value, or `None`. The environment takes precedence; Django and old configurations have upper-case names."""
     values = (os.environ.get(name.upper()) or None, getattr(app.conf, name, None), app.conf.get(name.upper()))
-    return next((value for value in values if value is not None), None)
+    value = next((value for value in values if value is not None), None)
+    if value is None and name in PRESET and delivers_as_celery(app):
+        return PRESET[name]
+    return value
+
+
+def delivers_as_celery(app: Any) -> bool:
+    """Whether every cure that can change the outcome of a task is off."""
+    mode = own_setting(app, "celeriac_delivery")
+    return isinstance(mode, str) and mode.strip().lower() == "celery"
 
 
 def recovers(app: Any) -> bool:

@@ -231,7 +231,7 @@ pub use celeriac_worker::Worker;
 /// # }
 /// ```
 pub use celeriac_worker::settings::Config;
-pub use celeriac_worker::settings::{ConfigError, ExtraConfig, PublishRetryPolicy, Route};
+pub use celeriac_worker::settings::{ConfigError, DeliveryMode, ExtraConfig, PublishRetryPolicy, Route};
 pub use celeriac_worker::{
     ArgumentError, Call, CallOptions, CheckpointError, Each, Expires, Failure, GossipMode, NativeTask, Next,
     Rate, RateError, Registry, Replaced, RetryOptions, Run, SendError, Settings, Shutdown, ShutdownHandle,

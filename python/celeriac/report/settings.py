@@ -78,6 +78,7 @@ READERS: dict[str, Reader] = {
     "worker_proc_alive_timeout": timeout,
     "worker_soft_shutdown_timeout": Quantity(LONGEST, is_whole=False, above=LONGEST, negative="no soft shutdown"),
     "celeriac_control_url": text,
+    "celeriac_delivery": text,
     "celeriac_gossip": text,
     "celeriac_gossip_beat": spelled_number,
     "celeriac_gossip_watchers": spelled_number,

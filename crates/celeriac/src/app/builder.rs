@@ -301,15 +301,17 @@ impl AppBuilder {
             producer = producer.control_broker(connect::control_transport(url)?);
         }
         let broker = transport.display_url();
+        // The app keeps its own settings, because its command line may still choose another mode.
+        let preset = extra.clone().with_preset();
         let recovery =
-            exported.as_ref().and_then(|exported| exported.recovery(&config, &extra)).unwrap_or_else(|| {
-                RecoverySettings::new(&app_id(&name, default_queue), Some(&config.result_backend), &extra)
+            exported.as_ref().and_then(|exported| exported.recovery(&config, &preset)).unwrap_or_else(|| {
+                RecoverySettings::new(&app_id(&name, default_queue), Some(&config.result_backend), &preset)
             });
         producer = producer
             .recover(recovery)
             .keep_failed(&extra)
             .map_err(|error| ConfigError::Broker { url: broker, reason: error.to_string() })?;
-        extra.show_in(&mut settings);
+        preset.show_in(&mut settings);
         settings.events = settings.events.suited(producer.control_publisher().transport().capabilities());
         let producer =
             Arc::new(producer.delayed_queue_kind(config.broker_native_delayed_delivery_queue_type));

@@ -11,8 +11,8 @@ use serde_json::Value;
 use super::Exported;
 use crate::environment;
 
-const NEWER_SETTINGS: [&str; 3] =
-    ["celeriac_handover_after", "celeriac_rebalance_quorum", "celeriac_recovery"];
+const NEWER_SETTINGS: [&str; 4] =
+    ["celeriac_delivery", "celeriac_handover_after", "celeriac_rebalance_quorum", "celeriac_recovery"];
 const APP_ID: &str = "app id";
 const APP_STORE: &str = "app store";
 /// It stands before the name of a task, whose text is JSON.
@@ -33,8 +33,10 @@ impl Exported {
     /// Moves the settings that version 0.3.0 would refuse.
     pub fn set_newer_settings_aside(&mut self) {
         for name in NEWER_SETTINGS {
-            self.url_options
-                .extend(self.settings.remove(name).map(|value| (name.to_owned(), value.to_string())));
+            if let Some(value) = self.settings.remove(name) {
+                let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+                self.url_options.insert(name.to_owned(), text);
+            }
         }
     }
 

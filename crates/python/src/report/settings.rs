@@ -10,8 +10,8 @@ use std::time::Duration;
 use celeriac_broker::Queue;
 use celeriac_protocol::codec::{Accept, Compression, Serializer};
 use celeriac_protocol::{Map, Value};
-use celeriac_worker::settings::value::AppConf;
-use celeriac_worker::settings::{Config, ExtraConfig, GossipMode, PythonConfig, Settings};
+use celeriac_worker::settings::value::{AppConf, SettingValue};
+use celeriac_worker::settings::{Config, DeliveryMode, ExtraConfig, GossipMode, PythonConfig, Settings};
 use celeriac_worker::{ControlSettings, EventSettings, ProducerSettings, Queues, TaskQueue};
 
 use super::app::Report;
@@ -132,7 +132,12 @@ impl Report {
     /// When one has the wrong type.
     #[doc(hidden)]
     pub fn extra_config(&self) -> Result<ExtraConfig, ReportError> {
-        ExtraConfig::from_app(&Conf(&self.conf))
+        let (conf, name) = (Fields::new("conf", &self.conf), "celeriac_delivery");
+        let chosen = conf.text(name).and_then(|text| DeliveryMode::from_text(&text));
+        let mode = chosen.transpose().map_err(|reason| conf.wrong(name, reason))?;
+        let mut config = ExtraConfig::from_app(&Conf(&self.conf))?;
+        config.celeriac_delivery = Some(mode.unwrap_or(DeliveryMode::Standard));
+        Ok(config)
     }
 
     fn events(&self, conf: &Fields<'_>) -> Result<EventSettings, ReportError> {
@@ -152,7 +157,9 @@ impl Report {
     /// The settings for `inspect conf`, which hides passwords.
     fn shown(&self, changed: bool) -> Map {
         // Celery has no defaults for the settings that only celeriac has.
-        let own: Map = Config::default().table().into_iter().chain(ExtraConfig::default().table()).collect();
+        let mut extra = ExtraConfig::default();
+        extra.celeriac_delivery = Some(DeliveryMode::Standard);
+        let own: Map = Config::default().table().into_iter().chain(extra.table()).collect();
         let shown = |name: &str, value: &Value| match (value, own.get(name)) {
             (Value::Null, Some(default)) if name.starts_with("celeriac_") => default.clone(),
             _ => plain(value),

@@ -5,6 +5,7 @@ use std::time::Duration;
 use celeriac_protocol::{Map, Value};
 
 use super::declare::{Declared, HonouredBy, settings};
+use super::delivery::DeliveryMode;
 use super::error::SettingError;
 use super::route::Route;
 use super::value::{AppConf, SettingValue};
@@ -16,6 +17,8 @@ settings! {
     pub struct ExtraConfig {
         /// Where the calls of tasks go, by names and patterns.
         task_routes: Vec<Route> = Vec::new(), Clients;
+        /// How far delivery departs from Celery's; none means `standard` in a Python app, and `adaptive` in a Rust program.
+        celeriac_delivery: Option<DeliveryMode> = None, Celeriac "see [guarantees](guarantees.md)";
         /// URL of a second broker for events, remote control, mingle and gossip; none means the broker of the tasks.
         celeriac_control_url: Option<String> = None, Celeriac
             "see [brokers](../brokers/overview.md#a-second-broker-for-events-and-remote-control)";

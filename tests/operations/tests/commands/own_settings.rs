@@ -29,6 +29,7 @@ fn settings(control_url: &str) -> Map<String, Value> {
         "celeriac_beat_separate": ["disk", "load"],
         "celeriac_beat_standalone": true,
         "celeriac_control_url": control_url,
+        "celeriac_delivery": "adaptive",
         "celeriac_failed_max_age": 60.5,
         "celeriac_failed_max_count": 11,
         "celeriac_failed_max_size": 1200,

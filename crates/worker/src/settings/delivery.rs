@@ -1,0 +1,105 @@
+//! The switch `celeriac_delivery`.
+
+use std::time::Duration;
+
+use celeriac_protocol::Value;
+
+use super::extra::ExtraConfig;
+use super::value::SettingValue;
+
+/// How far a worker departs from the way in which Celery delivers tasks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum DeliveryMode {
+    /// As `Standard`, but every cure that can change the outcome of a task is off.
+    Celery,
+    /// The worker holds the messages that Celery's would.
+    Standard,
+    /// The worker holds as many tasks as it can start soon, and leaves the others to idle workers.
+    Adaptive,
+}
+
+impl DeliveryMode {
+    const ALL: [DeliveryMode; 3] = [DeliveryMode::Celery, DeliveryMode::Standard, DeliveryMode::Adaptive];
+
+    fn name(self) -> &'static str {
+        match self {
+            DeliveryMode::Celery => "celery",
+            DeliveryMode::Standard => "standard",
+            DeliveryMode::Adaptive => "adaptive",
+        }
+    }
+}
+
+impl SettingValue for DeliveryMode {
+    const VALUES: &'static str = "standard, celery or adaptive";
+
+    fn from_text(text: &str) -> Option<Result<Self, String>> {
+        let mode = Self::ALL.into_iter().find(|mode| mode.name().eq_ignore_ascii_case(text.trim()));
+        Some(mode.ok_or_else(|| format!("expected {}", Self::VALUES)))
+    }
+
+    fn shown(&self) -> Value {
+        self.name().into()
+    }
+}
+
+impl ExtraConfig {
+    /// Whether a worker may hold other messages than Celery's would.
+    #[doc(hidden)]
+    pub fn is_adaptive(&self) -> bool {
+        self.celeriac_rebalance_quorum
+            || matches!(self.celeriac_delivery, None | Some(DeliveryMode::Adaptive))
+    }
+
+    /// Whether a worker avoids a second run of a task where it can prove that none is needed.
+    #[doc(hidden)]
+    pub fn skips_repeats(&self) -> bool {
+        self.celeriac_delivery != Some(DeliveryMode::Celery)
+    }
+
+    /// Applies the preset `celery` to the switches that have their defaults. `own_settings.py` does that for a Python app.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_preset(mut self) -> Self {
+        if self.celeriac_delivery != Some(DeliveryMode::Celery) {
+            return self;
+        }
+        let defaults = ExtraConfig::default();
+        self.celeriac_recovery = false;
+        if self.celeriac_lost_after == defaults.celeriac_lost_after {
+            self.celeriac_lost_after = Duration::ZERO;
+        }
+        self
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn with(settings: &[(&str, &str)]) -> ExtraConfig {
+        let mut config = ExtraConfig::default();
+        settings.iter().for_each(|(name, value)| config.set(name, value).unwrap());
+        config.with_preset()
+    }
+
+    #[test]
+    fn a_program_is_adaptive_unless_it_chooses_another_mode() {
+        assert!(with(&[]).is_adaptive());
+        assert!(!with(&[("celeriac_delivery", " Standard")]).is_adaptive());
+        assert!(
+            with(&[("celeriac_delivery", "standard"), ("celeriac_rebalance_quorum", "true")]).is_adaptive()
+        );
+        let error = ExtraConfig::default().set("celeriac_delivery", "fast").unwrap_err();
+        assert!(error.to_string().contains("expected standard, celery or adaptive"), "{error}");
+    }
+
+    #[test]
+    fn the_preset_leaves_what_the_program_has_set() {
+        let preset = with(&[("celeriac_delivery", "celery")]);
+        assert!(!preset.celeriac_recovery && !preset.skips_repeats() && preset.celeriac_lost_after.is_zero());
+        let own = with(&[("celeriac_delivery", "celery"), ("celeriac_lost_after", "9")]);
+        assert_eq!(own.celeriac_lost_after, Duration::from_secs(9));
+    }
+}
