@@ -15,16 +15,10 @@ use crate::test::build;
 const FILES: [&str; 6] = ["tasks", "inspect", "loader", "canvas", "prefork_shutdown", "security"];
 const PYTEST: &str = "-m pytest --celeriac -p celery.contrib.pytest -p no:ddtrace -p no:django --timeout 300";
 /// The tests that are left out, each with its reason.
-const LEFT_OUT: &[(&str, &str)] = &[
-    (
-        "test_tasks.py::test_tasks::test_expired",
-        "it needs Celery's prefetch count: RabbitMQ drops a task that expires in its queue, and stores no result",
-    ),
-    (
-        "test_tasks.py::test_tasks::test_revoked_by_headers_simple_canvas",
-        "it clears `state.revoked_stamps`, which does not reach the messenger",
-    ),
-];
+const LEFT_OUT: &[(&str, &str)] = &[(
+    "test_tasks.py::test_tasks::test_revoked_by_headers_simple_canvas",
+    "it clears `state.revoked_stamps`, which does not reach the messenger",
+)];
 
 /// `args` are for pytest.
 ///
