@@ -18,7 +18,7 @@ use std::process::{Command, ExitCode};
 use anyhow::{Context, Result, bail};
 use celeriac_testkit::{BUILT, workspace_root};
 
-use self::build::{COMMITS, HELLO, has_ledgers};
+use self::build::{COMMITS, HELLO, STORED, has_ledgers};
 pub use self::build::{LATEST, command_of};
 use self::deployment::in_parallel;
 use crate::cargo::run;
@@ -77,7 +77,7 @@ fn short_form() -> Result<()> {
     let (python, current) = (setup()?, current()?);
     let program = current.join("celeriac-released");
     let mut names = vec!["program", "command line"];
-    names.extend(COMMITS.into_iter().filter(|commit| has_ledgers(commit)));
+    names.extend(STORED);
     in_parallel(&names, |name| match name {
         "program" => run(&mut Command::new(&program)),
         "command line" => command_line::check(&program),
