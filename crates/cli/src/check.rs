@@ -9,7 +9,7 @@
 //! | `broker`, `tls`, `rights`, `rabbitmq`, `limits` | whether the brokers allow that |
 //! | `cluster_limits` | the store of limits, and workers that do not obey them |
 //! | `store` | the result store and the fast paths |
-//! | `defaults` | the defaults that differ from Celery's |
+//! | `defaults` | the mode of delivery, and its prices |
 //! | `findings`, `output` | the result, as text or as JSON |
 
 mod app;

@@ -102,7 +102,9 @@ fn roles(worker: &Worker, process: &AppProcess, findings: &mut Findings) -> Vec<
                     uses::DEAD_WORKERS,
                     "on this broker, the tasks of a worker that dies stay unfinished",
                 )
-                .advise("Set celeriac_control_url to RabbitMQ, Redis or SQLite to have them recovered.")
+                .advise(
+                    "Set celeriac_control_url to a second broker, as the manual's page on brokers describes.",
+                )
         }
         (None, None) => {}
     }
@@ -149,10 +151,9 @@ async fn open(
 }
 
 fn describe(url: &str, transport: &dyn Transport, about: &mut About<'_>) {
-    match url.split(';').next().map(BrokerUrl::parse) {
-        Some(Ok(url)) if matches!(check_of(transport), Check::AmqpRights | Check::RedisAcl) => {
-            Tls::of(&url).report(about)
-        }
+    match (url.split(';').next().map(BrokerUrl::parse), check_of(transport)) {
+        (Some(Ok(url)), Check::AmqpRights) => Tls::of(&url).report(&Tls::OF_RABBITMQ, about),
+        (Some(Ok(url)), Check::RedisAcl) => Tls::of(&url).report(&Tls::OF_REDIS, about),
         _ => about.ok("connection", "connected"),
     }
 }

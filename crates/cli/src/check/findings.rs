@@ -47,6 +47,8 @@ pub struct Findings {
     pub findings: Vec<Finding>,
     /// `on`, or `off: ` and the reason, as in `inspect stats`.
     pub fast_paths: BTreeMap<String, String>,
+    #[serde(skip)]
+    pub has_results_in_redis: bool,
 }
 
 /// Adds findings about one server, or about the app.

@@ -23,7 +23,21 @@ pub fn print(findings: &Findings, as_json: bool) -> Result<()> {
         say(&serde_json::to_string(&Json { format: FORMAT, ready, findings })?);
         return Ok(());
     }
-    let mut all: Vec<_> = findings.findings.iter().collect();
+    let (errors, others): (Vec<_>, Vec<_>) =
+        findings.findings.iter().partition(|finding| finding.status == Status::Error);
+    if !errors.is_empty() {
+        print_by_area(errors);
+        if !others.is_empty() {
+            say("");
+        }
+    }
+    print_by_area(others);
+    print_fast_paths(findings);
+    say(&format!("\n{}", verdict(findings)));
+    Ok(())
+}
+
+fn print_by_area(mut all: Vec<&Finding>) {
     all.sort_by_key(|finding| finding.area);
     for group in all.chunk_by(|one, next| (one.area, &one.server) == (next.area, &next.server)) {
         say(&heading(group[0]));
@@ -32,9 +46,6 @@ pub fn print(findings: &Findings, as_json: bool) -> Result<()> {
         };
         group.chunk_by(is_alike).for_each(print_together);
     }
-    print_fast_paths(findings);
-    say(&format!("\n{}", verdict(findings)));
-    Ok(())
 }
 
 fn heading(finding: &Finding) -> String {
@@ -45,7 +56,7 @@ fn heading(finding: &Finding) -> String {
         Area::ControlBroker => "Control broker",
         Area::LimitStore => "Store of limits",
         Area::ResultStore => "Result store",
-        Area::Defaults => "Defaults that differ from Celery's",
+        Area::Defaults => "Guarantees",
     };
     finding.server.as_ref().map_or_else(|| area.to_owned(), |server| format!("{area} {}", clean(server)))
 }
@@ -68,6 +79,9 @@ fn print_together(alike: &[&Finding]) {
 
 fn print_fast_paths(findings: &Findings) {
     let mut paths: Vec<_> = findings.fast_paths.iter().collect();
+    if !findings.has_results_in_redis {
+        paths.retain(|(name, _)| *name != "redis_results");
+    }
     if !paths.is_empty() {
         say("Fast paths");
     }

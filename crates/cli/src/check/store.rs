@@ -45,9 +45,10 @@ pub async fn examine(process: &AppProcess, findings: &mut Findings) {
     {
         "off: Redis refuses the script".clone_into(state);
     }
+    findings.has_results_in_redis = store.tls.is_some();
     let mut about = findings.about(Area::ResultStore, store.server.as_deref());
     if let Some(tls) = store.tls {
-        tls.report(&mut about);
+        tls.report(&Tls::OF_REDIS, &mut about);
     }
     for (status, subject, message, advice) in store.findings {
         about.add(status, &subject, message).advise(advice);

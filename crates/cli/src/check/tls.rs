@@ -15,7 +15,17 @@ pub enum Tls {
     Verified,
 }
 
+/// What a server's client calls the options that switch verification on.
+pub struct OptionNames {
+    certificate: &'static str,
+    host: &'static str,
+}
+
 impl Tls {
+    pub const OF_RABBITMQ: OptionNames = OptionNames { certificate: "cert_reqs", host: "server_hostname" };
+    pub const OF_REDIS: OptionNames =
+        OptionNames { certificate: "ssl_cert_reqs", host: "ssl_check_hostname" };
+
     /// What the URL of RabbitMQ or Redis asks for (`docs/guides/tls.md`).
     pub fn of(url: &BrokerUrl) -> Self {
         let is = |name, values: &[&str]| {
@@ -43,7 +53,7 @@ impl Tls {
     }
 
     /// Adds the finding about a connection that has opened in this way.
-    pub fn report(self, about: &mut About<'_>) {
+    pub fn report(self, options: &OptionNames, about: &mut About<'_>) {
         match self {
             Tls::Off => about.ok("connection", "connected without TLS"),
             Tls::Verified => {
@@ -51,10 +61,10 @@ impl Tls {
             }
             Tls::AnyHost => about
                 .warning("connection", "connected by TLS; the certificate is verified, but not its host name")
-                .advise("Set the TLS option server_hostname for RabbitMQ, or ssl_check_hostname for Redis."),
+                .advise(format!("Set the TLS option {}.", options.host)),
             Tls::Unverified => about
                 .warning("connection", "connected by TLS, but the certificate is not verified")
-                .advise("Set the TLS option cert_reqs (ssl_cert_reqs for Redis) to ssl.CERT_REQUIRED."),
+                .advise(format!("Set the TLS option {} to ssl.CERT_REQUIRED.", options.certificate)),
         }
     }
 }

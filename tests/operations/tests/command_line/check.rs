@@ -1,5 +1,7 @@
 //! `celeriac check` with real servers.
 
+mod text;
+
 use std::fs;
 use std::net::TcpListener;
 
@@ -139,21 +141,6 @@ while message := channel.basic_get('celery', no_ack=True):
 }
 
 #[test]
-fn only_the_defaults_that_apply_are_listed() {
-    let (app, url) = (App::new(), celeriac_testkit::redis().fresh_url());
-    let count = |settings: &str| {
-        let source = format!("app.task(name='late', acks_late=True)(add.run)\napp.conf.update({settings})");
-        let checked = app.check(&source, &format!("-b {url} --result-backend {url}"), "--strict");
-        checked.expect(0, &[]);
-        checked.lines().filter(|line| line.starts_with("ok defaults")).count()
-    };
-    let all_off = "celeriac_recovery=False, celeriac_lost_after=0, celeriac_hold_results=False, \
-                   worker_prefetch_multiplier=4, celeriac_fast_paths=False";
-    // No setting switches the row of SIGTERM off.
-    assert_eq!(["", "celeriac_recovery_backoff=0", all_off].map(count), [8, 7, 1]);
-}
-
-#[test]
 fn certificates_and_silent_servers_are_reported() {
     let (app, tls, stranger, port) = (App::new(), Tls::generate(), Tls::generate(), free_port().to_string());
     let [certificate, key] = [tls.certificate(), tls.key()].map(|path| path.display().to_string());
@@ -181,6 +168,7 @@ fn certificates_and_silent_servers_are_reported() {
         "",
     );
     checked.has("ok broker connection: connected by TLS; certificate and host name are verified");
+    assert!(checked.1.to_string().contains("Set the TLS option ssl_cert_reqs to"), "{checked:?}");
     checked.expect(
         1,
         &[

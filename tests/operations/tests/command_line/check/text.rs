@@ -1,0 +1,84 @@
+//! What `check` prints for people.
+
+use celeriac_testkit::{rabbitmq, redis};
+
+use super::App;
+
+const ADAPTIVE: &str = "celeriac_delivery='adaptive'";
+
+/// The output for an app that passes even with `--strict`.
+fn printed(broker: &str, settings: &str) -> String {
+    let (code, out) = App::new()
+        .run(&format!("app.conf.update({settings})"), &format!("-b {broker} check --timeout 60 --strict"));
+    assert_eq!(code, 0, "{out}");
+    out
+}
+
+#[test]
+fn errors_come_first() {
+    let line = "-b sqla+sqlite:///no/broker.db check --timeout 60 -f no/log";
+    let (code, out) = App::new().run("", line);
+    let (first, rest) = out.split_once("\n\n").unwrap();
+    assert!(code == 1 && first.matches("  ERROR  ").count() == 2 && !first.contains("  ok  "), "{out}");
+    assert!(rest.contains("  ok  ") && !rest.contains("ERROR"), "{out}");
+}
+
+#[test]
+fn no_other_broker_is_named() {
+    let vhost = rabbitmq().vhost();
+    let brokers = [
+        ("rabbitmq", vhost.url()),
+        ("redis", redis().fresh_url()),
+        ("sqlite", "sqla+sqlite:///broker.db".to_owned()),
+    ];
+    for (own, url) in brokers {
+        for settings in ["", ADAPTIVE] {
+            let out = printed(&url, settings).to_lowercase().replace(own, "");
+            let names = ["rabbitmq", "redis", "sqlite", "sqs", "pub/sub"];
+            assert!(!names.iter().any(|name| out.contains(name)), "{own}: {out}");
+        }
+    }
+}
+
+#[test]
+fn only_the_prices_that_apply_are_listed() {
+    let url = redis().fresh_url();
+    for (settings, text, prices) in [
+        ("", "delivery: standard;", 1),
+        ("celeriac_lost_after=90", "silent for 90 s", 1),
+        ("celeriac_lost_after=0", "delivery: standard;", 0),
+        ("celeriac_recovery=False", "its tasks may run twice", 1),
+        ("celeriac_delivery='celery'", "delivery: celery;", 0),
+        (ADAPTIVE, "delivery: adaptive;", 4),
+        ("celeriac_delivery='adaptive', worker_prefetch_multiplier=2", "fixed prefetch count", 1),
+        ("celeriac_delivery='adaptive', worker_pool='solo'", "enforces time limits", 5),
+    ] {
+        let out = printed(&url, settings);
+        assert!(out.contains(text) && out.contains("known defects: "), "{settings}: {out}");
+        assert_eq!(out.matches("price: ").count(), prices, "{settings}: {out}");
+    }
+}
+
+#[test]
+fn an_app_with_priorities_learns_how_urgent_tasks_start_sooner() {
+    let vhost = rabbitmq().vhost();
+    let (amqp, redis) = (vhost.url(), redis().fresh_url());
+    let adaptive = Some("celeriac_delivery = \"adaptive\".");
+    for (url, settings, remedy) in [
+        (&amqp, "", None),
+        (&amqp, "task_queue_max_priority=9", adaptive),
+        (&amqp, "task_queue_max_priority=9, celeriac_delivery='adaptive'", None),
+        (&amqp, "task_queue_max_priority=9, worker_prefetch_multiplier=1", None),
+        (
+            &amqp,
+            "task_queue_max_priority=9, worker_prefetch_multiplier=8",
+            Some("worker_prefetch_multiplier = 1."),
+        ),
+        (&redis, "", None),
+        (&redis, "task_default_priority=5", adaptive),
+    ] {
+        let out = printed(url, settings);
+        let named = out.lines().find_map(|line| line.trim().strip_prefix("To start it sooner, set "));
+        assert_eq!(named, remedy, "{settings}: {out}");
+    }
+}
