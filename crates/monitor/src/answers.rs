@@ -4,8 +4,10 @@
 //! |---|---|
 //! | `running` | What is this task doing? Which ones run for too long? |
 //! | `waiting` | What waits in this queue, and since when? |
+//! | `uneven` | Do tasks wait in one worker while another is idle? Only the overview says so. |
 //! | `timing` | Which tasks are slow, fail or leak? |
 
 pub mod running;
 pub mod timing;
+pub mod uneven;
 pub mod waiting;

@@ -59,6 +59,8 @@ pub struct Worker {
     /// Whether an action has found it in the monitor's deployment. It stays there when the action takes its queues away.
     pub is_own: bool,
     pub concurrency: Option<i64>,
+    /// Since when each of its heartbeats has shown a free slot.
+    pub free_since: Option<f64>,
     pub peak_memory: Option<u64>,
     /// Its answers by command, as JSON without secrets, and when the last one came.
     pub answers: BTreeMap<&'static str, Box<RawValue>>,
@@ -73,6 +75,11 @@ impl Worker {
     /// The seconds between its heartbeats, if it sends any.
     pub fn interval(&self) -> Option<f64> {
         self.reported.active.map(|_| self.reported.freq)
+    }
+
+    /// Unknown without its heartbeats or its statistics.
+    pub fn has_free_slot(&self) -> Option<bool> {
+        Some(self.reported.active? < u64::try_from(self.concurrency?).ok()?)
     }
 
     pub fn is_celeriac(&self) -> bool {
@@ -193,6 +200,10 @@ impl Cluster {
             worker.reported.freq = USUAL_INTERVAL;
         }
         worker.expires = worker.reported.heartbeat_expires().unwrap_or(now) + MARGIN;
+        worker.free_since = match worker.has_free_slot() {
+            Some(true) => worker.free_since.or(Some(now)),
+            _ => None,
+        };
         let is_quiet = worker.last_task_event.is_none_or(|last| now - last > worker.expires - now);
         if is_quiet && processed.is_some() && worker.reported.processed > processed {
             worker.silent_since.get_or_insert(now);

@@ -6,6 +6,7 @@
 //! | `workers` | the queues and statistics of workers, and who leads |
 //! | `earlier` | the tasks that workers had before the monitor started |
 //! | `depths` | how many messages wait |
+//! | `reserved` | which tasks wait in a busy worker beside an idle one |
 //! | `kept` | which failed tasks the broker keeps |
 //! | `unfinished` | how tasks have ended whose last event is missing |
 //! | `schedule` | the periodic tasks |
@@ -15,6 +16,7 @@ mod earlier;
 mod event_queue;
 mod events;
 mod kept;
+mod reserved;
 pub mod schedule;
 mod unfinished;
 mod workers;
@@ -34,6 +36,7 @@ pub fn start(monitor: &Arc<Monitor>) -> JoinSet<()> {
     loops.spawn(workers::follow(monitor.clone()));
     loops.spawn(earlier::follow(monitor.clone()));
     loops.spawn(depths::follow(monitor.clone()));
+    loops.spawn(reserved::follow(monitor.clone()));
     loops.spawn(kept::follow(monitor.clone()));
     loops.spawn(unfinished::follow(monitor.clone()));
     loops.spawn(schedule::follow(monitor.clone()));

@@ -9,6 +9,7 @@ use celeriac_protocol::Map;
 use celeriac_worker::wall::now;
 use tokio::sync::Notify;
 
+use crate::answers::uneven::Uneven;
 use crate::app::Client;
 use crate::cluster::Cluster;
 use crate::error::Error;
@@ -41,6 +42,7 @@ pub struct Monitor {
 pub struct Live {
     pub cluster: Cluster,
     pub queues: Queues,
+    pub uneven: Vec<Uneven>,
     /// What the store of limits has.
     pub limited: celeriac_limits::Listing,
     /// Why it cannot be read.

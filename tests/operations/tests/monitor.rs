@@ -75,6 +75,13 @@ fn a_scheduled_task_is_shown_with_its_time_and_revoked() {
 }
 
 #[test]
+fn tasks_that_wait_beside_an_idle_worker_are_reported_with_the_remedy() {
+    for project in [on_rabbitmq(), on_redis()] {
+        check_answers(&project, "uneven", r#""task_annotations": {"math.add": {"rate_limit": "1/h"}}"#);
+    }
+}
+
+#[test]
 fn the_table_of_names_has_failures_times_leaks_and_unknown_waits() {
     check_answers(&on_redis(), "timing", "");
 }

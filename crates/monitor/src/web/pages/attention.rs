@@ -5,6 +5,7 @@ use celeriac_worker::wall::now;
 use super::show::{key_path, path_of, tasks_path};
 use crate::answers::running::Overdue;
 use crate::answers::timing::{Column, Row};
+use crate::answers::uneven::Uneven;
 use crate::history::Task;
 use crate::history::timeline::Change;
 use crate::limits::keys::Keys;
@@ -56,6 +57,7 @@ pub fn findings(live: &Live, recent: &Recent) -> Vec<Finding> {
         all.extend(of_workers(live, recent));
         all.extend(of_tasks(recent));
         all.extend(of_queues(live).take(OF_A_KIND));
+        all.extend(live.uneven.iter().take(OF_A_KIND).map(of_uneven));
     }
     all.extend(of_limits(live));
     for entry in live
@@ -222,6 +224,13 @@ fn of_workers(live: &Live, recent: &Recent) -> Vec<Finding> {
         ));
     }
     all
+}
+
+fn of_uneven(Uneven { queue, busy, idle, tasks, remedy }: &Uneven) -> Finding {
+    let verb = if *tasks == 1 { "waits" } else { "wait" };
+    let before = format!("{} of the queue {queue} {verb} in ", counted(*tasks, "prefetched task"));
+    let after = format!(", while {idle} has a free slot. {remedy}");
+    finding("warning", [&before, busy, &after], &path_of("worker", busy))
 }
 
 fn of_queues(live: &Live) -> impl Iterator<Item = Finding> {

@@ -105,6 +105,32 @@ def scheduled():
     until(lambda: [task["id"] for task in show("queue", "celery")["scheduled"]] == [earlier])
 
 
+def uneven():
+    """Each busy worker holds six tasks. Only two of them would have gone to the idle one."""
+    monitor = Monitor()
+    for queue, program in [("ours", CELERIAC), ("theirs", CELERY)]:
+        worker(f"{queue}@h", "-c", "1", "--prefetch-multiplier", "10", "-Q", f"{queue},{queue}-only", program=program)
+        monitor.wait_for_state(add.apply_async([1, 1], queue=queue).id, "SUCCESS")
+        monitor.wait_for_state(hold.apply_async(["end"], queue=queue).id, "STARTED")
+        add.apply_async([2, 2], queue=queue)
+        report.apply_async(["no other worker"], queue=f"{queue}-only")
+        for countdown in (None, None, 1, 3600):
+            last = report.apply_async(["waits"], queue=queue, countdown=countdown)
+        monitor.wait_for_state(last.id, "RECEIVED")
+    worker("idle@h", "-Q", "ours,theirs")
+
+    def warnings():
+        pattern = r"(\d+) prefetched tasks? of the queue (\S+) waits? in (\S+) , while idle@h .*? Set (\w+)"
+        return re.findall(pattern, text(monitor, ""))
+
+    remedies = ["celeriac_delivery", "worker_prefetch_multiplier"]
+    if app.conf.broker_url.startswith("redis"):
+        remedies = ["worker_disable_prefetch"] * 2
+    until(lambda: warnings() == [("2", "ours", "ours@h", remedies[0]), ("2", "theirs", "theirs@h", remedies[1])])
+    Path("end").touch()
+    until(lambda: not warnings())
+
+
 def timing():
     def rows(*options):
         return {row["name"]: row for row in show("timing", *options)}

@@ -1,0 +1,79 @@
+//! Tasks that wait for a slot in one worker, while another worker of their queue has a free one.
+//!
+//! No I/O: the caller passes the answers of the workers, and the time.
+
+use std::collections::BTreeMap;
+
+use celeriac_protocol::Value;
+
+use crate::cluster::{Cluster, Worker};
+use crate::queues::Queues;
+
+/// Seconds for which a task may wait, and a slot may be free, without notice.
+pub const BRIEF: u64 = 10;
+/// The most tasks of one worker that are examined.
+const EXAMINED: usize = 1000;
+
+/// The tasks of one queue that have waited in one worker for more than [`BRIEF`].
+#[derive(Debug)]
+pub struct Uneven {
+    pub queue: String,
+    pub busy: String,
+    pub idle: String,
+    pub tasks: u64,
+    pub remedy: &'static str,
+}
+
+/// A task that waits for a slot.
+pub struct Reserved {
+    pub id: String,
+    pub queue: Option<String>,
+}
+
+/// For each queue that has one, a worker that could have started a task for some time.
+pub fn idle_workers(cluster: &Cluster, queues: &Queues, now: f64) -> BTreeMap<String, String> {
+    let mut idle = BTreeMap::new();
+    for (name, worker) in cluster.online() {
+        if worker.free_since.is_some_and(|since| now - since >= BRIEF as f64) {
+            idle.extend(worker.queues.iter().flatten().map(|queue| (queue.clone(), name.clone())));
+        }
+    }
+    // A worker that leaves messages in the queue would not take those of another worker either.
+    idle.retain(|name, _| queues.0.get(name).and_then(|queue| queue.depth()).unwrap_or(0) == 0);
+    idle
+}
+
+/// Reads a worker's answer to `reserved`. Celery lists no task there that waits for its ETA or its rate limit
+/// (`celery/worker/strategy.py`), and celeriac says what each one waits for.
+pub fn waiting_for_slots(worker: &Worker, answer: &Value) -> Vec<Reserved> {
+    let read = |request: &Value| {
+        let request = request.as_map()?;
+        let text = |part: &str, name: &str| request.get(part)?.as_map()?.get(name)?.as_str();
+        if worker.is_celeriac() && text("celeriac", "waits_for") != Some("a free slot") {
+            return None;
+        }
+        let queue = match worker.queues.as_deref()? {
+            [only] => Some(only),
+            queues => {
+                queues.iter().find(|queue| Some(queue.as_str()) == text("delivery_info", "routing_key"))
+            }
+        };
+        let id = request.get("id")?.as_str().filter(|id| id.len() < 256)?;
+        Some(Reserved { id: id.to_owned(), queue: queue.cloned() })
+    };
+    answer.as_list().unwrap_or_default().iter().filter_map(read).take(EXAMINED).collect()
+}
+
+/// The settings with which a worker leaves such tasks to others. `broker` is the name of a transport.
+pub fn remedy(worker: &Worker, broker: &str) -> &'static str {
+    match (worker.is_celeriac(), broker) {
+        (true, "amqp") => {
+            "Set celeriac_delivery = \"adaptive\" and no worker_prefetch_multiplier. For a quorum queue, set \
+             worker_prefetch_multiplier = 1 and task_acks_late = True instead."
+        }
+        (true, _) => "Set worker_disable_prefetch = True.",
+        // Celery ignores this setting on other brokers (`celery/worker/consumer/tasks.py`).
+        (false, "redis") => "Set worker_disable_prefetch = True, which needs Celery 5.6.",
+        (false, _) => "Set worker_prefetch_multiplier = 1 and task_acks_late = True.",
+    }
+}
