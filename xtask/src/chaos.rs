@@ -1,12 +1,12 @@
-//! Plays deployments with faults, and judges from outside what becomes of their tasks.
+//! Plays deployments on celeriac and on Celery, and compares from outside what becomes of their tasks.
 //!
 //! | module | job |
 //! |---|---|
 //! | `plan` | a deployment, drawn from a seed or fixed as a scenario |
-//! | `play` | runs it on real servers, with `app.py` |
+//! | `play` | runs it on real servers, with `app.py` and `client.py` |
 //! | `history` | what its tasks and the driver have noted |
-//! | `judge` | the rules, without I/O |
-//! | `trial` | the replay with Celery's workers, and the report |
+//! | `judge` | the counts and their comparison, without I/O |
+//! | `trial` | the plays of both workers, their replays, and the report |
 //! | `beat` | faults of schedulers, which run no tasks |
 
 mod beat;
@@ -26,14 +26,14 @@ use anyhow::{Result, anyhow};
 
 use self::options::Options;
 use self::plan::{Deployment, Program};
-use self::play::Programs;
+use self::play::{Programs, shared_rabbitmq};
 use self::trial::{Trial, try_out};
 use crate::cloud::Cloud;
 use crate::released::command_of;
 use crate::setup::setup;
 use crate::test::{build, build_with_clouds};
 
-/// Fails if a deployment has a violation that nothing excuses, or cannot be played.
+/// Fails if a deployment does more harm than with Celery, or cannot be played.
 ///
 /// # Errors
 /// When the arguments are wrong, or something does not compile.
@@ -56,6 +56,7 @@ pub fn chaos(args: &[&str]) -> Result<ExitCode> {
 fn programs(Options { deployments, program, released, .. }: &Options) -> Result<Programs> {
     let python = setup()?;
     let tested = match program {
+        Some("celery") => python.with_file_name("celery"),
         Some(path) if Path::new(path).is_file() => Path::new(path).canonicalize()?,
         Some(commit) => command_of(commit)?,
         None => {
@@ -73,6 +74,7 @@ fn programs(Options { deployments, program, released, .. }: &Options) -> Result<
 }
 
 fn try_all<'a>(options: &'a Options, programs: &Programs) -> Vec<(&'a Deployment, Result<Trial>)> {
+    let _rabbitmq = options.deployments.iter().find_map(shared_rabbitmq);
     let (queue, trials) = (Mutex::new(options.deployments.iter()), Mutex::new(Vec::new()));
     let work = || {
         while let Some(deployment) = queue.lock().ok().and_then(|mut queue| queue.next()) {
@@ -98,16 +100,15 @@ fn try_all<'a>(options: &'a Options, programs: &Programs) -> Vec<(&'a Deployment
 fn summarize(trials: &[(&Deployment, Result<Trial>)]) -> bool {
     let played = || trials.iter().filter_map(|(_, trial)| trial.as_ref().ok());
     println!(
-        "\n{} deployments, {} starts of tasks. {} had a listed price, and {} a violation that Celery's workers have too.",
+        "\n{} deployments, {} starts of tasks. {} were played again.",
         trials.len(),
         played().map(|trial| trial.starts).sum::<usize>(),
-        played().filter(|trial| !trial.listed.is_empty()).count(),
-        played().filter(|trial| !trial.shared.is_empty()).count(),
+        played().filter(|trial| trial.is_replayed).count(),
     );
     let mut failed = 0;
     for (Deployment { name, .. }, trial) in trials {
         let faults: Vec<_> = match trial {
-            Ok(trial) => trial.unexcused.iter().map(ToString::to_string).collect(),
+            Ok(trial) => trial.failures.iter().map(|harm| format!("{harm:?}")).collect(),
             Err(_) => vec!["it could not be played".to_owned()],
         };
         if !faults.is_empty() {

@@ -28,8 +28,12 @@ pub struct History {
     /// The states in the result store at the end, and the calls that were still with the broker.
     pub states: BTreeMap<usize, String>,
     pub left: BTreeSet<usize>,
-    /// Those of them that a worker of Celery has leased. They return after the visibility timeout.
-    pub leased: BTreeSet<usize>,
+    /// The calls that have seen that flag.
+    pub redelivered: BTreeSet<usize>,
+    /// The length of the queues and the answers to `inspect`, while all slots were held.
+    pub census: String,
+    /// The first worker's memory in each step, in MiB.
+    pub memory: Vec<f64>,
     pub lives: Vec<Life>,
     /// The processes that were killed while their worker lived on, and when.
     pub killed: Vec<(u32, f64)>,
@@ -113,10 +117,8 @@ impl History {
             ["sending", number, at] => drop(self.sending.insert(number.parse()?, at.parse()?)),
             ["state", number, state, _] => drop(self.states.insert(number.parse()?, state.to_owned())),
             ["left", number, _] => drop(self.left.insert(number.parse()?)),
-            ["leased", number, _] => {
-                self.left.insert(number.parse()?);
-                self.leased.insert(number.parse()?);
-            }
+            ["redelivered", number, _] => drop(self.redelivered.insert(number.parse()?)),
+            ["census", counts, _] => counts.clone_into(&mut self.census),
             _ => bail!("{line:?} is no note"),
         }
         Ok(())
@@ -124,6 +126,20 @@ impl History {
 
     pub fn runs_of(&self, call: usize) -> &[Run] {
         self.runs.get(&call).map_or(&[], Vec::as_slice)
+    }
+
+    /// The runs of one life, each with its call.
+    pub fn runs_on(&self, life: usize) -> impl Iterator<Item = (usize, &Run)> {
+        let all = self.runs.iter().flat_map(|(call, runs)| runs.iter().map(move |run| (*call, run)));
+        all.filter(move |(_, run)| run.life == life)
+    }
+
+    pub fn state(&self, call: usize) -> Option<&str> {
+        self.states.get(&call).map(String::as_str)
+    }
+
+    pub fn errors(&self, call: usize) -> impl Iterator<Item = &str> {
+        self.errbacks.get(&call).into_iter().flatten().map(|(error, _)| error.as_str())
     }
 
     /// When the process of a run was killed.
@@ -160,7 +176,11 @@ impl History {
         events.retain(|(at, _)| *at < NEVER);
         events.sort_by(|one, other| one.0.total_cmp(&other.0));
         let first = events.first().map_or(0.0, |(at, _)| *at);
-        events.iter().map(|(at, what)| format!("{:8.3}  {what}", at - first)).collect()
+        let outcome = call.map_or(format!("census: {}", self.census), |call| {
+            let [redelivered, left] = [&self.redelivered, &self.left].map(|calls| calls.contains(&call));
+            format!("state: {:?}, redelivered: {redelivered}, with the broker: {left}", self.state(call))
+        });
+        events.iter().map(|(at, what)| format!("{:8.3}  {what}", at - first)).chain([outcome]).collect()
     }
 }
 

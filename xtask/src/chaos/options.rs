@@ -5,15 +5,17 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use anyhow::{Context, Result, bail, ensure};
 
 use super::plan::{Deployment, SCENARIOS, Size, generate, generate_limited, scenarios};
+use crate::cloud::Cloud;
 use crate::released::LATEST;
 
 const USAGE: &str = "\
-usage: cargo xtask chaos [--seed N[,N...]] [--seeds COUNT]    deployments from these seeds on; by default 10 new ones
+usage: cargo xtask chaos [--seed N[,N...]] [--seeds COUNT] [--broker NAME]   deployments from these seeds on; by default 10 new ones
        cargo xtask chaos --scenario all|NAME[,NAME...] [--broker NAME] [--tasks N] [--times N] [--idle SECONDS]
 options: --at-once N                so many deployments run at once
          --limits                   the seeds draw deployments with limited tasks
-         --replays N                how often Celery's workers may try to show a violation too; by default 3
-         --program PATH|COMMIT      the worker to judge, instead of a debug build
+         --replays N                how often both workers play a difference again; by default 3
+         --program PATH|COMMIT      the worker to judge, instead of a debug build; `celery` plays Celery against itself
+         --faults with|without      only that half of each seed
          --released COMMIT          the release that runs beside it in some scenarios
          --list                     prints the deployments, and plays none";
 
@@ -45,14 +47,14 @@ impl<'a> Options<'a> {
             only_lists: false,
         };
         let (mut seeds, mut count, mut names, mut size) = (None, None, None, Size::default());
-        let mut draw: fn(u64) -> Deployment = generate;
+        let (mut has_limits, mut half) = (false, None);
         while let [name, rest @ ..] = args {
             if *name == "--list" {
                 (options.only_lists, args) = (true, rest);
                 continue;
             }
             if *name == "--limits" {
-                (draw, args) = (generate_limited, rest);
+                (has_limits, args) = (true, rest);
                 continue;
             }
             let [value, rest @ ..] = rest else { bail!("{name} is no option, or lacks its value") };
@@ -64,6 +66,7 @@ impl<'a> Options<'a> {
                     let mut all = SCENARIOS.iter().flat_map(|(_, brokers, _)| *brokers);
                     size.broker = Some(all.find(|one| *one == value).context("there is no such broker")?);
                 }
+                "--faults" if ["with", "without"].contains(value) => half = Some(*value),
                 "--tasks" => size.tasks = Some(value.parse()?),
                 "--times" => size.times = Some(value.parse()?),
                 "--idle" => size.idle = Some(value.parse()?),
@@ -85,11 +88,26 @@ impl<'a> Options<'a> {
         } else {
             let count = count.unwrap_or(if seeds.is_some() { 1 } else { 10 });
             let seeds = seeds.unwrap_or(vec![SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs()]);
-            options.deployments = seeds.iter().flat_map(|first| *first..first + count).map(draw).collect();
+            ensure!(
+                size.broker.is_none_or(|name| !Cloud::NAMES.contains(&name)),
+                "no seed runs on this broker"
+            );
+            for seed in seeds.iter().flat_map(|first| *first..first + count) {
+                // Limits change what becomes of calls, so only harms can be compared with Celery's.
+                if has_limits {
+                    options.deployments.push(generate_limited(seed, size.broker));
+                    continue;
+                }
+                let deployment = generate(seed, size.broker, None);
+                let calm = (half != Some("with")).then(|| deployment.without_faults());
+                options
+                    .deployments
+                    .extend((half != Some("without")).then_some(deployment).into_iter().chain(calm));
+            }
         }
         if options.at_once == 0 {
             // A generated deployment mostly waits. A scenario keeps the machine busy, and measures pauses.
-            options.at_once = if names.is_some() { 1 } else { 5 };
+            options.at_once = if names.is_some() { 1 } else { 6 };
         }
         Ok(options)
     }

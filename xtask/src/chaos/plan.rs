@@ -3,8 +3,8 @@
 mod generate;
 mod limits;
 mod scenarios;
+mod summary;
 
-use std::fmt;
 use std::ops::Range;
 
 use serde_json::Value;
@@ -19,6 +19,10 @@ pub const TIME_LIMIT: f64 = 2.0;
 pub const RETRY_AFTER: f64 = 1.0;
 /// The seconds for an item of a resumable call.
 pub const ITEM: f64 = 0.25;
+/// The seconds after which a message expires, by its own option or by a policy.
+pub const EXPIRES: f64 = 4.0;
+/// A countdown that outlasts every play.
+const DISTANT: f64 = 1800.0;
 
 #[derive(Debug, Clone, Default)]
 pub struct Deployment {
@@ -26,15 +30,23 @@ pub struct Deployment {
     /// `rabbitmq`, `rabbitmq-cluster`, `redis`, `sqlite`, `sqs` or `pubsub`.
     pub broker: &'static str,
     pub has_quorum_queues: bool,
-    /// The definition of a policy for all queues of RabbitMQ.
+    /// The definition of a policy for the first queue on RabbitMQ.
     pub policy: Option<Value>,
+    /// A queue that RabbitMQ deletes when its consumer goes.
+    pub fleeting_queue: Option<usize>,
+    /// Whether the app waits for the broker's confirmations, and retries its sends without end.
+    pub confirms: bool,
     pub store: Store,
+    /// Whether faults of the network hit only the way to the broker.
+    pub spares_store: bool,
     pub limits: Option<LimitStore>,
     pub pool: &'static str,
     /// What the network adds to each round trip, in microseconds.
     pub delay: u64,
     /// Whether each worker counts as a machine of its own.
     pub are_apart: bool,
+    /// Whether the workers run without mingle and gossip.
+    pub are_strangers: bool,
     /// Whether a worker has only the tasks of its own queues.
     pub has_partial_code: bool,
     pub has_statedb: bool,
@@ -81,11 +93,13 @@ pub struct Worker {
     pub program: Program,
     pub concurrency: usize,
     pub queues: Vec<usize>,
+    /// Whether it starts only after the revokes, while the slots of the others are held.
+    pub joins: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum Program {
-    /// The worker that is judged: celeriac, or Celery in a replay.
+    /// The worker that is judged: celeriac, or Celery as the reference.
     Tested,
     Celery,
     Released,
@@ -98,6 +112,13 @@ pub struct Call {
     pub is_late: bool,
     pub seconds: f64,
     pub countdown: f64,
+    /// Whether it keeps its slot until the driver releases it.
+    pub holds: bool,
+    /// Both happen while the slots are held.
+    pub expires: bool,
+    pub is_revoked: bool,
+    /// The earlier call whose id it has.
+    pub id_of: Option<usize>,
     /// How often it retries before it succeeds.
     pub retries: usize,
     /// Whether it runs until its time limit.
@@ -130,6 +151,8 @@ pub struct Job {
 }
 
 /// Jobs are sent. After so many starts and then a pause, all faults happen at once. The next step follows their end.
+///
+/// Starts count from the release of the slots. With none, the faults come before that release.
 #[derive(Debug, Clone, Default)]
 pub struct Step {
     pub jobs: Vec<Job>,
@@ -160,6 +183,8 @@ pub enum Kind {
     Stall,
     /// A firewall forgets the open connections. New ones work, and TCP gives the old ones up in the end.
     Drop,
+    /// The same, but new ones work only some seconds later. So other workers get what the broker takes back.
+    Isolate,
     Cut,
     Restart,
     /// A replica of Redis takes over.
@@ -178,8 +203,6 @@ pub enum Kind {
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum Target {
     Worker(usize),
-    /// A worker, and a number that chooses one of its connections to the broker.
-    Connection(usize, usize),
     Broker,
     /// One node of a cluster.
     Node(usize),
@@ -190,10 +213,12 @@ pub enum Target {
 /// What a scenario asks for beyond being no worse than Celery.
 #[derive(Debug, Clone, Default)]
 pub struct Demands {
-    /// No violation is excused by Celery's workers.
+    /// Celery's workers do not play, and no harm is allowed.
     pub is_strict: bool,
-    /// The seconds for which a slot may idle beside a runnable task.
+    /// The seconds for which a slot may idle beside a runnable task, beyond those with Celery.
     pub idle: f64,
+    /// The further seconds for which a play waits for a missing call while nothing moves.
+    pub patience: f64,
     /// A late task runs again only if its process has died.
     pub once: bool,
     /// The early tasks of a dead worker fail.
@@ -222,6 +247,60 @@ impl Deployment {
     pub fn faults(&self) -> impl Iterator<Item = &Fault> {
         self.steps.iter().flat_map(|step| &step.faults)
     }
+
+    /// Each fault with each worker that it reaches.
+    pub fn hits(&self) -> impl Iterator<Item = (&Fault, &Worker)> {
+        self.faults().flat_map(|fault| {
+            let workers = self.workers.iter().enumerate();
+            workers.filter(|(number, _)| fault.reaches(*number)).map(move |(_, worker)| (fault, worker))
+        })
+    }
+
+    /// Whether the faults come while all slots are held.
+    pub fn has_faults_at_rest(&self) -> bool {
+        self.calls.iter().any(|call| call.holds && self.steps[call.step].starts == 0)
+    }
+
+    pub fn without_faults(&self) -> Self {
+        let mut calm = Deployment { name: format!("{} without faults", self.name), ..self.clone() };
+        calm.broker = self.broker.trim_end_matches("-cluster");
+        calm.steps.iter_mut().for_each(|step| step.faults.clear());
+        calm
+    }
+
+    pub fn slots(&self) -> usize {
+        self.workers.iter().map(|worker| worker.concurrency).sum()
+    }
+
+    /// That of Celery's worker.
+    pub fn prefetch_count(&self, worker: &Worker) -> usize {
+        worker.concurrency * self.settings["worker_prefetch_multiplier"].as_u64().unwrap_or(4) as usize
+    }
+
+    /// The seconds of silence after which a worker counts as dead.
+    pub fn lost_after(&self) -> f64 {
+        self.settings["celeriac_lost_after"].as_f64().unwrap_or(300.0)
+    }
+
+    /// Whether Celery's workers answer remote control, and check a waiting task again, while their slots are held.
+    pub fn has_census(&self) -> bool {
+        self.pool == "prefork" && self.broker != "sqlite"
+    }
+
+    fn add_queue(&mut self) -> usize {
+        self.queues += 1;
+        self.queues - 1
+    }
+}
+
+impl Call {
+    pub fn is_cancelled(&self) -> bool {
+        self.expires || self.is_revoked
+    }
+
+    pub fn is_distant(&self) -> bool {
+        self.countdown >= DISTANT
+    }
 }
 
 impl Fault {
@@ -231,48 +310,12 @@ impl Fault {
 
     /// Whether it hits this worker, or a server.
     pub fn reaches(&self, worker: usize) -> bool {
-        !matches!(self.target, Target::Worker(other) | Target::Connection(other, _) if other != worker)
+        !matches!(self.target, Target::Worker(other) if other != worker)
     }
-}
 
-impl fmt::Display for Fault {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:?} {:?} for {:.1} s", self.kind, self.target, self.seconds)
-    }
-}
-
-impl fmt::Display for Deployment {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Deployment { name, broker, queues, store, pool, delay, .. } = self;
-        write!(f, "{name}: {broker}, {queues} queues, store {store:?}, pool {pool}, delay {delay} µs")?;
-        self.limits.iter().try_for_each(|limits| write!(f, ", limits in {limits:?}"))?;
-        let flags = [
-            (self.has_quorum_queues, "quorum queues"),
-            (self.are_apart, "separate machines"),
-            (self.has_partial_code, "different code"),
-            (self.second_app.is_some(), "a second app"),
-        ];
-        flags.iter().filter(|(is_set, _)| *is_set).try_for_each(|(_, flag)| write!(f, ", {flag}"))?;
-        let values = self.policy.iter().chain([&self.settings]).filter(|value| !value.is_null());
-        values.into_iter().try_for_each(|value| write!(f, ", {value}"))?;
-        for (number, Worker { program, concurrency, queues }) in self.workers.iter().enumerate() {
-            write!(f, "\n  worker {number}: {program:?}, {concurrency} slots, queues {queues:?}")?;
-        }
-        for (number, Step { starts, pause, faults, .. }) in self.steps.iter().enumerate() {
-            let count = |is: fn(&Call) -> bool| {
-                self.calls.iter().filter(|call| call.step == number && is(call)).count()
-            };
-            let [calls, late, resumable] =
-                [count(|_| true), count(|call| call.is_late), count(|call| call.items > 0)];
-            let [forgotten, hanging] =
-                [count(|call| call.result == Kept::Forgotten), count(|call| call.hangs)];
-            let faults = faults.iter().map(Fault::to_string).collect::<Vec<_>>().join(", ");
-            write!(
-                f,
-                "\n  step {number}: {calls} calls ({late} late, {resumable} resumable, {forgotten} forgotten, {hanging} hang)"
-            )?;
-            write!(f, "; {pause:.1} s after {starts} starts: {faults}")?;
-        }
-        Ok(())
+    pub fn ends_a_process(&self) -> bool {
+        let is_kill =
+            matches!(self.kind, Kind::Kill | Kind::KillChild | Kind::KillMessenger | Kind::KillMain);
+        self.kind == Kind::Deploy || is_kill && matches!(self.target, Target::Worker(_))
     }
 }

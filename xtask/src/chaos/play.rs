@@ -12,116 +12,122 @@ use std::thread;
 
 use anyhow::{Result, ensure};
 
+pub use self::servers::shared_rabbitmq;
 pub use self::site::Programs;
 use self::site::{DEADLINE, Site, finish};
 use super::history::{History, NEVER, now, sleep};
-use super::judge::{Judge, LOST_AFTER, Symptom};
-use super::plan::{Deployment, Kept, Kind, Program, Step, Target};
+use super::judge::{Judge, RECONNECT};
+use super::plan::{Deployment, Kept, Program, RETRY_AFTER, Step, TIME_LIMIT, Target};
 
-/// When no task starts for so many seconds, none will. RabbitMQ forwards a delayed message again 180 s after a crash.
-const QUIET: f64 = 200.0;
 /// The seconds for which a step waits for a further start.
 const STEP_QUIET: f64 = 10.0;
-/// The seconds after the last task in which a repeat would show.
-const LINGER: f64 = 12.0;
+/// The seconds after the last task in which its worker stores and acknowledges.
+const LINGER: f64 = 2.0;
 /// The seconds after the last SIGTERM until SIGKILL.
 const GRACE: f64 = 40.0;
 
-/// What a deployment has left.
-pub struct Played {
-    pub history: History,
-    /// The first worker's memory in each step, in MiB.
-    pub memory: Vec<f64>,
-}
-
-/// Leaves the notes and the logs of the workers in a folder. A replay ends when it has shown all that is `sought`.
+/// Leaves the notes and the logs of the workers in a folder.
 ///
 /// # Errors
 /// When a client fails, or the workers do not start.
-pub fn play(deployment: &Deployment, programs: &Programs, logs: &Path, sought: &[Symptom]) -> Result<Played> {
+pub fn play(deployment: &Deployment, programs: &Programs, logs: &Path) -> Result<History> {
     let (site, is_over) = (Site::start(deployment, programs)?, AtomicBool::new(false));
-    let memory = thread::scope(|scope| {
+    let outcome = thread::scope(|scope| {
         scope.spawn(|| {
             while !is_over.load(Ordering::Relaxed) {
                 site.supervise();
                 sleep(0.1);
             }
         });
-        let outcome = scope.spawn(|| run(&site, sought)).join();
+        let outcome = scope.spawn(|| run(&site)).join();
         is_over.store(true, Ordering::Relaxed);
         outcome.unwrap_or_else(|_| Err(anyhow::anyhow!("a server has failed")))
     });
     site.save_logs(logs)?;
-    Ok(Played { memory: memory?, history: std::mem::take(&mut *site.history()?) })
+    outcome?;
+    Ok(std::mem::take(&mut *site.history()?))
 }
 
-fn run(site: &Site, sought: &[Symptom]) -> Result<Vec<f64>> {
-    let (deployment, begun) = (site.deployment, now());
-    let ready = |history: &History| history.lives.iter().filter(|life| life.ready < NEVER).count();
-    while ready(&*site.history()?) < deployment.workers.len() {
-        ensure!(now() < begun + DEADLINE && site.history()?.lives.len() < 20, "the workers do not start");
-        sleep(0.1);
-    }
+fn run(site: &Site) -> Result<()> {
+    let deployment = site.deployment;
+    start_workers(site, false)?;
     let forgets = deployment.calls.iter().any(|call| call.result == Kept::Forgotten);
     let _caller = forgets.then(|| site.client(&["forget"]));
-    let has_found = |history: &History| {
-        let judge = Judge { deployment, history };
-        let is_shown = |symptom: &Symptom| judge.repeats().iter().any(|one| judge.symptom(one) == *symptom);
-        !sought.is_empty() && sought.iter().all(is_shown)
-    };
-    let mut memory = Vec::new();
     for (number, step) in deployment.steps.iter().enumerate() {
-        memory.extend(play_step(site, number, step)?);
-        if has_found(&*site.history()?) {
-            return Ok(memory);
-        }
+        play_step(site, number, step)?;
     }
-    // A verdict on a worker that has gone comes after its silence.
-    let has_departures = deployment.faults().any(|fault| matches!(fault.kind, Kind::Kill | Kind::Deploy));
-    let verdicts = now() + if has_departures && deployment.are_apart { LOST_AFTER } else { 0.0 };
-    let is_over =
-        |history: &History| has_found(history) || Judge { deployment, history }.open_calls().next().is_none();
-    let patience = if deployment.demands.is_strict { deployment.demands.idle + STEP_QUIET } else { QUIET };
-    wait(site, patience, 0.5, is_over)?;
-    // What a kill may lose never starts. If the broker has it after all, it counts as unfinished.
-    wait(site, QUIET - patience, 0.5, |history| {
-        is_over(history) || Judge { deployment, history }.losses().is_empty()
-    })?;
-    if has_found(&*site.history()?) {
-        return Ok(memory);
-    }
-    sleep((verdicts - now()).max(0.0) + LINGER);
+    await_workers(site)?;
+    let is_over = |history: &History| {
+        let judge = Judge { deployment, history };
+        judge.open_calls().all(|call| deployment.calls[call].is_cancelled())
+    };
+    wait(site, RECONNECT + deployment.demands.idle + deployment.demands.patience, 0.5, is_over)?;
+    let has_faults = deployment.faults().next().is_some();
+    wait(site, if has_faults { RECONNECT + LINGER } else { LINGER }, 0.2, |_| false)?;
     thread::scope(|scope| {
         for (number, worker) in deployment.workers.iter().enumerate() {
-            // At its exit, Celery's worker would requeue the leases that show who has stranded a task.
-            let grace = if worker.program == Program::Celery { 0.0 } else { GRACE };
+            // The exit of Celery's worker takes seconds, and is not judged.
+            let grace = if site.runs_celery(worker.program) { 0.0 } else { GRACE };
             scope.spawn(move || site.stop(number, grace, false));
         }
     });
-    finish(&site.client(&["collect"]))?;
-    Ok(memory)
+    finish(&site.client(&["collect"]))
 }
 
-/// Returns the memory of the first worker before the faults.
-fn play_step(site: &Site, number: usize, step: &Step) -> Result<Option<f64>> {
-    let before = site.history()?.starts;
-    // A client that meets a fault would not know which calls the broker has. So it ends first, and tasks wait for that.
-    let hits_servers = step
-        .faults
-        .iter()
-        .any(|fault| !matches!(fault.target, Target::Worker(_) | Target::Connection(..) | Target::Limits));
-    let gate = (hits_servers && !step.jobs.is_empty()).then(|| site.files.write("gate", ""));
-    let client = (!step.jobs.is_empty()).then(|| site.client(&["send", &number.to_string()]));
-    let is_sent = |history: &History| client.is_none() || history.sent.contains_key(&number);
-    if let Some(gate) = gate {
-        client.iter().try_for_each(finish)?;
-        std::fs::remove_file(gate)?;
+fn start_workers(site: &Site, joining: bool) -> Result<()> {
+    let workers = site.deployment.workers.iter().enumerate();
+    workers.filter(|(_, worker)| worker.joins == joining).for_each(|(number, _)| site.start_worker(number));
+    await_workers(site)
+}
+
+fn await_workers(site: &Site) -> Result<()> {
+    let (begun, lives) = (now(), site.history()?.lives.len());
+    let is_ready = |worker| {
+        let life = site.worker(worker).map(|(life, _)| life);
+        site.history().is_ok_and(|history| match life {
+            Some(life) => history.lives[life].ready < NEVER,
+            None => history.lives.iter().all(|life| life.worker != worker),
+        })
+    };
+    while !(0..site.deployment.workers.len()).all(is_ready) {
+        ensure!(
+            now() < begun + DEADLINE && site.history()?.lives.len() < lives + 10,
+            "the workers do not start"
+        );
+        sleep(0.1);
     }
-    let has_begun = |history: &History| history.starts >= before + step.starts;
+    Ok(())
+}
+
+fn play_step(site: &Site, number: usize, step: &Step) -> Result<()> {
+    let holders = site.deployment.calls.iter().filter(|call| call.step == number && call.holds).count();
+    let goal = site.history()?.starts + holders + step.starts;
+    // A client that meets a fault would not know which calls the broker has. So it ends first, and tasks wait for that.
+    let hits_servers =
+        step.faults.iter().any(|fault| !matches!(fault.target, Target::Worker(_) | Target::Limits));
+    let mut gate =
+        (holders > 0 || hits_servers && !step.jobs.is_empty()).then(|| site.files.write("gate", ""));
+    let client = (!step.jobs.is_empty()).then(|| site.client(&["send", &number.to_string()]));
+    if gate.is_some() {
+        client.iter().try_for_each(finish)?;
+    }
+    let has_begun = |history: &History| history.starts >= goal;
+    if holders > 0 && site.deployment.workers.iter().any(|worker| worker.joins) {
+        let before = site.history()?.starts;
+        start_workers(site, true)?;
+        // It has passed the revoked calls when it starts another one.
+        wait(site, STEP_QUIET, 0.01, |history| {
+            let is_other = |call: &usize| !site.deployment.calls[*call].is_revoked;
+            history.runs.keys().copied().filter(is_other).count() > before
+        })?;
+    }
+    gate.take_if(|_| holders == 0 || step.starts > 0).map(std::fs::remove_file).transpose()?;
+    let is_sent = |history: &History| client.is_none() || history.sent.contains_key(&number);
     wait(site, DEADLINE, 0.01, |history| has_begun(history) || is_sent(history))?;
-    wait(site, STEP_QUIET, 0.01, has_begun)?;
+    wait(site, STEP_QUIET, 0.005, has_begun)?;
     sleep(step.pause);
     let memory = site.memory();
+    site.history()?.memory.extend(memory);
     thread::scope(|scope| {
         let faults: Vec<_> =
             step.faults.iter().map(|fault| scope.spawn(|| faults::inject(site, *fault))).collect();
@@ -129,28 +135,43 @@ fn play_step(site: &Site, number: usize, step: &Step) -> Result<Option<f64>> {
             .into_iter()
             .try_for_each(|fault| fault.join().unwrap_or_else(|cause| std::panic::resume_unwind(cause)))
     })?;
+    gate.map(std::fs::remove_file).transpose()?;
     client.iter().try_for_each(finish)?;
     let (over, workers) = (now(), site.deployment.workers.len().to_string());
     while site.deployment.demands.roll_call
+        && !site.runs_celery(Program::Tested)
         && let Err(error) = finish(&site.client(&["roll_call", &workers]))
     {
         ensure!(now() < over + site.deployment.demands.idle, error);
     }
-    Ok(memory)
+    Ok(())
 }
 
-/// Waits until something is true, or no task has started for so many seconds.
+/// Waits until something is true, or nothing has moved for so many seconds.
 fn wait(site: &Site, quiet: f64, pause: f64, is_enough: impl Fn(&History) -> bool) -> Result<()> {
-    let (mut starts, mut since) = (0, now());
+    let mut until = now() + quiet.min(LINGER);
     loop {
         let history = site.history()?;
-        if std::mem::replace(&mut starts, history.starts) != starts {
-            since = now();
+        if now() > until {
+            until = last_move(site.deployment, &history) + quiet;
         }
-        if is_enough(&history) || now() > since + quiet {
+        if is_enough(&history) || now() > until {
             return Ok(());
         }
         drop(history);
         sleep(pause);
     }
+}
+
+/// When something has last happened, or is still expected to: the end of a running task, a retry or a countdown.
+fn last_move(deployment: &Deployment, history: &History) -> f64 {
+    let mut times = Vec::from_iter(history.faults.iter().map(|(_, span)| span.1));
+    times.extend(history.lives.iter().map(|life| life.ready));
+    for (number, call) in deployment.calls.iter().enumerate().filter(|(_, call)| !call.is_distant()) {
+        let seconds =
+            if call.hangs { TIME_LIMIT + LINGER } else { call.seconds + call.retries as f64 * RETRY_AFTER };
+        times.extend(history.sent.get(&call.step).map(|sent| sent + call.countdown));
+        times.extend(history.runs_of(number).iter().flat_map(|run| [run.start + seconds, run.end]));
+    }
+    times.into_iter().filter(|time| *time < NEVER).fold(0.0, f64::max)
 }

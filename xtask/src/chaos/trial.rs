@@ -1,96 +1,103 @@
-//! Plays and judges one deployment, and plays it again with Celery's workers if it breaks a rule.
+//! Plays one deployment on both workers, again while they differ, and reports the comparison.
 
-use std::collections::BTreeMap;
 use std::fmt::Write;
-use std::fs;
+use std::path::Path;
+use std::{fs, panic, thread};
 
 use anyhow::Result;
 use celeriac_testkit::workspace_root;
 
-use super::history::{History, NEVER, now};
-use super::judge::{Judge, Symptom, Violation};
+use super::history::{History, now};
+use super::judge::{Comparison, Harm, compare};
 use super::plan::Deployment;
-use super::play::{Played, Programs, play};
-
-type BySymptom = BTreeMap<Symptom, Vec<Violation>>;
+use super::play::{Programs, play};
 
 /// What a deployment has shown.
 pub struct Trial {
     pub starts: usize,
-    /// What has no excuse, what Celery's workers show too, and the listed prices.
-    pub unexcused: Vec<Symptom>,
-    pub shared: Vec<Symptom>,
-    pub listed: Vec<Symptom>,
-    /// A line, and for each unexcused symptom the timeline of a task.
+    pub is_replayed: bool,
+    pub failures: Vec<Harm>,
+    /// The counts, and for each failure the timeline of a call on both workers.
     pub report: String,
 }
 
-/// Keeps the logs of a deployment that breaks a rule in `target/chaos`, with its `violations`.
+/// Keeps the logs of a deployment that fails in `target/chaos`, with its `report`.
 ///
 /// # Errors
 /// When the deployment cannot be played.
 pub fn try_out(deployment: &Deployment, programs: &Programs, replays: usize) -> Result<Trial> {
     let logs = workspace_root().join("target/chaos").join(deployment.name.replace(' ', "-"));
     let (_, begun) = (fs::remove_dir_all(&logs), now());
-    let Played { history, memory } = play(deployment, programs, &logs, &[])?;
-    let judge = Judge { deployment, history: &history };
-    let (listed, found): (Vec<_>, _) = judge.violations().into_iter().partition(|one| one.is_listed);
-    let (listed, mut found, mut shared) = (group(&judge, listed), group(&judge, found), Vec::new());
-    let mut report = format!("{}: {} starts in {:.0} s", deployment.name, history.starts, now() - begun);
-    if let handovers @ 1.. = history.runs.values().flatten().filter(|run| run.paused < NEVER).count() {
-        write!(report, ", {handovers} handovers")?;
-    }
-    if let [first, _, .., last] = memory[..] {
+    let (mut ours, mut celery) = (Vec::new(), Vec::new());
+    let comparisons = loop {
+        let (own, reference) = play_both(deployment, programs, &logs.join(ours.len().to_string()))?;
+        ours.push(own);
+        celery.extend(reference);
+        let all = compare(deployment, &ours, &celery);
+        let standing: Vec<_> = all.iter().filter(|one| one.stands(replays)).collect();
+        if standing.is_empty() || ours.len() > replays || standing.iter().any(|one| one.is_absolute()) {
+            break all;
+        }
+    };
+    let starts = ours.iter().map(|history| history.starts).sum();
+    let mut report = format!("{}: {starts} starts in {:.0} s", deployment.name, now() - begun);
+    if let [first, _, .., last] = ours[0].memory[..] {
         write!(report, ", {first:.1} to {last:.1} MiB")?;
     }
-    listed.keys().try_for_each(|symptom| write!(report, "; a listed price: {symptom}"))?;
-    if found.is_empty() {
+    for Comparison { harm, ours, celery, .. } in &comparisons {
+        write!(report, "; {harm:?} {:?}", Vec::from_iter(ours.iter().map(|count| count.amount)))?;
+        if !celery.is_empty() {
+            write!(report, ", Celery {celery:?}")?;
+        }
+    }
+    let failed: Vec<_> = comparisons.iter().filter(|one| one.stands(replays)).collect();
+    if failed.is_empty() {
         fs::remove_dir_all(&logs)?;
     } else {
-        fs::write(logs.join("violations"), describe(deployment, &history, &found)?)?;
-    }
-    for replay in 1..=replays {
-        if found.is_empty() || deployment.demands.is_strict || found.keys().any(|one| !one.can_be_excused()) {
-            break;
+        write!(report, "\n  FAILED, see {}\n  {deployment}", logs.display())?;
+        for failure in &failed {
+            report += &describe(deployment, failure, &ours, &celery)?;
         }
-        let (celery, logs) = (
-            Programs { tested: programs.celery.clone(), ..programs.clone() },
-            logs.join(format!("celery-{replay}")),
-        );
-        let history = &play(deployment, &celery, &logs, &Vec::from_iter(found.keys().copied()))?.history;
-        let judge = Judge { deployment, history };
-        let mut of_celery = group(&judge, judge.violations());
-        of_celery.retain(|symptom, _| found.contains_key(symptom));
-        fs::write(logs.join("violations"), describe(deployment, history, &of_celery)?)?;
-        for (symptom, theirs) in of_celery {
-            if let Some(own) = found.remove(&symptom) {
-                write!(report, "; {symptom}: {} times, and with Celery {} times", own.len(), theirs.len())?;
-                shared.push(symptom);
-            }
-        }
+        fs::write(logs.join("report"), &report)?;
     }
-    if !found.is_empty() {
-        write!(report, "; FAILED, see {}\n{}", logs.display(), describe(deployment, &history, &found)?)?;
-    }
-    let [unexcused, listed] = [found, listed].map(|symptoms| symptoms.into_keys().collect());
-    Ok(Trial { starts: history.starts, unexcused, shared, listed, report })
+    Ok(Trial {
+        starts,
+        is_replayed: ours.len() > 1,
+        failures: failed.iter().map(|one| one.harm).collect(),
+        report,
+    })
 }
 
-/// The deployment, and for each symptom the timeline of its first call.
-fn describe(deployment: &Deployment, history: &History, found: &BySymptom) -> Result<String> {
-    let mut text = deployment.to_string();
-    for (symptom, violations) in found {
-        let calls: Vec<_> = violations.iter().filter_map(|one| one.call).take(10).collect();
-        write!(text, "\n  {symptom}, {} times: calls {calls:?}", violations.len())?;
-        let call = calls.first().copied();
-        call.iter().try_for_each(|call| write!(text, "\n  {call}: {:?}", deployment.calls[*call]))?;
-        history.timeline(call).iter().try_for_each(|line| write!(text, "\n  {line}"))?;
+/// Both play at the same time, so that the machine's load hits them alike.
+fn play_both(
+    deployment: &Deployment,
+    programs: &Programs,
+    logs: &Path,
+) -> Result<(History, Option<History>)> {
+    let reference = Programs { tested: programs.celery.clone(), ..programs.clone() };
+    thread::scope(|scope| {
+        let celery = scope.spawn(|| {
+            (!deployment.demands.is_strict).then(|| play(deployment, &reference, &logs.join("celery")))
+        });
+        let ours = play(deployment, programs, &logs.join("ours"))?;
+        Ok((ours, celery.join().unwrap_or_else(|cause| panic::resume_unwind(cause)).transpose()?))
+    })
+}
+
+fn describe(
+    deployment: &Deployment,
+    failure: &Comparison,
+    ours: &[History],
+    celery: &[History],
+) -> Result<String> {
+    let play = failure.ours.iter().position(|count| count.amount > failure.allowed).unwrap_or(0);
+    let call = failure.ours[play].example;
+    let mut text = format!("\n  {:?} exceeds {} in play {play}", failure.harm, failure.allowed);
+    call.iter().try_for_each(|call| write!(text, ", as for {call}: {:?}", deployment.calls[*call]))?;
+    for (side, history) in [("ours  ", ours.get(play)), ("Celery", celery.get(play))] {
+        for line in history.iter().flat_map(|history| history.timeline(call)) {
+            write!(text, "\n    {side} {line}")?;
+        }
     }
     Ok(text)
-}
-
-fn group(judge: &Judge, violations: Vec<Violation>) -> BySymptom {
-    let mut groups = BySymptom::new();
-    violations.into_iter().for_each(|one| groups.entry(judge.symptom(&one)).or_default().push(one));
-    groups
 }

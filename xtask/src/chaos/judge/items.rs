@@ -1,23 +1,25 @@
 //! A resumable task skips no item, and repeats only what a kill has cost it.
 
-use super::{Judge, Rule, Violation};
+use super::Judge;
 use crate::chaos::history::{NEVER, Run, Span};
-use crate::chaos::plan::ITEM;
+use crate::chaos::plan::{ITEM, Kind, Target};
 
 /// The seconds of work that a kill may repeat.
 const REPEATED: f64 = 5.0;
 
 impl Judge<'_> {
-    pub(super) fn items(&self, call: usize) -> Option<Violation> {
+    pub(super) fn has_wrong_items(&self, call: usize) -> bool {
         let all = self.history.runs_of(call);
         let runs: Vec<_> = all.iter().filter(|run| !run.items.is_empty()).collect();
         let is_done = |item| runs.iter().any(|run| run.items.contains(&item));
         let has_returned = !runs.is_empty() && all.iter().any(|run| run.end < NEVER);
-        if has_returned && !(0..self.deployment.calls[call].items).all(is_done) {
-            return Some(Rule::SkippedItem.of(call));
-        }
+        let skips = has_returned && !(0..self.deployment.calls[call].items).all(is_done);
         let repeats = runs.windows(2).any(|pair| self.repeats_items(call, pair[0], pair[1]));
-        (repeats && !self.has_lost_results()).then(|| Rule::RepeatedItems.of(call))
+        let has_lost_checkpoints = self
+            .deployment
+            .faults()
+            .any(|fault| (fault.kind, fault.target) == (Kind::Rollback, Target::Store));
+        skips || repeats && !has_lost_checkpoints
     }
 
     /// A task that has succeeded has no checkpoints, and one that is cut off from its store writes none.

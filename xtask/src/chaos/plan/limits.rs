@@ -1,53 +1,43 @@
 //! Gives a generated deployment a store of limits, limited tasks, and failovers.
 
-use super::{Call, Deployment, Fault, ITEM, Job, Kind, Limit, LimitStore, Program, Target, generate};
+use super::{Call, Deployment, Fault, Kind, Limit, LimitStore, Target, generate};
 use crate::dice::Dice;
 
-/// The keys that the calls of a step share. A longer task has its own, or the step would take many minutes.
+/// The keys that the limited calls share.
 const KEYS: usize = 8;
-const SHARING: f64 = 15.0;
-/// The calls of each step that share two unique keys.
+/// The calls that share two unique keys.
 const EQUAL_CALLS: usize = 8;
+/// The seconds in which the permits of a dead worker are free.
+const FREED: f64 = 15.0;
 
-/// The same seed gives the same deployment.
-pub fn generate_limited(seed: u64) -> Deployment {
+/// The same seed and broker give the same deployment.
+pub fn generate_limited(seed: u64, broker: Option<&'static str>) -> Deployment {
     let mut dice = Dice(!seed);
     let store = dice.pick(&[LimitStore::Sentinels, LimitStore::Sentinels, LimitStore::Sqlite]);
-    let mut deployment = Deployment { name: format!("limits {seed}"), limits: Some(store), ..generate(seed) };
-    // Celery's workers ignore limits.
-    deployment.workers.retain(|worker| worker.program == Program::Tested);
-    let last = deployment.workers.len() - 1;
-    for fault in deployment.steps.iter_mut().flat_map(|step| &mut step.faults) {
-        if let Target::Worker(worker) | Target::Connection(worker, _) = &mut fault.target {
-            *worker = last.min(*worker);
-        }
-    }
-    let (share, mut own_keys) = (dice.pick(&[30, 60, 100]), deployment.steps.len() * KEYS..);
-    for call in deployment.calls.iter_mut().filter(|call| !call.hangs) {
+    let mut deployment = generate(seed, broker, Some(store));
+    deployment.name += " with limits";
+    // A key also waits for a late task of a worker whose death nobody can see.
+    deployment.demands.idle = FREED + if deployment.are_apart { deployment.lost_after() } else { 0.0 };
+    deployment.demands.patience = deployment.lost_after();
+    let share = dice.pick(&[30, 60, 100]);
+    for call in deployment.calls.iter_mut().filter(|call| !call.hangs && !call.holds) {
         let limit = dice.pick(&[Limit::Concurrency, Limit::Concurrency, Limit::Rate, Limit::Throttle]);
         call.limit = dice.chance(share).then_some(limit);
-        call.key = match call.limit {
-            None | Some(Limit::Throttle) => None,
-            _ if call.seconds > SHARING => own_keys.next(),
-            _ => Some(call.step * KEYS + dice.count(0, KEYS - 1)),
-        };
+        call.key = call.limit.filter(|limit| *limit != Limit::Throttle).map(|_| dice.count(0, KEYS - 1));
     }
-    for step in &mut deployment.steps {
-        let (model, keys) =
-            (deployment.calls[step.jobs[0].calls.start].clone(), [own_keys.next(), own_keys.next()]);
-        for _ in 0..EQUAL_CALLS {
-            let (number, seconds, countdown) =
-                (deployment.calls.len(), dice.seconds(0.1, 4.0), dice.seconds(-4.0, 12.0).max(0.0).floor());
-            let (key, limit, after) = (dice.pick(&keys), Some(Limit::Unique), number..number);
-            let items = model.items.min((seconds / ITEM) as usize);
-            deployment.calls.push(Call { items, key, limit, seconds, countdown, after, ..model.clone() });
-            step.jobs.insert(0, Job { is_chord: false, calls: number..number + 1 });
-        }
+    let model = Call { holds: false, queue: 0, limit: Some(Limit::Unique), ..deployment.calls[0].clone() };
+    for _ in 0..EQUAL_CALLS {
+        let (seconds, countdown) = (dice.seconds(0.1, 4.0), dice.seconds(-4.0, 12.0).max(0.0).floor());
+        let key = Some(KEYS + dice.count(0, 1));
+        deployment.send(false, [Call { key, seconds, countdown, ..model.clone() }]);
+    }
+    // At the end of the backlog they would meet no fault.
+    if let Some(step) = deployment.steps.last_mut() {
+        step.jobs.rotate_right(EQUAL_CALLS);
     }
     if store == LimitStore::Sentinels {
-        let (step, kind) =
-            (dice.count(0, deployment.steps.len() - 1), dice.pick(&[Kind::Failover, Kind::Kill]));
-        deployment.steps[step].faults.push(Fault::new(kind, Target::Limits, 0.0));
+        let kind = dice.pick(&[Kind::Failover, Kind::Kill]);
+        deployment.steps[0].faults.push(Fault::new(kind, Target::Limits, 0.0));
     }
     deployment
 }

@@ -6,6 +6,8 @@ use super::{Call, Demands, Deployment, Fault, Kept, Kind, Program, Step, Store, 
 use crate::dice::Dice;
 
 const WORKER: Target = Target::Worker(0);
+/// RabbitMQ forwards a delayed message again 180 s after a crash.
+const PATIENCE: f64 = 180.0;
 const SERVERS: &[&str] = &["rabbitmq", "redis"];
 const ANY: &[&str] = &["rabbitmq", "redis", "sqs", "pubsub"];
 const CLUSTER: &[&str] = &["rabbitmq-cluster"];
@@ -64,9 +66,18 @@ pub fn scenarios((name, brokers, build): &Scenario, size: Size) -> impl Iterator
 }
 
 fn base(workers: &[(Program, usize)], demands: Demands) -> Deployment {
-    let worker = |&(program, concurrency)| Worker { program, concurrency, queues: vec![0] };
+    let worker = |&(program, concurrency)| Worker { program, concurrency, queues: vec![0], joins: false };
     let workers = workers.iter().map(worker).collect();
-    Deployment { pool: "prefork", queues: 1, workers, demands, ..Deployment::default() }
+    Deployment {
+        pool: "prefork",
+        queues: 1,
+        workers,
+        confirms: true,
+        // Celery's code fails a chord whose connection to the store breaks.
+        spares_store: demands.is_strict,
+        demands: Demands { patience: PATIENCE, ..demands },
+        ..Deployment::default()
+    }
 }
 
 fn strict(idle: f64) -> Demands {
@@ -155,7 +166,13 @@ fn long_workflows(size: Size, demands: Demands, faults: impl Fn(usize) -> Vec<Fa
     let workers =
         [[(Program::Tested, 8); 3].as_slice(), &[(Program::Celery, 2), (Program::Released, 2)]].concat();
     // Kills come every few seconds, so the default back-off would only prolong the run.
-    let settings = json!({"task_track_started": true, "celeriac_recovery_backoff": 2});
+    // The bound on idle slots needs workers that give tasks back.
+    let settings = json!({
+        "task_track_started": true,
+        "celeriac_recovery_backoff": 2,
+        "celeriac_delivery": "adaptive",
+        "celeriac_lost_after": 60,
+    });
     let mut deployment = Deployment { store: Store::Redis, settings, ..base(&workers, demands) };
     let (mut dice, times) = (Dice(0), size.times.unwrap_or(50));
     let share = size.tasks.unwrap_or(2000) / times.max(1);
@@ -184,7 +201,8 @@ fn limits(size: Size) -> Deployment {
     const SHORT: f64 = 3.0;
     let (tasks, times) = (size.tasks.unwrap_or(10_000), size.times.unwrap_or(3));
     // A task that two kills happen to hit would wait for a minute. Generated deployments have the default.
-    let settings = json!({"celeriac_recovery_backoff": 0});
+    let settings =
+        json!({"celeriac_recovery_backoff": 0, "celeriac_delivery": "adaptive", "celeriac_lost_after": 60});
     let mut deployment = Deployment {
         pool: "threads",
         settings,

@@ -12,6 +12,8 @@ use crate::chaos::plan::{Fault, Kind, Target};
 
 /// The seconds that a rollback loses.
 const ROLLED_BACK: f64 = 2.0;
+/// The seconds for which an isolated worker cannot connect after its connections have ended.
+const ISOLATED: f64 = 3.0;
 /// The seconds in which the processes of a worker follow its main process or its messenger.
 const FOLLOW: f64 = 60.0;
 
@@ -19,8 +21,7 @@ const FOLLOW: f64 = 60.0;
 pub fn inject(site: &Site, fault: Fault) -> Result<()> {
     let begun = now();
     match fault.target {
-        Target::Worker(worker) => on_worker(site, fault, worker, None)?,
-        Target::Connection(worker, choice) => on_worker(site, fault, worker, Some(choice))?,
+        Target::Worker(worker) => on_worker(site, fault, worker)?,
         Target::Node(node) => on_node(site, fault, node)?,
         Target::Broker | Target::Store | Target::Limits => on_server(site, fault)?,
     }
@@ -28,12 +29,7 @@ pub fn inject(site: &Site, fault: Fault) -> Result<()> {
     Ok(())
 }
 
-fn on_worker(
-    site: &Site,
-    Fault { kind, seconds, .. }: Fault,
-    worker: usize,
-    choice: Option<usize>,
-) -> Result<()> {
+fn on_worker(site: &Site, Fault { kind, seconds, .. }: Fault, worker: usize) -> Result<()> {
     let network = &site.networks[worker];
     match kind {
         Kind::Kill | Kind::KillMain | Kind::KillMessenger => {
@@ -62,17 +58,19 @@ fn on_worker(
             sleep(seconds);
             process.signal_group(Signal::CONT);
         }
-        Kind::Stall | Kind::Drop | Kind::Cut => {
+        Kind::Stall | Kind::Drop | Kind::Isolate | Kind::Cut => {
             let stall_new_ones = |is_stalled| {
-                let applies = kind == Kind::Stall && choice.is_none();
-                network.proxies().for_each(|proxy| proxy.stall(applies && is_stalled));
+                network
+                    .proxies()
+                    .for_each(|proxy| proxy.stall(matches!(kind, Kind::Stall | Kind::Isolate) && is_stalled));
             };
             stall_new_ones(true);
-            let connections = network.connections(choice);
+            let connections = network.connections();
             connections.iter().for_each(|connection| connection.hold(true));
             sleep(seconds);
-            stall_new_ones(false);
             connections.iter().for_each(|one| if kind == Kind::Stall { one.hold(false) } else { one.cut() });
+            sleep(if kind == Kind::Isolate { ISOLATED } else { 0.0 });
+            stall_new_ones(false);
         }
         Kind::ConsumeAnew => finish(&site.client(&["consume_anew"]))?,
         Kind::SetClock(offset) => drop(site.files.write("clock", format!("{offset:+}"))),

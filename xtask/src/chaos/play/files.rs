@@ -2,24 +2,33 @@
 
 use std::collections::BTreeSet;
 
-use celeriac_testkit::{TempDir, workspace_root};
+use celeriac_testkit::{TempDir, rabbitmq_root, workspace_root};
 use serde_json::{Value, json};
 
-use crate::chaos::plan::{Call, Deployment, Kept, RETRY_AFTER, TIME_LIMIT};
+use crate::chaos::plan::{Call, Deployment, EXPIRES, Kept, RETRY_AFTER, TIME_LIMIT};
 
 pub fn write(deployment: &Deployment) -> TempDir {
     let files = TempDir::new();
     let calls: Vec<_> = deployment.calls.iter().map(|call| describe(deployment, call)).collect();
+    let expires = deployment.calls.iter().any(|call| call.expires)
+        || deployment.policy.iter().any(|policy| policy.get("message-ttl").is_some());
     let plan = json!({
         "tasks": calls.iter().map(|call| call["task"].as_str()).collect::<BTreeSet<_>>(),
         "queues": (0..deployment.queues).map(queue_name).collect::<Value>(),
         "has_quorum_queues": deployment.has_quorum_queues,
-        "has_one_node": deployment.broker == "rabbitmq",
+        "has_exclusive_queues": deployment.has_quorum_queues || rabbitmq_root().is_some(),
+        "fleeting_queue": deployment.fleeting_queue.map(queue_name),
+        "confirms": deployment.confirms,
+        "has_policy": deployment.policy.is_some(),
+        "has_census": deployment.has_census(),
+        "workers": deployment.workers.iter().filter(|worker| !worker.joins).count(),
+        "expiry": if expires { EXPIRES } else { 0.0 },
         "settings": deployment.settings,
         "retry_after": RETRY_AFTER,
         "package": workspace_root().join("python"),
     });
     files.write("app.py", include_str!("../app.py"));
+    files.write("client.py", include_str!("../client.py"));
     files.write("plan.json", plan.to_string());
     files.write("calls.json", Value::from(calls).to_string());
     files.write("notes", "");
@@ -56,7 +65,15 @@ fn describe(deployment: &Deployment, call: &Call) -> Value {
     let (queue, suffix) =
         (queue_name(call.queue), if call.result == Kept::Ignored { ".ignored" } else { "" });
     // A worker sends jobs ahead only for a task whose calls it has measured as short.
-    let length = if call.seconds < 0.1 { "short" } else { "long" };
+    let length = if call.holds {
+        "holds"
+    } else if call.seconds < 0.1 {
+        "short"
+    } else if call.id_of.is_some() {
+        "again"
+    } else {
+        "long"
+    };
     json!({
         "task": format!("on_{queue}.{kind}.{length}{suffix}"),
         "queue": queue,
@@ -66,6 +83,12 @@ fn describe(deployment: &Deployment, call: &Call) -> Value {
         "key": call.key,
         "items": call.items,
         "is_forgotten": call.result == Kept::Forgotten,
-        "options": {"countdown": call.countdown, "time_limit": call.hangs.then_some(TIME_LIMIT)},
+        "is_revoked": call.is_revoked,
+        "id_of": call.id_of,
+        "options": {
+            "countdown": call.countdown,
+            "expires": call.expires.then_some(EXPIRES),
+            "time_limit": call.hangs.then_some(TIME_LIMIT),
+        },
     })
 }

@@ -11,7 +11,6 @@ pub struct Network {
     /// One for each node.
     pub broker: Vec<Proxy>,
     pub store: Option<Proxy>,
-    /// Celery's code fails a chord whose connection to the store breaks, which a strict scenario would not excuse.
     spares_store: bool,
 }
 
@@ -36,11 +35,8 @@ impl Network {
         self.broker.iter().chain(self.store.iter().filter(|_| !self.spares_store))
     }
 
-    /// All open connections, or the one to the broker that a number chooses.
-    pub fn connections(&self, choice: Option<usize>) -> Vec<Arc<ProxyConnection>> {
-        let Some(choice) = choice else { return self.proxies().flat_map(Proxy::connections).collect() };
-        let all: Vec<_> = self.broker.iter().flat_map(Proxy::connections).collect();
-        all.get(choice % all.len().max(1)).cloned().into_iter().collect()
+    pub fn connections(&self) -> Vec<Arc<ProxyConnection>> {
+        self.proxies().flat_map(Proxy::connections).collect()
     }
 }
 

@@ -1,10 +1,10 @@
 //! The broker, the result store and the store of limits of a deployment.
 
 use std::path::Path;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
-use celeriac_testkit::{RabbitMqCluster, Redis, Sentinels, eventually};
+use celeriac_testkit::{RabbitMq, RabbitMqCluster, Redis, Sentinels, Vhost, eventually};
 use serde_json::json;
 
 use crate::broker::Broker;
@@ -17,6 +17,7 @@ const CLUSTER: &str = "net_ticktime = 8\ncluster_partition_handling = pause_mino
 /// A broker that is a file has no server.
 pub struct Servers {
     pub cluster: Option<RabbitMqCluster>,
+    vhost: Option<(Vhost, Arc<RabbitMq>)>,
     broker: Mutex<Option<Broker>>,
     store: Mutex<Option<Broker>>,
     limits: Mutex<Option<Broker>>,
@@ -34,7 +35,9 @@ pub struct Ports {
 impl Servers {
     pub fn start(deployment: &Deployment) -> Self {
         let cluster = (deployment.broker == "rabbitmq-cluster").then(|| RabbitMqCluster::start(3, CLUSTER));
+        let vhost = shared_rabbitmq(deployment).map(|server| (server.vhost(), server));
         let broker = match deployment.broker {
+            _ if vhost.is_some() => None,
             "rabbitmq-cluster" | "sqlite" => None,
             "redis" => Some(redis()),
             name => Some(Broker::start(name)),
@@ -47,12 +50,15 @@ impl Servers {
             }
             _ => cluster.as_ref().map(|cluster| &cluster.nodes()[0]),
         };
-        if let Some((server, policy)) = rabbitmq.zip(deployment.policy.as_ref()) {
-            server
-                .put("policies/%2F/all", &json!({"pattern": "", "apply-to": "queues", "definition": policy}));
+        let place =
+            vhost.as_ref().map(|(vhost, server)| (&**server, vhost.name())).or(rabbitmq.zip(Some("%2F")));
+        if let Some(((server, vhost), policy)) = place.zip(deployment.policy.as_ref()) {
+            let policy = json!({"pattern": "^celery$", "apply-to": "queues", "definition": policy});
+            server.put(&format!("policies/{vhost}/tasks"), &policy);
         }
         Servers {
             cluster,
+            vhost,
             broker: broker.into(),
             store: (deployment.store == Store::Redis).then(redis).into(),
             limits: (deployment.limits == Some(LimitStore::Redis)).then(redis).into(),
@@ -79,6 +85,7 @@ impl Servers {
 
     pub fn ports(&self) -> Ports {
         let nodes = self.cluster.iter().flat_map(RabbitMqCluster::nodes).map(|node| node.port());
+        let nodes = nodes.chain(self.vhost.iter().map(|(_, server)| server.port()));
         let port = |target| self.server(target).as_ref().map(Broker::port);
         Ports { broker: nodes.chain(port(Target::Broker)).collect(), store: port(Target::Store) }
     }
@@ -90,8 +97,9 @@ impl Servers {
             (Some(server), &[port]) => [vec![("BROKER", server.url(port))], server.env(port)].concat(),
             (_, []) => vec![("BROKER", format!("sqla+sqlite:///{files}/broker.db"))],
             (_, ports) => {
+                let vhost = self.vhost.as_ref().map_or("/", |(vhost, _)| vhost.name());
                 let urls: Vec<_> =
-                    ports.iter().map(|port| format!("amqp://guest:guest@127.0.0.1:{port}//")).collect();
+                    ports.iter().map(|port| format!("amqp://guest:guest@127.0.0.1:{port}/{vhost}")).collect();
                 vec![("BROKER", urls.join(";"))]
             }
         };
@@ -107,6 +115,18 @@ impl Servers {
         variables.extend(limits.into_iter().flatten().map(|url| ("CELERIAC_LIMITS_URL", url)));
         variables
     }
+}
+
+/// The one RabbitMQ for all deployments whose faults spare it. It runs as long as anybody has it.
+pub fn shared_rabbitmq(deployment: &Deployment) -> Option<Arc<RabbitMq>> {
+    static SHARED: Mutex<Weak<RabbitMq>> = Mutex::new(Weak::new());
+    if deployment.broker != "rabbitmq" || deployment.faults().any(|fault| fault.target == Target::Broker) {
+        return None;
+    }
+    let mut shared = SHARED.lock().unwrap_or_else(PoisonError::into_inner);
+    let server = shared.upgrade().unwrap_or_else(|| Arc::new(RabbitMq::start_plain()));
+    *shared = Arc::downgrade(&server);
+    Some(server)
 }
 
 /// A Redis that waits for a busy disk would answer late, and lose writes when it is killed.

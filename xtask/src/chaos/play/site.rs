@@ -15,7 +15,7 @@ use super::network::Network;
 use super::servers::Servers;
 use crate::bench::cpu;
 use crate::chaos::history::{History, Life, NEVER, now, sleep};
-use crate::chaos::plan::{Deployment, Kind, Program, Worker};
+use crate::chaos::plan::{Deployment, Kind, Program, Store, Worker};
 
 /// The seconds that a client, or the start of all workers, may take.
 pub const DEADLINE: f64 = 300.0;
@@ -66,7 +66,7 @@ impl<'a> Site<'a> {
         let (workers, delay) = (0..deployment.workers.len(), Duration::from_micros(deployment.delay));
         let networks: Vec<_> = workers
             .clone()
-            .map(|worker| Network::new(&servers, worker, delay, deployment.demands.is_strict))
+            .map(|worker| Network::new(&servers, worker, delay, deployment.spares_store))
             .collect();
         let site = Site {
             deployment,
@@ -83,8 +83,9 @@ impl<'a> Site<'a> {
             notes: Mutex::new((BufReader::new(File::open(files.path().join("notes"))?), String::new())),
             files,
         };
-        finish(&site.client(&["prepare"]))?;
-        workers.for_each(|worker| site.start_worker(worker));
+        if deployment.store == Store::Sql || deployment.broker == "sqlite" {
+            finish(&site.client(&["prepare"]))?;
+        }
         Ok(site)
     }
 
@@ -97,10 +98,10 @@ impl<'a> Site<'a> {
         Ok(history)
     }
 
-    /// Starts a command of `app.py`.
+    /// Starts a command of `client.py`.
     pub fn client(&self, args: &[&str]) -> Process {
         let mut client = Command::new(&self.programs.python);
-        client.arg("app.py").args(args).current_dir(self.files.path());
+        client.arg("client.py").args(args).current_dir(self.files.path());
         let mut ports = self.servers.ports();
         if args == ["forget"] {
             // It outlasts a failover.
@@ -196,18 +197,26 @@ impl<'a> Site<'a> {
         Ok(fs::copy(self.files.path().join("notes"), folder.join("notes")).map(drop)?)
     }
 
+    pub fn runs_celery(&self, program: Program) -> bool {
+        self.executable(program) == self.programs.celery
+    }
+
+    fn executable(&self, program: Program) -> &Path {
+        match program {
+            Program::Tested => &self.programs.tested,
+            Program::Celery => &self.programs.celery,
+            Program::Released => &self.programs.released,
+        }
+    }
+
     fn mark(&self, life: usize) -> String {
         format!("{}/{life}", self.files.path().display())
     }
 
     fn command(&self, worker: usize, life: usize) -> Command {
         let (deployment, name) = (self.deployment, format!("w{worker}-{life}"));
-        let Worker { program, concurrency, queues } = &deployment.workers[worker];
-        let program = match program {
-            Program::Tested => &self.programs.tested,
-            Program::Celery => &self.programs.celery,
-            Program::Released => &self.programs.released,
-        };
+        let Worker { program, concurrency, queues, .. } = &deployment.workers[worker];
+        let program = self.executable(*program);
         let mut command = Command::new(if deployment.are_apart { Path::new("unshare") } else { program });
         if deployment.are_apart {
             command.args(APART).arg(&name).arg(program);
@@ -231,6 +240,9 @@ impl<'a> Site<'a> {
             &names(queues),
         ]);
         command.args(["-P", deployment.pool, "-c", &concurrency.to_string()]).current_dir(self.files.path());
+        if deployment.are_strangers {
+            command.args(["--without-mingle", "--without-gossip"]);
+        }
         if deployment.has_statedb {
             command.args(["--statedb", &format!("state{worker}")]);
         }
