@@ -1,4 +1,4 @@
-# Runs `cargo xtask verify` each night. Each step is a job, because together they may exceed the time that one job has.
+# Runs `cargo xtask verify --full` each night. Each step is a job, because together they may exceed the time that one job has.
 name: Verify
 
 on:
@@ -27,7 +27,7 @@ jobs:
           persist-credentials: false
       - id: list
         run: |
-          names=$(cargo xtask verify --list | jq --raw-input --null-input --compact-output '[inputs]')
+          names=$(cargo xtask verify --full --list | jq --raw-input --null-input --compact-output '[inputs]')
           echo "names=$names" >> "$GITHUB_OUTPUT"
 
   verify:

@@ -37,13 +37,13 @@ const USAGE: &str = "\
 cargo xtask demo           builds the command without optimization, installs Celery, and runs the demo (--monitor, --help)
 cargo xtask test           the quick tests, which need no server; --ci, --long: the other tiers (--help)
 cargo xtask ci             runs .ci/run: what must pass before a change is merged
-cargo xtask verify         the long checks, in steps; it resumes after an interruption (--help)
+cargo xtask verify         the longer checks and samples of the longest, in steps; --full: all of them (--help)
 cargo xtask setup          installs what the tests on servers need: Debian packages (as root) and a Python venv
 cargo xtask check          formatting, lint, ruff, mypy, the manual, clippy, licences; --rustdoc: the API documentation
 cargo xtask lint           who may depend on whom, the length of files, and that every test has a tier
 cargo xtask snippets       runs the snippets of the manual
 cargo xtask browser        the monitor's pages in Chromium; --screenshots: also replaces the pictures of the manual
-cargo xtask chaos          plays generated deployments with faults, and fails where celeriac does worse than Celery (--help)
+cargo xtask chaos          plays generated deployments on celeriac and on Celery, and fails where celeriac does worse (--help)
 cargo xtask chaos --beat   faults for three schedulers on each broker, and counts missing and repeated runs (--times N)
 cargo xtask parity         what becomes of tasks with celeriac and with Celery, side by side (--help)
 cargo xtask upstream       Celery's own integration tests, with celeriac's worker; arguments go to pytest

@@ -4,7 +4,7 @@ mod record;
 mod steps;
 
 use std::fs::{self, File};
-use std::hash::{DefaultHasher, Hash, Hasher};
+use std::hash::{BuildHasher, DefaultHasher, Hash, Hasher, RandomState};
 use std::io::Write;
 use std::path::Path;
 use std::process::{Command, ExitCode};
@@ -14,14 +14,17 @@ use anyhow::{Context, Result};
 use celeriac_testkit::workspace_root;
 
 use self::record::{HEAD, Record};
-use self::steps::{STEPS, Step};
+use self::steps::{COMMON, LONG, QUARTER, SAMPLES, Step};
 use crate::bench::table::print;
 use crate::cargo::{cargo, output};
 
 const USAGE: &str = "\
-usage: cargo xtask verify [STEP...]   runs these steps, or all; after an interruption, it runs those that are left
-       cargo xtask verify --table     the last outcome of each step
-       cargo xtask verify --list      the names of the steps
+usage: cargo xtask verify                    the short steps, and samples of the long ones
+       cargo xtask verify --full             the short steps and the long ones
+       cargo xtask verify STEP...            only these
+       cargo xtask verify [--full] --table   the last outcome of each step
+       cargo xtask verify [--full] --list    the names of the steps
+After an interruption, the same command runs the steps that are left.
 The outcomes and the log of each step are in target/verify.";
 /// How much of the log of a failed command is shown.
 const LAST_LINES: usize = 40;
@@ -32,11 +35,18 @@ const LAST_LINES: usize = 40;
 /// When a step is unknown, another run is under way, or the record cannot be written.
 pub fn verify(args: &[&str]) -> Result<ExitCode> {
     let folder = workspace_root().join("target/verify");
-    let all: Vec<_> = STEPS.iter().map(|step| step.name).collect();
+    let (rest, args) = match args {
+        ["--full", args @ ..] | [args @ .., "--full"] => (LONG, args),
+        _ => (SAMPLES, args),
+    };
+    let all: Vec<_> = COMMON.iter().chain(rest).map(|step| step.name).collect();
     match args {
         ["--help"] => {
-            println!("{USAGE}\n");
-            STEPS.iter().for_each(|step| println!("{:<18}{}", step.name, step.purpose));
+            println!("{USAGE}");
+            for (title, steps) in [("Always", COMMON), ("Without --full", SAMPLES), ("With --full", LONG)] {
+                println!("\n{title}:");
+                steps.iter().for_each(|step| println!("  {:<19}{}", step.name, step.purpose));
+            }
         }
         ["--list"] => println!("{}", all.join("\n")),
         ["--table"] => print(&HEAD, &Record::open(&folder)?.rows(&all)),
@@ -71,7 +81,7 @@ fn run(names: &[&str], folder: &Path) -> Result<ExitCode> {
 }
 
 fn find(name: &str) -> Result<&'static Step> {
-    let step = STEPS.iter().find(|step| step.name == name);
+    let step = [COMMON, SAMPLES, LONG].into_iter().flatten().find(|step| step.name == name);
     step.with_context(|| format!("there is no step {name}; `cargo xtask verify --help` lists them"))
 }
 
@@ -79,6 +89,7 @@ fn find(name: &str) -> Result<&'static Step> {
 fn passes(step: &Step, log: &Path, lock: &File) -> Result<bool> {
     let (mut file, mut has_passed) = (File::create(log)?, true);
     for line in step.commands {
+        let line = line.replace(QUARTER, &(1 + RandomState::new().hash_one(0) % 4).to_string());
         writeln!(file, "$ cargo xtask {line}")?;
         let mut command = cargo(["xtask"]);
         command.args(line.split(' ')).envs(step.variables.iter().copied());

@@ -1,4 +1,4 @@
-//! The steps of `verify`. Those that use the build of `.ci/run` come first, and those that take hours last.
+//! The steps of `verify`. The plain form has 90 minutes on two cores, so it needs no build but that of `.ci/run`.
 
 /// Tasks of `cargo xtask` that have one outcome and one log.
 pub struct Step {
@@ -9,8 +9,11 @@ pub struct Step {
     pub variables: &'static [(&'static str, &'static str)],
 }
 
-pub const STEPS: &[Step] = &[
-    Step::new("tests", "the tests of the tier long", &["test --long"]),
+/// Stands for a number from 1 to 4 that each run draws anew.
+pub const QUARTER: &str = "QUARTER";
+
+/// Both forms run these.
+pub const COMMON: &[Step] = &[
     Step::new("snippets", "the snippets of the manual, and the requests of the Rust tutorial", &["snippets", "tutorial --prebuilt"]),
     Step::new("wheel", "what pip installs", &["wheel --debug"]),
     Step::new("browser", "the monitor in Chromium, behind nginx, and its alerts", &["browser"]),
@@ -22,9 +25,37 @@ pub const STEPS: &[Step] = &[
         &[
             "chaos --scenario worker-killed,disconnected,broker-killed --tasks 1000 --times 2 --idle 40",
             "chaos --scenario limits --tasks 1000 --times 1 --broker rabbitmq --idle 60",
-            "chaos --beat --times 8 --again 50",
         ],
     ),
+    Step::new(
+        "oldest-version",
+        "unchanged apps with the oldest Celery",
+        &["test hosted::features hosted::frameworks results_messages_and_log_lines messages_are_those_of_celery \
+           a_class_with_a_file"],
+    )
+    .with(&[("CELERIAC_TEST_CELERY", "5.3.6")]),
+    Step::new("neighbours", "the crate beside others that link native libraries", &["neighbours"]),
+];
+
+/// The plain form runs these in place of the long steps.
+pub const SAMPLES: &[Step] = &[
+    Step::new(
+        "sample-tests",
+        "a quarter of the tier long, and the tests of the Python package",
+        &["test --long --partition hash:QUARTER/4", "test --python"],
+    ),
+    Step::new(
+        "sample-seeds",
+        "20 new seeds, and 5 with limits",
+        &["chaos --seeds 20", "chaos --limits --seeds 5"],
+    ),
+    Step::new("sample-rabbitmq-4", "8 new seeds on RabbitMQ 4", &["chaos --seeds 8 --broker rabbitmq"])
+        .with(&[("CELERIAC_TEST_RABBITMQ", "4")]),
+];
+
+/// Only `--full` runs these.
+pub const LONG: &[Step] = &[
+    Step::new("tests", "the tests of the tier long", &["test --long"]),
     Step::new(
         "newest-versions",
         "clusters and unchanged apps with the newest Celery and RabbitMQ",
@@ -38,26 +69,45 @@ pub const STEPS: &[Step] = &[
     )
     .with(&[("CELERIAC_TEST_CELERY", "5.7.0"), ("CELERIAC_TEST_RABBITMQ", "4")]),
     Step::new(
-        "oldest-version",
-        "unchanged apps with the oldest Celery",
-        &["test hosted::features hosted::frameworks results_messages_and_log_lines messages_are_those_of_celery \
-           a_class_with_a_file"],
-    )
-    .with(&[("CELERIAC_TEST_CELERY", "5.3.6")]),
-    Step::new("tutorial", "the Rust tutorial in a new project that depends on the last commit", &["tutorial"]),
-    Step::new("moved-task", "seeded workflows in Python, and with a task in a new Rust project", &["tutorial --move"]),
-    Step::new("neighbours", "the crate beside others that link native libraries", &["neighbours"]),
+        "tutorial",
+        "the Rust tutorial in a new project that depends on the last commit",
+        &["tutorial"],
+    ),
+    Step::new(
+        "moved-task",
+        "seeded workflows in Python, and with a task in a new Rust project",
+        &["tutorial --move"],
+    ),
     Step::new("clouds", "SQS and Pub/Sub on their emulators", &["test --clouds"]),
     Step::new("rustdoc", "the API documentation and its tests", &["check --rustdoc", "test --doc"]),
     Step::new("released-api", "the API of each library against the releases", &["released --api"]),
-    Step::new("released-cluster", "workers and schedulers beside those of each release", &["released --cluster"]),
+    Step::new(
+        "released-cluster",
+        "workers and schedulers beside those of each release",
+        &["released --cluster"],
+    ),
     // The step `browser` runs its own, and the macros ignore only what is written for another compiler.
-    Step::new("ignored", "the tests that are marked `ignore`", &["test --run-ignored=only -E !test(a_browser)&!package(celeriac-macro-errors)"]),
-    Step::new("chaos-seeds", "50 deployments from new seeds", &["chaos --seeds 50"]),
-    Step::new("chaos-limits", "50 deployments with limits from new seeds", &["chaos --limits --seeds 50"]),
-    Step::new("chaos-scenarios", "every scenario at its full size, beside 0.2.0", &["chaos --scenario all --released 961b953"]),
-    Step::new("chaos-beat", "a long run for schedulers, beside 0.2.0", &["chaos --beat --released 961b953"]),
-    Step::new("kills", "workers that are killed 100 times under load", &["test hosted::kills"]).with(&[("CELERIAC_TEST_KILLS", "100")]),
+    Step::new(
+        "ignored",
+        "the tests that are marked `ignore`",
+        &["test --run-ignored=only -E !test(a_browser)&!package(celeriac-macro-errors)"],
+    ),
+    Step::new("chaos-seeds", "100 new seeds", &["chaos --seeds 100"]),
+    Step::new("chaos-rabbitmq-4", "40 new seeds on RabbitMQ 4", &["chaos --seeds 40 --broker rabbitmq"])
+        .with(&[("CELERIAC_TEST_RABBITMQ", "4")]),
+    Step::new("chaos-limits", "50 new seeds with limits", &["chaos --limits --seeds 50"]),
+    Step::new(
+        "chaos-scenarios",
+        "every scenario at its full size, beside 0.2.0",
+        &["chaos --scenario all --released 961b953"],
+    ),
+    Step::new(
+        "chaos-beat",
+        "schedulers beside the last release, and a long run beside 0.2.0",
+        &["chaos --beat --times 8 --again 50", "chaos --beat --released 961b953"],
+    ),
+    Step::new("kills", "workers that are killed 100 times under load", &["test hosted::kills"])
+        .with(&[("CELERIAC_TEST_KILLS", "100")]),
 ];
 
 impl Step {
