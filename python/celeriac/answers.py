@@ -39,8 +39,8 @@ def answer(token, returned, value, since, rss, exit_state="exit"):
 
 
 def doubt(since: int) -> tuple[bool, ...]:
-    """The end of an answer, which says that a message of the job may be lost."""
-    return (True,) if sends.last_unconfirmed > since else ()
+    """The end of the answer for a job that has sent something: whether that may be lost."""
+    return (sends.last_unconfirmed > since,) if sends.last > since else ()
 
 
 def sent(answer: tuple[Any, ...]) -> tuple[Any, ...]:

@@ -20,7 +20,6 @@ from celery.concurrency import prefork
 from . import answers, fast, guards, limits, process, wire
 from .growth import Growth
 from .live_stacks import REPORTER
-from .notes import NOTE, Notes
 from .request import complete
 
 ACK, TASK, READY = billiard_pool.ACK, billiard_pool.TASK, billiard_pool.READY
@@ -67,10 +66,9 @@ def joined(job, fds):
 class Jobs:
     """What billiard's loop takes for its two queues: it gets jobs here, and puts answers."""
 
-    def __init__(self, packets, page, notes, watch_memory=False, exit_state="exit"):
+    def __init__(self, packets, page, watch_memory=False, exit_state="exit"):
         self.packets = packets
         self.page = page
-        self.notes = notes
         self.rss = mem_rss if watch_memory else lambda: 0
         self.waiting = []
         self.answers = deque()
@@ -89,7 +87,7 @@ class Jobs:
         while True:
             self.confirm()
             if job := self.take():
-                return TASK, (job[0], None, self.tracer(job[0]), job[1:NOTE], {})
+                return TASK, (job[0], None, self.tracer(job[0]), job[1:], {})
             self.flush()
             try:
                 self.waiting = self.received(wait=not (self.deferred and self.deferred.is_due()))
@@ -121,7 +119,6 @@ class Jobs:
         if self.waiting[-1][0] == self.page[limits.RECALLED]:
             return self.give_back()
         job = self.waiting.pop()
-        self.notes.begins(job)
         self.measured = job[1] if self.page[limits.MEASURES] else None
         return job
 
@@ -215,9 +212,8 @@ class Worker(billiard_pool.Worker):
         self.parent = parent
 
     def _make_child_methods(self, *_):
-        sock, page, *notes = self.fds
-        notes = Notes(self.app, *notes)
-        self.jobs = Jobs(wire.Packets(sock), page_of(page), notes, bool(self.max_memory_per_child))
+        sock, page = self.fds
+        self.jobs = Jobs(wire.Packets(sock), page_of(page), bool(self.max_memory_per_child))
         self.inq = self.outq = self.jobs
         self.wait_for_job = self.jobs.next
 

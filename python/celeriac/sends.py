@@ -8,13 +8,15 @@ from __future__ import annotations
 from time import monotonic_ns
 from typing import Any
 
-#: When the last message was sent that the broker has not confirmed.
-last_unconfirmed = 0
+#: When the last message was sent, and the last message or result that its server has not confirmed.
+last = last_unconfirmed = 0
 
 
-def note_unconfirmed() -> None:
-    global last_unconfirmed
-    last_unconfirmed = monotonic_ns()
+def note(is_confirmed: bool) -> None:
+    global last, last_unconfirmed
+    last = monotonic_ns()
+    if not is_confirmed:
+        last_unconfirmed = last
 
 
 def are_confirmed(connection: Any) -> bool:

@@ -145,6 +145,10 @@ impl CeleryPool {
             Some("revoked") => TaskState::Revoked,
             _ => TaskState::Failed,
         };
+        // Celery rejects a task whose retry it cannot send.
+        if matches!(outcome, TaskState::Rejected) {
+            held.request.info.progress.doubt();
+        }
         held.request.info.count(outcome, &self.parts.counters);
         if matches!(outcome, TaskState::Failed) && is_final && self.parts.producer.keeps_failed() {
             let exception = arguments.get("exception").and_then(Value::as_str).unwrap_or_default().to_owned();
@@ -194,8 +198,10 @@ impl CeleryPool {
         if let (false, None, Ok(call)) = (is_void, &revocation, &call)
             && self.main.task(token, &call.as_call()).is_ok()
         {
-            // Celery's pool does not say what a task has sent.
-            info.progress.doubt();
+            // Celery's pool does not say what a task has sent. Redis confirms each message, or the task gets an error.
+            if self.parts.producer.publisher().transport().name() != "redis" {
+                info.progress.doubt();
+            }
             return true;
         }
         let Some(mut held) = state.requests.remove(token).filter(|_| !is_void) else { return false };

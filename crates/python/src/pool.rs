@@ -138,7 +138,6 @@ impl Pool {
                 cancellation: cancellation.clone(),
             },
             interrupts: interrupts.clone(),
-            notes: parts.acknowledged.clone(),
             earlier: Notify::new(),
         });
         main.set_pool(View(kind, Arc::downgrade(&state)));

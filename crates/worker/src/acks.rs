@@ -15,7 +15,7 @@ mod reports;
 mod session;
 mod tags;
 
-pub(crate) use self::doubt::Doubt;
+pub(crate) use self::doubt::{Acknowledgement, Doubt};
 pub(crate) use self::handle::{AckHandle, Receipt};
 pub(crate) use self::history::AckHistory;
 pub(crate) use self::journal::acknowledgement_line;

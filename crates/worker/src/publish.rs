@@ -8,6 +8,7 @@ mod producer;
 mod retry;
 mod route;
 mod router;
+pub(crate) mod sends;
 mod sent_event;
 mod settings;
 mod testing;

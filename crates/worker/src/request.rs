@@ -36,7 +36,7 @@ pub(crate) use self::progress::{End, Termination};
 pub use self::progress::{Progress, Stage};
 pub(crate) use self::task_entry::TaskEntries;
 pub use self::task_entry::TaskEntry;
-use crate::acks::{AckHandle, Doubt};
+use crate::acks::AckHandle;
 
 /// A task that was received and has not ended. If it is dropped before it is settled, its delivery goes back
 /// to its queue.
@@ -90,13 +90,13 @@ impl Request {
 
     /// Acknowledges its delivery.
     pub fn ack(&mut self) {
-        self.ack_others();
+        self.note_ack();
         self.ack.ack();
     }
 
     /// Acknowledges its delivery, and sends that at once.
     pub fn ack_now(&mut self) {
-        self.ack_others();
+        self.note_ack();
         self.ack.ack_now();
     }
 
@@ -118,28 +118,16 @@ impl Request {
         self.info.progress.acknowledged.store(true, Ordering::Relaxed);
         self.listing.is_moved = self.info.progress.started().is_none();
         self.ack();
+        if let Some(mut second) = self.info.redelivered.settle() {
+            second.ack();
+        }
     }
 
-    /// Handles further deliveries of its message: the one that has arrived, and those that may follow.
-    fn ack_others(&mut self) {
+    /// Further deliveries of its message are decided when the listing ends.
+    fn note_ack(&mut self) {
         if !self.info.progress.acknowledged.swap(true, Ordering::Relaxed) {
-            match self.doubt() {
-                Some(doubt) => self.ack.set_doubt(doubt),
-                None => self.listing.acknowledged(self.is_void()),
-            }
+            self.listing.acknowledgement = Some(self.ack.leave_in_doubt());
         }
-        if let Some(mut ack) = self.info.redelivered.settle() {
-            ack.ack();
-        }
-    }
-
-    /// A task that ends after a reconnect is never doubted. Otherwise one that outlasts `consumer_timeout` would repeat for ever.
-    fn doubt(&self) -> Option<Doubt> {
-        let doubt = match self.info.progress.is_doubtful() {
-            true => Some(Doubt::Outcome),
-            false => (self.ack.may_roll_back() && !self.is_void()).then_some(Doubt::Rollback),
-        };
-        doubt.filter(|_| self.needs_broker() && !self.listing.has_reconnected())
     }
 
     /// Returns its delivery to the queue, or rejects it, which sends it to a dead-letter exchange if there is
@@ -150,7 +138,7 @@ impl Request {
             self.listing.returned();
         }
         self.ack.refuse(requeue);
-        if let Some(mut ack) = self.info.redelivered.settle() {
+        if first && let Some(mut ack) = self.info.redelivered.settle() {
             ack.refuse(requeue);
         }
         first

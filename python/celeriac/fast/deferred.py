@@ -150,7 +150,8 @@ class Deferred:
                 yield answers.stored(write.token)
             else:
                 flush()
-                yield self.finish(write, outcome)
+                since = monotonic_ns()
+                yield self.finish(write, outcome) + answers.doubt(since)
 
     def is_due(self) -> bool:
         return bool(self.pipeline.unanswered or self.replied)

@@ -1,4 +1,4 @@
-"""Notes the messages that fail, or that no broker confirms."""
+"""Notes the messages that tasks send, and whether a broker has confirmed them."""
 
 from __future__ import annotations
 
@@ -18,7 +18,6 @@ def install() -> None:
             is_confirmed = producer.connection is not None and sends.are_confirmed(producer.connection)
             return answer
         finally:
-            if not is_confirmed:
-                sends.note_unconfirmed()
+            sends.note(is_confirmed)
 
     original = replace(Producer, publish)

@@ -75,8 +75,11 @@ def success(task: Any, task_id: Any, following: Any, needs_arrival: bool) -> dic
     """The stored success of a step that has sent the following one, or nothing.
 
     Any other is that of an earlier call with this id, or the task has stored it by `update_state`.
+    With `needs_arrival`, the following step must be all that it has sent, and must have a state.
     """
     meta = stored(task, task_id)
+    if needs_arrival and not (following and len(meta.get("children") or ()) == 1):
+        return {}
     if following:
         next_id = None if following.get("subtask_type") else following.get("options", {}).get("task_id")
         if not meta.get("children") or str(next_id or "") not in repr(meta["children"]):
@@ -111,7 +114,7 @@ def continue_once(name: str, task_id: Any, request: dict[str, Any], embed: dict[
     task, chain = task_of(name), embed.get("chain")
     if not (chain or AGAIN in request) or embed.get("chord") or task.ignore_result or not is_random(task_id):
         return None
-    needs_arrival = bool(task.acks_late) and is_redelivered(request) and not sends.are_durable(task.app)
+    needs_arrival = is_redelivered(request) and not sends.are_durable(task.app)
     if meta := success(task, task_id, chain[-1] if chain else None, needs_arrival):
         trace.logger.info("Task %s[%s] has succeeded before, so it does not run again", name, task_id)
         return 0, saferepr(meta.get("result"), task.resultrepr_maxsize), 0.0

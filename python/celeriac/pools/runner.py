@@ -14,7 +14,6 @@ from celery.worker.request import Request
 
 from .. import fast, guards, versions, wire
 from ..live_stacks import REPORTER, Frames
-from ..notes import Notes
 from ..steps import proxies
 from .processes import Processes
 
@@ -71,9 +70,8 @@ class InMainProcess(Runner):
     packets: wire.Packets | None = None
 
     def add_child(self, index: int, fds: list[int]) -> int:
-        socket, page, *notes = fds
+        socket, page = fds
         self.packets = packets = wire.Packets(socket)
-        self.notes = Notes(self.app, *notes)
         os.register_at_fork(after_in_child=packets.close)
         guards.install(self.app, packets)
         # They would outlast the worker, and bypass the mocks of later tests.

@@ -13,7 +13,6 @@ from celery.exceptions import Ignore, Reject, WorkerShutdown, WorkerTerminate
 
 from .. import child, guards, limits, wire
 from ..messenger import calls
-from ..notes import NOTE
 from .processes import Processes
 from .runner import InMainProcess
 
@@ -33,7 +32,7 @@ class Solo(InMainProcess):
         self.send_process_init()
 
     def take_jobs(self, packets: wire.Packets, page: int) -> None:
-        self.jobs = child.Jobs(packets, child.page_of(page), self.notes, exit_state="internal")
+        self.jobs = child.Jobs(packets, child.page_of(page), exit_state="internal")
         guards.install(self.app, packets, self.jobs.page)
         self.pid = os.getpid()
         os.register_at_fork(after_in_child=self.jobs.disown)
@@ -61,7 +60,7 @@ class Solo(InMainProcess):
         try:
             try:
                 jobs.begin(token)
-                outcome = True, jobs.tracer(token)(*job[1:NOTE])
+                outcome = True, jobs.tracer(token)(*job[1:])
             finally:
                 jobs.page[limits.RUNNING] = 0  # no interrupt comes from here on
         except Interrupted:  # the messenger knows the reason, and has it stored

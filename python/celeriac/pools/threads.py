@@ -14,7 +14,6 @@ from billiard.einfo import ExceptionInfo
 from celery.utils.log import worker_logger
 
 from .. import answers, child, guards, messenger, wire
-from ..notes import NOTE
 from .runner import InMainProcess
 
 Job = tuple[Any, ...]
@@ -95,12 +94,11 @@ class Threads(InMainProcess):
         """A thread cannot be stopped."""
 
     def call(self, job: Job) -> Any:
-        return guards.trace_job(*job[1:NOTE])
+        return guards.trace_job(*job[1:])
 
     def trace(self, job: Job) -> list[bytes]:
         """Runs a job, and returns the packets of its answer."""
         token, since = job[0], monotonic_ns()
-        self.notes.begins(job)
         try:
             self.packets.send(("began", token, since))
         except OSError:  # the worker has ended, and the message is back in its queue

@@ -56,10 +56,10 @@ pub(super) struct Frame<'a> {
 }
 
 impl<'a> Job<'a> {
-    pub(super) fn frame(&self, note: Option<&str>) -> Result<Frame<'a>, HostError> {
+    pub(super) fn frame(&self) -> Result<Frame<'a>, HostError> {
         let mut writer = Writer::new();
         let call = &self.call;
-        writer.tuple(7 + usize::from(note.is_some()));
+        writer.tuple(7);
         writer.uint(self.token).str(call.name).str(call.id).raw(call.request);
         let beside = match call.body {
             Body::Encoded { bytes, .. } if bytes.len() > MAX_INLINE => Some(bytes),
@@ -71,9 +71,6 @@ impl<'a> Job<'a> {
                 call.body.write_type(&mut writer);
             }
             None => call.body.write(&mut writer),
-        }
-        if let Some(note) = note {
-            writer.bytes(note.as_bytes());
         }
         let frame = writer.finish().map_err(|_: MarshalError| HostError::TooLarge(self.token))?;
         let mut beside: Vec<_> = beside.into_iter().map(Cow::Borrowed).collect();

@@ -95,14 +95,9 @@ impl Child {
     /// # Errors
     /// [`HostError::TooLarge`] if the first job can never be sent; [`HostError::Io`]. Then no job was sent.
     pub fn send(&self, jobs: &[Job<'_>]) -> Result<usize, HostError> {
-        self.send_noting(jobs, &[])
-    }
-
-    /// Sends jobs, each with the line that the child appends to the file of acknowledgements when it begins the job.
-    pub(crate) fn send_noting(&self, jobs: &[Job<'_>], notes: &[Option<&str>]) -> Result<usize, HostError> {
         let mut sent = 0;
         while let Some(rest) = jobs.get(sent..).filter(|rest| !rest.is_empty()) {
-            match self.send_packet(rest, notes.get(sent..).unwrap_or_default()) {
+            match self.send_packet(rest) {
                 Ok(0) => break,
                 Ok(count) => sent += count,
                 Err(error) if sent == 0 => return Err(error),
@@ -329,10 +324,10 @@ impl Child {
     }
 
     /// Sends as many jobs as fit into one packet, and returns their number.
-    pub(crate) fn send_packet(&self, jobs: &[Job<'_>], notes: &[Option<&str>]) -> Result<usize, HostError> {
+    pub(crate) fn send_packet(&self, jobs: &[Job<'_>]) -> Result<usize, HostError> {
         let (mut count, mut frames, mut beside) = (0, Vec::new(), Vec::new());
         for job in jobs {
-            let frame = match job.frame(notes.get(count).copied().flatten()) {
+            let frame = match job.frame() {
                 Ok(frame) => frame,
                 Err(error) if count == 0 => return Err(error),
                 Err(_) => break,

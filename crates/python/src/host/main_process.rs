@@ -153,20 +153,21 @@ impl MainProcess {
     /// # Errors
     /// [`HostError::Gone`]; [`HostError::Io`] or [`HostError::Refused`] when there are no descriptors or processes left.
     pub async fn fork(&self, index: u32) -> Result<Child, HostError> {
-        self.fork_noting(index, None).await
-    }
-
-    /// Forks a child that notes in a file which early-acknowledged tasks it begins.
-    ///
-    /// # Errors
-    /// As [`fork`](Self::fork).
-    pub async fn fork_noting(&self, index: u32, notes: Option<Arc<File>>) -> Result<Child, HostError> {
         let pending = PendingChild::new()?;
-        let fds = pending.descriptors().into_iter().chain(notes.as_deref().map(File::as_fd));
-        let fds = fds.map(|fd| fd.try_clone_to_owned()).collect::<Result<_, _>>()?;
+        let fds =
+            pending.descriptors().into_iter().map(|fd| fd.try_clone_to_owned()).collect::<Result<_, _>>()?;
         let process = self.0.link.fork(messages::fork(index), fds)?.await.map_err(|_| HostError::Gone)??;
         let is_main_process = process.pid == self.0.process.pid;
         Ok(pending.forked(index, process, is_main_process))
+    }
+
+    /// The same as [`fork`](Self::fork).
+    ///
+    /// # Errors
+    /// As `fork`.
+    #[deprecated(note = "children write no acknowledgements; use fork")]
+    pub async fn fork_noting(&self, index: u32, _notes: Option<Arc<File>>) -> Result<Child, HostError> {
+        self.fork(index).await
     }
 
     /// The children of the pool that can take jobs, with their names.

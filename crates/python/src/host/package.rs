@@ -30,7 +30,7 @@ macro_rules! files {
 
 const FILES: &[(&str, &[u8])] = files! {
     "__init__.py" "__main__.py" "amqp_fields.py" "answers.py" "application.py" "bootstrap.py" "carried.py" "child.py" "limits.py"
-    "logs.py" "lost.py" "notes.py" "options.py" "plain.py" "process.py" "request.py" "serializer.py" "spawn.py" "statedb.py"
+    "logs.py" "lost.py" "options.py" "plain.py" "process.py" "request.py" "serializer.py" "spawn.py" "statedb.py"
     "sends.py" "log_probe.py" "pytest_plugin.py"
     "client/purge.py" "guards/patch.py" "guards/sentinel.py" "main/revokes.py" "messenger/sockets.py" "report/process.py"
     "start/program.py" "testing/__init__.py" "testing/memory.py" "testing/thread.py" "testing/worker.py"

@@ -117,8 +117,13 @@ impl ChildTracker {
     }
 
     fn answered(&self, state: &mut State, id: ChildId, answer: Answer) {
+        let may_be_lost =
+            state.processes.get(id).and_then(|child| child.reported().senders.remove(&answer.token));
         if state.unconfirmed.contains(answer.token) || answer.is_confirmation() {
             if let Some((held, answer)) = state.unconfirmed.answered(answer) {
+                if may_be_lost == Some(true) {
+                    held.request.info.progress.doubt();
+                }
                 self.settle(held, answer);
             }
             return;
@@ -141,8 +146,10 @@ impl ChildTracker {
         if let Some(bytes) = state.processes.get(id).and_then(|child| child.reported().take_growth(token)) {
             held.findings.insert("growth", bytes);
         }
-        if state.processes.get(id).is_some_and(|child| child.reported().doubtful.remove(&token)) {
-            held.request.info.progress.doubt();
+        match may_be_lost {
+            Some(true) => held.request.info.progress.doubt(),
+            Some(false) => {}
+            None => held.request.info.progress.sent_nothing(),
         }
         match answer.is_unconfirmed() {
             true => state.unconfirmed.insert(id, held, answer),

@@ -1,6 +1,5 @@
 //! Runs the pool: carries out what the scheduler decides, and waits for timers, children and the main process.
 
-use std::fs::File;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -26,8 +25,6 @@ pub struct Driver {
     pub sender: JobSender,
     pub tracker: ChildTracker,
     pub interrupts: Arc<Interrupts>,
-    /// With a statedb, the file in which children note the early-acknowledged tasks that they begin.
-    pub notes: Option<Arc<File>>,
     /// Wakes the timer loop when its next timer is due earlier than it knows.
     pub earlier: Notify,
 }
@@ -157,7 +154,7 @@ impl Driver {
 
     /// Forks a child and follows it until it has ended.
     async fn run_child(self: Arc<Self>, id: ChildId, slot: u32) {
-        match self.main.fork_noting(slot, self.notes.clone()).await {
+        match self.main.fork(slot).await {
             Ok(child) => {
                 let child = Arc::new(child);
                 child.allow_deferring();

@@ -28,8 +28,7 @@ impl JobSender {
         let calls: Vec<_> =
             tokens.into_iter().filter_map(|token| Some((token, self.prepare(state, id, token)?))).collect();
         let jobs: Vec<_> =
-            calls.iter().map(|(token, (call, _))| Job { token: *token, call: call.as_call() }).collect();
-        let notes: Vec<_> = calls.iter().map(|(_, (_, note))| note.as_deref()).collect();
+            calls.iter().map(|(token, call)| Job { token: *token, call: call.as_call() }).collect();
         let Some(child) = state.processes.get(id).cloned() else { return };
         let now = Instant::now();
         child.set_measuring(self.parts.events.wants_tasks());
@@ -42,8 +41,7 @@ impl JobSender {
             child.set_unacknowledged(first);
         }
         let keeps_order = state.scheduler.keeps_order() && !jobs.is_empty();
-        let sent =
-            if keeps_order { child.send_packet(&jobs, &notes) } else { child.send_noting(&jobs, &notes) };
+        let sent = if keeps_order { child.send_packet(&jobs) } else { child.send(&jobs) };
         let count = sent.as_ref().map_or(0, |count| *count).min(jobs.len());
         let rest: Vec<Token> = jobs.iter().skip(count).map(|job| job.token).collect();
         state.processes.sent(id, count);
@@ -65,8 +63,8 @@ impl JobSender {
         }
     }
 
-    /// The call of a job and its note; `None` if the job is not to run any more.
-    fn prepare(&self, state: &mut State, id: ChildId, token: Token) -> Option<(TaskCall, Option<String>)> {
+    /// The call of a job; `None` if the job is not to run any more.
+    fn prepare(&self, state: &mut State, id: ChildId, token: Token) -> Option<TaskCall> {
         let forget = |state: &mut State| state.scheduler.finished(id, token, None, Instant::now());
         let Some(held) = state.requests.get(token) else {
             forget(state); // it was cancelled
@@ -90,9 +88,7 @@ impl JobSender {
         let settings = &self.parts.settings;
         let call = TaskCall::new(&info, &settings.hostname, &settings.accept);
         match call.and_then(|call| if self.decodes_json { call.decode_json() } else { Ok(call) }) {
-            Ok(call) => {
-                Some((call, self.parts.acknowledged.as_ref().and_then(|_| info.acknowledgement_line())))
-            }
+            Ok(call) => Some(call),
             Err(error) => {
                 self.reject(state, id, token, &error);
                 None

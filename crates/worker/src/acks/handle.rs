@@ -6,7 +6,7 @@ use futures_util::FutureExt;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
-use super::doubt::Doubt;
+use super::doubt::{Acknowledgement, Doubt};
 use super::reports::Reports;
 use super::session::{SEND_TIMEOUT, SessionAcks};
 use super::tags::DeliveryTags;
@@ -103,11 +103,12 @@ impl AckHandle {
         self.session().is_some_and(|acks| acks.may_roll_back)
     }
 
-    /// Qualifies the acknowledgement that follows.
-    pub(crate) fn set_doubt(&mut self, doubt: Doubt) {
+    /// Leaves the acknowledgement that follows in doubt, until the result is concluded.
+    pub(crate) fn leave_in_doubt(&mut self) -> Acknowledgement {
         if let Kind::Session(tagged) = &mut self.kind {
-            tagged.doubt = Some(doubt);
+            tagged.doubt = Some(Doubt::Running);
         }
+        Acknowledgement { delivery: self.session().cloned().zip(self.tag()), was_void: self.is_void() }
     }
 
     /// Acknowledges the delivery.

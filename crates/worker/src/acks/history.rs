@@ -10,6 +10,8 @@ use std::fs::File;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex};
 
+use celeriac_broker::Error;
+
 use super::change_log::{Change, ChangeLog, Known};
 use super::journal::{Journal, Line};
 use super::message_key::MessageKey;
@@ -23,6 +25,8 @@ pub(crate) struct AckHistory {
     journal: Option<Journal>,
     /// The number of connections so far.
     connection: AtomicU32,
+    /// The number of connections that RabbitMQ's `consumer_timeout` has ended.
+    timeouts: AtomicU32,
 }
 
 impl AckHistory {
@@ -34,13 +38,12 @@ impl AckHistory {
         for line in lines {
             match line {
                 Line::Twins(key) => log.push(key, Change::Twin),
-                // An early acknowledgement is in the file twice: from the worker and from the process that ran
-                // the task.
+                // Earlier versions wrote an early acknowledgement twice.
                 Line::Acknowledged(key) if log.find(key) == Some(Known::Unconfirmed) => {}
                 Line::Acknowledged(key) => log.push(key, Change::Acknowledged { is_lost: true }),
             }
         }
-        Ok(AckHistory { log: Mutex::new(log), journal: Some(journal), connection: AtomicU32::new(0) })
+        Ok(AckHistory { log: Mutex::new(log), journal: Some(journal), ..AckHistory::default() })
     }
 
     /// Adds an acknowledged message; `is_lost` says that its connection was lost by then.
@@ -67,6 +70,17 @@ impl AckHistory {
     pub(crate) fn reconnected(&self) {
         self.connection.fetch_add(1, Ordering::Relaxed);
         lock(&self.log).reconnected();
+    }
+
+    /// Notes why the connection has ended. Only RabbitMQ's text tells its timeout from other failed preconditions.
+    pub(crate) fn disconnected(&self, error: &Error) {
+        if error.to_string().contains("PRECONDITION_FAILED - delivery acknowledgement") {
+            self.timeouts.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+
+    pub(crate) fn timeouts(&self) -> u32 {
+        self.timeouts.load(Ordering::Relaxed)
     }
 
     /// Identifies the current connection.
@@ -195,7 +209,7 @@ mod tests {
         let first = AckHistory::open(&path).unwrap();
         [old, twins, twins].into_iter().for_each(|key| first.delivered(key));
         first.add(old, false);
-        // Lines as a Python process writes them, and one that a crash has cut.
+        // Lines of another process, and one that a crash has cut.
         let lines = format!("{twins}\n{begun}\n{cut}");
         first.file().unwrap().write_all(&lines.as_bytes()[..lines.len() - 1]).unwrap();
         AckHistory::open(&path).unwrap().add(last, false);

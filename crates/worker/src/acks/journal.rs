@@ -1,8 +1,7 @@
 //! The file of the acknowledgement history. It is written at once, because a worker that is killed has not
 //! sent its last acknowledgements to the broker.
 //!
-//! A line is the key of an acknowledged message, or a minus and a key that several messages have. The processes of a
-//! Python app append to the same file when they start a task that is acknowledged early.
+//! A line is the key of a message whose run is beyond doubt, or a minus and a key that several messages have.
 //!
 //! Up to version 0.1.4, a line was the id of a task and two counts. These lines are ignored, because they do not
 //! identify a message. Those versions ignore the present lines.

@@ -5,8 +5,7 @@ use std::sync::Mutex;
 use super::handle::AckHandle;
 use crate::base::lock::lock;
 
-/// The handle of the second delivery of a task's message. It is settled together with the first one, whose
-/// connection is lost.
+/// The handle of the second delivery of a task's message. It is settled when the task ends.
 pub(crate) struct Redelivered(Mutex<Option<Unsettled>>);
 
 struct Unsettled {
@@ -33,12 +32,7 @@ impl Redelivered {
         Ok(())
     }
 
-    /// Whether there is a second handle.
-    pub(crate) fn is_held(&self) -> bool {
-        lock(&self.0).as_ref().is_some_and(|unsettled| unsettled.second.is_some())
-    }
-
-    /// Marks the task as settled, and returns the second handle, which the caller settles in the same way.
+    /// Marks the task as settled, and returns the second handle.
     pub(crate) fn settle(&self) -> Option<AckHandle> {
         lock(&self.0).take()?.second
     }

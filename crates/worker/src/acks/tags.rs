@@ -20,7 +20,7 @@ pub(super) struct DeliveryTags {
     held: BTreeSet<u64>,
     /// Tags to acknowledge with the next flush.
     done: BTreeMap<u64, Option<Doubt>>,
-    /// The acknowledged tags of the last flush.
+    /// The acknowledged tags of the last flush, in order.
     flushed: Vec<(u64, Option<Doubt>)>,
     /// Rejections and requeues for the next flush.
     refused: Vec<Settlement>,
@@ -47,6 +47,15 @@ impl DeliveryTags {
     pub(super) fn ack(&mut self, tag: u64, doubt: Option<Doubt>) {
         if self.held.remove(&tag) {
             self.done.insert(tag, doubt);
+        }
+    }
+
+    /// Replaces the doubt of an acknowledgement that may not have arrived.
+    pub(super) fn conclude(&mut self, tag: u64, doubt: Option<Doubt>) {
+        if let Some(unsent) = self.done.get_mut(&tag) {
+            *unsent = doubt;
+        } else if let Ok(place) = self.flushed.binary_search_by_key(&tag, |(tag, _)| *tag) {
+            self.flushed[place].1 = doubt;
         }
     }
 
@@ -95,10 +104,12 @@ impl DeliveryTags {
             match doubt {
                 None => unsettled.acknowledged.push(tag),
                 Some(Doubt::Rollback) => unsettled.provisional.push(tag),
+                Some(Doubt::Running) => unsettled.held.push(tag),
                 Some(Doubt::Outcome) => {}
             }
         }
         unsettled.held.extend(&self.held);
+        unsettled.held.sort_unstable();
         unsettled
     }
 }

@@ -140,8 +140,7 @@ pub struct ExecutorContext {
     pub counters: Arc<Counters>,
     /// Sends tasks.
     pub producer: Arc<Producer>,
-    /// With a state file: the file of acknowledged messages. Processes that run tasks append a line when they
-    /// start a task that is acknowledged early: that of `RequestInfo::acknowledgement_line`.
+    /// With a state file: the file of acknowledged messages. The worker writes it when their tasks end.
     pub acknowledged: Option<Arc<File>>,
 }
 

@@ -16,6 +16,7 @@ use crate::error::SendError;
 use crate::observe::counters::TaskState;
 use crate::observe::spans::OptionalSpan;
 use crate::publish::canvas::{after_success, in_place_of};
+use crate::publish::sends;
 use crate::request::{Policy, Request, RequestInfo};
 use crate::task::{Checkpoints, Failure, Task, TaskOptions};
 
@@ -27,6 +28,8 @@ pub(super) struct Running {
     pub(super) embed: Embed,
     pub(super) span: OptionalSpan,
     pub(super) started: Instant,
+    /// [`sends::count`] before its start.
+    pub(super) sends: u32,
     /// Whether its result could not be stored or counted in its chord. Its message goes back to the queue
     /// then.
     pub(super) undone: bool,
@@ -91,6 +94,9 @@ impl Running {
         self.embed = embed;
         match followed {
             Ok(children) => {
+                if sends::count() == self.sends {
+                    self.info.progress.sent_nothing();
+                }
                 self.info.count(TaskState::Succeeded, &tracer.counters);
                 self.span.record(|span| span.set_state(&State::Success));
                 Some(Success { value, children, runtime })

@@ -6,7 +6,8 @@
 //! rest of the chain a second time. So it is skipped if its result is stored. Without a result, it may still have sent the
 //! next step. It then marks the one that it sends, and a marked step stops as soon as its twin has succeeded.
 //!
-//! A broker may lose the next step together with the acknowledgement. There, a late step also needs a state of the next one.
+//! A broker may lose the next step together with the acknowledgement. There, a redelivered step is skipped only if it has
+//! sent nothing but the next one, and that has a state.
 
 use std::time::Duration;
 
@@ -23,7 +24,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// Whether a task with an ETA, or one that was handed over, is stored as revoked. An id that is not random may be that of an earlier call.
 pub(super) async fn is_revoked(tracer: &Tracer, info: &RequestInfo) -> bool {
     (info.headers.eta.is_some() || info.handovers() > 0)
-        && (info.origin.redelivered || info.key.is_some())
+        && (info.key.is_some() || info.origin.redelivered && tracer.producer.extra_config().skips_repeats())
         && stored(tracer, &info.headers.id).await.is_some_and(|meta| {
             meta.state == State::Revoked && meta.exception().is_none_or(|reason| reason.text() != "expired")
         })
@@ -42,8 +43,8 @@ pub(super) async fn has_succeeded(tracer: &Tracer, request: &Request, embed: &Em
     let info = &request.info;
     let next = embed.chain.last().filter(|next| next.subtask_type.is_none());
     let next = next.and_then(|next| next.options.get("task_id")?.as_str());
-    let needs_arrival = info.policy.acks_late && info.origin.redelivered && request.ack.may_roll_back();
-    if needs_arrival && !embed.chain.is_empty() && !has_arrived(tracer, next).await {
+    let needs_arrival = info.origin.redelivered && request.ack.may_roll_back();
+    if needs_arrival && !(embed.callbacks.is_empty() && has_arrived(tracer, next).await) {
         return false;
     }
     stored(tracer, &info.headers.id).await.is_some_and(|TaskMeta { state, children, .. }| {

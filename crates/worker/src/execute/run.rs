@@ -21,6 +21,7 @@ use crate::base::wall::now;
 use crate::error::SendError;
 use crate::observe::counters::TaskState;
 use crate::observe::spans::OptionalSpan;
+use crate::publish::sends;
 use crate::request::Request;
 use crate::request::revokes::Revocation;
 use crate::task::{
@@ -173,7 +174,16 @@ fn match_arguments(
     let code = catch_unwind(AssertUnwindSafe(prepare))
         .unwrap_or_else(|_| Err(ArgumentError::new("reading the arguments panicked")));
     let embed = body.embed;
-    let running = Running { task, info, request, embed, span, started: Instant::now(), undone: false };
+    let running = Running {
+        task,
+        info,
+        request,
+        embed,
+        span,
+        started: Instant::now(),
+        sends: sends::count(),
+        undone: false,
+    };
     (running, code, notify)
 }
 

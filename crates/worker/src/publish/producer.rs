@@ -143,6 +143,12 @@ impl Producer {
         self.recovery.as_ref().map(|recovery| recovery.config.clone()).unwrap_or_default()
     }
 
+    /// See [`ExtraConfig::is_adaptive`].
+    #[doc(hidden)]
+    pub fn is_adaptive(&self) -> bool {
+        self.extra_config().is_adaptive()
+    }
+
     /// The time by which ETAs and expiry times are set and checked.
     pub(crate) fn now(&self) -> DateTime<Utc> {
         self.testing.as_ref().map_or_else(Utc::now, Testing::now)
@@ -343,6 +349,7 @@ impl Producer {
     }
 
     async fn publish(&self, route: &Route, message: Message, max_retries: u32) -> Result<(), SendError> {
+        super::sends::add();
         // Similar to kombu's default, which tries again at once and then waits 0.2 s longer each time.
         let mut backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(1));
         let mut tries = 0;

@@ -11,7 +11,7 @@ use super::ends::Ends;
 use super::info::RequestInfo;
 use super::progress::{End, Stage};
 use super::returned::ReturnedTasks;
-use crate::acks::{AckHandle, AckHistory, MessageKey};
+use crate::acks::{AckHandle, AckHistory, Acknowledgement, Doubt, MessageKey};
 use crate::base::lock::lock;
 
 /// What a delivered message is to this worker.
@@ -56,7 +56,14 @@ impl HeldRequests {
         if let Some(ById(earlier)) = held.replace(ById(info.clone())) {
             lock(&self.replaced).insert(Arc::as_ptr(&earlier).addr(), earlier);
         }
-        Listing { requests: self.clone(), info: info.clone(), is_moved: false }
+        let timeouts = self.acknowledged.timeouts();
+        Listing {
+            requests: self.clone(),
+            info: info.clone(),
+            is_moved: false,
+            acknowledgement: None,
+            timeouts,
+        }
     }
 
     /// The request with this id.
@@ -140,6 +147,9 @@ pub(crate) struct Listing {
     info: Arc<RequestInfo>,
     /// Whether a copy waits elsewhere. Its end says nothing about the durations of tasks.
     pub(super) is_moved: bool,
+    pub(super) acknowledgement: Option<Acknowledgement>,
+    /// [`AckHistory::timeouts`] at its delivery.
+    timeouts: u32,
 }
 
 impl Listing {
@@ -153,16 +163,42 @@ impl Listing {
         self.info.key.inspect(|key| self.requests.acknowledged.returned(*key));
     }
 
-    /// Whether the worker has connected again since the first delivery of an unsettled request.
-    pub(super) fn has_reconnected(&self) -> bool {
-        let redelivered = &self.info.redelivered;
-        redelivered.is_held() || !redelivered.is_open_on(self.requests.acknowledged.connection())
+    /// Decides on further deliveries of its message: the one that has arrived, and those that may follow.
+    fn conclude(&self, acknowledgement: Acknowledgement) {
+        let doubt = self.doubt(&acknowledgement);
+        if doubt.is_none() {
+            self.remember(&acknowledgement);
+        }
+        acknowledgement.conclude(doubt);
+        let Some(mut second) = self.info.redelivered.settle() else { return };
+        if doubt.is_some() {
+            tracing::info!("Task {} runs again: a fault may have spoiled its first run", self.info.label());
+            second.refuse(true);
+        } else {
+            second.ack();
+        }
     }
 
-    /// Adds its message to the history of acknowledgements; `is_lost` says that its connection is lost.
-    pub(crate) fn acknowledged(&self, is_lost: bool) {
+    fn doubt(&self, acknowledgement: &Acknowledgement) -> Option<Doubt> {
+        let progress = &self.info.progress;
+        // The timeout destroys no message, and would end every further run in the same way.
+        let has_timed_out =
+            self.info.policy.acks_late && self.timeouts != self.requests.acknowledged.timeouts();
+        if has_timed_out || !acknowledgement.is_for_broker() {
+            return None;
+        }
+        if progress.is_doubtful() || progress.is_cut_short() {
+            return Some(Doubt::Outcome);
+        }
+        // A result that follows the fault cannot be undone by it.
+        let has_written_before = progress.may_have_sent() || !acknowledgement.may_be_lost();
+        (acknowledgement.may_roll_back() && has_written_before).then_some(Doubt::Rollback)
+    }
+
+    /// Adds its message to the history of acknowledgements.
+    fn remember(&self, acknowledgement: &Acknowledgement) {
         let Some(key) = self.info.key else { return };
-        if is_lost && self.info.policy.acks_late {
+        if acknowledgement.was_void && self.info.policy.acks_late {
             self.info.progress.lose_ack();
         }
         // The store knows its message when the broker delivers that again. The history would take it for a twin.
@@ -174,13 +210,16 @@ impl Listing {
         if newest.is_some_and(|newest| !Arc::ptr_eq(&newest, &self.info) && newest.key == Some(key)) {
             self.requests.acknowledged.add_twins(key);
         } else {
-            self.requests.acknowledged.add(key, is_lost);
+            self.requests.acknowledged.add(key, acknowledgement.may_be_lost());
         }
     }
 }
 
 impl Drop for Listing {
     fn drop(&mut self) {
+        if let Some(acknowledgement) = self.acknowledgement.take() {
+            self.conclude(acknowledgement);
+        }
         let progress = &self.info.progress;
         match self.info.is_settled() {
             true if self.is_moved => {}

@@ -127,8 +127,8 @@ impl RequestInfo {
         }
     }
 
-    /// The line that another process appends to [`ExecutorContext::acknowledged`](crate::ExecutorContext) when it begins
-    /// the task; `None` if the message is not remembered.
+    /// The line that another process appends to [`ExecutorContext::acknowledged`](crate::ExecutorContext) when the task
+    /// must not run again; `None` if the message is not remembered.
     #[doc(hidden)]
     pub fn acknowledgement_line(&self) -> Option<String> {
         self.key.map(acknowledgement_line)

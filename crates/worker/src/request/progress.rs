@@ -34,11 +34,12 @@ pub struct Progress {
     /// The seconds that its process has measured, as the bits of a float; zero if it has not.
     runtime: AtomicU32,
     pub(crate) acknowledged: AtomicBool,
-    /// [`ABANDONED`], [`RETRIED`], [`SUCCEEDED`], [`HANDED_OVER`], or 0 for any other.
+    /// [`ABANDONED`], [`RETRIED`], [`SUCCEEDED`], [`HANDED_OVER`], [`OTHER`], or 0 before its end.
     outcome: AtomicU8,
     /// Whether it was acknowledged late, and after its connection was lost.
     has_lost_ack: AtomicBool,
     is_doubtful: AtomicBool,
+    has_sent_nothing: AtomicBool,
     is_dropped: AtomicBool,
     is_recorded: AtomicBool,
     has_advanced: AtomicBool,
@@ -48,6 +49,7 @@ const ABANDONED: u8 = 1;
 const RETRIED: u8 = 2;
 const SUCCEEDED: u8 = 3;
 const HANDED_OVER: u8 = 4;
+const OTHER: u8 = 5;
 
 /// How a worker's part in a request has ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -142,7 +144,7 @@ impl Progress {
         let outcome = match state {
             TaskState::Retried => RETRIED,
             TaskState::Succeeded => SUCCEEDED,
-            _ => 0,
+            _ => OTHER,
         };
         self.outcome.store(outcome, Ordering::Relaxed);
         if matches!(state, TaskState::Failed) {
@@ -158,6 +160,21 @@ impl Progress {
 
     pub(crate) fn is_doubtful(&self) -> bool {
         self.is_doubtful.load(Ordering::Relaxed)
+    }
+
+    /// Whether it has started and has no outcome.
+    pub(super) fn is_cut_short(&self) -> bool {
+        self.started().is_some() && matches!(self.outcome.load(Ordering::Relaxed), 0 | ABANDONED)
+    }
+
+    /// Says that this run has ended without sending a message.
+    #[doc(hidden)]
+    pub fn sent_nothing(&self) {
+        self.has_sent_nothing.store(true, Ordering::Relaxed);
+    }
+
+    pub(super) fn may_have_sent(&self) -> bool {
+        self.started().is_some() && !self.has_sent_nothing.load(Ordering::Relaxed)
     }
 
     pub(crate) fn has_succeeded(&self) -> bool {

@@ -67,6 +67,7 @@ async fn consume(consumer: &Arc<Consumer>, blueprint: &mut Blueprint) -> Result<
             error = consumer.broker.lost() => error,
             () = shutdown.reached(Shutdown::Warm) => return Ok(State::Consuming),
         };
+        consumer.requests.acknowledged.disconnected(&error);
         consumer.lifecycle.enter(State::Connecting);
         if consumer.reconnects {
             tracing::warn!(

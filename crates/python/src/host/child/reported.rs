@@ -1,6 +1,6 @@
 //! What a child reports besides its jobs.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 
 use celeriac_protocol::{Map, Value};
 
@@ -9,7 +9,7 @@ use crate::host::message::{parts, unsigned};
 /// The most jobs whose growth waits for their answers.
 const MAX_GROWN: usize = 256;
 /// More answers than a packet has. One that arrives twice leaves its token behind.
-const MAX_DOUBTFUL: usize = 4096;
+const MAX_SENDERS: usize = 4096;
 
 #[derive(Debug, Default)]
 pub struct Reported {
@@ -20,8 +20,8 @@ pub struct Reported {
     /// Whether it was told to measure, and the bytes by which jobs have changed its size (`python/celeriac/growth.py`).
     pub is_measuring: bool,
     grown: VecDeque<(u64, i64)>,
-    /// The jobs whose messages may not have reached the broker (`python/celeriac/sends.py`).
-    pub doubtful: BTreeSet<u64>,
+    /// The jobs that have sent something, and whether it may be lost (`python/celeriac/sends.py`).
+    pub senders: BTreeMap<u64, bool>,
 }
 
 impl Reported {
@@ -45,11 +45,11 @@ impl Reported {
 
     /// The released type `Answer` has no field for it.
     fn note_doubt(&mut self, answer: &Value) {
-        if let Some([token, .., Value::Bool(true)]) = answer.as_list() {
-            if self.doubtful.len() >= MAX_DOUBTFUL {
-                self.doubtful.pop_first();
+        if let Some([token, .., Value::Bool(may_be_lost)]) = answer.as_list() {
+            if self.senders.len() >= MAX_SENDERS {
+                self.senders.pop_first();
             }
-            self.doubtful.extend(unsigned(token));
+            self.senders.extend(unsigned(token).zip(Some(*may_be_lost)));
         }
     }
 
