@@ -20,6 +20,7 @@ from celery.concurrency import prefork
 from . import answers, fast, guards, limits, process, wire
 from .growth import Growth
 from .live_stacks import REPORTER
+from .own_settings import delivers_as_celery
 from .request import complete
 
 ACK, TASK, READY = billiard_pool.ACK, billiard_pool.TASK, billiard_pool.READY
@@ -220,7 +221,7 @@ class Worker(billiard_pool.Worker):
     def after_fork(self):
         super().after_fork()
         process.die_with(self.parent)
-        limits.guard(self.jobs.page)
+        limits.guard(self.jobs.page, shields=not delivers_as_celery(self.app))
         signal.signal(signal.SIGURG, self.jobs.flush)
         os.register_at_fork(after_in_child=self.jobs.disown)
 

@@ -26,11 +26,11 @@ CANCELLED = {
 }
 
 
-def guard(page):
+def guard(page, shields):
     """Makes this process ignore signals for a job that it does not run.
 
     A signal goes to a process, which may run the next job by the time it arrives. So the messenger writes to the page which
-    job the signal is for.
+    job the signal is for. Without `shields`, a signal that ends a child of Celery ends this one too.
     """
 
     def is_for_this_job():
@@ -62,5 +62,5 @@ def guard(page):
         # billiard ignores SIGTERM where REMAP_SIGTERM is set, but the messenger ends jobs with it.
         handlers = {_shutdown_cleanup: terminate, signal.SIG_IGN: terminate, signal.SIG_DFL: die}
         handler = handlers.get(signal.getsignal(signum))
-        if handler is not None:
+        if handler is not None and (shields or before[signum] == signal.SIG_IGN):
             signal.signal(signum, handler)

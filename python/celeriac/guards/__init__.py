@@ -9,12 +9,14 @@ from typing import Any
 from celery.app import trace
 
 from .. import wire
+from ..own_settings import delivers_as_celery
 from . import chords, errbacks, memory, outage, publishing, reachability, repeats
 
 
 def install(app: Any, messenger: wire.Packets, page: Any = None) -> None:
     """Guards the backend in a process that runs tasks. With a `page`, a task's time limits pause during an outage."""
     publishing.install()
+    repeats.is_on = not delivers_as_celery(app)
     follow_sentinel(app)
     with suppress(Exception):  # the backend cannot be created, which the first task reports
         chords.install(app.backend)
@@ -23,6 +25,8 @@ def install(app: Any, messenger: wire.Packets, page: Any = None) -> None:
 
 
 def follow_sentinel(app: Any) -> None:
+    if delivers_as_celery(app):
+        return
     if any("sentinel" in str(url) for url in (app.conf.broker_write_url, app.conf.result_backend, app.backend_cls)):
         with suppress(ImportError):  # the first task reports it
             from . import sentinel
@@ -49,7 +53,7 @@ def finish() -> None:
 
 def trace_job(name: str, task_id: Any, request: dict[str, Any], *body: Any) -> Any:
     """Celery's `fast_trace_task`, which is looked up late because instrumentation libraries replace it."""
-    if request.get("eta") or "celeriac_handovers" in request:
+    if (request.get("eta") and repeats.is_on) or "celeriac_handovers" in request:
         repeats.check_revoked(name, task_id, request)
     if repeats.may_be_repeated(request):
         body = repeats.decoded(*body)

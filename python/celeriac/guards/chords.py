@@ -19,12 +19,14 @@ from celery.exceptions import TimeLimitExceeded, WorkerLostError
 from kombu.utils.encoding import str_to_bytes
 
 from .. import versions
-from ..own_settings import recovers
+from ..own_settings import delivers_as_celery, recovers
 from .patch import replace
 from .repeats import is_random, mark_body
 
 
 def install(backend: Any) -> None:
+    if delivers_as_celery(backend.app) and not recovers(backend.app):
+        return
     redis = sys.modules.get("celery.backends.redis")
     if redis and isinstance(backend, redis.RedisBackend):
         if not versions.IS_5_7:

@@ -25,13 +25,16 @@ AGAIN = "celeriac_again"
 #: The states that only a worker stores.
 ARRIVED = states.READY_STATES | {states.STARTED, states.RETRY}
 
+#: False with `celeriac_delivery = "celery"`.
+is_on = True
+
 
 def is_redelivered(request: dict[str, Any]) -> bool:
     return bool((request.get("delivery_info") or {}).get("redelivered"))
 
 
 def may_be_repeated(request: dict[str, Any]) -> bool:
-    return AGAIN in request or is_redelivered(request)
+    return is_on and (AGAIN in request or is_redelivered(request))
 
 
 def is_random(task_id: Any) -> bool:
