@@ -13,7 +13,9 @@ from typing import Any
 
 import redis
 from celery import states
+from celery._state import _task_stack
 from celery.backends.redis import RedisBackend
+from celery.canvas import maybe_signature
 from kombu.exceptions import EncodeError
 from kombu.utils.encoding import bytes_to_str, str_to_bytes
 
@@ -211,13 +213,31 @@ def complete_chord(backend: Any, request: Any, result: Any) -> bool:
         if not is_locked:
             return False
         with backend.client.pipeline() as pipeline:
-            is_first, is_due = pipeline.set(claim, 1, nx=True, ex=LAST_PART_SECONDS).exists(due).execute()
-        if is_due:
-            if not is_first:
+            is_due, may_be_sent = pipeline.exists(due).exists(claim).execute()
+        task = _task_stack.top
+        # Only with these options does Celery repeat a part whose process has died, and so send the body again.
+        if is_due and (not may_be_sent or (task.acks_late and task.reject_on_worker_lost)):
+            if may_be_sent:
                 repeats.mark_body(request, backend.app)
-            backend.on_chord_part_return(request, states.SUCCESS, result)
+            count_last_part(backend, request, result, claim)
         backend.client.delete(due, claim)
     return True
+
+
+def count_last_part(backend: Any, request: Any, result: Any, claim: bytes) -> None:
+    """Sets `claim` just before it sends the body, so that an earlier error or kill leaves that to the next attempt."""
+    request.chord = body = maybe_signature(request.chord, app=backend.app)
+    send = body.apply_async
+
+    def apply_async(*args: Any, **options: Any) -> Any:
+        backend.client.set(claim, 1, ex=LAST_PART_SECONDS)
+        return send(*args, **options)
+
+    body.apply_async = apply_async
+    try:
+        backend.on_chord_part_return(request, states.SUCCESS, result)
+    finally:
+        del body.apply_async
 
 
 def notice_refusal(path: FastPath, error: Exception) -> None:

@@ -21,7 +21,7 @@ from kombu.utils.encoding import str_to_bytes
 from .. import versions
 from ..own_settings import delivers_as_celery, recovers
 from .patch import replace
-from .repeats import is_random, mark_body
+from .repeats import is_random
 
 
 def install(backend: Any) -> None:
@@ -82,12 +82,9 @@ def guard_redis(cls: type) -> None:
         if not (request.id and request.group):
             return None
         is_killed = isinstance(result, (WorkerLostError, TimeLimitExceeded))
-        if is_killed and self._chord_zset and (success := counted_success(self, request)):
-            # The body may be on its way, so it must not fail. Celery does nothing, although the chord may then hang.
-            if not recovers(self.app):
-                return None
-            mark_body(request, self.app)
-            state, result = success
+        if is_killed and self._chord_zset and is_counted_as_success(self, request):
+            # The body may be on its way, so it must neither fail nor be sent again.
+            return None
         if self._chord_zset and not completes(self, request, state, result):
             return None
         chord, size_key = request.chord, self.get_key_for_group(request.group, ".s")
@@ -119,13 +116,10 @@ def index_of(request: Any) -> float:
     return float("inf") if request.group_index is None else request.group_index
 
 
-def counted_success(backend: Any, request: Any) -> tuple[str, Any] | None:
-    """The state and the result of a part that its chord has counted as succeeded."""
+def is_counted_as_success(backend: Any, request: Any) -> bool:
     key, index = backend.get_key_for_group(request.group, ".j"), index_of(request)
-    for _, task_id, state, result in map(backend.decode, backend.client.zrangebyscore(key, index, index)):
-        if (task_id, state) == (request.id, states.SUCCESS):
-            return state, result
-    return None
+    parts = map(backend.decode, backend.client.zrangebyscore(key, index, index))
+    return any((task_id, state) == (request.id, states.SUCCESS) for _, task_id, state, _ in parts)
 
 
 def completes(backend: Any, request: Any, state: str, result: Any) -> bool:
