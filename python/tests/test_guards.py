@@ -47,12 +47,14 @@ class Outage(unittest.TestCase):
         self.outage.held.finish()
 
     def test_a_call_is_repeated_while_the_store_is_away(self):
+        self.outage.lets_tasks_wait = True
         wrapped = BackendStoreError("no retries are left")
         wrapped.__cause__ = ConnectionError()
         call = mock.Mock(side_effect=[wrapped, *[ConnectionError] * 50, "stored"])
         self.assertEqual(self.outage.insist(self.backend, call), "stored")
 
     def test_tasks_wait_only_at_the_start_of_an_outage(self):
+        self.outage.lets_tasks_wait = True
         call = mock.Mock(side_effect=ConnectionError)
         with mock.patch.object(outage, "time", mock.Mock(monotonic=lambda: 50 * call.call_count)):
             self.assertRaises(ConnectionError, self.outage.insist, self.backend, call)
@@ -61,8 +63,16 @@ class Outage(unittest.TestCase):
             self.assertEqual(call.call_count, 4)
 
     def test_a_task_gets_the_error_of_its_own_update_state(self):
-        with mock.patch.object(outage, "MAX_WAIT", 0):
+        with mock.patch.object(outage.time, "sleep", side_effect=AssertionError):
             self.assertRaises(ConnectionError, self.store, "id", "PROGRESS")
+
+    def test_a_write_is_held_only_after_as_many_attempts_as_celery_makes(self):
+        call = mock.Mock(side_effect=[ConnectionError, ConnectionError, "stored"])
+        self.assertEqual(self.outage.write(self.backend, call, None), "stored")
+
+    def test_nothing_is_held_for_a_task_whose_message_would_be_dead_lettered(self):
+        outage.current()[0].configure_mock(acks_late=True, acks_on_failure=None, acks_on_failure_or_timeout=False)
+        self.assertRaises(ConnectionError, self.store, "id", "SUCCESS")
 
     def test_held_states_are_stored_in_order_and_replace_no_final_one(self):
         self.stored["retried"], counted = "FAILURE", []
@@ -88,6 +98,7 @@ class Outage(unittest.TestCase):
         self.logger.exception.assert_called_once()
 
     def test_other_errors_and_those_in_a_transaction_fail_at_once(self):
+        self.outage.lets_tasks_wait = True
         permanent = map(OperationalError, ("no such table: celery_taskmeta", "FATAL: password authentication failed"))
         cases = [(error, None) for error in (KeyError(), *permanent)]
         for error, connection in [*cases, (ConnectionError(), mock.Mock(in_atomic_block=True))]:
@@ -132,6 +143,22 @@ class Copies(unittest.TestCase):
             repeats.continue_once("step", str(uuid4()), {}, embed)
             embed["chain"][-1].apply_async(("acme",))
         self.assertEqual(send.call_args.kwargs["headers"], {"tenant": "acme", repeats.AGAIN: True})
+
+    def test_an_early_step_is_skipped_only_if_all_that_it_has_sent_has_arrived(self):
+        task = mock.Mock(app=self.app, ignore_result=False, acks_late=False, resultrepr_maxsize=10)
+        own, request = str(uuid4()), {"delivery_info": {"redelivered": True}}
+        for children, state, is_on, is_skipped in [
+            (["next"], "STARTED", True, True),
+            (["next"], "PENDING", True, False),
+            (["link", "next"], "STARTED", True, False),
+            (["next"], "STARTED", False, False),
+        ]:
+            store = {own: {"status": "SUCCESS", "children": children}, "next": {"status": state}}
+            task.backend.get_task_meta = lambda task_id, cache, store=store: store[task_id]
+            embed = {"chain": [self.next.clone(task_id="next")]}
+            with mock.patch.multiple(repeats, task_of=lambda _: task, is_on=is_on):
+                outcome = repeats.may_be_repeated(request) and repeats.continue_once("step", own, request, embed)
+            self.assertEqual(bool(outcome), is_skipped, (children, state, is_on))
 
     def test_a_body_leaves_its_headers_to_a_router_that_needs_the_results(self):
         request = SimpleNamespace(chord=self.next)

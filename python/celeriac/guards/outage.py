@@ -1,7 +1,7 @@
 """Lets tasks run while the result store is unreachable, where Celery would fail them or lose their results.
 
-A state or a part of a chord is held (`held.py`), and its task goes on. A task that needs an answer of the store waits
-for the first seconds of an outage, and then gets the error as in Celery.
+A state or a part of a chord is held (`held.py`), and its task goes on. A task that needs an answer of the store gets
+the error as in Celery. Only if the app sets `celeriac_hold_results` does it wait for the first seconds of an outage.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from celery.utils.log import get_logger
 from celery.utils.serialization import strtobool
 from kombu.exceptions import EncodeError
 
-from .. import limits, wire
+from .. import limits, sends, wire
 from ..own_settings import own_setting
 from . import held
 from .patch import replace
@@ -29,6 +29,9 @@ from .reachability import can_be_asked, can_read, is_in_transaction, is_outage
 
 #: For so many seconds of an outage, tasks wait in their slots.
 MAX_WAIT = 10.0
+#: Celery tries to store the outcome, then that error in the child, and then in the main process (`celery/app/trace.py`,
+#: `celery/worker/request.py`). A write is held after as many attempts, so an exit loses none that Celery would store.
+ATTEMPTS = 3
 #: The start of a task whose time limits pause (`crates/python/src/pool/interrupt.rs`).
 PAUSED = 2**63
 
@@ -42,6 +45,7 @@ class Outage:
     """Repeats the calls of one process, and tells the messenger while any of them waits."""
 
     def __init__(self) -> None:
+        self.lets_tasks_wait = False
         self.reset()
 
     def reset(self, messenger: wire.Packets | None = None, page: Any = None) -> None:
@@ -58,7 +62,7 @@ class Outage:
 
     def insist(self, backend: Any, call: Call) -> Any:
         """For a call whose answer the task needs. The main process never waits: it has to answer the messenger."""
-        if SETTLED.get():
+        if SETTLED.get() or not self.lets_tasks_wait:
             return call()
         while True:
             try:
@@ -73,18 +77,31 @@ class Outage:
 
     def write(self, backend: Any, call: Call, value: Any, later: Call | None = None, key: Hashable = None) -> Any:
         """For a call of the current task that stores this value, and can be repeated. `later` stands in for it then."""
-        if not self.applies() or current() is None:
+        if not self.applies() or current() is None or is_rejected_on_failure(_task_stack.top):
             return call()
         if self.must_queue(backend):
-            return None if self.held.add(write_of(backend, later or call, value), key) else call()
+            return None if self.hold(write_of(backend, later or call, value), key) else call()
         try:
-            answer, self.deadline = call(), None
+            answer, self.deadline = self.attempt(backend, call, 1 if SETTLED.get() else ATTEMPTS), None
         except Exception as error:
-            if not (is_outage(backend, error) and self.held.add(write_of(backend, later or call, value), key)):
+            if not (is_outage(backend, error) and self.hold(write_of(backend, later or call, value), key)):
                 raise
             self.notice(error)
             return None
         return answer
+
+    def attempt(self, backend: Any, call: Call, times: int) -> Any:
+        try:
+            return call()
+        except Exception as error:
+            if times == 1 or not is_outage(backend, error):
+                raise
+        with self.pausing_time_limits():
+            return self.attempt(backend, call, times - 1)
+
+    def hold(self, write: held.Write, key: Hashable) -> bool:
+        sends.note(is_confirmed=False)
+        return self.held.add(write, key)
 
     def write_once(self, backend: Any, call: Call) -> Any:
         """For a call that cannot be repeated, and has to follow the held writes of its task."""
@@ -137,11 +154,18 @@ def current() -> Any:
     return SETTLED.get() if task is None else (task, task.request)
 
 
+def is_rejected_on_failure(task: Any) -> bool:
+    """A dead-letter queue then keeps its message, which is safer than a result in memory."""
+    acks = getattr(task, "acks_on_failure", None)
+    return getattr(task, "acks_late", False) and not (task.acks_on_failure_or_timeout if acks is None else acks)
+
+
 def install(backend: Any) -> bool:
     """Returns whether the guard applies to this backend."""
     setting = own_setting(backend.app, "celeriac_hold_results")
     if not (setting is None or strtobool(setting or False)) or not can_be_asked(backend):
         return False
+    OUTAGE.lets_tasks_wait = setting is not None
     guard(type(backend), "store_result", store_result)
     guard(type(backend), "on_chord_part_return", count_part)
     for name in ("save_group", "set_chord_size", "on_task_call"):
