@@ -114,7 +114,13 @@ impl Pool {
     ) -> HostedExecutor {
         let (kind, parts) = (settings.kind, Arc::new(parts));
         let (concurrency, timeout) = (parts.settings.concurrency, settings.proc_alive_timeout);
-        let scheduler = Scheduler::new(kind, concurrency, timeout, Instant::now());
+        let mut scheduler = Scheduler::new(kind, concurrency, timeout, Instant::now());
+        if !parts.producer.is_adaptive() {
+            scheduler.sends_ahead = false;
+            // Celery ignores these limits (`celery/concurrency`), so an app may have tasks that exceed them.
+            scheduler.has_soft_limits &= !["solo", "eventlet", "gevent"].contains(&main.pool_name());
+            scheduler.has_hard_limits &= !["solo", "eventlet"].contains(&main.pool_name());
+        }
         let state = Arc::new(SharedState::new(scheduler, parts.clone()));
         let settler = Arc::new(MainSettler::new(Some(kind), parts.clone(), main.clone()));
         let is_green = ["gevent", "eventlet"].contains(&main.pool_name());

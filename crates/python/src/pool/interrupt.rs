@@ -232,7 +232,10 @@ impl Interrupts {
             self.settle(state, token, Unfinished::TimedOut(limit));
         } else if let Some(held) = state.requests.get_mut(token) {
             held.timed_out = Some(Box::new(limit)); // settled by its answer, see `interrupted`
-            self.insist(state, token, Interrupt::HardLimit);
+            // In Celery, a greenlet that does not yield can still succeed.
+            if self.parts.producer.is_adaptive() {
+                self.insist(state, token, Interrupt::HardLimit);
+            }
         }
     }
 

@@ -2,8 +2,8 @@
 //! the time go in, [`Action`]s come out, and the driver carries them out.
 //!
 //! - An idle child gets the job that has waited longest.
-//! - Jobs of tasks that were measured short are sent ahead, so that a child always has something to do, but no more than
-//!   it is expected to finish within [`LOOKAHEAD`].
+//! - With adaptive delivery, jobs of tasks that were measured short are sent ahead, so that a child always has something
+//!   to do, but no more than it is expected to finish within [`LOOKAHEAD`].
 //! - A child that has not answered for that long runs a long job. The jobs behind it are taken back, and other children
 //!   run them.
 //! - A pool of one process keeps the order, so its child has one packet at a time. Otherwise it could read the second
@@ -51,6 +51,10 @@ pub struct Scheduler {
     pub children: Children,
     timers: Timers,
     durations: TaskDurations,
+    /// Whether a child may have several jobs. It answers them together, so a kill repeats them all.
+    pub sends_ahead: bool,
+    pub has_soft_limits: bool,
+    pub has_hard_limits: bool,
 }
 
 impl Scheduler {
@@ -62,14 +66,16 @@ impl Scheduler {
             children: Children::new(kind, limit, startup_timeout, now),
             timers: Timers::new(),
             durations: TaskDurations::default(),
+            sends_ahead: true,
+            has_soft_limits: kind.ends_tasks(),
+            has_hard_limits: kind.ends_tasks(),
         }
     }
 
     /// Adds a job, which waits for a child.
     pub fn submit(&mut self, token: Token, mut job: Job) {
-        if !self.kind.ends_tasks() {
-            (job.soft_limit, job.hard_limit) = (None, None);
-        }
+        job.soft_limit.take_if(|_| !self.has_soft_limits);
+        job.hard_limit.take_if(|_| !self.has_hard_limits);
         self.jobs.submit(token, job);
     }
 
@@ -253,7 +259,9 @@ impl Scheduler {
         let keeps_order = self.keeps_order();
         while let Some((token, assignment)) = self.jobs.first_waiting() {
             let expected = self.durations.expected_if_short(&assignment.job.name);
-            let Some((id, child)) = self.children.least_loaded(expected) else { break };
+            let Some((id, child)) = self.children.least_loaded(expected.filter(|_| self.sends_ahead)) else {
+                break;
+            };
             if keeps_order && !child.jobs.is_empty() && packets.is_empty() {
                 break;
             }
