@@ -3,6 +3,7 @@
 mod doubts;
 mod evidence;
 mod forgotten;
+mod lost_acks;
 mod poison;
 mod repeats;
 mod store;

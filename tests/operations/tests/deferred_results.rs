@@ -94,25 +94,29 @@ fn a_chord_does_not_fail_because_the_main_process_cannot_reach_the_broker() {
 }
 
 #[test]
-fn the_main_process_takes_over_a_chord_from_a_child_that_died_with_its_claim() {
+fn the_main_process_takes_over_a_chord_from_a_child_that_died_before_it_sent_the_body() {
     let project = project(true);
     project.in_app("send_chord(quick.s(4))");
-    let project = project.with("CRASH_PRODUCER", "1");
+    let project = project.with("CRASH_COUNTER", "1");
     let (worker, _network) = worker(&project, SLOW, |_| {});
     eventually(DEADLINE, "the body", || {
         (redis_cli(&project.broker, &["LLEN", "bodies"]).trim() == "1").then_some(())
     });
     stop(&worker);
-    assert_eq!(project.notes("claimed"), ["True"]);
+    assert_eq!(project.notes("crashed").len(), 1);
 }
 
 #[test]
 fn a_body_that_a_dead_child_has_sent_neither_fails_nor_runs_again() {
     let chain = "quick, quick.s().set(queue='bodies') | quick.s().set(queue='bodies')";
-    for (chord, recovers, copies, steps) in
-        [("quick", true, "2", 1), (chain, true, "2", 2), ("slow", true, "2", 1), ("slow", false, "1", 1)]
-    {
-        let project = project(false).with("CELERIAC_RECOVERY", recovers.to_string());
+    let requeues = r#"{"task_acks_late": true, "task_reject_on_worker_lost": true}"#;
+    for (chord, settings, copies, steps) in [
+        ("quick", "{}", "1", 1),
+        ("slow", "{}", "1", 1),
+        ("quick", requeues, "2", 1),
+        (chain, requeues, "2", 2),
+    ] {
+        let project = Project::on_redis(APP).with("SETTINGS", settings);
         project.in_app(&format!("send_chord(quick.s(4), {chord})"));
         let mut project = project.with("CRASH_SENDER", "1");
         let (first, _network) = worker(&project, SLOW, |_| {});

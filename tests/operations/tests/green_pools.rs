@@ -12,7 +12,7 @@ const OPTIONS: [&str; 6] = ["-c", "1000", "-n", "w@h", "--without-mingle", "--wi
 #[test]
 fn a_thousand_tasks_run_at_once_and_soft_limits_and_a_cold_shutdown_interrupt_them() {
     for pool in POOLS {
-        let project = Project::on_redis(APP);
+        let project = Project::on_redis(APP).with("CELERIAC_DELIVERY", "adaptive");
         let worker = project.worker(Program::Celeriac, &[&OPTIONS[..], &["-P", pool]].concat());
         let seen = project.python("from proj import *; soft_limit(); thousand(); leave_running()");
         assert_eq!(seen, "soft limit", "{}", worker.log());
@@ -30,7 +30,7 @@ fn a_thousand_tasks_run_at_once_and_soft_limits_and_a_cold_shutdown_interrupt_th
 #[test]
 fn time_limits_reach_only_the_body_of_a_task() {
     for pool in POOLS {
-        let project = Project::on_redis(APP);
+        let project = Project::on_redis(APP).with("CELERIAC_DELIVERY", "adaptive");
         let worker = project.worker(Program::Celeriac, &[&OPTIONS[..], &["-P", pool]].concat());
         project.python("from proj import *; exceed_limits_outside_the_body()");
         worker.wait_for_line("Hard time limit (0.2s) exceeded for proj.slow_end", DEADLINE);
@@ -44,10 +44,26 @@ fn time_limits_reach_only_the_body_of_a_task() {
 #[test]
 fn a_task_that_never_yields_ends_at_its_hard_limit_and_at_a_revoke() {
     for pool in POOLS {
-        let project = Project::on_redis(APP);
+        let project = Project::on_redis(APP).with("CELERIAC_DELIVERY", "adaptive");
         let worker = project.worker(Program::Celeriac, &[&OPTIONS[..], &["-P", pool]].concat());
         let seen = project.in_app("never_yield()");
         assert_eq!(seen, "TimeLimitExceeded(0.2)\nTaskRevokedError('terminated') 2", "{}", worker.log());
+    }
+}
+
+#[test]
+fn time_limits_that_celery_ignores_end_no_task() {
+    for (pool, hard) in [("gevent", "None"), ("eventlet", "0.2"), ("solo", "0.2")] {
+        for program in [Program::Celery, Program::Celeriac] {
+            let project = Project::on_redis(APP);
+            let _worker = project.worker(program, &["-P", pool, "--without-mingle"]);
+            let call = format!("sleep.apply_async([1], soft_time_limit=0.1, time_limit={hard})");
+            assert_eq!(
+                project.in_app(&format!("print({call}.get(PATIENCE))")),
+                "None",
+                "{pool}, {program:?}"
+            );
+        }
     }
 }
 
@@ -89,8 +105,8 @@ mod ci {
                 "{pool} 1 42\ncelery.concurrency.{pool}:TaskPool 1000\n[['revoked']]\n\
                  task-received task-started task-revoked"
             );
-            // Celery's eventlet pool has no time limits.
-            if (pool, program) != ("eventlet", Program::Celery) {
+            // The eventlet pool has no time limits.
+            if pool != "eventlet" {
                 script += "; hard_limit()";
                 expected += "\nTimeLimitExceeded(0.5)";
             }

@@ -17,7 +17,6 @@ mod serializer;
 
 use std::fs::File;
 use std::io::PipeWriter;
-use std::os::fd::AsFd;
 use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};

@@ -53,6 +53,7 @@ pub struct Scheduler {
     durations: TaskDurations,
     /// Whether a child may have several jobs. It answers them together, so a kill repeats them all.
     pub sends_ahead: bool,
+    /// Whether the pool enforces these time limits.
     pub has_soft_limits: bool,
     pub has_hard_limits: bool,
 }

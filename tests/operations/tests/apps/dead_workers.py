@@ -94,6 +94,20 @@ def connected(name):
     return hold(name)
 
 
+@app.task(name="sender", bind=True)
+def sender(self, how):
+    """Sends a task in one of several ways, or fails at its first delivery."""
+    if how == "call":
+        echo.apply_async(task_id="sent")
+    hold("sender")
+    if how == "retry" and not self.request.retries:
+        raise self.retry(countdown=0)
+    if how == "replace":
+        return self.replace(echo.s())
+    if how == "fail" and not self.request.delivery_info["redelivered"]:
+        raise ConnectionError
+
+
 @app.task(name="resuming", bind=True)
 def resuming(self, name):
     try:

@@ -76,8 +76,8 @@ def wait(name):
 
 
 @app.task(autoretry_for=(Exception,))
-def sleep():
-    time.sleep(1000)
+def sleep(seconds=1000):
+    time.sleep(seconds)
 
 
 @app.task

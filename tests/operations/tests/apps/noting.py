@@ -3,6 +3,7 @@
 import json
 import os
 import signal
+import sys
 import time
 
 from celery import Celery, Task, chord, signals  # noqa: F401
@@ -89,16 +90,15 @@ def refuse_producer(**_):
 
 
 @signals.worker_process_init.connect
-def crash_producer(**_):
-    """With CRASH_PRODUCER, a child dies when it sends a task, and what it has claimed never expires."""
+def crash_counter(**_):
+    """With CRASH_COUNTER, a child dies when it begins to count the last part of a chord."""
 
-    def establish(_):
-        for claim in app.backend.client.keys("*.claim"):
-            note("claimed", app.backend.client.persist(claim))
+    def completes(*_):
+        note("crashed")
         crashing()
 
-    if "CRASH_PRODUCER" in os.environ:
-        Connection._establish_connection = establish
+    if "CRASH_COUNTER" in os.environ:
+        sys.modules["celeriac.guards.chords"].completes = completes
 
 
 @signals.worker_process_init.connect

@@ -29,6 +29,35 @@ fn a_task_that_outlasts_the_consumer_timeout_runs_once() {
 }
 
 #[test]
+fn a_step_that_outlasts_the_consumer_timeout_runs_once_although_nothing_confirms_the_next() {
+    if std::env::var("CELERIAC_TEST_RABBITMQ").as_deref() == Ok("4") {
+        return;
+    }
+    let rabbitmq = RabbitMq::start_configured("consumer_timeout = 4000\n");
+    rabbitmq.ctl(&["eval", "application:set_env(rabbit, channel_tick_interval, 500)."]);
+    let project = Project::at(APP, rabbitmq.url(), redis().fresh_url());
+    let worker = project.worker(Program::Celeriac, &["-c", "1", "--without-gossip", "--without-mingle"]);
+    let last = project.in_app("print(chain(late.s('step'), echo.s()).delay().id)");
+    worker.wait_for_line("it is still running", DEADLINE);
+    project.release("step");
+    assert_eq!(project.outcome(&last), "SUCCESS str");
+    stop(&worker);
+    assert!(!worker.log().contains("runs again"), "{}", worker.log());
+}
+
+#[test]
+fn the_mode_celery_reads_no_stored_revoke_and_lets_sigterm_reach_a_task() {
+    let project = Project::on_rabbitmq(APP).with("CELERIAC_DELIVERY", "celery");
+    let id = project.in_app(
+        "id = resuming.apply_async(['task'], countdown=1).id; app.backend.mark_as_revoked(id); print(id)",
+    );
+    let worker = project.twin("1");
+    project.wait_for_notes("task", 1);
+    project.in_app(&format!("os.kill(app.AsyncResult({id:?}).info['pid'], signal.SIGTERM)"));
+    worker.wait_for_line("Retry in 0s", DEADLINE);
+}
+
+#[test]
 fn a_step_in_rust_that_has_succeeded_does_not_continue_its_chain_again() {
     let project = Project::on_rabbitmq(APP);
     let start = || project.worker(Program::Hello, &["-c", "1", "--without-mingle", "task_acks_late=true"]);

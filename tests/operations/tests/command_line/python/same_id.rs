@@ -103,16 +103,17 @@ fn a_task_that_is_requeued_and_replayed_runs_each_time() {
 }
 
 #[test]
-fn the_process_of_a_task_notes_the_same_key_as_the_worker() {
+fn the_journal_has_only_tasks_that_have_ended() {
     for pool in ["prefork", "threads"] {
-        let shop = Shop::new(redis().fresh_url());
+        let vhost = Vhost::new(rabbitmq());
+        let shop = Shop::new(vhost.url());
         let worker = shop.worker("w1@test", &["-P", pool, "-c", "1", "--statedb", "state"]);
-        shop.client("release.delay()");
-        shop.wait_for("release");
+        shop.client("stay.delay()");
+        eventually(DEADLINE, "its start", || (shop.read("stays") == "yes").then_some(()));
         let file = "state.celeriac.acknowledged";
-        eventually(DEADLINE, "two lines", || (shop.read(file).lines().count() == 2).then_some(()));
-        let text = shop.read(file);
-        assert_eq!(text.lines().next(), text.lines().last(), "{pool}");
+        assert_eq!(shop.read(file), "", "{pool}");
+        shop.project.dir.write("leave", "");
+        eventually(DEADLINE, "its line", || (shop.read(file).lines().count() == 1).then_some(()));
         stop(&worker);
         assert_eq!(shop.read(file), "", "the broker has the acknowledgement");
     }
