@@ -30,6 +30,8 @@ HOLD = 5_000_000
 
 #: The longest wait for an acknowledgement, in nanoseconds. Only a messenger that is frozen or gone takes so long.
 ACK_TIMEOUT = 2_000_000_000
+#: Marks a job on the page that is too short to wait for its acknowledgement.
+NO_WAIT = 1 << 63
 
 PAGE = 4096
 #: Where the copy of the held answers starts on the page.
@@ -96,10 +98,11 @@ class Jobs:
                 self.deferred.wait(self.packets.socket.fileno())
 
     def tracer(self, token: int) -> Callable[..., Any]:
-        return self.trace_acknowledged if self.page[limits.UNACKNOWLEDGED] == token else guards.trace_job
+        is_early = self.page[limits.UNACKNOWLEDGED] & ~NO_WAIT == token
+        return self.trace_acknowledged if is_early else guards.trace_job
 
     def trace_acknowledged(self, *call: Any) -> Any:
-        """Runs the job once its early acknowledgement has left, so that no kill can make it run again."""
+        """Reports the start. Without `NO_WAIT`, the job runs once its acknowledgement has left: no kill repeats it."""
         page = self.page
         token = page[limits.RUNNING]
         self.packets.send(("began", token, self.began))

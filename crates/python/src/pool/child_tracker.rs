@@ -41,6 +41,9 @@ impl ChildTracker {
             }
             Message::Began { token, .. } if !self.kind.is_shared() => {
                 state.started(id, token, true);
+                if !state.scheduler.may_await_ack(id, token) {
+                    return;
+                }
                 let sent = state.requests.get(token).map(|held| held.request.until_ack_is_sent());
                 let child = state.processes.get(id).cloned();
                 tokio::spawn(async move {

@@ -14,6 +14,9 @@ use super::unfinished::Unfinished;
 use crate::host::{HostError, Job};
 use crate::task_call::TaskCall;
 
+/// Marks a job that reports its start, as in Celery, but does not wait for its acknowledgement.
+const NO_WAIT: Token = 1 << 63;
+
 /// Sends jobs.
 pub struct JobSender {
     pub parts: Arc<ExecutorContext>,
@@ -32,13 +35,15 @@ impl JobSender {
         let Some(child) = state.processes.get(id).cloned() else { return };
         let now = Instant::now();
         child.set_measuring(self.parts.events.wants_tasks());
-        let first =
-            jobs.first().map(|job| job.token).filter(|token| state.scheduler.may_await_ack(id, *token));
-        if first
-            .and_then(|token| state.requests.get(token))
-            .is_some_and(|held| !held.request.info.policy.acks_late)
-        {
-            child.set_unacknowledged(first);
+        let is_early = |token: &Token| {
+            state.requests.get(*token).is_some_and(|held| !held.request.info.policy.acks_late)
+        };
+        if let Some(first) = jobs.first().map(|job| job.token).filter(is_early) {
+            if state.scheduler.may_await_ack(id, first) {
+                child.set_unacknowledged(Some(first));
+            } else if !state.scheduler.sends_ahead {
+                child.set_unacknowledged(Some(first | NO_WAIT));
+            }
         }
         let keeps_order = state.scheduler.keeps_order() && !jobs.is_empty();
         let sent = if keeps_order { child.send_packet(&jobs) } else { child.send(&jobs) };
