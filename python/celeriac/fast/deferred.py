@@ -24,6 +24,7 @@ from celery.backends.redis import RedisBackend
 from .. import answers, limits, versions, wire
 from ..guards.held import as_current
 from ..guards.outage import OUTAGE
+from ..own_settings import own_setting
 from ..receivers import has_receivers_of_app
 from . import redis_results as results
 from . import sentry
@@ -38,6 +39,8 @@ TRUST = 0.25
 PAUSE = 60
 #: The most results that are not confirmed, and the most bytes of each.
 MAX_WRITES, MAX_SIZE = 64, 16 << 10
+#: The same for late tasks without adaptive delivery, because a kill repeats them.
+MAX_LATE_WRITES = 2
 #: The seconds between two looks for replies while jobs wait.
 LOOK = 0.003
 
@@ -65,6 +68,7 @@ class Deferred:
         self.receivers: Any = None
         self.has_receivers = True
         self.skips_duplicates = backend.app.conf.worker_deduplicate_successful_tasks
+        self.is_adaptive = str(own_setting(backend.app, "celeriac_delivery")).strip().lower() == "adaptive"
         self.has_hooks: dict[Any, bool] = {}
 
         def mark_as_done(backend: Any, task_id: Any, result: Any, *args: Any, **kwargs: Any) -> Any:
@@ -138,7 +142,9 @@ class Deferred:
         pipeline, now = self.pipeline, monotonic()
         with pipeline.lock:
             if count := len(pipeline.unanswered):
-                due = count if wait or now - pipeline.unanswered[0][1] > TRUST else count - MAX_WRITES + 1
+                is_late = not self.is_adaptive and pipeline.unanswered[0][0].task.acks_late
+                most = MAX_LATE_WRITES if is_late else MAX_WRITES
+                due = count if wait or now - pipeline.unanswered[0][1] > TRUST else count - most + 1
                 if due > 0:
                     flush()
                 if due > 0 or now - self.looked > LOOK:

@@ -184,6 +184,7 @@ impl Driver {
 
     /// Handles the messages of a child until it has ended, and then those that it has left behind.
     async fn follow(self: &Arc<Self>, id: ChildId, child: Arc<Child>, mut exited: oneshot::Receiver<i32>) {
+        let acks_at_once = !self.state.lock().scheduler.sends_ahead;
         let status = loop {
             tokio::select! {
                 biased;
@@ -197,6 +198,10 @@ impl Driver {
                     }
                 },
                 status = &mut exited => break status,
+            }
+            // A quick child always has another message, which must not keep its acknowledgements from leaving.
+            if acks_at_once {
+                tokio::task::yield_now().await;
             }
         };
         while let Ok(Some(message)) = child.try_recv() {

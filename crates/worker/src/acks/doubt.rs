@@ -27,10 +27,6 @@ pub(crate) struct Acknowledgement {
 }
 
 impl Acknowledgement {
-    pub(crate) fn is_for_broker(&self) -> bool {
-        self.delivery.is_some()
-    }
-
     /// Whether its connection is lost by now.
     pub(crate) fn may_be_lost(&self) -> bool {
         self.was_void || self.delivery.as_ref().is_some_and(|(acks, _)| acks.is_void())

@@ -184,7 +184,8 @@ impl Listing {
         // The timeout destroys no message, and would end every further run in the same way.
         let has_timed_out =
             self.info.policy.acks_late && self.timeouts != self.requests.acknowledged.timeouts();
-        if has_timed_out || !acknowledgement.is_for_broker() {
+        // `limits/reruns.rs` repeats the tasks from the store of limits.
+        if has_timed_out || progress.is_from_store() {
             return None;
         }
         if progress.is_doubtful() || progress.is_cut_short() {
