@@ -63,7 +63,7 @@ SITUATIONS = [
         LATE,
         reach="running",
         end="settled",
-        intended=RUNS,
+        intended="Celery tells monitors nothing of the failure of the first run.",
     ),
     Situation(
         "deduplication is on, Reject(requeue=True) once",
