@@ -25,6 +25,7 @@
 
 pub(crate) mod autoscale;
 pub mod celery;
+mod chosen;
 mod config;
 mod declare;
 mod delivery;

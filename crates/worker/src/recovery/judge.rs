@@ -23,7 +23,7 @@ const RETRIED: u64 = 86_400;
 /// The pause before a verdict is tried again. It doubles six times.
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
 /// How long the last heartbeat of a worker without records is remembered.
-const REMEMBERED: Duration = Duration::from_secs(60);
+pub(super) const REMEMBERED: Duration = Duration::from_secs(60);
 /// The most bytes of all records, and what each record and worker counts for besides its message.
 const MAX_BYTES: usize = 256 << 20;
 const OVERHEAD: usize = 1024;

@@ -24,7 +24,7 @@ use crate::base::wall;
 use crate::worker::consumer::Consumer;
 use crate::worker::shutdown::Shutdown;
 
-/// The pause between two looks at the log if `celeriac_lost_after` is off, and the longest one during an alert.
+/// The longest pause between two looks at the log without gossip, and the longest one during an alert.
 const IDLE_PAUSE: Duration = Duration::from_secs(60);
 const ALERT_PAUSE: Duration = Duration::from_secs(2);
 /// How often the judge looks at the time.
@@ -36,7 +36,8 @@ const LINGER: Duration = Duration::from_secs(10);
 /// Looks at the log from time to time, and whenever its judge may have gone. Never returns.
 pub(crate) async fn judge_when_needed(consumer: &Arc<Consumer>, log: &Arc<RecoveryLog>) -> Infallible {
     // Gossip says when to look, so the timer may be slower.
-    let idle = log.settings.lost_after.unwrap_or(IDLE_PAUSE) * if consumer.settings.gossip { 3 } else { 1 };
+    let idle = log.settings.lost_after.unwrap_or(IDLE_PAUSE).min(IDLE_PAUSE)
+        * if consumer.settings.gossip { 3 } else { 1 };
     let mut declared = None;
     while log.broker.current().is_err() {
         sleep(STEP).await;

@@ -14,6 +14,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::describe::call;
 use super::entry::{Entry, Heartbeat, pulse};
+use super::judge::REMEMBERED;
 use super::log::RecoveryLog;
 use super::records::RENEWAL;
 use super::unrecorded;
@@ -242,7 +243,10 @@ impl Reporter<'_> {
         let is_older = |age| self.heartbeat_at.is_none_or(|at| at.elapsed() >= age);
         match records.is_empty() {
             _ if records.closings != self.closings || is_draining && records.has_leftovers => true,
-            true => self.log.may_have_stragglers() && lost_after.is_some_and(|silence| is_older(silence / 3)),
+            true => {
+                self.log.may_have_stragglers()
+                    && lost_after.is_some_and(|silence| is_older(silence.min(REMEMBERED) / 3))
+            }
             false => is_older(pulse(lost_after)) || is_draining != self.was_draining,
         }
     }

@@ -62,10 +62,12 @@ impl Declared {
 ///
 /// `=> field` names the field of [`Settings`](super::Settings) that takes the value as it is, and is left out where the
 /// worker does not use the setting or `resolve.rs` converts it. The remark is optional too.
+///
+/// `noting field` adds a private field that notes which settings are set. An exhaustive struct cannot have one.
 macro_rules! settings {
     (
         $(#[$attribute:meta])+
-        pub struct $Config:ident {
+        pub struct $Config:ident $(noting $chosen:ident)? {
             $(
                 $(#[doc = $doc:literal])+
                 $name:ident: $type:ty = $default:expr $(=> $field:ident)?, $by:ident $($note:literal)?;
@@ -81,11 +83,12 @@ macro_rules! settings {
                 #[doc = concat!("Default: `", stringify!($default), "`.")]
                 pub $name: $type,
             )+
+            $(pub(super) $chosen: Chosen,)?
         }
 
         impl Default for $Config {
             fn default() -> Self {
-                $Config { $($name: $default,)+ }
+                $Config { $($name: $default,)+ $($chosen: Chosen::default(),)? }
             }
         }
 
@@ -126,7 +129,9 @@ macro_rules! settings {
                     _ => None,
                 };
                 let read = read.ok_or_else(|| SettingError::Unknown(name.to_owned()))?;
-                read.map_err(|reason| SettingError::Value { name: name.to_owned(), reason })
+                read.map_err(|reason| SettingError::Value { name: name.to_owned(), reason })?;
+                $(self.$chosen.note(|chosen| chosen == name);)?
+                Ok(())
             }
 
             /// The settings that celeriac honours in a Python app, from its `app.conf`; the others have their defaults.
@@ -144,6 +149,7 @@ macro_rules! settings {
                         config.$name = value;
                     }
                 )+
+                $(config.$chosen.note(|name| conf.has(name));)?
                 Ok(config)
             }
 

@@ -58,16 +58,16 @@ impl ExtraConfig {
         self.celeriac_delivery != Some(DeliveryMode::Celery)
     }
 
-    /// Applies the preset `celery` to the switches that have their defaults. `own_settings.py` does that for a Python app.
+    /// Applies the preset `celery` to the switches that are not set. `own_settings.py` does that for a Python app.
     #[doc(hidden)]
     #[must_use]
     pub fn with_preset(mut self) -> Self {
         if self.celeriac_delivery != Some(DeliveryMode::Celery) {
             return self;
         }
-        let defaults = ExtraConfig::default();
-        self.celeriac_recovery = false;
-        if self.celeriac_lost_after == defaults.celeriac_lost_after {
+        let chosen = self.chosen();
+        self.celeriac_recovery &= chosen.recovery;
+        if !chosen.lost_after {
             self.celeriac_lost_after = Duration::ZERO;
         }
         self
@@ -99,7 +99,8 @@ mod tests {
     fn the_preset_leaves_what_the_program_has_set() {
         let preset = with(&[("celeriac_delivery", "celery")]);
         assert!(!preset.celeriac_recovery && !preset.skips_repeats() && preset.celeriac_lost_after.is_zero());
-        let own = with(&[("celeriac_delivery", "celery"), ("celeriac_lost_after", "9")]);
-        assert_eq!(own.celeriac_lost_after, Duration::from_secs(9));
+        let own = with(&[("celeriac_delivery", "celery"), ("celeriac_lost_after", "300")]);
+        assert_eq!(own.celeriac_lost_after, Duration::from_secs(300));
+        assert!(with(&[("celeriac_delivery", "celery"), ("celeriac_recovery", "true")]).celeriac_recovery);
     }
 }

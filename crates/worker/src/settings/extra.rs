@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use celeriac_protocol::{Map, Value};
 
+use super::chosen::Chosen;
 use super::declare::{Declared, HonouredBy, settings};
 use super::delivery::DeliveryMode;
 use super::error::SettingError;
@@ -14,7 +15,7 @@ use super::worker::Settings;
 settings! {
     /// The settings that [`Config`](super::Config) has no field for. Later versions add more.
     #[non_exhaustive]
-    pub struct ExtraConfig {
+    pub struct ExtraConfig noting chosen {
         /// Where the calls of tasks go, by names and patterns.
         task_routes: Vec<Route> = Vec::new(), Clients;
         /// How far delivery departs from Celery's; none means `standard` in a Python app, and `adaptive` in a Rust program.
@@ -47,13 +48,20 @@ settings! {
         /// Whether workers record their long tasks with the broker, so that others end or recover them after a death.
         celeriac_recovery: bool = true, Celeriac "see [dead workers](../guides/dead-workers.md)";
         /// The silence after which others fail or take the tasks of a worker; with 0, they do only if its death is certain.
-        celeriac_lost_after: Duration = Duration::from_secs(60), Celeriac "see [dead workers](../guides/dead-workers.md)";
+        celeriac_lost_after: Duration = Duration::from_secs(300), Celeriac "see [dead workers](../guides/dead-workers.md)";
         /// How long a late-acknowledged task waits after a second worker has died with it. It doubles with each further one.
         celeriac_recovery_backoff: Duration = Duration::from_secs(60), Celeriac "see [dead workers](../guides/dead-workers.md#poison-tasks)";
     }
 }
 
 impl ExtraConfig {
+    /// A field that a program assigns counts as set only if it differs from its default.
+    pub(crate) fn chosen(&self) -> Chosen {
+        let (mut chosen, changed) = (self.chosen, self.compared(false));
+        chosen.note(|name| changed.get(name).is_some());
+        chosen
+    }
+
     /// Adds these settings to those that `inspect conf` shows.
     #[doc(hidden)]
     pub fn show_in(&self, settings: &mut Settings) {
