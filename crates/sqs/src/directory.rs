@@ -2,6 +2,8 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use async_trait::async_trait;
 use aws_sdk_sqs::types::QueueAttributeName::{FifoQueue, VisibilityTimeout};
@@ -20,11 +22,18 @@ use crate::sdk::Sdk;
 pub(crate) struct Directory {
     pub options: Arc<Options>,
     sdk: Sdk,
+    /// The longest default lease, in seconds.
+    max_lease: AtomicU64,
 }
 
 impl Directory {
     pub async fn load(options: Arc<Options>) -> Result<Self, RequestError> {
-        Ok(Directory { sdk: Sdk::load(options.clone()).await?, options })
+        Ok(Directory { sdk: Sdk::load(options.clone()).await?, options, max_lease: AtomicU64::new(u64::MAX) })
+    }
+
+    /// Half of a lease is always left, so it outlasts this silence.
+    pub fn limit_leases(&self, lost_after: Duration) {
+        self.max_lease.store(lost_after.as_secs().saturating_mul(2), Ordering::Relaxed);
     }
 
     /// Checks that there are credentials and that SQS responds. A refusal counts as a response, since a policy
@@ -109,6 +118,7 @@ impl Directory {
             sqs: self.sdk.sqs(access)?,
             bucket: self.options.bucket.clone().map(bucket).transpose()?,
             options: self.options.clone(),
+            lease: self.options.lease.unwrap_or(Duration::from_secs(self.max_lease.load(Ordering::Relaxed))),
         })
     }
 }

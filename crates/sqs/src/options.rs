@@ -17,10 +17,6 @@ use self::values::{UNKNOWN, flag, host_label, seconds, whole};
 use crate::limits::{MAX_BYTES, MAX_VISIBILITY};
 use crate::names::{FIFO, is_fifo};
 
-/// The default of `lease_seconds`, unless `visibility_timeout` is shorter. Half of it is always left, so a lease outlasts
-/// a silence of the default `celeriac_lost_after`.
-const LEASE: u32 = 120;
-
 /// The options. They contain secrets, so they do not implement `Debug`.
 #[derive(Default)]
 pub(crate) struct Options {
@@ -40,8 +36,8 @@ pub(crate) struct Options {
     pub prefix: String,
     /// The visibility timeout of new queues, in seconds.
     pub visibility_timeout: u32,
-    /// The visibility timeout of received messages.
-    pub lease: Duration,
+    /// `lease_seconds`.
+    pub lease: Option<Duration>,
     pub wait_time: Duration,
     pub polling_interval: Option<Duration>,
     /// Whether a delivery has SQS's own form of the message among its properties.
@@ -96,9 +92,6 @@ impl Options {
         for (name, value) in &url.query {
             options.set(name, value).map_err(|reason| format!("{name}: {reason}"))?;
         }
-        if options.lease.is_zero() {
-            options.lease = Duration::from_secs(options.visibility_timeout.clamp(2, LEASE).into());
-        }
         options.access.check()?;
         for (name, queue) in &options.predefined {
             queue.check(name).map_err(|reason| format!("predefined_queues.{name}: {reason}"))?;
@@ -120,7 +113,7 @@ impl Options {
             ("queue_name_prefix", "") => self.prefix = value.to_owned(),
             ("visibility_timeout", "") => self.visibility_timeout = whole(value, 0..=MAX_VISIBILITY)?,
             ("lease_seconds", "") => {
-                self.lease = Duration::from_secs(whole(value, 2..=MAX_VISIBILITY)?.into())
+                self.lease = Some(Duration::from_secs(whole(value, 2..=MAX_VISIBILITY)?.into()))
             }
             ("wait_time_seconds", "") => self.wait_time = seconds(value, 0..=20)?,
             ("polling_interval", "") => self.polling_interval = Some(seconds(value, 0..=86_400)?),

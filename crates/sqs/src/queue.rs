@@ -29,6 +29,8 @@ pub(crate) struct SqsQueue {
     pub sqs: aws_sdk_sqs::Client,
     pub bucket: Option<Bucket>,
     pub options: Arc<Options>,
+    /// The visibility timeout of received messages. A receiver shortens the default to the queue's own timeout.
+    pub lease: Duration,
 }
 
 impl SqsQueue {

@@ -42,9 +42,9 @@ pub(crate) struct Receiver {
 }
 
 impl Receiver {
-    pub async fn open(queue: SqsQueue) -> Result<Self, Error> {
+    pub async fn open(mut queue: SqsQueue) -> Result<Self, Error> {
         Ok(Receiver {
-            settler: Settler::open(&queue).await?,
+            settler: Settler::open(&mut queue).await?,
             queue: queue.with_timeout(queue.options.client.read_timeout + queue.options.wait_time),
             downloads: Semaphore::new(DOWNLOADS),
         })
@@ -55,7 +55,7 @@ impl Receiver {
         let mut system = vec![ApproximateReceiveCount, MessageGroupId];
         system.extend(options.fetched_system.iter().map(|name| name.as_str().into()));
         let lease =
-            Some(options.lease.as_secs() as i32).filter(|_| self.settler.policy.may_change_visibility());
+            Some(self.queue.lease.as_secs() as i32).filter(|_| self.settler.policy.may_change_visibility());
         sqs.receive_message()
             .queue_url(url)
             .max_number_of_messages(count as i32)
@@ -97,7 +97,7 @@ impl Receiver {
         messages: &[Received],
         mut until: oneshot::Receiver<()>,
     ) -> Result<Vec<bool>, Error> {
-        let (lease, mut held) = (self.queue.options.lease, vec![true; messages.len()]);
+        let (lease, mut held) = (self.queue.lease, vec![true; messages.len()]);
         // The session lets up to half a lease pass before its first extension.
         while timeout(lease / 4, &mut until).await.is_err() {
             let entries: Vec<_> =
@@ -116,7 +116,7 @@ impl LeasedQueue for Receiver {
         // The later messages of a group go back with one that fails, and would reach the dead-letter queue with it.
         let batch = if is_fifo(&self.queue.name) && self.counts_deliveries() { 1 } else { MAX_BATCH };
         QueueLimits {
-            lease: self.queue.options.lease,
+            lease: self.queue.lease,
             receive_batch: batch,
             unlimited_batch: batch,
             receivers: 8,

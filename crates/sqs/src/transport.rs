@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use celeriac_broker::description::Description;
@@ -73,6 +74,14 @@ impl Transport for SqsTransport {
             Err(RequestError::Unavailable(reason)) => Err(Error::Connect { broker, reason }),
             Err(error) => Err(Error::AccessRefused { broker, reason: error.to_string() }),
         }
+    }
+
+    async fn connect_for_tasks(&self, lost_after: Duration) -> Result<Arc<dyn Connection>, Error> {
+        let connection = self.connect().await?;
+        if let Some(directory) = self.directory.get() {
+            directory.limit_leases(lost_after);
+        }
+        Ok(connection)
     }
 }
 

@@ -22,7 +22,7 @@ where
             Err(RequestError::Unavailable(reason)) if deadline.is_none_or(|end| Instant::now() < end) => {
                 if deadline.is_none() {
                     tracing::warn!("The queue {} is unavailable: {reason}. Trying again...", queue.name);
-                    deadline = Some(Instant::now() + queue.options.lease.min(OUTAGE));
+                    deadline = Some(Instant::now() + queue.lease.min(OUTAGE));
                 }
                 // At random, so that the workers of a cluster do not return in step.
                 sleep(Duration::from_millis(fastrand::u64(500..1500))).await;

@@ -12,6 +12,8 @@ use super::receipt::{Backoff, Receipt};
 use crate::error::RequestError;
 use crate::queue::{Outcomes, SqsQueue};
 
+/// The longest time for which acknowledgements wait for S3.
+const MAX_CLEANUP: Duration = Duration::from_secs(10);
 /// The least time for an attempt, however short a lease is.
 const MIN_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -22,14 +24,21 @@ pub(super) struct Settler {
 }
 
 impl Settler {
-    /// Finds out what the worker may do with the queue.
-    pub async fn open(queue: &SqsQueue) -> Result<Self, Error> {
-        let limit = queue.options.client.read_timeout.min(MIN_TIMEOUT.max(queue.options.lease / 4));
-        let settler = Settler { queue: queue.with_timeout(limit), policy: Policy::new() };
-        // The URL of a predefined queue may be wrong.
-        if let Err(missing @ RequestError::Missing(_)) = settler.policy.read(queue).await {
-            return Err(queue.error(missing));
+    /// Finds out what the worker may do with the queue, and sets its lease.
+    pub async fn open(queue: &mut SqsQueue) -> Result<Self, Error> {
+        let policy = Policy::new();
+        let queue_timeout = match policy.read(queue).await {
+            Ok(found) => found.visibility_timeout,
+            // The URL of a predefined queue may be wrong.
+            Err(missing @ RequestError::Missing(_)) => return Err(queue.error(missing)),
+            Err(_) => queue.options.visibility_timeout,
+        };
+        if queue.options.lease.is_none() {
+            // The messages of Celery's worker return after that timeout.
+            queue.lease = Duration::from_secs(queue.lease.as_secs().min(u64::from(queue_timeout)).max(2));
         }
+        let limit = queue.options.client.read_timeout.min(MIN_TIMEOUT.max(queue.lease / 4));
+        let settler = Settler { queue: queue.with_timeout(limit), policy };
         // A worker that may not extend leases has to know that before it asks for a short one. No message has
         // this handle.
         let _ = settler.try_hide(&[("permission-check", 0)]).await;
@@ -55,7 +64,7 @@ impl Settler {
                 tokio::spawn(async move { bucket.delete(&key).await })
             });
             // Further acknowledgements wait meanwhile, so slow deletions go on in the background.
-            let _ = timeout(self.queue.options.lease / 12, join_all(deletions)).await;
+            let _ = timeout(MAX_CLEANUP.min(self.queue.lease / 12), join_all(deletions)).await;
         }
         Ok(())
     }
