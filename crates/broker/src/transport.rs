@@ -109,6 +109,12 @@ pub trait Transport: Send + Sync + fmt::Debug {
         self.connect().await
     }
 
+    /// For how long the messages of Celery's worker are known to stay hidden after its death.
+    #[doc(hidden)]
+    fn redelivery_delay(&self) -> Duration {
+        Duration::ZERO
+    }
+
     /// Whether its connections can [`hold`](Connection::hold) ledgers. By default, they cannot.
     fn has_ledgers(&self) -> bool {
         self.description().is_some_and(|broker| broker.has(Extra::Ledgers))

@@ -112,6 +112,10 @@ impl Transport for RedisTransport {
         Some(&DESCRIPTION)
     }
 
+    fn redelivery_delay(&self) -> Duration {
+        self.endpoint.keys.options.visibility_timeout
+    }
+
     async fn connect(&self) -> Result<Arc<dyn Connection>, Error> {
         Ok(Arc::new(RedisConnection::open(&self.endpoint).await?))
     }

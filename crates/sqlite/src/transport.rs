@@ -1,5 +1,6 @@
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use celeriac_broker::description::Description;
@@ -66,6 +67,11 @@ impl Transport for SqliteTransport {
 
     fn description(&self) -> Option<&'static Description> {
         Some(&DESCRIPTION)
+    }
+
+    /// kombu never delivers them again.
+    fn redelivery_delay(&self) -> Duration {
+        Duration::MAX
     }
 
     async fn connect(&self) -> Result<Arc<dyn Connection>, Error> {

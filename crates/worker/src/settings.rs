@@ -41,6 +41,7 @@ pub mod text;
 pub mod value;
 mod worker;
 
+pub(crate) use chosen::Chosen;
 pub use config::{Config, PublishRetryPolicy, PythonConfig};
 pub use declare::{Declared, HonouredBy};
 pub use delivery::DeliveryMode;

@@ -89,6 +89,10 @@ impl Transport for Failover {
         self.current().supports(capability)
     }
 
+    fn redelivery_delay(&self) -> Duration {
+        self.current().redelivery_delay()
+    }
+
     async fn connect(&self) -> Result<Arc<dyn Connection>, Error> {
         self.first(|transport| transport.connect()).await
     }

@@ -21,16 +21,22 @@ type Question = (Arc<RequestInfo>, oneshot::Sender<Option<Fate>>);
 pub(super) struct Suspects {
     consumer: Arc<Consumer>,
     recovery: Recovery,
+    max_delay: Duration,
     questions: mpsc::UnboundedSender<Question>,
 }
 
 impl Suspects {
     pub(super) fn new(consumer: &Arc<Consumer>, log: &Arc<RecoveryLog>) -> Self {
-        let recovery =
-            Recovery { max_deliveries: consumer.settings.max_deliveries, backoff: log.settings.backoff };
+        // The task may be innocent, so by default it waits no longer than with Celery. Its redelivery has taken time too.
+        let max_delay = match log.guards_against_poison() {
+            true => Duration::MAX,
+            false => consumer.broker.transport.redelivery_delay() / 2,
+        };
+        let backoff = log.settings.backoff.min(max_delay);
+        let recovery = Recovery { max_deliveries: consumer.settings.max_deliveries, backoff };
         let (questions, asked) = mpsc::unbounded_channel();
         tokio::spawn(answer(Asker::new(log.clone()), recovery, asked));
-        Suspects { consumer: consumer.clone(), recovery, questions }
+        Suspects { consumer: consumer.clone(), recovery, max_delay, questions }
     }
 
     pub(super) fn ask(
@@ -60,8 +66,10 @@ impl Suspects {
             }
             Fate::Postpone(deaths) => {
                 let deaths = deaths.max(request.info.fatal_deliveries());
-                let (delay, is_alone) =
-                    (self.recovery.delay(deaths, random()), self.recovery.is_alone(deaths));
+                let (delay, is_alone) = (
+                    self.recovery.delay(deaths, random()).min(self.max_delay),
+                    self.recovery.is_alone(deaths),
+                );
                 tracing::warn!(
                     "Task {label} ran on {deaths} workers that died: it runs again in {} s",
                     delay.as_secs()

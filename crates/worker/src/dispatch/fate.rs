@@ -6,7 +6,7 @@ use crate::recovery::Answer;
 
 /// The longest delay of a recovery, as a multiple of the first.
 const MAX_BACKOFF: f64 = 60.0;
-/// After so many deaths a task runs alone, so that those beside a culprit get through.
+/// With a limit of deliveries, a task runs alone after so many deaths, so that those beside a culprit get through.
 const ALONE_AFTER: u32 = 3;
 
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -42,7 +42,7 @@ impl Recovery {
     }
 
     pub(crate) fn is_alone(self, deaths: u32) -> bool {
-        deaths >= ALONE_AFTER || self.max_deliveries.is_some_and(|limit| deaths >= limit.saturating_sub(1))
+        self.max_deliveries.is_some_and(|limit| deaths >= ALONE_AFTER.min(limit.saturating_sub(1)))
     }
 
     /// The delay after this many deaths. `chance` is from 0 to 1, and parts the tasks that have died together.
@@ -63,5 +63,13 @@ mod tests {
         let seconds = |deaths, chance| recovery.delay(deaths, chance).as_secs();
         assert_eq!([1, 2, 3, 4].map(|deaths| seconds(deaths, 0.0)), [0, 60, 120, 240]);
         assert_eq!([seconds(2, 1.0), seconds(u32::MAX, 0.0), seconds(u32::MAX, 1.0)], [75, 2880, 3600]);
+    }
+
+    #[test]
+    fn a_task_runs_alone_only_with_a_limit() {
+        let first_alone = |max_deliveries| {
+            (1..99).find(|deaths| Recovery { max_deliveries, backoff: Duration::ZERO }.is_alone(*deaths))
+        };
+        assert_eq!([None, Some(3), Some(9)].map(first_alone), [None, Some(2), Some(3)]);
     }
 }

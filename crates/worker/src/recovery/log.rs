@@ -105,6 +105,12 @@ impl RecoveryLog {
         lock(&self.records)
     }
 
+    /// Whether the app has asked for protection from tasks that kill workers.
+    pub(crate) fn guards_against_poison(&self) -> bool {
+        self.worker_settings.max_deliveries.is_some()
+            || self.settings.chosen.backoff && !self.settings.backoff.is_zero()
+    }
+
     /// Another worker has left, or is lost. It may have been the judge.
     pub(crate) fn alert(&self, is_lost: bool) {
         if is_lost {

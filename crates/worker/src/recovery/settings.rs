@@ -7,7 +7,7 @@ use celeriac_broker::{Queue, Topology, Transport};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::broker::topology::{harmless, own_queue};
-use crate::settings::ExtraConfig;
+use crate::settings::{Chosen, ExtraConfig};
 
 /// How long the broker keeps the log of an app without workers.
 pub(super) const UNUSED: Duration = Duration::from_secs(14 * 86_400);
@@ -24,6 +24,7 @@ pub struct RecoverySettings {
     pub(crate) backoff: Duration,
     /// A hash of the result store's URL, without its password.
     pub(crate) store: String,
+    pub(super) chosen: Chosen,
     pub(crate) config: ExtraConfig,
 }
 
@@ -37,6 +38,7 @@ impl RecoverySettings {
             lost_after: lost_after.map(|silence| silence.clamp(Duration::from_secs(1), UNUSED)),
             backoff: config.celeriac_recovery_backoff.min(UNUSED),
             store: Self::hash_store(store.unwrap_or_default()),
+            chosen: config.chosen(),
             config: config.clone(),
         }
     }
