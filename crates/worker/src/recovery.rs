@@ -19,7 +19,7 @@
 //! | record | its worker is | an early task | a question about a late task |
 //! |---|---|---|---|
 //! | open | heard | runs | waits |
-//! | open | gone, or silent | fails after `celeriac_lost_after`, or sooner if gone | counts a death then, unless the worker was shutting down |
+//! | open | gone, or silent | fails after `celeriac_lost_after`, or sooner if gone | starts after three missed heartbeats; counts a death when an early task would fail, unless the worker was shutting down |
 //! | abandoned | without its main process, or for an early task shutting down cold | fails | counts a death |
 //! | finished after the broker took the message back | | | is only acknowledged |
 //!
@@ -33,7 +33,7 @@
 //! | It is cut off instead. | It leaves a file in the temporary folder, which tells a judge on its machine the same. |
 //! | The broker is full instead. | The judge's ticks are refused too, so the outcome is unknown. Without a judge, the worker removes its records. |
 //! | The broker loses a heartbeat. | The next one lists all open records. |
-//! | Nobody answers a question in 10 s. | The task runs, unless it ran elsewhere within 2 minutes. None is asked about for a minute. |
+//! | Nobody answers a question in 7 s. | The task runs. None is asked about for a minute. |
 //!
 //! | file | job |
 //! |---|---|

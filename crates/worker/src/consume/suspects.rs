@@ -4,19 +4,29 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::base::backoff::random;
 use crate::dispatch::{Fate, Recovery};
 use crate::execute::Loss;
-use crate::recovery::{Asker, RecoveryLog, fail_lost};
+use crate::recovery::{Answer, Asker, RecoveryLog, fail_lost};
 use crate::request::{Request, RequestInfo, with_deaths};
 use crate::worker::consumer::Consumer;
 
 /// How long the queue for answers outlasts the last question.
 const LINGER: Duration = Duration::from_secs(10);
+/// A task waits for another worker only while its expiry is further away than the next question.
+const EXPIRY_MARGIN: Duration = Duration::from_secs(2);
+/// The time for an answer about a task whose expiry has come. It may have finished elsewhere.
+const MIN_TIMEOUT: Duration = Duration::from_millis(500);
 
-type Question = (Arc<RequestInfo>, oneshot::Sender<Option<Fate>>);
+struct Question {
+    info: Arc<RequestInfo>,
+    is_first: bool,
+    /// The time until the task expires.
+    left: Duration,
+    reply: oneshot::Sender<Option<Fate>>,
+}
 
 pub(super) struct Suspects {
     consumer: Arc<Consumer>,
@@ -45,7 +55,9 @@ impl Suspects {
         is_first: bool,
     ) -> impl Future<Output = Option<Fate>> + use<> {
         let ((reply, answer), label) = (oneshot::channel(), info.label());
-        let _ = self.questions.send((info, reply)); // there is no answer then
+        let now = self.consumer.producer.now();
+        let left = info.headers.expires.map_or(Duration::MAX, |at| (at - now).to_std().unwrap_or_default());
+        let _ = self.questions.send(Question { info, is_first, left, reply }); // there is no answer then
         async move {
             let fate = answer.await.ok()?;
             if is_first && fate == Some(Fate::Wait) {
@@ -90,13 +102,20 @@ impl Suspects {
 
 async fn answer(mut asker: Asker, recovery: Recovery, mut asked: mpsc::UnboundedReceiver<Question>) {
     while let Some(question) = timeout(LINGER, asked.recv()).await.transpose() {
-        let Ok((info, reply)) = question else {
+        let Ok(Question { info, is_first, left, reply }) = question else {
             asker.rest();
             continue;
         };
         let is_last_attempt = info.is_last_attempt(recovery.max_deliveries);
-        let fate = |answer| recovery.fate(answer, info.fatal_deliveries(), is_last_attempt);
-        let _ = reply.send(asker.ask(&info, |answer| fate(answer) == Fate::Run).await.map(fate));
+        let asked = Instant::now();
+        let may_wait = || left > asked.elapsed() + EXPIRY_MARGIN;
+        let fate = |answer| match recovery.fate(answer, info.fatal_deliveries(), is_last_attempt) {
+            Fate::Wait if !may_wait() => Fate::Run,
+            fate => fate,
+        };
+        let answer = asker.ask(&info, left.max(MIN_TIMEOUT), |answer| fate(answer) == Fate::Run).await;
+        let last_answer = (!is_first && asker.is_last_answer_valid()).then_some(Answer::Running);
+        let _ = reply.send(answer.or(last_answer).map(fate));
     }
 }
 

@@ -8,14 +8,17 @@ use celeriac_broker::{Error, Event, Inbox, Prefetch, Session, Subscription};
 use tokio::time::{Instant, timeout};
 use uuid::Uuid;
 
-use super::entry::{Answer, Entry, State};
+use super::entry::{Answer, Entry, MISSED, State};
 use super::log::RecoveryLog;
 use super::settings::RecoverySettings;
 use crate::request::RequestInfo;
 
-/// How long a task waits for an answer, and how long no task waits after one has got none.
+/// How long a task waits for an answer if the app has set `celeriac_lost_after`, and how long if it has run elsewhere.
 const TIMEOUT: Duration = Duration::from_secs(10);
+const UNANSWERED: Duration = Duration::from_secs(120);
+/// How long no question is asked after one has failed slowly.
 const PAUSE: Duration = Duration::from_secs(60);
+const SLOW: Duration = Duration::from_secs(2);
 /// How often a worker that waits checks that the log has a judge.
 const CHECK: Duration = Duration::from_millis(200);
 
@@ -23,6 +26,7 @@ const CHECK: Duration = Duration::from_millis(200);
 pub(crate) struct Asker {
     log: Arc<RecoveryLog>,
     answers: Option<Answers>,
+    answered: Option<Instant>,
     unanswered: Option<Instant>,
 }
 
@@ -35,7 +39,7 @@ struct Answers {
 
 impl Asker {
     pub(crate) fn new(log: Arc<RecoveryLog>) -> Self {
-        Asker { log, answers: None, unanswered: None }
+        Asker { log, answers: None, answered: None, unanswered: None }
     }
 
     /// Gives up the queue for answers until the next question.
@@ -43,29 +47,39 @@ impl Asker {
         self.answers = None;
     }
 
-    /// `None` if there is no answer: in any doubt, the task runs. Its record stays only if `runs` is true of the answer.
+    /// Whether a task that has run elsewhere goes on waiting without a new answer.
+    pub(crate) fn is_last_answer_valid(&self) -> bool {
+        let limit = if self.log.settings.chosen.lost_after { UNANSWERED } else { MISSED };
+        self.answered.is_some_and(|at| at.elapsed() < limit)
+    }
+
+    /// `None` if there is no answer within `limit`. The task's record stays only if `runs` is true of the answer.
     pub(crate) async fn ask(
         &mut self,
         info: &Arc<RequestInfo>,
+        limit: Duration,
         runs: impl Fn(Answer) -> bool,
     ) -> Option<Answer> {
         if self.log.is_denied() || self.unanswered.is_some_and(|at| at.elapsed() < PAUSE) {
             return None;
         }
-        let serial = self.log.records().open(info.clone(), true);
-        let answer = match timeout(TIMEOUT, self.exchange(serial, info)).await {
+        let limit = limit.min(if self.log.settings.chosen.lost_after { TIMEOUT } else { MISSED });
+        let (serial, asked) = (self.log.records().open(info.clone(), true), Instant::now());
+        let answer = match timeout(limit, self.exchange(serial, info)).await {
             Ok(Ok(answer)) => answer,
             Ok(Err(error)) => {
                 self.log.notice(&error);
                 None
             }
             Err(_) => {
-                tracing::warn!("No worker has said in {TIMEOUT:?} whether {} has run before", info.label());
+                tracing::warn!("No worker has said in {limit:.0?} whether {} has run before", info.label());
                 None
             }
         };
-        if answer.is_none() && info.progress.end().is_none() {
-            (self.answers, self.unanswered) = (None, Some(Instant::now()));
+        if answer.is_some() {
+            self.answered = Some(Instant::now());
+        } else if info.progress.end().is_none() {
+            (self.answers, self.unanswered) = (None, (asked.elapsed() > SLOW).then(Instant::now));
         }
         if !answer.is_some_and(runs) {
             self.log.records().close(serial);

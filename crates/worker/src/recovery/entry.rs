@@ -6,6 +6,8 @@ use serde::{Deserialize, Serialize};
 
 /// The longest time between two heartbeats of a worker with open records.
 const PULSE: Duration = Duration::from_secs(2);
+/// The silence of a worker that has missed three heartbeats.
+pub(super) const MISSED: Duration = Duration::from_secs(7);
 
 /// A message of the log, or an answer to one.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -32,8 +34,11 @@ pub(super) struct Record {
     pub hostname: String,
     /// Where others can see whether the worker exists (`celeriac_broker::presence`).
     pub place: Option<String>,
-    /// The worker's `celeriac_lost_after`, in milliseconds.
+    /// The milliseconds of silence after which an early task fails, and a late one may start elsewhere.
     pub lost_after: Option<u64>,
+    /// The worker's `celeriac_lost_after`, if that is longer. The judges of 0.4.0 ignore it, and so end a wait in time too.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub dead_after: Option<u64>,
     /// In seconds since 1970.
     pub written: u64,
     pub state: State,

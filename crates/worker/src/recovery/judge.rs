@@ -237,7 +237,10 @@ impl Judge {
                         return Answer::Finished;
                     }
                     State::Finished => {}
-                    State::Open if !worker.is_gone && worker.silence < patience(record) => is_running = true,
+                    State::Open if worker.may_live(record) => {
+                        is_running |=
+                            record.lost_after.is_none_or(|wait| worker.silence < Duration::from_millis(wait));
+                    }
                     State::Open if worker.is_draining() => {}
                     _ if record.written < advanced => {}
                     // These workers have taken the return for a death.
@@ -288,12 +291,19 @@ impl Worker {
         self.heartbeat.as_ref().is_some_and(|heartbeat| heartbeat.is_draining)
     }
 
-    /// A kill during a shutdown is a deploy, and returns its tasks.
+    fn may_live(&self, record: &Record) -> bool {
+        !self.is_gone && self.silence < patience(record)
+    }
+
+    /// Whether it explains a redelivery without a death. A kill during a shutdown is a deploy.
     fn has_returned(&self, call: &String) -> bool {
         self.records.values().any(|Held { record, .. }| match &record.task {
             Task::Returned(calls) => calls.contains(call),
-            Task::Late(late) => late.call == *call && record.state == State::Open && self.is_draining(),
-            Task::Early(_) => false,
+            Task::Late(late) if late.call == *call && record.state == State::Open => {
+                let is_first_run = late.deaths == 0 && late.reply_to.is_none();
+                self.is_draining() || is_first_run && self.may_live(record)
+            }
+            Task::Late(_) | Task::Early(_) => false,
         })
     }
 
@@ -339,7 +349,7 @@ impl Worker {
 }
 
 fn lost_after(record: &Record) -> Option<Duration> {
-    record.lost_after.map(|millis| Duration::from_millis(millis.max(1000)))
+    record.dead_after.or(record.lost_after).map(|millis| Duration::from_millis(millis.max(1000)))
 }
 
 /// The silence after which nothing more is to be learned about a record by waiting.

@@ -14,7 +14,7 @@ use uuid::Uuid;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::describe::{early, late, needs};
-use super::entry::{Entry, Record, State, Task};
+use super::entry::{Entry, MISSED, Record, State, Task};
 use super::records::Records;
 use super::settings::{RecoverySettings, declaration};
 use crate::base::lock::lock;
@@ -166,14 +166,26 @@ impl RecoveryLog {
         self.entry(serial, State::Finished, Task::Returned(calls))
     }
 
+    /// Whether others wait for a late task until this worker counts as dead. Only then can they count a further death in time.
+    fn is_awaited_in_silence(&self, deaths: u32) -> bool {
+        self.settings.chosen.lost_after || deaths > 0 && self.guards_against_poison()
+    }
+
     fn entry(&self, serial: u64, state: State, task: Task) -> Entry {
         let presence = self.presence.get_or_init(|| Presence::claim(&self.worker));
+        let millis = |silence: Duration| u64::try_from(silence.as_millis()).ok();
+        let limit = self.settings.lost_after.and_then(millis);
+        let (lost_after, dead_after) = match &task {
+            Task::Late(late) if !self.is_awaited_in_silence(late.deaths) => (millis(MISSED), limit),
+            _ => (limit, None),
+        };
         Entry::Record(Box::new(Record {
             worker: self.worker.clone(),
             serial,
             hostname: self.worker_settings.hostname.clone(),
             place: presence.as_ref().and(self.place.clone()),
-            lost_after: self.settings.lost_after.and_then(|silence| silence.as_millis().try_into().ok()),
+            lost_after,
+            dead_after,
             written: wall::now() as u64,
             state,
             task,

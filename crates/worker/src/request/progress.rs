@@ -3,6 +3,7 @@
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU8, AtomicU32, AtomicU64, Ordering};
 
+use chrono::{DateTime, Utc};
 use tokio::sync::Notify;
 
 use crate::base::lock::lock;
@@ -29,6 +30,8 @@ pub struct Progress {
     started: AtomicU64,
     /// The same for its arrival at a worker, if it has waited in the store of limits since.
     arrived: AtomicU64,
+    /// The same for the moment at which only the check of its earlier runs kept it from starting.
+    held_up: AtomicU64,
     /// The process that runs it; zero before the start.
     pid: AtomicU32,
     /// The seconds that its process has measured, as the bits of a float; zero if it has not.
@@ -74,6 +77,15 @@ impl Progress {
 
     pub(crate) fn set_state(&self, state: State) {
         *lock(&self.state) = state;
+        if matches!(state, State::Checking | State::Elsewhere) && self.held_up.load(Ordering::Relaxed) == 0 {
+            self.held_up.store(crate::base::wall::now().to_bits(), Ordering::Relaxed);
+        }
+    }
+
+    /// When Celery would have started it, if it has waited for the judge or for another worker since.
+    pub(super) fn held_up(&self) -> Option<DateTime<Utc>> {
+        let seconds = Some(f64::from_bits(self.held_up.load(Ordering::Relaxed))).filter(|at| *at > 0.0)?;
+        DateTime::from_timestamp_micros((seconds * 1e6) as i64)
     }
 
     /// What it waits for, unless it runs.

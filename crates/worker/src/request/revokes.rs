@@ -92,7 +92,7 @@ impl Revokes {
 
     /// Why a request must not run, if so.
     pub fn check(&self, info: &RequestInfo, now: DateTime<Utc>) -> Option<Revocation> {
-        if info.is_expired(now) {
+        if info.is_expired(info.progress.held_up().map_or(now, |since| since.min(now))) {
             // Unlike in Celery, it is not added to the ids. If it is delivered again, its header says the
             // same; and workers that compare their revoked ids would find differences forever.
             return Some(Revocation::Expired);

@@ -55,6 +55,7 @@ impl Court {
             hostname: String::new(),
             place: None,
             lost_after: None,
+            dead_after: None,
             written: 0,
             state: State::Open,
             task: Task::Late(Late {

@@ -88,6 +88,7 @@ fn early(worker: &str, serial: u64) -> Record {
         hostname,
         place: None,
         lost_after: Some(60_000),
+        dead_after: None,
         written: 0,
         state: State::Open,
         task,
@@ -208,6 +209,17 @@ fn a_redelivered_task_waits_until_its_worker_counts_as_dead() {
     assert_eq!([court.ask(3), court.ask(4)], [Answer::Deaths(1); 2]);
     court.record(late("a", 0, State::Finished));
     assert_eq!(court.ask(5), Answer::Finished);
+}
+
+#[test]
+fn missed_heartbeats_end_the_wait_and_are_no_death() {
+    let mut court = Court::new();
+    court.record(Record { lost_after: Some(7_000), dead_after: Some(300_000), ..late("a", 0, State::Open) });
+    assert_eq!((court.seconds_to_verdict(6), court.ask(1)), (None, Answer::Running));
+    assert_eq!((court.seconds_to_verdict(1), court.ask(2)), (None, Answer::Deaths(0)));
+    court.record(late("b", 1, State::Abandoned));
+    assert_eq!((court.seconds_to_verdict(292), court.ask(3)), (None, Answer::Deaths(1)));
+    assert_eq!((court.seconds_to_verdict(1), court.ask(4)), (None, Answer::Deaths(2)));
 }
 
 #[test]
