@@ -60,8 +60,8 @@ pub(crate) struct Waiting<T: Task> {
     admitted: VecDeque<T>,
     line: VecDeque<(Instant, T)>,
     due: BTreeMap<DueKey, (Instant, T)>,
-    /// With the times of the next question and of the last answer.
-    elsewhere: VecDeque<(Instant, Instant, T)>,
+    /// With the time of the next question, and whether that is the first.
+    elsewhere: VecDeque<(Instant, bool, T)>,
     scheduled: Schedule<T>,
     /// Those above `worker_eta_task_limit`.
     parked: Schedule<(Arc<str>, T::Parked)>,
@@ -75,8 +75,9 @@ struct Check<T> {
     task: T,
     since: Instant,
     is_asked: bool,
-    /// When the judge has last said that it runs elsewhere.
-    answered: Option<Instant>,
+    is_first: bool,
+    /// Until when later tasks wait behind it.
+    holds_until: Instant,
 }
 
 /// What ends with a connection.
@@ -99,8 +100,6 @@ struct Link {
     store_is_due: bool,
     is_stores_turn: bool,
     is_lines_turn: bool,
-    /// Whether the last turn went to a task that runs elsewhere. Many of them would otherwise take all turns.
-    has_asked_again: bool,
 }
 
 /// When the backlog of rate limits goes back to its queues.

@@ -1,7 +1,7 @@
 //! Decides which task gets the next slot.
 //!
-//! A question to the judge counts as the task's start, so it is asked only when a slot is free. Later tasks wait behind it,
-//! which keeps their order and that slot.
+//! A question to the judge counts as the task's start, so it is asked only when a slot is free. Later tasks wait a moment
+//! for the first answer, which keeps their order and that slot. They never wait for a further one.
 
 use std::time::Duration;
 
@@ -15,8 +15,8 @@ use crate::dispatch::{Action, Fate, State, Task, Ticket};
 const QUESTION: Duration = Duration::from_millis(500);
 /// The pause before the next question about a task that runs on another worker.
 const ASK_AGAIN: Duration = Duration::from_millis(1300);
-/// How long such a task goes on waiting while there is no answer.
-const UNANSWERED: Duration = Duration::from_secs(120);
+/// How long other tasks wait for the first answer about a task.
+const HOLD: Duration = Duration::from_millis(500);
 /// How long other tasks wait for one that runs alone: until it starts, and again while it runs. Its last attempt has no limit.
 const ALONE: Duration = Duration::from_secs(300);
 
@@ -54,7 +54,7 @@ impl<T: Task> Machine<T> {
         }
         let before = if self.owes_queues() { self.waiting.line.len() + self.waiting.due.len() } else { 0 };
         let promised = self.waiting.admitted.len() + self.stored_turns();
-        self.free().saturating_sub(before + promised + usize::from(self.waiting.checking.is_some()))
+        self.free().saturating_sub(before + promised + usize::from(self.is_held_up()))
     }
 
     /// Whether no task of the queues has started since the store's turn.
@@ -85,14 +85,39 @@ impl<T: Task> Machine<T> {
             if is_full && needs_slot {
                 return;
             }
-            let Some((mut task, answered)) = self.take(source) else { return };
+            let Some((task, is_first)) = self.take(source) else { return };
             if asks {
-                self.shift(&mut task, State::Checking);
-                self.waiting.checking = Some(Check { task, since: now, is_asked: false, answered });
+                self.check(task, is_first, source != Source::Elsewhere);
             } else {
                 self.submit(task, is_full && self.submitted() >= depth.kept);
             }
         }
+    }
+
+    /// Has the judge asked about a task. One that `is_new` has not been set aside yet.
+    fn check(&mut self, mut task: T, is_first: bool, is_new: bool) {
+        let now = self.facts.now;
+        self.asked_until = self.asked_until.max(now) + QUESTION * is_new.into();
+        if self.waiting.checking.is_some() {
+            return self.set_aside(task, now, is_first);
+        }
+        if is_new {
+            self.shift(&mut task, State::Checking);
+        }
+        let holds_until = now + HOLD * is_new.into();
+        self.waiting.checking = Some(Check { task, since: now, is_asked: false, is_first, holds_until });
+    }
+
+    fn set_aside(&mut self, mut task: T, until: Instant, is_first: bool) {
+        self.shift(&mut task, State::Elsewhere);
+        let place = self.waiting.elsewhere.partition_point(|(at, ..)| *at <= until);
+        self.waiting.elsewhere.insert(place, (until, is_first, task));
+    }
+
+    /// Whether other tasks wait behind the one that is checked.
+    fn is_held_up(&self) -> bool {
+        let holds = |check: &Check<T>| check.task.ticket().runs_alone || self.facts.now < check.holds_until;
+        self.waiting.checking.as_ref().is_some_and(holds)
     }
 
     /// Advances the check of a task, and returns whether others may start.
@@ -102,14 +127,18 @@ impl<T: Task> Machine<T> {
         if let Some(check) = self.waiting.checking.take_if(is_late) {
             self.end(check.task, Fate::Postpone(0));
         }
-        let Some(check) = &mut self.waiting.checking else { return self.alone_until.is_none() };
+        let is_held_up = self.is_held_up();
+        let Some(mut check) = self.waiting.checking.take() else { return self.alone_until.is_none() };
         if !(self.link.is_asking || is_busy && check.task.ticket().runs_alone) {
             (check.is_asked, self.link.is_asking) = (true, true);
-            let is_first = check.answered.is_none();
-            self.asked_until = self.asked_until.max(now) + QUESTION * is_first.into();
-            self.actions.push_back(Action::Ask { question: check.task.question(), is_first });
+            self.actions.push_back(Action::Ask { question: check.task.question(), is_first: check.is_first });
         }
-        false
+        if !is_held_up && check.task.ticket().state == State::Checking {
+            // This frees its place in the prefetch count.
+            self.shift(&mut check.task, State::Elsewhere);
+        }
+        self.waiting.checking = Some(check);
+        !is_held_up
     }
 
     /// The oldest of the most urgent countdowns of each queue. Ranks mean nothing between queues.
@@ -139,23 +168,25 @@ impl<T: Task> Machine<T> {
             }
             (line, due) => line.or(due).map(|(_, next)| next),
         };
-        let may_ask = |at: Instant| at <= self.facts.now && !(self.link.has_asked_again && next.is_some());
+        let may_ask = |at: Instant| at <= self.facts.now && self.waiting.checking.is_none();
         let elsewhere = self.waiting.elsewhere.front().filter(|(at, ..)| may_ask(*at));
         let next = elsewhere.map(|(.., task)| (Source::Elsewhere, *task.ticket())).or(next);
         next.filter(|_| !is_store_next || self.free() > 1)
     }
 
-    fn take(&mut self, source: Source) -> Option<(T, Option<Instant>)> {
+    /// Also returns whether a question about the task would be the first.
+    fn take(&mut self, source: Source) -> Option<(T, bool)> {
         self.link.is_stores_turn |= source != Source::Admitted;
-        self.link.has_asked_again = source == Source::Elsewhere;
         if matches!(source, Source::Due(_) | Source::Line) {
             self.link.is_lines_turn = source != Source::Line;
         }
         match source {
-            Source::Admitted => self.waiting.admitted.pop_front().map(|task| (task, None)),
-            Source::Elsewhere => self.waiting.elsewhere.pop_front().map(|(_, at, task)| (task, Some(at))),
-            Source::Due(key) => self.waiting.due.remove(&key).map(|(_, task)| (task, None)),
-            Source::Line => self.waiting.line.pop_front().map(|(_, task)| (task, None)),
+            Source::Admitted => self.waiting.admitted.pop_front().map(|task| (task, true)),
+            Source::Elsewhere => {
+                self.waiting.elsewhere.pop_front().map(|(_, is_first, task)| (task, is_first))
+            }
+            Source::Due(key) => self.waiting.due.remove(&key).map(|(_, task)| (task, true)),
+            Source::Line => self.waiting.line.pop_front().map(|(_, task)| (task, true)),
         }
     }
 
@@ -173,26 +204,23 @@ impl<T: Task> Machine<T> {
 
     pub(super) fn judged(&mut self, fate: Option<Fate>) {
         self.link.is_asking = false;
-        let Some(Check { mut task, answered, .. }) = self.waiting.checking.take_if(|check| check.is_asked)
-        else {
+        let Some(Check { mut task, .. }) = self.waiting.checking.take_if(|check| check.is_asked) else {
             return;
         };
         let now = self.facts.now;
-        let last_answer = fate.map(|_| now).or(answered).filter(|at| now < *at + UNANSWERED);
-        match (fate, last_answer) {
-            (Some(Fate::Wait) | None, Some(answered)) => {
-                self.shift(&mut task, State::Elsewhere);
+        match fate.unwrap_or(Fate::Run) {
+            Fate::Wait => {
                 let next = now + self.jitter(ASK_AGAIN);
-                self.waiting.elsewhere.push_back((next, answered, task));
+                self.set_aside(task, next, false);
             }
-            (Some(Fate::Run) | None, _) => {
+            Fate::Run => {
                 let Ticket { runs_alone, is_last_attempt, .. } = *task.ticket();
                 self.alone_until =
                     runs_alone.then(|| now + ALONE * if is_last_attempt { 1 << 20 } else { 1 });
                 task.ticket_mut().is_suspect = false;
                 self.submit(task, false);
             }
-            (Some(fate), _) => self.end(task, fate),
+            fate => self.end(task, fate),
         }
     }
 
