@@ -17,7 +17,7 @@ from celery.utils.log import get_logger
 from kombu.exceptions import KombuError, OperationalError
 
 from . import lost
-from .guards import chords, held, reachability, repeats
+from .guards import chords, held, reachability
 
 #: The action that says that the task has failed now.
 FAILED = ("ack",)
@@ -50,13 +50,10 @@ def fail(worker: Any, actions: Any, task: Any, task_id: str, call: tuple[Any, ..
     chords.install(backend)
     reachability.drop_closed_connections()
     meta = stored(backend, task_id) if reachability.can_be_asked(backend) else {}
-    context, is_readable = context_of(worker.app, call)
-    # This failure itself is repeated: the worker that stored it may have died before it called the errbacks.
-    if meta.get("status") in states.READY_STATES and repr(meta["result"]) != repr(error):
-        if context.chord and getattr(backend, "_chord_zset", False):
-            repeats.mark_body(context, worker.app)
-            backend.on_chord_part_return(context, meta["status"], meta["result"])
+    # Whoever has stored that state may also have called the errbacks, or sent the body of the chord.
+    if meta.get("status") in states.READY_STATES:
         return False
+    context, is_readable = context_of(worker.app, call)
     if task and is_readable:
         dead = SimpleNamespace(app=worker.app, hostname=call[0]["hostname"])
         request = lost.request_of(dead, actions, task.name, *call)

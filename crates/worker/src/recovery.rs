@@ -48,6 +48,7 @@
 //! | `reader` | takes the role of the judge when the log has none |
 //! | `judge` | decides, without I/O |
 //! | `verdict` | fails a task, or reports that its outcome is unknown |
+//! | `other_runs` | looks for another call with that task's id |
 //! | `referrals` | takes the verdicts that the judge of another service cannot pass |
 
 mod asker;
@@ -58,6 +59,7 @@ mod describe;
 mod entry;
 mod judge;
 mod log;
+mod other_runs;
 mod reader;
 mod records;
 mod referrals;

@@ -69,6 +69,6 @@ impl Exported {
                 environment::variable("CELERIAC_RESULT_BACKEND").as_deref().unwrap_or(url),
             ),
         };
-        Some(RecoverySettings::new(id, None, extra).with_store(store))
+        Some(RecoverySettings::new(id, Some(url), extra).with_store(store))
     }
 }

@@ -11,6 +11,8 @@ use crate::settings::{Chosen, ExtraConfig};
 
 /// How long the broker keeps the log of an app without workers.
 pub(super) const UNUSED: Duration = Duration::from_secs(14 * 86_400);
+/// The schemes of `result_backend` with which no other worker sees a result.
+const UNSHARED: [&str; 5] = ["", "disabled", "rpc", "memory", "cache+memory"];
 
 /// How the workers of an app recover each other's tasks.
 #[doc(hidden)]
@@ -24,6 +26,8 @@ pub struct RecoverySettings {
     pub(crate) backoff: Duration,
     /// A hash of the result store's URL, without its password.
     pub(crate) store: String,
+    /// Whether a worker can read the results that another has stored.
+    pub(super) shares_results: bool,
     pub(super) chosen: Chosen,
     pub(crate) config: ExtraConfig,
 }
@@ -38,6 +42,8 @@ impl RecoverySettings {
             lost_after: lost_after.map(|silence| silence.clamp(Duration::from_secs(1), UNUSED)),
             backoff: config.celeriac_recovery_backoff.min(UNUSED),
             store: Self::hash_store(store.unwrap_or_default()),
+            shares_results: store
+                .is_some_and(|url| !UNSHARED.contains(&url.split(':').next().unwrap_or(url))),
             chosen: config.chosen(),
             config: config.clone(),
         }

@@ -2,15 +2,16 @@
 
 use celeriac_broker::{Connection, Envelope};
 use celeriac_protocol::codec::Foreign;
-use celeriac_protocol::{TaskMessage, repr};
+use celeriac_protocol::{TaskHeaders, TaskMessage, repr};
 
 use super::entry::{Case, Early, Entry};
 use super::judge::Evidence;
 use super::log::RecoveryLog;
+use super::other_runs::{self, OtherRun};
 use crate::base::wall;
 use crate::execute::Loss;
 use crate::failed::{Failed, Keeper};
-use crate::request::{Origin, label};
+use crate::request::{Origin, Policy, label};
 use crate::worker::consumer::Consumer;
 
 /// For how many seconds a case waits for a worker of its own service.
@@ -69,22 +70,52 @@ pub(super) async fn carry_out(consumer: &Consumer, log: &RecoveryLog, case: &Cas
             return Outcome::Closed;
         }
     };
-    let (headers, backend) = (&message.headers, &consumer.pool.backend);
-    // A task with a final state is not failed, but its chord may still wait for it.
-    if is_competent
-        && (case.is_unfinished || backend.has_ended(&headers.task, &headers.id).await == Some(true))
-    {
-        let reason = &format!("Worker exited prematurely: {hostname} is gone.");
-        let loss = Loss { origin: &origin, worker: hostname, reason };
-        let is_stored = fail_lost(consumer, message, loss, task.is_whole).await;
-        return if is_stored { Outcome::Closed } else { Outcome::TryAgain };
-    }
-    let why = if is_competent {
-        "its end may have gone unrecorded"
-    } else {
+    let (headers, label) = (&message.headers, label(&message.headers));
+    let why = if !is_competent {
         "no worker has its store and errbacks"
+    } else if consumer.pool.backend.has_ended(&headers.task, &headers.id).await == Some(true) {
+        tracing::info!("Task {label} had ended before its worker did");
+        return Outcome::Closed;
+    } else if !case.is_unfinished {
+        "its end may have gone unrecorded"
+    } else if !may_fail(consumer, log, headers) {
+        "the task stores no result that would show its end"
+    } else {
+        match other_runs::find(consumer, &headers.id, &task.queue).await {
+            Ok(OtherRun::None) => {
+                let reason = &format!("Worker exited prematurely: {hostname} is gone.");
+                let loss = Loss { origin: &origin, worker: hostname, reason };
+                let is_stored = fail_lost(consumer, message, loss, task.is_whole).await;
+                return if is_stored { Outcome::Closed } else { Outcome::TryAgain };
+            }
+            Ok(OtherRun::Held) => {
+                tracing::warn!("Task {label} does not fail with {hostname}: its id has another run");
+                return Outcome::Closed;
+            }
+            Ok(OtherRun::MayWait) => {
+                return postpone(&label, hostname, "its queue may have another call with its id");
+            }
+            Ok(OtherRun::Unknown) => "only remote control can tell whether its id has another run",
+            Err(error) => return postpone(&label, hostname, &error.to_string()),
+        }
     };
     report_unknown(consumer, log, case, message, &format!("{hostname} is gone, and {why}")).await
+}
+
+fn postpone(label: &str, hostname: &str, reason: &str) -> Outcome {
+    tracing::warn!("Task {label} does not fail with {hostname} yet: {reason}");
+    Outcome::TryAgain
+}
+
+/// Only a stored result shows that a task has ended unheard, or that another judge has called its errbacks. An app that
+/// asks for verdicts gets them without one.
+fn may_fail(consumer: &Consumer, log: &RecoveryLog, headers: &TaskHeaders) -> bool {
+    let ignores_result = match consumer.tasks.get(&headers.task) {
+        Some(task) => Policy::new(headers, &task, &consumer.settings).ignore_result,
+        None => headers.ignore_result,
+    };
+    let chosen = log.settings.chosen;
+    log.settings.shares_results && !ignores_result || chosen.recovery || chosen.lost_after
 }
 
 /// Stores and reports the failure, unless the task has a final state. A message that `is_whole` is kept for a retry.
