@@ -253,11 +253,8 @@ impl Backend for Tracer {
             Err(Error::Invalid { .. }) => return Ok(false),
             stored => stored.map_err(|error| error.to_string())?,
         };
-        // This failure itself is repeated: the worker that stored it may have died before it sent the errbacks.
-        let is_own =
-            |meta: &TaskMeta| meta.exception().is_some_and(|stored| stored.repr() == exception.repr());
-        if let Some(meta) = stored.filter(|meta| meta.state.is_ready() && !is_own(meta)) {
-            self.end_workflow(ended, body, &meta).await;
+        // Whoever has stored that state may also have sent the errbacks, or the body of the chord.
+        if stored.is_some_and(|meta| meta.state.is_ready()) {
             return Ok(false);
         }
         let fields = [("uuid", headers.id.as_str().into()), ("exception", exception.repr().into())];
