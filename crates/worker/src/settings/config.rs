@@ -173,7 +173,7 @@ settings! {
     pub struct PythonConfig {
         /// A task is dead-lettered after it has crashed this many pool processes; none means no limit.
         celeriac_max_deliveries: Option<u32> = None => max_deliveries, Celeriac
-            "see [losses](losses.md#a-task-that-keeps-taking-down-its-process)";
+            "see [dead workers](../guides/dead-workers.md#poison-tasks)";
         /// A copy of [`ExtraConfig::celeriac_control_url`](super::ExtraConfig), for programs that read it here.
         celeriac_control_url: Option<String> = None, Celeriac;
     }

@@ -50,6 +50,7 @@ settings! {
         /// The silence after which others fail or take the tasks of a worker; with 0, they do only if its death is certain.
         celeriac_lost_after: Duration = Duration::from_secs(300), Celeriac "see [dead workers](../guides/dead-workers.md)";
         /// How long a late-acknowledged task waits after a second worker has died with it. It doubles with each further one.
+        /// The default applies only on Redis and SQLite, or with `celeriac_max_deliveries`.
         celeriac_recovery_backoff: Duration = Duration::from_secs(60), Celeriac "see [dead workers](../guides/dead-workers.md#poison-tasks)";
     }
 }
