@@ -4,10 +4,13 @@ mod doubts;
 mod evidence;
 mod forgotten;
 mod lost_acks;
+mod other_runs;
 mod poison;
+mod preset;
 mod repeats;
 mod store;
 mod verdicts;
+mod waits;
 
 use std::time::Duration;
 

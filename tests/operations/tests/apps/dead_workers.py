@@ -187,3 +187,18 @@ def kinds_in_recovery_log():
         entries = [json.loads(one) for key in client.keys("celeriac.recovery.*") for one in client.lrange(key, 0, -1)]
         entries += [json.loads(lease)[0] for lease in client.hvals("unacked")]
     return {kind for entry in entries for kind in json.loads(base64.b64decode(entry["body"]))}
+
+
+def redeliver() -> None:
+    """Marks the first task of the queue as redelivered."""
+    with app.connection() as connection:
+        channel = connection.default_channel
+        while not channel.basic_get("celery"):
+            time.sleep(0.02)
+
+
+def be_silent_judge(log: str) -> None:
+    with app.connection() as connection:
+        connection.default_channel.basic_consume(log, exclusive=True)
+        print("judging")
+        signal.pause()

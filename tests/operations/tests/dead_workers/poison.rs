@@ -36,6 +36,23 @@ fn it_backs_off_after_the_second_death_and_those_that_only_waited_do_not() {
 }
 
 #[test]
+fn by_default_it_waits_no_longer_than_with_celery() {
+    let app = format!("{APP}\napp.conf.broker_transport_options = {{'visibility_timeout': 80}}");
+    let project = Project::on_redis(&app);
+    project.in_app("poison.delay()");
+    supervise(&project, "1", "it runs again in 40 s");
+
+    let project = Project::on_rabbitmq(APP);
+    project.in_app("late.delay('unlucky')");
+    for run in 1..=3 {
+        let worker = project.twin("1");
+        project.wait_for_notes("unlucky", run);
+        assert!(!worker.log().contains("workers that died"), "{}", worker.log());
+        worker.kill();
+    }
+}
+
+#[test]
 fn the_limit_fails_the_culprit_and_not_its_neighbour() {
     let project =
         Project::on_rabbitmq(APP).with("CELERIAC_RECOVERY_BACKOFF", "1").with("CELERIAC_MAX_DELIVERIES", "3");

@@ -88,6 +88,29 @@ fn a_final_result_stays() {
     );
 }
 
+#[test]
+fn errbacks_and_bodies_that_may_have_been_sent_are_not_sent_again() {
+    let project = Project::on_rabbitmq(APP);
+    let killed = project.twin("2");
+    project.in_app(
+        "early.apply_async(['task'], task_id='task', link_error=errback.s('task'))\n\
+         chord([early.s('part').set(task_id='part')], step.si(1)).delay()",
+    );
+    wait_for_records(&killed, 2);
+    killed.kill();
+    project.in_app(
+        "from celery.exceptions import WorkerLostError\n\
+         app.backend.mark_as_failure('task', WorkerLostError('Worker exited prematurely: twin@box is gone.'))\n\
+         app.backend.mark_as_done('part', 1)",
+    );
+    let next = project.twin("1");
+    for id in ["task", "part"] {
+        next.wait_for_line(&format!("Task early[{id}]"), DEADLINE);
+    }
+    project.in_app("step.delay(2).get(timeout=100)");
+    assert_eq!([project.notes("task"), project.notes("steps")], [["began"], ["2"]]);
+}
+
 mod ci {
     use super::*;
 

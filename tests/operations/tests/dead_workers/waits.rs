@@ -1,0 +1,64 @@
+//! A redelivered late task waits for its first worker only as long as that does no harm.
+
+use celeriac_testkit::{Process, Signal, eventually};
+
+use super::{APP, wait_for_records, watch_for};
+use crate::project::{DEADLINE, Program, Project, start, stop};
+
+/// Freezes a worker with a task, and returns it with the worker that has got the task since.
+fn redeliver_from_frozen_worker(project: &mut Project, options: &str) -> [Process; 2] {
+    let next =
+        project.worker(Program::Celeriac, &["-c", "1", "-n", "next@box", "-Q", "spare", "--without-mingle"]);
+    let (frozen, proxy) = project.twin_behind_proxy("1");
+    project.in_app(&format!(
+        "late.apply_async(['task'], task_id='task', {options}); wait_for('task.notes')\n\
+         app.control.add_consumer('celery', destination=['next@box'], reply=True, timeout=100)"
+    ));
+    wait_for_records(&frozen, 1);
+    frozen.signal_group(Signal::STOP);
+    proxy.cut();
+    next.wait_for_line("it waits while another worker may run it", DEADLINE);
+    [frozen, next]
+}
+
+#[test]
+fn it_starts_long_before_a_silent_worker_counts_as_dead() {
+    let mut project = Project::on_rabbitmq(APP);
+    let _workers = redeliver_from_frozen_worker(&mut project, "");
+    project.wait_for_notes("task", 2);
+}
+
+#[test]
+fn it_waits_for_a_silent_worker_if_the_app_sets_the_limit_but_not_beyond_its_expiry() {
+    let mut project = Project::on_rabbitmq(APP).with("CELERIAC_LOST_AFTER", "300");
+    let _workers = redeliver_from_frozen_worker(&mut project, "expires=40");
+    watch_for(15);
+    assert_eq!(project.notes("task"), ["began"]);
+    project.release("task");
+    assert_eq!(project.outcome("task"), "SUCCESS str");
+}
+
+#[test]
+fn it_does_not_expire_while_a_later_task_has_its_slot() {
+    let mut project = Project::on_rabbitmq(APP).with("CELERIAC_LOST_AFTER", "300");
+    let _workers = redeliver_from_frozen_worker(&mut project, "expires=25");
+    project.in_app("early.delay('later')");
+    project.wait_for_notes("later", 1);
+    watch_for(25);
+    ["task", "later"].iter().for_each(|name| project.release(name));
+    assert_eq!(project.outcome("task"), "SUCCESS str");
+}
+
+#[test]
+fn other_tasks_start_while_the_judge_does_not_answer() {
+    let project = Project::on_rabbitmq(APP);
+    let first = project.twin("1");
+    let log = "celeriac.recovery.proj.e1df49ad38baf22f";
+    eventually(DEADLINE, "the log", || project.vhost().queue(log));
+    stop(&first);
+    let script = format!("from proj import *; be_silent_judge({log:?})");
+    let _judge = start(project.any_command("python").args(["-c", &script]), "judging");
+    project.in_app("step.delay(1); redeliver(); step.delay(2)");
+    let _worker = project.twin("1");
+    assert_eq!(project.wait_for_notes("steps", 2), ["2", "1"]);
+}
