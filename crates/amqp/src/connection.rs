@@ -12,8 +12,8 @@ use std::time::Duration;
 use async_trait::async_trait;
 use celeriac_broker::ledger::{Ledger, Purpose, Rows};
 use celeriac_broker::{
-    Address, Binding, Connection, Error, Exchange, Inbox, Prefetch, Published, QueueKind, QueueLoad, Session,
-    Topology,
+    Address, Binding, Connection, Error, Exchange, Inbox, Prefetch, Published, Queue, QueueKind, QueueLoad,
+    Session, SharedPrefetch, Topology,
 };
 use celeriac_protocol::Message;
 
@@ -34,6 +34,9 @@ const HAS_LEDGERS: (u32, u32) = (3, 8);
 
 /// The first version of RabbitMQ with the policy `delayed-retry-type`.
 const DELAYS_RETURNS: (u32, u32) = (4, 3);
+
+/// The first version of RabbitMQ that denies a limit for a whole channel, unless its operator permits that.
+const DENIES_GLOBAL_QOS: (u32, u32) = (4, 3);
 
 /// A handle to a connection, which closes when the handle is dropped.
 pub(crate) struct AmqpConnection(Arc<Inner>);
@@ -72,6 +75,26 @@ impl Connection for AmqpConnection {
     fn shares_transient_queues(&self) -> bool {
         let server = self.0.client.terms();
         server.product != "RabbitMQ" || version(&server.version) < DENIES_TRANSIENT
+    }
+
+    /// Celery asks only RabbitMQ for it (`kombu/transport/pyamqp.py`, `qos_semantics_matches_spec`).
+    fn shares_prefetch(&self) -> SharedPrefetch {
+        let server = self.0.client.terms();
+        if server.product != "RabbitMQ" {
+            SharedPrefetch::No
+        } else if version(&server.version) < DENIES_GLOBAL_QOS {
+            SharedPrefetch::Yes
+        } else {
+            SharedPrefetch::Perhaps
+        }
+    }
+
+    async fn is_classic(&self, queue: &Queue) -> Result<bool, Error> {
+        if self.0.client.terms().product != "RabbitMQ" {
+            return Ok(true);
+        }
+        let (inner, queue) = (self.0.clone(), queue.clone());
+        io::run(async move { declare::is_classic(&inner.channels, queue).await }).await
     }
 
     async fn declare_delayed(&self, kind: QueueKind, queues: &Topology) -> Result<(), Error> {

@@ -1,9 +1,9 @@
 //! A session: one channel that consumes.
 //!
 //! RabbitMQ applies a prefetch limit to each consumer (`basic.qos` with `global` off). RabbitMQ 4.3 also
-//! treats a limit for the whole channel as one for each consumer that starts later. A session therefore has
-//! no limit for all its queues together, and changes the limit of a queue by starting and cancelling
-//! consumers: `consumers` decides which ones. A worker decides by itself, and keeps one for each queue (`renew`).
+//! treats a limit for the whole channel as one for each consumer that starts later. A session therefore
+//! changes the limit of a queue by starting and cancelling consumers: `consumers` decides which ones. A worker
+//! decides by itself. It has one consumer for each queue, and asks for the channel's limit where Celery does.
 //!
 //! ```text
 //!  broker ─▶ client ─▶ deliveries (one task for each consumer) ─▶ inbox
@@ -19,7 +19,7 @@ mod deliveries;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use celeriac_broker::{Claim, Error, Event, Inbox, Prefetch, Session, Settlement, Subscription};
+use celeriac_broker::{Claim, Delivery, Error, Event, Inbox, Prefetch, Session, Settlement, Subscription};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
@@ -110,6 +110,15 @@ impl Session for AmqpSession {
         let channel = self.0.clone();
         io::run(async move { channel.renew(queue, limit(prefetch).ok(), drains).await.map_err(as_loss) })
             .await
+    }
+
+    async fn keep_consumers(&self, shares: bool) {
+        self.0.keep_consumers(shares).await;
+    }
+
+    async fn fetch(&self, queue: Arc<str>, count: usize) -> Result<Vec<Delivery>, Error> {
+        let channel = self.0.clone();
+        io::run(async move { channel.fetch(queue, count).await.map_err(as_loss) }).await
     }
 
     fn claim(&self) -> Option<Arc<Claim>> {

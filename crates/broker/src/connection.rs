@@ -85,6 +85,21 @@ pub trait Connection: Send + Sync {
         Ok(crate::QueueLoad { messages: self.queue_len(queue).await?, consumers: 0 })
     }
 
+    /// What becomes of a limit that [`Session::keep_consumers`] shares.
+    #[doc(hidden)]
+    fn shares_prefetch(&self) -> crate::SharedPrefetch {
+        crate::SharedPrefetch::No
+    }
+
+    /// Whether a queue that is declared without a type is a classic one. Its virtual host may have another default.
+    ///
+    /// # Errors
+    /// Those of [`declare`](Self::declare).
+    #[doc(hidden)]
+    async fn is_classic(&self, _queue: &crate::Queue) -> Result<bool, Error> {
+        Ok(true)
+    }
+
     /// The next messages of a queue in the order of their delivery: at most `limit`, and fewer if they are large. It changes
     /// neither the queue nor a count of deliveries.
     ///

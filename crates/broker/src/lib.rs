@@ -57,7 +57,7 @@ pub use error::Error;
 pub use io_runtime::IoRuntime;
 pub use memory::MemoryTransport;
 pub use old_names::*;
-pub use prefetch::{Prefetch, QueueLoad};
+pub use prefetch::{Prefetch, QueueLoad, SharedPrefetch};
 pub use publisher_connection::PublisherConnection;
 pub use session::Session;
 #[doc(hidden)]

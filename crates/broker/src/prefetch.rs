@@ -38,3 +38,15 @@ pub struct QueueLoad {
     pub messages: u64,
     pub consumers: usize,
 }
+
+/// Whether the queues of a session share one limit, on a broker that usually limits each consumer.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum SharedPrefetch {
+    #[default]
+    No,
+    /// The broker may apply the limit to each new consumer instead, and does not say so.
+    Perhaps,
+    Yes,
+}

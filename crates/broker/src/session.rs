@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use tokio::sync::oneshot;
 
 use crate::{Claim, Delivery, Error, Prefetch, Settlement, Subscription};
 
@@ -138,6 +139,20 @@ pub trait Session: Send + Sync {
         Err(Error::Unsupported { transport: "broker's", what: "replace a consumer" })
     }
 
+    /// Has a new limit replace no consumer. It applies to later ones, or with `shares` to all queues together. Call it before
+    /// the first subscription.
+    #[doc(hidden)]
+    async fn keep_consumers(&self, _shares: bool) {}
+
+    /// Takes up to so many waiting messages of a queue, whatever the limit is. They are settled like other deliveries.
+    ///
+    /// # Errors
+    /// [`Error::Lost`].
+    #[doc(hidden)]
+    async fn fetch(&self, _queue: Arc<str>, _count: usize) -> Result<Vec<Delivery>, Error> {
+        Ok(Vec::new())
+    }
+
     /// For how long the deliveries are this session's for certain. Without a claim, that is until it reports its loss.
     #[doc(hidden)]
     fn claim(&self) -> Option<Arc<Claim>> {
@@ -150,10 +165,17 @@ pub trait Session: Send + Sync {
         false
     }
 
-    /// Takes copies of deliveries before [`hand_over`](Self::hand_over), if the session is lost and can tell later which of
-    /// them the broker has forgotten.
+    /// Nothing calls it.
     #[doc(hidden)]
+    #[deprecated(note = "a worker keeps its countdowns by itself")]
     fn keep_copies(&self, _deliveries: &mut dyn Iterator<Item = Delivery>) {}
+
+    /// Asks, before [`hand_over`](Self::hand_over), which of these deliveries the broker has lost. The transport's next
+    /// connection answers. If the channel closes instead, this session has requeued them.
+    #[doc(hidden)]
+    fn find_vanished(&self, _tags: Vec<u64>) -> Option<oneshot::Receiver<Vec<u64>>> {
+        None
+    }
 
     /// Has the transport's next connection keep and settle the deliveries of this lost session, if the broker allows that.
     #[doc(hidden)]

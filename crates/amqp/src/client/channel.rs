@@ -99,6 +99,18 @@ impl Channel {
         answer.await.map(|_| deliveries).map_err(|_| self.reason())
     }
 
+    /// Takes the next message of a queue, if one waits.
+    pub async fn get(&self, queue: &str) -> Result<Option<Delivered>, Error> {
+        let (method, (sender, answer)) = (method::get(queue)?, oneshot::channel());
+        self.with(|state| {
+            state.send(self.number, &method);
+            if let Some(channel) = state.channels.get_mut(&self.number) {
+                channel.getters.push_back(sender);
+            }
+        })?;
+        answer.await.map_err(|_| self.reason())
+    }
+
     pub fn encode<'a>(&self, address: &Address, message: &'a Message) -> Result<Outgoing<'a>, Error> {
         // The broker would close the connection. No later attempt helps, so the error must not be a recoverable one.
         let refuse = |what| Error::Unsupported { transport: "amqp", what };

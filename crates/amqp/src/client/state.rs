@@ -1,6 +1,6 @@
 //! The channels of a connection, and what each frame means for them. It does no I/O.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::{Arc, OnceLock};
 
 use celeriac_broker::Error;
@@ -54,6 +54,8 @@ pub(super) struct OpenChannel {
     /// The answers that are due. RabbitMQ's queues send some of them, so only those of one kind keep their order.
     pub expected: Vec<(Id, oneshot::Sender<Vec<u8>>)>,
     pub consumers: HashMap<String, mpsc::UnboundedSender<Delivered>>,
+    /// Those who wait for an answer to `basic.get`, in their order.
+    pub getters: VecDeque<oneshot::Sender<Option<Delivered>>>,
     /// Whether all its deliveries need an acknowledgement.
     pub acknowledges: bool,
     report: Report,
@@ -62,11 +64,17 @@ pub(super) struct OpenChannel {
 
 /// A message between its method and the end of its body.
 struct Arriving {
-    /// `None` for one that is returned.
-    consumer: Option<String>,
+    recipient: Recipient,
     delivered: Delivered,
     size: Option<u64>,
     body: Vec<u8>,
+}
+
+enum Recipient {
+    Consumer(String),
+    Getter,
+    /// No queue has taken its message.
+    Publisher,
 }
 
 impl State {
@@ -80,10 +88,10 @@ impl State {
         let free = numbers.find(|number| !self.channels.contains_key(number));
         self.last_channel =
             free.ok_or_else(|| Error::Lost(format!("the broker allows only {most} channels")))?;
-        let (expected, consumers, arriving) = Default::default();
+        let (expected, consumers, getters, arriving) = Default::default();
         self.channels.insert(
             self.last_channel,
-            OpenChannel { closed, expected, consumers, acknowledges: true, report, arriving },
+            OpenChannel { closed, expected, consumers, getters, acknowledges: true, report, arriving },
         );
         Ok(self.last_channel)
     }
@@ -113,16 +121,19 @@ impl State {
             _ => return Some(()),
         }
         let whole = channel.arriving.take_if(|one| one.size <= Some(one.body.len() as u64));
-        let Some(Arriving { consumer, mut delivered, body, .. }) = whole else { return Some(()) };
+        let Some(Arriving { recipient, mut delivered, body, .. }) = whole else { return Some(()) };
         delivered.message.body = body.into();
-        match consumer.map(|tag| channel.consumers.get(&tag)) {
-            None => (channel.report)(Notice::Returned(Box::new(delivered))),
-            Some(Some(consumer)) => drop(consumer.send(delivered)),
-            // Its consumer is cancelled. The acknowledgement of a later delivery could include it.
-            Some(None) if channel.acknowledges && channel.closed.get().is_none() => {
-                self.send(frame.channel, &method::requeue(delivered.tag, false));
-            }
-            Some(None) => {}
+        match recipient {
+            Recipient::Publisher => (channel.report)(Notice::Returned(Box::new(delivered))),
+            Recipient::Getter => drop(channel.getters.pop_front()?.send(Some(delivered))),
+            Recipient::Consumer(tag) => match channel.consumers.get(&tag) {
+                Some(consumer) => drop(consumer.send(delivered)),
+                // Its consumer is cancelled. The acknowledgement of a later delivery could include it.
+                None if channel.acknowledges && channel.closed.get().is_none() => {
+                    self.send(frame.channel, &method::requeue(delivered.tag, false));
+                }
+                None => {}
+            },
         }
         Some(())
     }
@@ -133,14 +144,18 @@ impl State {
             let _ = channel.expected.remove(at).1.send(input.0.to_vec());
         }
         match id {
-            method::DELIVER | method::RETURN => {
-                let (consumer, tag, redelivered) = match id {
-                    method::DELIVER => (Some(input.short()?.into()), input.u64()?, input.flag()?),
-                    _ => input.u16().and(input.short()).map(|_reason| (None, 0, false))?,
+            method::GET_EMPTY => drop(channel.getters.pop_front()?.send(None)),
+            method::DELIVER | method::GET_OK | method::RETURN => {
+                let (recipient, tag, redelivered) = match id {
+                    method::DELIVER => {
+                        (Recipient::Consumer(input.short()?.into()), input.u64()?, input.flag()?)
+                    }
+                    method::GET_OK => (Recipient::Getter, input.u64()?, input.flag()?),
+                    _ => input.u16().and(input.short()).map(|_reason| (Recipient::Publisher, 0, false))?,
                 };
                 let (exchange, routing_key) = (input.short()?.into(), input.short()?.into());
                 let delivered = Delivered { tag, redelivered, exchange, routing_key, ..Delivered::default() };
-                channel.arriving = Some(Arriving { consumer, delivered, size: None, body: Vec::new() });
+                channel.arriving = Some(Arriving { recipient, delivered, size: None, body: Vec::new() });
             }
             method::ACK | method::NACK => {
                 (channel.report)(Notice::Confirmed {

@@ -1,6 +1,6 @@
 //! Declares exchanges, queues and bindings.
 
-use celeriac_broker::{Error, QueueKind, Topology};
+use celeriac_broker::{Error, Queue, QueueKind, Topology};
 
 use super::channel_pool::ChannelPool;
 use crate::declared_queues::DeclaredQueues;
@@ -34,13 +34,35 @@ pub(super) async fn declare(
     Ok(())
 }
 
+/// AMQP tells the type of a queue only by refusing a declaration with another one.
+pub(super) async fn is_classic(channels: &ChannelPool, mut queue: Queue) -> Result<bool, Error> {
+    if !queue.durable || queue.auto_delete || queue.exclusive {
+        return Ok(true);
+    }
+    let declaring = channels.with(async |channel| {
+        // The first one creates a missing queue with the default type.
+        channel.declare_queue(&queue).await?;
+        queue.arguments.insert("x-queue-type", "classic");
+        channel.declare_queue(&queue).await
+    });
+    match declaring.await {
+        Err(Error::Precondition(reason)) => {
+            Ok(["'classic'", "none"].iter().any(|kind| current_value(&reason).contains(kind)))
+        }
+        declared => declared.map(|()| true),
+    }
+}
+
+fn current_value(reason: &str) -> &str {
+    reason.rsplit_once("but current is ").map_or("", |(_, current)| current)
+}
+
 /// Whether a queue is refused only because one side expects a quorum queue and the other a classic one. A
 /// queue that is declared without a type has the default type of its virtual host, which may have changed
 /// since.
 fn differs_in_type(reason: &str) -> bool {
-    let current = reason.rsplit_once("but current is ").map_or("", |(_, current)| current);
     reason.starts_with("PRECONDITION_FAILED - inequivalent arg 'x-queue-type' for queue ")
-        && !current.contains("'stream'")
+        && !current_value(reason).contains("'stream'")
 }
 
 #[cfg(test)]

@@ -4,14 +4,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use celeriac_broker::{Error, Event, Settlement, Subscription};
-use futures_util::future::{OptionFuture, join};
+use celeriac_broker::{Delivery, Error, Event, Settlement, Subscription};
+use futures_util::future::{OptionFuture, join, try_join_all};
 use tokio::sync::{Mutex, RwLock, mpsc, oneshot};
 
 use super::consumed_queues::ConsumedQueues;
 use super::consumers::{Consumer, Consumers, Step};
 use super::credit::Credit;
-use super::deliveries::forward;
+use super::deliveries::{forward, read};
 use crate::client::{Channel, Notice};
 use crate::declared_queues::DeclaredQueues;
 use crate::io;
@@ -46,6 +46,10 @@ struct Limits {
     /// The limit that the next consumer gets, once it is set on the channel. Until then, the server's
     /// `default_consumer_prefetch` applies.
     next: Option<u16>,
+    /// Whether consumers stay as they have started.
+    keeps_consumers: bool,
+    /// Whether `wanted` is the limit of the whole channel.
+    is_shared: bool,
 }
 
 impl ConsumingChannel {
@@ -71,7 +75,12 @@ impl ConsumingChannel {
             events: std::sync::Mutex::new(Some(events)),
             queues,
             declared,
-            limits: Mutex::new(Limits { wanted: limit, next: None }),
+            limits: Mutex::new(Limits {
+                wanted: limit,
+                next: None,
+                keeps_consumers: false,
+                is_shared: false,
+            }),
             next_consumer: AtomicU64::new(1),
         })
     }
@@ -118,17 +127,18 @@ impl ConsumingChannel {
         // No limit applies to a consumer without acknowledgements.
         let events = lock(&self.events).clone().ok_or_else(closed)?;
         let is_new = !subscription.no_ack && limits.next.replace(limit) != Some(limit);
-        let qos =
-            is_new.then(|| self.ask("basic.qos", async |channel| channel.call(method::qos(limit)).await));
+        let qos = if limits.is_shared { method::global_qos(limit) } else { method::qos(limit) };
+        let qos = is_new.then(|| self.ask("basic.qos", async |channel| channel.call(qos).await));
         let consume = self.ask("basic.consume", async |channel| channel.consume(&subscription, &tag).await);
         let (set, consumed) = join(OptionFuture::from(qos), consume).await;
         let deliveries = set.transpose().and(consumed)?;
         let (draining, drained) = oneshot::channel();
-        let credit = Arc::new(Credit::new(if subscription.no_ack { 0 } else { limit }));
+        let credit = Arc::new(Credit::new(if subscription.no_ack || limits.is_shared { 0 } else { limit }));
         let consumer =
             Consumer { tag, queue: name.clone(), limit, exempt: 0, credit: credit.clone(), drained };
         if let Some(consumers) = self.queues.lock().get_mut(queue) {
             consumers.started(consumer);
+            consumers.is_renewed |= limits.keeps_consumers;
         }
         io::spawn(forward(deliveries, name, sorter, self.queues.last_tag.clone(), credit, events, draining));
         Ok(())
@@ -183,9 +193,27 @@ impl ConsumingChannel {
         Ok(())
     }
 
+    pub async fn keep_consumers(&self, shares: bool) {
+        let mut limits = self.limits.lock().await;
+        limits.keeps_consumers = true;
+        limits.is_shared = shares;
+    }
+
+    pub async fn fetch(&self, queue: Arc<str>, count: usize) -> Result<Vec<Delivery>, Error> {
+        let getting = async |channel: &Channel| try_join_all((0..count).map(|_| channel.get(&queue))).await;
+        let messages = self.ask("basic.get", getting).await?;
+        let mut deliveries: Vec<_> = messages.into_iter().flatten().map(|one| read(one, &queue)).collect();
+        deliveries.sort_unstable_by_key(|delivery| delivery.tag);
+        Ok(deliveries)
+    }
+
     pub async fn set_limit(&self, wanted: u16) -> Result<(), Error> {
         let mut limits = self.limits.lock().await;
         limits.wanted = wanted;
+        if limits.is_shared && limits.next.replace(wanted) != Some(wanted) {
+            // The broker keeps the order, so the settlements that follow need not wait for its answer.
+            return self.channel.read().await.as_ref().ok_or_else(closed)?.send([method::global_qos(wanted)]);
+        }
         let queues: Vec<String> = self.queues.lock().keys().cloned().collect();
         for queue in queues {
             self.adapt(&mut limits, &queue).await.map_err(as_loss)?;

@@ -58,7 +58,7 @@ pub(super) async fn forward(
     }
 }
 
-fn read(
+pub(super) fn read(
     Delivered { tag, redelivered, exchange, routing_key, message }: Delivered,
     queue: &Arc<str>,
 ) -> Delivery {

@@ -23,6 +23,8 @@ pub(crate) const CANCEL: Id = (60, 30);
 pub(crate) const CANCEL_OK: Id = ok(CANCEL);
 pub(crate) const RETURN: Id = (60, 50);
 pub(crate) const DELIVER: Id = (60, 60);
+pub(crate) const GET_OK: Id = (60, 71);
+pub(crate) const GET_EMPTY: Id = (60, 72);
 pub(crate) const ACK: Id = (60, 80);
 pub(crate) const NACK: Id = (60, 120);
 
@@ -131,6 +133,15 @@ pub(crate) fn delete_queue(queue: &str) -> Result<Method, Error> {
 /// The limit of each further consumer of the channel.
 pub(crate) fn qos(count: u16) -> Method {
     Method::new("basic.qos", (60, 10)).bytes(&[0; 4]).u16(count).flags(&[])
+}
+
+/// The limit of all consumers of the channel together.
+pub(crate) fn global_qos(count: u16) -> Method {
+    Method::new("basic.qos", (60, 10)).bytes(&[0; 4]).u16(count).flags(&[true])
+}
+
+pub(crate) fn get(queue: &str) -> Result<Method, Error> {
+    Ok(Method::new("basic.get", (60, 70)).queue(queue)?.flags(&[]))
 }
 
 pub(crate) fn consume(subscription: &Subscription, tag: &str) -> Result<Method, Error> {
