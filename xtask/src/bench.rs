@@ -40,17 +40,17 @@ type Benchmark = (&'static str, &'static str, fn(&Options) -> Result<()>, &'stat
 
 #[rustfmt::skip]
 const BENCHMARKS: [Benchmark; 22] = [
-    ("readme", "--count 10000 --rounds 3", readme::readme,
-        "the README's table: a Python app with default settings"),
+    ("readme", "--count 10000 --rounds 3 --program -", readme::readme,
+        "the README's table: a Python app with default settings, and with adaptive delivery"),
     ("resumable", "--count 100000 --rounds 3", resumable::resumable,
         "a task with so many items in a chord, under 20 deploys and under kills; what an item costs"),
-    ("workloads", "--count 6000 --rounds 3 --delay 0", workloads::workloads,
+    ("workloads", "--count 6000 --rounds 3 --delay 0 --program -", workloads::workloads,
         "Python apps with results, logs, events, Django and workflows; on Redis also Taskiq and Dramatiq. \
          `--delay` adds microseconds to each round trip"),
-    ("fleet", "--rounds 1", fleet::fleet,
+    ("fleet", "--rounds 1 --program -", fleet::fleet,
         "how long tasks of 0.1 s and 12 s wait among four workers, and how soon new workers help"),
     ("shapes", "--seed 160 --count 30 --program -", shapes::shapes,
-        "how busy the slots are in random deployments; `--program` names another build"),
+        "how busy the slots are in random deployments"),
     ("limits", "--count 2000 --backlog 100000 --unlimited 20000 --rounds 3 --program -", limits::limits,
         "limits for the whole cluster: beside a lock with retries, a rate, a backlog under one key, tasks without limits"),
     ("hosted", "--count 40000 --rounds 3 --seconds 60", noop::hosted,
@@ -93,7 +93,8 @@ const BENCHMARKS: [Benchmark; 22] = [
 pub fn usage() -> String {
     let lines = BENCHMARKS
         .map(|(name, defaults, _, what)| format!("cargo xtask bench {name} {defaults}\n    {what}\n"));
-    lines.concat() + "`--only ROW,...` selects rows. A name that is unknown lists them."
+    lines.concat()
+        + "`--only ROW,...` selects rows. A name that is unknown lists them. `--program` names another build."
 }
 
 /// Runs the benchmark that the arguments name and prints its tables.

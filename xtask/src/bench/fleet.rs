@@ -1,4 +1,4 @@
-//! How long tasks wait in a cluster of four workers with two processes each, and default settings.
+//! How long tasks wait in a cluster of four workers with two processes each.
 
 use std::fs;
 use std::path::Path;
@@ -10,26 +10,38 @@ use celeriac_testkit::{Process, Python, RabbitMq, TempDir};
 
 use super::driver::{Figures, Row, run};
 use super::options::Options;
-use super::programs::{both, build_as_pip, celery};
+use super::programs::{celery, chosen};
+use super::workloads::catalog::{Contender, WORKERS_OF_APPS};
 use crate::files::workspace_file;
 
 const DEADLINE: Duration = Duration::from_secs(200);
 pub const WORKERS: usize = 4;
 
 pub fn fleet(options: &Options) -> Result<()> {
-    let (celeriac, server) = (build_as_pip()?, &RabbitMq::start_plain());
+    let (celeriac, server) = (&chosen(options)?, &RabbitMq::start_plain());
     let row = |(scenario, first)| {
-        Row::new(scenario, both(&celeriac), move |program| round(server, *program, scenario, first))
+        Row::new(scenario, WORKERS_OF_APPS, move |contender| {
+            round(server, celeriac, *contender, scenario, first)
+        })
     };
     run(options, [("mixed", WORKERS), ("scale-up", 1)].map(row).into())
 }
 
 /// So many workers start before the tasks are sent, and the others after that.
-pub fn round(server: &RabbitMq, program: Option<&Path>, scenario: &str, first: usize) -> Result<Figures> {
+pub fn round(
+    server: &RabbitMq,
+    celeriac: &Path,
+    contender: Contender,
+    scenario: &str,
+    first: usize,
+) -> Result<Figures> {
+    let program = (contender != Contender::Celery).then_some(celeriac);
     let (vhost, dir) = (server.vhost(), TempDir::new());
     dir.write("fleetapp.py", workspace_file("benches/fleet/fleetapp.py"));
     let start = |command: &mut Command| {
-        Process::start(command.current_dir(dir.path()).env("CELERY_BROKER_URL", vhost.url()))
+        Process::start(
+            command.current_dir(dir.path()).env("CELERY_BROKER_URL", vhost.url()).envs(contender.delivery()),
+        )
     };
     let workers = |numbers: std::ops::Range<usize>| {
         let options = ["-A", "fleetapp", "worker", "-l", "info", "-c", "2", "-n"];

@@ -10,7 +10,7 @@ use celeriac_testkit::{Process, Python, RabbitMq, Redis, TempDir};
 use super::cpu;
 use super::driver::{Figures, Row, run};
 use super::options::Options;
-use super::programs::{build_as_pip, celery};
+use super::programs::{celery, chosen};
 use crate::files::workspace_file;
 
 const DEADLINE: Duration = Duration::from_secs(600);
@@ -28,8 +28,7 @@ type Scenario = (&'static str, usize, &'static str, &'static str);
 
 pub fn limits(options: &Options) -> Result<()> {
     use Contender::{Celeriac, Celery, WithoutStore};
-    let program: String = options.get("--program")?;
-    let celeriac = if program == "-" { build_as_pip()? } else { Path::new(&program).canonicalize()? };
+    let celeriac = chosen(options)?;
     let (celeriac, server) = (&celeriac, &RabbitMq::start_plain());
     let row = |scenario: Scenario, contenders: Vec<(&str, Contender)>| {
         let count: u32 = options.get(scenario.3)?;

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, ensure};
 use celeriac_testkit::{FEATURES, Process, Python, workspace_root};
 
+use super::options::Options;
 use crate::broker::Broker;
 use crate::cargo::{cargo, run};
 use crate::setup::setup;
@@ -117,6 +118,12 @@ pub fn build_as_pip() -> Result<PathBuf> {
     std::fs::create_dir_all(target("pip/stripped"))?;
     run(Command::new("strip").arg("-o").arg(&celeriac).arg(target("pip/celeriac")))?;
     Ok(celeriac)
+}
+
+/// The build that `--program` names, or else that of [`build_as_pip`].
+pub fn chosen(options: &Options) -> Result<PathBuf> {
+    let given: PathBuf = options.get("--program")?;
+    if given == Path::new("-") { build_as_pip() } else { Ok(given.canonicalize()?) }
 }
 
 pub fn target(path: &str) -> PathBuf {

@@ -11,7 +11,7 @@ use super::driver::{Figures, Row, run};
 use super::fleet;
 use super::options::Options;
 use super::programs::{both, celery};
-use super::workloads::catalog::{Contender, RESULTS};
+use super::workloads::catalog::{RESULTS, WORKERS_OF_APPS};
 use super::workloads::programs::Programs;
 use super::workloads::site::Site;
 
@@ -21,11 +21,11 @@ const REST: Duration = Duration::from_secs(20);
 const DEADLINE: Duration = Duration::from_secs(300);
 
 pub fn readme(options: &Options) -> Result<()> {
-    let (count, programs) = (options.get("--count")?, &Programs::install()?);
+    let (count, programs) = (options.get("--count")?, &Programs::install(options)?);
     let (server, workers) = (&RabbitMq::start_plain(), both(&programs.celeriac));
     let site =
         |contender, delay| Site::new(&RESULTS, contender, programs, server, Duration::from_millis(delay));
-    let contenders = [("Celery", Contender::Celery), ("celeriac", Contender::Celeriac)];
+    let contenders = WORKERS_OF_APPS;
     // One row, so that a drift of the machine cannot favour the network.
     let networks = [0, 1].into_iter().flat_map(|delay| {
         contenders.map(|(name, contender)| (format!("{name}, {delay} ms"), (contender, delay)))
@@ -33,8 +33,10 @@ pub fn readme(options: &Options) -> Result<()> {
     let rows = vec![
         Row::new("speed", networks, move |(contender, delay)| site(*contender, *delay).drain(count)),
         Row::new("memory", contenders, move |contender| site(*contender, 0).memory()).once(),
-        Row::new("waiting", workers, |program| fleet::round(server, *program, "mixed", fleet::WORKERS))
-            .once(),
+        Row::new("waiting", contenders, |contender| {
+            fleet::round(server, &programs.celeriac, *contender, "mixed", fleet::WORKERS)
+        })
+        .once(),
         Row::new("gossip", workers, |program| Ok(gossip(*program))).once(),
     ];
     run(options, rows)

@@ -1,7 +1,7 @@
 //! Looks for deployments in which celeriac keeps its slots less busy than Celery does.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
@@ -9,7 +9,7 @@ use anyhow::{Result, ensure};
 use celeriac_testkit::{Process, Proxy, Python, RabbitMq, Redis, TempDir, eventually};
 
 use super::options::Options;
-use super::programs::{build_as_pip, celery};
+use super::programs::{celery, chosen};
 use crate::cargo::output;
 use crate::dice::Dice;
 use crate::files::workspace_file;
@@ -58,8 +58,7 @@ impl Shape {
 
 pub fn shapes(options: &Options) -> Result<()> {
     let (first, count): (u64, u64) = (options.get("--seed")?, options.get("--count")?);
-    let given: PathBuf = options.get("--program")?;
-    let celeriac = if given == Path::new("-") { build_as_pip()? } else { given.canonicalize()? };
+    let celeriac = chosen(options)?;
     let (rabbitmq, mut worst) = (RabbitMq::start_plain(), f64::MAX);
     let seeds =
         options.select((first..first + count).map(|seed| seed.to_string()).collect(), String::as_str)?;

@@ -17,7 +17,7 @@ use super::options::Options;
 
 pub fn workloads(options: &Options) -> Result<()> {
     let (count, delay) = (options.get("--count")?, Duration::from_micros(options.get("--delay")?));
-    let (programs, rabbitmq) = (&Programs::install()?, &RabbitMq::start_plain());
+    let (programs, rabbitmq) = (&Programs::install(options)?, &RabbitMq::start_plain());
     let row = |name: &str, workload: &'static Workload, measure: fn(&Site<'_>, u32) -> Result<Figures>| {
         let contenders = workload.contenders.iter().map(|contender| (format!("{contender:?}"), *contender));
         Row::new(name, contenders, move |contender: &Contender| {

@@ -1,15 +1,28 @@
 //! The workloads. `benches/workloads` has their apps.
 
-use self::Contender::{Celeriac, Celery, Dramatiq, Taskiq};
+use self::Contender::{Adaptive, Celeriac, Celery, Dramatiq, Taskiq};
 
 /// Who runs the tasks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Contender {
     Celery,
     Celeriac,
+    /// celeriac with adaptive delivery.
+    Adaptive,
     Taskiq,
     Dramatiq,
 }
+
+impl Contender {
+    /// The variable that chooses its delivery, unless that is the default.
+    pub fn delivery(self) -> Option<(&'static str, &'static str)> {
+        (self == Adaptive).then_some(("CELERIAC_DELIVERY", "adaptive"))
+    }
+}
+
+/// Those that run a Celery app, with their names.
+pub const WORKERS_OF_APPS: [(&str, Contender); 3] =
+    [("Celery", Celery), ("celeriac", Celeriac), ("adaptive", Adaptive)];
 
 /// Where results go.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -42,7 +55,7 @@ pub const RESULTS: Workload = Workload {
     variables: &[],
     level: "warning",
     options: &["-c", "2"],
-    contenders: &[Celery, Celeriac],
+    contenders: &[Celery, Celeriac, Adaptive],
 };
 
 pub const BARE: Workload = Workload { name: "bare", store: Store::None, ..RESULTS };
@@ -68,7 +81,7 @@ pub const WORKLOADS: [Workload; 12] = [
     Workload {
         name: "redis",
         is_on_redis: true,
-        contenders: &[Celery, Celeriac, Taskiq, Dramatiq],
+        contenders: &[Celery, Celeriac, Adaptive, Taskiq, Dramatiq],
         ..RESULTS
     },
 ];

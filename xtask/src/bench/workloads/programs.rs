@@ -6,7 +6,8 @@ use std::process::Command;
 use anyhow::Result;
 
 use super::catalog::{Contender, Workload};
-use crate::bench::programs::build_as_pip;
+use crate::bench::options::Options;
+use crate::bench::programs::chosen;
 use crate::setup::{setup, tools};
 
 /// Where the contenders are installed.
@@ -19,8 +20,8 @@ pub struct Programs {
 
 impl Programs {
     /// Builds celeriac as `pip install` does, and installs the others.
-    pub fn install() -> Result<Self> {
-        let celeriac = build_as_pip()?;
+    pub fn install(options: &Options) -> Result<Self> {
+        let celeriac = chosen(options)?;
         Ok(Programs {
             python: setup()?,
             peers: tools("peers", "benches/workloads/requirements.txt")?,
@@ -33,7 +34,7 @@ impl Programs {
         let celery = [&["-A", "celery_app", "worker", "-l", workload.level], workload.options].concat();
         let (program, arguments) = match contender {
             Contender::Celery => (&self.python, [&["-m", "celery"], &celery[..]].concat()),
-            Contender::Celeriac => (&self.celeriac, celery),
+            Contender::Celeriac | Contender::Adaptive => (&self.celeriac, celery),
             Contender::Taskiq => {
                 let options = ["--workers", "2", "--log-level", "WARNING"];
                 (&self.peers, [&["-m", "taskiq", "worker", "taskiq_app:broker"][..], &options].concat())
@@ -41,14 +42,14 @@ impl Programs {
             Contender::Dramatiq => (&self.peers, vec!["-m", "dramatiq", "dramatiq_app", "--processes", "2"]),
         };
         let mut command = Command::new(program);
-        command.args(arguments).env("CELERY_WORKER_EXECUTABLE", &self.python);
+        command.args(arguments).env("CELERY_WORKER_EXECUTABLE", &self.python).envs(contender.delivery());
         command
     }
 
     /// The client that sends so many tasks.
     pub fn sender(&self, contender: Contender, workload: &Workload, count: u32) -> Command {
         let script = match contender {
-            Contender::Celery | Contender::Celeriac => {
+            Contender::Celery | Contender::Celeriac | Contender::Adaptive => {
                 return self.client(&["send", workload.shape, &count.to_string()]);
             }
             Contender::Taskiq => "taskiq_app.py",
