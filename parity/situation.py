@@ -19,7 +19,6 @@ Step = Callable[["Site"], None]
 Options = Union[Mapping[str, Any], Callable[[], Mapping[str, Any]]]
 #: With this setting, celeriac holds as many tasks as Celery does.
 HOLDING = {"worker_prefetch_multiplier": 4}
-ON_ITS_TURN = "celeriac reports a task as received when it has a process for it."
 
 
 @dataclass(frozen=True)

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from parity.bodies import returns, takes, waits
-from parity.situation import HOLDING, ON_ITS_TURN, Situation, Step, Worker
+from parity.situation import Situation, Step, Worker
 from parity.steps import (
     cuts,
     deletes,
@@ -58,7 +58,7 @@ def around(how: str, setting: str, worker: Worker, countdown: int = 8, late: str
     yield Situation(f"{how}: a task is sent afterwards", setting, worker, returns, when="after")
 
 
-def reduced(how: str, worker: Worker, intended: str = "") -> Iterator[Situation]:
+def reduced(how: str, worker: Worker) -> Iterator[Situation]:
     """How many messages a worker takes whose processes are still busy with tasks of the lost connection."""
     title, setting = f"the connection is lost, 2 processes are busy{how}", "worker_enable_prefetch_count_reduction"
     yield Situation(
@@ -80,7 +80,6 @@ def reduced(how: str, worker: Worker, intended: str = "") -> Iterator[Situation]
         [{}] * 20,
         when="after",
         shows=["taken"],
-        intended=intended,
     )
 
 
@@ -112,17 +111,11 @@ SITUATIONS = [
         BUSY,
         returns,
         reach="delivered",
-        intended=ON_ITS_TURN,
     ),
-    *reduced("", worker("reduced by time", *SOON, concurrency=2), "celeriac holds one task while no process is free."),
+    *reduced("", worker("reduced", *SOON, concurrency=2)),
     *reduced(
-        ", worker_prefetch_multiplier=4",
-        worker("reduced", *SOON, concurrency=2, **HOLDING),
-        "celeriac keeps its prefetch count, which includes running tasks with acks_late.",
-    ),
-    *reduced(
-        ", worker_prefetch_multiplier=4, worker_enable_prefetch_count_reduction=False",
-        worker("not reduced", *SOON, concurrency=2, worker_enable_prefetch_count_reduction=False, **HOLDING),
+        ", worker_enable_prefetch_count_reduction=False",
+        worker("not reduced", *SOON, concurrency=2, worker_enable_prefetch_count_reduction=False),
     ),
     *around(
         "nothing gets through for 15 s, longer than heartbeats may be missed",

@@ -106,7 +106,6 @@ SITUATIONS = [
         returns,
         calls=[{E: 1}],
         reach="sent",
-        intended="The task stays in its queue, where RabbitMQ drops it, as it does behind Celery's prefetched tasks.",
     ),
     Situation("does not expire behind a busy process", E, BUSY, returns, calls=[{E: 60}], reach="received"),
     Situation("expires in 5 s, and the app's time zone is another", "timezone", BERLIN, returns, calls=[{E: 5}]),

@@ -10,7 +10,6 @@ from parity.steps import lets_tasks_end
 
 M = "worker_prefetch_multiplier"
 LATE = {"acks_late": True}
-BY_TIME = "celeriac holds one long task beyond its processes."
 MANY: Sequence[Options] = ({},) * 20
 
 
@@ -28,8 +27,8 @@ def taken(title: str, setting: str, worker: Worker, least: int, intended: str = 
 
 
 SITUATIONS = [
-    taken("2 processes, 20 long tasks", M, busy("four each"), 3, BY_TIME),
-    taken("2 processes, 20 long tasks, acks_late", M, busy("four each late"), 3, BY_TIME),
+    taken("2 processes, 20 long tasks", M, busy("four each"), 10),
+    taken("2 processes, 20 long tasks, acks_late", M, busy("four each late"), 8),
     taken("worker_prefetch_multiplier=4", M, busy("four set", worker_prefetch_multiplier=4), 10),
     taken("worker_prefetch_multiplier=1", M, busy("one each", worker_prefetch_multiplier=1), 4),
     taken("worker_prefetch_multiplier=1, acks_late", M, busy("one each late", worker_prefetch_multiplier=1), 2),
@@ -37,7 +36,7 @@ SITUATIONS = [
     taken(
         "--prefetch-multiplier=2, acks_late", "--prefetch-multiplier", busy("option", "--prefetch-multiplier", "2"), 4
     ),
-    taken("--autoscale=4,2, acks_late", "--autoscale", busy("scaled", "--autoscale", "4,2"), 5, BY_TIME),
+    taken("--autoscale=4,2, acks_late", "--autoscale", busy("scaled", "--autoscale", "4,2"), 16),
     taken(
         "worker_disable_prefetch, acks_late",
         "worker_disable_prefetch",

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from parity.bodies import returns, waits
-from parity.situation import HOLDING, ON_ITS_TURN, Situation, Step, Worker
+from parity.situation import HOLDING, Situation, Step, Worker
 from parity.steps import ends, is_killed, is_told_to_shut_down, lets_tasks_end, logs, sends, starts
 
 LATE = {"acks_late": True}
@@ -23,7 +23,7 @@ def worker(name: str, *steps: Step, **fields: Any) -> Worker:
 
 def around(how: str, setting: str, worker: Worker, intended: str = "", is_cold: bool = False) -> Iterator[Situation]:
     """What a worker has when it is told to end: `how` says how."""
-    reasons = {"running": intended, "delivered": "" if worker.settings == HOLDING else ON_ITS_TURN}
+    reasons = {"running": intended}
     yield from (
         Situation(
             f"{how}: {title}",

@@ -3,9 +3,9 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use celeriac_broker::{AskUnsettled, Delivery};
+use celeriac_broker::AskUnsettled;
 use celeriac_redis_client::Target;
-use tokio::sync::watch;
+use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
 
 use crate::keys::Keys;
@@ -33,12 +33,17 @@ pub(crate) struct LostSession {
     pub unsettled: AskUnsettled,
     /// The server's mark when the session connected.
     pub mark: Option<String>,
-    /// Those that are not compared with their leases yet (`owner/forgotten.rs`).
-    pub copies: Arc<Mutex<Vec<Arc<Delivery>>>>,
+    pub question: Arc<Mutex<Option<LeaseQuestion>>>,
     /// The owner that has its leases now.
     pub carrier: Option<String>,
     /// Their tags, and when they were renewed.
     pub carried: Option<(Vec<u64>, Instant)>,
+}
+
+/// Which of these leases have vanished (`owner/vanished.rs`).
+pub(crate) struct LeaseQuestion {
+    pub tags: Vec<u64>,
+    pub answer: oneshot::Sender<Vec<u64>>,
 }
 
 impl fmt::Debug for LostSession {

@@ -4,16 +4,16 @@
 //! reaps the dead owner ([`reaper`]): its messages are requeued, and the queues that go with it are deleted. Python
 //! workers send no heartbeats; their messages are requeued after the visibility timeout ([`sweeper`]). Owners of
 //! another namespace are judged by their leases ([`foreign`]). A worker that connects again keeps the leases of its
-//! running tasks ([`carried`]), and restores the countdowns that Redis has lost ([`forgotten`]).
+//! running tasks ([`carried`]), and finds the leases that Redis has lost ([`vanished`]).
 
 pub(crate) mod carried;
 mod foreign;
-mod forgotten;
 mod heartbeat;
 pub(crate) mod reaper;
 mod redis_lock;
 pub(crate) mod shared_queues;
 mod sweeper;
+mod vanished;
 
 use std::sync::Arc;
 

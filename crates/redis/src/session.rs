@@ -22,16 +22,14 @@ mod task;
 use std::sync::{Arc, Mutex};
 
 use async_trait::async_trait;
-use celeriac_broker::{
-    AskUnsettled, Claim, Delivery, Error, Inbox, Prefetch, Session, Settlement, Subscription,
-};
+use celeriac_broker::{AskUnsettled, Claim, Error, Inbox, Prefetch, Session, Settlement, Subscription};
 use futures_util::future::try_join;
 use tokio::sync::{mpsc, oneshot};
 
 use self::command::{Command, Reply};
 use self::consumer::{Consumer, Publications};
 use crate::connection_state::ConnectionState;
-use crate::endpoint::LostSession;
+use crate::endpoint::{LeaseQuestion, LostSession};
 use crate::fanout::FanoutSubscriptions;
 use crate::lock::lock;
 
@@ -41,7 +39,7 @@ pub(crate) struct RedisSession {
     publications: Publications,
     commands: mpsc::UnboundedSender<Command>,
     connection: Arc<ConnectionState>,
-    copies: Arc<Mutex<Vec<Arc<Delivery>>>>,
+    question: Mutex<Option<LeaseQuestion>>,
 }
 
 impl RedisSession {
@@ -61,7 +59,7 @@ impl RedisSession {
                 publications,
                 commands,
                 connection: connection.clone(),
-                copies: Arc::default(),
+                question: Mutex::default(),
             },
             inbox,
         )
@@ -123,26 +121,28 @@ impl Session for RedisSession {
         true
     }
 
-    fn keep_copies(&self, deliveries: &mut dyn Iterator<Item = Delivery>) {
-        // A live session may still requeue them.
-        if self.connection.check().is_err() {
-            lock(&self.copies).extend(deliveries.map(Arc::new));
-        }
+    fn find_vanished(&self, tags: Vec<u64>) -> Option<oneshot::Receiver<Vec<u64>>> {
+        let (answer, vanished) = oneshot::channel();
+        *lock(&self.question) = Some(LeaseQuestion { tags, answer });
+        Some(vanished)
     }
 
     fn hand_over(&self, unsettled: AskUnsettled) {
         let prefixes = vec![format!("{}.{}.", self.connection.owner, self.id)];
+        // A live session requeues its leases, and leaves no note of that.
+        let question = lock(&self.question).take().filter(|_| self.connection.check().is_err());
         lock(&self.connection.lost_sessions).push(LostSession {
             prefixes,
             unsettled,
             mark: self.connection.mark.clone(),
-            copies: self.copies.clone(),
+            question: Arc::new(Mutex::new(question)),
             carrier: None,
             carried: None,
         });
     }
 
     async fn close(&self) {
+        lock(&self.question).take();
         let _ = self.send(Command::Close).await;
     }
 }

@@ -7,6 +7,8 @@
 //!                 └── ends of tasks, remote control        └─▶ give_back: its queue
 //! ```
 //!
+//! `countdowns.rs` keeps the tasks that wait for their ETA when a connection is lost.
+//!
 //! # Why does a worker not get messages?
 //! `inspect reserved` says what each task waits for, and `inspect stats` has the counts as `celeriac.prefetch`.
 //! `worker/lifecycle.rs` says what a worker does that is not consuming.
@@ -17,10 +19,12 @@
 
 mod admission;
 mod announce;
+mod countdowns;
 mod delayed_delivery;
 mod delivery_loop;
 mod dispatcher;
 mod give_back;
+mod queue_types;
 mod receive;
 mod sessions;
 mod step;

@@ -5,12 +5,13 @@
 //!
 //! | file | decides |
 //! |---|---|
-//! | `machine` | where a task waits |
+//! | `machine/wait` | where a task waits |
 //! | `machine/start` | which task gets the next slot |
 //! | `machine/throttle`, `rate_limiter` | how tasks wait for their `rate_limit` |
 //! | `machine/fetch`, `pace` | how many tasks the worker holds |
-//! | `credit` | what that means for each consumer of RabbitMQ |
-//! | `machine/share` | which tasks go back to their queues |
+//! | `machine/refill` | how it gets them past a consumer of RabbitMQ that is full |
+//! | `credit` | in adaptive delivery, the limit of each consumer of RabbitMQ |
+//! | `machine/share` | in adaptive delivery, which tasks go back to their queues |
 //! | `fate` | what follows from the judge's answer about a redelivered task |
 
 mod credit;
@@ -27,4 +28,4 @@ mod state;
 pub(crate) use self::fate::{Fate, Recovery};
 pub(crate) use self::interface::{Action, Broker, Facts, Input, Prefetching, QueueRules, Rules, Task};
 pub(crate) use self::machine::Machine;
-pub(crate) use self::state::{QueueId, Report, State, Ticket};
+pub(crate) use self::state::{NO_QUEUE, QueueId, Report, State, Ticket};

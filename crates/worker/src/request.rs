@@ -21,8 +21,6 @@ mod task_entry;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use celeriac_broker::Delivery;
-
 pub(crate) use self::announcement::Announced;
 pub(crate) use self::deaths::{condemn, dead_letter_reason, with_deaths};
 pub(crate) use self::delivery::{forget_delay, read};
@@ -56,13 +54,6 @@ impl Request {
     pub(crate) fn new(info: Arc<RequestInfo>, ack: AckHandle, listing: Listing) -> Box<Self> {
         #[allow(deprecated)]
         Box::new(Request { facts: info.clone(), info, ack, listing })
-    }
-
-    /// A copy of its delivery, if that has come from the broker.
-    pub(crate) fn delivery(&self) -> Option<Delivery> {
-        let Origin { exchange, routing_key, queue, redelivered } = self.info.origin.clone();
-        let (tag, message) = (self.ack.tag()?, self.info.message().into_message());
-        Some(Delivery { tag, redelivered, exchange, routing_key, queue, message })
     }
 
     /// Whether its connection is lost: the broker delivers the message again, whatever is settled here.

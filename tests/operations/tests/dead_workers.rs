@@ -2,7 +2,6 @@
 
 mod doubts;
 mod evidence;
-mod forgotten;
 mod lost_acks;
 mod other_runs;
 mod poison;

@@ -10,6 +10,7 @@ mod command_line;
 mod commands;
 mod dead_workers;
 mod deferred_results;
+mod delivery;
 mod fast_paths;
 mod gossip;
 mod green_pools;

@@ -11,8 +11,13 @@ use serde_json::Value;
 use super::Exported;
 use crate::environment;
 
-const NEWER_SETTINGS: [&str; 4] =
-    ["celeriac_delivery", "celeriac_handover_after", "celeriac_rebalance_quorum", "celeriac_recovery"];
+const NEWER_SETTINGS: [&str; 5] = [
+    "celeriac_delivery",
+    "celeriac_handover_after",
+    "celeriac_rebalance_quorum",
+    "celeriac_recovery",
+    "worker_enable_prefetch_count_reduction",
+];
 const APP_ID: &str = "app id";
 const APP_STORE: &str = "app store";
 /// It stands before the name of a task, whose text is JSON.

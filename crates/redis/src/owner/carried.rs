@@ -7,7 +7,7 @@ use std::time::Duration;
 use celeriac_broker::{Error, Unsettled};
 use tokio::time::Instant;
 
-use super::forgotten;
+use super::vanished;
 use crate::connection_state::ConnectionState;
 use crate::endpoint::LostSession;
 use crate::leases;
@@ -42,7 +42,7 @@ pub(crate) async fn give_up(connection: &ConnectionState) -> Result<(), Error> {
 async fn settle_all(connection: &ConnectionState, is_closing: bool) -> Result<(), Error> {
     let _only_one = connection.carrying.lock().await;
     for session in adopt(connection) {
-        forgotten::restore(connection, &session).await?;
+        vanished::report(connection, &session).await?;
         let Unsettled { mut acknowledged, provisional, mut held, .. } = (session.unsettled)();
         if is_closing {
             held.clear();

@@ -15,7 +15,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep};
 use super::heartbeat::SilentOwners;
 use super::redis_lock::RedisLock;
 use super::sweeper::{self, Sweeper};
-use super::{carried, forgotten, shared_queues};
+use super::{carried, shared_queues, vanished};
 use crate::connection_state::ConnectionState;
 use crate::error::is_temporary;
 use crate::leases::{leases_of, requeue};
@@ -177,7 +177,7 @@ async fn reap_without_lock(
     shared_queues::empty_handovers(connection, owner).await?;
     let leases = leases_of(client, owner).await?;
     if !leases.is_empty() && is_worker(owner) {
-        forgotten::note_reaping(client, owner).await;
+        vanished::note_reaping(client, owner).await;
     }
     let count = requeue(connection, leases, None).await?;
     client.call(&client.scripts.leave, |call| call.arg(owner)).await?;

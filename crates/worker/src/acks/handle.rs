@@ -23,6 +23,8 @@ pub(crate) struct AckHandle {
 enum Kind {
     Session(Tagged),
     Other(Box<dyn Receipt>),
+    /// Its message came by a session that is lost, and the broker may not have it any more.
+    Detached,
 }
 
 /// The same for a message that does not come from the broker.
@@ -57,6 +59,15 @@ impl AckHandle {
         AckHandle::new(Kind::Other(Box::new(receipt)))
     }
 
+    /// A handle whose settlement goes nowhere.
+    pub(crate) fn detached() -> Self {
+        AckHandle::new(Kind::Detached)
+    }
+
+    pub(crate) fn is_detached(&self) -> bool {
+        matches!(self.kind, Kind::Detached)
+    }
+
     fn new(kind: Kind) -> Self {
         AckHandle { kind, ticket: Ticket::default(), reports: None }
     }
@@ -88,6 +99,7 @@ impl AckHandle {
         match &self.kind {
             Kind::Session(tagged) => !tagged.is_settled && tagged.acks.is_void(),
             Kind::Other(receipt) => receipt.is_void(),
+            Kind::Detached => false,
         }
     }
 
@@ -116,6 +128,7 @@ impl AckHandle {
         match &mut self.kind {
             Kind::Session(tagged) => tagged.settle(|tags, tagged| tags.ack(tagged.tag, tagged.doubt)),
             Kind::Other(receipt) => receipt.ack(),
+            Kind::Detached => {}
         }
         self.report_settlement();
     }
@@ -130,7 +143,10 @@ impl AckHandle {
     pub(crate) fn until_sent(&self) -> impl Future<Output = ()> + use<> {
         match &self.kind {
             Kind::Session(tagged) => tagged.acks.clone().until_sent().left_future(),
-            Kind::Other(receipt) => timeout(SEND_TIMEOUT, receipt.send()).map(drop).right_future(),
+            Kind::Other(receipt) => {
+                timeout(SEND_TIMEOUT, receipt.send()).map(drop).left_future().right_future()
+            }
+            Kind::Detached => std::future::ready(()).right_future().right_future(),
         }
     }
 
@@ -140,6 +156,7 @@ impl AckHandle {
         match &mut self.kind {
             Kind::Session(tagged) => tagged.settle(|tags, tagged| tags.refuse(tagged.tag, requeue)),
             Kind::Other(receipt) => receipt.refuse(requeue),
+            Kind::Detached => {}
         }
         self.report_settlement();
     }

@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use celeriac_broker::{Error, Event, Inbox, Session};
+use celeriac_broker::{Delivery, Error, Event, Inbox, Session, SharedPrefetch};
 use futures_util::StreamExt;
 use futures_util::future::{BoxFuture, OptionFuture};
 use futures_util::stream::FuturesUnordered;
@@ -16,6 +16,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 
 use super::admission::Admission;
 use super::dispatcher::{Dispatch, Dispatcher};
+use super::queue_types::QueueTypes;
 use super::sessions::{self, Sessions};
 use super::subscribe::Subscriber;
 use super::suspects::Suspects;
@@ -25,21 +26,30 @@ use crate::broker::connection::DisconnectReporter;
 use crate::dispatch::{Input, QueueId};
 use crate::request::{self, Request};
 use crate::worker::consumer::{Change, Consumer};
+use crate::worker::shutdown::Shutdown;
 
 /// The most events that are taken from the inbox at once.
 const BATCH: usize = 256;
 /// How soon another runner is woken for requests that wait behind tasks which used to be short.
 const WAKE: Duration = Duration::from_millis(5);
-/// How long a copy that is on its way may delay the end.
-const COPY_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a fetch that is on its way may delay the end.
+const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
 
 type Requests = FuturesUnordered<BoxFuture<'static, Result<Input<Box<Request>>, Error>>>;
+
+/// The answer to a fetch.
+struct Fetched {
+    queue: QueueId,
+    asked: usize,
+    deliveries: Result<Vec<Delivery>, Error>,
+}
 
 /// Receives deliveries until the step becomes quiet or the connection is lost.
 pub(super) struct DeliveryLoop {
     pub consumer: Arc<Consumer>,
     pub dispatcher: Dispatcher,
     pub subscriber: Subscriber,
+    pub types: QueueTypes,
     pub watchdog: Watchdog,
     pub reporter: DisconnectReporter,
     /// All sessions. The last one is that of the next two fields.
@@ -57,8 +67,9 @@ pub(super) struct Open {
     /// After a renewal, a queue also has the copy of its name that the current consumer's deliveries carry.
     queues: HashMap<String, (QueueId, Option<Arc<str>>)>,
     last_queue: QueueId,
+    sharing: SharedPrefetch,
     renewals: Requests,
-    copies: Requests,
+    fetches: FuturesUnordered<BoxFuture<'static, Fetched>>,
     questions: Requests,
 }
 
@@ -81,9 +92,9 @@ impl DeliveryLoop {
                 }
                 () = reports.wait(), if self.dispatcher.machine.awaits_reports() => Ok(()),
                 Some(answer) = self.open.renewals.next() => answer.map(|input| self.dispatcher.handle(input)),
-                Some(answer) = self.open.copies.next() => answer.map(|input| self.dispatcher.handle(input)),
+                Some(fetched) = self.open.fetches.next() => self.take_fetched(fetched).await,
                 Some(answer) = self.open.questions.next() => answer.map(|input| self.dispatcher.handle(input)),
-                Some(change) = changes.recv() => self.change(change).await,
+                Some(change) = changes.recv() => self.change(change, &mut inbox).await,
                 Some(()) = OptionFuture::from(self.admission.as_ref().map(Admission::wait)) => Ok(()),
                 Ok(()) = boost.changed() => Ok(()),
                 () = &mut timer => match idle_since.elapsed() < watchdog::INTERVAL {
@@ -96,7 +107,9 @@ impl DeliveryLoop {
             };
             let stepped = async {
                 outcome?;
-                self.replace_session(&mut inbox).await?;
+                if self.is_session_full() {
+                    self.replace_session(&mut inbox).await?;
+                }
                 self.advance().await
             };
             let next = match stepped.await {
@@ -111,7 +124,7 @@ impl DeliveryLoop {
             self.dispatcher.receiver.reap();
         };
         self.sessions.void();
-        self.keep_copies();
+        self.keep_countdowns();
         self.give_back();
         self.reporter.report(error);
         self.dispatcher.end()
@@ -125,8 +138,13 @@ impl DeliveryLoop {
         {
             next = self.step().await?;
         }
-        self.consumer.queues.set_prefetching(self.dispatcher.machine.prefetching());
-        Ok(next)
+        let Dispatcher { machine, countdowns, .. } = &mut self.dispatcher;
+        let prefetching = machine.prefetching();
+        self.consumer.queues.set_prefetching(prefetching);
+        if prefetching.scheduled > 0 && self.session.can_renew() {
+            countdowns.marker.renew(&self.subscriber.connection, machine.facts.now);
+        }
+        Ok(next.into_iter().chain(countdowns.next_due(machine.facts.wall)).min())
     }
 
     /// Stops consuming, and returns tasks that have not started to their queues.
@@ -134,7 +152,12 @@ impl DeliveryLoop {
         self.subscriber.unsubscribe_all(&*self.session).await;
         let returned = &self.consumer.requests.returned;
         returned.add_unnamed(self.dispatcher.machine.parked());
-        while let Ok(event) = inbox.try_recv() {
+        let mut events = Vec::new();
+        while let Ok(Some(fetched)) = timeout(FETCH_TIMEOUT, self.open.fetches.next()).await {
+            events.extend(fetched.deliveries.into_iter().flatten().map(Event::Delivery));
+        }
+        events.extend(std::iter::from_fn(|| inbox.try_recv().ok()));
+        for event in events {
             if let Event::Lost(_) = event {
                 self.sessions.void();
             } else if let Event::Delivery(delivery) = event {
@@ -145,30 +168,61 @@ impl DeliveryLoop {
             }
         }
         sessions::void_when_lost(inbox, self.sessions.clone());
-        self.keep_copies();
+        let is_ending = self.consumer.shutdown.current() >= Shutdown::Warm;
+        if !is_ending {
+            self.keep_countdowns();
+        }
         let admission = self.admission.take();
         self.give_back();
         if let Some(mut admission) = admission {
             admission.end(&mut self.dispatcher).await;
         }
-        let _ = timeout(COPY_TIMEOUT, self.open.copies.count()).await;
+        if is_ending {
+            self.dispatcher.countdowns.give_up();
+            self.dispatcher.countdowns.marker.delete(&*self.subscriber.connection).await;
+        }
         self.dispatcher.receiver.finish().await;
         self.dispatcher.end()
     }
 
-    fn keep_copies(&self) {
-        self.session
-            .keep_copies(&mut self.dispatcher.machine.countdowns().filter_map(|task| task.delivery()));
+    fn keep_countdowns(&mut self) {
+        let Dispatcher { machine, countdowns, .. } = &mut self.dispatcher;
+        self.acks
+            .gather(|| countdowns.keep_all(machine.take_scheduled(|_| true), &*self.session, &self.consumer));
     }
 
     /// Returns all tasks that have not started to their queues.
     fn give_back(&mut self) {
-        let machine = &mut self.dispatcher.machine;
+        let Dispatcher { machine, countdowns, .. } = &mut self.dispatcher;
         self.acks.gather(|| {
-            self.consumer.pool.executor.discard_waiting();
-            drop(machine.take_waiting());
+            let waiting =
+                self.consumer.pool.executor.take_waiting().into_iter().chain(machine.take_waiting());
+            for request in waiting.filter(|request| request.ack.is_detached()) {
+                countdowns.keep(request);
+            }
             self.admission.iter_mut().for_each(|admission| admission.give_back(machine));
         });
+    }
+
+    async fn take_fetched(&mut self, Fetched { queue, asked, deliveries }: Fetched) -> Result<(), Error> {
+        let deliveries = deliveries?;
+        let has_more = deliveries.len() == asked;
+        for delivery in deliveries {
+            self.watchdog.delivered();
+            self.receive(delivery, (queue, false)).await;
+        }
+        self.dispatcher.handle(Input::Fetched(queue, has_more));
+        Ok(())
+    }
+
+    async fn receive(&mut self, delivery: Delivery, from: (QueueId, bool)) {
+        // Nothing else tells the type of a queue that the worker may not declare.
+        let has = |name| delivery.message.headers.get(name).is_some();
+        if delivery.redelivered && (has("x-delivery-count") || has("x-acquired-count")) {
+            self.dispatcher.handle(Input::CountsDeliveries(from.0));
+        }
+        let ack = self.acks.deliver(delivery.tag);
+        self.dispatcher.receive(delivery, ack, Some(from)).await;
     }
 
     async fn take(&mut self, events: &mut Vec<Event>) -> Result<(), Error> {
@@ -180,13 +234,7 @@ impl DeliveryLoop {
                     let from = self.open.queues.get(&*delivery.queue).map_or((0, false), |(id, name)| {
                         (*id, name.as_ref().is_none_or(|name| Arc::ptr_eq(name, &delivery.queue)))
                     });
-                    // A queue without a type may be a quorum queue by the default of its virtual host.
-                    let has = |name| delivery.message.headers.get(name).is_some();
-                    if delivery.redelivered && (has("x-delivery-count") || has("x-acquired-count")) {
-                        self.dispatcher.handle(Input::CountsDeliveries(from.0));
-                    }
-                    let ack = self.acks.deliver(delivery.tag);
-                    self.dispatcher.receive(delivery, ack, Some(from)).await;
+                    self.receive(delivery, from).await;
                 }
                 Event::Cancelled { queue } => self.subscribe_again(&queue).await?,
                 Event::Lost(error) => return Err(error),

@@ -8,11 +8,12 @@ use chrono::{DateTime, Utc};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use super::countdowns::Countdowns;
+use super::queue_types::drops_messages;
 use super::receive::{Received, Receiver};
-use super::subscribe::queue_rules;
 use crate::acks::{AckHandle, Reports};
 use crate::base::backoff::random;
-use crate::dispatch::{Broker, Facts, Input, Machine, QueueId, Rules, State, Task, Ticket};
+use crate::dispatch::{Broker, Facts, Input, Machine, NO_QUEUE, QueueId, Rules, State, Task, Ticket};
 use crate::limits::rank;
 use crate::request::{Request, RequestInfo};
 use crate::task::Rate;
@@ -24,13 +25,14 @@ const MAX_LIGHT_BODY: usize = 64 << 10;
 const CLOUD_ROUND_TRIP: Duration = Duration::from_millis(50);
 
 /// What outlives a connection.
-pub(super) type Dispatch = (Machine<Box<Request>>, Arc<Reports>);
+pub(super) type Dispatch = (Machine<Box<Request>>, Arc<Reports>, Countdowns);
 
 /// The machine, and what feeds it.
 pub(super) struct Dispatcher {
     consumer: Arc<Consumer>,
     pub machine: Machine<Box<Request>>,
     pub reports: Arc<Reports>,
+    pub countdowns: Countdowns,
     pub receiver: Receiver,
     pub boost: watch::Receiver<usize>,
 }
@@ -54,15 +56,19 @@ pub(super) fn rules(consumer: &Consumer, session: &dyn Session) -> Rules {
     };
     let is_exact = matches!(broker, Broker::Credit | Broker::Exact);
     // Such a queue would drop tasks that are safe in Celery's worker.
-    let drops = broker == Broker::Credit
-        && consumer.queues.lock().iter().any(|queue| queue_rules(consumer, queue).drops);
+    let drops = broker == Broker::Credit && consumer.queues.lock().iter().any(drops_messages);
+    let extra = consumer.producer.extra_config();
+    let grows = extra.is_adaptive() && consumer.pool.prefetches_by_time;
     Rules {
         broker,
-        grows: consumer.pool.prefetches_by_time,
-        shrinks: consumer.pool.prefetches_by_time
-            && is_exact
-            && !drops
-            && transport.supports(StandardFeature::Order),
+        is_adaptive: extra.is_adaptive(),
+        reduction: if extra.worker_enable_prefetch_count_reduction {
+            settings.prefetch_multiplier.into()
+        } else {
+            0
+        },
+        grows,
+        shrinks: grows && is_exact && !drops && transport.supports(StandardFeature::Order),
         is_disabled: settings.disable_prefetch && is_exact,
         eta_task_limit: settings.eta_task_limit,
         acks_late: settings.task_acks_late,
@@ -77,10 +83,13 @@ impl Dispatcher {
         if !consumer.broker.transport.supports(StandardFeature::Order) {
             facts.round_trip = CLOUD_ROUND_TRIP;
         }
-        let (machine, reports) =
-            earlier.unwrap_or_else(|| (Machine::new(facts, random().to_bits()), Arc::default()));
-        let (receiver, boost) = (Receiver::new(consumer), consumer.pool.executor.prefetch_boost());
-        let mut dispatcher = Dispatcher { consumer: consumer.clone(), machine, reports, receiver, boost };
+        let (machine, reports, countdowns) = earlier.unwrap_or_else(|| {
+            (Machine::new(facts, random().to_bits()), Arc::default(), Countdowns::default())
+        });
+        let (receiver, boost) =
+            (Receiver::new(consumer, rules.is_standard()), consumer.pool.executor.prefetch_boost());
+        let mut dispatcher =
+            Dispatcher { consumer: consumer.clone(), machine, reports, countdowns, receiver, boost };
         dispatcher.measure();
         dispatcher.machine.connect(rules);
         dispatcher
@@ -88,7 +97,7 @@ impl Dispatcher {
 
     pub(super) fn end(mut self) -> Dispatch {
         self.machine.actions.clear();
-        (self.machine, self.reports)
+        (self.machine, self.reports, self.countdowns)
     }
 
     pub(super) fn handle(&mut self, input: Input<Box<Request>>) {
@@ -115,6 +124,16 @@ impl Dispatcher {
         self.reports.take().into_iter().for_each(|report| self.machine.handle(Input::Left(report)));
     }
 
+    /// Gives the machine the countdowns that are to run from memory now.
+    pub(super) fn release_countdowns(&mut self) {
+        while let Some(mut request) = self.countdowns.take_due(self.machine.facts.wall) {
+            let mut ticket = self.machine.deliver(Some((NO_QUEUE, false)));
+            ticket.acks_late = request.info.policy.acks_late;
+            request.ack.track(ticket, &self.reports);
+            self.machine.handle(Input::Received(request, None));
+        }
+    }
+
     /// Takes a delivery; see [`Machine::deliver`]. Returns its details if it is a task that may run.
     pub(super) async fn receive(
         &mut self,
@@ -133,7 +152,6 @@ impl Dispatcher {
         let (consumer, info, ticket) = (&*self.consumer, request.info.clone(), request.ticket_mut());
         (ticket.acks_late, ticket.is_redelivered) = (info.policy.acks_late, info.origin.redelivered);
         (ticket.is_large, ticket.rank) = (info.body.data.len() > MAX_LIGHT_BODY, rank(consumer, &info));
-        ticket.can_be_copied = *info.origin.routing_key == *info.origin.queue;
         let deliveries = || info.headers.other.get("x-delivery-count").and_then(|count| count.as_i64());
         ticket.is_worn = ticket.is_redelivered && deliveries() > Some(1);
         ticket.was_passed_on = eta.is_none() && info.mark().is_some();
@@ -143,6 +161,9 @@ impl Dispatcher {
         {
             (ticket.is_suspect, ticket.runs_alone) = (true, info.runs_alone());
             ticket.is_last_attempt = info.is_last_attempt(consumer.settings.max_deliveries);
+        }
+        if from.is_some() {
+            self.countdowns.note_delivery(&request);
         }
         self.machine.handle(Input::Received(request, eta));
         Some(info)

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use celeriac_broker::{Address, Error, Published, Session};
+use celeriac_broker::{Error, Session};
 use celeriac_protocol::{Map, TaskHeaders, TaskMessage};
 
 use crate::error::SendError;
@@ -10,7 +10,6 @@ use crate::observe::events::Dispatcher;
 use crate::publish::Producer;
 use crate::request::{Origin, Request, RequestInfo, with_deaths};
 
-const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long the broker may take for the copy of a task that is handed over.
 const COPY_TIMEOUT: Duration = Duration::from_secs(10);
 /// The same if its message has an expiry. Requeued as it came, the task could expire when it is half done.
@@ -57,27 +56,6 @@ impl Request {
             self.forget();
         }
         is_fresh
-    }
-
-    /// Replaces its message by a copy, or else returns it. There is one attempt, because each one may leave a copy.
-    pub(super) async fn pass_on(mut self: Box<Self>, producer: &Producer) -> Option<Box<Self>> {
-        // On a connection that is blocked or silently cut, the task would wait for the outcome of its copy.
-        let probe =
-            async { producer.publisher().connection().await?.queue_len(&self.info.origin.queue).await };
-        if !matches!(tokio::time::timeout(PROBE_TIMEOUT, probe).await, Ok(Ok(_))) {
-            return Some(self);
-        }
-        let message = self.may_start().then(|| self.info.marked_message())?;
-        self.listing.expect_again();
-        let address = Address::queue(&*self.info.origin.queue).mandatory();
-        let outcome = producer.publisher().publish(&address, message).await;
-        tracing::debug!("Task {} would wait for a slot, and is passed on: {outcome:?}", self.info.label());
-        if outcome != Ok(Published::Accepted) {
-            return Some(self);
-        }
-        self.forget();
-        self.ack_now();
-        None
     }
 
     /// Replaces its message by a copy with these headers, at the end of its queue.

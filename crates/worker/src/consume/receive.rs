@@ -31,6 +31,9 @@ const REQUEUE_DELAY: Duration = Duration::from_millis(200);
 pub(super) struct Receiver {
     consumer: Arc<Consumer>,
     pub announcer: Announcer,
+    /// Whether a task stays here once it is delivered.
+    keeps_tasks: bool,
+    skips_repeats: bool,
     /// Discards revoked and unregistered tasks, which need no runner.
     discarding: JoinSet<()>,
 }
@@ -44,10 +47,12 @@ pub(super) enum Received {
 }
 
 impl Receiver {
-    pub(super) fn new(consumer: &Arc<Consumer>) -> Self {
+    pub(super) fn new(consumer: &Arc<Consumer>, keeps_tasks: bool) -> Self {
         Receiver {
             consumer: consumer.clone(),
             announcer: Announcer::new(consumer),
+            keeps_tasks,
+            skips_repeats: consumer.producer.extra_config().skips_repeats(),
             discarding: JoinSet::new(),
         }
     }
@@ -86,6 +91,7 @@ impl Receiver {
         let announced = Announced::take_from(&mut message.headers);
         let is_amqp = self.consumer.broker.transport.name() == "amqp";
         let key = MessageKey::of(&message, [&origin.exchange, &origin.routing_key, &origin.queue], is_amqp);
+        let key = key.filter(|_| self.skips_repeats);
         // The history knows only the connections to the broker. The judge examines what the store of limits gives out again.
         let is_from_broker = ack.is_from_broker();
         let mut ack = match self.settle_repeated(
@@ -149,7 +155,13 @@ impl Receiver {
         if let Some(limiter) = &self.consumer.limiter {
             warn_of_bypass(&self.consumer, limiter, &info).await;
         }
-        if eta.is_some() || is_limited && limiter.is_none() {
+        let may_run_elsewhere = info.policy.acks_late && info.origin.redelivered;
+        let stays = if is_limited {
+            limiter.is_none()
+        } else {
+            self.keeps_tasks && is_from_broker && !may_run_elsewhere
+        };
+        if eta.is_some() || stays {
             self.announcer.announce(&info, false).await;
         }
         Some(Received::Task(request, eta))

@@ -4,13 +4,14 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use async_trait::async_trait;
-use celeriac_broker::{Error, Prefetch};
+use celeriac_broker::{Error, Prefetch, SharedPrefetch};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use super::admission::Admission;
 use super::delivery_loop::DeliveryLoop;
 use super::dispatcher::{Dispatch, Dispatcher, rules, usual_count};
+use super::queue_types::{QueueTypes, refuses_sharing};
 use super::sessions::Sessions;
 use super::subscribe::Subscriber;
 use super::suspects::Suspects;
@@ -27,6 +28,7 @@ pub(crate) struct ConsumeTasks {
     dispatch: Option<Dispatch>,
     /// Whether the watchdog has reconnected, and nothing was delivered since.
     has_reconnected: Arc<AtomicBool>,
+    is_sharing_refused: bool,
 }
 
 struct Running {
@@ -59,10 +61,12 @@ impl Step for ConsumeTasks {
             tracing::warn!("worker_disable_prefetch is ignored: the {name} transport does not support it");
         }
         let (sessions, (quiet, is_quiet)) = (Arc::<Sessions>::default(), watch::channel(false));
+        let sharing = if self.is_sharing_refused { SharedPrefetch::No } else { connection.shares_prefetch() };
         let mut delivery_loop = DeliveryLoop {
             consumer: consumer.clone(),
             dispatcher: Dispatcher::new(consumer, self.dispatch.take(), rules),
             subscriber: Subscriber { connection, consumer: consumer.clone() },
+            types: QueueTypes::new(consumer, &rules, sharing),
             watchdog: Watchdog::new(consumer.lifecycle.clone(), self.has_reconnected.clone()),
             reporter: consumer.broker.reporter(),
             sessions: sessions.clone(),
@@ -74,6 +78,7 @@ impl Step for ConsumeTasks {
         };
         if let Err(error) = delivery_loop.subscribe(rules.shrinks).await {
             self.dispatch = Some(delivery_loop.dispatcher.end());
+            self.is_sharing_refused |= refuses_sharing(&error);
             return Err(error);
         }
         let delivery_loop = Some(tokio::spawn(delivery_loop.run(inbox, changes, is_quiet)));

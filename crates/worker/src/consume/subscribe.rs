@@ -3,12 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use celeriac_broker::{Connection, Error, QueueKind, Session, Subscription};
+use celeriac_broker::{Connection, Error, Session, Subscription};
 use tokio::time::Instant;
 
 use super::delayed_delivery;
 use crate::broker::topology::TaskQueue;
-use crate::dispatch::QueueRules;
 use crate::worker::consumer::Consumer;
 
 /// How long the broker may take to answer while the worker ends.
@@ -119,22 +118,4 @@ impl Subscriber {
         tracing::error!("Cannot consume from {}: {error}", queue.name());
         self.consumer.queues.lock().retain(|known| known.name() != queue.name());
     }
-}
-
-/// The broker would delete some queues that have no consumer, and pass others on.
-pub(super) fn queue_rules(consumer: &Consumer, task_queue: &TaskQueue) -> QueueRules {
-    let queue = &task_queue.queue;
-    let may_go = queue.auto_delete || queue.expires.is_some() || queue.arguments.get("x-expires").is_some();
-    // When a node crashes, a quorum queue takes back only the deliveries of consumers that are not cancelled (`rabbit_fifo`).
-    let may_strand = queue.kind == QueueKind::Quorum
-        && consumer.broker.transport.name() == "amqp"
-        && !consumer.producer.extra_config().celeriac_rebalance_quorum;
-    let is_ordered = queue.kind == QueueKind::Stream || queue.has_single_active_consumer();
-    let can_pause = !(task_queue.no_declare || may_go || is_ordered);
-    let keeps_consumer = is_ordered || may_strand;
-    let limit = queue.arguments.get("x-delivery-limit").and_then(|limit| limit.as_i64());
-    let drops = task_queue.has_ttl()
-        || task_queue.has_max_length()
-        || limit.is_some_and(|limit| (0..3).contains(&limit));
-    QueueRules { can_pause, drops, counts_deliveries: queue.kind != QueueKind::Classic, keeps_consumer }
 }

@@ -44,14 +44,14 @@ pub(super) struct Queue {
     pub consumer: u32,
     pub previous: u32,
     /// The tasks of the current consumer, and of all.
-    current: Tally,
+    pub current: Tally,
     pub all: Tally,
     /// The unsettled deliveries of earlier consumers.
     earlier: BTreeMap<u32, usize>,
     /// When the current consumer has delivered last.
     pub delivered: Option<Instant>,
     pub acks_late: bool,
-    /// Whether a renewal is under way, and when the last one began.
+    /// Whether a renewal or a fetch is under way, and when the last renewal began.
     pub is_changing: bool,
     pub renewed: Option<Instant>,
     /// Whether it has delivered, or lost its consumer, since it was last polled.
@@ -62,6 +62,8 @@ pub(super) struct Queue {
     /// When the worker stops standing back at the latest, and whether it has passed a task on meanwhile.
     pub resume_at: Option<Instant>,
     pub has_passed: bool,
+    /// When it may be fetched from next, unless the last fetch has found enough.
+    pub fetch_at: Option<Instant>,
     /// When it may be polled next, and after which pause.
     pub poll_at: Option<Instant>,
     pub pause: Duration,
@@ -102,7 +104,7 @@ impl Queue {
             return is_needed.then(|| self.fitting(need));
         }
         match need.count {
-            count if self.rules.keeps_consumer || count == Some(UNLIMITED) => {
+            count if self.rules.is_ordered || count == Some(UNLIMITED) => {
                 Some(count.unwrap_or(need.slots)).filter(|count| self.limit != *count || self.usable() == 0)
             }
             Some(count) => self.for_count(count, need),
@@ -153,7 +155,7 @@ impl Queue {
     fn for_slots(&self, need: &Need) -> Option<usize> {
         let running = self.current[State::Running];
         // So many tasks would wait for a slot.
-        let supply = self.usable().saturating_sub(running + self.current.held_back());
+        let supply = self.usable().saturating_sub(running + self.current[State::Throttled]);
         let most = need.spare + if self.acks_late && need.takes_surplus { need.slots } else { need.free };
         if supply > most.max(1) + self.current[State::Settling] {
             return Some(if self.all.with_executor() == 0 { 1 } else { self.fitting(need).min(most.max(1)) });

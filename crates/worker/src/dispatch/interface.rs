@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use celeriac_broker::{Prefetch, QueueLoad};
+use celeriac_broker::{Prefetch, QueueLoad, SharedPrefetch};
 use chrono::{DateTime, Utc};
 use tokio::time::Instant;
 
@@ -51,6 +51,10 @@ pub(crate) enum Broker {
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Rules {
     pub broker: Broker,
+    /// `celeriac_delivery`.
+    pub is_adaptive: bool,
+    /// How far each task of an earlier connection lowers Celery's count (`worker_enable_prefetch_count_reduction`).
+    pub reduction: usize,
     /// Whether short tasks raise the prefetch count, and whether long ones also lower it.
     pub grows: bool,
     pub shrinks: bool,
@@ -63,6 +67,13 @@ pub(crate) struct Rules {
     pub has_store: bool,
 }
 
+impl Rules {
+    /// Whether the worker holds the messages that Celery's would. On RabbitMQ, Celery ignores `worker_disable_prefetch`.
+    pub(crate) fn is_standard(&self) -> bool {
+        !(self.is_adaptive || self.is_disabled && self.broker == Broker::Credit)
+    }
+}
+
 /// What a queue allows.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct QueueRules {
@@ -72,8 +83,16 @@ pub(crate) struct QueueRules {
     pub counts_deliveries: bool,
     /// It drops messages for their age, their number, or a few returns.
     pub drops: bool,
-    /// A new consumer would lose its place, to the next worker or in a stream, or put the old one's deliveries at risk.
-    pub keeps_consumer: bool,
+    /// A new consumer would lose its place, to the next worker or in a stream.
+    pub is_ordered: bool,
+    /// When a node crashes, a quorum queue takes back only the deliveries of consumers that are not cancelled.
+    pub may_strand: bool,
+}
+
+impl QueueRules {
+    pub(super) fn keeps_consumer(&self) -> bool {
+        self.is_ordered || self.may_strand
+    }
 }
 
 /// What the worker measures before each step.
@@ -128,6 +147,8 @@ impl Facts {
 
 /// Something has happened.
 pub(crate) enum Input<T> {
+    /// Further deliveries come by a new session.
+    Opened(SharedPrefetch),
     /// A queue has a new consumer with the opening limit.
     Subscribed(QueueId, QueueRules),
     Unsubscribed(QueueId),
@@ -148,8 +169,8 @@ pub(crate) enum Input<T> {
     Recalled(Vec<T>),
     Renewed(QueueId),
     Polled(QueueId, Option<QueueLoad>),
-    /// The task is back if the broker has not taken its copy.
-    Copied(QueueId, Option<T>),
+    /// The deliveries of an [`Action::Fetch`] are received. With true, there were as many as it asked for.
+    Fetched(QueueId, bool),
 }
 
 /// Something to do.
@@ -166,8 +187,6 @@ pub(crate) enum Action<T: Task> {
     End(T, Fate),
     /// Put them back at their places in their queues.
     Return(Vec<T>),
-    /// Send a copy to its queue, and then acknowledge it.
-    Copy(QueueId, T),
     /// Have it delivered again.
     Unpark(T::Parked),
     /// So many more deliveries of a queue are exempt from the limit.
@@ -176,6 +195,8 @@ pub(crate) enum Action<T: Task> {
     Limit(Prefetch, usize),
     /// Replace a consumer. One that `drains` first gets what is in flight.
     Renew { queue: QueueId, limit: Prefetch, drains: bool },
+    /// Take so many messages of a queue past its consumer.
+    Fetch(QueueId, usize),
     /// Count the messages and consumers of a queue.
     Poll(QueueId),
 }

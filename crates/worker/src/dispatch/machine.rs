@@ -1,15 +1,17 @@
 //! Holds the tasks that have not started, and counts all.
 
 mod fetch;
+mod refill;
 mod share;
 mod start;
 mod throttle;
+mod wait;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use celeriac_broker::Prefetch;
+use celeriac_broker::{Prefetch, SharedPrefetch};
 use chrono::{DateTime, Utc};
 use tokio::time::Instant;
 
@@ -54,7 +56,7 @@ pub(crate) struct Machine<T: Task> {
 }
 
 /// The tasks that wait, each with the time since when.
-pub(crate) struct Waiting<T: Task> {
+struct Waiting<T: Task> {
     checking: Option<Check<T>>,
     /// They hold a permit, and so go first.
     admitted: VecDeque<T>,
@@ -88,18 +90,25 @@ struct Link {
     /// The limit of each new subscription, and the last one of the session.
     opening: usize,
     limit: Option<(Prefetch, usize)>,
+    channel: Channel,
     is_boosted: bool,
     is_asking: bool,
     is_polling: bool,
-    is_copying: bool,
     /// The last tasks that the worker has left to others while it stood back.
     passed: VecDeque<u64>,
-    /// When the broker has last refused a copy.
-    refused: Option<Instant>,
     rotation: Rotation,
     store_is_due: bool,
     is_stores_turn: bool,
     is_lines_turn: bool,
+}
+
+/// The session that delivers tasks.
+#[derive(Default)]
+struct Channel {
+    sharing: SharedPrefetch,
+    first_consumer: u32,
+    /// The tasks that its consumers have delivered.
+    tasks: Tally,
 }
 
 /// When the backlog of rate limits goes back to its queues.
@@ -111,8 +120,6 @@ struct Rotation {
     joined: Option<Instant>,
     /// Whether tasks have come that may join it.
     has_news: bool,
-    has_copies: bool,
-    is_copying: bool,
 }
 
 impl<T: Task> Default for Waiting<T> {
@@ -167,7 +174,10 @@ impl<T: Task> Machine<T> {
             if let Some(queue) = self.queues.get_mut(&id) {
                 ticket.consumer =
                     ticket.consumer.max(if is_current { queue.consumer } else { queue.previous });
-                (queue.delivered, queue.has_news) = (Some(self.facts.now), true);
+                queue.has_news = true;
+                if is_current || !self.rules.is_standard() {
+                    queue.delivered = Some(self.facts.now);
+                }
             }
         }
         self.count(&ticket, 1);
@@ -176,6 +186,10 @@ impl<T: Task> Machine<T> {
 
     pub(crate) fn handle(&mut self, input: Input<T>) {
         match input {
+            Input::Opened(sharing) => {
+                let first_consumer = self.last_consumer + 1;
+                self.link.channel = Channel { sharing, first_consumer, tasks: Tally::default() };
+            }
             Input::Subscribed(id, mut rules) => {
                 self.last_consumer += 1;
                 let queue = self.queues.entry(id).or_default();
@@ -202,7 +216,7 @@ impl<T: Task> Machine<T> {
             Input::Judged(fate) => self.judged(fate),
             Input::Recalled(tasks) => tasks.into_iter().rev().for_each(|task| self.line_up(task, true)),
             Input::Polled(id, load) => self.polled(id, load),
-            Input::Copied(id, refused) => self.copied(id, refused),
+            Input::Fetched(id, has_more) => self.fetched(id, has_more),
             Input::Renewed(id) => _ = self.queues.entry(id).and_modify(|queue| queue.is_changing = false),
             Input::CountsDeliveries(id) => {
                 self.queues.entry(id).and_modify(|queue| queue.rules.counts_deliveries = true);
@@ -219,17 +233,29 @@ impl<T: Task> Machine<T> {
         self.start();
         self.pass_backlog();
         self.fetch();
+        let refill = self.refill();
         let poll = self.share();
+        debug_assert!(self.keeps_messages_in_place());
         let Waiting { scheduled, parked, .. } = &self.waiting;
         let eta = scheduled.keys().take(1).chain(parked.keys().take(1)).min().map(|(eta, _)| {
             let least = if has_claim { Duration::ZERO } else { TICK };
             now + (*eta - wall).to_std().unwrap_or_default().clamp(least, CLOCK_CHECK)
         });
         let tick = (!self.is_idle() || self.pace.is_active()).then_some(now + TICK);
-        [eta, self.throttled.next_turn().filter(|_| self.room_for_turns() > 0), poll, tick]
+        [eta, self.throttled.next_turn().filter(|_| self.room_for_turns() > 0), refill, poll, tick]
             .into_iter()
             .flatten()
             .min()
+    }
+
+    /// Standard delivery replaces no consumer, and returns a message only for the limits that the app has set.
+    fn keeps_messages_in_place(&self) -> bool {
+        let departs = |action: &Action<T>| match action {
+            Action::Renew { .. } | Action::Poll(_) | Action::Start { is_ahead: true, .. } => true,
+            Action::Return(_) => !self.rules.has_store,
+            _ => false,
+        };
+        !self.rules.is_standard() || self.waiting.due.is_empty() && !self.actions.iter().any(departs)
     }
 
     /// Whether the worker has no tasks, or only those that wait for their ETA.
@@ -241,27 +267,9 @@ impl<T: Task> Machine<T> {
     pub(crate) fn awaits_reports(&self) -> bool {
         self.pace.ahead() < 2 * self.facts.slots
             || self.rules.is_disabled
+            || self.orphans.total() > 0
             || self.link.store_is_due
             || self.session.total() + self.stored.total() > self.session.with_executor()
-    }
-
-    /// The tasks that have waited for their ETA.
-    pub(crate) fn countdowns(&self) -> impl Iterator<Item = &T> {
-        self.waiting.due.values().map(|(_, task)| task).chain(self.waiting.scheduled.values())
-    }
-
-    pub(crate) fn parked(&self) -> usize {
-        self.waiting.parked.len()
-    }
-
-    /// Gives up all tasks that wait.
-    pub(crate) fn take_waiting(&mut self) -> (Waiting<T>, Vec<T>) {
-        let waiting = std::mem::take(&mut self.waiting);
-        let held = waiting.due.values().map(|(_, task)| task).chain(waiting.scheduled.values()).map(T::queue);
-        held.chain(waiting.parked.values().map(|(queue, _)| queue)).for_each(|queue| self.exempt(queue, -1));
-        let mut throttled = self.throttled.take_all();
-        throttled.iter_mut().for_each(|task| self.shift(task, State::Throttled));
-        (waiting, throttled)
     }
 
     /// Every change of a state before the executor goes through here.
@@ -281,6 +289,9 @@ impl<T: Task> Machine<T> {
             self.orphans.add(ticket.state, change);
         } else {
             self.session.add(ticket.state, change);
+            if ticket.consumer >= self.link.channel.first_consumer {
+                self.link.channel.tasks.add(ticket.state, change);
+            }
             self.queues.entry(ticket.queue).and_modify(|queue| queue.add(ticket, change));
         }
     }
@@ -288,87 +299,6 @@ impl<T: Task> Machine<T> {
     fn exempt(&mut self, queue: &Arc<str>, change: isize) {
         if change != 0 && self.rules.broker != Broker::Credit {
             self.actions.push_back(Action::Exempt(queue.clone(), change));
-        }
-    }
-
-    fn receive(&mut self, mut task: T, eta: Option<DateTime<Utc>>) {
-        let ticket = *task.ticket();
-        if ticket.consumer > 0 {
-            self.queues.entry(ticket.queue).and_modify(|queue| queue.acks_late |= ticket.acks_late);
-            let is_passed = self.session[State::Backlogged] > 0 && self.free() > 0 && task.rate().is_some();
-            self.pace.note(&ticket, eta.is_some() || is_passed, self.is_limited(&task), self.facts.now);
-        }
-        let Some(eta) = eta else { return self.admit(task) };
-        task.ticket_mut().was_scheduled = true;
-        self.shift(&mut task, State::Scheduled);
-        self.serial += 1;
-        self.waiting.scheduled.insert((eta, self.serial), task);
-    }
-
-    fn release_due(&mut self) {
-        // Without a claim they would be dropped, and the broker may come back without them.
-        let Facts { wall, has_claim, .. } = self.facts;
-        let is_due = |(eta, _): &(DateTime<Utc>, u64)| has_claim && *eta <= wall;
-        while let Some(first) = self.waiting.parked.first_entry().filter(|first| is_due(first.key())) {
-            let (queue, parked) = first.remove();
-            self.exempt(&queue, -1);
-            self.actions.push_back(Action::Unpark(parked));
-        }
-        while let Some(first) = self.waiting.scheduled.first_entry().filter(|first| is_due(first.key())) {
-            let task = first.remove();
-            self.admit(task);
-        }
-        let others =
-            self.session.unsettled() - self.session[State::Scheduled] - self.session[State::Backlogged];
-        while others + self.waiting.scheduled.len() > self.rules.eta_task_limit
-            && let Some((key, task)) = self.waiting.scheduled.pop_last()
-        {
-            self.waiting.parked.insert(key, (task.queue().clone(), task.park()));
-        }
-        self.release_throttled();
-    }
-
-    fn is_limited(&self, task: &T) -> bool {
-        self.rules.has_store && task.has_limits()
-    }
-
-    /// Subjects a task that is due to its limits.
-    fn admit(&mut self, mut task: T) {
-        if !task.ticket().has_turn && self.is_limited(&task) {
-            self.shift(&mut task, State::Offered);
-            self.actions.push_back(Action::Offer(task));
-        } else if let Some(rate) = task.rate().filter(|_| self.rules.obeys_rates) {
-            self.throttle(task, &rate);
-        } else {
-            self.line_up(task, false);
-        }
-    }
-
-    /// A task that comes `again` has had its turn and was overdue, so it goes first.
-    fn line_up(&mut self, mut task: T, again: bool) {
-        let since = self.facts.now.checked_sub(self.pace.max_wait() * again.into()).unwrap_or(self.facts.now);
-        let Ticket { queue, consumer, was_scheduled, has_turn, rank, .. } = *task.ticket();
-        let is_due = was_scheduled && !has_turn;
-        self.shift(&mut task, if is_due { State::Due } else { State::Ready });
-        if is_due {
-            self.serial += 1;
-            self.waiting.due.insert(
-                (queue, rank, if again { u64::MAX - self.serial } else { self.serial }),
-                (since, task),
-            );
-        } else if consumer == 0 {
-            self.waiting.admitted.push_back(task);
-        } else {
-            // Otherwise a countdown would pass an urgent task for each one before that.
-            let is_passed =
-                |other: &Ticket| other.queue == queue && other.rank > rank && !self.waiting.due.is_empty();
-            let last = self
-                .waiting
-                .line
-                .iter()
-                .rposition(|(_, other)| !is_passed(other.ticket()))
-                .filter(|_| !again);
-            self.waiting.line.insert(last.map_or(0, |last| last + 1), (since, task));
         }
     }
 

@@ -4,6 +4,8 @@ use std::ops::Index;
 
 /// Identifies a queue within a connection.
 pub(crate) type QueueId = u32;
+/// The queue of a task that only this worker may have. It cannot return.
+pub(crate) const NO_QUEUE: QueueId = QueueId::MAX - 1;
 
 /// Where a task is between its delivery and its end.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -13,7 +15,7 @@ pub(crate) enum State {
     Settling,
     /// It waits for its ETA.
     Scheduled,
-    /// Its ETA has come, and it waits for a slot.
+    /// Its ETA has come, and it waits for a slot beside the prefetch count. Only adaptive delivery has this state.
     Due,
     /// It is on its way to the store of limits.
     Offered,
@@ -40,7 +42,7 @@ pub(crate) enum State {
 impl State {
     /// Whether it takes nothing from the prefetch count.
     pub(super) fn is_exempt(self) -> bool {
-        matches!(self, State::Scheduled | State::Due | State::Unstored | State::Backlogged)
+        matches!(self, State::Scheduled | State::Due | State::Unstored | State::Backlogged | State::Elsewhere)
     }
 
     pub(super) fn is_with_executor(self) -> bool {
@@ -58,8 +60,6 @@ pub(crate) struct Ticket {
     pub(super) was_scheduled: bool,
     /// Whether a limit has given it a turn, which it would lose in its queue.
     pub(super) has_turn: bool,
-    /// Whether it is to be replaced by a copy.
-    pub(super) is_leaving: bool,
     /// Whether its queue has counted several deliveries of it.
     pub is_worn: bool,
     pub acks_late: bool,
@@ -71,8 +71,6 @@ pub(crate) struct Ticket {
     pub runs_alone: bool,
     pub is_last_attempt: bool,
     pub is_large: bool,
-    /// Whether a copy would have the same routing key, by which it is dead-lettered.
-    pub can_be_copied: bool,
     /// Its priority in its queue, lowest first.
     pub rank: u8,
 }
@@ -120,7 +118,11 @@ impl Tally {
     }
 
     pub(super) fn exempt(&self) -> usize {
-        self[State::Scheduled] + self[State::Due] + self[State::Unstored] + self[State::Backlogged]
+        self[State::Scheduled]
+            + self[State::Due]
+            + self[State::Unstored]
+            + self[State::Backlogged]
+            + self[State::Elsewhere]
     }
 
     /// Those that the prefetch count limits.
@@ -128,14 +130,9 @@ impl Tally {
         self.unsettled() - self.exempt()
     }
 
-    /// Those of them that need no slot for now.
-    pub(super) fn held_back(&self) -> usize {
-        self[State::Throttled] + self[State::Elsewhere]
-    }
-
     /// Those of them that neither have a slot nor wait for one.
     pub(super) fn blocked(&self) -> usize {
-        self.held_back() + self[State::Settling] + self[State::Offered]
+        self[State::Throttled] + self[State::Settling] + self[State::Offered]
     }
 
     pub(super) fn with_executor(&self) -> usize {

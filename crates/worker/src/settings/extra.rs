@@ -18,6 +18,8 @@ settings! {
     pub struct ExtraConfig noting chosen {
         /// Where the calls of tasks go, by names and patterns.
         task_routes: Vec<Route> = Vec::new(), Clients;
+        /// Whether a worker prefetches fewer tasks while those of a lost connection still run.
+        worker_enable_prefetch_count_reduction: bool = true, Celeriac "see [prefetching](prefetching.md#standard-delivery)";
         /// How far delivery departs from Celery's; none means `standard` in a Python app, and `adaptive` in a Rust program.
         celeriac_delivery: Option<DeliveryMode> = None, Celeriac "see [guarantees](guarantees.md)";
         /// URL of a second broker for events, remote control, mingle and gossip; none means the broker of the tasks.

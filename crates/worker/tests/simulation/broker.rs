@@ -30,6 +30,7 @@ pub enum Frame {
         drains: bool,
     },
     Count(u32),
+    Fetch(u32, usize),
     Publish(Message),
 }
 
@@ -51,22 +52,33 @@ struct Consumer {
 
 pub struct Broker {
     kind: Kind,
+    /// Whether all queues of a connection have one limit.
+    pub shares: bool,
     /// By queue, rank and place.
     ready: BTreeMap<(u32, u8, u64), Message>,
     /// In the order of their turns.
     consumers: Vec<Consumer>,
     pub unsettled: BTreeMap<u64, Delivery>,
-    /// The limit of each connection to Redis, and the deliveries that count for it.
+    /// The limit of each connection, and the deliveries that count for it.
     limits: BTreeMap<usize, (usize, isize)>,
     serial: u64,
-    /// The returns that a quorum queue has counted without a lost connection.
+    /// The returns that a quorum queue has counted without a lost connection, beyond a message's first.
     pub counted_returns: usize,
 }
 
 impl Broker {
-    pub fn new(kind: Kind) -> Self {
+    pub fn new(kind: Kind, shares: bool) -> Self {
         let (ready, consumers, unsettled, limits) = Default::default();
-        Broker { kind, ready, consumers, unsettled, limits, serial: 0, counted_returns: 0 }
+        Broker {
+            kind,
+            shares: shares || kind == Kind::Redis,
+            ready,
+            consumers,
+            unsettled,
+            limits,
+            serial: 0,
+            counted_returns: 0,
+        }
     }
 
     pub fn handle(&mut self, link: usize, frame: &Frame, now: Time) {
@@ -75,7 +87,7 @@ impl Broker {
             Frame::Ack(tag) => _ = self.settle(tag),
             Frame::Requeue(tag, fresh) => {
                 let message = self.settle(tag);
-                self.counted_returns += usize::from(is_quorum);
+                self.counted_returns += usize::from(is_quorum && message.deliveries > 0);
                 self.insert(match fresh {
                     Some(is_announced) => Message { is_announced, ..message },
                     None => Message { deliveries: message.deliveries + 1, ..message },
@@ -90,7 +102,7 @@ impl Broker {
                 let new = Consumer { link, queue, number, credit: limit.room(0, 0), delivered: 0 };
                 self.consumers.extend((new.credit > 0).then_some(new));
             }
-            Frame::Count(_) => {}
+            Frame::Count(_) | Frame::Fetch(..) => {}
             Frame::Publish(message) => {
                 self.serial += 1;
                 self.insert(Message { place: self.serial, deliveries: 0, ..message });
@@ -131,10 +143,7 @@ impl Broker {
     pub fn deliver(&mut self, used: u32, now: Time) -> Option<Delivery> {
         let (place, key) = self.consumers.iter().enumerate().find_map(|(place, one)| {
             let is_full = |(limit, held): &(usize, isize)| usize::try_from(*held).unwrap_or(0) >= *limit;
-            if one.queue >= used
-                || one.credit == 0
-                || self.kind == Kind::Redis && is_full(&self.limits[&one.link])
-            {
+            if one.queue >= used || one.credit == 0 || self.shares && is_full(&self.limits[&one.link]) {
                 return None;
             }
             Some((place, *self.ready.range((one.queue, 0, 0)..(one.queue + 1, 0, 0)).next()?.0))
@@ -144,6 +153,17 @@ impl Broker {
         let delivery = Delivery { link: one.link, consumer: one.number, tag: self.serial, message };
         self.limits.entry(one.link).or_default().1 += 1;
         self.consumers.push(Consumer { credit: one.credit - 1, delivered: now, ..one });
+        self.unsettled.insert(delivery.tag, delivery);
+        Some(delivery)
+    }
+
+    /// `basic.get`.
+    pub fn fetch(&mut self, link: usize, queue: u32) -> Option<Delivery> {
+        let key = *self.ready.range((queue, 0, 0)..(queue + 1, 0, 0)).next()?.0;
+        self.serial += 1;
+        let delivery =
+            Delivery { link, consumer: u32::MAX, tag: self.serial, message: self.ready.remove(&key)? };
+        self.limits.entry(link).or_default().1 += 1;
         self.unsettled.insert(delivery.tag, delivery);
         Some(delivery)
     }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::broker::{Broker, Frame, Message};
+use super::broker::{Broker, Delivery, Frame, Message};
 use super::plan::{Call, Kind, MS, Plan, SECOND, Time};
 use super::worker::Worker;
 
@@ -24,6 +24,8 @@ pub struct Checks {
     passed: BTreeMap<usize, usize>,
     deliveries: BTreeMap<usize, usize>,
     renewals: usize,
+    /// Since when each worker holds fewer messages than Celery's although some wait, by worker and queue.
+    short: BTreeMap<u32, Time>,
 }
 
 impl Checks {
@@ -47,7 +49,15 @@ impl Checks {
     }
 
     pub fn request(&mut self, plan: &Plan, frame: &Frame) {
-        if let Frame::Count(queue) | Frame::Consume { queue, number: 1.., .. } = *frame {
+        let departs = match frame {
+            Frame::Count(_) | Frame::Consume { number: 1.., .. } => true,
+            Frame::Requeue(..) => !plan.settings.has_store,
+            _ => false,
+        };
+        self.require(plan.settings.is_adaptive || !departs, || format!("standard delivery sends {frame:?}"));
+        if let Frame::Count(queue) | Frame::Fetch(queue, _) | Frame::Consume { queue, number: 1.., .. } =
+            *frame
+        {
             self.require(queue < plan.settings.used, || format!("an empty queue costs {frame:?}"));
             self.renewals += usize::from(matches!(frame, Frame::Consume { .. }));
             let most = 2 * plan.calls.len() + 20 * plan.workers.len();
@@ -75,7 +85,7 @@ impl Checks {
         // Short tasks pass one that is in flight, and so do the few that were prefetched before it.
         let is_plain =
             call.eta > call.sent && call.length > 100 * MS && !is_limited(&call) && self.last_fault.is_none();
-        if let Some(urgent) = waiting.filter(is_urgent).find(|_| is_plain) {
+        if let Some(urgent) = waiting.filter(is_urgent).find(|_| is_plain && plan.settings.is_adaptive) {
             let passed = *self.passed.entry(urgent.id).and_modify(|count| *count += 1).or_insert(1);
             self.require(passed <= 4 * slots + 2, || {
                 format!("{passed} tasks pass the urgent task {}", urgent.id)
@@ -89,7 +99,8 @@ impl Checks {
         self.unstarted.remove(&(call.eta, call.id));
         let settings = plan.settings;
 
-        let is_promised = settings.multiplier.is_none()
+        let is_promised = settings.is_adaptive
+            && settings.multiplier.is_none()
             && !settings.is_disabled
             && self.last_fault.is_none()
             && plan.calls.iter().all(|call| !call.has_rate);
@@ -97,9 +108,38 @@ impl Checks {
         self.require(!(is_promised && is_next), || format!("task {} expires next in line", call.id));
     }
 
+    /// A worker with standard delivery gets no message beyond Celery's count.
+    pub fn take(&mut self, plan: &Plan, broker: &Broker, workers: &[Worker], delivery: Delivery, now: Time) {
+        let Some(worker) = workers.iter().find(|worker| worker.link == Some(delivery.link)) else { return };
+        if plan.settings.is_adaptive || plan.settings.has_store || self.last_fault.is_some() || !broker.shares
+        {
+            return;
+        }
+        // The broker hears only later that a countdown is due.
+        let held = counted(broker, worker, 0, now.saturating_sub(plan.settings.latency + MS));
+        let most = worker.machine.facts.usual;
+        self.require(most == 0 || held <= most, || format!("a worker holds {held} instead of {most}"));
+    }
+
+    /// It holds that many while messages wait, beside countdowns and tasks that run elsewhere.
+    fn check_counts(&mut self, plan: &Plan, broker: &Broker, workers: &[Worker], now: Time) {
+        for (index, worker) in (0..).zip(workers) {
+            for queue in 0..plan.settings.used {
+                let is_short = worker.link.is_some()
+                    && broker.load(queue).messages > 0
+                    && counted(broker, worker, queue, now) < worker.machine.facts.usual;
+                let time = lasts(&mut self.short, index * plan.settings.used + queue, is_short, now);
+                self.require(time <= SECOND, || format!("at {now} worker {index} holds fewer than Celery's"));
+            }
+        }
+    }
+
     pub fn after_event(&mut self, plan: &Plan, broker: &Broker, workers: &[Worker], now: Time) {
         let settings = plan.settings;
         self.require(broker.counted_returns == 0, || "a delivery count grows without a fault".to_owned());
+        if !settings.is_adaptive {
+            self.check_counts(plan, broker, workers, now);
+        }
         let is_served = workers.iter().any(|worker| worker.link.is_some());
         for queue in (0..settings.used).filter(|_| settings.kind != Kind::Redis) {
             let load = broker.load(queue);
@@ -110,7 +150,7 @@ impl Checks {
             let gap = lasts(&mut self.unconsumed, queue, is_served && load.consumers == 0, now);
             self.require(gap <= 600 * MS, || format!("queue {queue} has no consumer"));
         }
-        // Without a store of limits, tasks that wait for their rate fill the prefetch count, as in Celery.
+        // Without a store of limits, and in quorum queues, tasks that wait for their rate fill the prefetch count, as in Celery.
         let waiting = || self.unstarted.iter().map(|(_, id)| plan.calls[*id]);
         let is_calm = self.last_fault.is_none_or(|at| now > at + 7 * SECOND);
         let is_idle =
@@ -118,21 +158,32 @@ impl Checks {
         let since_rates = lasts(
             &mut self.unheld,
             u32::MAX,
-            settings.has_store || !waiting().any(|call| call.has_rate),
+            settings.has_store && settings.kind != Kind::Quorum || !waiting().any(|call| call.has_rate),
             now,
         );
-        let is_paced = settings.multiplier.is_none() || settings.is_disabled;
+        let is_paced = settings.is_adaptive && (settings.multiplier.is_none() || settings.is_disabled);
         if is_calm && is_idle && since_rates > SECOND && (is_paced || workers.len() == 1) {
             let is_quorum = settings.kind == Kind::Quorum;
             let may_stay = |call: &Call| {
                 is_limited(call)
                     || call.expires.is_some_and(|at| at < now + SECOND)
-                    || is_quorum && self.disturbed.contains(&call.id)
+                    || is_quorum && (self.disturbed.contains(&call.id) || self.deliveries.get(&call.id) > Some(&1))
+                    // On RabbitMQ a countdown stays with its worker.
+                    || settings.kind != Kind::Redis && workers.len() > 1 && call.eta > call.sent
             };
             let late = waiting().take_while(|call| now > call.eta + SECOND).find(|call| !may_stay(call));
             self.require(late.is_none(), || format!("at {now} a slot is idle beside {late:?}"));
         }
     }
+}
+
+/// The deliveries of a worker that count for the limit which a queue has.
+fn counted(broker: &Broker, worker: &Worker, queue: u32, now: Time) -> usize {
+    let counts = |Message { call, .. }: Message| {
+        let is_exempt = call.eta > now.max(call.sent) || worker.parts.elsewhere.contains(&call.id);
+        (broker.shares || call.queue == queue) && !is_exempt
+    };
+    broker.unsettled.values().filter(|one| Some(one.link) == worker.link && counts(one.message)).count()
 }
 
 fn is_limited(call: &Call) -> bool {

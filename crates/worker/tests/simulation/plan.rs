@@ -21,6 +21,8 @@ pub enum Planted {
     ReturnsToQuorumQueues,
     NeverAsksTheJudge,
     IgnoresPriorities,
+    Adapts,
+    NeverFetches,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -53,6 +55,9 @@ pub struct Settings {
     /// Only the first `used` get tasks.
     pub queues: u32,
     pub used: u32,
+    pub is_adaptive: bool,
+    /// Whether RabbitMQ obeys a limit for the whole channel.
+    pub shares: bool,
     pub multiplier: Option<usize>,
     pub is_disabled: bool,
     pub acks_late: bool,
@@ -88,6 +93,14 @@ impl Dice {
 }
 
 impl Plan {
+    /// The same deployment with standard delivery.
+    pub fn standard(seed: u64) -> Self {
+        let mut plan = Plan::draw(seed);
+        let shares = plan.settings.kind == Kind::Classic && !seed.is_multiple_of(3);
+        plan.settings = Settings { is_adaptive: false, is_disabled: false, shares, ..plan.settings };
+        plan
+    }
+
     pub fn draw(seed: u64) -> Self {
         let mut dice = Dice(seed << 32);
         let queues = dice.pick(&[1, 1, 1, 1, 2, 3, 3, 20]);
@@ -95,6 +108,8 @@ impl Plan {
             kind: dice.pick(&[Kind::Classic, Kind::Classic, Kind::Quorum, Kind::Redis]),
             latency: dice.pick(&[100, MS, 5 * MS]),
             queues,
+            is_adaptive: true,
+            shares: false,
             used: queues.min(dice.pick(&[1, 2, 3])),
             multiplier: dice.one_in(5).then(|| dice.pick(&[0, 1, 1, 4])),
             is_disabled: dice.one_in(12),

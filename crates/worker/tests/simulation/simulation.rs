@@ -12,21 +12,35 @@ mod world;
 use self::plan::{Call, Kind, MS, Plan, Planted, SECOND, Settings};
 use self::world::World;
 
-fn run(seeds: std::ops::Range<u64>) {
-    let failures: Vec<_> =
-        seeds.filter_map(|seed| Some((seed, World::run(Plan::draw(seed)).violation?))).collect();
+fn run(draw: fn(u64) -> Plan, seeds: std::ops::Range<u64>) {
+    let failures: Vec<_> = seeds.filter_map(|seed| Some((seed, World::run(draw(seed)).violation?))).collect();
     let shown: Vec<_> = failures.iter().take(12).map(|(seed, why)| format!("seed {seed}: {why}")).collect();
     assert!(failures.is_empty(), "{} seeds fail:\n{}", failures.len(), shown.join("\n"));
 }
 
 #[test]
 fn the_rules_hold_for_500_seeds() {
-    run(0..500);
+    run(Plan::draw, 0..500);
 }
 
 #[test]
 fn the_rules_hold_for_500_more() {
-    run(500..1_000);
+    run(Plan::draw, 500..1_000);
+}
+
+#[test]
+fn standard_delivery_holds_what_celery_holds() {
+    run(Plan::standard, 0..500);
+}
+
+#[test]
+fn a_departure_from_celery_is_found() {
+    for (planted, expected) in
+        [(Planted::Adapts, "standard delivery"), (Planted::NeverFetches, "holds fewer")]
+    {
+        let run = |seed| World::run(Plan { planted: Some(planted), ..Plan::standard(seed) }).violation;
+        assert!((0..500).filter_map(run).any(|why| why.contains(expected)), "{planted:?}");
+    }
 }
 
 #[test]
@@ -40,6 +54,8 @@ fn the_backlog_of_one_queue_does_not_keep_the_task_of_another_going_round() {
             latency: MS,
             queues: 2,
             used: 2,
+            is_adaptive: true,
+            shares: false,
             multiplier: None,
             is_disabled: false,
             has_store: false,
@@ -92,6 +108,7 @@ fn each_planted_fault_is_found() {
 mod long {
     #[test]
     fn the_rules_hold_for_5000_more() {
-        super::run(1_000..6_000);
+        super::run(super::Plan::draw, 1_000..6_000);
+        super::run(super::Plan::standard, 500..2_000);
     }
 }

@@ -53,7 +53,8 @@ pub struct Parts {
     pub history: BTreeSet<usize>,
     pub offers: Vec<Job>,
     pub is_asking_store: bool,
-    pub copy: Option<Job>,
+    /// The tasks that another worker runs, by the judge's last answer.
+    pub elsewhere: BTreeSet<usize>,
     pub wakes_at: Option<Time>,
     /// Whether a task has had to run alone, which leaves slots idle.
     pub has_loner: bool,

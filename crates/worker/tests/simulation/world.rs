@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use celeriac_broker::{Prefetch, QueueLoad};
+use celeriac_broker::{Prefetch, QueueLoad, SharedPrefetch};
 use tokio::time::Instant;
 
 use super::broker::{Broker, Delivery, Frame, Message};
@@ -31,7 +31,7 @@ enum Reply {
     Delivery(Delivery),
     Renewed(u32),
     Counted(u32, QueueLoad),
-    Published(u32),
+    Fetched(u32, usize, Vec<Delivery>),
     Judge(Message),
     Store { has_room: bool },
 }
@@ -56,7 +56,7 @@ impl World {
     pub fn run(plan: Plan) -> Checks {
         let (events, workers, court, stored, checks, now, serial, is_permit_taken, store_is_back) =
             Default::default();
-        let (zero, broker) = (Instant::now(), Broker::new(plan.settings.kind));
+        let (zero, broker) = (Instant::now(), Broker::new(plan.settings.kind, plan.settings.shares));
         let mut world = World {
             plan,
             zero,
@@ -159,6 +159,7 @@ impl World {
             }
         }
         while let Some(delivery) = self.broker.deliver(self.plan.settings.used, self.now) {
+            self.checks.take(&self.plan, &self.broker, &self.workers, delivery, self.now);
             self.after(self.plan.settings.latency, Event::Reply(delivery.link, Reply::Delivery(delivery)));
         }
     }
@@ -170,7 +171,11 @@ impl World {
             let reply = match *frame {
                 Frame::Consume { queue, number: 1.., .. } => Reply::Renewed(queue),
                 Frame::Count(queue) => Reply::Counted(queue, self.broker.load(queue)),
-                Frame::Publish(message) => Reply::Published(message.call.queue),
+                Frame::Fetch(queue, count) if self.is_sound(Planted::NeverFetches) => Reply::Fetched(
+                    queue,
+                    count,
+                    (0..count).map_while(|_| self.broker.fetch(link, queue)).collect(),
+                ),
                 _ => continue,
             };
             self.after(self.plan.settings.latency, Event::Reply(link, reply));
@@ -213,21 +218,30 @@ impl World {
         let (settings, link) = (self.plan.settings, self.serial);
         let counts_deliveries =
             settings.kind == Kind::Quorum && self.is_sound(Planted::ReturnsToQuorumQueues);
+        let is_adaptive = settings.is_adaptive || !self.is_sound(Planted::Adapts);
         let (worker, is_redis) = (&mut self.workers[index], settings.kind == Kind::Redis);
         worker.machine.connect(Rules {
             broker: if is_redis { dispatch::Broker::Exact } else { dispatch::Broker::Credit },
-            grows: settings.multiplier.is_none(),
-            shrinks: settings.multiplier.is_none(),
+            is_adaptive,
+            reduction: 0,
+            grows: is_adaptive && settings.multiplier.is_none(),
+            shrinks: is_adaptive && settings.multiplier.is_none(),
             is_disabled: settings.is_disabled,
             eta_task_limit: 50_000,
             acks_late: settings.acks_late,
             obeys_rates: true,
             has_store: settings.has_store,
         });
-        let rules = QueueRules { can_pause: true, counts_deliveries, ..QueueRules::default() };
+        worker.machine.handle(Input::Opened(match settings.kind {
+            Kind::Classic if settings.shares => SharedPrefetch::Yes,
+            Kind::Classic if !is_adaptive => SharedPrefetch::Perhaps,
+            _ => SharedPrefetch::No,
+        }));
+        let may_strand = counts_deliveries && !is_adaptive;
+        let rules = QueueRules { can_pause: true, counts_deliveries, may_strand, ..QueueRules::default() };
         let opening = worker.machine.opening(&vec![rules; settings.queues as usize]);
         let (limit, mut frames) =
-            (if is_redis { Prefetch::Unlimited } else { opening }, vec![Frame::Limit(opening)]);
+            (if self.broker.shares { Prefetch::Unlimited } else { opening }, vec![Frame::Limit(opening)]);
         for queue in 0..settings.queues {
             worker.machine.handle(Input::Subscribed(queue, rules));
             frames.push(Frame::Consume { queue, number: 0, limit, drains: false });
@@ -255,15 +269,16 @@ impl World {
                 let consumers = load.consumers + usize::from(phantom);
                 machine.handle(Input::Polled(queue, Some(QueueLoad { consumers, ..load })));
             }
-            Reply::Published(queue) => {
-                if let Some(mut job) = parts.copy.take() {
-                    job.ack();
-                    machine.handle(Input::Copied(queue, None));
-                }
+            Reply::Fetched(queue, asked, deliveries) => {
+                machine.handle(Input::Fetched(queue, deliveries.len() == asked));
+                deliveries.into_iter().for_each(|one| self.receive(index, one.message, Some(one)));
             }
             Reply::Judge(Message { call, deaths, .. }) => {
                 let answer = self.court.ask(*life, call.id, deaths, now);
-                machine.handle(Input::Judged(answer.map(|answer| RECOVERY.fate(answer, deaths, false))));
+                let fate = answer.map(|answer| RECOVERY.fate(answer, deaths, false));
+                parts.elsewhere.retain(|id| *id != call.id || fate.is_none());
+                parts.elsewhere.extend((fate == Some(Fate::Wait)).then_some(call.id));
+                machine.handle(Input::Judged(fate));
             }
             Reply::Store { has_room } => {
                 parts.is_asking_store = false;
@@ -295,7 +310,6 @@ impl World {
         (ticket.acks_late, ticket.is_redelivered) = (call.is_late, message.deliveries > 0);
         ticket.was_passed_on = message.is_announced && call.eta <= self.now;
         parts.has_loner |= message.deaths > 1;
-        ticket.can_be_copied = true;
         ticket.is_suspect = asks && call.is_late && (ticket.is_redelivered || message.deaths > 0);
         (ticket.runs_alone, ticket.rank) = (message.deaths > 1, if ranks { call.rank } else { 0 });
         let (delivery, outbox) = (from.map(|from| (from.link, from.tag)), outbox.clone());
@@ -387,7 +401,7 @@ impl World {
                         .into_iter()
                         .for_each(|mut task| task.keep_fresh(self.plan.settings.kind == Kind::Redis));
                 }
-                Action::Copy(_, task) => send(Frame::Publish(parts.copy.insert(task).message)),
+                Action::Fetch(queue, count) => send(Frame::Fetch(queue, count)),
                 Action::Exempt(_, change) => send(Frame::Exempt(change)),
                 Action::Limit(limit, _) => send(Frame::Limit(limit)),
                 Action::Renew { queue, limit, drains } => {

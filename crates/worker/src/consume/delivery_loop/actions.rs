@@ -6,7 +6,7 @@ use celeriac_broker::Error;
 use futures_util::FutureExt;
 use tokio::time::Instant;
 
-use super::DeliveryLoop;
+use super::{DeliveryLoop, Fetched};
 use crate::dispatch::{Action, Fate, Input, QueueId};
 use crate::request::Request;
 
@@ -18,6 +18,7 @@ impl DeliveryLoop {
             let mut exempt = Vec::new();
             self.act(&mut exempt).await;
             self.dispatcher.measure();
+            self.dispatcher.release_countdowns();
             let machine = &mut self.dispatcher.machine;
             (machine.facts.has_claim, machine.facts.counts_deliveries) =
                 (self.acks.has_claim(), self.session.counts_deliveries());
@@ -73,13 +74,11 @@ impl DeliveryLoop {
                     }
                 }
                 Action::Return(tasks) => self.put_back(tasks),
-                Action::Copy(queue, task) => {
-                    let producer = self.consumer.producer.clone();
-                    let task = self.dispatcher.receiver.unless_revoked(task);
-                    let copying = async move { task?.pass_on(&producer).await };
-                    self.open
-                        .copies
-                        .push(copying.map(move |refused| Ok(Input::Copied(queue, refused))).boxed());
+                Action::Fetch(queue, asked) => {
+                    let (session, name) = (self.session.clone(), self.name_of(queue).into());
+                    let fetching =
+                        async move { Fetched { queue, asked, deliveries: session.fetch(name, asked).await } };
+                    self.open.fetches.push(fetching.boxed());
                 }
                 Action::Unpark(ack) => drop(ack),
                 Action::Exempt(queue, change) => match exempt.last_mut() {

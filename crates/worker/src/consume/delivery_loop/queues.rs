@@ -3,13 +3,13 @@
 use std::mem::replace;
 use std::sync::Arc;
 
-use celeriac_broker::{Error, Inbox, Prefetch};
+use celeriac_broker::{Error, Inbox, Prefetch, SharedPrefetch};
 use futures_util::StreamExt;
 
 use super::DeliveryLoop;
 use crate::acks::SessionAcks;
 use crate::broker::topology::TaskQueue;
-use crate::consume::subscribe::queue_rules;
+use crate::consume::dispatcher::Dispatcher;
 use crate::consume::{delayed_delivery, sessions};
 use crate::dispatch::Input;
 use crate::request::{RequestInfo, Stage};
@@ -18,7 +18,13 @@ use crate::worker::consumer::Change;
 impl DeliveryLoop {
     /// Subscribes to all queues.
     pub(in crate::consume) async fn subscribe(&mut self, measures: bool) -> Result<(), Error> {
-        let (queues, limit) = self.opening();
+        let (connection, queues) = (&*self.subscriber.connection, self.consumer.queues.all());
+        self.dispatcher.countdowns.examine(connection, &self.consumer).await?;
+        for queue in &queues {
+            self.types.examine(connection, queue).await?;
+        }
+        let limit = self.begin_session(&queues);
+        self.session.keep_consumers(self.open.sharing != SharedPrefetch::No).await;
         self.acks.set_limit(limit, 1);
         self.acks.send(&*self.session, 0).await?;
         for queue in &queues {
@@ -29,22 +35,40 @@ impl DeliveryLoop {
         if measures || self.session.can_renew() {
             self.dispatcher.machine.facts.round_trip = self.subscriber.round_trip().await;
         }
+        self.dispatcher.countdowns.await_proofs();
         self.consumer.queues.set_prefetching(self.dispatcher.machine.prefetching());
         self.sessions.add(self.session.clone(), self.acks.clone(), self.reporter.clone());
         Ok(())
     }
 
-    fn opening(&mut self) -> (Vec<TaskQueue>, Prefetch) {
-        let queues = self.consumer.queues.all();
-        let rules: Vec<_> = queues.iter().map(|queue| queue_rules(&self.consumer, queue)).collect();
-        (queues, self.dispatcher.machine.opening(&rules))
+    /// Returns the limit of a new session for these queues.
+    fn begin_session(&mut self, queues: &[TaskQueue]) -> Prefetch {
+        self.open.sharing = self.types.sharing(queues);
+        self.dispatcher.handle(Input::Opened(self.open.sharing));
+        self.opening(queues)
+    }
+
+    fn opening(&mut self, queues: &[TaskQueue]) -> Prefetch {
+        let rules: Vec<_> = queues.iter().map(|queue| self.types.rules(queue, self.open.sharing)).collect();
+        self.dispatcher.machine.opening(&rules)
+    }
+
+    /// A consumer of RabbitMQ may have to keep the limit that it starts with.
+    async fn prepare_subscription(&mut self) -> Result<(), Error> {
+        self.finish_requests().await?;
+        if !self.session.can_renew() {
+            return Ok(());
+        }
+        let limit = self.opening(&self.consumer.queues.all());
+        self.acks.set_limit(limit, 1);
+        self.session.set_prefetch(limit).await
     }
 
     fn subscribed(&mut self, queue: &TaskQueue) {
         self.open.last_queue += 1;
         let id = self.open.queues.get(queue.name()).map_or(self.open.last_queue, |(id, _)| *id);
         self.open.queues.insert(queue.name().to_owned(), (id, None));
-        self.dispatcher.handle(Input::Subscribed(id, queue_rules(&self.consumer, queue)));
+        self.dispatcher.handle(Input::Subscribed(id, self.types.rules(queue, self.open.sharing)));
     }
 
     fn unsubscribed(&mut self, name: &str) {
@@ -53,20 +77,27 @@ impl DeliveryLoop {
         }
     }
 
-    /// A renewal that ended after a subscription would replace its consumer.
-    async fn finish_renewals(&mut self) -> Result<(), Error> {
+    /// A renewal that ended after a subscription would replace its consumer, and the tags of a fetch belong to its session.
+    async fn finish_requests(&mut self) -> Result<(), Error> {
         self.step().await?;
         while let Some(renewed) = self.open.renewals.next().await {
             self.dispatcher.handle(renewed?);
+        }
+        while let Some(fetched) = self.open.fetches.next().await {
+            self.take_fetched(fetched).await?;
         }
         Ok(())
     }
 
     /// Applies a change by remote control.
-    pub(super) async fn change(&mut self, change: Change) -> Result<(), Error> {
+    pub(super) async fn change(&mut self, change: Change, inbox: &mut Inbox) -> Result<(), Error> {
         match change {
             Change::AddQueue(queue) => {
-                self.finish_renewals().await?;
+                self.types.examine(&*self.subscriber.connection, &queue).await?;
+                if self.open.sharing != SharedPrefetch::No && !self.types.is_classic(&queue) {
+                    self.replace_session(inbox).await?;
+                }
+                self.prepare_subscription().await?;
                 if self.subscriber.add(&*self.session, &queue).await?
                     && !self.open.queues.contains_key(queue.name())
                 {
@@ -88,14 +119,21 @@ impl DeliveryLoop {
         Ok(())
     }
 
-    /// Opens another session for further deliveries when the current one has too many unsettled ones.
+    /// Whether the session has too many unsettled deliveries, and its consumers may end.
+    pub(super) fn is_session_full(&self) -> bool {
+        let may_strand = |queue: &TaskQueue| self.types.rules(queue, self.open.sharing).may_strand;
+        self.session.counts_by_queue()
+            && self.acks.held() >= sessions::MAX_UNSETTLED
+            && !self.consumer.queues.lock().iter().any(may_strand)
+    }
+
+    /// Opens another session for further deliveries.
     pub(super) async fn replace_session(&mut self, inbox: &mut Inbox) -> Result<(), Error> {
-        if !self.session.counts_by_queue() || self.acks.held() < sessions::MAX_UNSETTLED {
-            return Ok(());
-        }
-        self.finish_renewals().await?;
-        let (queues, limit) = self.opening();
+        self.finish_requests().await?;
+        let queues = self.consumer.queues.all();
+        let limit = self.begin_session(&queues);
         let (session, next) = self.subscriber.connection.open_session(limit).await?;
+        session.keep_consumers(self.open.sharing != SharedPrefetch::No).await;
         let acks = SessionAcks::new(&*session, limit);
         self.sessions.add(session.clone(), acks.clone(), self.reporter.clone());
         // In this order, because a queue may be deleted with its last consumer.
@@ -120,7 +158,16 @@ impl DeliveryLoop {
         let Some(queue) = queue else { return Ok(()) };
         // RabbitMQ 4.3 takes back messages that a consumer of a quorum queue has not settled in time, and
         // delivers them again. The messages of a deleted queue are gone.
-        if self.subscriber.connection.queue_len(name).await.is_ok() {
+        let exists = self.subscriber.connection.queue_len(name).await.is_ok();
+        // Another worker may have declared a deleted queue again.
+        if !exists || self.types.is_classic(&queue) {
+            let Dispatcher { machine, countdowns, .. } = &mut self.dispatcher;
+            for request in machine.take_scheduled(|request| *request.info.origin.queue == *name) {
+                countdowns.keep(request);
+            }
+            countdowns.await_proofs();
+        }
+        if exists {
             // Only after a lost connection is a delivery recognized as that of a task which still runs.
             let is_taken = |info: &Arc<RequestInfo>| *info.origin.queue == *name && !info.is_settled();
             if self.consumer.requests.at(Stage::Active).iter().any(is_taken) {
@@ -128,7 +175,8 @@ impl DeliveryLoop {
             }
             self.give_back();
         }
-        self.finish_renewals().await?;
+        self.types.examine(&*self.subscriber.connection, &queue).await?;
+        self.prepare_subscription().await?;
         if !self.subscriber.subscribe_or_forget(&*self.session, &queue).await? {
             self.unsubscribed(name);
             return Ok(());

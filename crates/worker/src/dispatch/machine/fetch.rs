@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use celeriac_broker::Prefetch;
+use celeriac_broker::{Prefetch, SharedPrefetch};
 
 use super::{Machine, TICK};
 use crate::dispatch::credit::{Need, Queue, UNLIMITED};
@@ -28,8 +28,8 @@ impl<T: Task> Machine<T> {
         queue.acks_late = self.rules.acks_late || self.awaited() > 0;
         self.link.limit = None;
         self.link.opening = match need.count {
-            _ if self.rules.broker != Broker::Credit => self.session_limit(),
-            _ if queues.iter().any(|queue| queue.keeps_consumer) => self.fixed_count().unwrap_or(need.slots),
+            _ if self.has_session_limit() => self.session_limit(),
+            _ if queues.iter().any(QueueRules::keeps_consumer) => self.fixed_count().unwrap_or(need.slots),
             Some(UNLIMITED) => UNLIMITED,
             Some(count) => (count / queues.len().max(1)).max(1),
             None if queues.len() == 1 => queue.fitting(&need),
@@ -52,19 +52,41 @@ impl<T: Task> Machine<T> {
 
     /// Celery's count; `None` with `worker_disable_prefetch`.
     fn fixed_count(&self) -> Option<usize> {
-        (!self.rules.is_disabled).then_some(if self.facts.usual == 0 { UNLIMITED } else { self.facts.usual })
+        let count = match self.facts.usual {
+            0 => UNLIMITED,
+            usual => self.reduced(usual),
+        };
+        (!self.rules.is_disabled).then_some(count)
+    }
+
+    /// Celery holds fewer tasks while those of a lost connection keep their slots (`celery/worker/consumer/consumer.py`).
+    fn reduced(&self, usual: usize) -> usize {
+        let can_grow_again =
+            self.rules.broker != Broker::Credit || self.link.channel.sharing == SharedPrefetch::Yes;
+        if !self.rules.is_standard() || !can_grow_again {
+            return usual;
+        }
+        let step = self.rules.reduction;
+        let left = usual.saturating_sub(step * self.orphans.with_executor()).max(step);
+        usual.min(left + self.held_again())
+    }
+
+    /// How many running tasks have got their message again.
+    fn held_again(&self) -> usize {
+        self.orphans[State::Running].min(self.session[State::Settling])
     }
 
     /// Whether the count may differ from Celery's.
     fn is_flexible(&self) -> bool {
-        !(self.facts.usual == 0
-            || self.facts.is_from_step
-            || self.queues.values().any(|queue| queue.rules.keeps_consumer))
+        self.rules.is_adaptive
+            && self.facts.usual > 0
+            && !self.facts.is_from_step
+            && !self.queues.values().any(|queue| queue.rules.keeps_consumer())
     }
 
     /// Whether the worker keeps no task that will not start soon.
     pub(super) fn is_paced(&self) -> bool {
-        self.rules.is_disabled || self.rules.shrinks && self.is_flexible()
+        !self.rules.is_standard() && (self.rules.is_disabled || self.rules.shrinks && self.is_flexible())
     }
 
     /// The most tasks that may be taken beyond the slots, if they may have to return.
@@ -116,16 +138,28 @@ impl<T: Task> Machine<T> {
         // Tasks that are held back take no slots from others, up to the usual number of prefetched tasks.
         let most =
             if self.facts.usual == 0 { UNLIMITED } else { self.facts.usual.saturating_sub(self.facts.slots) };
-        let beside = most.min(self.session.held_back() + self.pace.limited());
-        let again = self.awaited() + self.orphans[State::Running].min(self.session[State::Settling]);
+        let beside = most.min(self.session[State::Throttled] + self.pace.limited());
+        let again = self.awaited() + self.held_again();
         let taken = self.session.with_executor() - self.session[State::Running]
             + self.orphans.with_executor()
             + self.stored.total().min(self.facts.slots);
         (self.slots() + beside + again + peek).saturating_sub(taken)
     }
 
+    /// Otherwise the machine gives each consumer a limit of its own.
+    fn has_session_limit(&self) -> bool {
+        self.rules.broker != Broker::Credit || self.rules.is_standard()
+    }
+
     fn session_limit(&self) -> usize {
-        self.limit().saturating_add(if self.facts.exempts { 0 } else { self.session.exempt() })
+        let exempt = if self.link.channel.sharing != SharedPrefetch::No {
+            self.link.channel.tasks.exempt()
+        } else if self.facts.exempts {
+            0
+        } else {
+            self.session.exempt()
+        };
+        self.limit().saturating_add(exempt)
     }
 
     fn need(&self) -> Need {
@@ -151,22 +185,32 @@ impl<T: Task> Machine<T> {
         }
     }
 
+    /// `batch` is how many settlements may wait for each other.
+    fn set_limit(&mut self, batch: usize) {
+        let limit = prefetch(if self.has_session_limit() { self.session_limit() } else { self.link.opening });
+        if self.link.limit.replace((limit, batch)) != Some((limit, batch)) {
+            // Before the starts, whose acknowledgements would make room.
+            self.actions.push_front(Action::Limit(limit, batch));
+        }
+    }
+
     pub(super) fn fetch(&mut self) {
+        if self.rules.is_standard() {
+            // A settlement that waited would leave its place empty meanwhile.
+            return self.set_limit(1);
+        }
         let mut need = self.need();
         // The broker answers each batch of settlements with as many deliveries.
         let batch =
             need.count.filter(|_| need.is_flowing).map_or(1, |count| (count / 8).max(count.min(8) / 2));
-        let has_credit = self.rules.broker == Broker::Credit;
-        let limit = (
-            prefetch(if has_credit { self.link.opening } else { self.session_limit() }),
-            batch.clamp(1, 128),
-        );
-        if self.link.limit.replace(limit) != Some(limit) {
-            // Before the starts, whose acknowledgements would make room.
-            self.actions.push_front(Action::Limit(limit.0, limit.1));
+        self.set_limit(batch.clamp(1, 128));
+        if self.has_session_limit() {
+            return;
         }
         let mut renewals = Vec::new();
-        for (id, queue) in self.queues.iter().filter(|(_, queue)| has_credit && !queue.is_changing) {
+        for (id, queue) in
+            self.queues.iter().filter(|(_, queue)| !queue.is_changing && !queue.rules.may_strand)
+        {
             if let Some(limit) = queue.wanted(&need, self.progress) {
                 need.room = need.room.saturating_sub(limit);
                 renewals.push((*id, limit));

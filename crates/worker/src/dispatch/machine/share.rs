@@ -1,9 +1,9 @@
-//! Leaves tasks that will not start soon to other workers.
+//! Leaves tasks that will not start soon to other workers. Standard delivery does none of this.
 //!
 //! Most brokers simply get their surplus back. RabbitMQ would deliver it again at once, and countdowns would lose their
 //! order, so for these the worker *polls* the queue first. While messages wait there, no consumer is idle, and nothing is to
 //! be gained. If a queue of RabbitMQ is empty and has another consumer, the worker *stands back*: it cancels its own until
-//! a slot changes hands or the others have gone, and passes its tasks on.
+//! a slot changes hands or the others have gone, and returns its tasks.
 
 use std::time::Duration;
 
@@ -19,8 +19,8 @@ const POLL: Duration = Duration::from_millis(400);
 const SOON: Duration = Duration::from_millis(4);
 const SELDOM: Duration = Duration::from_secs(2);
 const LONG_QUEUE: u64 = 1_000;
-/// The pause after the broker has refused a poll or a copy.
-pub(super) const REFUSED: Duration = Duration::from_secs(20);
+/// The pause after the broker has refused a poll.
+const REFUSED: Duration = Duration::from_secs(20);
 /// So long before its expiry, a task has to be with a worker.
 const EXPIRING: Duration = Duration::from_secs(1);
 /// So many tasks are recognized when they come back.
@@ -62,6 +62,9 @@ impl<T: Task> Machine<T> {
 
     /// Returns when the next poll is due.
     pub(super) fn share(&mut self) -> Option<Instant> {
+        if self.rules.is_standard() {
+            return None;
+        }
         // Recalled tasks are older than those in the line, and return together with them.
         let is_overdue =
             self.is_overdue() && !self.actions.iter().any(|action| matches!(action, Action::Recall));
@@ -76,11 +79,14 @@ impl<T: Task> Machine<T> {
         let (is_paced, is_stuck) = (is_overdue && self.is_paced(), self.is_stuck());
         let needs_poll = |queue: &Queue| {
             let may_stand_back = is_paced && is_stuck && queue.has_news && queue.rules.can_pause;
-            is_paced && queue.all[State::Due] > 0
-                || has_credit
-                    && (queue.limit == 0 || may_stand_back || is_overdue && queue.all[State::Ready] > 0)
+            if has_credit {
+                queue.limit == 0 || may_stand_back || is_overdue && queue.all[State::Ready] > 0
+            } else {
+                is_paced && queue.all[State::Due] > 0
+            }
         };
-        let open = self.queues.iter().filter(|(_, queue)| !queue.is_changing && !queue.rules.keeps_consumer);
+        let open =
+            self.queues.iter().filter(|(_, queue)| !queue.is_changing && !queue.rules.keeps_consumer());
         let times = open.filter(|(_, queue)| needs_poll(queue)).map(|(id, queue)| (queue.poll_at, *id));
         let (at, id) = times.min().filter(|_| !self.link.is_polling)?;
         self.link.is_polling = at <= Some(self.facts.now);
@@ -94,12 +100,13 @@ impl<T: Task> Machine<T> {
         Some(left.to_std().unwrap_or_default().saturating_sub(EXPIRING))
     }
 
-    /// A queue that is not consumed may be gone. A copy would hide that a task may have started.
+    /// A queue that is not consumed may be gone. A quorum queue counts each return, so a task has one at most.
     fn may_leave(&self, task: &T, from: Option<QueueId>) -> bool {
         let (ticket, is_expiring) = (task.ticket(), self.time_to_live(task) == Some(Duration::ZERO));
         let Some(queue) = self.queues.get(&ticket.queue) else { return false };
         let is_doubtful = match (self.rules.broker, queue.rules) {
-            (Broker::Credit, _) if ticket.was_scheduled => !ticket.can_be_copied,
+            // A policy may have given its message a time to live that is over.
+            (Broker::Credit, _) if ticket.was_scheduled => true,
             (Broker::Credit, rules) => rules.counts_deliveries && (ticket.is_redelivered || rules.drops),
             (_, rules) => rules.counts_deliveries,
         };
@@ -174,15 +181,6 @@ impl<T: Task> Machine<T> {
         self.queues.entry(id).and_modify(|queue| (queue.pause, queue.poll_at) = (pause, Some(at)));
     }
 
-    pub(super) fn copied(&mut self, id: QueueId, refused: Option<T>) {
-        (self.link.is_copying, self.link.refused) = (false, refused.as_ref().map(|_| self.facts.now));
-        match refused {
-            Some(task) if task.ticket().has_turn => self.admit(task),
-            refused => refused.into_iter().for_each(|task| self.line_up(task, true)),
-        }
-        self.queues.entry(id).and_modify(|queue| (queue.pause, queue.poll_at) = (SOON, None));
-    }
-
     /// Acts on a poll. Returns the time until the next one, if that is shorter than usual.
     fn pass_on(&mut self, id: QueueId) -> Option<Duration> {
         let Queue { rules, limit, messages, has_others, .. } = *self.queues.get(&id)?;
@@ -205,28 +203,19 @@ impl<T: Task> Machine<T> {
             is_slow && movable().count() > limit.max(self.window().unwrap_or(self.facts.slots + 1));
         let may_return = !rules.counts_deliveries && (is_wanted || has_surplus);
         let returned = self.return_last(if may_return { usize::MAX } else { 0 }, Some(id));
-        let is_refused = self.link.refused.is_some_and(|at| self.facts.now < at + REFUSED);
-        if is_wanted && !self.link.is_copying && !is_refused && self.copy(id, limit == 0) {
-            return (!self.link.is_copying).then_some(SOON);
+        if is_wanted && limit == 0 && self.return_first(id) {
+            return Some(SOON);
         }
         // Of several, the worker's own consumer may get some again although another one is idle.
         (returned > 1).then_some(TICK)
     }
 
-    /// A countdown goes as a copy, because a policy may have given its message a time to live that is over. So does a task
-    /// of a quorum queue. One goes at a time, so that a kill repeats at most one, and at most one finds no consumer.
-    fn copy(&mut self, id: QueueId, stands_back: bool) -> bool {
-        let place =
-            self.waiting.line.iter().position(|(_, task)| stands_back && self.may_leave(task, Some(id)));
-        let task = place.and_then(|place| self.waiting.line.remove(place));
-        let task = task.map(|task| self.let_go(task)).or_else(|| self.take_due(id));
-        let Some(task) = task else { return false };
-        self.link.is_copying = task.ticket().can_be_copied;
-        self.actions.push_back(if self.link.is_copying {
-            Action::Copy(id, task)
-        } else {
-            Action::Return(vec![task])
-        });
+    /// The tasks of a quorum queue go one at a time, so that at most one finds no consumer.
+    fn return_first(&mut self, id: QueueId) -> bool {
+        let place = self.waiting.line.iter().position(|(_, task)| self.may_leave(task, Some(id)));
+        let Some(task) = place.and_then(|place| self.waiting.line.remove(place)) else { return false };
+        let task = self.let_go(task);
+        self.actions.push_back(Action::Return(vec![task]));
         true
     }
 

@@ -9,9 +9,8 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::share::REFUSED;
 use super::{Machine, Rotation};
-use crate::dispatch::{Action, Broker, Facts, State, Task, Ticket};
+use crate::dispatch::{Action, Broker, Facts, NO_QUEUE, State, Task, Ticket};
 use crate::task::Rate;
 
 /// So long before its rate limit allows it, a task is taken from the store of limits.
@@ -19,9 +18,8 @@ const EARLY: Duration = Duration::from_millis(10);
 /// A backlog is given back after this part of the time that it needs, but within the longest time.
 const PART: u32 = 8;
 const LONGEST: Duration = Duration::from_secs(600);
-/// The least time for each of its tasks, if they return and if they are copied. It counts for at least so many.
+/// The least time for each of its tasks. It counts for at least so many.
 const EACH_RETURN: Duration = Duration::from_millis(10);
-const EACH_COPY: Duration = Duration::from_millis(100);
 const FEWEST: u32 = 100;
 
 fn is_stored<T: Task>(task: &T) -> bool {
@@ -47,7 +45,7 @@ fn starts_left<T: Task>(task: &T, interval: Duration, facts: &Facts) -> usize {
 
 impl<T: Task> Machine<T> {
     pub(super) fn throttle(&mut self, mut task: T, rate: &Rate) {
-        (task.ticket_mut().has_turn, task.ticket_mut().is_leaving) = (true, false);
+        task.ticket_mut().has_turn = true;
         self.shift(&mut task, State::Throttled);
         self.pace.note_rate(self.facts.now);
         self.link.rotation.has_news = true;
@@ -113,19 +111,15 @@ impl<T: Task> Machine<T> {
         if self.is_rotation_due() {
             self.return_backlog();
         }
-        let is_refused = self.link.refused.is_some_and(|at| self.facts.now < at + REFUSED);
-        if self.link.rotation.is_copying && !self.link.is_copying && !is_refused {
-            self.copy_next();
-        }
     }
 
-    /// Whether a task goes back as a copy. `None` if it cannot go back without harm.
-    fn needs_copy(&self, ticket: &Ticket) -> Option<bool> {
+    /// A quorum queue counts each return, and a policy of RabbitMQ may drop a countdown for its age.
+    fn may_return(&self, ticket: &Ticket) -> bool {
         let rules = self.queues.get(&ticket.queue).map(|queue| queue.rules).unwrap_or_default();
-        let needs_copy =
-            rules.counts_deliveries || ticket.was_scheduled && self.rules.broker == Broker::Credit;
-        let stays = ticket.consumer == 0 || rules.keeps_consumer || rules.counts_deliveries && rules.drops;
-        (!stays && (ticket.can_be_copied || !needs_copy)).then_some(needs_copy)
+        let has_queue = ticket.consumer != 0 && ticket.queue != NO_QUEUE;
+        let is_old = ticket.was_scheduled && self.rules.broker == Broker::Credit;
+        let is_counted = rules.counts_deliveries && (rules.drops || ticket.is_redelivered);
+        has_queue && !(is_old || is_counted || rules.keeps_consumer())
     }
 
     /// A worn task is left out: a worker that keeps crashing would bring a whole queue to its delivery limit. So is one
@@ -140,8 +134,8 @@ impl<T: Task> Machine<T> {
                 let ticket = *task.ticket();
                 let fits = starts_left(task, interval, &self.facts) / 4 > length
                     && self.session[State::Backlogged] < self.rules.eta_task_limit;
-                if let Some(needs_copy) = self.needs_copy(&ticket).filter(|_| fits && !ticket.is_worn) {
-                    self.link.rotation.has_copies |= needs_copy;
+                // The worker would hold a countdown anyway.
+                if fits && !ticket.is_worn && (self.may_return(&ticket) || ticket.was_scheduled) {
                     self.link.rotation.since.get_or_insert(self.facts.now);
                     self.shift(task, State::Backlogged);
                 }
@@ -151,7 +145,7 @@ impl<T: Task> Machine<T> {
     }
 
     fn is_rotation_due(&mut self) -> bool {
-        let Rotation { since: Some(since), joined, has_copies, .. } = self.link.rotation else {
+        let Rotation { since: Some(since), joined, .. } = self.link.rotation else {
             return false;
         };
         let (mut count, mut needed) = (0_u32, Duration::ZERO);
@@ -159,7 +153,7 @@ impl<T: Task> Machine<T> {
             let length = u32::try_from(lane.len()).unwrap_or(u32::MAX);
             (count, needed) = (count.saturating_add(length), needed.max(interval.saturating_mul(length)));
         }
-        let least = count.max(FEWEST) * if has_copies { EACH_COPY } else { EACH_RETURN };
+        let least = count.max(FEWEST) * EACH_RETURN;
         let pause = joined.map_or(LONGEST, |joined| since - joined).min(needed / PART);
         self.facts.now >= since + pause.max(least).min(LONGEST)
     }
@@ -168,8 +162,7 @@ impl<T: Task> Machine<T> {
         if self.link.rotation.since.take().is_none() {
             return;
         }
-        let (mut throttled, mut returned, mut has_copies) =
-            (std::mem::take(&mut self.throttled), Vec::new(), false);
+        let (mut throttled, mut returned) = (std::mem::take(&mut self.throttled), Vec::new());
         for (interval, lane) in throttled.lanes() {
             // The older half keeps its order, as far as it starts before the next rotation is due.
             let is_consumed =
@@ -181,35 +174,16 @@ impl<T: Task> Machine<T> {
             };
             let kept = most.max(self.facts.slots).min(LONGEST.div_duration_f64(interval) as usize);
             for mut task in lane.split_off(kept.min(lane.len())) {
-                match self.needs_copy(task.ticket()) {
-                    Some(false) => {
-                        self.shift(&mut task, State::Settling);
-                        returned.push(task);
-                    }
-                    copy => {
-                        task.ticket_mut().is_leaving = copy.is_some();
-                        has_copies |= copy.is_some();
-                        lane.push_back(task);
-                    }
+                if self.may_return(task.ticket()) {
+                    self.shift(&mut task, State::Settling);
+                    returned.push(task);
+                } else {
+                    lane.push_back(task);
                 }
             }
         }
-        (self.throttled, self.link.rotation.has_copies, self.link.rotation.is_copying) =
-            (throttled, has_copies, has_copies);
+        self.throttled = throttled;
         self.link.rotation.since = (self.session[State::Backlogged] > 0).then_some(self.facts.now);
         self.actions.extend((!returned.is_empty()).then_some(Action::Return(returned)));
-    }
-
-    /// One goes at a time, so that a kill repeats at most one.
-    fn copy_next(&mut self) {
-        let next = self
-            .throttled
-            .lanes()
-            .find_map(|(_, lane)| lane.remove(lane.iter().position(|task| task.ticket().is_leaving)?));
-        (self.link.rotation.is_copying, self.link.is_copying) = (next.is_some(), next.is_some());
-        if let Some(mut task) = next {
-            self.shift(&mut task, State::Settling);
-            self.actions.push_back(Action::Copy(task.ticket().queue, task));
-        }
     }
 }

@@ -1,0 +1,83 @@
+//! Finds out what the queues of a connection allow.
+
+use std::collections::HashSet;
+
+use celeriac_broker::{Connection, Error, QueueKind, SharedPrefetch};
+
+use crate::broker::topology::TaskQueue;
+use crate::dispatch::{Broker, QueueRules, Rules};
+use crate::worker::consumer::Consumer;
+
+/// The types of the queues, which their declarations do not always tell.
+pub(super) struct QueueTypes {
+    /// The queues that are not classic although the app gives them no type.
+    replicated: HashSet<String>,
+    /// What the broker does with a limit for the whole channel, if the worker asks for one.
+    offered: SharedPrefetch,
+    avoids_stranding: bool,
+}
+
+impl QueueTypes {
+    pub(super) fn new(consumer: &Consumer, rules: &Rules, offered: SharedPrefetch) -> Self {
+        QueueTypes {
+            replicated: HashSet::new(),
+            offered: if rules.is_standard() { offered } else { SharedPrefetch::No },
+            avoids_stranding: rules.broker == Broker::Credit
+                && !consumer.producer.extra_config().celeriac_rebalance_quorum,
+        }
+    }
+
+    /// Asks the broker for the type of a queue. Its subscription reports why it cannot be declared.
+    pub(super) async fn examine(
+        &mut self,
+        connection: &dyn Connection,
+        queue: &TaskQueue,
+    ) -> Result<(), Error> {
+        if queue.queue.kind != QueueKind::Classic || queue.no_declare {
+            return Ok(());
+        }
+        match connection.is_classic(&queue.queue).await {
+            Ok(false) => _ = self.replicated.insert(queue.name().to_owned()),
+            Err(error @ Error::Lost(_)) => return Err(error),
+            Ok(true) | Err(_) => {}
+        }
+        Ok(())
+    }
+
+    pub(super) fn is_classic(&self, queue: &TaskQueue) -> bool {
+        queue.queue.kind == QueueKind::Classic && !self.replicated.contains(queue.name())
+    }
+
+    /// Only classic queues can share a limit (`celery/worker/consumer/tasks.py`, `qos_global`).
+    pub(super) fn sharing(&self, queues: &[TaskQueue]) -> SharedPrefetch {
+        if queues.iter().all(|queue| self.is_classic(queue)) { self.offered } else { SharedPrefetch::No }
+    }
+
+    /// The broker would delete some queues that have no consumer, and pass others on.
+    pub(super) fn rules(&self, task_queue: &TaskQueue, sharing: SharedPrefetch) -> QueueRules {
+        let queue = &task_queue.queue;
+        let may_go =
+            queue.auto_delete || queue.expires.is_some() || queue.arguments.get("x-expires").is_some();
+        let is_ordered = queue.kind == QueueKind::Stream || queue.has_single_active_consumer();
+        let is_unknown = task_queue.no_declare && sharing != SharedPrefetch::Yes;
+        let may_be_quorum = queue.kind != QueueKind::Stream && (is_unknown || !self.is_classic(task_queue));
+        QueueRules {
+            can_pause: !(task_queue.no_declare || may_go || is_ordered),
+            counts_deliveries: !self.is_classic(task_queue),
+            drops: drops_messages(task_queue),
+            is_ordered,
+            may_strand: may_be_quorum && self.avoids_stranding,
+        }
+    }
+}
+
+/// Whether its declaration has it drop messages for their age, their number, or a few returns.
+pub(super) fn drops_messages(queue: &TaskQueue) -> bool {
+    let limit = queue.queue.arguments.get("x-delivery-limit").and_then(|limit| limit.as_i64());
+    queue.has_ttl() || queue.has_max_length() || limit.is_some_and(|limit| (0..3).contains(&limit))
+}
+
+/// Whether RabbitMQ has closed the connection for a quorum queue that the worker may not declare, and took for a classic one.
+pub(super) fn refuses_sharing(error: &Error) -> bool {
+    matches!(error, Error::Lost(reason) if reason.contains("does not support global qos"))
+}

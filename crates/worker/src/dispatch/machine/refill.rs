@@ -1,0 +1,59 @@
+//! Keeps the prefetch count on a consumer of RabbitMQ that is never replaced.
+//!
+//! Such a consumer has the limit with which it has started, unless the channel shares one. Countdowns may fill it, and the
+//! pool may outgrow it. Celery's worker stalls then. This one fetches the missing messages one by one, which strands none at
+//! the crash of a node, and needs no second consumer.
+
+use std::time::Duration;
+
+use celeriac_broker::SharedPrefetch;
+use tokio::time::Instant;
+
+use super::Machine;
+use crate::dispatch::{Action, Broker, QueueId, Task};
+
+/// The pause after a fetch that has emptied the queue.
+const PAUSE: Duration = Duration::from_millis(250);
+/// The most messages of one fetch.
+const BATCH: usize = 256;
+
+impl<T: Task> Machine<T> {
+    /// Returns when the next fetch is due.
+    pub(super) fn refill(&mut self) -> Option<Instant> {
+        let sharing = self.link.channel.sharing;
+        if self.rules.broker != Broker::Credit || sharing == SharedPrefetch::Yes {
+            return None;
+        }
+        let is_unsure = sharing == SharedPrefetch::Perhaps;
+        // Only a shared limit that has grown lets a consumer exceed the one that it has started with.
+        if is_unsure && self.queues.values().any(|queue| queue.current.unsettled() > queue.limit) {
+            self.link.channel.sharing = SharedPrefetch::Yes;
+            return None;
+        }
+        let (count, mut next) = (self.window().unwrap_or(self.facts.slots), None);
+        for (id, queue) in &mut self.queues {
+            let may_fetch = (self.rules.is_standard() || queue.rules.may_strand) && !queue.rules.is_ordered;
+            let missing = count.saturating_sub(queue.all.counted());
+            if !may_fetch || queue.is_changing || queue.credit() > 0 || missing == 0 {
+                continue;
+            }
+            // If the limit is shared after all, the missing messages are on their way.
+            let awaited = queue.delivered.filter(|_| is_unsure).map(|at| at + PAUSE + self.facts.round_trip);
+            if let Some(at) = awaited.max(queue.fetch_at).filter(|at| *at > self.facts.now) {
+                next = next.into_iter().chain([at]).min();
+                continue;
+            }
+            queue.is_changing = true;
+            let most = if queue.fetch_at.is_some() { 1 } else { BATCH };
+            self.actions.push_back(Action::Fetch(*id, missing.min(most)));
+        }
+        next
+    }
+
+    pub(super) fn fetched(&mut self, id: QueueId, has_more: bool) {
+        if let Some(queue) = self.queues.get_mut(&id) {
+            queue.is_changing = false;
+            queue.fetch_at = (!has_more).then_some(self.facts.now + PAUSE);
+        }
+    }
+}

@@ -1,0 +1,115 @@
+//! Decides where a task waits: for its ETA, for its limits, or in line.
+
+use chrono::{DateTime, Utc};
+
+use super::{Machine, Schedule, Waiting};
+use crate::dispatch::{Action, Facts, State, Task, Ticket};
+
+impl<T: Task> Machine<T> {
+    pub(super) fn receive(&mut self, mut task: T, eta: Option<DateTime<Utc>>) {
+        let ticket = *task.ticket();
+        if ticket.consumer > 0 {
+            self.queues.entry(ticket.queue).and_modify(|queue| queue.acks_late |= ticket.acks_late);
+            let is_passed = self.session[State::Backlogged] > 0 && self.free() > 0 && task.rate().is_some();
+            self.pace.note(&ticket, eta.is_some() || is_passed, self.is_limited(&task), self.facts.now);
+        }
+        let Some(eta) = eta else { return self.admit(task) };
+        task.ticket_mut().was_scheduled = true;
+        self.shift(&mut task, State::Scheduled);
+        self.serial += 1;
+        self.waiting.scheduled.insert((eta, self.serial), task);
+    }
+
+    pub(super) fn release_due(&mut self) {
+        // Without a claim they would be dropped, and the broker may come back without them.
+        let Facts { wall, has_claim, .. } = self.facts;
+        let is_due = |(eta, _): &(DateTime<Utc>, u64)| has_claim && *eta <= wall;
+        while let Some(first) = self.waiting.parked.first_entry().filter(|first| is_due(first.key())) {
+            let (queue, parked) = first.remove();
+            self.exempt(&queue, -1);
+            self.actions.push_back(Action::Unpark(parked));
+        }
+        while let Some(first) = self.waiting.scheduled.first_entry().filter(|first| is_due(first.key())) {
+            let task = first.remove();
+            self.admit(task);
+        }
+        let others =
+            self.session.unsettled() - self.session[State::Scheduled] - self.session[State::Backlogged];
+        while others + self.waiting.scheduled.len() > self.rules.eta_task_limit
+            && let Some((key, task)) = self.waiting.scheduled.pop_last()
+        {
+            self.waiting.parked.insert(key, (task.queue().clone(), task.park()));
+        }
+        self.release_throttled();
+    }
+
+    fn is_limited(&self, task: &T) -> bool {
+        self.rules.has_store && task.has_limits()
+    }
+
+    /// Subjects a task that is due to its limits.
+    fn admit(&mut self, mut task: T) {
+        if !task.ticket().has_turn && self.is_limited(&task) {
+            self.shift(&mut task, State::Offered);
+            self.actions.push_back(Action::Offer(task));
+        } else if let Some(rate) = task.rate().filter(|_| self.rules.obeys_rates) {
+            self.throttle(task, &rate);
+        } else {
+            self.line_up(task, false);
+        }
+    }
+
+    /// A task that comes `again` has had its turn and was overdue, so it goes first.
+    pub(super) fn line_up(&mut self, mut task: T, again: bool) {
+        let since = self.facts.now.checked_sub(self.pace.max_wait() * again.into()).unwrap_or(self.facts.now);
+        let Ticket { queue, consumer, was_scheduled, has_turn, rank, .. } = *task.ticket();
+        let is_due = was_scheduled && !has_turn && !self.rules.is_standard();
+        self.shift(&mut task, if is_due { State::Due } else { State::Ready });
+        if is_due {
+            self.serial += 1;
+            self.waiting.due.insert(
+                (queue, rank, if again { u64::MAX - self.serial } else { self.serial }),
+                (since, task),
+            );
+        } else if consumer == 0 {
+            self.waiting.admitted.push_back(task);
+        } else {
+            // Otherwise a countdown would pass an urgent task for each one before that.
+            let is_passed =
+                |other: &Ticket| other.queue == queue && other.rank > rank && !self.waiting.due.is_empty();
+            let last = self
+                .waiting
+                .line
+                .iter()
+                .rposition(|(_, other)| !is_passed(other.ticket()))
+                .filter(|_| !again);
+            self.waiting.line.insert(last.map_or(0, |last| last + 1), (since, task));
+        }
+    }
+
+    /// Gives up those of the tasks that wait for their ETA which `is_taken` chooses.
+    pub(crate) fn take_scheduled(&mut self, is_taken: impl Fn(&T) -> bool) -> Vec<T> {
+        let (taken, left): (Schedule<T>, _) =
+            std::mem::take(&mut self.waiting.scheduled).into_iter().partition(|(_, task)| is_taken(task));
+        self.waiting.scheduled = left;
+        taken.values().for_each(|task| self.exempt(task.queue(), -1));
+        taken.into_values().collect()
+    }
+
+    pub(crate) fn parked(&self) -> usize {
+        self.waiting.parked.len()
+    }
+
+    /// Gives up all tasks that wait. Those that are parked return to their queues.
+    pub(crate) fn take_waiting(&mut self) -> Vec<T> {
+        let Waiting { checking, admitted, line, due, elsewhere, scheduled, parked } =
+            std::mem::take(&mut self.waiting);
+        parked.into_values().for_each(|(queue, _)| self.exempt(&queue, -1));
+        let mut tasks: Vec<_> = checking.map(|check| check.task).into_iter().chain(admitted).collect();
+        tasks.extend(line.into_iter().chain(due.into_values()).map(|(_, task)| task));
+        tasks.extend(elsewhere.into_iter().map(|(.., task)| task));
+        tasks.extend(scheduled.into_values().chain(self.throttled.take_all()));
+        tasks.iter_mut().for_each(|task| self.shift(task, State::Settling));
+        tasks
+    }
+}

@@ -1,0 +1,119 @@
+//! By default, a worker holds the messages that Celery's would.
+
+mod countdowns;
+mod quorum;
+
+use std::time::Duration;
+
+use celeriac_testkit::{Process, Proxy, eventually};
+
+use crate::project::{DEADLINE, Program, Project, behind_proxy, start, stop};
+
+const APP: &str = include_str!("apps/noting.py");
+
+fn worker(project: &Project, program: Program, name: &str, options: &str) -> Process {
+    worker_at(project, &project.broker, program, name, options)
+}
+
+fn worker_at(project: &Project, broker: &str, program: Program, name: &str, options: &str) -> Process {
+    let line = format!("worker -l info -n {name}@h --without-mingle --without-gossip {options}");
+    start(project.line(program, &line).env("CELERY_BROKER_URL", broker), " ready.")
+}
+
+/// A worker with a network of its own.
+fn distant_worker(project: &Project, options: &str) -> (Process, Proxy) {
+    let (broker, network) = behind_proxy(&project.broker, Duration::ZERO);
+    (worker_at(project, &broker, Program::Celeriac, "distant", options), network)
+}
+
+fn wait_until_received(worker: &Process, count: usize) {
+    eventually(DEADLINE, "the tasks", || (worker.log().matches("] received").count() >= count).then_some(()));
+}
+
+/// The numbers of the reserved tasks, of the scheduled ones, and of the messages in these queues.
+fn places(project: &Project, queues: &str) -> String {
+    project.in_app(&format!(
+        "asked = app.control.inspect(timeout=100, limit=1)
+def length(channel, queue):
+    return channel._size(queue) if hasattr(channel, '_size') else channel.queue_declare(queue, passive=True).message_count
+held = [len(tasks) for answer in (asked.reserved(), asked.scheduled()) for tasks in answer.values()]
+with app.connection() as used:
+    print(*held, sum(length(used.default_channel, queue) for queue in {queues:?}.split(',')))"
+    ))
+}
+
+fn on_both_brokers(test: impl Fn(&Project)) {
+    [Project::on_rabbitmq, Project::on_redis].into_iter().for_each(|on| test(&on(APP)));
+}
+
+#[test]
+fn several_queues_have_the_count_that_they_have_with_celery() {
+    let held = [Program::Celery, Program::Celeriac].map(|program| {
+        let project = Project::on_rabbitmq(APP);
+        project.send("for name in 'abcde' * 10: long.apply_async([name], queue=name)");
+        let busy = worker(&project, program, "busy", "-c 1 -Q a,b,c,d,e");
+        project.wait_for_notes("long", 1);
+        wait_until_received(&busy, 5);
+        places(&project, "a,b,c,d,e")
+    });
+    assert_eq!(held[0], held[1]);
+}
+
+#[test]
+fn tasks_that_expire_or_are_revoked_behind_busy_slots_end_as_revoked() {
+    on_both_brokers(|project| {
+        let busy = worker(project, Program::Celeriac, "busy", "-c 1");
+        project.send("long.delay('a')");
+        project.wait_for_notes("long", 1);
+        project.send("for id in 'abcd': quick.apply_async([0], task_id=id, expires=3 if id < 'c' else None)");
+        wait_until_received(&busy, 5);
+        project.in_app("app.control.revoke(['c', 'd'], reply=True, limit=1, timeout=100); time.sleep(3)");
+        let _unaware = worker(project, Program::Celeriac, "unaware", "-c 1");
+        project.release("long");
+        eventually(DEADLINE, "their end", || {
+            (busy.log().matches("Discarding revoked").count() == 4).then_some(())
+        });
+        stop(&busy);
+        assert_eq!(project.in_app("print(*{app.AsyncResult(id).state for id in 'abcd'})"), "REVOKED");
+        assert!(project.notes("quick").is_empty());
+    });
+}
+
+#[test]
+fn the_count_is_lower_while_the_tasks_of_a_lost_connection_run() {
+    let project = Project::on_redis(APP);
+    let (busy, network) = distant_worker(&project, "-c 2");
+    project.send("long.delay('a'); long.delay('b')");
+    project.wait_for_notes("long", 2);
+    network.cut();
+    busy.wait_for_line("Connection to broker lost", DEADLINE);
+    project.send("for number in range(20): quick.delay(number)");
+    wait_until_received(&busy, 6);
+    assert_eq!(places(&project, "celery"), "4 0 16");
+    project.release("long");
+    project.wait_for_notes("quick", 20);
+}
+
+mod ci {
+    use super::*;
+
+    #[test]
+    fn neither_short_tasks_nor_countdowns_change_the_count() {
+        on_both_brokers(|project| {
+            project.send(
+                "for number in range(200): quick.delay(number)
+long.delay(0)
+for number in range(100): quick.apply_async([number], countdown=3600)
+for number in range(1, 20): long.delay(number)",
+            );
+            let busy = worker(project, Program::Celeriac, "busy", "-c 1");
+            project.wait_for_notes("long", 1);
+            wait_until_received(&busy, 305);
+            assert_eq!(places(project, "celery"), "4 100 15");
+            project.release("long");
+            let expected: Vec<_> = (0..20).map(|number| format!("{number} busy@h False")).collect();
+            assert_eq!(project.wait_for_notes("long", 20), expected);
+            stop(&busy);
+        });
+    }
+}

@@ -1,0 +1,81 @@
+//! The consumer of a quorum queue is never replaced, because the crash of its node would strand its deliveries.
+
+use celeriac_testkit::RabbitMqCluster;
+
+use super::{APP, places, wait_until_received, worker, worker_at};
+use crate::prefetching::QUORUM;
+use crate::project::{Program, Project, stop};
+
+/// Declares a quorum queue behind the app's back, and sends to it by `send`.
+fn with_queue(project: &Project, queue: &str, script: &str) {
+    project.send(&format!(
+        "from kombu import Queue
+app.conf.broker_transport_options = {{'confirm_publish': True}}
+with app.connection() as used:
+    Queue({queue:?}, queue_arguments={{'x-queue-type': 'quorum'}})(used).declare()
+def send(task, value, **options):
+    task.apply_async([value], queue=Queue({queue:?}, no_declare=True), ignore_result=True, **options)
+{script}"
+    ));
+}
+
+#[test]
+fn the_crash_of_a_node_strands_no_task() {
+    let cluster = RabbitMqCluster::start(3, "");
+    let [leader, own, _] = cluster.nodes() else { panic!("three nodes") };
+    let deployments = ["standard", "adaptive"].map(|mode| {
+        let mut project = Project::on_redis(APP).with("CELERIAC_DELIVERY", mode);
+        project.broker = leader.url();
+        let calls = "for number in range(100): send(quick, number)
+for number in range(10): send(quick, number, countdown=3000)
+for number in range(12): send(long, number)";
+        with_queue(&project, mode, calls);
+        let holder =
+            worker_at(&project, &own.url(), Program::Celeriac, mode, &format!("-c 1 -Q first-{mode}"));
+        let options = format!("destination=['{mode}@h'], reply=True, timeout=100");
+        project.in_app(&format!("app.control.add_consumer('{mode}', {options})"));
+        wait_until_received(&holder, 115);
+        project.in_app(&format!("app.control.pool_grow(1, {options})"));
+        wait_until_received(&holder, 120);
+        (mode, project, holder)
+    });
+    own.kill();
+    for (mode, project, _holder) in &deployments {
+        let heir = worker(project, Program::Celeriac, &format!("next-{mode}"), &format!("-c 1 -Q {mode}"));
+        project.release("long");
+        project.wait_for_notes("long", 12);
+        wait_until_received(&heir, 20);
+    }
+}
+
+#[test]
+fn a_quorum_queue_that_the_worker_may_not_declare_is_consumed() {
+    let queues = "[Queue('theirs', no_declare=True)]";
+    let project =
+        Project::on_rabbitmq(&format!("{APP}\nfrom kombu import Queue\napp.conf.task_queues = {queues}"));
+    with_queue(&project, "theirs", "send(quick, 0)");
+    let consumer = worker(&project, Program::Celeriac, "consumer", "-c 1");
+    project.wait_for_notes("quick", 1);
+    stop(&consumer);
+}
+
+mod ci {
+    use super::*;
+
+    #[test]
+    fn countdowns_take_nothing_from_the_count() {
+        let settings = format!(r#"{{{QUORUM}, "task_default_exchange_type": "direct"}}"#);
+        let project = Project::on_rabbitmq(APP).with("SETTINGS", settings);
+        let busy = worker(&project, Program::Celeriac, "busy", "-c 1");
+        project.send(
+            "for number in range(30): long.apply_async([number], countdown=3600 if number < 20 else None)",
+        );
+        project.wait_for_notes("long", 1);
+        wait_until_received(&busy, 25);
+        assert_eq!(places(&project, "celery"), "4 20 5");
+        project.release("long");
+        let expected: Vec<_> = (20..30).map(|number| format!("{number} busy@h False")).collect();
+        assert_eq!(project.wait_for_notes("long", 10), expected);
+        stop(&busy);
+    }
+}
