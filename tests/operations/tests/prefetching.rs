@@ -193,7 +193,12 @@ fn a_single_worker_keeps_the_order_of_tasks_that_it_returns() {
 fn countdowns_that_are_due_go_to_a_free_worker_except_on_rabbitmq() {
     on_each_queue("", |project, kind| {
         let first = worker(project, "first", &["-c", "1"]);
-        project.in_app("for name in 'abcd': long.apply_async([name], countdown=2)");
+        // Otherwise RabbitMQ would delay the tasks of a quorum queue, and no worker would hold them.
+        project.in_app(
+            "import celery.app.base
+celery.app.base.detect_quorum_queues = lambda *_: (False, '')
+for name in 'abcd': long.apply_async([name], countdown=8)",
+        );
         project.wait_for_notes("long", 1);
         let second = worker(project, "second", &["-c", "3"]);
         if is_rabbitmq(kind) {

@@ -44,7 +44,7 @@ fn start(project: &Project, vhost: &Vhost, more: &[&str]) -> Process {
 
 #[test]
 fn short_tasks_are_prefetched_in_number_and_given_back_behind_a_long_one() {
-    let project = Project::without_servers(APP);
+    let project = Project::without_servers(APP).with("CELERIAC_DELIVERY", "adaptive");
     let vhost = Vhost::new(rabbitmq());
     let worker = start(&project, &vhost, &[]);
     client(&project, &vhost, &worker, &format!("{GROW}{SHRINK}"));
