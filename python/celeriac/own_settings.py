@@ -55,8 +55,18 @@ def own_setting(app: Any, name: str) -> Any:
 
 def delivers_as_celery(app: Any) -> bool:
     """Whether every cure that can change the outcome of a task is off."""
+    return delivery(app) == "celery"
+
+
+def is_adaptive(app: Any) -> bool:
+    from celery.utils.serialization import strtobool
+
+    return delivery(app) == "adaptive" or bool(strtobool(own_setting(app, "celeriac_rebalance_quorum") or False))
+
+
+def delivery(app: Any) -> str:
     mode = own_setting(app, "celeriac_delivery")
-    return isinstance(mode, str) and mode.strip().lower() == "celery"
+    return mode.strip().lower() if isinstance(mode, str) else "standard"
 
 
 def recovers(app: Any) -> bool:

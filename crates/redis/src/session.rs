@@ -129,8 +129,7 @@ impl Session for RedisSession {
 
     fn hand_over(&self, unsettled: AskUnsettled) {
         let prefixes = vec![format!("{}.{}.", self.connection.owner, self.id)];
-        // A live session requeues its leases, and leaves no note of that.
-        let question = lock(&self.question).take().filter(|_| self.connection.check().is_err());
+        let question = lock(&self.question).take();
         lock(&self.connection.lost_sessions).push(LostSession {
             prefixes,
             unsettled,

@@ -14,6 +14,7 @@ mod redelivered;
 mod reports;
 mod session;
 mod tags;
+mod timeout;
 
 pub(crate) use self::doubt::{Acknowledgement, Doubt};
 pub(crate) use self::handle::{AckHandle, Receipt};
@@ -23,3 +24,4 @@ pub(crate) use self::message_key::MessageKey;
 pub(crate) use self::redelivered::Redelivered;
 pub(crate) use self::reports::Reports;
 pub(crate) use self::session::SessionAcks;
+pub(crate) use self::timeout::{consumer_timeout, is_consumer_timeout};

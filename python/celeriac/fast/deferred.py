@@ -24,7 +24,7 @@ from celery.backends.redis import RedisBackend
 from .. import answers, limits, versions, wire
 from ..guards.held import as_current
 from ..guards.outage import OUTAGE
-from ..own_settings import own_setting
+from ..own_settings import is_adaptive
 from ..receivers import has_receivers_of_app
 from . import redis_results as results
 from . import sentry
@@ -68,7 +68,7 @@ class Deferred:
         self.receivers: Any = None
         self.has_receivers = True
         self.skips_duplicates = backend.app.conf.worker_deduplicate_successful_tasks
-        self.is_adaptive = str(own_setting(backend.app, "celeriac_delivery")).strip().lower() == "adaptive"
+        self.is_adaptive = is_adaptive(backend.app)
         self.has_hooks: dict[Any, bool] = {}
 
         def mark_as_done(backend: Any, task_id: Any, result: Any, *args: Any, **kwargs: Any) -> Any:

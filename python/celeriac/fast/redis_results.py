@@ -230,7 +230,8 @@ def count_last_part(backend: Any, request: Any, result: Any, claim: bytes) -> No
     send = body.apply_async
 
     def apply_async(*args: Any, **options: Any) -> Any:
-        backend.client.set(claim, 1, ex=LAST_PART_SECONDS)
+        with suppress(redis.RedisError):  # Celery would fail the chord for it
+            backend.client.set(claim, 1, ex=LAST_PART_SECONDS)
         return send(*args, **options)
 
     body.apply_async = apply_async

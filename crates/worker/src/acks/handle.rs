@@ -120,7 +120,10 @@ impl AckHandle {
         if let Kind::Session(tagged) = &mut self.kind {
             tagged.doubt = Some(Doubt::Running);
         }
-        Acknowledgement { delivery: self.session().cloned().zip(self.tag()), was_void: self.is_void() || self.is_detached() }
+        Acknowledgement {
+            delivery: self.session().cloned().zip(self.tag()),
+            was_void: self.is_void() || self.is_detached(),
+        }
     }
 
     /// Acknowledges the delivery.

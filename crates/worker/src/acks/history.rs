@@ -72,9 +72,9 @@ impl AckHistory {
         lock(&self.log).reconnected();
     }
 
-    /// Notes why the connection has ended. Only RabbitMQ's text tells its timeout from other failed preconditions.
+    /// Notes why the connection has ended.
     pub(crate) fn disconnected(&self, error: &Error) {
-        if error.to_string().contains("PRECONDITION_FAILED - delivery acknowledgement") {
+        if super::timeout::is_consumer_timeout(error) {
             self.timeouts.fetch_add(1, Ordering::Relaxed);
         }
     }

@@ -37,8 +37,8 @@ type Key = (DateTime<Utc>, u64, u64);
 pub(super) struct Countdowns {
     kept: BTreeMap<Key, Box<Request>>,
     serial: u64,
-    /// Whether a redelivery replaces the countdown in memory.
-    accepts_proof: bool,
+    /// Otherwise all run from memory, as in Celery.
+    pub accepts_proof: bool,
     grace_end: Option<Instant>,
     /// Those whose queues the next connection examines.
     by_queue: HashMap<Arc<str>, Vec<Key>>,

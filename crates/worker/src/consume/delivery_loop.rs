@@ -21,7 +21,7 @@ use super::sessions::{self, Sessions};
 use super::subscribe::Subscriber;
 use super::suspects::Suspects;
 use super::watchdog::{self, Watchdog};
-use crate::acks::SessionAcks;
+use crate::acks::{SessionAcks, is_consumer_timeout};
 use crate::broker::connection::DisconnectReporter;
 use crate::dispatch::{Input, QueueId};
 use crate::request::{self, Request};
@@ -124,7 +124,10 @@ impl DeliveryLoop {
             self.dispatcher.receiver.reap();
         };
         self.sessions.void();
-        self.keep_countdowns();
+        // A long countdown would leave a copy at each timeout.
+        if !is_consumer_timeout(&error) {
+            self.keep_countdowns();
+        }
         self.give_back();
         self.reporter.report(error);
         self.dispatcher.end()
@@ -141,7 +144,7 @@ impl DeliveryLoop {
         let Dispatcher { machine, countdowns, .. } = &mut self.dispatcher;
         let prefetching = machine.prefetching();
         self.consumer.queues.set_prefetching(prefetching);
-        if prefetching.scheduled > 0 && self.session.can_renew() {
+        if prefetching.scheduled > 0 && self.session.can_renew() && countdowns.accepts_proof {
             countdowns.marker.renew(&self.subscriber.connection, machine.facts.now);
         }
         Ok(next.into_iter().chain(countdowns.next_due(machine.facts.wall)).min())

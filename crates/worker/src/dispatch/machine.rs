@@ -91,6 +91,8 @@ struct Link {
     opening: usize,
     limit: Option<(Prefetch, usize)>,
     channel: Channel,
+    /// How many of its tasks the executor has settled.
+    settled: usize,
     is_boosted: bool,
     is_asking: bool,
     is_polling: bool,
@@ -202,6 +204,7 @@ impl<T: Task> Machine<T> {
             Input::Repeated => self.pace.note_repeat(self.facts.now),
             Input::Left(Report { ticket, goes_on }) => {
                 self.count(&ticket, -1);
+                self.link.settled += usize::from(goes_on && ticket.consumer >= self.link.first_consumer);
                 if goes_on {
                     self.count(&Ticket { state: State::Acknowledged, ..ticket }, 1);
                 } else if ticket.state.is_with_executor() {

@@ -32,12 +32,12 @@ pub(super) enum OtherRun {
 }
 
 /// After an error, a later search may succeed.
-pub(super) async fn find(consumer: &Consumer, id: &str, queue: &str) -> Result<OtherRun, Error> {
+pub(super) async fn find(consumer: &Consumer, id: &str, queue: Option<&str>) -> Result<OtherRun, Error> {
     let found = timeout(TIMEOUT, search(consumer, id, queue)).await;
     found.unwrap_or_else(|_| Err(Error::Lost(format!("no answer in {TIMEOUT:?}"))))
 }
 
-async fn search(consumer: &Consumer, id: &str, queue: &str) -> Result<OtherRun, Error> {
+async fn search(consumer: &Consumer, id: &str, queue: Option<&str>) -> Result<OtherRun, Error> {
     let is_chosen = !Uuid::try_parse(id).is_ok_and(|id| id.get_version() == Some(Version::Random));
     // A message may leave the queue for a worker that has answered already, or arrive meanwhile.
     let was_waiting = is_chosen && may_have_messages(consumer, queue).await?;
@@ -55,7 +55,8 @@ async fn search(consumer: &Consumer, id: &str, queue: &str) -> Result<OtherRun, 
     })
 }
 
-async fn may_have_messages(consumer: &Consumer, queue: &str) -> Result<bool, Error> {
+async fn may_have_messages(consumer: &Consumer, queue: Option<&str>) -> Result<bool, Error> {
+    let Some(queue) = queue else { return Ok(false) };
     match consumer.connection()?.queue_len(queue).await {
         Err(Error::NotFound(_)) => Ok(false),
         length => Ok(unless_refused(length)? != Some(0)),

@@ -81,7 +81,9 @@ pub(super) async fn carry_out(consumer: &Consumer, log: &RecoveryLog, case: &Cas
     } else if !may_fail(consumer, log, headers) {
         "the task stores no result that would show its end"
     } else {
-        match other_runs::find(consumer, &headers.id, &task.queue).await {
+        // An app that asks for verdicts gets them also if its queue is never empty.
+        let queue = Some(task.queue.as_str()).filter(|_| !log.settings.chosen.recovery);
+        match other_runs::find(consumer, &headers.id, queue).await {
             Ok(OtherRun::None) => {
                 let reason = &format!("Worker exited prematurely: {hostname} is gone.");
                 let loss = Loss { origin: &origin, worker: hostname, reason };

@@ -7,7 +7,7 @@ use celeriac_broker::{Error, Inbox, Prefetch, SharedPrefetch};
 use futures_util::StreamExt;
 
 use super::DeliveryLoop;
-use crate::acks::SessionAcks;
+use crate::acks::{SessionAcks, consumer_timeout};
 use crate::broker::topology::TaskQueue;
 use crate::consume::dispatcher::Dispatcher;
 use crate::consume::{delayed_delivery, sessions};
@@ -171,7 +171,7 @@ impl DeliveryLoop {
             // Only after a lost connection is a delivery recognized as that of a task which still runs.
             let is_taken = |info: &Arc<RequestInfo>| *info.origin.queue == *name && !info.is_settled();
             if self.consumer.requests.at(Stage::Active).iter().any(is_taken) {
-                return Err(Error::Lost(format!("the broker has taken back the running tasks of {name}")));
+                return Err(consumer_timeout(name));
             }
             self.give_back();
         }

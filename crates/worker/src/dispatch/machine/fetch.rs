@@ -28,6 +28,8 @@ impl<T: Task> Machine<T> {
         queue.acks_late = self.rules.acks_late || self.awaited() > 0;
         self.link.limit = None;
         self.link.opening = match need.count {
+            // A new consumer may keep this limit when the countdowns are long gone.
+            _ if self.link.channel.sharing == SharedPrefetch::Perhaps => self.limit(),
             _ if self.has_session_limit() => self.session_limit(),
             _ if queues.iter().any(QueueRules::keeps_consumer) => self.fixed_count().unwrap_or(need.slots),
             Some(UNLIMITED) => UNLIMITED,
@@ -67,13 +69,14 @@ impl<T: Task> Machine<T> {
             return usual;
         }
         let step = self.rules.reduction;
-        let left = usual.saturating_sub(step * self.orphans.with_executor()).max(step);
+        let lowest = usual.saturating_sub(step * self.orphans.with_executor()).max(step);
+        let left = lowest.saturating_add(step.saturating_mul(self.link.settled));
         usual.min(left + self.held_again())
     }
 
     /// How many running tasks have got their message again.
     fn held_again(&self) -> usize {
-        self.orphans[State::Running].min(self.session[State::Settling])
+        self.orphans.with_executor().min(self.session[State::Settling])
     }
 
     /// Whether the count may differ from Celery's.

@@ -60,7 +60,7 @@ app.conf.task_queues = [Queue('celery', queue_arguments={'x-single-active-consum
 ";
     for (more, args) in [("", &["--prefetch-multiplier", "4"][..]), ("", &["--disable-prefetch"]), (row, &[])]
     {
-        let project = Project::without_servers(&format!("{APP}{more}"));
+        let project = Project::without_servers(&format!("{APP}{more}")).with("CELERIAC_DELIVERY", "adaptive");
         let vhost = Vhost::new(rabbitmq());
         let worker = start(&project, &vhost, args);
         client(&project, &vhost, &worker, STAY);
