@@ -98,15 +98,15 @@ fn silence(worker: &Worker, config: &ExtraConfig, broker: &dyn Transport, about:
     let has_log = |transport: &dyn Transport| uses::recovering(worker, transport).is_some();
     let recovers = has_log(broker) || control.is_some_and(|control| has_log(&*control));
     let has_leases = ["redis", "sqs"].contains(&broker.name());
-    let (gain, harm) = match (recovers, has_leases) {
+    let harm = match (recovers, has_leases) {
         _ if config.celeriac_lost_after.is_zero() => return,
-        (true, true) => ("the tasks of a dead worker fail or return to their queue", "fail or run twice"),
-        (true, false) => ("the tasks of a dead worker fail, so errbacks run and chords end", "fail"),
-        (false, true) => ("the messages of a dead worker return to their queue", "run twice"),
+        (true, true) => "fail or run twice",
+        (true, false) => "fail",
+        (false, true) => "run twice",
         (false, false) => return,
     };
     let seconds = config.celeriac_lost_after.as_secs_f64();
-    about.add(Status::Ok, "gain", gain).advise(format!(
+    about.add(Status::Ok, "gain", "other workers recover the tasks of a dead worker").advise(format!(
         "price: A live worker that is silent for {seconds} s counts as dead, so its tasks may {harm}. \
          celeriac_lost_after = 0 switches that off."
     ));
