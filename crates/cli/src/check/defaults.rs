@@ -35,9 +35,9 @@ pub fn list(worker: &Worker, process: &AppProcess, findings: &mut Findings) {
 
 /// Whether adaptive delivery would change the prefetch count, if the app left the multiplier open.
 fn can_adapt(worker: &Worker, config: &ExtraConfig, broker: &dyn Transport) -> bool {
-    let has_quorum_queue = broker.capabilities().quorum_queues
-        && uses::queues(worker).iter().any(|queue| queue.queue.kind == QueueKind::Quorum);
-    if has_quorum_queue && !config.celeriac_rebalance_quorum {
+    let may_have_quorum_queue = broker.capabilities().quorum_queues
+        && uses::queues(worker).iter().any(|queue| queue.queue.kind == QueueKind::Quorum || queue.no_declare);
+    if may_have_quorum_queue && !config.celeriac_rebalance_quorum {
         return false;
     }
     !worker.report.uses_celery_pool()
