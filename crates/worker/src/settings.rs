@@ -35,6 +35,7 @@ mod gossip;
 mod host;
 #[cfg(test)]
 mod page;
+mod preset;
 mod resolve;
 mod route;
 pub mod text;
