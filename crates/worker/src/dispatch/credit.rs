@@ -62,6 +62,8 @@ pub(super) struct Queue {
     /// When the worker stops standing back at the latest, and whether it has passed a task on meanwhile.
     pub resume_at: Option<Instant>,
     pub has_passed: bool,
+    /// When its consumer was first found full, while that cannot hold the prefetch count.
+    pub full_since: Option<Instant>,
     /// When it may be fetched from next, unless the last fetch has found enough.
     pub fetch_at: Option<Instant>,
     /// When it may be polled next, and after which pause.
@@ -128,7 +130,7 @@ impl Queue {
         need.is_crowded && self.all.blocked() > 0
     }
 
-    fn usable(&self) -> usize {
+    pub(super) fn usable(&self) -> usize {
         self.limit.saturating_sub(self.current.exempt())
     }
 

@@ -176,10 +176,7 @@ impl<T: Task> Machine<T> {
             if let Some(queue) = self.queues.get_mut(&id) {
                 ticket.consumer =
                     ticket.consumer.max(if is_current { queue.consumer } else { queue.previous });
-                queue.has_news = true;
-                if is_current || !self.rules.is_standard() {
-                    queue.delivered = Some(self.facts.now);
-                }
+                (queue.delivered, queue.has_news) = (Some(self.facts.now), true);
             }
         }
         self.count(&ticket, 1);

@@ -34,11 +34,15 @@ impl<T: Task> Machine<T> {
         for (id, queue) in &mut self.queues {
             let may_fetch = (self.rules.is_standard() || queue.rules.may_strand) && !queue.rules.is_ordered;
             let missing = count.saturating_sub(queue.all.counted());
+            if queue.usable() >= count {
+                queue.full_since = None;
+            }
             if !may_fetch || queue.is_changing || queue.credit() > 0 || missing == 0 {
                 continue;
             }
             // If the limit is shared after all, the missing messages are on their way.
-            let awaited = queue.delivered.filter(|_| is_unsure).map(|at| at + PAUSE + self.facts.round_trip);
+            let since = *queue.full_since.get_or_insert(self.facts.now);
+            let awaited = is_unsure.then(|| since + PAUSE + self.facts.round_trip);
             if let Some(at) = awaited.max(queue.fetch_at).filter(|at| *at > self.facts.now) {
                 next = next.into_iter().chain([at]).min();
                 continue;
