@@ -24,7 +24,7 @@ from celery.backends.redis import RedisBackend
 from .. import answers, limits, versions, wire
 from ..guards.held import as_current
 from ..guards.outage import OUTAGE
-from ..own_settings import is_adaptive
+from ..own_settings import is_adaptive, own_setting
 from ..receivers import has_receivers_of_app
 from . import redis_results as results
 from . import sentry
@@ -39,8 +39,6 @@ TRUST = 0.25
 PAUSE = 60
 #: The most results that are not confirmed, and the most bytes of each.
 MAX_WRITES, MAX_SIZE = 64, 16 << 10
-#: The same for late tasks without adaptive delivery, because a kill repeats them.
-MAX_LATE_WRITES = 2
 #: The seconds between two looks for replies while jobs wait.
 LOOK = 0.003
 
@@ -68,7 +66,8 @@ class Deferred:
         self.receivers: Any = None
         self.has_receivers = True
         self.skips_duplicates = backend.app.conf.worker_deduplicate_successful_tasks
-        self.is_adaptive = is_adaptive(backend.app)
+        #: A kill would repeat a late task that has ended, or leave a chord's body unsent, so the app has to ask for these.
+        self.defers_all = is_adaptive(backend.app) or own_setting(backend.app, "celeriac_fast_paths") is not None
         self.has_hooks: dict[Any, bool] = {}
 
         def mark_as_done(backend: Any, task_id: Any, result: Any, *args: Any, **kwargs: Any) -> Any:
@@ -87,6 +86,8 @@ class Deferred:
     def defer(self, result: Any, request: Any, is_stored: bool) -> bool:
         backend, task, page, now = self.backend, _task_stack.top, self.page, monotonic()
         if not (is_stored and page[limits.MAY_DEFER] and self.paused_until < now < self.heard + TRUST):
+            return False
+        if (task.acks_late or request.chord) and not self.defers_all:
             return False
         if OUTAGE.held.writes or not (0 <= monotonic_ns() - page[limits.SINCE] < SHORT and is_usual(request)):
             return False
@@ -142,9 +143,7 @@ class Deferred:
         pipeline, now = self.pipeline, monotonic()
         with pipeline.lock:
             if count := len(pipeline.unanswered):
-                is_late = not self.is_adaptive and pipeline.unanswered[0][0].task.acks_late
-                most = MAX_LATE_WRITES if is_late else MAX_WRITES
-                due = count if wait or now - pipeline.unanswered[0][1] > TRUST else count - most + 1
+                due = count if wait or now - pipeline.unanswered[0][1] > TRUST else count - MAX_WRITES + 1
                 if due > 0:
                     flush()
                 if due > 0 or now - self.looked > LOOK:
