@@ -11,9 +11,11 @@ use crate::project::{self, DEADLINE, Program, Project, redis_cli, stop};
 const APP: &str = include_str!("apps/noting.py");
 /// Several tasks run within this time, and a child still trusts its connection after it.
 const SLOW: Duration = Duration::from_millis(60);
+/// Only then are the results of late tasks and of parts of chords deferred.
+const ASKED: &str = "CELERIAC_FAST_PATHS";
 
 fn project(late: bool) -> Project {
-    Project::on_redis(APP).with("SETTINGS", format!(r#"{{"task_acks_late": {late}}}"#))
+    Project::on_redis(APP).with("SETTINGS", format!(r#"{{"task_acks_late": {late}}}"#)).with(ASKED, "true")
 }
 
 /// A worker with one process. It starts when the network is `prepared`.
@@ -37,8 +39,8 @@ fn answered(bytes: &[u8]) -> Vec<String> {
 
 /// Holds each answer of the store back for a moment. Returns whether a task has started meanwhile, and those that were
 /// acknowledged before their answer.
-fn hold_answers(task: &str) -> (Arc<Project>, bool, Vec<String>) {
-    let project = Arc::new(project(true));
+fn hold_answers(project: Project, task: &str) -> (Arc<Project>, bool, Vec<String>) {
+    let project = Arc::new(project);
     project.in_app(&format!("for number in range(30): {task}.delay(number)"));
     let (has_gone_on, too_early) = (Arc::<AtomicBool>::default(), Arc::<Mutex<Vec<String>>>::default());
     let (watched, went_on, early) = (project.clone(), has_gone_on.clone(), too_early.clone());
@@ -67,13 +69,19 @@ fn hold_answers(task: &str) -> (Arc<Project>, bool, Vec<String>) {
 
 #[test]
 fn the_next_task_starts_before_the_confirmation_and_a_late_acknowledgement_after_it() {
-    let (_, has_gone_on, too_early) = hold_answers("quick");
+    let (_, has_gone_on, too_early) = hold_answers(project(true), "quick");
     assert_eq!((has_gone_on, too_early), (true, Vec::new()));
 }
 
 #[test]
+fn by_default_a_late_task_waits_for_its_result() {
+    let (_, has_gone_on, too_early) = hold_answers(project(true).with(ASKED, ""), "quick");
+    assert_eq!((has_gone_on, too_early), (false, Vec::new()));
+}
+
+#[test]
 fn a_task_with_a_hook_waits_for_its_result() {
-    let (project, has_gone_on, _) = hold_answers("reading");
+    let (project, has_gone_on, _) = hold_answers(project(true), "reading");
     assert_eq!((has_gone_on, project.notes("read")), (false, vec!["SUCCESS".to_owned(); 30]));
 }
 
@@ -116,7 +124,7 @@ fn a_body_that_a_dead_child_has_sent_neither_fails_nor_runs_again() {
         ("quick", requeues, "2", 1),
         (chain, requeues, "2", 2),
     ] {
-        let project = Project::on_redis(APP).with("SETTINGS", settings);
+        let project = Project::on_redis(APP).with("SETTINGS", settings).with(ASKED, "true");
         project.in_app(&format!("send_chord(quick.s(4), {chord})"));
         let mut project = project.with("CRASH_SENDER", "1");
         let (first, _network) = worker(&project, SLOW, |_| {});
