@@ -56,10 +56,6 @@ fn tasks_that_wait_for_celerys_rate_limit_stay_with_the_broker_and_block_no_othe
         assert_eq!(project.notes("started").len(), 301);
     };
     on_each(test);
-    test(
-        on_rabbitmq()
-            .with("SETTINGS", r#"{"task_default_queue_type": "quorum", "celeriac_rebalance_quorum": true}"#),
-    );
 }
 
 #[test]

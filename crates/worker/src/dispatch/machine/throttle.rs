@@ -118,8 +118,7 @@ impl<T: Task> Machine<T> {
         let rules = self.queues.get(&ticket.queue).map(|queue| queue.rules).unwrap_or_default();
         let has_queue = ticket.consumer != 0 && ticket.queue != NO_QUEUE;
         let is_old = ticket.was_scheduled && self.rules.broker == Broker::Credit;
-        let is_counted = rules.counts_deliveries && (rules.drops || ticket.is_redelivered);
-        has_queue && !(is_old || is_counted || rules.keeps_consumer())
+        has_queue && !(is_old || rules.counts_deliveries || rules.keeps_consumer())
     }
 
     /// A worn task is left out: a worker that keeps crashing would bring a whole queue to its delivery limit. So is one
