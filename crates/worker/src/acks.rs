@@ -4,6 +4,7 @@
 //! it. Settlements of many tasks are sent together. The broker may lose an acknowledgement, so [`AckHistory`]
 //! remembers the last ones and recognizes a message that is delivered again although its task has run.
 
+mod acknowledgement;
 mod change_log;
 mod doubt;
 mod handle;
@@ -16,7 +17,8 @@ mod session;
 mod tags;
 mod timeout;
 
-pub(crate) use self::doubt::{Acknowledgement, Doubt};
+pub(crate) use self::acknowledgement::Acknowledgement;
+pub(crate) use self::doubt::Doubt;
 pub(crate) use self::handle::{AckHandle, Receipt};
 pub(crate) use self::history::AckHistory;
 pub(crate) use self::journal::acknowledgement_line;

@@ -6,7 +6,8 @@ use futures_util::FutureExt;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
-use super::doubt::{Acknowledgement, Doubt};
+use super::acknowledgement::Acknowledgement;
+use super::doubt::Doubt;
 use super::reports::Reports;
 use super::session::{SEND_TIMEOUT, SessionAcks};
 use super::tags::DeliveryTags;
