@@ -47,7 +47,8 @@ class Answers(unittest.TestCase):
         self.assertEqual(self.stored()["status"], "FAILURE")
 
     def test_retry_is_told_with_its_reason(self):
-        state, _, first, second, _ = self.ran("basic.again")
+        state, _, first, second, _, may_be_lost = self.ran("basic.again")
+        self.assertFalse(may_be_lost)
         self.assertEqual((state, first), ("retry", "KeyError('gone')"))
         self.assertIn("Traceback", second)
         self.assertEqual(self.stored()["status"], "RETRY")

@@ -66,7 +66,7 @@ class Deferred:
         self.receivers: Any = None
         self.has_receivers = True
         self.skips_duplicates = backend.app.conf.worker_deduplicate_successful_tasks
-        #: A kill would repeat a late task that has ended, or leave a chord's body unsent, so the app has to ask for these.
+        #: A kill would repeat a late task that has ended, or leave a chord's body unsent, so these are opt-in.
         self.defers_all = is_adaptive(backend.app) or own_setting(backend.app, "celeriac_fast_paths") is not None
         self.has_hooks: dict[Any, bool] = {}
 
