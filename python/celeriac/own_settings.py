@@ -7,11 +7,11 @@ from typing import Any
 
 #: Those that the worker's messenger acts on.
 OWN = (
-    "celeriac_delivery",
     "celeriac_gossip",
     "celeriac_gossip_watchers",
     "celeriac_gossip_beat",
     "celeriac_max_deliveries",
+    "celeriac_delivery",
     "celeriac_control_url",
     "celeriac_keep_failed",
     "celeriac_failed_max_count",
