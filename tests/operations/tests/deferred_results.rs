@@ -4,14 +4,14 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use celeriac_testkit::{Process, Proxy, eventually};
+use celeriac_testkit::{Process, Proxy, Signal, eventually};
 
 use crate::project::{self, DEADLINE, Program, Project, redis_cli, stop};
 
 const APP: &str = include_str!("apps/noting.py");
 /// Several tasks run within this time, and a child still trusts its connection after it.
 const SLOW: Duration = Duration::from_millis(60);
-/// Only then are the results of late tasks and of parts of chords deferred.
+/// Only then are the results of late tasks and of last parts of chords deferred.
 const ASKED: &str = "CELERIAC_FAST_PATHS";
 
 fn project(late: bool) -> Project {
@@ -77,6 +77,26 @@ fn the_next_task_starts_before_the_confirmation_and_a_late_acknowledgement_after
 fn by_default_a_late_task_waits_for_its_result() {
     let (_, has_gone_on, too_early) = hold_answers(project(true).with(ASKED, ""), "quick");
     assert_eq!((has_gone_on, too_early), (false, Vec::new()));
+}
+
+#[test]
+fn by_default_only_the_last_part_of_a_chord_waits_for_its_result() {
+    let project = Arc::new(project(false).with(ASKED, ""));
+    project.in_app("chord(map(quick.s, range(30)), quick.s().set(queue='bodies')).delay(); long.delay('a')");
+    let most_at_once = Arc::<AtomicUsize>::default();
+    let (most, watched) = (most_at_once.clone(), project.clone());
+    let mut confirmed = 0;
+    let hold = move |bytes: &[u8]| {
+        std::thread::sleep(SLOW);
+        most.fetch_max(watched.notes("quick").len().saturating_sub(confirmed), Ordering::Relaxed);
+        confirmed += answered(bytes).len();
+        Some(bytes.to_vec())
+    };
+    let (worker, _network) = worker(&project, Duration::ZERO, |network| network.edit_answers(hold));
+    project.wait_for_notes("long", 1);
+    worker.signal_group(Signal::KILL);
+    assert_eq!(project.in_app("print(bodies() == [[list(range(30))]])"), "True");
+    assert!(most_at_once.load(Ordering::Relaxed) > 2);
 }
 
 #[test]

@@ -20,7 +20,8 @@ const HELD_LENGTH: u64 = 40;
 const HELD_START: u64 = 80;
 /// The number of the signal that the job is meant to get. Written by the parent.
 const SIGNAL: u64 = 48;
-/// Whether the child may answer before a result is confirmed. Written by the parent.
+/// 1 if the child may answer before a result is confirmed, and 2 if its job is not the last of its group either.
+/// Written by the parent.
 const MAY_DEFER: u64 = 56;
 /// Whether the child measures the growth of its memory. Written by the parent.
 const MEASURES: u64 = 64;
@@ -80,8 +81,8 @@ impl Page {
         self.write(UNACKNOWLEDGED, token)
     }
 
-    pub fn allow_deferring(&self) -> io::Result<()> {
-        self.write(MAY_DEFER, 1)
+    pub fn allow_deferring(&self, has_sibling: bool) -> io::Result<()> {
+        self.write(MAY_DEFER, 1 + u64::from(has_sibling))
     }
 
     pub fn set_measuring(&self, is_on: bool) -> io::Result<()> {

@@ -19,6 +19,7 @@ pub struct Reported {
     pub has_outage: bool,
     /// Whether it was told to measure, and the bytes by which jobs have changed its size (`python/celeriac/growth.py`).
     pub is_measuring: bool,
+    pub has_sibling: bool,
     grown: VecDeque<(u64, i64)>,
     /// The jobs that have sent something, and whether it may be lost (`python/celeriac/sends.py`).
     pub senders: BTreeMap<u64, bool>,
