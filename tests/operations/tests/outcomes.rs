@@ -14,7 +14,10 @@ fn worker(project: &Project) -> Process {
 
 #[test]
 fn no_command_undoes_a_later_one() {
-    let project = Project::on_rabbitmq(APP);
+    let mut project = Project::on_rabbitmq(APP);
+    // A batch of revokes then takes longer than a reply waits for it.
+    let (slow, _proxy) = behind_proxy(&project.backend, Duration::from_millis(250));
+    project.backend = slow;
     let _worker = worker(&project);
     let seen = project.in_app(
         "

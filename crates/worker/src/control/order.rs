@@ -17,8 +17,10 @@ use super::error::CommandError;
 use super::revoke;
 use crate::worker::consumer::Consumer;
 
-/// Nothing waits for a store that has taken no revoke for so long. Clients wait a second for a reply.
+/// No reply waits for a store that has taken no revoke for so long. Clients wait a second for a reply.
 const STALLED: Duration = Duration::from_millis(500);
+/// The same for a command of the program, which a revoke that is stored later might undo.
+const UNAVAILABLE: Duration = Duration::from_secs(8);
 
 pub(super) fn is_revoke(commands: &Commands, method: &str) -> bool {
     ["revoke", "terminate"].contains(&method) && !commands.is_own(method)
@@ -52,7 +54,7 @@ pub(super) async fn call<F: Future>(
         || commands::find(method).map_or(!commands.is_own(method), |command| command.kind == Kind::Inspect);
     let turn = if is_free { None } else { Some(commands.turn.lock().await) };
     if !is_free && commands.is_own(method) {
-        consumer.revoked_results.settled(STALLED).await;
+        consumer.revoked_results.settled(UNAVAILABLE).await;
     }
     let outcome = commands.call(consumer, method, arguments).await;
     drop(turn);
