@@ -9,6 +9,8 @@ from kombu.utils.json import register_type
 register_type(timedelta, "timedelta", timedelta.total_seconds, lambda seconds: timedelta(seconds=seconds))
 app = Celery("shop", task_routes={"*.moved": "rust", "tasks.sleep": "rust"}, accept_content=["json", "pickle"])
 app.conf.celeriac_limits_url = os.environ["BACKEND"]
+# The databases of a Redis server share their channels, so each test needs an id of its own.
+ERRBACK = f"errback-{os.getcwd()}"
 FOREIGN = [timedelta(hours=1), "caf\udce9"]
 
 
@@ -44,7 +46,7 @@ def quiet(self, _):
 
 @app.task
 def errback(request, exc, traceback):
-    app.backend.mark_as_done("errback", type(exc).__name__)
+    app.backend.mark_as_done(ERRBACK, type(exc).__name__)
 
 
 def noted(name):
@@ -63,7 +65,7 @@ def check_foreign():
     expect(half.s(2).set(serializer="pickle") | same.s(), "Python")
     expect(half.s(2) | same.s().set(serializer="pickle"), 1)
     (half.s(FOREIGN[0]) | same.s()).on_error(errback.s()).delay()
-    assert noted("errback") == "TypeError"
+    assert noted(ERRBACK) == "TypeError"
     (half.s(2) | quiet.s()).delay()
     assert noted("quiet") is None
 

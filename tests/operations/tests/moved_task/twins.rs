@@ -57,7 +57,7 @@ fn a_python_worker_ends_the_tasks_of_a_dead_rust_worker() {
         project.in_app("chord([sleep.s(1000), same.s(1)], same.s().on_error(errback.s())).delay()");
         rust.wait_for_line("is recorded", DEADLINE);
         rust.signal(Signal::KILL);
-        assert_eq!(project.in_app("print(noted('errback'))"), "ChordError");
+        assert_eq!(project.in_app("print(noted(ERRBACK))"), "ChordError");
         stop(&python);
     }
 }
