@@ -7,9 +7,12 @@ interrupted by a signal, see `guard`. A coroutine is cancelled and ends with an 
 
 import os
 import signal
+from traceback import walk_stack
+from types import FrameType
 
 from billiard.common import _shutdown_cleanup
 from billiard.exceptions import SoftTimeLimitExceeded, TimeLimitExceeded
+from celery._state import _task_stack
 from celery.exceptions import Ignore
 
 #: The fields of the page that messenger and child share (`docs/internals/python-host.md`).
@@ -24,6 +27,15 @@ CANCELLED = {
     "hard": lambda argument: TimeLimitExceeded(argument),
     "revoke": lambda argument: Ignore("revoked"),
 }
+
+
+def handles_exit(frame: FrameType) -> bool:
+    """Whether a running function of the task's package names `SystemExit`, which a signal raises in Celery."""
+    if (task := _task_stack.top) is None:
+        return False
+    package = task.__module__.partition(".")[0]
+    own = (each for each, _ in walk_stack(frame) if str(each.f_globals.get("__name__")).partition(".")[0] == package)
+    return any("SystemExit" in each.f_code.co_names for each in own)
 
 
 def guard(page, shields):
@@ -41,7 +53,7 @@ def guard(page, shields):
             raise SoftTimeLimitExceeded()
 
     def terminate(signum, frame):
-        if is_for_this_job():
+        if is_for_this_job() or (before[signum] is _shutdown_cleanup and handles_exit(frame)):
             _shutdown_cleanup(signum, frame)
 
     def die(signum, frame):

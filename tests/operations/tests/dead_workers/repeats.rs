@@ -29,6 +29,20 @@ fn a_task_that_outlasts_the_consumer_timeout_runs_once() {
 }
 
 #[test]
+fn a_countdown_that_outlasts_the_consumer_timeout_runs_once() {
+    if std::env::var("CELERIAC_TEST_RABBITMQ").as_deref() == Ok("4") {
+        return;
+    }
+    let rabbitmq = RabbitMq::start_configured("consumer_timeout = 4000\n");
+    rabbitmq.ctl(&["eval", "application:set_env(rabbit, channel_tick_interval, 500)."]);
+    let project = Project::at(APP, rabbitmq.url(), redis().fresh_url());
+    let worker = project.worker(Program::Celeriac, &["-c", "1", "--without-gossip", "--without-mingle"]);
+    project.in_app("step.apply_async([1], countdown=15, expires=3000); step.apply_async([2], countdown=25)");
+    assert_eq!(project.wait_for_notes("steps", 2), ["1", "2"]);
+    assert!(worker.log().matches("] received").count() > 2, "{}", worker.log());
+}
+
+#[test]
 fn a_step_that_outlasts_the_consumer_timeout_runs_once_although_nothing_confirms_the_next() {
     if std::env::var("CELERIAC_TEST_RABBITMQ").as_deref() == Ok("4") {
         return;
@@ -55,6 +69,18 @@ fn the_mode_celery_reads_no_stored_revoke_and_lets_sigterm_reach_a_task() {
     project.wait_for_notes("task", 1);
     project.in_app(&format!("os.kill(app.AsyncResult({id:?}).info['pid'], signal.SIGTERM)"));
     worker.wait_for_line("Retry in 0s", DEADLINE);
+}
+
+#[test]
+fn sigterm_reaches_only_a_task_that_catches_it() {
+    let project = Project::on_rabbitmq(APP);
+    let worker = project.twin("2");
+    project.in_app("for task in resuming, early: task.apply_async([task.name], task_id=task.name)");
+    ["resuming", "early"].iter().for_each(|name| drop(project.wait_for_notes(name, 1)));
+    worker.signal_group(Signal::TERM);
+    worker.wait_for_line("Retry in 0s", DEADLINE);
+    project.release("early");
+    assert_eq!(project.outcome("early"), "SUCCESS str");
 }
 
 #[test]
