@@ -19,6 +19,8 @@ from celery import chain, chord
 from celery._state import _set_task_join_will_block
 
 CALLS = json.loads(Path("calls.json").read_text())
+#: In every second deployment, the ids that are used twice are names.
+CHOSEN = {call["id_of"] for call in CALLS} if len(CALLS) % 2 else set()
 #: The seconds in which a worker on a busy machine starts a task or answers.
 DEADLINE = 60
 #: The seconds for which the queues have to stay the same. Celery polls Redis once a second.
@@ -27,7 +29,10 @@ SETTLED = 1.5
 
 def id_of(number: int) -> str:
     first = CALLS[number]["id_of"]
-    return str(UUID(int=random.Random(number if first is None else first).getrandbits(128), version=4))
+    number = number if first is None else first
+    if number in CHOSEN:
+        return f"job-{number}"
+    return str(UUID(int=random.Random(number).getrandbits(128), version=4))
 
 
 class Client:

@@ -54,7 +54,7 @@ impl Judge<'_> {
                 Harm::NoResult,
                 heard.filter(|call| self.lacks_result(*call) || self.lacks_verdict(*call)).collect(),
             ),
-            (Harm::Wait, self.longest_wait()),
+            (Harm::Wait, self.longest_wait(|_| true)),
             (Harm::Exit, Count { amount: self.wrong_exits(), example: None }),
             (Harm::OverLimit, self.overlaps_of_keys()),
             (Harm::WrongItems, all.filter(|call| self.has_wrong_items(*call)).collect()),

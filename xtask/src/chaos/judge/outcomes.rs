@@ -43,9 +43,20 @@ pub fn deviations(outcomes: &Outcomes, of_celery: &[Outcomes]) -> Tally {
     let others: Vec<_> = of_celery.iter().filter(|other| !std::ptr::eq(*other, outcomes)).collect();
     let mut tally = Tally::new();
     for (key @ &(harm, example), value) in outcomes {
-        if !others.is_empty() && others.iter().all(|other| other.get(key) != Some(value)) {
-            tally.entry(harm).or_insert(Count { amount: 0, example }).amount += 1;
+        let distances = others.iter().map(|other| match other.get(key) {
+            Some(other) if other == value => 0,
+            Some(other) if harm == Harm::OtherCensus => distance(value, other).max(1),
+            _ => 1,
+        });
+        if let Some(nearest @ 1..) = distances.min() {
+            tally.entry(harm).or_insert(Count { amount: 0, example }).amount += nearest;
         }
     }
     tally
+}
+
+/// By how many tasks two censuses differ.
+fn distance(one: &str, other: &str) -> usize {
+    let [one, other] = [one, other].map(|census| census.split([',', '=']).flat_map(str::parse::<usize>));
+    one.zip(other).map(|(one, other)| one.abs_diff(other)).sum()
 }

@@ -70,6 +70,14 @@ fn without_faults_each_visible_difference_counts() {
 }
 
 #[test]
+fn a_small_spread_in_the_census_of_celery_excuses_no_large_difference() {
+    let plays =
+        |lengths: [usize; 2]| lengths.map(|length| format!("{}census queued={length},active=1 0", all()));
+    assert_eq!(harms(&deployment(None), &plays([100, 100]), &plays([0, 1])), [OtherCensus]);
+    assert_eq!(harms(&deployment(None), &plays([2, 2]), &plays([0, 1])), []);
+}
+
+#[test]
 fn a_difference_may_hit_another_call_in_each_play() {
     let flagged = |calls: [usize; 4]| calls.map(|call| format!("{}redelivered {call} 0", all()));
     let (calm, ours) = (deployment(None), flagged([0, 1, 2, 3]));
@@ -147,7 +155,9 @@ fn a_slot_idles_only_as_with_celery_or_during_an_outage() {
     let slow = [runs(1..CALLS) + "start 0 0 0 7 60;end 0 0 0 7 61"];
     assert_eq!(harms(&cut(), &slow, &[all()]), [Wait]);
     assert_eq!(harms(&cut(), &slow, &slow), []);
-    assert_eq!(harms(&cut(), &slow, &[runs(1..CALLS) + "left 0 0"]), []);
+    let stranded = [runs(1..CALLS) + "left 0 0"];
+    assert_eq!(harms(&cut(), &[format!("{};redelivered 0 0", slow[0])], &stranded), []);
+    assert_eq!(harms(&cut(), &slow, &stranded), [Wait]);
     assert_eq!(harms(&deployment(Some((Kind::Stall, 55.0))), &slow, &[all()]), []);
 }
 

@@ -33,6 +33,12 @@ impl Comparison {
 pub fn compare(deployment: &Deployment, ours: &[History], celery: &[History]) -> Vec<Comparison> {
     let judges = [ours, celery].map(|plays| plays.iter().map(|history| Judge { deployment, history }));
     let mut tallies = judges.clone().map(|judges| Vec::from_iter(judges.map(|judge| judge.harms())));
+    // A call that Celery leaves with the broker waits for longer than any play lasts. That excuses no other call.
+    if tallies[1].iter().any(|tally| tally[&Harm::LostOrPending].amount > tally[&Harm::Lost].amount) {
+        for (tally, judge) in tallies.iter_mut().flatten().zip(judges.clone().into_iter().flatten()) {
+            tally.insert(Harm::Wait, judge.longest_wait(|call| !judge.history.redelivered.contains(&call)));
+        }
+    }
     if deployment.faults().next().is_none() {
         let outcomes = judges.map(|judges| Vec::from_iter(judges.map(|judge| judge.outcomes())));
         for (tally, own) in tallies.iter_mut().flatten().zip(outcomes.iter().flatten()) {
@@ -41,18 +47,12 @@ pub fn compare(deployment: &Deployment, ours: &[History], celery: &[History]) ->
     }
     let all = tallies.iter().flatten().flatten();
     let harms: BTreeSet<_> = all.filter(|(_, count)| count.amount > 0).map(|(harm, _)| *harm).collect();
-    // A call that Celery leaves with the broker waits for longer than any play lasts.
-    let is_wait_endless =
-        tallies[1].iter().any(|tally| tally[&Harm::LostOrPending].amount > tally[&Harm::Lost].amount);
     let comparison = |harm| {
         let count = |tally: &Tally| tally.get(&harm).copied().unwrap_or_default();
         // Celery's workers ignore limits, and their checkpoints are celeriac's code.
         let reference = tallies[1].iter().filter(|_| !matches!(harm, Harm::OverLimit | Harm::WrongItems));
         let celery: Vec<_> = reference.map(|tally| count(tally).amount).collect();
-        let allowed = match harm {
-            Harm::Wait if is_wait_endless => usize::MAX,
-            _ => allowed(deployment, harm, celery.iter().copied().max()),
-        };
+        let allowed = allowed(deployment, harm, celery.iter().copied().max());
         Comparison { harm, ours: tallies[0].iter().map(count).collect(), celery, allowed }
     };
     harms.into_iter().map(comparison).collect()

@@ -6,13 +6,13 @@ use crate::chaos::plan::{Kept, RETRY_AFTER, Target};
 
 impl Judge<'_> {
     /// In whole seconds. Outages do not count, nor the times in which another task has the call's key.
-    pub(super) fn longest_wait(&self) -> Count {
+    pub(super) fn longest_wait(&self, counts: impl Fn(usize) -> bool) -> Count {
         let (Judge { deployment, history }, keys) = (self, self.runs_by_key());
         let lives = (0..history.lives.len()).filter(|life| self.is_tested(*life));
         let idle: Vec<_> =
             lives.flat_map(|life| self.idle_spans(life).map(move |span| (life, span))).collect();
         let mut longest = Count::default();
-        for (number, wait) in self.waits() {
+        for (number, wait) in self.waits().into_iter().filter(|(number, _)| counts(*number)) {
             let call = &deployment.calls[number];
             let outages = history.faults.iter().filter(|(fault, _)| {
                 !fault.ends_a_process() && (call.result != Kept::Ignored || fault.target != Target::Store)
