@@ -155,7 +155,7 @@ impl Dispatcher {
         let deliveries = || info.headers.other.get("x-delivery-count").and_then(|count| count.as_i64());
         ticket.is_worn = ticket.is_redelivered && deliveries() > Some(1);
         ticket.was_passed_on = eta.is_none() && info.mark().is_some();
-        if consumer.recovery.is_some()
+        if consumer.recovery.as_ref().is_some_and(|log| log.may_delay(&info))
             && ticket.acks_late
             && (ticket.is_redelivered || info.fatal_deliveries() > 0)
         {

@@ -20,6 +20,8 @@ const HEARTBEAT_KEPT: Duration = Duration::from_secs(5);
 /// For how many seconds a record is kept that needs no verdict, and one whose verdict cannot be carried out.
 const KEPT: u64 = 900;
 const RETRIED: u64 = 86_400;
+/// How often a verdict is tried again at least, which takes about half an hour.
+const MIN_RETRIES: u32 = 10;
 /// The pause before a verdict is tried again. It doubles six times.
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
 /// How long the last heartbeat of a worker without records is remembered.
@@ -54,6 +56,8 @@ pub(super) enum Decision {
         hostname: String,
         task: Early,
         evidence: Evidence,
+        /// Whether it is certain to be tried again, if it is postponed.
+        may_postpone: bool,
     },
     Answer {
         queue: String,
@@ -173,12 +177,14 @@ impl Judge {
                 if let Some(Held {
                     record: Record { task: Task::Early(task), hostname, .. },
                     verdict_at,
+                    attempts,
                     ..
                 }) = worker.records.get_mut(&serial)
                 {
                     (*verdict_at, self.verdicts) = (None, self.verdicts + 1);
                     let (id, hostname, task) = ((name.clone(), serial), hostname.clone(), task.clone());
-                    decisions.push(Decision::Fail { id, hostname, task, evidence });
+                    let may_postpone = *attempts < MIN_RETRIES;
+                    decisions.push(Decision::Fail { id, hostname, task, evidence, may_postpone });
                 }
             }
         }
@@ -342,7 +348,7 @@ impl Worker {
         let age = wall.saturating_sub(record.written);
         if matches!(record.task, Task::Early(_)) && self.has_lost(record) {
             // The next worker may start weeks later, and its store a little after it.
-            return age > RETRIED && *attempts > 10;
+            return age > RETRIED && *attempts > MIN_RETRIES;
         }
         age > KEPT && (record.state != State::Open || self.silence >= patience(record))
     }

@@ -105,6 +105,13 @@ impl RecoveryLog {
         lock(&self.records)
     }
 
+    /// Whether a redelivered task may wait for the judge. One that returns to its queue meanwhile can expire there.
+    pub(crate) fn may_delay(&self, info: &RequestInfo) -> bool {
+        let can_expire = info.headers.expires.is_some() || info.properties.expiration.is_some();
+        let chosen = &self.settings.chosen;
+        !can_expire || chosen.recovery || chosen.lost_after || self.guards_against_poison()
+    }
+
     /// Whether the app has asked for protection from tasks that kill workers.
     pub(crate) fn guards_against_poison(&self) -> bool {
         self.worker_settings.max_deliveries.is_some()

@@ -38,7 +38,8 @@ pub(super) async fn find(consumer: &Consumer, id: &str, queue: Option<&str>) -> 
 }
 
 async fn search(consumer: &Consumer, id: &str, queue: Option<&str>) -> Result<OtherRun, Error> {
-    let is_chosen = !Uuid::try_parse(id).is_ok_and(|id| id.get_version() == Some(Version::Random));
+    let version = Uuid::try_parse(id).ok().and_then(|id| id.get_version());
+    let is_chosen = !matches!(version, Some(Version::Random | Version::SortRand));
     // A message may leave the queue for a worker that has answered already, or arrive meanwhile.
     let was_waiting = is_chosen && may_have_messages(consumer, queue).await?;
     let is_held = match consumer.settings.enable_remote_control {

@@ -234,11 +234,12 @@ impl Turn<'_> {
     fn carry_out(&mut self, decision: Decision) {
         let (consumer, log) = (self.consumer.clone(), self.log.clone());
         match decision {
-            Decision::Fail { id, hostname, task, evidence } => {
+            Decision::Fail { id, hostname, task, evidence, may_postpone } => {
                 let evidence = if unrecorded::exists(&id.0) { Evidence::Incomplete } else { evidence };
                 let (connection, case) = (self.connection.clone(), (hostname, task, evidence));
-                self.verdicts
-                    .spawn(async move { (id, verdict::pass(&consumer, &log, &*connection, case).await) });
+                self.verdicts.spawn(async move {
+                    (id, verdict::pass(&consumer, &log, &*connection, case, may_postpone).await)
+                });
             }
             Decision::Answer { queue, serial, answer } => {
                 self.sending.spawn(async move {

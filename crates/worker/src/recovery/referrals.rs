@@ -58,7 +58,7 @@ async fn look(consumer: &Consumer, log: &RecoveryLog) -> Result<(), Error> {
     for _ in (0..count).take_while(|_| consumer.shutdown.current() == Shutdown::No) {
         let Ok(Some(Event::Delivery(delivery))) = timeout(STEP, inbox.recv()).await else { break };
         let outcome = match log.read(&delivery.message).await {
-            Ok(Entry::Case(case)) => carry_out(consumer, log, &case).await,
+            Ok(Entry::Case(case)) => carry_out(consumer, log, &case, true).await,
             other => {
                 tracing::error!(
                     "Ignoring a message in {queue}: {}",

@@ -16,6 +16,7 @@ use crate::worker::consumer::Consumer;
 
 /// For how many seconds a case waits for a worker of its own service.
 const REFERRED: u64 = 86_400;
+const QUEUED: &str = "its queue may have another call with its id";
 
 /// What a worker has made of a case.
 #[derive(PartialEq)]
@@ -32,6 +33,7 @@ pub(super) async fn pass(
     log: &RecoveryLog,
     connection: &dyn Connection,
     (hostname, task, evidence): (String, Early, Evidence),
+    may_postpone: bool,
 ) -> bool {
     let is_unfinished = match evidence {
         Evidence::Complete => Ok(true),
@@ -40,7 +42,7 @@ pub(super) async fn pass(
     };
     let Ok(is_unfinished) = is_unfinished else { return false };
     let case = Case { hostname, task, is_unfinished, decided: wall::now() as u64 };
-    match carry_out(consumer, log, &case).await {
+    match carry_out(consumer, log, &case, may_postpone).await {
         Outcome::NotCompetent => {
             let Case { hostname, task: Early { queue, .. }, .. } = &case;
             tracing::warn!("{hostname} is gone: a worker of the queue {queue} has to end its task");
@@ -50,7 +52,12 @@ pub(super) async fn pass(
     }
 }
 
-pub(super) async fn carry_out(consumer: &Consumer, log: &RecoveryLog, case: &Case) -> Outcome {
+pub(super) async fn carry_out(
+    consumer: &Consumer,
+    log: &RecoveryLog,
+    case: &Case,
+    may_postpone: bool,
+) -> Outcome {
     let Case { hostname, task, .. } = case;
     let is_overdue = (wall::now() as u64).saturating_sub(case.decided) > REFERRED;
     let read = read(consumer, task);
@@ -94,9 +101,10 @@ pub(super) async fn carry_out(consumer: &Consumer, log: &RecoveryLog, case: &Cas
                 tracing::warn!("Task {label} does not fail with {hostname}: its id has another run");
                 return Outcome::Closed;
             }
-            Ok(OtherRun::MayWait) => {
-                return postpone(&label, hostname, "its queue may have another call with its id");
+            Ok(OtherRun::MayWait) if may_postpone && !is_overdue => {
+                return postpone(&label, hostname, QUEUED);
             }
+            Ok(OtherRun::MayWait) => QUEUED,
             Ok(OtherRun::Unknown) => "only remote control can tell whether its id has another run",
             Err(error) => return postpone(&label, hostname, &error.to_string()),
         }

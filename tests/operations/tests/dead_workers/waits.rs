@@ -5,7 +5,9 @@ use celeriac_testkit::{Process, Signal, eventually};
 use super::{APP, wait_for_records, watch_for};
 use crate::project::{DEADLINE, Program, Project, start, stop};
 
-/// Freezes a worker with a task, and returns it with the worker that has got the task since.
+const WAITS: &str = "it waits while another worker may run it";
+
+/// Freezes a worker with a task, and returns it with the worker that gets the task next.
 fn redeliver_from_frozen_worker(project: &mut Project, options: &str) -> [Process; 2] {
     let next =
         project.worker(Program::Celeriac, &["-c", "1", "-n", "next@box", "-Q", "spare", "--without-mingle"]);
@@ -17,21 +19,30 @@ fn redeliver_from_frozen_worker(project: &mut Project, options: &str) -> [Proces
     wait_for_records(&frozen, 1);
     frozen.signal_group(Signal::STOP);
     proxy.cut();
-    next.wait_for_line("it waits while another worker may run it", DEADLINE);
     [frozen, next]
 }
 
 #[test]
 fn it_starts_long_before_a_silent_worker_counts_as_dead() {
     let mut project = Project::on_rabbitmq(APP);
-    let _workers = redeliver_from_frozen_worker(&mut project, "");
+    let [_frozen, next] = redeliver_from_frozen_worker(&mut project, "");
+    next.wait_for_line(WAITS, DEADLINE);
     project.wait_for_notes("task", 2);
+}
+
+#[test]
+fn by_default_it_does_not_wait_if_it_can_expire() {
+    let mut project = Project::on_rabbitmq(APP);
+    let [_frozen, next] = redeliver_from_frozen_worker(&mut project, "expires=3000");
+    project.wait_for_notes("task", 2);
+    assert!(!next.log().contains(WAITS), "{}", next.log());
 }
 
 #[test]
 fn it_waits_for_a_silent_worker_if_the_app_sets_the_limit_but_not_beyond_its_expiry() {
     let mut project = Project::on_rabbitmq(APP).with("CELERIAC_LOST_AFTER", "300");
-    let _workers = redeliver_from_frozen_worker(&mut project, "expires=40");
+    let [_frozen, next] = redeliver_from_frozen_worker(&mut project, "expires=40");
+    next.wait_for_line(WAITS, DEADLINE);
     watch_for(15);
     assert_eq!(project.notes("task"), ["began"]);
     project.release("task");
@@ -41,7 +52,8 @@ fn it_waits_for_a_silent_worker_if_the_app_sets_the_limit_but_not_beyond_its_exp
 #[test]
 fn it_does_not_expire_while_a_later_task_has_its_slot() {
     let mut project = Project::on_rabbitmq(APP).with("CELERIAC_LOST_AFTER", "300");
-    let _workers = redeliver_from_frozen_worker(&mut project, "expires=25");
+    let [_frozen, next] = redeliver_from_frozen_worker(&mut project, "expires=25");
+    next.wait_for_line(WAITS, DEADLINE);
     project.in_app("early.delay('later')");
     project.wait_for_notes("later", 1);
     watch_for(25);

@@ -127,6 +127,22 @@ fn a_question_is_answered_although_its_record_is_written_again() {
 }
 
 #[test]
+fn a_postponed_verdict_gets_a_last_attempt_before_its_record_expires() {
+    let mut court = Court::new();
+    court.record(early("a", 1));
+    let mut attempts = Vec::new();
+    for _ in 0..3600 {
+        court.now += SECOND;
+        if let Some(Decision::Fail { id, may_postpone, .. }) = court.tick().pop() {
+            attempts.push(may_postpone);
+            court.judge.judged(&id, false, court.now);
+            court.judge.expire(court.now, u64::MAX);
+        }
+    }
+    assert_eq!(attempts, [&[true; 10][..], &[false]].concat());
+}
+
+#[test]
 fn silence_fails_a_task_after_its_workers_limit_and_once() {
     let mut court = Court::new();
     let tag = court.record(early("a", 1));
