@@ -31,9 +31,9 @@ impl Directory {
         Ok(Directory { sdk: Sdk::load(options.clone()).await?, options, max_lease: AtomicU64::new(u64::MAX) })
     }
 
-    /// Half of a lease is always left, so it outlasts this silence.
+    /// Half of a lease is always left, so it outlasts this silence. A shorter one than 120 s would not outlast a stall of SQS.
     pub fn limit_leases(&self, lost_after: Duration) {
-        self.max_lease.store(lost_after.as_secs().saturating_mul(2), Ordering::Relaxed);
+        self.max_lease.store(lost_after.as_secs().saturating_mul(2).max(120), Ordering::Relaxed);
     }
 
     /// Checks that there are credentials and that SQS responds. A refusal counts as a response, since a policy
