@@ -26,6 +26,13 @@ pub fn list(worker: &Worker, process: &AppProcess, findings: &mut Findings) {
         about.ok("delivery", fixed_delivery(&config));
         priorities(worker, &*broker, can_adapt, &mut about);
     }
+    if config.is_adaptive() {
+        about
+            .ok("price", "a kill or a broker fault repeats or delays more short tasks, and can hang a chord");
+    }
+    if config.is_adaptive() && broker.name() == "amqp" && !report.uses_celery_pool() {
+        about.ok("price", "RabbitMQ marks a task that is given back as redelivered");
+    }
     if config.is_adaptive() && ["solo", "gevent", "eventlet"].contains(&report.worker.pool.as_str()) {
         about.ok("price", "adaptive delivery enforces time limits that Celery ignores in this pool");
     }
@@ -53,9 +60,9 @@ fn fixed_delivery(config: &ExtraConfig) -> &'static str {
     }
 }
 
-/// Those of `docs/reference/prefetching.md`.
+/// Those of `docs/reference/prefetching.md` that a fixed count does not have.
 fn adaptive_prices(broker: &dyn Transport) -> Vec<&'static str> {
-    let mut prices = vec!["a kill or a broker fault repeats or delays more short tasks"];
+    let mut prices = Vec::new();
     // On the cloud brokers, the count never falls below Celery's.
     if !["sqs", "gcpubsub"].contains(&broker.name()) {
         prices.push("long tasks stay in their queue, so a worker that has missed their revoke may run them");
@@ -63,7 +70,6 @@ fn adaptive_prices(broker: &dyn Transport) -> Vec<&'static str> {
     }
     if broker.name() == "amqp" {
         prices.push("RabbitMQ drops more tasks for expires or a policy, without a result");
-        prices.push("RabbitMQ marks a task that is given back as redelivered");
     }
     prices
 }
@@ -97,6 +103,13 @@ fn silence(worker: &Worker, config: &ExtraConfig, broker: &dyn Transport, about:
         worker.control_url.as_deref().and_then(|url| celeriac::connect::control_transport(url).ok());
     let has_log = |transport: &dyn Transport| uses::recovering(worker, transport).is_some();
     let recovers = has_log(broker) || control.is_some_and(|control| has_log(&*control));
+    if recovers && config.sets_lost_after() {
+        about.ok(
+            "price",
+            "since celeriac_lost_after is set, a redelivered task waits longer for a silent worker, and a dead \
+             worker's task that stores no result fails even if it has just ended",
+        );
+    }
     let has_leases = ["redis", "sqs"].contains(&broker.name());
     let harm = match (recovers, has_leases) {
         _ if config.celeriac_lost_after.is_zero() => return,

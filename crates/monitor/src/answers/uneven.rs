@@ -71,9 +71,9 @@ pub fn remedy(worker: &Worker, broker: &str) -> &'static str {
             "Set celeriac_delivery = \"adaptive\" and no worker_prefetch_multiplier. For a quorum queue, set \
              worker_prefetch_multiplier = 1 and task_acks_late = True instead."
         }
-        (true, _) => "Set worker_disable_prefetch = True.",
+        (true, "redis" | "sqlite") => "Set worker_disable_prefetch = True.",
         // Celery ignores this setting on other brokers (`celery/worker/consumer/tasks.py`).
         (false, "redis") => "Set worker_disable_prefetch = True, which needs Celery 5.6.",
-        (false, _) => "Set worker_prefetch_multiplier = 1 and task_acks_late = True.",
+        _ => "Set worker_prefetch_multiplier = 1 and task_acks_late = True.",
     }
 }

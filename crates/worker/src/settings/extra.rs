@@ -65,6 +65,12 @@ impl ExtraConfig {
         chosen
     }
 
+    /// Whether the app has set `celeriac_lost_after`, even to its default.
+    #[doc(hidden)]
+    pub fn sets_lost_after(&self) -> bool {
+        self.chosen().lost_after
+    }
+
     /// Adds these settings to those that `inspect conf` shows.
     #[doc(hidden)]
     pub fn show_in(&self, settings: &mut Settings) {

@@ -45,12 +45,12 @@ fn only_the_prices_that_apply_are_listed() {
     let url = redis().fresh_url();
     for (settings, text, prices) in [
         ("", "delivery: standard;", 1),
-        ("celeriac_lost_after=90", "silent for 90 s", 1),
-        ("celeriac_lost_after=0", "delivery: standard;", 0),
+        ("celeriac_lost_after=90", "silent for 90 s", 2),
+        ("celeriac_lost_after=0", "since celeriac_lost_after is set", 1),
         ("celeriac_recovery=False", "its tasks may run twice", 1),
         ("celeriac_delivery='celery'", "delivery: celery;", 0),
         (ADAPTIVE, "delivery: adaptive;", 4),
-        ("celeriac_delivery='adaptive', worker_prefetch_multiplier=2", "fixed prefetch count", 1),
+        ("celeriac_delivery='adaptive', worker_prefetch_multiplier=2", "fixed prefetch count", 2),
         ("celeriac_delivery='adaptive', worker_pool='solo'", "enforces time limits", 5),
     ] {
         let out = printed(&url, settings);
