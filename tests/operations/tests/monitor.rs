@@ -89,7 +89,11 @@ fn the_table_of_names_has_failures_times_leaks_and_unknown_waits() {
 #[test]
 fn dismissed_replaced_lost_and_poisonous_tasks_are_shown_as_such() {
     check_answers(&on_rabbitmq(), "dismissed_and_replaced", r#""task_send_sent_event": true"#);
-    check_answers(&on_rabbitmq(), "lost_and_held_back", r#""task_acks_late": true"#);
+    check_answers(
+        &on_rabbitmq(),
+        "lost_and_held_back",
+        r#""task_acks_late": true, "celeriac_recovery_backoff": 60"#,
+    );
 }
 
 #[test]

@@ -100,8 +100,12 @@ fn celery_and_celeriac_share_a_queue() {
 }
 
 #[test]
-fn short_tasks_raise_the_prefetch_count() {
-    for (options, is_raised) in [("-c 1", true), ("-c 1 --prefetch-multiplier 4", false)] {
+fn short_tasks_raise_only_an_adaptive_prefetch_count() {
+    for (options, is_raised) in [
+        ("-c 1", false),
+        ("-c 1 -- celeriac_delivery=adaptive", true),
+        ("-c 1 --prefetch-multiplier 4 -- celeriac_delivery=adaptive", false),
+    ] {
         let site = OnSqs::new("conf.task_ignore_result = True");
         site.project.in_app("for x in range(150): add.delay(x, 0)");
         let line = format!("-A proj worker -l info {options}");

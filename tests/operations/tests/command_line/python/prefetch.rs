@@ -86,6 +86,7 @@ app.conf.task_queues = [Queue('celery', auto_delete=True)]
 ";
     let single = "
 app.conf.task_queues = [Queue('celery', queue_arguments={'x-single-active-consumer': True})]
+app.conf.celeriac_delivery = 'adaptive'
 ";
     for more in ["", fleeting, single] {
         let project = Project::without_servers(&format!("{APP}{more}"));
