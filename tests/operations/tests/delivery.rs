@@ -60,6 +60,17 @@ fn several_queues_have_the_count_that_they_have_with_celery() {
 }
 
 #[test]
+fn busy_queues_take_equal_turns_among_empty_ones() {
+    let project = Project::on_redis(APP);
+    project.send("for name in 'ab' * 100: long.apply_async([name], queue=name)");
+    project.release("long");
+    let options = "-c 1 --prefetch-multiplier 1 -Q a,b,c,d,e,f,g,h,i,j";
+    let _worker = worker(&project, Program::Celeriac, "fair", options);
+    let notes = project.wait_for_notes("long", 200);
+    assert_eq!(notes[..100].iter().filter(|note| note.starts_with('a')).count(), 50);
+}
+
+#[test]
 fn tasks_that_expire_or_are_revoked_behind_busy_slots_end_as_revoked() {
     on_both_brokers(|project| {
         let busy = worker(project, Program::Celeriac, "busy", "-c 1");

@@ -1,6 +1,6 @@
 //! Takes messages from the queues of a session, delivers them, and settles them.
 
-use std::collections::{HashSet, VecDeque};
+use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::time::Instant;
@@ -47,8 +47,6 @@ pub(super) struct Consumer {
     /// What the next script settles, and who waits for it.
     pending: PendingSettlements,
     replies: Vec<Reply>,
-    /// Which queue is served first, in turns.
-    rotation: usize,
     /// Queues of which a key is not a list; the log says so once.
     invalid_queues: HashSet<String>,
 }
@@ -76,7 +74,6 @@ impl Consumer {
             large: LargeMessages::new(connection.clone()),
             pending: PendingSettlements::default(),
             replies: Vec::new(),
-            rotation: 0,
             invalid_queues: HashSet::new(),
             connection,
         }
@@ -227,20 +224,15 @@ impl Consumer {
     }
 
     /// The queues that have room, each with how many messages to take at most, in the order in which they are served.
-    fn queues_to_fetch(&mut self) -> Vec<(ConsumedQueue, usize)> {
+    fn queues_to_fetch(&self) -> Vec<(ConsumedQueue, usize)> {
         let mut queues: Vec<_> = self
             .queues
             .with_lists()
             .filter(|queue| self.held.has_room(queue))
             .map(|queue| (queue.clone(), self.held.room(queue).min(MAX_FETCH)))
             .collect();
-        match self.connection.client.keys.options.queue_order_strategy {
-            Order::RoundRobin if !queues.is_empty() => {
-                self.rotation = (self.rotation + 1) % queues.len();
-                queues.rotate_left(self.rotation);
-            }
-            Order::Sorted => queues.sort_by(|(one, _), (other, _)| one.name.cmp(&other.name)),
-            Order::RoundRobin | Order::Priority => {}
+        if self.connection.client.keys.options.queue_order_strategy == Order::Sorted {
+            queues.sort_by(|(one, _), (other, _)| one.name.cmp(&other.name));
         }
         queues
     }
@@ -256,8 +248,14 @@ impl Consumer {
         }
         // A notification that came meanwhile may concern a message of this batch, which is no miss.
         self.read_notifications();
-        for (queue, _) in batch.groups.iter().filter_map(|(queue, _)| queues.get(*queue)) {
+        let mut taken = HashMap::new();
+        for (index, messages) in &batch.groups {
+            let Some((queue, _)) = queues.get(*index) else { continue };
             self.line.served(queue);
+            *taken.entry(&*queue.name).or_default() += messages.len();
+        }
+        if self.connection.client.keys.options.queue_order_strategy == Order::RoundRobin {
+            self.queues.rotate(&taken);
         }
     }
 

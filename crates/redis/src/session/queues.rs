@@ -1,5 +1,6 @@
 //! The queues that a session consumes, and its registration as their consumer.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use celeriac_broker::{Error, Subscription};
@@ -41,6 +42,11 @@ impl ConsumedQueues {
     /// The queues that have lists.
     pub fn with_lists(&self) -> impl Iterator<Item = &ConsumedQueue> {
         self.queues.iter().filter(|queue| !self.fanout.has_queue(&queue.name))
+    }
+
+    /// Moves those that have delivered most to the end, as kombu does after each message (`kombu/utils/scheduling.py`).
+    pub fn rotate(&mut self, taken: &HashMap<&str, usize>) {
+        self.queues.sort_by_key(|queue| taken.get(&*queue.name));
     }
 
     /// Starts to consume a queue, unless the session does already.
