@@ -21,9 +21,9 @@ use crate::base::log_target;
 const PREFETCH: u16 = 512;
 /// The most messages of a queue that are settled together.
 const BATCH: usize = 32;
-/// The longest time that a message waits to be settled with others. Brokers close sessions that hold messages
-/// for half an hour.
-const OLDEST: Duration = Duration::from_secs(60);
+/// The longest time that a message waits to be settled with others. RabbitMQ's `consumer_timeout` may be as short
+/// as a minute.
+const OLDEST: Duration = Duration::from_secs(30);
 
 /// One session with many mailboxes.
 pub(super) struct Mailboxes {
