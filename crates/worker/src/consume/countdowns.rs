@@ -74,7 +74,10 @@ impl Countdowns {
         for request in requests {
             let (tag, name) = (request.ack.tag().unwrap_or_default(), request.queue().clone());
             let queue = queues.iter().find(|queue| *queue.name() == *name);
-            let can_be_proven = self.accepts_proof && is_durable(&request.info, queue, is_rabbitmq);
+            // A policy or RabbitMQ's default may limit the deliveries of a quorum queue.
+            let can_be_proven = self.accepts_proof
+                && !request.ack.ticket.is_worn
+                && is_durable(&request.info, queue, is_rabbitmq);
             let key = self.keep(request);
             if can_be_proven && is_rabbitmq {
                 self.by_queue.entry(name).or_default().push(key);

@@ -86,6 +86,24 @@ fn it_outlasts_a_queue_that_is_deleted_under_its_consumer() {
 }
 
 #[test]
+fn it_outlasts_the_delivery_limit_of_a_queue_that_has_another_consumer() {
+    let queue = "Queue('celery', queue_arguments={'x-queue-type': 'quorum', 'x-delivery-limit': 3})";
+    let project =
+        Project::on_rabbitmq(&format!("{APP}\nfrom kombu import Queue\napp.conf.task_queues = [{queue}]"));
+    let (holder, network) = distant_worker(&project, "-c 1");
+    project.send("quick.apply_async([0], countdown=3000)");
+    for deliveries in 1..=3 {
+        wait_until_received(&holder, deliveries);
+        network.cut();
+    }
+    wait_until_received(&holder, 4);
+    let _other = worker(&project, Program::Celeriac, "other", "-c 1");
+    network.cut();
+    holder.wait_for_line("may have lost 1 tasks", DEADLINE);
+    wait_until_scheduled(&project, "distant", 1);
+}
+
+#[test]
 fn it_outlasts_the_data_of_redis() {
     for loss in [&["FLUSHALL"][..], &["DEL", "unacked"]] {
         let server = Redis::start();
