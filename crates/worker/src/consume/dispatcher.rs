@@ -154,6 +154,7 @@ impl Dispatcher {
         (ticket.is_large, ticket.rank) = (info.body.data.len() > MAX_LIGHT_BODY, rank(consumer, &info));
         let deliveries = || info.headers.other.get("x-delivery-count").and_then(|count| count.as_i64());
         ticket.is_worn = ticket.is_redelivered && deliveries() > Some(1);
+        ticket.can_expire = info.headers.expires.is_some();
         ticket.was_passed_on = eta.is_none() && info.mark().is_some();
         if consumer.recovery.as_ref().is_some_and(|log| log.may_delay(&info))
             && ticket.acks_late

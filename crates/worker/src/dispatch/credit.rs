@@ -46,6 +46,8 @@ pub(super) struct Queue {
     /// The tasks of the current consumer, and of all.
     pub current: Tally,
     pub all: Tally,
+    /// How many of its countdowns can expire.
+    pub expiring: usize,
     /// The unsettled deliveries of earlier consumers.
     earlier: BTreeMap<u32, usize>,
     /// When the current consumer has delivered last.
@@ -74,6 +76,9 @@ pub(super) struct Queue {
 impl Queue {
     pub(super) fn add(&mut self, ticket: &Ticket, change: isize) {
         self.all.add(ticket.state, change);
+        if ticket.can_expire && ticket.state == State::Scheduled {
+            self.expiring = self.expiring.saturating_add_signed(change);
+        }
         if ticket.consumer == self.consumer {
             self.current.add(ticket.state, change);
         } else if ticket.state != State::Acknowledged {

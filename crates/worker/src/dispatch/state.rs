@@ -71,6 +71,7 @@ pub(crate) struct Ticket {
     pub runs_alone: bool,
     pub is_last_attempt: bool,
     pub is_large: bool,
+    pub can_expire: bool,
     /// Its priority in its queue, lowest first.
     pub rank: u8,
 }

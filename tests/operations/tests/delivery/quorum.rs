@@ -6,6 +6,12 @@ use super::{APP, places, wait_until_received, worker, worker_at};
 use crate::prefetching::QUORUM;
 use crate::project::{Program, Project, stop};
 
+/// With a direct exchange, countdowns wait in the worker.
+fn without_delayed_delivery() -> Project {
+    Project::on_rabbitmq(APP)
+        .with("SETTINGS", format!(r#"{{{QUORUM}, "task_default_exchange_type": "direct"}}"#))
+}
+
 /// Declares a quorum queue behind the app's back, and sends to it by `send`.
 fn with_queue(project: &Project, queue: &str, script: &str) {
     project.send(&format!(
@@ -59,13 +65,23 @@ fn a_quorum_queue_that_the_worker_may_not_declare_is_consumed() {
     stop(&consumer);
 }
 
+#[test]
+fn countdowns_that_can_expire_keep_their_places_as_with_celery() {
+    for program in [Program::Celery, Program::Celeriac] {
+        let project = without_delayed_delivery();
+        let holder = worker(&project, program, "holder", "-c 1");
+        project.send("for number in range(20): quick.apply_async([number], countdown=3000, expires=3010)");
+        wait_until_received(&holder, 4);
+        assert_eq!(places(&project, "celery"), "0 4 16");
+    }
+}
+
 mod ci {
     use super::*;
 
     #[test]
     fn countdowns_take_nothing_from_the_count() {
-        let settings = format!(r#"{{{QUORUM}, "task_default_exchange_type": "direct"}}"#);
-        let project = Project::on_rabbitmq(APP).with("SETTINGS", settings);
+        let project = without_delayed_delivery();
         let busy = worker(&project, Program::Celeriac, "busy", "-c 1");
         project.send(
             "for number in range(30): long.apply_async([number], countdown=3600 if number < 20 else None)",

@@ -33,7 +33,9 @@ impl<T: Task> Machine<T> {
         let (count, mut next) = (self.window().unwrap_or(self.facts.slots), None);
         for (id, queue) in &mut self.queues {
             let may_fetch = (self.rules.is_standard() || queue.rules.may_strand) && !queue.rules.is_ordered;
-            let missing = count.saturating_sub(queue.all.counted());
+            // Celery leaves further ones to whoever is free first. Here they could expire behind each other.
+            let expiring = if self.rules.is_standard() { queue.expiring } else { 0 };
+            let missing = count.saturating_sub(queue.all.counted() + expiring);
             if queue.usable() >= count {
                 queue.full_since = None;
             }
