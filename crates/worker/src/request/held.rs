@@ -132,12 +132,9 @@ impl HeldRequests {
 
     /// All requests at a stage, in no particular order.
     pub(crate) fn at(&self, stage: Stage) -> Vec<Arc<RequestInfo>> {
-        let requests = lock(&self.held);
-        requests
-            .iter()
-            .filter(|entry| entry.0.progress.stage() == stage)
-            .map(|entry| entry.0.clone())
-            .collect()
+        let (held, replaced) = (lock(&self.held), lock(&self.replaced));
+        let all = held.iter().map(|entry| &entry.0).chain(replaced.values());
+        all.filter(|info| info.progress.stage() == stage).cloned().collect()
     }
 }
 
