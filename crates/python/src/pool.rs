@@ -48,7 +48,7 @@ use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
-use celeriac_worker::{Executor, ExecutorContext, HostedExecutor, PoolStats, Request, RequestInfo};
+use celeriac_worker::{Blocking, Executor, ExecutorContext, HostedExecutor, PoolStats, Request, RequestInfo};
 use tokio::sync::{Notify, watch};
 
 pub(crate) use self::backend::{AppBackend, HoldsRequests};
@@ -196,6 +196,14 @@ impl Executor for Pool {
 
     fn prefetches_by_time(&self) -> bool {
         self.prefetches_by_time
+    }
+
+    fn blocking(&self) -> Blocking {
+        match self.driver.main.pool_name() {
+            "solo" => Blocking::WhileRunning,
+            "gevent" | "eventlet" => Blocking::WhenFull,
+            _ => Blocking::Never,
+        }
     }
 
     fn load(&self) -> usize {

@@ -39,7 +39,7 @@ mod writer;
 pub(crate) use self::autoscaler::Autoscaler;
 pub use self::backend::{Backend, Dismissal, Loss};
 pub(crate) use self::executor::ExecutorFactory;
-pub use self::executor::{Executor, ExecutorContext, HostedExecutor, PoolStats};
+pub use self::executor::{Blocking, Executor, ExecutorContext, HostedExecutor, PoolStats};
 pub(crate) use self::native::NativeExecutor;
 pub(crate) use self::pool::Pool;
 pub(crate) use self::threads::Threads;

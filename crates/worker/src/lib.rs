@@ -62,7 +62,7 @@ pub use broker::topology::{ClusterExchange, ControlSettings, EventSettings, Queu
 pub use cluster::members_with_load;
 pub use cluster::traffic::ClusterTraffic;
 pub use error::{GraphError, SendError, WorkerError};
-pub use execute::{Backend, Executor, ExecutorContext, HostedExecutor, PoolStats};
+pub use execute::{Backend, Blocking, Executor, ExecutorContext, HostedExecutor, PoolStats};
 #[doc(hidden)]
 pub use execute::{Dismissal, Loss};
 #[doc(hidden)]

@@ -1,6 +1,7 @@
 //! By default, a worker holds the messages that Celery's would.
 
 mod countdowns;
+mod pools;
 mod quorum;
 
 use std::time::Duration;
@@ -67,7 +68,19 @@ fn busy_queues_take_equal_turns_among_empty_ones() {
     let options = "-c 1 --prefetch-multiplier 1 -Q a,b,c,d,e,f,g,h,i,j";
     let _worker = worker(&project, Program::Celeriac, "fair", options);
     let notes = project.wait_for_notes("long", 200);
-    assert_eq!(notes[..100].iter().filter(|note| note.starts_with('a')).count(), 50);
+    // The queue that is subscribed first has a head start.
+    let shared = notes.iter().skip_while(|note| note[..1] == notes[0][..1]).take(40);
+    assert_eq!(shared.filter(|note| note.starts_with('a')).count(), 20, "{notes:?}");
+}
+
+#[test]
+fn inspect_lists_each_call_of_a_reused_id() {
+    let project = Project::on_redis(APP);
+    project.send("for name in 'abc': long.apply_async([name], task_id='same')");
+    let busy = worker(&project, Program::Celeriac, "busy", "-c 1");
+    project.wait_for_notes("long", 1);
+    wait_until_received(&busy, 3);
+    assert_eq!(places(&project, "celery"), "2 0 0");
 }
 
 #[test]

@@ -60,6 +60,12 @@ impl MainSettler {
             }
         };
         let mut stored = self.store(&call, &why, is_last).await;
+        if let Ok(actions) = &mut stored
+            && held.is_started
+            && request.info.policy.is_ack_postponed
+        {
+            actions.insert(0, Action::Ack);
+        }
         for action in stored.iter_mut().flatten() {
             if let Action::Event { fields, .. } = action {
                 settle::add_findings(fields, held.findings.clone());
@@ -105,7 +111,11 @@ impl MainSettler {
     /// monitors are told of these (`celery/worker/consumer/consumer.py`).
     pub async fn cancelled_at_shutdown(&self, cancelled: impl IntoIterator<Item = HeldRequest>) {
         for held in cancelled {
-            if held.request.info.policy.acks_late {
+            if held.request.info.policy.is_ack_postponed {
+                // With Celery it fails too, and is acknowledged.
+                self.settle(held, Unfinished::Lost("Worker exited prematurely: cold shutdown.".to_owned()))
+                    .await;
+            } else if held.request.info.policy.acks_late {
                 self.parts.events.task("task-cancelled", &held.request.info, |_| {});
             } else {
                 self.settle(held, Unfinished::Cancelled).await;

@@ -53,6 +53,10 @@ pub fn answered(parts: &ExecutorContext, request: &mut Request, answer: Answer, 
             }
             raised(parts, &info, "task-failed", answer, findings);
         }
+        AnswerState::Reject { .. } if policy.is_ack_postponed => {
+            info.count(TaskState::Rejected, &parts.counters);
+            request.ack();
+        }
         AnswerState::Ignore => {
             info.count(TaskState::Rejected, &parts.counters);
             request.ack();

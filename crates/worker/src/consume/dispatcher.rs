@@ -14,6 +14,7 @@ use super::receive::{Received, Receiver};
 use crate::acks::{AckHandle, Reports};
 use crate::base::backoff::random;
 use crate::dispatch::{Broker, Facts, Input, Machine, NO_QUEUE, QueueId, Rules, State, Task, Ticket};
+use crate::execute::Blocking;
 use crate::limits::rank;
 use crate::request::{Request, RequestInfo};
 use crate::task::Rate;
@@ -70,6 +71,12 @@ pub(super) fn rules(consumer: &Consumer, session: &dyn Session) -> Rules {
         grows,
         shrinks: grows && is_exact && !drops && transport.supports(StandardFeature::Order),
         is_disabled: settings.disable_prefetch && is_exact,
+        beyond_slots: match consumer.pool.executor.blocking() {
+            _ if extra.is_adaptive() || broker != Broker::Exact => None,
+            Blocking::Never => None,
+            Blocking::WhenFull => Some(1),
+            Blocking::WhileRunning => Some(0),
+        },
         eta_task_limit: settings.eta_task_limit,
         acks_late: settings.task_acks_late,
         obeys_rates: !settings.disable_rate_limits,

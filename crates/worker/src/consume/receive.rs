@@ -12,6 +12,7 @@ use tokio::task::JoinSet;
 use super::announce::Announcer;
 use crate::acks::{AckHandle, MessageKey};
 use crate::broker::topology::accepts_json;
+use crate::execute::Blocking;
 use crate::execute::Dismissal;
 use crate::failed::Failed;
 use crate::limits::{is_limited, warn_of_bypass};
@@ -132,10 +133,22 @@ impl Receiver {
         }
         let (connection, metrics) =
             (self.consumer.requests.acknowledged.connection(), self.consumer.metrics.as_deref());
-        let info = RequestInfo::new(message, origin, key, connection, task, &self.consumer.settings, metrics);
+        let mut info =
+            RequestInfo::new(message, origin, key, connection, task, &self.consumer.settings, metrics);
+        if is_from_broker && self.postpones_acks() {
+            info.policy.postpone_ack();
+        }
+        let info = Arc::new(info);
         self.announcer.recognize(&info, announced);
         let request = Request::new(info.clone(), ack, self.consumer.requests.list(&info));
         self.sort(request, is_from_broker).await
+    }
+
+    /// Whether Celery would run the tasks in its event loop, which it has only for these brokers.
+    fn postpones_acks(&self) -> bool {
+        self.consumer.pool.executor.blocking() == Blocking::WhileRunning
+            && !self.consumer.producer.is_adaptive()
+            && ["amqp", "redis", "sqs"].contains(&self.consumer.broker.transport.name())
     }
 
     /// Discards a revoked request, and announces one that waits here whatever other workers do.

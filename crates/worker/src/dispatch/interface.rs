@@ -60,6 +60,8 @@ pub(crate) struct Rules {
     pub shrinks: bool,
     /// `worker_disable_prefetch`.
     pub is_disabled: bool,
+    /// The most tasks that wait for a slot, where a full pool keeps Celery from polling.
+    pub beyond_slots: Option<usize>,
     pub eta_task_limit: usize,
     /// `task_acks_late`.
     pub acks_late: bool,

@@ -267,6 +267,7 @@ impl<T: Task> Machine<T> {
     pub(crate) fn awaits_reports(&self) -> bool {
         self.pace.ahead() < 2 * self.facts.slots
             || self.rules.is_disabled
+            || self.rules.beyond_slots.is_some()
             || self.orphans.total() > 0
             || self.link.store_is_due
             || self.session.total() + self.stored.total() > self.session.with_executor()

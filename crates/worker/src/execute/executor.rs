@@ -55,6 +55,12 @@ pub trait Executor: Send + Sync {
         false
     }
 
+    /// When this pool keeps Celery's consumer from talking to the broker.
+    #[doc(hidden)]
+    fn blocking(&self) -> Blocking {
+        Blocking::Never
+    }
+
     /// The number of requests that wait or run.
     fn load(&self) -> usize;
 
@@ -90,6 +96,19 @@ pub trait Executor: Send + Sync {
 
     /// Its statistics.
     fn stats(&self) -> PoolStats;
+}
+
+/// When a pool blocks Celery's consumer (`celery/concurrency`, `on_apply`).
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Blocking {
+    /// It has a queue.
+    Never,
+    /// At the first task that finds no slot.
+    WhenFull,
+    /// While a task runs.
+    WhileRunning,
 }
 
 /// What `inspect stats` shows of a pool besides its concurrency and its time limits.

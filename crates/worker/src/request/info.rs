@@ -70,11 +70,11 @@ impl RequestInfo {
         task: Arc<TaskEntry>,
         settings: &Settings,
         metrics: Option<&TaskMetrics>,
-    ) -> Arc<Self> {
+    ) -> Self {
         let measurement = metrics.map(|metrics| Box::new(metrics.measure(&message)));
         let TaskMessage { headers, properties, body } = message;
         let policy = Policy::new(&headers, &task, settings);
-        Arc::new(RequestInfo {
+        RequestInfo {
             headers: Arc::new(headers),
             properties,
             body,
@@ -87,7 +87,7 @@ impl RequestInfo {
             redelivered: Redelivered::new(connection),
             announced: Mutex::default(),
             measurement,
-        })
+        }
     }
 
     /// Its name and id for log lines: `tasks.add[d9c7…]`.

@@ -15,6 +15,9 @@ pub struct Policy {
     pub acks_late: bool,
     /// With `acks_late`, acknowledge also when it failed or timed out.
     pub acks_on_failure_or_timeout: bool,
+    /// The app has not asked for `acks_late`. Whatever its outcome is, it is acknowledged at its end.
+    #[doc(hidden)]
+    pub is_ack_postponed: bool,
     pub(crate) ignore_result: bool,
     pub(crate) store_errors: bool,
     pub(crate) track_started: bool,
@@ -38,11 +41,20 @@ impl Policy {
             acks_on_failure_or_timeout: options
                 .acks_on_failure_or_timeout
                 .unwrap_or(settings.task_acks_on_failure_or_timeout),
+            is_ack_postponed: false,
             ignore_result,
             store_errors: !ignore_result || store_errors,
             track_started: options.track_started.unwrap_or(settings.task_track_started) && !ignore_result,
             time_limit: seconds(headers.time_limit).or(time_limit),
             soft_time_limit: seconds(headers.soft_time_limit).or(soft_time_limit),
+        }
+    }
+
+    /// Celery's event loop sends an early acknowledgement, which a task in that loop delays until its end
+    /// (`celery/worker/consumer/consumer.py`, `call_soon`). So the task outlasts the death of its worker.
+    pub(crate) fn postpone_ack(&mut self) {
+        if !self.acks_late {
+            (self.acks_late, self.acks_on_failure_or_timeout, self.is_ack_postponed) = (true, true, true);
         }
     }
 }

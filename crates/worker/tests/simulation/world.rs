@@ -221,6 +221,7 @@ impl World {
         let is_adaptive = settings.is_adaptive || !self.is_sound(Planted::Adapts);
         let (worker, is_redis) = (&mut self.workers[index], settings.kind == Kind::Redis);
         worker.machine.connect(Rules {
+            beyond_slots: None,
             broker: if is_redis { dispatch::Broker::Exact } else { dispatch::Broker::Credit },
             is_adaptive,
             reduction: 0,

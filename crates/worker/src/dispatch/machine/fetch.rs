@@ -162,7 +162,16 @@ impl<T: Task> Machine<T> {
         } else {
             self.session.exempt()
         };
-        self.limit().saturating_add(exempt)
+        self.limit().min(self.pool_limit()).saturating_add(exempt)
+    }
+
+    /// The most deliveries that count, in a pool that stops polling when it is full.
+    fn pool_limit(&self) -> usize {
+        let Some(beyond) = self.rules.beyond_slots else { return UNLIMITED };
+        let held_back = self.session[State::Throttled] + self.session[State::Offered];
+        let taken =
+            self.session.with_executor() - self.session[State::Running] + self.orphans.with_executor();
+        (self.facts.slots + beyond + held_back + self.awaited() + self.held_again()).saturating_sub(taken)
     }
 
     fn need(&self) -> Need {

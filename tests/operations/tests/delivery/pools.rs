@@ -1,0 +1,61 @@
+//! Some pools block Celery's consumer, which changes what it holds and when it acknowledges.
+
+use celeriac_testkit::Signal;
+
+use super::{APP, places, wait_until_received, worker};
+use crate::project::{DEADLINE, Program, Project, redis_cli};
+
+#[test]
+fn a_full_pool_leaves_further_tasks_in_redis() {
+    for (options, slots, waiting) in
+        [("-P gevent -c 3", 3, 1), ("-P eventlet -c 2", 2, 1), ("-P solo -c 1", 1, 0)]
+    {
+        let project = Project::on_redis(APP);
+        project.send("for number in range(30): long.delay(number)");
+        let busy = worker(&project, Program::Celeriac, "busy", options);
+        project.wait_for_notes("long", slots);
+        wait_until_received(&busy, slots + waiting);
+        assert_eq!(places(&project, "celery"), format!("{waiting} 0 {}", 30 - slots - waiting), "{options}");
+        project.release("long");
+        project.wait_for_notes("long", 30);
+    }
+}
+
+#[test]
+fn an_early_task_of_the_pool_solo_outlasts_a_kill_as_with_celery() {
+    for program in [Program::Celery, Program::Celeriac] {
+        let project = Project::on_rabbitmq(APP);
+        let first = worker(&project, program, "first", "-P solo");
+        project.send("long.delay('a')");
+        project.wait_for_notes("long", 1);
+        first.signal_group(Signal::KILL);
+        project.release("long");
+        let _second = worker(&project, Program::Celeriac, "second", "-P solo");
+        assert_eq!(project.wait_for_notes("long", 2), ["a first@h False", "a second@h True"]);
+    }
+}
+
+#[test]
+fn no_outcome_returns_an_early_task_of_the_pool_solo_to_its_queue() {
+    let raising = "
+from celery.exceptions import Reject
+app.conf.task_acks_on_failure_or_timeout = False
+@app.task
+def raising(number):
+    note('raising', number)
+    raise [Reject(requeue=True), KeyError()][number]";
+    let project = Project::on_redis(&format!("{APP}{raising}"));
+    let solo = worker(&project, Program::Celeriac, "solo", "-P solo");
+    project.send(
+        "raising.delay(0); raising.delay(1)\n\
+         for id in 'terminated', 'cancelled': long.apply_async([id], task_id=id)",
+    );
+    project.wait_for_notes("long", 1);
+    project.in_app("app.control.revoke('terminated', terminate=True)");
+    project.wait_for_notes("long", 2);
+    solo.signal(Signal::QUIT);
+    solo.wait(DEADLINE);
+    assert_eq!(project.notes("raising"), ["0", "1"]);
+    assert_eq!(redis_cli(&project.broker, &["EXISTS", "celery", "unacked"]).trim(), "0", "{}", solo.log());
+    assert_eq!(project.in_app("print(app.AsyncResult('cancelled').state)"), "FAILURE");
+}
