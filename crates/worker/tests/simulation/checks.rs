@@ -125,9 +125,12 @@ impl Checks {
     fn check_counts(&mut self, plan: &Plan, broker: &Broker, workers: &[Worker], now: Time) {
         for (index, worker) in (0..).zip(workers) {
             for queue in 0..plan.settings.used {
+                // Celery cannot raise the limit of a single consumer for its countdowns. Only an idle worker does better.
+                let countdowns_count = !broker.shares && worker.parts.idle_since.is_none();
+                let due_by = if countdowns_count { Time::MAX } else { now };
                 let is_short = worker.link.is_some()
                     && broker.load(queue).messages > 0
-                    && counted(broker, worker, queue, now) < worker.machine.facts.usual;
+                    && counted(broker, worker, queue, due_by) < worker.machine.facts.usual;
                 let time = lasts(&mut self.short, index * plan.settings.used + queue, is_short, now);
                 self.require(time <= SECOND, || format!("at {now} worker {index} holds fewer than Celery's"));
             }

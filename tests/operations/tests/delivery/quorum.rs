@@ -76,11 +76,24 @@ fn countdowns_that_can_expire_keep_their_places_as_with_celery() {
     }
 }
 
+#[test]
+fn a_busy_worker_leaves_the_place_of_a_countdown_empty_as_with_celery() {
+    for program in [Program::Celery, Program::Celeriac] {
+        let project = without_delayed_delivery();
+        let busy = worker(&project, program, "busy", "-c 1");
+        project.send("long.delay('a')");
+        project.wait_for_notes("long", 1);
+        project.send("for number in range(10): quick.apply_async([0], countdown=None if number else 3000)");
+        wait_until_received(&busy, 5);
+        assert_eq!(places(&project, "celery"), "3 1 6");
+    }
+}
+
 mod ci {
     use super::*;
 
     #[test]
-    fn countdowns_take_nothing_from_the_count() {
+    fn countdowns_that_fill_the_consumer_take_nothing_from_the_count() {
         let project = without_delayed_delivery();
         let busy = worker(&project, Program::Celeriac, "busy", "-c 1");
         project.send(

@@ -10,7 +10,7 @@ use celeriac_broker::SharedPrefetch;
 use tokio::time::Instant;
 
 use super::Machine;
-use crate::dispatch::{Action, Broker, QueueId, Task};
+use crate::dispatch::{Action, Broker, QueueId, State, Task};
 
 /// The pause after a fetch that has emptied the queue.
 const PAUSE: Duration = Duration::from_millis(250);
@@ -31,11 +31,17 @@ impl<T: Task> Machine<T> {
             return None;
         }
         let (count, mut next) = (self.window().unwrap_or(self.facts.slots), None);
+        let has_free_slot = self.free() > 0;
         for (id, queue) in &mut self.queues {
             let may_fetch = (self.rules.is_standard() || queue.rules.may_strand) && !queue.rules.is_ordered;
-            // Celery leaves further ones to whoever is free first. Here they could expire behind each other.
-            let expiring = if self.rules.is_standard() { queue.expiring } else { 0 };
-            let missing = count.saturating_sub(queue.all.counted() + expiring);
+            // Celery leaves the places of countdowns empty. Further ones that can expire might do so behind each other.
+            let is_stalled = has_free_slot || queue.usable() == 0;
+            let occupied = match self.rules.is_standard() {
+                true if is_stalled => queue.expiring,
+                true => queue.all[State::Scheduled],
+                false => 0,
+            };
+            let missing = count.saturating_sub(queue.all.counted() + occupied);
             if queue.usable() >= count {
                 queue.full_since = None;
             }
