@@ -1,10 +1,12 @@
 //! The consumer of a quorum queue is never replaced, because the crash of its node would strand its deliveries.
 
+use std::time::Duration;
+
 use celeriac_testkit::RabbitMqCluster;
 
-use super::{APP, places, wait_until_received, worker, worker_at};
+use super::{APP, behind_proxy, places, wait_until_received, worker, worker_at};
 use crate::prefetching::QUORUM;
-use crate::project::{Program, Project, stop};
+use crate::project::{DEADLINE, Program, Project, stop};
 
 /// With a direct exchange, countdowns wait in the worker.
 fn without_delayed_delivery() -> Project {
@@ -29,7 +31,7 @@ def send(task, value, **options):
 fn the_crash_of_a_node_strands_no_task() {
     let cluster = RabbitMqCluster::start(3, "");
     let [leader, own, _] = cluster.nodes() else { panic!("three nodes") };
-    let deployments = ["standard", "adaptive"].map(|mode| {
+    let deployments = [("standard", [111, 112]), ("adaptive", [115, 120])].map(|(mode, received)| {
         let mut project = Project::on_redis(APP).with("CELERIAC_DELIVERY", mode);
         project.broker = leader.url();
         let calls = "for number in range(100): send(quick, number)
@@ -40,9 +42,9 @@ for number in range(12): send(long, number)";
             worker_at(&project, &own.url(), Program::Celeriac, mode, &format!("-c 1 -Q first-{mode}"));
         let options = format!("destination=['{mode}@h'], reply=True, timeout=100");
         project.in_app(&format!("app.control.add_consumer('{mode}', {options})"));
-        wait_until_received(&holder, 115);
+        wait_until_received(&holder, received[0]);
         project.in_app(&format!("app.control.pool_grow(1, {options})"));
-        wait_until_received(&holder, 120);
+        wait_until_received(&holder, received[1]);
         (mode, project, holder)
     });
     own.kill();
@@ -89,19 +91,38 @@ fn a_busy_worker_leaves_the_place_of_a_countdown_empty_as_with_celery() {
     }
 }
 
+#[test]
+fn the_count_is_lower_after_a_lost_connection_as_with_celery() {
+    for program in [Program::Celery, Program::Celeriac] {
+        let project = without_delayed_delivery();
+        let (broker, network) = behind_proxy(&project.broker, Duration::ZERO);
+        let busy = worker_at(&project, &broker, program, "busy", "-c 2");
+        project.send("long.delay('a'); long.delay('b')");
+        project.wait_for_notes("long", 2);
+        assert_eq!(places(&project, "celery"), "0 0 0");
+        network.cut();
+        busy.wait_for_line("Connection to broker lost", DEADLINE);
+        project.send("for number in range(20): quick.delay(number)");
+        wait_until_received(&busy, 6);
+        assert_eq!(places(&project, "celery"), "4 0 16");
+        project.release("long");
+        project.wait_for_notes("quick", 20);
+    }
+}
+
 mod ci {
     use super::*;
 
     #[test]
-    fn countdowns_that_fill_the_consumer_take_nothing_from_the_count() {
+    fn countdowns_that_fill_the_consumer_leave_no_slot_idle() {
         let project = without_delayed_delivery();
         let busy = worker(&project, Program::Celeriac, "busy", "-c 1");
         project.send(
             "for number in range(30): long.apply_async([number], countdown=3600 if number < 20 else None)",
         );
         project.wait_for_notes("long", 1);
-        wait_until_received(&busy, 25);
-        assert_eq!(places(&project, "celery"), "4 20 5");
+        wait_until_received(&busy, 21);
+        assert_eq!(places(&project, "celery"), "0 20 9");
         project.release("long");
         let expected: Vec<_> = (20..30).map(|number| format!("{number} busy@h False")).collect();
         assert_eq!(project.wait_for_notes("long", 10), expected);

@@ -63,9 +63,7 @@ impl<T: Task> Machine<T> {
 
     /// Celery holds fewer tasks while those of a lost connection keep their slots (`celery/worker/consumer/consumer.py`).
     fn reduced(&self, usual: usize) -> usize {
-        let can_grow_again =
-            self.rules.broker != Broker::Credit || self.link.channel.sharing == SharedPrefetch::Yes;
-        if !self.rules.is_standard() || !can_grow_again {
+        if !self.rules.is_standard() {
             return usual;
         }
         let step = self.rules.reduction;

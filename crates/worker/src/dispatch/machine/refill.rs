@@ -31,17 +31,15 @@ impl<T: Task> Machine<T> {
             return None;
         }
         let (count, mut next) = (self.window().unwrap_or(self.facts.slots), None);
-        let has_free_slot = self.free() > 0;
+        let free = self.free();
         for (id, queue) in &mut self.queues {
             let may_fetch = (self.rules.is_standard() || queue.rules.may_strand) && !queue.rules.is_ordered;
-            // Celery leaves the places of countdowns empty. Further ones that can expire might do so behind each other.
-            let is_stalled = has_free_slot || queue.usable() == 0;
-            let occupied = match self.rules.is_standard() {
-                true if is_stalled => queue.expiring,
-                true => queue.all[State::Scheduled],
-                false => 0,
-            };
-            let missing = count.saturating_sub(queue.all.counted() + occupied);
+            let mut missing = count.saturating_sub(queue.all.counted());
+            if self.rules.is_standard() {
+                // Celery leaves the places of countdowns empty. A task that waited in one of them could expire there.
+                let for_slots = free.min(missing.saturating_sub(queue.expiring));
+                missing = missing.saturating_sub(queue.all[State::Scheduled]).max(for_slots);
+            }
             if queue.usable() >= count {
                 queue.full_since = None;
             }
