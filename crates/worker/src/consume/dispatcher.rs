@@ -163,7 +163,7 @@ impl Dispatcher {
         ticket.is_worn = ticket.is_redelivered && deliveries() > Some(1);
         ticket.can_expire = info.headers.expires.is_some();
         ticket.was_passed_on = eta.is_none() && info.mark().is_some();
-        if consumer.recovery.as_ref().is_some_and(|log| log.may_delay(&info))
+        if consumer.recovery.as_ref().is_some_and(|log| log.examines(&info))
             && ticket.acks_late
             && (ticket.is_redelivered || info.fatal_deliveries() > 0)
         {

@@ -238,7 +238,11 @@ impl Receiver {
         ack: AckHandle,
     ) -> Result<AckHandle, Option<Received>> {
         let Some(key) = key else { return Ok(ack) };
-        match self.consumer.requests.recognize(&headers.id, key, is_redelivered, ack) {
+        let may_wait = |info: &RequestInfo| {
+            self.consumer.producer.is_adaptive()
+                || self.consumer.recovery.as_ref().map_or(!info.can_expire(), |log| log.may_wait(info))
+        };
+        match self.consumer.requests.recognize(&headers.id, key, is_redelivered, may_wait, ack) {
             Recognized::New(ack) => Ok(ack),
             Recognized::Running => {
                 tracing::info!("Task {} was delivered again: it is still running", label(headers));

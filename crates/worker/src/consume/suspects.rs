@@ -45,7 +45,7 @@ impl Suspects {
         let backoff = log.settings.backoff.min(max_delay);
         let recovery = Recovery { max_deliveries: consumer.settings.max_deliveries, backoff };
         let (questions, asked) = mpsc::unbounded_channel();
-        tokio::spawn(answer(Asker::new(log.clone()), recovery, asked));
+        tokio::spawn(answer(log.clone(), recovery, asked));
         Suspects { consumer: consumer.clone(), recovery, max_delay, questions }
     }
 
@@ -100,7 +100,8 @@ impl Suspects {
     }
 }
 
-async fn answer(mut asker: Asker, recovery: Recovery, mut asked: mpsc::UnboundedReceiver<Question>) {
+async fn answer(log: Arc<RecoveryLog>, recovery: Recovery, mut asked: mpsc::UnboundedReceiver<Question>) {
+    let mut asker = Asker::new(log.clone());
     while let Some(question) = timeout(LINGER, asked.recv()).await.transpose() {
         let Ok(Question { info, is_first, left, reply }) = question else {
             asker.rest();
@@ -108,7 +109,7 @@ async fn answer(mut asker: Asker, recovery: Recovery, mut asked: mpsc::Unbounded
         };
         let is_last_attempt = info.is_last_attempt(recovery.max_deliveries);
         let asked = Instant::now();
-        let may_wait = || left > asked.elapsed() + EXPIRY_MARGIN;
+        let may_wait = || log.may_wait(&info) && left > asked.elapsed() + EXPIRY_MARGIN;
         let fate = |answer| match recovery.fate(answer, info.fatal_deliveries(), is_last_attempt) {
             Fate::Wait if !may_wait() => Fate::Run,
             fate => fate,

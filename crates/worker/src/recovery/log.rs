@@ -105,11 +105,15 @@ impl RecoveryLog {
         lock(&self.records)
     }
 
-    /// Whether a redelivered task may wait for the judge. One that returns to its queue meanwhile can expire there.
-    pub(crate) fn may_delay(&self, info: &RequestInfo) -> bool {
-        let can_expire = info.headers.expires.is_some() || info.properties.expiration.is_some();
+    /// Whether the judge is asked about a redelivered task. One that may not wait can still need its backoff.
+    pub(crate) fn examines(&self, info: &RequestInfo) -> bool {
+        self.may_wait(info) || !self.broker.transport.redelivery_delay().is_zero()
+    }
+
+    /// Whether a redelivered task may wait for its first run. One that returns to its queue meanwhile can expire there.
+    pub(crate) fn may_wait(&self, info: &RequestInfo) -> bool {
         let chosen = &self.settings.chosen;
-        !can_expire || chosen.recovery || chosen.lost_after || self.guards_against_poison()
+        !info.can_expire() || chosen.recovery || chosen.lost_after || self.guards_against_poison()
     }
 
     /// Whether the app has asked for protection from tasks that kill workers.

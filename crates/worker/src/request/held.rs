@@ -84,6 +84,7 @@ impl HeldRequests {
         id: &str,
         key: MessageKey,
         is_redelivered: bool,
+        may_wait: impl Fn(&RequestInfo) -> bool,
         mut ack: AckHandle,
     ) -> Recognized {
         let history = &self.acknowledged;
@@ -98,7 +99,7 @@ impl HeldRequests {
             // This connection still holds the first message, so the second one may be another call.
             if held.redelivered.is_open_on(connection) {
                 history.add_twins(key);
-            } else if held.progress.stage() == Stage::Active && !history.has_twins(key) {
+            } else if held.progress.stage() == Stage::Active && !history.has_twins(key) && may_wait(&held) {
                 match held.redelivered.hold(ack, connection) {
                     Ok(()) => return Recognized::Running,
                     Err(returned) => ack = returned,

@@ -90,6 +90,11 @@ impl RequestInfo {
         }
     }
 
+    /// Whether a worker or the broker drops it when it has waited for too long.
+    pub(crate) fn can_expire(&self) -> bool {
+        self.headers.expires.is_some() || self.properties.expiration.is_some()
+    }
+
     /// Its name and id for log lines: `tasks.add[d9c7…]`.
     pub fn label(&self) -> String {
         label(&self.headers)

@@ -53,6 +53,14 @@ fn by_default_it_waits_no_longer_than_with_celery() {
 }
 
 #[test]
+fn one_that_can_expire_is_delayed_too() {
+    let project = Project::on_redis(APP);
+    project.in_app("poison.apply_async(expires=3000)");
+    supervise(&project, "1", "ran on 2 workers that died");
+    assert_eq!(project.notes("poison").len(), 2);
+}
+
+#[test]
 fn the_limit_fails_the_culprit_and_not_its_neighbour() {
     let project =
         Project::on_rabbitmq(APP).with("CELERIAC_RECOVERY_BACKOFF", "1").with("CELERIAC_MAX_DELIVERIES", "3");

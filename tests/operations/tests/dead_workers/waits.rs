@@ -39,6 +39,17 @@ fn by_default_it_does_not_wait_if_it_can_expire() {
 }
 
 #[test]
+fn one_that_can_expire_does_not_wait_for_its_run_on_the_same_worker() {
+    let mut project = Project::on_rabbitmq(APP);
+    let (_worker, proxy) = project.twin_behind_proxy("2");
+    project.in_app("late.apply_async(['task'], task_id='task', expires=3000); wait_for('task.notes')");
+    proxy.cut();
+    assert_eq!(project.wait_for_notes("task", 2), ["began", "began"]);
+    project.release("task");
+    assert_eq!(project.outcome("task"), "SUCCESS str");
+}
+
+#[test]
 fn it_waits_for_a_silent_worker_if_the_app_sets_the_limit_but_not_beyond_its_expiry() {
     let mut project = Project::on_rabbitmq(APP).with("CELERIAC_LOST_AFTER", "300");
     let [_frozen, next] = redeliver_from_frozen_worker(&mut project, "expires=40");
