@@ -16,14 +16,14 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use async_trait::async_trait;
 use celeriac_protocol::{Map, Value};
 use celeriac_worker::{
-    Executor, ExecutorContext, HostedExecutor, PoolStats, Request, RequestInfo, Revocation, Stage, TaskState,
-    wall,
+    Blocking, Executor, ExecutorContext, HostedExecutor, PoolStats, Request, RequestInfo, Revocation, Stage,
+    TaskState, wall,
 };
 use chrono::Utc;
 use tokio::sync::watch;
 
 use crate::host::{Child, MainProcess, PoolView};
-use crate::pool::{AppBackend, HoldsRequests, MainSettler, Requests, Token, Unfinished, settle};
+use crate::pool::{AppBackend, HoldsRequests, MainSettler, Requests, Token, Unfinished, blocking, settle};
 use crate::report::Report;
 use crate::task_call::TaskCall;
 
@@ -45,6 +45,8 @@ struct State {
     slots: HashSet<Token>,
     /// Requests whose messages are back in their queues. Their failures are not final.
     requeued: HashSet<Token>,
+    /// Requests whose acknowledgement waits for their end.
+    postponed: HashSet<Token>,
     /// The tasks that have a strategy of their own.
     own_strategies: HashSet<String>,
     concurrency: usize,
@@ -64,8 +66,9 @@ impl CeleryPool {
             waiting: VecDeque::new(),
             slots: HashSet::new(),
             requeued: HashSet::new(),
+            postponed: HashSet::new(),
             own_strategies: report.main.own_strategies.clone(),
-            concurrency: parts.settings.concurrency,
+            concurrency: if main.pool_name() == "solo" { 1 } else { parts.settings.concurrency },
             is_closed: false,
         };
         let pool = Arc::new(CeleryPool {
@@ -120,7 +123,12 @@ impl CeleryPool {
     }
 
     fn acknowledged(&self, state: &mut State, token: Token, _: &Map) {
-        state.settle(token, Request::ack_now);
+        let info = state.requests.info(token);
+        if info.is_some_and(|info| info.policy.is_ack_postponed && info.progress.stage() == Stage::Active) {
+            state.postponed.insert(token);
+        } else {
+            state.settle(token, Request::ack_now);
+        }
     }
 
     fn rejected(&self, state: &mut State, token: Token, arguments: &Map) {
@@ -133,6 +141,9 @@ impl CeleryPool {
 
     fn finished(&self, state: &mut State, token: Token, arguments: &Map) {
         state.slots.remove(&token);
+        if state.postponed.remove(&token) {
+            state.settle(token, Request::ack_now);
+        }
         let is_final = !state.requeued.remove(&token);
         let Some(held) = state.requests.remove(token) else { return };
         if held.request.info.progress.stage() != Stage::Active {
@@ -160,6 +171,7 @@ impl CeleryPool {
     /// A resumable task has stopped at a checkpoint.
     fn stopped(&self, state: &mut State, token: Token, arguments: &Map) {
         state.slots.remove(&token);
+        state.postponed.remove(&token);
         let (Some(held), settler) = (state.requests.remove(token), self.settler.clone()) else { return };
         if arguments.get("stop").and_then(Value::as_str) == Some("handover") {
             return self.before_idle(settler.hand_over_soon(held));
@@ -296,6 +308,11 @@ impl Executor for CeleryPool {
     fn wake(&self) -> bool {
         self.fill_slots(&mut self.lock());
         false
+    }
+
+    /// A strategy of the app may have to collect many messages.
+    fn blocking(&self) -> Blocking {
+        if self.lock().own_strategies.is_empty() { blocking(self.main.pool_name()) } else { Blocking::Never }
     }
 
     fn load(&self) -> usize {

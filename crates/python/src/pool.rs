@@ -199,11 +199,7 @@ impl Executor for Pool {
     }
 
     fn blocking(&self) -> Blocking {
-        match self.driver.main.pool_name() {
-            "solo" => Blocking::WhileRunning,
-            "gevent" | "eventlet" => Blocking::WhenFull,
-            _ => Blocking::Never,
-        }
+        blocking(self.driver.main.pool_name())
     }
 
     fn load(&self) -> usize {
@@ -268,5 +264,14 @@ impl PoolView for View {
 
     fn occupies_main_process(&self) -> bool {
         self.0.runs_in_main_process() && self.1.upgrade().is_some_and(|state| state.lock().requests.has_any())
+    }
+}
+
+/// When Celery's pool of this name blocks its consumer.
+pub(crate) fn blocking(pool_name: &str) -> Blocking {
+    match pool_name {
+        "solo" => Blocking::WhileRunning,
+        "gevent" | "eventlet" => Blocking::WhenFull,
+        _ => Blocking::Never,
     }
 }

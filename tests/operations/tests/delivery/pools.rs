@@ -1,16 +1,28 @@
 //! Some pools block Celery's consumer, which changes what it holds and when it acknowledges.
 
-use celeriac_testkit::Signal;
+use celeriac_testkit::{Signal, eventually};
 
 use super::{APP, places, wait_until_received, worker};
-use crate::project::{DEADLINE, Program, Project, redis_cli};
+use crate::project::{DEADLINE, Program, Project, redis_cli, stop};
+
+const LENGTH: &str = "print(app.connection().channel().queue_declare('celery', passive=True).message_count)";
+/// Such an app runs in Celery's own pools.
+const OWN_REQUEST: &str = "
+from celery.worker.request import Request
+class Own(Request):
+    def on_accepted(self, *args, **kwargs):
+        super().on_accepted(*args, **kwargs)
+long.Request = Own";
 
 #[test]
 fn a_full_pool_leaves_further_tasks_in_redis() {
-    for (options, slots, waiting) in
-        [("-P gevent -c 3", 3, 1), ("-P eventlet -c 2", 2, 1), ("-P solo -c 1", 1, 0)]
-    {
-        let project = Project::on_redis(APP);
+    for (options, classes, slots, waiting) in [
+        ("-P gevent -c 3", "", 3, 1),
+        ("-P gevent -c 3", OWN_REQUEST, 3, 1),
+        ("-P eventlet -c 2", "", 2, 1),
+        ("-P solo -c 1", "", 1, 0),
+    ] {
+        let project = Project::on_redis(&format!("{APP}{classes}"));
         project.send("for number in range(30): long.delay(number)");
         let busy = worker(&project, Program::Celeriac, "busy", options);
         project.wait_for_notes("long", slots);
@@ -23,15 +35,31 @@ fn a_full_pool_leaves_further_tasks_in_redis() {
 
 #[test]
 fn an_early_task_of_the_pool_solo_outlasts_a_kill_as_with_celery() {
-    for program in [Program::Celery, Program::Celeriac] {
-        let project = Project::on_rabbitmq(APP);
+    for (program, classes) in
+        [(Program::Celery, ""), (Program::Celeriac, ""), (Program::Celeriac, OWN_REQUEST)]
+    {
+        let project = Project::on_rabbitmq(&format!("{APP}{classes}"));
         let first = worker(&project, program, "first", "-P solo");
         project.send("long.delay('a')");
         project.wait_for_notes("long", 1);
         first.signal_group(Signal::KILL);
         project.release("long");
-        let _second = worker(&project, Program::Celeriac, "second", "-P solo");
+        let second = worker(&project, Program::Celeriac, "second", "-P solo");
         assert_eq!(project.wait_for_notes("long", 2), ["a first@h False", "a second@h True"]);
+        stop(&second);
+        assert_eq!(project.in_app(LENGTH), "0");
+    }
+}
+
+#[test]
+fn the_concurrency_counts_for_the_pool_solo_as_with_celery() {
+    for program in [Program::Celery, Program::Celeriac] {
+        let project = Project::on_rabbitmq(APP);
+        project.send("for number in range(30): long.delay(number)");
+        let _busy = worker(&project, program, "busy", "-P solo -c 3");
+        project.wait_for_notes("long", 1);
+        eventually(DEADLINE, "12 held messages", || (project.in_app(LENGTH) == "18").then_some(()));
+        assert_eq!(project.notes("long").len(), 1);
     }
 }
 

@@ -54,6 +54,9 @@ impl Setup {
         if let Some((max, min)) = autoscale(report) {
             settings.concurrency = min;
             settings.autoscale = Some(Autoscale { max, min, keepalive: parts::autoscale_keepalive()? });
+        } else if pool_kind(report) == Some(Kind::Solo) {
+            // The pool still runs one task, but the prefetch count follows the option.
+            settings.concurrency = report.worker.concurrency;
         }
         let file = |name: Option<&str>| {
             let expanded = name.map(|name| parts::file_name(name, &settings.hostname));

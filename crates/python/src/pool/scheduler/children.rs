@@ -33,7 +33,7 @@ impl Children {
         let startup = Startup::new(startup_timeout, now);
         Children {
             kind,
-            limit,
+            limit: limit.min(kind.max_concurrency()),
             by_id: BTreeMap::new(),
             last_id: 0,
             startup,
