@@ -320,11 +320,14 @@ impl Executor for CeleryPool {
     }
 
     fn discard_waiting(&self) {
+        self.take_waiting();
+    }
+
+    fn take_waiting(&self) -> Vec<Box<Request>> {
         let mut state = self.lock();
-        for token in std::mem::take(&mut state.waiting) {
-            state.requests.remove(token);
-        }
+        let tokens = std::mem::take(&mut state.waiting);
         self.fill_slots(&mut state);
+        tokens.into_iter().filter_map(|token| Some(state.requests.remove(token)?.request)).collect()
     }
 
     async fn idle(&self) {

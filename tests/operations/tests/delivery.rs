@@ -6,7 +6,7 @@ mod quorum;
 
 use std::time::Duration;
 
-use celeriac_testkit::{Process, Proxy, eventually};
+use celeriac_testkit::{Process, Proxy, Signal, eventually};
 
 use crate::project::{DEADLINE, Program, Project, behind_proxy, start, stop};
 
@@ -116,6 +116,23 @@ fn the_count_is_lower_while_the_tasks_of_a_lost_connection_run() {
     assert_eq!(places(&project, "celery"), "4 0 16");
     project.release("long");
     project.wait_for_notes("quick", 20);
+}
+
+#[test]
+fn no_task_starts_during_a_shutdown_that_waits_for_the_broker() {
+    let project = Project::on_rabbitmq(APP).with("SETTINGS", r#"{"task_acks_late": true}"#);
+    let (busy, network) = distant_worker(&project, "-c 1");
+    project.send("long.delay('a'); long.delay('b')");
+    project.wait_for_notes("long", 1);
+    wait_until_received(&busy, 2);
+    network.stall(true);
+    busy.signal(Signal::TERM);
+    busy.wait_for_line("Warm shutdown", DEADLINE);
+    project.release("long");
+    busy.wait_for_line("succeeded", DEADLINE);
+    network.stall(false);
+    busy.wait(DEADLINE);
+    assert_eq!(project.notes("long"), ["a distant@h False"]);
 }
 
 mod ci {

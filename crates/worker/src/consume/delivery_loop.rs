@@ -152,6 +152,8 @@ impl DeliveryLoop {
 
     /// Stops consuming, and returns tasks that have not started to their queues.
     async fn quiet(mut self, mut inbox: Inbox) -> Dispatch {
+        // None of them may start while the broker is slow to answer, nor return to this consumer.
+        let recalled = self.consumer.pool.executor.take_waiting();
         self.subscriber.unsubscribe_all(&*self.session).await;
         let returned = &self.consumer.requests.returned;
         returned.add_unnamed(self.dispatcher.machine.parked());
@@ -176,7 +178,7 @@ impl DeliveryLoop {
             self.keep_countdowns();
         }
         let admission = self.admission.take();
-        self.give_back();
+        self.give_back_with(recalled);
         if let Some(mut admission) = admission {
             admission.end(&mut self.dispatcher).await;
         }
@@ -196,10 +198,17 @@ impl DeliveryLoop {
 
     /// Returns all tasks that have not started to their queues.
     fn give_back(&mut self) {
+        self.give_back_with(Vec::new());
+    }
+
+    /// The same after some have been taken from the executor.
+    fn give_back_with(&mut self, recalled: impl IntoIterator<Item = Box<request::Request>>) {
         let Dispatcher { machine, countdowns, .. } = &mut self.dispatcher;
         self.acks.gather(|| {
-            let waiting =
-                self.consumer.pool.executor.take_waiting().into_iter().chain(machine.take_waiting());
+            let waiting = recalled
+                .into_iter()
+                .chain(self.consumer.pool.executor.take_waiting())
+                .chain(machine.take_waiting());
             for request in waiting.filter(|request| request.ack.is_detached()) {
                 countdowns.keep(request);
             }
