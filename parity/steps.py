@@ -44,6 +44,12 @@ def is_killed(site: Site) -> None:
     site.ends()
 
 
+def records_tasks(site: Site) -> None:
+    """celeriac has written the task of each process to its recovery log, which it says at the level debug."""
+    count = site.worker.concurrency if site.kind == "celeriac" else 0
+    waits(site, "its records", lambda: site.log().count("is recorded") >= count)
+
+
 def lets_tasks_end(site: Site) -> None:
     """Tasks that wait may end."""
     (site.files / "go").touch()

@@ -7,7 +7,7 @@ from typing import Any
 
 from parity.bodies import returns, waits
 from parity.situation import HOLDING, Situation, Step, Worker
-from parity.steps import ends, is_killed, is_told_to_shut_down, lets_tasks_end, logs, sends, starts
+from parity.steps import ends, is_killed, is_told_to_shut_down, lets_tasks_end, logs, records_tasks, sends, starts
 
 LATE = {"acks_late": True}
 COLD = "Nothing retries a cancelled task, so the next worker of celeriac fails it."
@@ -21,7 +21,7 @@ def worker(name: str, *steps: Step, **fields: Any) -> Worker:
     return Worker(name, concurrency=2, steps=[*steps, starts], **fields)
 
 
-def around(how: str, setting: str, worker: Worker, intended: str = "", is_cold: bool = False) -> Iterator[Situation]:
+def around(how: str, setting: str, worker: Worker, intended: str = "", lost: str = "") -> Iterator[Situation]:
     """What a worker has when it is told to end: `how` says how."""
     reasons = {"running": intended}
     yield from (
@@ -34,7 +34,7 @@ def around(how: str, setting: str, worker: Worker, intended: str = "", is_cold: 
             [call],
             reach=reach,
             end="settled" if reach == "running" else "ended",
-            intended=COLD if is_cold and title == "a task runs" else reasons.get(reach, ""),
+            intended=lost if lost and title == "a task runs" else reasons.get(reach, ""),
             shows=["exit code"] if title == "a task runs" else [],
         )
         for title, body, options, call, reach in (
@@ -61,18 +61,18 @@ SITUATIONS = [
         "control",
         worker("told to shut down", is_told_to_shut_down, logs("Got shutdown from remote"), lets_tasks_end, ends),
     ),
-    *around("cold shutdown (SIGQUIT)", "SIGQUIT", worker("cold", sends("SIGQUIT"), ends, lets_tasks_end), is_cold=True),
+    *around("cold shutdown (SIGQUIT)", "SIGQUIT", worker("cold", sends("SIGQUIT"), ends, lets_tasks_end), lost=COLD),
     *around(
         "cold after warm shutdown (SIGTERM, SIGQUIT)",
         "SIGQUIT",
         worker("warm and cold", sends("SIGTERM"), WARM, sends("SIGQUIT"), ends, lets_tasks_end),
-        is_cold=True,
+        lost=COLD,
     ),
     *around(
         "SIGTERM with REMAP_SIGTERM=SIGQUIT",
         "REMAP_SIGTERM",
         worker("remapped", sends("SIGTERM"), ends, lets_tasks_end, environment={"REMAP_SIGTERM": "SIGQUIT"}),
-        is_cold=True,
+        lost=COLD,
     ),
     *around(
         "soft shutdown, tasks end in time",
@@ -84,7 +84,7 @@ SITUATIONS = [
         "soft shutdown, tasks do not end in time",
         "worker_soft_shutdown_timeout",
         worker("soft too late", sends("SIGQUIT"), ends, lets_tasks_end, settings=SOFT),
-        is_cold=True,
+        lost=COLD,
     ),
     Situation(
         "soft shutdown of an idle worker: a task waits for its ETA",
@@ -97,5 +97,10 @@ SITUATIONS = [
         end="ended",
         shows=["exit code"],
     ),
-    *around("SIGKILL of the worker and its processes", "task_acks_late", worker("failed", is_killed, lets_tasks_end)),
+    *around(
+        "SIGKILL of the worker and its processes",
+        "task_acks_late",
+        worker("failed", records_tasks, is_killed, lets_tasks_end, own_options=["-l", "debug"]),
+        lost="The next worker of celeriac fails the task of a dead worker.",
+    ),
 ]
