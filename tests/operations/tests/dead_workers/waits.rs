@@ -42,11 +42,11 @@ fn by_default_it_does_not_wait_if_it_can_expire() {
 fn one_that_can_expire_does_not_wait_for_its_run_on_the_same_worker() {
     let mut project = Project::on_rabbitmq(APP);
     let (_worker, proxy) = project.twin_behind_proxy("2");
-    project.in_app("late.apply_async(['task'], task_id='task', expires=3000); wait_for('task.notes')");
+    let id = project.in_app("print(late.apply_async(['task'], expires=3000).id); wait_for('task.notes')");
     proxy.cut();
     assert_eq!(project.wait_for_notes("task", 2), ["began", "began"]);
     project.release("task");
-    assert_eq!(project.outcome("task"), "SUCCESS str");
+    assert_eq!(project.outcome(&id), "SUCCESS str");
 }
 
 #[test]
