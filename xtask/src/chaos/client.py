@@ -106,12 +106,14 @@ class Client:
     def take_census(self) -> None:
         """Notes what an autoscaler and `inspect` see once the workers take no more."""
         app, lengths = self.apps[0], [-2, -1]
+        inspect = app.control.inspect(timeout=DEADLINE, limit=PLAN["workers"])
         with app.connection() as connection:
             queues = [app.amqp.queues[name](connection.default_channel) for name in PLAN["queues"]]
-            while lengths[-1] != lengths[-2]:
-                time.sleep(SETTLED if lengths[-1] >= 0 else 0)
+            while len(set(lengths[-3:])) > 1:
+                # Celery raises its count for countdowns only when something wakes its loop (`celery/worker/loops.py`).
+                inspect.ping()
+                time.sleep(SETTLED if lengths[-1] == lengths[-2] else 0)
                 lengths.append(sum(queue.queue_declare().message_count for queue in queues))
-        inspect = app.control.inspect(timeout=DEADLINE, limit=PLAN["workers"])
         counts = [f"queued={lengths[-1]}"]
         for kind in ("active", "reserved", "scheduled"):
             counts.append(f"{kind}={sum(map(len, (getattr(inspect, kind)() or {}).values()))}")
