@@ -42,10 +42,10 @@ pub(super) struct Dispatcher {
 pub(crate) fn usual_count(consumer: &Consumer) -> u16 {
     let (slots, settings) = (consumer.pool.max_concurrency().max(1), &consumer.settings);
     // Celery multiplies the option even for `solo`, and RabbitMQ delivers to a consumer that is blocked.
-    let ignores_option = consumer.pool.executor.blocking() == Blocking::WhileRunning
+    let follows_option = consumer.pool.executor.blocking() == Blocking::WhileRunning
         && consumer.broker.transport.name() == "amqp"
         && !consumer.producer.is_adaptive();
-    let concurrency = if ignores_option { settings.concurrency.max(slots) } else { slots };
+    let concurrency = if follows_option { settings.concurrency.max(slots) } else { slots };
     let multiplied = concurrency.saturating_mul(settings.prefetch_multiplier.into());
     let count = consumer.queues.fixed_prefetch().map_or(multiplied, usize::from);
     count.min(settings.eta_task_limit.max(slots)).try_into().unwrap_or(u16::MAX)
