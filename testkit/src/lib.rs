@@ -8,6 +8,7 @@
 mod amqp;
 mod artifact;
 mod celery;
+mod dead;
 mod flower;
 mod management;
 mod marked;
@@ -23,6 +24,7 @@ mod python;
 mod rabbitmq;
 mod redis;
 mod redis_cluster;
+mod resolver;
 mod sentinels;
 mod shared;
 mod skip;
@@ -35,6 +37,7 @@ pub use artifact::{
     BUILT, FEATURES, WITH_CLOUDS, WITHOUT_CLOUDS, as_cargo, cargo, cargo_bin, example_bin, workspace_root,
 };
 pub use celery::CeleryWorker;
+pub use dead::DeadAddress;
 pub use flower::Flower;
 pub use management::Vhost;
 pub use marked::Marked;
@@ -50,6 +53,7 @@ pub use python::{PYAPP, Python};
 pub use rabbitmq::{RABBITMQ, RabbitMq, RabbitMqCluster, rabbitmq_root};
 pub use redis::{Redis, RedisTraffic};
 pub use redis_cluster::RedisCluster;
+pub use resolver::Resolver;
 pub use sentinels::Sentinels;
 pub use shared::{SharedServers, moto, postgres, pubsub, rabbitmq, redis, redis_cluster};
 pub use skip::{SKIPPED, skip};

@@ -1,4 +1,4 @@
-//! The network in front of a server, which can be slow, break, stall and lose answers.
+//! The network in front of a server, which can be slow, break, stall, lose answers and lose power.
 
 use std::fmt;
 use std::io::{Read, Write};
@@ -8,12 +8,17 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use socket2::SockRef;
+
+use crate::dead::{accept_packets, drop_packets};
+
 /// Time between two looks whether bytes may pass again.
 const LOOK: Duration = Duration::from_millis(10);
 
 /// Listens on a port of its own and passes everything on.
 pub struct Proxy {
     port: u16,
+    listener: Weak<TcpListener>,
     network: Arc<Network>,
 }
 
@@ -25,6 +30,7 @@ type Edit = dyn FnMut(&[u8]) -> Option<Vec<u8>> + Send;
 pub struct ProxyConnection {
     sockets: [TcpStream; 2],
     is_held: AtomicBool,
+    is_dead: AtomicBool,
 }
 
 impl ProxyConnection {
@@ -33,14 +39,38 @@ impl ProxyConnection {
         self.is_held.store(is_held, Ordering::Relaxed);
     }
 
-    /// Breaks it. What was held back is lost.
+    /// Breaks it. What was held back is lost. A dead connection stays silent.
     pub fn cut(&self) {
+        if self.is_dead.load(Ordering::Relaxed) {
+            return;
+        }
         self.sockets.iter().for_each(|socket| drop(socket.shutdown(Shutdown::Both)));
         self.hold(false);
     }
 
+    /// Answers no packet of the client from now on, and closes the server's side.
+    pub fn go_dead(&self) {
+        let [near, far] = &self.sockets;
+        self.is_dead.store(true, Ordering::Relaxed);
+        drop_packets(near);
+        let _ = far.shutdown(Shutdown::Both);
+    }
+
+    fn lose_power(&self) {
+        self.go_dead();
+        // Retransmissions would be signs of life. Once the socket has given up, the listener drops its packets.
+        let _ = SockRef::from(&self.sockets[0]).set_tcp_user_timeout(Some(Duration::from_millis(1)));
+    }
+
+    fn cut_if_dead(&self) {
+        if self.is_dead.swap(false, Ordering::Relaxed) {
+            accept_packets(&self.sockets[0]);
+            self.cut();
+        }
+    }
+
     fn is_held(&self) -> bool {
-        self.is_held.load(Ordering::Relaxed)
+        self.is_held.load(Ordering::Relaxed) || self.is_dead.load(Ordering::Relaxed)
     }
 }
 
@@ -51,6 +81,7 @@ struct Network {
     connections: Mutex<Vec<Weak<ProxyConnection>>>,
     edit: Mutex<Option<Box<Edit>>>,
     is_stalled: AtomicBool,
+    is_off: AtomicBool,
     /// How long answers are on their way.
     delay: Duration,
 }
@@ -138,10 +169,11 @@ impl Proxy {
     }
 
     fn listen(port: u16, target: u16, network: Network) -> Self {
-        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).expect("a free port");
+        let listener = Arc::new(TcpListener::bind((Ipv4Addr::LOCALHOST, port)).expect("a free port"));
         let (port, network) = (listener.local_addr().expect("its address").port(), Arc::new(network));
         network.target.store(target, Ordering::Relaxed);
         let accepting = network.clone();
+        let proxy = Proxy { port, listener: Arc::downgrade(&listener), network };
         thread::spawn(move || {
             for near in listener.incoming().flatten() {
                 let target @ 1.. = accepting.target.load(Ordering::Relaxed) else { return };
@@ -149,15 +181,22 @@ impl Proxy {
                 let Ok(far) = TcpStream::connect((Ipv4Addr::LOCALHOST, target)) else { continue };
                 // Small requests would wait 40 ms for each other.
                 let _ = (near.set_nodelay(true), far.set_nodelay(true));
-                let connection = Arc::new(ProxyConnection { sockets: [near, far], is_held: false.into() });
+                let connection = Arc::new(ProxyConnection {
+                    sockets: [near, far],
+                    is_held: false.into(),
+                    is_dead: false.into(),
+                });
                 accepting.connections().push(Arc::downgrade(&connection));
+                if accepting.is_off.load(Ordering::Relaxed) {
+                    connection.lose_power();
+                }
                 for is_answer in [false, true] {
                     let (network, connection) = (accepting.clone(), connection.clone());
                     thread::spawn(move || network.pass(&connection, is_answer));
                 }
             }
         });
-        Proxy { port, network }
+        proxy
     }
 
     /// Where it listens.
@@ -175,6 +214,20 @@ impl Proxy {
         self.connections().iter().for_each(|connection| connection.cut());
     }
 
+    /// Answers no packet from now on, on open connections or of new ones. The server sees its connections close.
+    pub fn lose_power(&self) {
+        self.network.is_off.store(true, Ordering::Relaxed);
+        self.listener.upgrade().iter().for_each(drop_packets);
+        self.connections().iter().for_each(|connection| connection.lose_power());
+    }
+
+    /// Accepts connections again, and breaks the dead ones.
+    pub fn regain_power(&self) {
+        self.network.is_off.store(false, Ordering::Relaxed);
+        self.listener.upgrade().iter().for_each(accept_packets);
+        self.connections().iter().for_each(|connection| connection.cut_if_dead());
+    }
+
     /// Leads new connections to another port.
     pub fn redirect(&self, target: u16) {
         self.network.target.store(target, Ordering::Relaxed);
@@ -188,6 +241,7 @@ impl Proxy {
     /// Stops listening, which a dropped proxy does not.
     pub fn close(&self) {
         self.redirect(0);
+        self.regain_power();
         let _ = TcpStream::connect((Ipv4Addr::LOCALHOST, self.port));
         self.cut();
     }

@@ -1,5 +1,7 @@
 //! Servers start, serve and leave no process behind.
 
+mod network;
+
 use std::panic::{self, AssertUnwindSafe};
 use std::path::Path;
 use std::process::Command;
