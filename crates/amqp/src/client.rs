@@ -11,16 +11,21 @@
 
 mod channel;
 mod driver;
+mod fuzz;
 mod handshake;
 mod state;
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use celeriac_broker::Error;
+use celeriac_broker::dial::Dialer;
+use celeriac_broker::{ConnectionState, Error};
 use tokio::io::{AsyncRead, AsyncWrite};
 
 pub(crate) use self::channel::Channel;
+pub(crate) use self::driver::ALARM_ADVICE;
 use self::driver::Shared;
+pub use self::fuzz::fuzz_frames;
 pub(crate) use self::handshake::{Login, Terms};
 pub(crate) use self::state::{Delivered, Notice};
 use crate::wire::method;
@@ -34,9 +39,10 @@ impl Client {
     pub async fn open(
         mut stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
         login: &Login,
+        dialer: &Dialer,
     ) -> Result<Self, Error> {
         let mut unread = Vec::new();
-        let shared = Arc::new(Shared::new(handshake::run(&mut stream, &mut unread, login).await?));
+        let shared = Arc::new(Shared::new(handshake::run(&mut stream, &mut unread, login, dialer).await?));
         tokio::spawn(driver::run(shared.clone(), stream, unread));
         Ok(Client(shared))
     }
@@ -50,6 +56,26 @@ impl Client {
         let channel = Channel::new(self.0.clone(), Box::new(report))?;
         channel.call(method::open_channel()).await?;
         Ok(channel)
+    }
+
+    pub fn state(&self) -> ConnectionState {
+        if self.0.ended.borrow().is_some() {
+            ConnectionState::Dead
+        } else if *self.0.is_blocked.borrow() {
+            ConnectionState::Blocked
+        } else {
+            ConnectionState::Open
+        }
+    }
+
+    /// Waits until the broker says that it blocks the connection.
+    pub async fn blocked(&self) {
+        let _ = self.0.is_blocked.subscribe().wait_for(|is_blocked| *is_blocked).await;
+    }
+
+    pub fn silence(&self) -> Duration {
+        let since = self.0.with(|state| state.awaited_since).filter(|_| !*self.0.is_blocked.borrow());
+        since.map_or(Duration::ZERO, |since| since.elapsed())
     }
 
     /// Fails once the connection has ended.

@@ -12,15 +12,15 @@ use std::time::Duration;
 use async_trait::async_trait;
 use celeriac_broker::ledger::{Ledger, Purpose, Rows};
 use celeriac_broker::{
-    Address, Binding, Connection, Error, Exchange, Inbox, Prefetch, Published, Queue, QueueKind, QueueLoad,
-    Session, SharedPrefetch, Topology,
+    Address, Binding, Connection, ConnectionState, Error, Exchange, Inbox, Prefetch, Published, Queue,
+    QueueKind, QueueLoad, Session, SharedPrefetch, Topology,
 };
 use celeriac_protocol::Message;
 
 use self::channel_pool::ChannelPool;
 use crate::client::Client;
 use crate::declared_queues::DeclaredQueues;
-use crate::ledger::{Declared, alarm};
+use crate::ledger::Declared;
 use crate::link::Link;
 use crate::publish::Publishers;
 use crate::session::AmqpSession;
@@ -74,23 +74,24 @@ impl Connection for AmqpConnection {
 
     fn shares_transient_queues(&self) -> bool {
         let server = self.0.client.terms();
-        server.product != "RabbitMQ" || version(&server.version) < DENIES_TRANSIENT
+        !server.is_rabbitmq() || version(&server.version) < DENIES_TRANSIENT
     }
 
-    /// Celery asks only RabbitMQ for it (`kombu/transport/pyamqp.py`, `qos_semantics_matches_spec`).
     fn shares_prefetch(&self) -> SharedPrefetch {
         let server = self.0.client.terms();
-        if server.product != "RabbitMQ" {
-            SharedPrefetch::No
-        } else if version(&server.version) < DENIES_GLOBAL_QOS {
+        if server.is_rabbitmq() && version(&server.version) < DENIES_GLOBAL_QOS {
             SharedPrefetch::Yes
         } else {
             SharedPrefetch::Perhaps
         }
     }
 
+    fn keeps_consumer_limits(&self) -> bool {
+        self.0.client.terms().is_rabbitmq()
+    }
+
     async fn is_classic(&self, queue: &Queue) -> Result<bool, Error> {
-        if self.0.client.terms().product != "RabbitMQ" {
+        if !self.0.client.terms().is_rabbitmq() {
             return Ok(true);
         }
         let (inner, queue) = (self.0.clone(), queue.clone());
@@ -167,7 +168,7 @@ impl Connection for AmqpConnection {
         waiting: &(dyn Fn() + Send + Sync),
     ) -> Result<(Box<dyn Ledger>, Rows), Error> {
         let server = self.0.client.terms();
-        if server.product != "RabbitMQ" || version(&server.version) < HAS_LEDGERS {
+        if !server.is_rabbitmq() || version(&server.version) < HAS_LEDGERS {
             return Err(Error::Unsupported {
                 transport: "amqp",
                 what: "keep a schedule without RabbitMQ 3.8",
@@ -182,7 +183,7 @@ impl Connection for AmqpConnection {
         };
         let is_new = tokio::select! {
             is_new = declaring => is_new?,
-            error = alarm::blocks(link) => return Err(error),
+            error = link.blocked() => return Err(error),
         };
         if is_new && purpose == Purpose::Storage {
             tracing::info!(
@@ -191,6 +192,14 @@ impl Connection for AmqpConnection {
         }
         let declared = Declared { name, purpose, is_new, may_delay };
         ledger::hold(link, publishers.clone(), declared, waiting).await
+    }
+
+    fn state(&self) -> ConnectionState {
+        self.0.client.state()
+    }
+
+    fn silence(&self) -> Duration {
+        self.0.client.silence()
     }
 
     async fn closed(&self) -> Error {

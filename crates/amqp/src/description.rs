@@ -4,6 +4,11 @@ use celeriac_broker::description::Extra::{
     DeadLetters, Durable, Expiry, FanoutQueues, Ledgers, Priorities, QueueLimits, QuorumQueues, Streams,
 };
 use celeriac_broker::description::{AppSettings, Check, Description, InvalidSetting, Parameters};
+use celeriac_broker::dial::TcpOptions;
+use celeriac_protocol::Value;
+
+/// What precedes the name of a client property in a URL.
+pub(crate) const CLIENT_PROPERTY: &str = "client_properties.";
 
 pub(crate) const SCHEMES: [&str; 4] = ["amqp", "pyamqp", "librabbitmq", "amqps"];
 
@@ -24,11 +29,28 @@ pub static DESCRIPTION: Description = Description::new("RabbitMQ", &SCHEMES)
     .read_settings(read_settings)
     .check(Check::AmqpRights);
 
+/// `broker_transport_options` that need no parameter of their own. All messages are confirmed. The retries are those of
+/// kombu's publishers, which tasks still use (`kombu/connection.py`, `_extract_failover_opts`).
+const OBEYED: [&str; 8] = [
+    "confirm_publish",
+    "connect_retries_timeout",
+    "heartbeat",
+    "interval_max",
+    "interval_start",
+    "interval_step",
+    "max_retries",
+    "ssl",
+];
+
 fn read_settings(app: &dyn AppSettings, parameters: &mut Parameters) -> Result<(), InvalidSetting> {
     if app.tls().is_true() {
         parameters.scheme = "amqps".to_owned();
     }
-    parameters.add("heartbeat", app.heartbeat()?.unwrap_or_default().as_secs());
+    let heartbeat = heartbeat(app)?;
+    parameters.add("heartbeat", heartbeat);
+    if heartbeat == 0 {
+        parameters.add("no_heartbeat", true);
+    }
     if let Some(timeout) = app.connect_timeout()? {
         parameters.add("connection_timeout", timeout.as_millis());
     }
@@ -40,5 +62,44 @@ fn read_settings(app: &dyn AppSettings, parameters: &mut Parameters) -> Result<(
             return Err(InvalidSetting::new("broker_login_method", reason));
         }
     }
+    read_options(app.options(), parameters)?;
     parameters.add_tls("", app.tls())
+}
+
+/// The transport option comes first, even if it is `None` (`kombu/transport/pyamqp.py`, `establish_connection`).
+fn heartbeat(app: &dyn AppSettings) -> Result<u64, InvalidSetting> {
+    match app.options().as_map().and_then(|options| options.get("heartbeat")) {
+        None => Ok(app.heartbeat()?.unwrap_or_default().as_secs()),
+        Some(value) if !value.is_true() => Ok(0),
+        Some(value) => value.as_i64().and_then(|seconds| seconds.try_into().ok()).ok_or_else(|| {
+            InvalidSetting::new(
+                "broker_transport_options: heartbeat",
+                "expected a number of seconds".to_owned(),
+            )
+        }),
+    }
+}
+
+fn read_options(options: &Value, parameters: &mut Parameters) -> Result<(), InvalidSetting> {
+    let mut ignored = Vec::new();
+    for (name, value) in Parameters::entries(options).filter(|(name, _)| !OBEYED.contains(name)) {
+        if !matches!((name, value), ("socket_settings" | "client_properties", Value::Map(_))) {
+            ignored.push(name.to_owned());
+            continue;
+        }
+        for (key, value) in Parameters::entries(value) {
+            match (name, TcpOptions::parameter(key), value) {
+                ("socket_settings", Some(known), _) => parameters.add_value("", known, value)?,
+                ("client_properties", _, Value::String(_)) => {
+                    parameters.add_value(CLIENT_PROPERTY, key, value)?
+                }
+                _ => ignored.push(format!("{key} in {name}")),
+            }
+        }
+    }
+    let line = |name| {
+        format!("broker_transport_options: {name} has no effect on celeriac's connections to RabbitMQ")
+    };
+    parameters.unsupported.extend(ignored.iter().map(line));
+    Ok(())
 }

@@ -4,7 +4,6 @@
 //! the broker gives all of it to the next consumer when the holder's channel ends. A holder that has lost its connection
 //! can publish nothing, since its messages use the same one.
 
-pub(crate) mod alarm;
 mod candidate;
 mod holder;
 mod log;
@@ -75,7 +74,7 @@ pub(crate) async fn hold(
                 Err(_) => Err(ledger.lost().await),
             },
             Ok(()) = progressed.changed() => {}
-            error = alarm::blocks(link), if current == Progress::Asking => return Err(error),
+            error = link.blocked(), if current == Progress::Asking => return Err(error),
         }
     }
 }

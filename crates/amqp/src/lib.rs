@@ -37,6 +37,8 @@ mod transport;
 mod wire;
 
 #[doc(hidden)]
+pub use client::fuzz_frames;
+#[doc(hidden)]
 pub use description::DESCRIPTION;
 pub use io::{STACK, serve_here};
 pub use transport::AmqpTransport;

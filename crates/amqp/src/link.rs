@@ -1,40 +1,42 @@
 //! Waits for the answers of the broker, each within a deadline.
 //!
-//! While a memory or disk alarm is on, RabbitMQ reads nothing more from a connection that has published. It reads the
-//! rest when the alarm ends, so giving up would only repeat messages. The time for an answer therefore starts once the
-//! broker has read the request. A broker that is frozen reads nothing either, but its missing heartbeats end the
-//! connection.
+//! A broker that is blocked or frozen reads the rest when it resumes, so giving up would only repeat messages. A request
+//! therefore fails only once the broker has answered a later one. Whether the connection is dead is for the socket and
+//! the heartbeats to say.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
-use celeriac_broker::Error;
+use celeriac_broker::{ConnectionState, Error};
 use futures_util::stream::{FuturesUnordered, StreamExt};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
-use crate::client::{Channel, Client, Notice};
+use crate::client::{ALARM_ADVICE, Channel, Client, Notice, Terms};
 
-/// How long an answer may take before the broker is asked whether it reads the connection.
+/// How long an answer may take before it is late.
 pub(crate) const GRACE: Duration = Duration::from_secs(5);
-/// How long an answer may take after that, once the broker has read the request.
+/// How much longer it may take if the broker reads the connection.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(25);
 
 /// A connection, as its channels use it.
 #[derive(Clone)]
 pub(crate) struct Link {
     client: Client,
-    has_published: Arc<AtomicBool>,
 }
 
 impl Link {
     pub fn new(client: Client) -> Self {
-        Link { client, has_published: Arc::default() }
+        Link { client }
     }
 
-    /// Call this before the first message is published: an alarm can block the connection from then on.
-    pub fn will_publish(&self) {
-        self.has_published.store(true, Relaxed);
+    pub fn is_blocked(&self) -> bool {
+        self.client.state() == ConnectionState::Blocked
+    }
+
+    /// Runs beside a request, and ends if that is late and the broker blocks the connection.
+    pub async fn blocked(&self) -> Error {
+        sleep(GRACE).await;
+        self.client.blocked().await;
+        Error::NotAccepted(format!("it blocks publishing. {ALARM_ADVICE}"))
     }
 
     /// Fails once the connection has ended.
@@ -73,9 +75,11 @@ impl Link {
     /// Waits until the deadline of a request that was just sent, and returns its error.
     pub async fn overdue(&self, patience: Duration, method: &str) -> Error {
         let waiting = async {
-            sleep(GRACE).await;
-            self.until_read().await;
             sleep(patience).await;
+            let asked = Instant::now();
+            self.round_trip().await;
+            // A broker that has just resumed has a backlog.
+            sleep(asked.elapsed().clamp(GRACE, PATIENCE)).await;
         };
         tokio::select! {
             error = self.ended() => error,
@@ -83,19 +87,11 @@ impl Link {
         }
     }
 
-    /// Waits until the broker has read all that was sent so far.
-    pub async fn until_read(&self) {
-        if self.has_published.load(Relaxed) {
-            self.round_trip().await;
-        }
+    pub fn terms(&self) -> &Terms {
+        self.client.terms()
     }
 
-    /// The interval of heartbeats that both sides have agreed on.
-    pub fn heartbeat(&self) -> Duration {
-        self.client.terms().heartbeat
-    }
-
-    /// Waits until the broker has opened a channel, or the connection has failed.
+    /// Waits until the broker has read all that was sent so far, or the connection has failed.
     pub async fn round_trip(&self) {
         let mut questions = FuturesUnordered::new();
         // The answer may get lost as well. The pauses grow, since each question takes a channel while an alarm lasts.

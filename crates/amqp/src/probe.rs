@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use tokio::net::TcpStream;
+use celeriac_broker::dial::{Dialer, TcpOptions};
+use tokio::io::AsyncReadExt;
 use tokio::time::timeout;
 
 /// The time limit for connecting. It is short, since the system repeats a packet that was lost while the
@@ -14,9 +15,9 @@ const HANG_UP: Duration = Duration::from_millis(100);
 /// Whether a server accepts a connection and keeps it open. RabbitMQ sends nothing before the client does,
 /// and does not log a client that leaves without sending anything.
 pub(crate) async fn is_open(host: &str, port: u16) -> bool {
-    match timeout(CONNECT_TIMEOUT, TcpStream::connect(format!("{host}:{port}"))).await {
-        Ok(Ok(stream)) => timeout(HANG_UP, stream.readable()).await.is_err(),
-        _ => false,
+    match Dialer::new(CONNECT_TIMEOUT, TcpOptions::default()).connect(host, port).await {
+        Ok(mut socket) => timeout(HANG_UP, socket.read_u8()).await.is_err(),
+        Err(_) => false,
     }
 }
 

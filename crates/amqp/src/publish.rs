@@ -37,7 +37,7 @@ pub(crate) struct Publishers {
     shared: Mutex<Option<Arc<Publisher>>>,
     /// Limits the messages with a channel of their own.
     own_channels: Semaphore,
-    /// Whether the log says that the broker blocks publishing.
+    /// Whether the log says that the broker confirms nothing.
     is_stalled: Arc<AtomicBool>,
 }
 

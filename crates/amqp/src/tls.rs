@@ -1,13 +1,9 @@
-//! TLS.
+//! The parameters and errors of TLS.
 
-use std::io;
-use std::sync::Arc;
+use std::io::{self, ErrorKind};
 
-use celeriac_broker::BrokerUrl;
+use celeriac_broker::{BrokerUrl, Error};
 use celeriac_tls::Tls;
-use tokio::net::TcpStream;
-use tokio_rustls::TlsConnector;
-use tokio_rustls::client::TlsStream;
 
 /// RabbitMQ's names of parameters, and those of [`Tls`].
 const ALIASES: [(&str, &str); 4] = [
@@ -38,13 +34,14 @@ pub(crate) fn read(url: &BrokerUrl) -> Result<Tls, String> {
     Tls::read(&query, "")
 }
 
-/// Reads the files for one connection to `host`, and does the handshake.
-pub(crate) async fn connect(
-    tls: &Tls,
-    host: &str,
-    socket: impl Future<Output = io::Result<TcpStream>>,
-) -> io::Result<TlsStream<TcpStream>> {
-    let connector = TlsConnector::from(Arc::new(tls.rustls(host).await?));
-    let name = tls.server_name(host).to_owned().try_into().map_err(io::Error::other)?;
-    connector.connect(name, socket.await?).await
+pub(crate) fn is_parameter(name: &str) -> bool {
+    name.starts_with("ssl_") || name == "verify" || ALIASES.iter().any(|(alias, _)| *alias == name)
+}
+
+/// An error of the socket does not say that it has happened during the handshake.
+pub(crate) fn explain(error: io::Error) -> Error {
+    Error::Lost(match error.kind() {
+        ErrorKind::InvalidData | ErrorKind::InvalidInput | ErrorKind::UnexpectedEof => error.to_string(),
+        _ => format!("{error} (during the TLS handshake)"),
+    })
 }

@@ -1,16 +1,17 @@
-use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
+use std::sync::{Arc, Once};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use celeriac_broker::description::Description;
+use celeriac_broker::dial::{Dialer, TcpOptions};
 use celeriac_broker::url::UrlError;
 use celeriac_broker::{BrokerUrl, Connection, Error, Transport};
-use tokio::net::TcpStream;
+use celeriac_protocol::Map;
 
 use crate::client::{Client, Login};
 use crate::connection::AmqpConnection;
-use crate::description::{DESCRIPTION, SCHEMES};
+use crate::description::{CLIENT_PROPERTY, DESCRIPTION, SCHEMES};
 use crate::wire::fields::put_table;
 use crate::{io, probe};
 
@@ -22,17 +23,20 @@ const MAX_MESSAGE_SIZE: usize = 16 << 20;
 const HEARTBEAT: u16 = 60;
 /// RabbitMQ closes a silent connection after two to three intervals, which frees its ledgers.
 const LEDGER_HEARTBEAT: u16 = 2;
+const PARAMETERS: [&str; 4] = ["auth_mechanism", "connection_timeout", "heartbeat", "no_heartbeat"];
 
 /// A RabbitMQ server, and how to reach it.
 ///
 /// The URL has RabbitMQ's parameters: `heartbeat` (seconds), `connection_timeout` (milliseconds) and
 /// `auth_mechanism` (`plain`, `amqplain` or `external`). With `amqps` there are also `cacertfile`,
 /// `certfile`, `keyfile` (PEM files), `server_name_indication`, `verify=verify_none`, and those of `docs/guides/tls.md`.
+/// `docs/brokers/rabbitmq.md` lists all.
 #[derive(Debug, Clone)]
 pub struct AmqpTransport {
     url: BrokerUrl,
-    timeout: Duration,
+    dialer: Dialer,
     heartbeat: u16,
+    warning: Arc<Once>,
     /// The size in bytes up to which the broker is expected to accept messages. Once it has refused a message, this
     /// is the limit that it has named.
     pub(crate) max_message_size: Arc<AtomicUsize>,
@@ -58,12 +62,18 @@ impl AmqpTransport {
         };
         let heartbeat = match url.parameter("heartbeat") {
             None => HEARTBEAT,
-            // Claims on deliveries need an interval, so this leaves it to the broker.
+            // This leaves the interval to the broker.
             Some("0") => u16::MAX,
             Some(text) => {
                 text.parse().map_err(|_| fail("heartbeat must be a number of seconds, at most 65535"))?
             }
         };
+        let heartbeat = match url.parameter("no_heartbeat") {
+            None | Some("false") => heartbeat,
+            Some("true") => 0,
+            Some(_) => return Err(fail("no_heartbeat must be true or false")),
+        };
+        let tcp = TcpOptions::default().read(&url.query).map_err(|reason| fail(&reason))?;
         credentials(&url).map_err(|reason| fail(&reason))?;
         if url.host.len() > 255 || url.path.len() > 255 {
             return Err(fail("the host and the virtual host must each be at most 255 bytes long"));
@@ -75,7 +85,8 @@ impl AmqpTransport {
             return Err(fail("this program was built without the feature `tls`"));
         }
         Ok(AmqpTransport {
-            timeout,
+            dialer: Dialer::new(timeout, tcp),
+            warning: Arc::new(Once::new()),
             heartbeat,
             max_message_size: Arc::new(MAX_MESSAGE_SIZE.into()),
             #[cfg(feature = "tls")]
@@ -88,44 +99,49 @@ impl AmqpTransport {
         if self.url.host.is_empty() { "localhost" } else { &self.url.host }
     }
 
-    /// The host and the port, as the resolver expects them.
-    fn address(&self) -> (String, u16) {
-        let host = self.host();
-        let port = self.url.port.unwrap_or(if self.url.scheme == "amqps" { 5671 } else { 5672 });
-        // An address with a colon is an IPv6 address.
-        let host = if host.contains(':') { format!("[{host}]") } else { host.to_owned() };
-        (host, port)
+    fn port(&self) -> u16 {
+        self.url.port.unwrap_or(if self.url.scheme == "amqps" { 5671 } else { 5672 })
     }
 
-    async fn log_in(&self) -> Result<Client, Error> {
-        let (url, (host, port)) = (&self.url, self.address());
-        // `amqp://host` and `amqp://host//` both mean the virtual host `/`.
-        let vhost = if url.path.is_empty() { "/" } else { &url.path }.to_owned();
-        let login =
-            Login { credentials: credentials(url).map_err(Error::Lost)?, vhost, heartbeat: self.heartbeat };
-        let socket = async {
-            let socket = TcpStream::connect(format!("{host}:{port}")).await?;
-            socket.set_nodelay(true).map(|()| socket)
-        };
+    fn knows(&self, parameter: &str) -> bool {
         #[cfg(feature = "tls")]
-        if let Some(tls) = &self.tls {
-            return Client::open(
-                crate::tls::connect(tls, self.host(), socket).await.map_err(explain)?,
-                &login,
-            )
-            .await;
+        if self.tls.is_some() && crate::tls::is_parameter(parameter) {
+            return true;
         }
-        Client::open(socket.await.map_err(explain)?, &login).await
+        PARAMETERS.contains(&parameter)
+            || parameter.starts_with(CLIENT_PROPERTY)
+            || TcpOptions::knows(parameter)
+    }
+
+    fn login(&self) -> Result<Login, Error> {
+        let url = &self.url;
+        let mut properties = Map::new();
+        for (name, value) in &url.query {
+            if let Some(name) = name.strip_prefix(CLIENT_PROPERTY) {
+                properties.insert(name.to_owned(), value.as_str());
+            }
+        }
+        Ok(Login {
+            credentials: credentials(url).map_err(Error::Lost)?,
+            // `amqp://host` and `amqp://host//` both mean the virtual host `/`.
+            vhost: if url.path.is_empty() { "/" } else { &url.path }.to_owned(),
+            heartbeat: self.heartbeat,
+            properties,
+        })
     }
 
     /// This has to run on the I/O thread.
-    async fn open(&self) -> Result<AmqpConnection, String> {
-        match tokio::time::timeout(self.timeout, self.log_in()).await {
-            Ok(Ok(client)) => Ok(AmqpConnection::new(client, self.max_message_size.clone())),
-            Ok(Err(Error::Lost(reason))) => Err(reason),
-            Ok(Err(error)) => Err(error.to_string()),
-            Err(_) => Err(format!("no answer within {} s", self.timeout.as_secs_f64())),
+    async fn open(&self) -> Result<Client, Error> {
+        let (login, dialer) = (self.login()?, &self.dialer);
+        let socket = dialer.connect(self.host(), self.port()).await;
+        let socket = socket.map_err(|error| Error::Lost(error.to_string()))?;
+        #[cfg(feature = "tls")]
+        if let Some(tls) = &self.tls {
+            let (stream, _) =
+                dialer.step(tls.connect_bound(self.host(), socket)).await.map_err(crate::tls::explain)?;
+            return Client::open(stream, &login, dialer).await;
         }
+        Client::open(socket, &login, dialer).await
     }
 }
 
@@ -144,10 +160,20 @@ impl Transport for AmqpTransport {
     }
 
     async fn connect(&self) -> Result<Arc<dyn Connection>, Error> {
-        let connect = |reason: String| Error::Connect { broker: self.display_url(), reason };
-        let transport = self.clone();
-        let opened = io::run(async move { Ok(transport.open().await) }).await?;
-        Ok(Arc::new(opened.map_err(connect)?))
+        // A program may create its transport before it has a log.
+        self.warning.call_once(|| {
+            for (name, _) in self.url.query.iter().filter(|(name, _)| !self.knows(name)) {
+                tracing::warn!("{}: the parameter {name:?} has no effect", self.url);
+            }
+        });
+        let this = self.clone();
+        let opening = async move { Ok(AmqpConnection::new(this.open().await?, this.max_message_size)) };
+        let reason = match io::run(opening).await {
+            Ok(connection) => return Ok(Arc::new(connection)),
+            Err(Error::Lost(reason)) => reason,
+            Err(error) => error.to_string(),
+        };
+        Err(Error::Connect { broker: self.display_url(), reason })
     }
 
     async fn connect_for_ledgers(&self) -> Result<Arc<dyn Connection>, Error> {
@@ -155,7 +181,7 @@ impl Transport for AmqpTransport {
     }
 
     async fn is_reachable(&self) -> bool {
-        let (host, port) = self.address();
+        let (host, port) = (self.host().to_owned(), self.port());
         io::run(async move { Ok(probe::is_open(&host, port).await) }).await.unwrap_or(false)
     }
 }
@@ -176,11 +202,6 @@ fn credentials(url: &BrokerUrl) -> Result<(&'static str, Vec<u8>), String> {
         Some("external") => Ok(("EXTERNAL", Vec::new())),
         Some(other) => Err(format!("unknown auth_mechanism {other}; use plain, amqplain or external")),
     }
-}
-
-/// rustls puts some words before the reason for which OpenSSL has refused a certificate.
-fn explain(error: std::io::Error) -> Error {
-    Error::Lost(error.to_string().trim_start_matches("unexpected error: ").to_owned())
 }
 
 #[cfg(test)]

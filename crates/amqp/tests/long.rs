@@ -2,4 +2,5 @@
 
 mod deadlines;
 mod delayed;
+mod silence;
 mod tls;

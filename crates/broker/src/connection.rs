@@ -1,12 +1,27 @@
 //! An open connection, as every transport provides it.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use celeriac_protocol::Message;
 
 use crate::ledger::{Ledger, Purpose, Rows};
 use crate::{Address, Binding, Error, Inbox, Prefetch, Published, QueueKind, Session, Topology};
+
+/// What a connection knows about itself.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ConnectionState {
+    Open,
+    /// The broker lives, but takes nothing now. Calls wait, and a new connection would fare no better.
+    Blocked,
+    /// All calls have ended, or end at once, with [`Error::Lost`].
+    Dead,
+    /// The transport does not say. A call that fails with [`Error::Lost`] shows its death.
+    Unknown,
+}
 
 /// An open connection to a broker.
 ///
@@ -89,6 +104,12 @@ pub trait Connection: Send + Sync {
     #[doc(hidden)]
     fn shares_prefetch(&self) -> crate::SharedPrefetch {
         crate::SharedPrefetch::No
+    }
+
+    /// Whether the broker promises that a new prefetch count leaves the running consumers as they are.
+    #[doc(hidden)]
+    fn keeps_consumer_limits(&self) -> bool {
+        true
     }
 
     /// Whether a queue that is declared without a type is a classic one. Its virtual host may have another default.
@@ -203,6 +224,18 @@ pub trait Connection: Send + Sync {
     #[doc(hidden)]
     async fn stamp(&self, _name: &str, _number: u64) -> Result<Option<u64>, Error> {
         Ok(None)
+    }
+
+    /// A connection finds out by itself that it is dead, so its callers need no timer for that.
+    #[doc(hidden)]
+    fn state(&self) -> ConnectionState {
+        ConnectionState::Unknown
+    }
+
+    /// For how long an open connection has received nothing although an answer is due.
+    #[doc(hidden)]
+    fn silence(&self) -> Duration {
+        Duration::ZERO
     }
 
     /// Waits until the connection is lost or closed, and returns the reason.

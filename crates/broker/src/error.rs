@@ -10,7 +10,8 @@ pub enum Error {
         reason: String,
     },
     /// The broker refuses the user, the password or the virtual host, or access to one queue or exchange.
-    /// Trying again does not help, except when another connection has the queue exclusively. An open connection stays open.
+    /// Trying again does not help, except when another connection has the queue exclusively, or Redis refuses a login.
+    /// An open connection stays open.
     #[error("access to {broker} was refused: {reason}")]
     AccessRefused {
         /// The broker's URL, without its password.
@@ -52,9 +53,19 @@ pub enum Error {
     Storage(String),
 }
 
+/// How the reason of [`Error::login_failed`] begins. The enum is exhaustive, so it can get no variant for that.
+const LOGIN_FAILED: &str = "the login failed: ";
+
 impl Error {
+    /// A refused login that kombu retries.
+    #[doc(hidden)]
+    pub fn login_failed(broker: &str, reason: &str) -> Self {
+        Error::AccessRefused { broker: broker.to_owned(), reason: format!("{LOGIN_FAILED}{reason}") }
+    }
+
     /// Whether connecting again and repeating the operation may help.
     pub fn is_recoverable(&self) -> bool {
         matches!(self, Error::Connect { .. } | Error::Lost(_) | Error::Storage(_) | Error::NotAccepted(_))
+            || matches!(self, Error::AccessRefused { reason, .. } if reason.starts_with(LOGIN_FAILED))
     }
 }

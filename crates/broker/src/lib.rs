@@ -27,6 +27,8 @@ pub mod delayed;
 mod delivery;
 #[doc(hidden)]
 pub mod description;
+#[doc(hidden)]
+pub mod dial;
 pub mod envelope;
 mod error;
 mod io_runtime;
@@ -49,7 +51,7 @@ pub use address::{Address, Published};
 pub use capabilities::{Capabilities, StandardFeature};
 #[doc(hidden)]
 pub use claim::Claim;
-pub use connection::Connection;
+pub use connection::{Connection, ConnectionState};
 pub use death::{Death, DeathReason};
 pub use delivery::{Delivery, Event, Inbox, Settlement};
 pub use envelope::Envelope;

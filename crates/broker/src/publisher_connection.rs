@@ -1,10 +1,13 @@
-use std::collections::HashSet;
+mod slot;
+
 use std::sync::Arc;
+use std::time::Duration;
 
 use celeriac_protocol::Message;
 use tokio::sync::Mutex;
 
-use crate::{Address, Connection, Error, Published, Queue, QueueKind, Topology, Transport};
+use self::slot::Slot;
+use crate::{Address, Connection, ConnectionState, Error, Published, Queue, QueueKind, Topology, Transport};
 
 /// The connection over which a program publishes everything.
 ///
@@ -12,20 +15,15 @@ use crate::{Address, Connection, Error, Published, Queue, QueueKind, Topology, T
 /// try again.
 pub struct PublisherConnection {
     transport: Arc<dyn Transport>,
-    open: Mutex<Option<OpenConnection>>,
-}
-
-struct OpenConnection {
-    connection: Arc<dyn Connection>,
-    /// What this connection has declared. After a reconnect everything is declared again, since it may be
-    /// gone.
-    declared: HashSet<String>,
+    slot: Arc<Slot>,
+    /// Callers that wait for the connection go on in their order.
+    turn: Mutex<()>,
 }
 
 impl PublisherConnection {
     /// Opens nothing yet.
     pub fn new(transport: Arc<dyn Transport>) -> Self {
-        PublisherConnection { transport, open: Mutex::default() }
+        PublisherConnection { transport, slot: Arc::default(), turn: Mutex::default() }
     }
 
     /// The broker.
@@ -38,18 +36,34 @@ impl PublisherConnection {
     /// # Errors
     /// Those of [`Transport::connect`].
     pub async fn connection(&self) -> Result<Arc<dyn Connection>, Error> {
-        self.connection_with("").await.map(|(connection, _)| connection)
+        let opening = self.slot.connection(&self.transport);
+        let _turn = self.turn.lock().await;
+        opening.await
     }
 
-    /// The connection, and whether it has already declared the topology with this key.
-    async fn connection_with(&self, key: &str) -> Result<(Arc<dyn Connection>, bool), Error> {
-        let mut slot = self.open.lock().await;
-        if let Some(open) = &*slot {
-            return Ok((open.connection.clone(), open.declared.contains(key)));
+    /// The state of the connection. Without one, it is dead.
+    #[doc(hidden)]
+    pub fn state(&self) -> ConnectionState {
+        self.slot.state()
+    }
+
+    /// Shortens the silence after which the connection is replaced, if the broker answers a new one.
+    #[doc(hidden)]
+    pub fn limit_silence(&self, limit: Duration) {
+        self.slot.limit_silence(limit);
+    }
+
+    /// Makes a call that is of no use after `limit`, and returns `None` then. The time for connecting does not count.
+    #[doc(hidden)]
+    pub async fn within<T>(
+        &self,
+        limit: Duration,
+        call: impl Future<Output = Result<T, Error>>,
+    ) -> Option<Result<T, Error>> {
+        match self.connection().await {
+            Ok(_) => tokio::time::timeout(limit, call).await.ok(),
+            Err(error) => Some(Err(error)),
         }
-        let connection = self.transport.connect().await?;
-        *slot = Some(OpenConnection { connection: connection.clone(), declared: HashSet::new() });
-        Ok((connection, false))
     }
 
     /// Publishes a message. After a loss the next call opens another connection.
@@ -74,11 +88,11 @@ impl PublisherConnection {
         message: Message,
     ) -> Result<Published, Error> {
         let key = topology_key(needs);
-        let (connection, is_declared) = self.connection_with(key).await?;
+        let connection = self.connection().await?;
         let published = async {
-            if !is_declared {
+            if !self.slot.is_declared(&connection, key) {
                 connection.declare(needs).await?;
-                self.note_declared(&connection, key).await;
+                self.slot.note_declared(&connection, key);
             }
             connection.publish(address, message).await
         }
@@ -110,8 +124,8 @@ impl PublisherConnection {
         needs: &Topology,
         delayed: Option<QueueKind>,
     ) -> Result<(), Error> {
-        let (connection, is_declared) = self.connection_with(key).await?;
-        if is_declared {
+        let connection = self.connection().await?;
+        if self.slot.is_declared(&connection, key) {
             return Ok(());
         }
         let declared = match delayed {
@@ -120,7 +134,7 @@ impl PublisherConnection {
         };
         self.notice(&connection, &declared).await;
         declared?;
-        self.note_declared(&connection, key).await;
+        self.slot.note_declared(&connection, key);
         Ok(())
     }
 
@@ -128,34 +142,15 @@ impl PublisherConnection {
     /// lost connection is forgotten, unless another one has been opened since. After any other error
     /// everything is declared again, since something may have been deleted.
     pub async fn notice<T: Sync>(&self, connection: &Arc<dyn Connection>, outcome: &Result<T, Error>) {
-        let Err(error) = outcome else { return };
-        let mut slot = self.open.lock().await;
-        if let Some(open) = slot.as_mut().filter(|open| Arc::ptr_eq(&open.connection, connection)) {
-            open.declared.clear();
-            if matches!(error, Error::Lost(_)) {
-                *slot = None;
-            }
+        if let Err(error) = outcome {
+            self.slot.note_error(connection, error);
         }
-    }
-
-    /// Has the next call open another connection. Calls under way keep theirs. Returns false if none was open.
-    #[doc(hidden)]
-    pub fn replace(&self) -> bool {
-        self.open.try_lock().is_ok_and(|mut open| open.take().is_some())
     }
 
     /// Closes the connection. The next call opens another one.
     pub async fn close(&self) {
-        let open = self.open.lock().await.take();
-        if let Some(open) = open {
-            open.connection.close().await;
-        }
-    }
-
-    async fn note_declared(&self, connection: &Arc<dyn Connection>, key: &str) {
-        let mut slot = self.open.lock().await;
-        if let Some(open) = slot.as_mut().filter(|open| Arc::ptr_eq(&open.connection, connection)) {
-            open.declared.insert(key.to_owned());
+        if let Some(connection) = self.slot.take() {
+            connection.close().await;
         }
     }
 }

@@ -28,16 +28,16 @@ impl Tls {
         Ok(self.connect_bound(host, socket).await?.0)
     }
 
-    /// Also returns the hash of the server's certificate, to which a login can be bound (RFC 5929, `tls-server-end-point`).
+    /// Takes any socket, and also returns the hash of the server's certificate, to which a login can be bound (RFC 5929, `tls-server-end-point`).
     ///
     /// # Errors
     /// Those of [`connect`](Self::connect).
     #[doc(hidden)]
-    pub async fn connect_bound(
+    pub async fn connect_bound<S: AsyncRead + AsyncWrite + Send + Unpin>(
         &self,
         host: &str,
-        socket: TcpStream,
-    ) -> io::Result<(impl AsyncRead + AsyncWrite + Send + Unpin + use<>, Option<Vec<u8>>)> {
+        socket: S,
+    ) -> io::Result<(impl AsyncRead + AsyncWrite + Send + Unpin + use<S>, Option<Vec<u8>>)> {
         let name = self.server_name(host);
         let mut ssl = Ssl::new(&self.load().await?.ssl)?;
         if name.parse::<IpAddr>().is_err() && !name.contains('\0') {

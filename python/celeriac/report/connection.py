@@ -13,10 +13,13 @@ from .credentials import provider_name
 from .settings import HEARTBEAT
 from .tls import Parameters, amqp_parameters, redis_parameters, weakness
 from .transport_options import transport_options
-from .values import Notes, timeout
+from .values import LONGEST, Notes, timeout
 
 #: `app.connection_for_read` or `app.connection_for_write`. Neither connects.
 Connect = Callable[..., Connection]
+
+#: Transport options that replace a part of the URL or a setting (`kombu/transport/pyamqp.py`, `establish_connection`).
+AMQP_OVERRIDES = ("connect_timeout", "login_method", "password", "userid", "virtual_host")
 
 NO_CLUSTER = (
     "broker_url: kombu does not know redis+cluster://, and sends this app's calls, retries and workflows to "
@@ -49,6 +52,8 @@ def alternate(connect: Connect, url: str) -> Connection:
 
 def address_facts(conn: Connection, notes: Notes) -> dict[str, Any]:
     """The URL, and what is no part of a URL."""
+    if conn.transport.driver_type == "amqp":
+        apply_overrides(conn)
     url = url_of(conn)
     scheme = url.partition(":")[0].lower()
     if scheme.endswith("+cluster") and conn.uri_prefix and type(conn.transport).__module__ == "kombu.transport.redis":
@@ -63,6 +68,15 @@ def address_facts(conn: Connection, notes: Notes) -> dict[str, Any]:
         "connect_timeout": timeout("broker_connection_timeout", conn.connect_timeout, notes),
         "login_method": conn.login_method,
     }
+
+
+def apply_overrides(conn: Connection) -> None:
+    """Moves these options to where they have their effect. Celery gives each connection a dict of its own."""
+    for name in AMQP_OVERRIDES:
+        if name in conn.transport_options:
+            setattr(conn, name, conn.transport_options.pop(name))
+    if conn.connect_timeout is None:
+        conn.connect_timeout = LONGEST
 
 
 def tls_facts(conn: Connection, scheme: str, notes: Notes) -> Parameters | bool:

@@ -11,11 +11,18 @@ from .values import PRIORITY, TIME_LIMIT, Notes, Quantity, Reader, normalised, s
 #: AMQP has 64 bits for the length of a queue.
 LENGTH = Quantity(2**63 - 1, is_whole=True)
 
+
+def lifetime(name: str, value: Any, notes: Notes) -> Any:
+    """Seconds, cut to milliseconds as kombu does it. The broker refuses a declaration that differs by one."""
+    seconds = TIME_LIMIT(name, value, notes)
+    return int(seconds * 1000) / 1000 if isinstance(seconds, float) else seconds
+
+
 READERS: dict[str, Reader] = {
     "name": text,
     "routing_key": text,
-    "expires": TIME_LIMIT,
-    "message_ttl": TIME_LIMIT,
+    "expires": lifetime,
+    "message_ttl": lifetime,
     "max_length": LENGTH,
     "max_length_bytes": LENGTH,
     "max_priority": PRIORITY,

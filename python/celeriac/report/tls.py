@@ -177,11 +177,13 @@ def parameters(context: ssl.SSLContext, given: Parameters) -> Parameters:
     usual = ":".join(cipher["name"] for cipher in context.get_ciphers() if cipher["protocol"] != "TLSv1.3")
     # Python 3.9 does not tell, and leaves OpenSSL's level as it is.
     level = getattr(context, "security_level", 1)
+    # OpenSSL understands the word DEFAULT only at the start of a list.
+    ciphers = str(given.get("ssl_ciphers") or usual)
     complete = {
         **given,
         "ssl_cert_reqs": "none" if context.verify_mode == ssl.CERT_NONE else "required",
         "ssl_verify_flags": int(context.verify_flags),
-        "ssl_ciphers": f"@SECLEVEL={level}:{given.get('ssl_ciphers') or usual}",
+        "ssl_ciphers": ciphers if "@SECLEVEL=" in ciphers else f"{ciphers}:@SECLEVEL={level}",
         "ssl_min_version": version(given.get("ssl_min_version") or context.minimum_version),
         "ssl_max_version": version(given.get("ssl_max_version") or context.maximum_version),
     }

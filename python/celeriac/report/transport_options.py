@@ -8,6 +8,7 @@ from typing import Any
 
 from kombu import Connection
 
+from .settings import HEARTBEAT
 from .tls import TRUST_DEFAULTS, redis_parameters, weakness
 from .values import LIMIT, Notes, Reader, normalised, simple, timeout
 
@@ -25,7 +26,7 @@ def transport_options(conn: Connection, scheme: str, notes: Notes) -> dict[str, 
     if scheme == "sentinel" and isinstance(options.get("sentinel_kwargs"), Mapping):
         options["sentinel_kwargs"] = sentinel_kwargs(options["sentinel_kwargs"], options, notes)
     options.pop(TRUST_DEFAULTS, None)  # the parameters of TLS have its effect
-    readers = REDIS if scheme.startswith(("redis", "sentinel")) else {}
+    readers = REDIS if scheme.startswith(("redis", "sentinel")) else {"heartbeat": HEARTBEAT}
     return normalised(simple(options), readers, notes, "broker_transport_options: ")
 
 
@@ -72,15 +73,23 @@ def restore_limit(name: str, value: Any, notes: Notes) -> Any:
     return LIMIT(name, value, notes) or None
 
 
+def numbered(name: str, value: Any, notes: Notes) -> Any:
+    """Options of a socket, whose keys are numbers."""
+    return {str(key): item for key, item in value.items()} if isinstance(value, Mapping) else value
+
+
 #: As `kombu/transport/redis.py` reads them.
 REDIS: dict[str, Reader] = {
     "fanout_patterns": truth,
     "fanout_prefix": fanout_prefix,
+    "health_check_interval": timeout,
     "min_other_sentinels": LIMIT,
     "priority_steps": priority_steps,
     "queue_order_strategy": queue_order,
     "sentinel_fanout_compat": truth,
     "socket_connect_timeout": timeout,
+    "socket_keepalive": truth,
+    "socket_keepalive_options": numbered,
     "socket_timeout": timeout,
     "unacked_mutex_expire": timeout,
     "unacked_restore_limit": restore_limit,

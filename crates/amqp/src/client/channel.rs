@@ -5,6 +5,7 @@ use std::sync::{Arc, OnceLock};
 use celeriac_broker::{Address, Error, QueueLoad, Subscription};
 use celeriac_protocol::Message;
 use tokio::sync::{mpsc, oneshot};
+use tokio::time::Instant;
 
 use super::driver::Shared;
 use super::state::{Delivered, OpenChannel, Report, State};
@@ -73,6 +74,7 @@ impl Channel {
                 channel.expected.push((method::ok(method.id), sender));
                 prepare(channel);
             }
+            state.awaited_since.get_or_insert_with(Instant::now);
         })?;
         Ok(answer)
     }
@@ -124,11 +126,12 @@ impl Channel {
         Ok(Outgoing { method: method::publish(address).map_err(invalid)?, header, body: &message.body })
     }
 
-    /// Waits until the socket keeps up, or the connection has ended.
+    /// Waits until the socket keeps up and is not blocked, or the connection has ended.
     pub async fn room(&self) {
         loop {
             let changed = self.shared.has_room.notified();
-            if !self.is_open() || self.shared.with(|state| state.output.len() < MAX_OUTPUT) {
+            let is_blocked = *self.shared.is_blocked.borrow();
+            if !self.is_open() || !is_blocked && self.shared.with(|state| state.output.len() < MAX_OUTPUT) {
                 return;
             }
             changed.await;
@@ -138,6 +141,7 @@ impl Channel {
     pub fn publish(&self, Outgoing { method, header, body }: &Outgoing<'_>) -> Result<(), Error> {
         self.with(|state| {
             state.send(self.number, method);
+            state.awaited_since.get_or_insert_with(Instant::now);
             let parts = body.chunks(self.shared.terms.frame_size - OVERHEAD).map(|part| (BODY, part));
             for (kind, payload) in [(HEADER, &header[..])].into_iter().chain(parts) {
                 Frame { kind, channel: self.number, payload }.write(&mut state.output);

@@ -7,13 +7,15 @@ use std::time::Duration;
 use celeriac_broker::Error;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::{Notify, watch};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use super::handshake::Terms;
 use super::state::State;
 use crate::lock::lock;
 use crate::wire::frame::{Frame, HEARTBEAT, METHOD, Reader, invalid};
-use crate::wire::method::{CONNECTION_CLOSE, CONNECTION_CLOSE_OK, Method};
+use crate::wire::method::{
+    CONNECTION_BLOCKED, CONNECTION_CLOSE, CONNECTION_CLOSE_OK, CONNECTION_UNBLOCKED, Method,
+};
 
 /// The bytes of one read, and the most that an empty buffer keeps.
 const READ: usize = 16 << 10;
@@ -23,20 +25,25 @@ const FAREWELL: Duration = Duration::from_secs(1);
 /// How long the broker may take to answer ours. During an alarm it never reads it, but goes on sending heartbeats.
 const LINGER: Duration = Duration::from_secs(10);
 
+const LOST: &str = "the broker closed the connection or does not answer";
+pub(crate) const ALARM_ADVICE: &str =
+    "Check RabbitMQ for a memory or disk alarm (`rabbitmq-diagnostics alarms`)";
+
 pub(super) struct Shared {
     pub terms: Terms,
     state: Mutex<State>,
     has_output: Notify,
-    /// The output has been taken, or the connection has ended.
+    /// The output has been taken, or the connection is unblocked or has ended.
     pub has_room: Notify,
+    pub is_blocked: watch::Sender<bool>,
     pub ended: watch::Sender<Option<Error>>,
     pub is_finished: watch::Sender<bool>,
 }
 
 impl Shared {
     pub fn new(terms: Terms) -> Self {
-        let (state, has_output, has_room, ended, is_finished) = Default::default();
-        Shared { terms, state, has_output, has_room, ended, is_finished }
+        let (state, has_output, has_room, is_blocked, ended, is_finished) = Default::default();
+        Shared { terms, state, has_output, has_room, is_blocked, ended, is_finished }
     }
 
     /// Changes the state, and has the frames written that this adds.
@@ -67,7 +74,7 @@ pub(super) fn closed() -> Error {
 }
 
 fn lost() -> Error {
-    Error::Lost("the broker closed the connection or does not answer".to_owned())
+    Error::Lost(LOST.to_owned())
 }
 
 /// Ends the connection also if the runtime drops its task.
@@ -110,15 +117,22 @@ pub(super) fn run(
 }
 
 async fn write(shared: &Shared, mut output: impl AsyncWrite + Unpin) -> std::io::Result<Infallible> {
-    let mut bytes = Vec::new();
+    let (mut bytes, pause) =
+        (Vec::new(), shared.terms.heartbeat.map_or(Duration::MAX, |interval| interval / 2));
     loop {
-        let is_idle = timeout(shared.terms.heartbeat / 2, shared.has_output.notified()).await.is_err();
+        let is_idle = timeout(pause, shared.has_output.notified()).await.is_err();
         shared.with(|state| std::mem::swap(&mut state.output, &mut bytes));
         shared.has_room.notify_waiters();
         if is_idle {
             Frame { kind: HEARTBEAT, channel: 0, payload: &[] }.write(&mut bytes);
         }
-        output.write_all(&bytes).await?;
+        for part in bytes.chunks(KEPT) {
+            output.write_all(part).await?;
+            if part.len() == KEPT {
+                // No answer is due while a large message is on its way.
+                shared.with(|state| state.awaited_since = Some(Instant::now()));
+            }
+        }
         output.flush().await?;
         bytes.clear();
         bytes.shrink_to(KEPT);
@@ -143,12 +157,16 @@ async fn read(shared: &Shared, mut input: impl AsyncRead + Unpin, mut unread: Ve
         }
         unread.reserve(READ);
         // Two waits, because one also passes while this process is frozen.
-        let mut count = timeout(shared.terms.heartbeat, input.read_buf(&mut unread)).await;
+        let interval = shared.terms.heartbeat.unwrap_or(Duration::MAX);
+        let mut count = timeout(interval, input.read_buf(&mut unread)).await;
         if count.is_err() {
-            count = timeout(shared.terms.heartbeat, input.read_buf(&mut unread)).await;
+            count = timeout(interval, input.read_buf(&mut unread)).await;
         }
-        if !matches!(count, Ok(Ok(1..))) {
-            return Err(lost());
+        match count {
+            Ok(Ok(1..)) => shared.with(|state| state.awaited_since = None),
+            Ok(Ok(0)) => return Err(lost()),
+            Ok(Err(error)) => return Err(Error::Lost(format!("{LOST}: {error}"))),
+            Err(_) => return Err(Error::Lost(format!("{LOST}: too many heartbeats missed"))),
         }
     }
 }
@@ -156,9 +174,20 @@ async fn read(shared: &Shared, mut input: impl AsyncRead + Unpin, mut unread: Ve
 /// Handles a method of the connection itself.
 fn is_last(shared: &Shared, mut method: Reader<'_>) -> Option<bool> {
     let id = (method.u16()?, method.u16()?);
-    if id == CONNECTION_CLOSE {
-        let text = method.u16().and(method.short())?;
-        shared.end(Error::Lost(text.into()), Some(Method::answer_to(id)));
+    match id {
+        CONNECTION_CLOSE => {
+            let text = method.u16().and(method.short())?;
+            shared.end(Error::Lost(text.into()), Some(Method::answer_to(id)));
+        }
+        CONNECTION_BLOCKED if !shared.is_blocked.send_replace(true) => {
+            let reason = method.short()?;
+            tracing::warn!("The broker blocks publishing: {}. {ALARM_ADVICE}", reason.escape_debug());
+        }
+        CONNECTION_UNBLOCKED if shared.is_blocked.send_replace(false) => {
+            tracing::info!("The broker accepts messages again");
+            shared.has_room.notify_waiters();
+        }
+        _ => {}
     }
     Some(matches!(id, CONNECTION_CLOSE | CONNECTION_CLOSE_OK))
 }

@@ -4,6 +4,7 @@ use std::io::{self, ErrorKind};
 use std::time::Duration;
 
 use celeriac_broker::Error;
+use celeriac_broker::dial::Dialer;
 use celeriac_protocol::{Map, Value};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
@@ -16,29 +17,43 @@ use crate::wire::method::{
 /// The least size of a frame that AMQP allows, and the size for a broker without a limit.
 const FRAME_SIZES: (u32, u32) = (4096, 16 << 20);
 
+/// The extensions that py-amqp announces too (`amqp/connection.py`, `NEGOTIATE_CAPABILITIES`).
+const CAPABILITIES: [&str; 3] =
+    ["authentication_failure_close", "connection.blocked", "consumer_cancel_notify"];
+
 /// It contains a password, so it does not implement `Debug`.
 pub(crate) struct Login {
     /// The mechanism of SASL, and its response.
     pub credentials: (&'static str, Vec<u8>),
     pub vhost: String,
-    /// In seconds. The broker may choose a shorter interval.
+    /// In seconds, or 0 for none. The broker may choose a shorter interval.
     pub heartbeat: u16,
+    /// They replace those that the client has anyway.
+    pub properties: Map,
 }
 
 pub(crate) struct Terms {
     pub product: String,
     pub version: String,
-    pub heartbeat: Duration,
+    pub heartbeat: Option<Duration>,
     pub max_channels: u16,
     pub frame_size: usize,
+}
+
+impl Terms {
+    pub fn is_rabbitmq(&self) -> bool {
+        self.product == "RabbitMQ"
+    }
 }
 
 pub(super) async fn run(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
     unread: &mut Vec<u8>,
-    Login { credentials: (mechanism, response), vhost, heartbeat }: &Login,
+    Login { credentials: (mechanism, response), vhost, heartbeat, properties: own }: &Login,
+    dialer: &Dialer,
 ) -> Result<Terms, Error> {
-    let start = exchange(stream, unread, b"AMQP\0\0\x09\x01".to_vec(), CONNECTION_START).await?;
+    let start =
+        step(dialer, exchange(stream, unread, b"AMQP\0\0\x09\x01".to_vec(), CONNECTION_START)).await?;
     let mut start = Reader(&start);
     let server = start.u16().and_then(|_version| read_table(&mut start, 0)).ok_or_else(invalid)?;
     let offered = String::from_utf8_lossy(start.long().ok_or_else(invalid)?);
@@ -48,41 +63,45 @@ pub(super) async fn run(
         )));
     }
     let login =
-        Method::answer_to(CONNECTION_START).table(&properties())?.short("the mechanism", mechanism)?;
+        Method::answer_to(CONNECTION_START).table(&properties(own))?.short("the mechanism", mechanism)?;
     let login = login.long(response).short("the locale", "en_US")?;
 
-    let tune = exchange(stream, unread, frames([login]), CONNECTION_TUNE).await?;
+    let tune = step(dialer, exchange(stream, unread, frames([login]), CONNECTION_TUNE)).await?;
     let mut tune = Reader(&tune);
     let (Some(channels), Some(size), Some(interval)) = (tune.u16(), tune.u32(), tune.u16()) else {
         return Err(invalid());
     };
     let max_channels = if channels == 0 { u16::MAX } else { channels };
     let size = if size == 0 { FRAME_SIZES.1 } else { size.clamp(FRAME_SIZES.0, FRAME_SIZES.1) };
-    let interval = if interval == 0 { *heartbeat } else { interval.min(*heartbeat) }.max(1);
+    let interval = if interval == 0 { *heartbeat } else { interval.min(*heartbeat) };
     let agreed =
         Method::answer_to(CONNECTION_TUNE).u16(max_channels).bytes(&size.to_be_bytes()).u16(interval);
     let open = Method::new("connection.open", CONNECTION_OPEN).short("the virtual host", vhost)?.u16(0);
-    exchange(stream, unread, frames([agreed, open]), ok(CONNECTION_OPEN)).await?;
+    step(dialer, exchange(stream, unread, frames([agreed, open]), ok(CONNECTION_OPEN))).await?;
 
     let [product, version] = ["product", "version"]
         .map(|name| server.get(name).and_then(Value::as_str).unwrap_or_default().to_owned());
     Ok(Terms {
         product,
         version,
-        heartbeat: Duration::from_secs(interval.into()),
+        heartbeat: (interval > 0).then(|| Duration::from_secs(interval.into())),
         max_channels,
         frame_size: size as usize,
     })
 }
 
-fn properties() -> Map {
-    Map::from_iter([
+fn properties(own: &Map) -> Map {
+    let mut all = Map::from_iter([
         ("product", Value::from("celeriac")),
         ("version", env!("CARGO_PKG_VERSION").into()),
         ("platform", "Rust".into()),
         ("connection_name", format!("celeriac {}", std::process::id()).into()),
-        ("capabilities", Map::from_iter([("consumer_cancel_notify", Value::from(true))]).into()),
-    ])
+    ]);
+    for (name, value) in own.iter() {
+        all.insert(name.to_owned(), value.clone());
+    }
+    all.insert("capabilities", Map::from_iter(CAPABILITIES.map(|name| (name, Value::from(true)))));
+    all
 }
 
 fn frames<const N: usize>(methods: [Method; N]) -> Vec<u8> {
@@ -91,6 +110,10 @@ fn frames<const N: usize>(methods: [Method; N]) -> Vec<u8> {
         .iter()
         .for_each(|method| Frame { kind: METHOD, channel: 0, payload: &method.payload }.write(&mut out));
     out
+}
+
+async fn step<T>(dialer: &Dialer, exchange: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
+    dialer.step(async { Ok(exchange.await) }).await.map_err(explain)?
 }
 
 /// Sends bytes, and returns the arguments of the method that has to follow.
@@ -125,7 +148,7 @@ async fn exchange(
     }
 }
 
-/// RabbitMQ refuses a login by closing the socket, as does a load balancer without a node.
+/// Some brokers refuse a login by closing the socket, as does a load balancer without a node.
 fn explain(error: io::Error) -> Error {
     let advice = "(during login; check the user name, password and virtual host)";
     Error::Lost(match error.kind() {

@@ -6,6 +6,7 @@ use std::sync::{Arc, OnceLock};
 use celeriac_broker::Error;
 use celeriac_protocol::Message;
 use tokio::sync::{mpsc, oneshot};
+use tokio::time::Instant;
 
 use crate::wire::content::read_header;
 use crate::wire::frame::{BODY, Frame, HEADER, METHOD, Reader};
@@ -45,6 +46,8 @@ pub(super) struct State {
     /// The frames that wait for the socket.
     pub output: Vec<u8>,
     pub channels: BTreeMap<u16, OpenChannel>,
+    /// When the first request or message was sent after which nothing has been received.
+    pub awaited_since: Option<Instant>,
     last_channel: u16,
 }
 

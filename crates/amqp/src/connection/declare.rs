@@ -23,6 +23,11 @@ pub(super) async fn declare(
                 channel = channels.take().await?;
                 channel.count(&queue.name).await?;
             }
+            Err(refusal @ Error::Precondition(_)) if has_priorities_without_type(queue) => {
+                channel = channels.take().await?;
+                let declared = channel.declare_queue(&as_classic(queue)).await;
+                declared.map_err(|error| if error.is_recoverable() { error } else { refusal })?;
+            }
             declared => declared?,
         }
         declared.add(queue);
@@ -34,18 +39,36 @@ pub(super) async fn declare(
     Ok(())
 }
 
+/// Such a queue may need a type that kombu leaves out: quorum queues refuse priorities where they are the default, and
+/// LavinMQ insists on the type with which earlier releases have created it.
+fn has_priorities_without_type(queue: &Queue) -> bool {
+    queue.kind == QueueKind::Classic
+        && queue.max_priority.is_some()
+        && queue.arguments.get("x-queue-type").is_none()
+}
+
+fn as_classic(queue: &Queue) -> Queue {
+    let mut queue = queue.clone();
+    queue.arguments.insert("x-queue-type", "classic");
+    queue
+}
+
 /// AMQP tells the type of a queue only by refusing a declaration with another one.
-pub(super) async fn is_classic(channels: &ChannelPool, mut queue: Queue) -> Result<bool, Error> {
+pub(super) async fn is_classic(channels: &ChannelPool, queue: Queue) -> Result<bool, Error> {
     if !queue.durable || queue.auto_delete || queue.exclusive {
         return Ok(true);
     }
     let declaring = channels.with(async |channel| {
         // The first one creates a missing queue with the default type.
         channel.declare_queue(&queue).await?;
-        queue.arguments.insert("x-queue-type", "classic");
-        channel.declare_queue(&queue).await
+        channel.declare_queue(&as_classic(&queue)).await
     });
     match declaring.await {
+        Err(Error::Precondition(reason))
+            if has_priorities_without_type(&queue) && !differs_in_type(&reason) =>
+        {
+            Ok(true)
+        }
         Err(Error::Precondition(reason)) => {
             Ok(["'classic'", "none"].iter().any(|kind| current_value(&reason).contains(kind)))
         }

@@ -30,7 +30,6 @@ impl Publisher {
             let shared = unconfirmed.clone();
             let channel = link.open_channel(move |notice| note(&mut lock(&shared), notice)).await?;
             link.ask("confirm.select", channel.call(method::select_confirms())).await?;
-            link.will_publish();
             Ok(Publisher { channel, unconfirmed, order: Arc::default() })
         })
         .await

@@ -1,7 +1,4 @@
 //! Notices when the broker does not confirm messages, and gives them up at their deadline.
-//!
-//! While a memory or disk alarm is active, RabbitMQ reads nothing more from connections that publish. It
-//! reports this (`connection.blocked`) only to clients that ask for it, which the client library does not do.
 
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -13,7 +10,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::publisher::Publisher;
 use crate::link::{GRACE, Link, PATIENCE};
 
-/// If the broker takes longer to show that it reads the connection, it blocks publishing.
+/// How long the log waits to learn whether the broker reads the connection.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 /// How often late messages are checked.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -28,16 +25,16 @@ pub(super) async fn run(publisher: Weak<Publisher>, link: Link, is_stalled: Arc<
             continue;
         }
         // Further messages wait outside the socket, where their callers can still withdraw them. Old heartbeats would
-        // arrive after an alarm otherwise.
+        // arrive after the stall otherwise.
         let mut reading = pin!(async {
             let _order = order.lock().await;
-            link.until_read().await;
+            link.round_trip().await;
         });
-        let is_blocked = timeout(ANSWER_TIMEOUT, &mut reading).await.is_err();
-        if waits() && !is_stalled.swap(true, Relaxed) {
-            log_stall(is_blocked);
+        let responds = timeout(ANSWER_TIMEOUT, &mut reading).await.is_ok();
+        if waits() && !link.is_blocked() && !is_stalled.swap(true, Relaxed) {
+            log_stall(responds);
         }
-        if is_blocked {
+        if !responds {
             reading.await;
         }
         let deadline = Instant::now() + PATIENCE;
@@ -53,16 +50,13 @@ pub(super) async fn run(publisher: Weak<Publisher>, link: Link, is_stalled: Arc<
     }
 }
 
-fn log_stall(is_blocked: bool) {
-    if is_blocked {
-        tracing::warn!(
-            "The broker blocks publishing: it has confirmed nothing for {GRACE:?} and has stopped \
-             reading. Check RabbitMQ for a memory or disk alarm (`rabbitmq-diagnostics alarms`)"
-        );
-    } else {
+fn log_stall(responds: bool) {
+    if responds {
         tracing::warn!(
             "The broker responds, but has not confirmed a message for {GRACE:?}. Check that a majority of \
              the queue's nodes is running"
         );
+    } else {
+        tracing::warn!("The broker has not answered for {GRACE:?}");
     }
 }

@@ -11,9 +11,12 @@ use tokio::time::{Instant, sleep};
 
 use crate::link::Link;
 
+/// Without heartbeats, the broker may still have closed the connection for another reason.
+const WITHOUT_HEARTBEATS: Duration = Duration::from_secs(90);
+
 /// The last heartbeat may be half an interval old when the process freezes.
 pub(super) fn term(link: &Link) -> Duration {
-    link.heartbeat() * 3 / 2
+    link.terms().heartbeat.map_or(WITHOUT_HEARTBEATS, |interval| interval * 3 / 2)
 }
 
 /// Extends the claim until it is dropped or the connection ends.

@@ -127,7 +127,7 @@ impl ConsumingChannel {
         // No limit applies to a consumer without acknowledgements.
         let events = lock(&self.events).clone().ok_or_else(closed)?;
         let is_new = !subscription.no_ack && limits.next.replace(limit) != Some(limit);
-        let qos = if limits.is_shared { method::global_qos(limit) } else { method::qos(limit) };
+        let qos = if limits.is_shared { self.shared_qos(limit) } else { method::qos(limit) };
         let qos = is_new.then(|| self.ask("basic.qos", async |channel| channel.call(qos).await));
         let consume = self.ask("basic.consume", async |channel| channel.consume(&subscription, &tag).await);
         let (set, consumed) = join(OptionFuture::from(qos), consume).await;
@@ -142,6 +142,11 @@ impl ConsumingChannel {
         }
         io::spawn(forward(deliveries, name, sorter, self.queues.last_tag.clone(), credit, events, draining));
         Ok(())
+    }
+
+    /// By the specification, `global` means the whole connection (`kombu/transport/pyamqp.py`, `qos_semantics_matches_spec`).
+    fn shared_qos(&self, limit: u16) -> Method {
+        if self.link.terms().is_rabbitmq() { method::global_qos(limit) } else { method::qos(limit) }
     }
 
     async fn cancel(&self, queue: &str, tag: &str) -> Result<(), Error> {
@@ -212,7 +217,7 @@ impl ConsumingChannel {
         limits.wanted = wanted;
         if limits.is_shared && limits.next.replace(wanted) != Some(wanted) {
             // The broker keeps the order, so the settlements that follow need not wait for its answer.
-            return self.channel.read().await.as_ref().ok_or_else(closed)?.send([method::global_qos(wanted)]);
+            return self.channel.read().await.as_ref().ok_or_else(closed)?.send([self.shared_qos(wanted)]);
         }
         let queues: Vec<String> = self.queues.lock().keys().cloned().collect();
         for queue in queues {

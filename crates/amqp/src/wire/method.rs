@@ -16,6 +16,8 @@ pub(crate) const CONNECTION_TUNE: Id = (10, 30);
 pub(crate) const CONNECTION_OPEN: Id = (10, 40);
 pub(crate) const CONNECTION_CLOSE: Id = (10, 50);
 pub(crate) const CONNECTION_CLOSE_OK: Id = ok(CONNECTION_CLOSE);
+pub(crate) const CONNECTION_BLOCKED: Id = (10, 60);
+pub(crate) const CONNECTION_UNBLOCKED: Id = (10, 61);
 pub(crate) const CHANNEL_FLOW: Id = (20, 20);
 pub(crate) const CHANNEL_CLOSE: Id = (20, 40);
 pub(crate) const CHANNEL_CLOSE_OK: Id = ok(CHANNEL_CLOSE);
@@ -130,7 +132,7 @@ pub(crate) fn delete_queue(queue: &str) -> Result<Method, Error> {
     Ok(Method::new("queue.delete", (50, 40)).queue(queue)?.flags(&[]))
 }
 
-/// The limit of each further consumer of the channel.
+/// On RabbitMQ, the limit of each further consumer of the channel.
 pub(crate) fn qos(count: u16) -> Method {
     Method::new("basic.qos", (60, 10)).bytes(&[0; 4]).u16(count).flags(&[])
 }
@@ -194,9 +196,6 @@ fn queue_arguments(queue: &Queue) -> Map {
     let mut map = queue.arguments.clone();
     let millis = |time: Duration| Value::from(u64::try_from(time.as_millis()).unwrap_or(u64::MAX));
     match queue.kind {
-        // If quorum queues are the default of the virtual host, they refuse an argument that only classic
-        // queues have.
-        QueueKind::Classic if queue.max_priority.is_some() => drop(map.insert("x-queue-type", "classic")),
         QueueKind::Classic => {}
         QueueKind::Quorum => drop(map.insert("x-queue-type", "quorum")),
         QueueKind::Stream => drop(map.insert("x-queue-type", "stream")),

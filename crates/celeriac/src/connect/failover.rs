@@ -28,29 +28,31 @@ pub fn failover(first: Arc<dyn Transport>, others: Vec<Arc<dyn Transport>>) -> A
 
 impl Failover {
     fn current(&self) -> &Arc<dyn Transport> {
-        &self.all[self.current.load(Ordering::Relaxed) % self.all.len()]
+        &self.all[self.current.load(Ordering::Relaxed)]
     }
 
-    /// The first connection that opens.
+    /// The first connection that opens. Each call tries every address, also beside other calls.
     async fn first(
         &self,
         connect: impl Fn(&dyn Transport) -> Connecting<'_>,
     ) -> Result<Arc<dyn Connection>, Error> {
-        let mut tried = 1;
+        let (first, count) = (self.current.load(Ordering::Relaxed), self.all.len());
+        let mut index = first;
         loop {
-            match connect(&**self.current()).await {
-                Err(error) if tried < self.all.len() => {
-                    tracing::warn!("{}: {error}; trying the next", self.display_url());
-                    tried += 1;
-                    self.current.fetch_add(1, Ordering::Relaxed);
+            let error = match connect(&*self.all[index]).await {
+                Ok(connection) => {
+                    self.current.store(index, Ordering::Relaxed);
+                    return Ok(connection);
                 }
-                // The next call starts with the first address again.
-                Err(error) => {
-                    self.current.fetch_add(1, Ordering::Relaxed);
-                    return Err(error);
-                }
-                connected => return connected,
+                Err(error) => error,
+            };
+            let next = (index + 1) % count;
+            let _ = self.current.compare_exchange(index, next, Ordering::Relaxed, Ordering::Relaxed);
+            if next == first {
+                return Err(error);
             }
+            tracing::warn!("{}: {error}; trying the next", self.all[index].display_url());
+            index = next;
         }
     }
 }
@@ -122,14 +124,15 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn the_next_address_is_tried() {
+    async fn each_caller_tries_the_next_address() {
         let url = BrokerUrl::parse("amqp://127.0.0.1:1//?connection_timeout=100").unwrap();
         let nobody: Arc<dyn Transport> = Arc::new(celeriac_amqp::AmqpTransport::new(url).unwrap());
         let somebody: Arc<dyn Transport> = Arc::new(MemoryTransport::new());
         let both = Failover { all: vec![nobody.clone(), somebody], current: AtomicUsize::new(0) };
-        assert!(both.connect().await.is_ok() && both.name() == "memory");
+        let (one, other) = tokio::join!(both.connect(), both.connect());
+        assert!(one.is_ok() && other.is_ok() && both.name() == "memory");
         let none = Failover { all: vec![nobody.clone(), nobody], current: AtomicUsize::new(0) };
         assert!(none.connect().await.is_err());
-        assert_eq!(none.current.load(Ordering::Relaxed), 2);
+        assert_eq!(none.current.load(Ordering::Relaxed), 0);
     }
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use celeriac_broker::{Delivery, Session, StandardFeature};
+use celeriac_broker::{Connection, Delivery, Session, StandardFeature};
 use chrono::{DateTime, Utc};
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -52,7 +52,7 @@ pub(crate) fn usual_count(consumer: &Consumer) -> u16 {
 }
 
 /// The queues of clouds neither keep their order nor answer fast, so there only short tasks change the count.
-pub(super) fn rules(consumer: &Consumer, session: &dyn Session) -> Rules {
+pub(super) fn rules(consumer: &Consumer, connection: &dyn Connection, session: &dyn Session) -> Rules {
     let (settings, transport) = (&consumer.settings, &consumer.broker.transport);
     let broker = match transport.capabilities().kept_places || session.can_be_exact() {
         _ if session.can_renew() => Broker::Credit,
@@ -64,10 +64,13 @@ pub(super) fn rules(consumer: &Consumer, session: &dyn Session) -> Rules {
     // Such a queue would drop tasks that are safe in Celery's worker.
     let drops = broker == Broker::Credit && consumer.queues.lock().iter().any(drops_messages);
     let extra = consumer.producer.extra_config();
-    let grows = extra.is_adaptive() && consumer.pool.prefetches_by_time;
+    // Both give each consumer a count of its own.
+    let [is_adaptive, is_disabled] = [extra.is_adaptive(), settings.disable_prefetch]
+        .map(|is_set| is_set && connection.keeps_consumer_limits());
+    let grows = is_adaptive && consumer.pool.prefetches_by_time;
     Rules {
         broker,
-        is_adaptive: extra.is_adaptive(),
+        is_adaptive,
         reduction: if extra.worker_enable_prefetch_count_reduction {
             settings.prefetch_multiplier.into()
         } else {
@@ -75,9 +78,9 @@ pub(super) fn rules(consumer: &Consumer, session: &dyn Session) -> Rules {
         },
         grows,
         shrinks: grows && is_exact && !drops && transport.supports(StandardFeature::Order),
-        is_disabled: settings.disable_prefetch && is_exact,
+        is_disabled: is_disabled && is_exact,
         beyond_slots: match consumer.pool.executor.blocking() {
-            _ if extra.is_adaptive() || broker != Broker::Exact => None,
+            _ if is_adaptive || broker != Broker::Exact => None,
             Blocking::Never => None,
             Blocking::WhenFull => Some(1),
             Blocking::WhileRunning => Some(0),
@@ -163,7 +166,7 @@ impl Dispatcher {
         };
         let (consumer, info, ticket) = (&*self.consumer, request.info.clone(), request.ticket_mut());
         (ticket.acks_late, ticket.is_redelivered) = (info.policy.acks_late, info.origin.redelivered);
-        (ticket.is_large, ticket.rank) = (info.body.data.len() > MAX_LIGHT_BODY, rank(consumer, &info));
+        (ticket.is_large, ticket.rank) = (info.size() > MAX_LIGHT_BODY, rank(consumer, &info));
         let deliveries = || info.headers.other.get("x-delivery-count").and_then(|count| count.as_i64());
         ticket.is_worn = ticket.is_redelivered && deliveries() > Some(1);
         ticket.can_expire = info.headers.expires.is_some();

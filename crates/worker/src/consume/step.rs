@@ -55,7 +55,10 @@ impl Step for ConsumeTasks {
             .filter(|count| *count > 0)
             .map_or(Prefetch::Unlimited, Prefetch::Session);
         let (session, inbox) = connection.open_session(usual).await?;
-        let rules = rules(consumer, &*session);
+        let rules = rules(consumer, &*connection, &*session);
+        if consumer.producer.is_adaptive() && !rules.is_adaptive {
+            tracing::info!("The prefetch count does not adapt: this server is not RabbitMQ");
+        }
         if consumer.settings.disable_prefetch && !rules.is_disabled {
             let name = consumer.broker.transport.name();
             tracing::warn!("worker_disable_prefetch is ignored: the {name} transport does not support it");

@@ -48,6 +48,9 @@ SETUPS: dict[str, dict[str, tuple[str, Any, bool]]] = {
         "v1 client": ("mutual", {**NAMED, "certfile": V1, "keyfile": V1_KEY}, True),
         "key in certfile": ("mutual", {**NAMED, "certfile": WITH_KEY}, True),
         "other ciphers": ("old", {**NAMED, "ciphers": "ECDHE+AES128"}, False),
+        "the default ciphers": ("old", {**NAMED, "ciphers": "DEFAULT"}, True),
+        "a lower level": ("server", {**NAMED, "ciphers": "DEFAULT:@SECLEVEL=1"}, True),
+        "CBC and P-521": ("rare", NAMED, True),
         "context": ("server", {"context": {"capath": HASHED, "check_hostname": True}, "server_hostname": None}, True),
     },
     "redis": {
@@ -68,6 +71,7 @@ SETUPS: dict[str, dict[str, tuple[str, Any, bool]]] = {
             {**TRUSTED, "ssl_certfile": CLIENT, "ssl_keyfile": LOCKED, "ssl_password": "word"},
             True,
         ),
+        "the default ciphers": ("old", {**TRUSTED, "ssl_ciphers": "DEFAULT"}, True),
         "min_version": ("old", {**TRUSTED, "ssl_min_version": ssl.TLSVersion.TLSv1_3}, False),
         "a CRL is missing": ("server", {**TRUSTED, "ssl_include_verify_flags": [ssl.VERIFY_CRL_CHECK_LEAF]}, False),
     },
@@ -111,7 +115,7 @@ async def relay(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> N
 
 def server_context(server: str) -> ssl.SSLContext:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    files = "server" if server in ("mutual", "old") else server
+    files = "server" if server in ("mutual", "old", "rare") else server
     context.load_cert_chain(FILES / f"{files}.pem", FILES / f"{files}.key")
     if server == "mutual":
         context.load_verify_locations(CA)
@@ -119,6 +123,10 @@ def server_context(server: str) -> ssl.SSLContext:
     if server == "old":
         context.maximum_version = ssl.TLSVersion.TLSv1_2
         context.set_ciphers("ECDHE-ECDSA-AES256-GCM-SHA384")
+    if server == "rare":
+        context.maximum_version = ssl.TLSVersion.TLSv1_2
+        context.set_ciphers("ECDHE-ECDSA-AES256-SHA384")
+        context.set_ecdh_curve("secp521r1")
     return context
 
 

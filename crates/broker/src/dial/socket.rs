@@ -1,0 +1,102 @@
+//! A socket that fails when the server's host is dead, and waits while the server only does not read.
+//!
+//! `TCP_USER_TIMEOUT` alone ends both kinds, so the socket suspends it while the host answers with a closed window.
+
+use std::io;
+use std::pin::Pin;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::net::TcpStream;
+use tokio::time::{Interval, MissedTickBehavior, interval};
+
+use super::options::TcpOptions;
+
+/// How often the window is checked within one timeout, and the shortest pause for that.
+const CHECKS: u32 = 3;
+const MIN_PAUSE: Duration = Duration::from_millis(100);
+
+/// A connected socket. It checks the window while somebody waits to read or write.
+#[derive(Debug)]
+pub struct Socket {
+    stream: TcpStream,
+    user_timeout: Duration,
+    checks: Interval,
+}
+
+impl Socket {
+    pub(super) fn new(stream: TcpStream, options: &TcpOptions) -> io::Result<Self> {
+        options.apply(&stream)?;
+        let user_timeout = options.user_timeout;
+        time_out_unless_blocked(&stream, user_timeout);
+        let mut checks = interval(MIN_PAUSE.max(user_timeout / CHECKS));
+        checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        Ok(Socket { stream, user_timeout, checks })
+    }
+
+    fn checked<T>(&mut self, context: &mut Context<'_>, poll: Poll<T>) -> Poll<T> {
+        while poll.is_pending() && !self.user_timeout.is_zero() && self.checks.poll_tick(context).is_ready() {
+            time_out_unless_blocked(&self.stream, self.user_timeout);
+        }
+        poll
+    }
+}
+
+#[cfg(target_os = "linux")]
+fn time_out_unless_blocked(stream: &TcpStream, timeout: Duration) {
+    let info = tcp_info(stream);
+    // The times are ages. One probe of the window may be under way.
+    let host_answers = info.tcpi_last_ack_recv <= info.tcpi_last_data_sent && info.tcpi_probes <= 1;
+    let is_blocked = info.tcpi_backoff > 0 && host_answers;
+    let _ = socket2::SockRef::from(stream).set_tcp_user_timeout((!is_blocked).then_some(timeout));
+}
+
+#[cfg(not(target_os = "linux"))]
+fn time_out_unless_blocked(_: &TcpStream, _: Duration) {}
+
+/// Fields that the kernel does not report are zero.
+#[cfg(target_os = "linux")]
+#[allow(unsafe_code, reason = "neither socket2 nor rustix reads TCP_INFO")]
+fn tcp_info(stream: &TcpStream) -> libc::tcp_info {
+    use std::os::fd::AsRawFd;
+
+    let mut size = size_of::<libc::tcp_info>() as libc::socklen_t;
+    // SAFETY: the structure consists of integers, and the kernel writes at most `size` bytes of it.
+    unsafe {
+        let mut info: libc::tcp_info = std::mem::zeroed();
+        let place = (&raw mut info).cast();
+        libc::getsockopt(stream.as_raw_fd(), libc::IPPROTO_TCP, libc::TCP_INFO, place, &raw mut size);
+        info
+    }
+}
+
+impl AsyncRead for Socket {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let poll = Pin::new(&mut self.stream).poll_read(context, buffer);
+        self.checked(context, poll)
+    }
+}
+
+impl AsyncWrite for Socket {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        let poll = Pin::new(&mut self.stream).poll_write(context, bytes);
+        self.checked(context, poll)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_flush(context)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(context)
+    }
+}

@@ -1,0 +1,149 @@
+//! Holds the publisher's one connection, and replaces it.
+//!
+//! All callers share an attempt to connect, which goes on when they give up.
+//!
+//! A proxy can keep a connection open whose broker is gone. That looks like a frozen broker, which would still read the
+//! messages that a new connection sends again. So a silent connection ends only once the broker has answered another.
+
+use std::collections::HashSet;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use futures_util::future::{BoxFuture, Either, FutureExt, Shared, ready};
+use tokio::runtime::Handle;
+use tokio::time::{Instant, sleep};
+
+use crate::{Connection, ConnectionState, Error, Transport};
+
+/// The longest silence before a new connection is tried. RabbitMQ's heartbeats are up to 60 s apart.
+const PATIENCE: Duration = Duration::from_secs(100);
+/// How long a broker that has just resumed may take to answer the old connection too.
+const HEAD_START: Duration = Duration::from_secs(2);
+/// The least time between the starts of two attempts beside a silent connection.
+const PAUSE: Duration = Duration::from_secs(5);
+
+type Opened = Result<Arc<dyn Connection>, Error>;
+type Attempt = Shared<BoxFuture<'static, Opened>>;
+
+#[derive(Default)]
+pub(super) struct Slot(Mutex<State>);
+
+#[derive(Default)]
+struct State {
+    connection: Option<Arc<dyn Connection>>,
+    /// What this connection has declared. After a reconnect everything is declared again, since it may be gone.
+    declared: HashSet<String>,
+    attempt: Option<Attempt>,
+    attempted_at: Option<Instant>,
+    /// An attempt from before the last close keeps its connection out of the slot.
+    closes: u64,
+    patience: Option<Duration>,
+}
+
+impl Slot {
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The state, unless this connection has been replaced.
+    fn of(&self, connection: &Arc<dyn Connection>) -> Option<MutexGuard<'_, State>> {
+        Some(self.lock())
+            .filter(|state| state.connection.as_ref().is_some_and(|own| Arc::ptr_eq(own, connection)))
+    }
+
+    pub(super) fn connection(
+        self: &Arc<Self>,
+        transport: &Arc<dyn Transport>,
+    ) -> impl Future<Output = Opened> + use<> {
+        let mut state = self.lock();
+        state.connection.take_if(|connection| connection.state() == ConnectionState::Dead);
+        let Some(connection) = state.connection.clone() else {
+            return Either::Left(self.attempt(&mut state, transport));
+        };
+        if state.is_silent() && state.attempted_at.is_none_or(|at| at.elapsed() >= PAUSE) {
+            drop(self.attempt(&mut state, transport));
+        }
+        Either::Right(ready(Ok(connection)))
+    }
+
+    fn attempt(self: &Arc<Self>, state: &mut State, transport: &Arc<dyn Transport>) -> Attempt {
+        if let Some(attempt) = &state.attempt {
+            return attempt.clone();
+        }
+        let (slot, transport) = (Arc::downgrade(self), transport.clone());
+        let (closes, has_connection) = (state.closes, state.connection.is_some());
+        let connecting = async move {
+            let opened = transport.connect().await;
+            if has_connection && opened.is_ok() {
+                sleep(HEAD_START).await;
+            }
+            let surplus = slot.upgrade().and_then(|slot| slot.lock().finish(closes, opened.as_ref().ok()));
+            if let Some(surplus) = surplus {
+                surplus.close().await;
+            }
+            opened
+        };
+        let attempt = connecting.boxed().shared();
+        if let Ok(runtime) = Handle::try_current() {
+            runtime.spawn(attempt.clone());
+        }
+        state.attempted_at = Some(Instant::now());
+        state.attempt.insert(attempt).clone()
+    }
+
+    pub(super) fn state(&self) -> ConnectionState {
+        self.lock().connection.as_ref().map_or(ConnectionState::Dead, |connection| connection.state())
+    }
+
+    pub(super) fn limit_silence(&self, limit: Duration) {
+        self.lock().patience = Some(limit.min(PATIENCE));
+    }
+
+    pub(super) fn is_declared(&self, connection: &Arc<dyn Connection>, key: &str) -> bool {
+        self.of(connection).is_some_and(|state| state.declared.contains(key))
+    }
+
+    pub(super) fn note_declared(&self, connection: &Arc<dyn Connection>, key: &str) {
+        if let Some(mut state) = self.of(connection) {
+            state.declared.insert(key.to_owned());
+        }
+    }
+
+    pub(super) fn note_error(&self, connection: &Arc<dyn Connection>, error: &Error) {
+        let Some(mut state) = self.of(connection) else { return };
+        state.declared.clear();
+        let lives = matches!(connection.state(), ConnectionState::Open | ConnectionState::Blocked);
+        state.connection.take_if(|_| matches!(error, Error::Lost(_)) && !lives);
+    }
+
+    pub(super) fn take(&self) -> Option<Arc<dyn Connection>> {
+        let mut state = self.lock();
+        (state.attempt, state.closes) = (None, state.closes + 1);
+        state.connection.take()
+    }
+}
+
+impl State {
+    fn is_silent(&self) -> bool {
+        self.connection.as_ref().is_some_and(|open| open.silence() >= self.patience.unwrap_or(PATIENCE))
+    }
+
+    /// Ends an attempt, and returns the connection that is not needed.
+    fn finish(&mut self, closes: u64, new: Option<&Arc<dyn Connection>>) -> Option<Arc<dyn Connection>> {
+        if closes != self.closes {
+            return None;
+        }
+        self.attempt = None;
+        let new = new?.clone();
+        if self.connection.is_some() && !self.is_silent() {
+            return Some(new);
+        }
+        self.declared.clear();
+        self.connection.replace(new).inspect(|old| {
+            tracing::warn!(
+                "The broker has not answered for {:.0?}: publishing by a new connection",
+                old.silence()
+            );
+        })
+    }
+}

@@ -1,0 +1,4 @@
+//! Connections survive whatever Celery's survive.
+
+mod rabbitmq;
+mod redis;
