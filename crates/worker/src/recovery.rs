@@ -28,7 +28,8 @@
 //! | The broker is away, blocked or behind, or the judge pauses. | Silence grows only when a tick returns, by at most 4 s. |
 //! | The judge dies or reconnects. | The next one counts from zero. |
 //! | A worker reconnects or drains. | It writes by its publishing connection. |
-//! | That connection is silent, or none opens. | It is replaced after 5 s, or the consuming one stands in. |
+//! | That connection is dead or silent. | It is replaced, at the latest after a third of `celeriac_lost_after`. |
+//! | No other one opens. | The consuming one declares a queue, by which the outcome is unknown. |
 //! | A task ends while the broker is down, and its worker exits. | The restart erases the last heartbeat or its mark, so the outcome is unknown. |
 //! | It is cut off instead. | It leaves a file in the temporary folder, which tells a judge on its machine the same. |
 //! | The broker is full instead. | The judge's ticks are refused too, so the outcome is unknown. Without a judge, the worker removes its records. |
@@ -42,6 +43,7 @@
 //! | `log` | the queue, and this worker's access to it |
 //! | `records` | which of this worker's tasks the log knows |
 //! | `reporter` | writes them to the log |
+//! | `lag` | the queue of a worker that cannot write them |
 //! | `unrecorded` | the file of a worker that could not write its last entries |
 //! | `withdrawal` | removes the records of such a worker |
 //! | `asker` | asks about a redelivered task, for `consume/suspects.rs` |
@@ -58,6 +60,7 @@ pub(crate) mod court;
 mod describe;
 mod entry;
 mod judge;
+mod lag;
 mod log;
 mod other_runs;
 mod reader;

@@ -6,6 +6,7 @@ mod lost_acks;
 mod other_runs;
 mod poison;
 mod preset;
+mod publisher;
 mod repeats;
 mod store;
 mod verdicts;

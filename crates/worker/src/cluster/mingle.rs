@@ -54,6 +54,8 @@ impl Step for Mingle {
     async fn start(&mut self, consumer: &Arc<Consumer>) -> Result<(), Error> {
         self.started = Some(consumer.clone());
         tracing::info!("mingle: searching for neighbors");
+        // A slow name server must not use up the time for questions. These report a failure.
+        let _ = consumer.producer.control_publisher().connection().await;
         let again = std::mem::take(&mut self.was_synced) && consumer.control_broker().broker_was_down();
         let synced = match sync(consumer, again, &mut self.late).await {
             // The publishing connection was lost together with the consuming one, which only shows when it is

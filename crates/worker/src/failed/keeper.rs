@@ -86,15 +86,15 @@ impl Keeper {
             failed,
             expires,
         };
-        let added = timeout(KEEP_TIMEOUT, self.store.add(task)).await;
+        let added = self.store.add_within(KEEP_TIMEOUT, task).await;
         match &added {
-            Ok(Ok(())) => self.added.notify_one(),
-            Ok(Err(error)) => tracing::error!("Task {label} is not kept: {error}"),
-            Err(_) => {
+            Some(Ok(())) => self.added.notify_one(),
+            Some(Err(error)) => tracing::error!("Task {label} is not kept: {error}"),
+            None => {
                 tracing::error!("Task {label} may not be kept: no answer from the broker in {KEEP_TIMEOUT:?}")
             }
         }
-        added.is_ok_and(|added| !added.is_err_and(|error| error.is_recoverable()))
+        added.is_some_and(|added| !added.is_err_and(|error| error.is_recoverable()))
     }
 
     /// Deletes the oldest tasks whenever there are too many, and expired ones from time to time.

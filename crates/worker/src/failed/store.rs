@@ -1,4 +1,5 @@
 use std::sync::Arc;
+use std::time::Duration;
 
 use celeriac_broker::{Address, Error, Published, PublisherConnection, Queue, Topology};
 
@@ -55,7 +56,12 @@ impl FailedStore {
         Reader::open(self.0.transport().connect_for_ledgers().await?, self.is_amqp(), page).await
     }
 
-    pub(super) async fn add(&self, task: FailedTask) -> Result<(), Error> {
+    /// `None` without an answer in time.
+    pub(super) async fn add_within(&self, limit: Duration, task: FailedTask) -> Option<Result<(), Error>> {
+        self.0.within(limit, self.add(task)).await
+    }
+
+    async fn add(&self, task: FailedTask) -> Result<(), Error> {
         let (expires, address) = (task.expires - now(), Address::queue(QUEUE));
         let mut message = task.into_message();
         // Under a policy, RabbitMQ would put an expired task among the app's dead letters. Readers delete it instead.

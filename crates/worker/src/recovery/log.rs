@@ -5,11 +5,11 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
 use celeriac_broker::presence::{self, Presence};
-use celeriac_broker::{Address, Error, Published, PublisherConnection, Topology};
+use celeriac_broker::{Address, ConnectionState, Error, Published, PublisherConnection, Topology};
 use celeriac_protocol::codec::Foreign;
 use celeriac_protocol::{Message, from_value, to_value};
 use tokio::sync::Notify;
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 use uuid::Uuid;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -24,7 +24,7 @@ use crate::broker::topology::ClusterExchange;
 use crate::request::{RequestInfo, TaskEntries};
 use crate::settings::Settings;
 
-/// For how long TCP goes on sending what a replaced connection has written.
+/// For how long an entry without an answer may still arrive, through a proxy or by TCP's retransmissions.
 const STRAGGLING: Duration = Duration::from_secs(900);
 /// How long an entry may take. A later one may still arrive, and must not wait behind it.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -50,8 +50,8 @@ pub(crate) struct RecoveryLog {
     /// Shared while this worker may pass verdicts.
     pub(crate) judging: tokio::sync::RwLock<()>,
     publisher: Arc<PublisherConnection>,
-    /// When the publisher's connection was last replaced, and the least time until the next is.
-    replacement: Mutex<(Option<Instant>, Duration)>,
+    /// When an entry has last gone without an answer.
+    unanswered: Mutex<Option<Instant>>,
     tasks: Arc<TaskEntries>,
     /// Entries are signed and accepted like the messages of gossip.
     format: ClusterExchange,
@@ -80,6 +80,9 @@ impl RecoveryLog {
             true => publisher.clone(),
             false => Arc::new(PublisherConnection::new(broker.transport.clone())),
         };
+        if let Some(lost_after) = settings.lost_after {
+            publisher.limit_silence(WRITE_TIMEOUT.max(lost_after / 3));
+        }
         RecoveryLog {
             settings,
             worker: Uuid::new_v4().simple().to_string(),
@@ -89,7 +92,7 @@ impl RecoveryLog {
             alerted: Notify::new(),
             alert_until: Mutex::new(Instant::now()),
             judging: tokio::sync::RwLock::new(()),
-            replacement: Mutex::new((None, WRITE_TIMEOUT)),
+            unanswered: Mutex::default(),
             tasks,
             publisher,
             format,
@@ -212,7 +215,6 @@ impl RecoveryLog {
             .await
             .inspect_err(|error| self.notice(error))?;
         self.has_written.store(true, Ordering::Relaxed);
-        lock(&self.replacement).1 = WRITE_TIMEOUT;
         Ok(())
     }
 
@@ -229,7 +231,7 @@ impl RecoveryLog {
 
     /// Whether a replaced connection may still deliver a record that has been closed since.
     pub(super) fn may_have_stragglers(&self) -> bool {
-        lock(&self.replacement).0.is_some_and(|at| at.elapsed() < STRAGGLING)
+        lock(&self.unanswered).is_some_and(|at| at.elapsed() < STRAGGLING)
     }
 
     pub(super) fn topology(&self, queue: &str) -> Topology {
@@ -245,13 +247,6 @@ impl RecoveryLog {
         let (topology, address) = (self.topology(queue), Address::queue(queue).mandatory());
         let mut message = self.encode(entry).await?;
         message.properties.delivery_mode = Some(if entry.is_persistent() { 2 } else { 1 });
-        // A broker at its limit of connections, or with a new password, still hears the one that consumes.
-        if !matches!(timeout(WRITE_TIMEOUT / 2, self.publisher.connection()).await, Ok(Ok(_)))
-            && let Ok(consuming) = self.broker.current()
-        {
-            consuming.declare(&topology).await?;
-            return consuming.publish(&address, message).await.map(drop);
-        }
         match again_if_lost(|| self.publisher.publish_to(&topology, &address, message.clone())).await {
             Ok(Published::Returned) => {
                 // Somebody has deleted the queue, or the broker has lost it.
@@ -262,18 +257,12 @@ impl RecoveryLog {
         }
     }
 
-    /// Replaces a connection that does not answer, because a firewall may have forgotten it.
     async fn in_time<T>(&self, call: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
-        let outcome = timeout(WRITE_TIMEOUT, call).await;
-        outcome.unwrap_or_else(|_| {
-            let (last, pause) = &mut *lock(&self.replacement);
-            if last.is_none_or(|at| at.elapsed() >= *pause) && self.publisher.replace() {
-                tracing::warn!(
-                    "The broker has not answered for {WRITE_TIMEOUT:?}: publishing by a new connection"
-                );
-                // During an alarm, RabbitMQ blocks each new connection too, and keeps them all.
-                (*last, *pause) = (Some(Instant::now()), *pause * 2);
-            }
+        if self.publisher.state() == ConnectionState::Blocked {
+            return Err(Error::NotAccepted("it blocks publishing".to_owned()));
+        }
+        self.publisher.within(WRITE_TIMEOUT, call).await.unwrap_or_else(|| {
+            *lock(&self.unanswered) = Some(Instant::now());
             Err(Error::NotAccepted(format!("no answer in {WRITE_TIMEOUT:?}")))
         })
     }
@@ -283,7 +272,7 @@ impl RecoveryLog {
         if let Ok(message) = self.encode(entry).await {
             let address = Address::queue(queue);
             let publish = || self.publisher.publish(&address, message.clone());
-            let _ = timeout(WRITE_TIMEOUT, again_if_lost(publish)).await;
+            let _ = self.publisher.within(WRITE_TIMEOUT, again_if_lost(publish)).await;
         }
     }
 
@@ -298,7 +287,7 @@ impl RecoveryLog {
     }
 }
 
-/// The publisher notices only at its next message that its connection is lost. An entry that arrives twice does no harm.
+/// The publisher may notice only at its next message that its connection is lost. An entry that arrives twice does no harm.
 async fn again_if_lost<T, F: Future<Output = Result<T, Error>>>(publish: impl Fn() -> F) -> Result<T, Error> {
     match publish().await {
         Err(Error::Lost(_)) => publish().await,

@@ -17,9 +17,10 @@ use uuid::Uuid;
 use super::entry::Entry;
 use super::judge::{Decision, Evidence, Judge, RecordId};
 use super::log::{ALERT, RecoveryLog};
-use super::{unrecorded, verdict};
+use super::{lag, unrecorded, verdict};
 use crate::base::backoff::random;
 use crate::base::lock::lock;
+use crate::base::offload;
 use crate::base::wall;
 use crate::worker::consumer::Consumer;
 use crate::worker::shutdown::Shutdown;
@@ -235,9 +236,14 @@ impl Turn<'_> {
         let (consumer, log) = (self.consumer.clone(), self.log.clone());
         match decision {
             Decision::Fail { id, hostname, task, evidence, may_postpone } => {
-                let evidence = if unrecorded::exists(&id.0) { Evidence::Incomplete } else { evidence };
-                let (connection, case) = (self.connection.clone(), (hostname, task, evidence));
+                let (connection, worker) = (self.connection.clone(), id.0.clone());
                 self.verdicts.spawn(async move {
+                    let Ok(is_behind) = lag::is_shown(&*connection, &worker).await else {
+                        return (id, false);
+                    };
+                    let is_incomplete =
+                        is_behind || offload::blocking(move || unrecorded::exists(&worker)).await;
+                    let case = (hostname, task, if is_incomplete { Evidence::Incomplete } else { evidence });
                     (id, verdict::pass(&consumer, &log, &*connection, case, may_postpone).await)
                 });
             }

@@ -15,11 +15,12 @@ use tokio::time::{Instant, sleep, timeout};
 use super::describe::call;
 use super::entry::{Entry, Heartbeat, pulse};
 use super::judge::REMEMBERED;
+use super::lag::Lag;
 use super::log::RecoveryLog;
 use super::records::RENEWAL;
 use super::unrecorded;
 use super::withdrawal::withdraw_records;
-use crate::base::wall;
+use crate::base::{offload, wall};
 use crate::request::{End, RequestInfo, Stage};
 use crate::worker::consumer::Consumer;
 use crate::worker::shutdown::Shutdown;
@@ -37,7 +38,7 @@ const LAST_TIMEOUT: Duration = Duration::from_secs(5);
 /// Reports while the worker runs, and a last time after that.
 pub(crate) async fn report_during<T>(
     consumer: &Consumer,
-    log: &RecoveryLog,
+    log: &Arc<RecoveryLog>,
     life: impl Future<Output = T>,
 ) -> T {
     let mut reporter = Reporter {
@@ -55,13 +56,15 @@ pub(crate) async fn report_during<T>(
         returns: Vec::new(),
         are_returns_due: false,
     };
-    let mut life = pin!(life);
+    let lag = Lag::default();
+    let (mut life, mut showing) = (pin!(life), pin!(lag.show(log)));
     let outcome = loop {
         tokio::select! {
-            biased;
-            outcome = &mut life => break outcome,
-            () = reporter.turn() => {}
-        }
+                    biased;
+                    outcome = &mut life => break outcome,
+                    () = reporter.turn(&lag) => {}
+        never = &mut showing => match never {},
+                }
     };
     let last = async {
         while !reporter.write().await {
@@ -82,7 +85,7 @@ pub(crate) async fn report_during<T>(
 
 struct Reporter<'a> {
     consumer: &'a Consumer,
-    log: &'a RecoveryLog,
+    log: &'a Arc<RecoveryLog>,
     /// The requests that have ended with a record, or need one now.
     ended: mpsc::UnboundedReceiver<Arc<RequestInfo>>,
     reconnects: u64,
@@ -100,13 +103,13 @@ struct Reporter<'a> {
 }
 
 impl Reporter<'_> {
-    async fn turn(&mut self) {
+    async fn turn(&mut self, lag: &Lag) {
         self.open_records();
         // A look takes long among a million tasks that wait for their ETA. Its duration would also count the time that a
         // busy machine gives to other programs.
         let next = Instant::now() + PAUSE.max(Duration::from_micros(2 * self.consumer.requests.len() as u64));
         loop {
-            if !self.write().await {
+            if !lag.measure(self.write()).await {
                 return sleep(PAUSE * 5).await;
             }
             let heartbeat_at = self.heartbeat_at.filter(|_| !self.log.records().is_empty());
@@ -167,11 +170,16 @@ impl Reporter<'_> {
                 "The broker denies the queue {queue}: if this worker dies, its tasks stay unfinished"
             );
         }
+        let has_large = due.iter().any(|(.., info)| offload::may_be_large(&info.body));
         let written = stream::iter(due).map(|(serial, state, info)| async move {
             let entry = if log.is_denied() && !log.has_written() {
                 None
             } else {
-                log.record(serial, state, &info, None)
+                let (log, info) = (log.clone(), info.clone());
+                offload::run(offload::may_be_large(&info.body), move || {
+                    log.record(serial, state, &info, None)
+                })
+                .await
             };
             let outcome = match entry {
                 Some(entry) => {
@@ -186,12 +194,17 @@ impl Reporter<'_> {
             }
             is_over
         });
-        let mut written = written.buffer_unordered(IN_FLIGHT).boxed();
-        let mut are_written = true;
-        while are_written && let Some(is_over) = written.next().await {
-            are_written = is_over;
+        let beating = async {
+            loop {
+                sleep(PAUSE).await;
+                self.write_heartbeat().await;
+            }
+        };
+        tokio::select! {
+            are_written = written.buffer_unordered(IN_FLIGHT).boxed().all(std::future::ready) => are_written,
+            // A large body takes seconds to decode.
+            never = beating, if has_large => never,
         }
-        are_written
     }
 
     /// One attempt for each connection is enough: without this record, the tasks count as having died once.

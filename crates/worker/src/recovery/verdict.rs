@@ -8,6 +8,7 @@ use super::entry::{Case, Early, Entry};
 use super::judge::Evidence;
 use super::log::RecoveryLog;
 use super::other_runs::{self, OtherRun};
+use crate::base::offload;
 use crate::base::wall;
 use crate::execute::Loss;
 use crate::failed::{Failed, Keeper};
@@ -64,9 +65,13 @@ pub(super) async fn carry_out(
     let name = read.as_ref().ok().map(|(message, _)| &*message.headers.task);
     // A Rust worker may share the log of a Python app, and would miss the workflow in a pickle.
     let accept = consumer.settings.accept.with_foreign(Foreign::Keep);
-    let is_opaque =
-        |(message, _): &(TaskMessage, _)| consumer.codec.is_none() && message.body.decode(&accept).is_err();
-    let is_competent = is_competent(consumer, log, task, name) && !read.as_ref().is_ok_and(is_opaque);
+    let is_opaque = match &read {
+        Ok((message, _)) if consumer.codec.is_none() => {
+            offload::decode(&message.body, &accept, |body, accept| body.decode(accept).is_err()).await
+        }
+        _ => false,
+    };
+    let is_competent = is_competent(consumer, log, task, name) && !is_opaque;
     if !is_competent && !is_overdue {
         return Outcome::NotCompetent;
     }

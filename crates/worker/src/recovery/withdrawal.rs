@@ -10,18 +10,20 @@ use tokio::time::timeout;
 use super::entry::Entry;
 use super::log::RecoveryLog;
 
-/// The silence that ends the log, and how long all of this may take.
+/// The silence that ends the log, and how long its reading may take.
 const QUIET: Duration = Duration::from_secs(1);
 const TIMEOUT: Duration = Duration::from_secs(4);
+/// The longest delay of the exit. It leaves time for a slow name server.
+const EXIT_TIMEOUT: Duration = Duration::from_secs(15);
 
 pub(super) async fn withdraw_records(log: &RecoveryLog) {
     let attempt = async {
         let connection = log.broker.transport.connect_for_ledgers().await?;
-        let outcome = acknowledge_closed(log, &*connection).await;
+        let outcome = timeout(TIMEOUT, acknowledge_closed(log, &*connection)).await.unwrap_or(Ok(()));
         connection.close().await;
         outcome
     };
-    if let Ok(Err(error)) = timeout(TIMEOUT, attempt).await {
+    if let Ok(Err(error)) = timeout(EXIT_TIMEOUT, attempt).await {
         tracing::debug!("cannot withdraw the last records: {error}");
     }
 }

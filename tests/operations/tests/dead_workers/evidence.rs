@@ -2,7 +2,7 @@
 
 use celeriac_testkit::{RabbitMq, Redis, Signal, eventually, redis};
 
-use super::{APP, on_each_broker, on_each_server, wait_for_records};
+use super::{APP, on_each_broker, wait_for_records};
 use crate::project::{DEADLINE, Program, Project, output, redis_cli, start, stop};
 
 /// The worker exits after its task has ended, and cannot tell the log.
@@ -103,20 +103,6 @@ fn without_recovery_nothing_is_recorded() {
     worker.signal(Signal::QUIT);
     worker.wait(DEADLINE);
     assert_eq!(redis_cli(&project.broker, &["KEYS", "*recovery*"]).trim(), "");
-}
-
-#[test]
-fn a_worker_that_gets_no_further_connection_reports_by_the_one_that_consumes() {
-    on_each_server(|mut project| {
-        let (broker, proxy) = crate::project::behind_proxy(&project.broker, std::time::Duration::ZERO);
-        let direct = std::mem::replace(&mut project.broker, broker);
-        let line = "worker -c 1 -l debug --without-mingle --without-gossip --without-heartbeat";
-        let worker = start(&project.line(Program::Celeriac, line), " ready.");
-        project.broker = direct;
-        proxy.redirect(celeriac_testkit::free_port());
-        project.in_app("early.delay('task')");
-        wait_for_records(&worker, 1);
-    });
 }
 
 #[test]

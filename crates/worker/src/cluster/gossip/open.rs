@@ -7,7 +7,6 @@ use celeriac_broker::Error;
 use celeriac_cluster::membership::message::{Beat, Key, Message};
 use celeriac_cluster::membership::{self, Config, Time};
 use tokio::sync::mpsc;
-use tokio::time::timeout;
 use uuid::Uuid;
 
 use super::refusal::Refusal;
@@ -67,13 +66,14 @@ async fn probe(consumer: &Consumer) -> Result<Result<Mailbox, Refusal>, Error> {
     let nobody = random_node();
     let question = Message::Probe { node: nobody };
     // A blocked broker must not delay the start.
-    match timeout(PROBE_TIMEOUT, publish(consumer, Key::Node(nobody), &question, true)).await {
-        Ok(Err(error)) if is_refused(&error) => {
+    let publishing = publish(consumer, Key::Node(nobody), &question, true);
+    match consumer.producer.control_publisher().within(PROBE_TIMEOUT, publishing).await {
+        Some(Err(error)) if is_refused(&error) => {
             mailbox.close().await;
             return Ok(Err(Refusal::new("published to", error)));
         }
-        Ok(published) => drop(published?),
-        Err(_) => {}
+        Some(published) => drop(published?),
+        None => {}
     }
     Ok(Ok(mailbox))
 }

@@ -1,0 +1,74 @@
+//! An empty queue by which a worker tells all judges that it cannot write to the log.
+//!
+//! A broker at its limit of connections, or with a new password, still serves the connection that consumes. That one
+//! must not publish, because an alarm would then block its acknowledgements.
+
+use std::convert::Infallible;
+use std::sync::Mutex;
+use std::time::Duration;
+
+use celeriac_broker::{Connection, Error, Queue, Topology};
+use tokio::time::{Instant, sleep};
+
+use super::entry::pulse;
+use super::log::RecoveryLog;
+use super::settings::declaration;
+use crate::base::lock::lock;
+
+/// How long the queue outlasts the silence of its worker, and the time between two declarations.
+const KEPT: Duration = Duration::from_secs(86_400);
+const RENEWAL: Duration = Duration::from_secs(30);
+
+/// Since when the reporter has tried to bring the log up to date.
+#[derive(Default)]
+pub(super) struct Lag(Mutex<Option<Instant>>);
+
+impl Lag {
+    /// Runs an attempt, which returns whether it has succeeded.
+    pub(super) async fn measure(&self, write: impl Future<Output = bool>) -> bool {
+        lock(&self.0).get_or_insert_with(Instant::now);
+        let is_written = write.await;
+        lock(&self.0).take_if(|_| is_written);
+        is_written
+    }
+
+    /// Keeps the queue declared for as long as a heartbeat is missing.
+    pub(super) async fn show(&self, log: &RecoveryLog) -> Infallible {
+        let (name, lost_after) = (name(&log.worker), log.settings.lost_after);
+        let expires = Some(KEPT + lost_after.unwrap_or_default());
+        let queue = Queue { expires, ..declaration(&name, &*log.broker.transport) };
+        let topology = Topology { queues: vec![queue], ..Topology::default() };
+        // It is set while the queue may exist.
+        let mut declare_at = None;
+        loop {
+            sleep(pulse(lost_after) / 2).await;
+            let Ok(connection) = log.broker.current() else { continue };
+            let is_behind =
+                log.has_written() && lock(&self.0).is_some_and(|since| since.elapsed() >= pulse(lost_after));
+            if is_behind && *declare_at.get_or_insert_with(Instant::now) <= Instant::now() {
+                if is_final(connection.declare(&topology).await) {
+                    tracing::debug!("the queue {name} shows that the log is behind");
+                    declare_at = Some(Instant::now() + RENEWAL);
+                }
+            } else if !is_behind && declare_at.is_some() {
+                declare_at = (!is_final(connection.delete_queue(&name).await)).then(Instant::now);
+            }
+        }
+    }
+}
+
+/// Whether the log may lack the last entries of a worker.
+pub(super) async fn is_shown(connection: &dyn Connection, worker: &str) -> Result<bool, Error> {
+    match connection.queue_len(&name(worker)).await {
+        Err(error) if error.is_recoverable() => Err(error),
+        length => Ok(length.is_ok()),
+    }
+}
+
+fn is_final(outcome: Result<(), Error>) -> bool {
+    !outcome.is_err_and(|error| error.is_recoverable())
+}
+
+fn name(worker: &str) -> String {
+    format!("celeriac.{worker}")
+}
