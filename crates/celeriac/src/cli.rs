@@ -56,6 +56,7 @@ mod node;
 #[doc(hidden)]
 pub mod options;
 mod orphans;
+mod output;
 mod overrides;
 mod pidfile;
 mod pretty;
@@ -84,6 +85,7 @@ pub mod parts {
     pub use super::level::{CRITICAL, Level};
     pub use super::log::{Lines, Log, data, text};
     pub use super::node::file_name;
+    pub use super::output::Output;
     pub use super::overrides::configured;
     pub use super::overrides::{autoscale_keepalive, control_url, heartbeat, revokes};
     pub use super::pidfile::Pidfile;

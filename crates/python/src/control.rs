@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use celeriac_protocol::codec::{self, Accept, DecodeError, PICKLE, Serializer};
 use celeriac_protocol::{EncodedBody, Map, Message, Value};
 use celeriac_worker::control::Codec;
-use celeriac_worker::{Settings, Worker};
+use celeriac_worker::{Settings, Worker, offload};
 
 use crate::host::{HostError, MainProcess};
 use crate::report::Report;
@@ -48,16 +48,18 @@ impl AppCodec {
         let builtin = [Serializer::Json, Serializer::Msgpack, Serializer::Yaml];
         if has_own_events
             || replaces_json
+            || settings.enable_remote_control
+                && !["", "json", "msgpack", "yaml"].contains(&control.name.as_str())
             || !builtin.iter().any(|one| settings.accept.allows(one.content_type()))
         {
-            // This starts the serializer's process now, because a task may block the main process later.
+            // This starts the serializer's process now, because a task or its log may block the main process later.
             let _ = control.encode(EncodedBody { data: "{}".into(), ..EncodedBody::default() }).await;
         }
         worker.control_codec(control)
     }
 
-    fn decompress(&self, body: EncodedBody) -> Result<EncodedBody, String> {
-        let data = decompressed(&body, &self.accept).map_err(|error| error.to_string())?;
+    async fn decompress(&self, body: EncodedBody) -> Result<EncodedBody, String> {
+        let data = decompressed(&body, &self.accept).await.map_err(|error| error.to_string())?;
         let limit = self.accept.max_size;
         if data.len() > limit {
             return Err(DecodeError::TooLarge { limit }.to_string());
@@ -69,8 +71,8 @@ impl AppCodec {
 #[async_trait]
 impl Codec for AppCodec {
     async fn decode(&self, body: EncodedBody) -> Result<Value, String> {
-        let json = self.main.decode(&self.decompress(body)?).await.map_err(reason)?;
-        codec::carry_json(&json.data).map_err(|error| error.to_string())
+        let json = self.main.decode(&self.decompress(body).await?).await.map_err(reason)?;
+        read_json(json).await
     }
 
     async fn encode(&self, json: EncodedBody) -> Result<EncodedBody, String> {
@@ -89,7 +91,7 @@ impl Codec for AppCodec {
         let body = message.encoded_body();
         self.accept.check(&body.content_type).map_err(|error| error.to_string())?;
         message.body = match self.main.decompress(&body).await {
-            Ok(body) => self.decompress(body)?.data,
+            Ok(body) => self.decompress(body).await?.data,
             Err(HostError::Refused(exception)) => {
                 return Err(format!("cannot decompress the body: {exception}"));
             }
@@ -103,12 +105,12 @@ impl Codec for AppCodec {
         if !self.accept.names(&body.content_type) {
             return Err(format!("accept_content refuses {:?}", body.content_type));
         }
-        let json = match self.main.task_arguments(&self.decompress(body)?).await {
+        let json = match self.main.task_arguments(&self.decompress(body).await?).await {
             Ok(json) => json,
             Err(HostError::Refused(exception)) => return Err(exception),
             Err(_) => return Ok(None),
         };
-        match codec::carry_json(&json.data).map_err(|error| error.to_string())?.as_list() {
+        match read_json(json).await?.as_list() {
             Some([Value::List(args), Value::Map(kwargs)]) => Ok(Some((args.clone(), kwargs.clone()))),
             _ => Err("they are not a list and a dict".to_owned()),
         }
@@ -132,7 +134,7 @@ impl Codec for AppCodec {
         {
             return Ok(());
         }
-        let [headers, body] = match self.main.check_task(&self.decompress(body)?, is_protocol_1).await {
+        let [headers, body] = match self.main.check_task(&self.decompress(body).await?, is_protocol_1).await {
             Ok(Some(converted)) => converted,
             Err(HostError::Refused(exception)) => return Err(exception),
             // A task is not discarded for a failure of the serializer's process. The pool decodes it again.
@@ -147,6 +149,11 @@ impl Codec for AppCodec {
         message.body = body.data;
         Ok(())
     }
+}
+
+async fn read_json(json: EncodedBody) -> Result<Value, String> {
+    let read = offload::run(offload::may_be_large(&json), move || codec::carry_json(&json.data));
+    read.await.map_err(|error| error.to_string())
 }
 
 fn reason(error: HostError) -> String {

@@ -157,7 +157,7 @@ impl Observer for Signals {
 
     async fn rejected(&self, message: Message, origin: &Origin, reason: Option<String>) {
         let exc = Map::from_iter([("exc", Value::from(reason))]);
-        match TaskCall::raw(&message, origin, &self.hostname, &self.accept) {
+        match TaskCall::raw(&message, origin, &self.hostname, &self.accept).await {
             Ok(call) => self.send("task_rejected", &exc, Some(About::Message(&call.as_call()))).await,
             // Celery does not send it for a message that it cannot decode.
             Err(error) => tracing::debug!("no task_rejected: {error}"),

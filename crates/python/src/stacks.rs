@@ -4,8 +4,8 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use celeriac_protocol::{Map, Value};
-use celeriac_worker::Consumer;
 use celeriac_worker::control::{CommandError, call_builtin};
+use celeriac_worker::{Consumer, offload};
 use futures_util::future::join_all;
 
 use crate::host::MainProcess;
@@ -46,8 +46,12 @@ pub async fn inspect(
 /// Prints the tasks that run in the main process. Its own dump lacks the greenlets and coroutines that wait.
 pub async fn print_those_of_main_process(main: &MainProcess) {
     if let Found::Tasks(tasks) = main.stacks().ask(main.pid(), None, PATIENCE).await {
-        for (id, stack) in tasks {
-            eprintln!("\n==== Task {} ====\n  {}", id.escape_debug(), stack.join("\n  "));
-        }
+        let print = move || {
+            for (id, stack) in tasks {
+                eprintln!("\n==== Task {} ====\n  {}", id.escape_debug(), stack.join("\n  "));
+            }
+        };
+        // Nobody may read standard error.
+        offload::blocking(print).await;
     }
 }

@@ -32,11 +32,12 @@ enum Arguments {
 impl TaskCall {
     /// The call of a request.
     pub fn new(info: &RequestInfo, hostname: &str, accept: &Accept) -> Result<Self, CallError> {
-        TaskCall::of(&info.headers, &info.properties, &info.body, &info.origin, hostname, accept)
+        let bytes = body::of_request(info, accept)?;
+        TaskCall::of_bytes(&info.headers, &info.properties, &info.body, &info.origin, hostname, bytes)
     }
 
     /// The call of a task message that is not a request yet. Messages of protocol 1 have been converted to protocol 2.
-    pub fn of(
+    pub async fn of(
         headers: &TaskHeaders,
         properties: &Properties,
         body: &EncodedBody,
@@ -44,16 +45,34 @@ impl TaskCall {
         hostname: &str,
         accept: &Accept,
     ) -> Result<Self, CallError> {
+        TaskCall::of_bytes(
+            headers,
+            properties,
+            body,
+            origin,
+            hostname,
+            body::decompressed(body, accept).await?,
+        )
+    }
+
+    fn of_bytes(
+        headers: &TaskHeaders,
+        properties: &Properties,
+        body: &EncodedBody,
+        origin: &Origin,
+        hostname: &str,
+        bytes: Bytes,
+    ) -> Result<Self, CallError> {
         let mut all = headers.clone().into_map();
         if let Some(compression) = &body.compression {
             all.insert("compression", compression.as_str());
         }
         let request = request::marshal(&all, properties, body, origin, hostname)?;
-        TaskCall::with(&headers.task, &headers.id, request, body, accept)
+        Ok(TaskCall::with(&headers.task, &headers.id, request, body, bytes))
     }
 
     /// The same form of a message that is not a task.
-    pub fn raw(
+    pub async fn raw(
         message: &Message,
         origin: &Origin,
         hostname: &str,
@@ -61,24 +80,18 @@ impl TaskCall {
     ) -> Result<Self, CallError> {
         let body = message.encoded_body();
         let request = request::marshal(&message.headers, &message.properties, &body, origin, hostname)?;
-        TaskCall::with("", "", request, &body, accept)
+        Ok(TaskCall::with("", "", request, &body, body::decompressed(&body, accept).await?))
     }
 
-    fn with(
-        name: &str,
-        id: &str,
-        request: Vec<u8>,
-        body: &EncodedBody,
-        accept: &Accept,
-    ) -> Result<Self, CallError> {
-        let (bytes, content_encoding) = body::in_utf8(body::decompressed(body, accept)?, body);
+    fn with(name: &str, id: &str, request: Vec<u8>, body: &EncodedBody, bytes: Bytes) -> Self {
+        let (bytes, content_encoding) = body::in_utf8(bytes, body);
         let content_type = body.content_type.clone();
-        Ok(TaskCall {
+        TaskCall {
             name: name.to_owned(),
             id: id.to_owned(),
             request,
             arguments: Arguments::Encoded { bytes, content_type, content_encoding },
-        })
+        }
     }
 
     /// Decodes a short JSON body here, so that the child need not, and refuses an invalid one before anybody acknowledges it.

@@ -11,6 +11,7 @@ use redis::{Cmd, Value};
 use self::format::{Mark, RequeuedMessage};
 use crate::client::RedisClient;
 use crate::connection_state::ConnectionState;
+use crate::keys::Keys;
 use crate::lock::lock;
 use crate::namespace::owner_of;
 use crate::reply::{bytes, number};
@@ -94,7 +95,11 @@ async fn requeue_large(
 ) -> Result<i64, Error> {
     let socket = large::open_socket(&connection.client, size, 0).await?;
     let lease = large::fetch(&socket, &tag[0]).await?;
-    requeue_batch(&socket, &read_all(connection, tag, [lease].into_iter()), limit).await
+    let (name, keys, mark) = (tag[0].clone(), connection.client.keys.clone(), take_mark(connection, &tag[0]));
+    // Parsing so much JSON takes a while, and this thread also sends the heartbeats.
+    let message = tokio::task::spawn_blocking(move || read(&name, lease, &keys, mark)).await;
+    let message = message.map_err(|error| Error::Lost(error.to_string()))?;
+    requeue_batch(&socket, tag.first().zip(message).as_slice(), limit).await
 }
 
 /// A message with the tag of its lease.
@@ -105,10 +110,8 @@ fn read_all<'a>(
     tags: &'a [String],
     leases: impl Iterator<Item = Option<Vec<u8>>>,
 ) -> Vec<Leased<'a>> {
-    let messages = tags.iter().zip(leases).filter_map(|(tag, lease)| match lease {
-        Some(lease) => Some((tag, read(tag, &lease, connection)?)),
-        // Only the index has this tag: the script removes it.
-        None => Some((tag, RequeuedMessage::default())),
+    let messages = tags.iter().zip(leases).filter_map(|(tag, lease)| {
+        Some((tag, read(tag, lease, &connection.client.keys, take_mark(connection, tag))?))
     });
     messages.collect()
 }
@@ -161,14 +164,19 @@ async fn requeue_batch(
     Ok(number(&call.await?).unwrap_or(0))
 }
 
-fn read(tag: &str, lease: &[u8], connection: &ConnectionState) -> Option<RequeuedMessage> {
-    let mark = lock(&connection.fresh).remove(tag).map_or(Mark::Redelivered, Mark::Fresh);
-    let message = format::read(tag, lease, &connection.client.keys, mark);
+fn read(tag: &str, lease: Option<Vec<u8>>, keys: &Keys, mark: Mark) -> Option<RequeuedMessage> {
+    // Only the index has this tag: the script removes it.
+    let Some(lease) = lease.as_deref() else { return Some(RequeuedMessage::default()) };
+    let message = format::read(tag, lease, keys, mark);
     if message.is_none() {
         let start = String::from_utf8_lossy(lease.get(..LOGGED_BYTES).unwrap_or(lease));
         tracing::error!(tag, %start, "skipping a malformed lease");
     }
     message
+}
+
+fn take_mark(connection: &ConnectionState, tag: &str) -> Mark {
+    lock(&connection.fresh).remove(tag).map_or(Mark::Redelivered, Mark::Fresh)
 }
 
 /// The tags of an owner's leases, oldest first.

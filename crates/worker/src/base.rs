@@ -5,4 +5,8 @@ pub(crate) mod lock;
 pub(crate) mod log_target;
 #[doc(hidden)]
 pub mod main_pid;
+#[doc(hidden)]
+pub mod offload;
+#[doc(hidden)]
+pub mod spool;
 pub mod wall;

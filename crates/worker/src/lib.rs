@@ -24,7 +24,7 @@
 //! | `recovery` | ends or recovers the tasks of workers that have died |
 //! | `observe` | events, counters, metrics, health checks, spans |
 //! | `task`, `settings` | what a program defines: native tasks with their options, and the settings |
-//! | `base` | the wall clock, the process id, locks, backoff, log targets |
+//! | `base` | the wall clock, the process id, locks, backoff, log targets, threads for writes and large messages |
 //!
 //! `worker/lifecycle.rs` says where to look when a worker does not consume. `cargo xtask lint` rejects import cycles
 //! between files.
@@ -54,9 +54,9 @@ pub mod task;
 mod worker;
 
 pub use base::backoff::{Backoff, Reconnect};
-#[doc(hidden)]
-pub use base::main_pid;
 pub use base::wall;
+#[doc(hidden)]
+pub use base::{main_pid, offload, spool};
 pub use broker::topology::{ClusterExchange, ControlSettings, EventSettings, Queues, TaskQueue};
 #[doc(hidden)]
 pub use cluster::members_with_load;

@@ -1,9 +1,10 @@
 //! The log, in Celery's format: `[2026-11-21 05:14:32,123: INFO/MainProcess] Task tasks.add[id] received`.
 
 use std::fmt::{self, Write as _};
-use std::io::Write;
+use std::sync::Arc;
 
 use celeriac_protocol::Map;
+use celeriac_worker::spool::{Destination, OUTPUT};
 use chrono::{DateTime, Local};
 use tracing::field::{Field, Visit};
 use tracing::level_filters::LevelFilter;
@@ -14,6 +15,7 @@ use super::console::clean;
 use super::format::{Format, Record as Entry};
 use super::level::Level;
 use super::logfile::LogFile;
+use super::output::{Output, dropped_lines};
 
 /// Passes events of a level and above to a function; spans are ignored.
 pub struct Lines<W> {
@@ -28,8 +30,10 @@ impl<W: Fn(&Event<'_>) + Send + Sync + 'static> Lines<W> {
     }
 }
 
-/// Writes log lines, each with one system call.
-pub struct Log {
+/// Writes log lines through the spool.
+pub struct Log(Arc<Target>);
+
+struct Target {
     level: Level,
     format: Format,
     colour: bool,
@@ -40,12 +44,12 @@ pub struct Log {
 impl Log {
     /// Logs lines of this level and above.
     pub fn new(level: Level, format: Format, colour: bool, file: Option<LogFile>) -> Self {
-        Log { level, format, colour, file }
+        Log(Arc::new(Target { level, format, colour, file }))
     }
 
     /// The subscriber that writes events.
     pub fn lines(self) -> impl Subscriber + Send + Sync + 'static {
-        Lines::new(self.level, move |event: &Event<'_>| {
+        Lines::new(self.0.level, move |event: &Event<'_>| {
             self.write(Level::of(event.metadata()), &text(event));
         })
     }
@@ -53,18 +57,33 @@ impl Log {
     /// The line that it would write at this time, in seconds since 1970.
     pub fn line_at(&self, level: Level, time: f64, message: &str) -> String {
         let time = DateTime::from_timestamp_micros((time * 1e6) as i64).unwrap_or_default().into();
-        line(&self.format, level, &time, message, level.colour().filter(|_| self.colour))
+        self.0.line(level, &time, message)
     }
 
     /// Writes one line, whatever its level.
     pub fn write(&self, level: Level, message: &str) {
-        let colour = level.colour().filter(|_| self.colour);
-        let line = line(&self.format, level, &Local::now(), message, colour);
-        // An error in writing the log cannot be logged.
-        let _ = match &self.file {
-            Some(file) => file.write(&line),
-            None => std::io::stderr().lock().write_all(line.as_bytes()),
-        };
+        let line = self.0.line(level, &Local::now(), message);
+        if level <= Level::Info { OUTPUT.write_routine(&self.0, line) } else { OUTPUT.write(&self.0, line) }
+    }
+}
+
+impl Target {
+    fn line(&self, level: Level, time: &DateTime<Local>, message: &str) -> String {
+        line(&self.format, level, time, message, level.colour().filter(|_| self.colour))
+    }
+}
+
+impl Destination for Target {
+    fn write(&self, text: &str) {
+        match &self.file {
+            // An error in writing the log cannot be logged.
+            Some(file) => drop(file.write(text)),
+            None => Output::Stderr.write(text),
+        }
+    }
+
+    fn dropped(&self, count: u64) {
+        self.write(&self.line(Level::Error, &Local::now(), &dropped_lines(count)));
     }
 }
 
@@ -209,6 +228,7 @@ mod tests {
             tracing::info!(queue = "q", data.queue = "q", "yes {}", 1);
             tracing::info_span!("span").in_scope(|| tracing::error!("in a span"));
         });
+        OUTPUT.flush();
         let written = std::fs::read_to_string(&dir).unwrap();
         std::fs::remove_file(&dir).unwrap();
         let lines: Vec<_> = written.lines().map(|line| line.split_once("] ").unwrap().1).collect();

@@ -1,11 +1,12 @@
 //! The process around a worker: log, signals and restart.
 
 use std::fmt::Display;
-use std::io::{IsTerminal, Write};
+use std::io::IsTerminal;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::Command;
 
+use celeriac_worker::spool::OUTPUT;
 use celeriac_worker::{Counters, ShutdownHandle, WorkerError};
 use tokio::signal::unix::{Signal as Stream, SignalKind, signal};
 
@@ -15,6 +16,7 @@ use super::format::Format;
 use super::level::{CRITICAL, Level};
 use super::log::Log;
 use super::logfile::LogFile;
+use super::output::{Output, catch_up_before_panics};
 use super::signals::{Effect, ShutdownProgress, Signal};
 
 /// The signals that a worker handles.
@@ -115,14 +117,13 @@ async fn next(stream: &mut Option<Stream>) -> Option<()> {
 
 /// Prints text on a new line, as Celery does: the terminal may already show `^C`.
 pub fn say(line: &str) {
-    let _ = std::io::stdout().lock().write_all(format!("\n{line}\n").as_bytes());
+    Output::Stdout.print(&format!("\n{line}"));
 }
 
 /// Prints the counters of a worker, for SIGUSR1.
 pub fn report(counters: &Counters) {
     let shown: Vec<_> = counters.iter().map(|(name, count)| format!("{name} {count}")).collect();
-    let line = format!("\nSince the start: {}\n", shown.join(", "));
-    let _ = std::io::stderr().lock().write_all(line.as_bytes());
+    Output::Stderr.print(&format!("\nSince the start: {}", shown.join(", ")));
 }
 
 /// Has events written to the file, else to standard error. `colours` says whether there are any; by default on a
@@ -158,6 +159,7 @@ pub fn open_log(
     let file = path.map(open).transpose()?;
     let shown = || file.is_none() && colours_allowed(false) && std::io::stderr().is_terminal();
     let colours = colours.unwrap_or_else(shown);
+    catch_up_before_panics();
     Ok(Log::new(level, format, colours, file))
 }
 
@@ -165,6 +167,7 @@ pub fn open_log(
 pub fn restart() -> Error {
     let program =
         std::env::current_exe().unwrap_or_else(|_| std::env::args_os().next().unwrap_or_default().into());
+    OUTPUT.flush();
     let error = Command::new(program).args(std::env::args_os().skip(1)).exec();
     Error::system("cannot restart the worker", error)
 }

@@ -3,6 +3,7 @@
 use std::future::Future;
 use std::{panic, thread};
 
+use celeriac_worker::spool::OUTPUT;
 use tokio::runtime::{Builder, Runtime};
 
 use super::{Error, orphans};
@@ -31,7 +32,9 @@ pub fn on_one_thread<T: Send, F: Future<Output = T>>(work: impl FnOnce() -> F + 
         let named = named.stack_size(celeriac_amqp::STACK);
         let running = named.spawn_scoped(scope, run).map_err(started)?;
         orphans::reap_until(|| running.is_finished());
-        running.join().unwrap_or_else(|panicked| panic::resume_unwind(panicked))
+        let ended = running.join();
+        OUTPUT.flush();
+        ended.unwrap_or_else(|panicked| panic::resume_unwind(panicked))
     })
 }
 

@@ -5,6 +5,7 @@ use std::process::ExitCode;
 
 use celeriac::cli::parts;
 use celeriac_python::host::StartError;
+use celeriac_worker::spool::OUTPUT;
 
 /// Why a command stops early.
 #[derive(Debug)]
@@ -27,6 +28,7 @@ impl Stop {
 
     /// The same, with the exit code as a number.
     pub fn print(self) -> u8 {
+        OUTPUT.flush();
         let (error, code): (&dyn std::fmt::Display, u8) = match &self {
             Stop::Reported(code) => return *code,
             Stop::Usage(error) => {

@@ -31,6 +31,7 @@ use celeriac::cli::parts::{self, Health};
 use celeriac_protocol::{Map, Value};
 use celeriac_python::host::{MainProcess, StartError, Started};
 use celeriac_worker::main_pid;
+use celeriac_worker::spool::OUTPUT;
 use tokio::time::{Instant, sleep};
 
 use self::signals::OwnSignals;
@@ -81,6 +82,8 @@ async fn serve(link: UnixStream, words: &[String]) -> Result<(), Stop> {
     if restart {
         parts::say("Restarting worker");
     }
+    // What Python prints at its exit comes after these lines.
+    OUTPUT.flush();
     main.exit(code, restart).await;
     Ok(())
 }

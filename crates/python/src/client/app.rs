@@ -4,6 +4,7 @@ use std::convert::Infallible;
 use std::io;
 use std::os::unix::net::UnixStream as StdStream;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use celeriac_protocol::Value;
@@ -21,6 +22,8 @@ use crate::host::stream::{Receiver, split};
 const SILENCE: Duration = Duration::from_secs(4);
 /// How long Python may take to close the link after the last message.
 const FAREWELL: Duration = Duration::from_secs(2);
+/// `logging.ERROR`.
+const ERROR: i64 = 40;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum State {
@@ -34,6 +37,7 @@ enum State {
 /// The messenger's end of the link.
 pub struct AppLink {
     link: Link,
+    dropped_lines: AtomicU64,
     state: watch::Sender<State>,
     /// What a scheduler class asks for. Python waits for the answer to each.
     pub(crate) requests: Mutex<mpsc::Receiver<Vec<Value>>>,
@@ -51,7 +55,12 @@ impl AppLink {
         let parent = Process::watch(parent).ok();
         let start = receiver.receive().await?;
         let (state, (request, requests)) = (watch::Sender::new(State::Responding), mpsc::channel(1));
-        let app = Arc::new(AppLink { link: Link::new(sender), state, requests: requests.into() });
+        let app = Arc::new(AppLink {
+            link: Link::new(sender),
+            dropped_lines: 0.into(),
+            state,
+            requests: requests.into(),
+        });
         tokio::spawn(app.clone().serve(receiver, parent, request));
         Ok((app, start))
     }
@@ -65,7 +74,7 @@ impl AppLink {
         let received = |message| {
             let Value::List(message) = message else { return Err(HostError::Gone) };
             match message.first().and_then(Value::as_str) {
-                Some("pulse") => {}
+                Some("pulse") => self.log_dropped_lines(),
                 Some("stop") => _ = self.state.send_replace(State::Stopping),
                 _ => drop(requests.try_send(message)),
             }
@@ -99,11 +108,25 @@ impl AppLink {
         let _ = self.link.post(message(kind, content));
     }
 
-    /// Passes a line to the app's log. It is dropped if Python is far behind.
+    /// Passes a line to the app's log. It is dropped and counted if Python is far behind.
     pub fn log(&self, level: i64, text: String) {
-        if !self.link.is_full() {
-            let _ = self.link.post(message("log", Value::List(vec![level.into(), text.into()])));
+        if self.link.is_full() {
+            self.dropped_lines.fetch_add(1, Ordering::Relaxed);
+        } else {
+            self.post_line(level, text);
         }
+    }
+
+    fn log_dropped_lines(&self) {
+        if !self.link.is_full()
+            && let count @ 1.. = self.dropped_lines.swap(0, Ordering::Relaxed)
+        {
+            self.post_line(ERROR, format!("The log has stalled: {count} lines were dropped"));
+        }
+    }
+
+    fn post_line(&self, level: i64, text: String) {
+        let _ = self.link.post(message("log", Value::List(vec![level.into(), text.into()])));
     }
 
     /// Asks a question, and waits for the answer.

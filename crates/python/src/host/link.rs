@@ -11,6 +11,7 @@ use std::os::fd::{AsFd, OwnedFd};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use celeriac_protocol::Value;
+use celeriac_worker::spool::OUTPUT;
 use tokio::sync::{Notify, oneshot, watch};
 
 use super::error::HostError;
@@ -185,6 +186,8 @@ impl Link {
         if state.is_closed {
             return Err(HostError::Gone);
         }
+        // What Python logs for this message follows the lines so far.
+        OUTPUT.catch_up();
         let bytes = framed(&message.finish()?)?;
         state.queued_bytes += bytes.len();
         state.outbox.push_back(Outgoing { bytes, written: 0, fds });

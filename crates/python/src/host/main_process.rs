@@ -87,6 +87,7 @@ pub(crate) trait PoolView: Send + Sync {
 struct Shared {
     link: Arc<Link>,
     serializer: Serializer,
+    bulk_serializer: Serializer,
     process: Arc<Process>,
     handlers: Arc<Handlers>,
     has_ended: watch::Receiver<bool>,
@@ -117,6 +118,7 @@ impl MainProcess {
         let pool = ["worker", "pool"].into_iter().try_fold(report, |value, key| value.as_map()?.get(key));
         let shared = Shared {
             serializer: Serializer::new(link.clone()),
+            bulk_serializer: Serializer::new(link.clone()),
             link,
             process,
             handlers,

@@ -74,7 +74,8 @@ impl<R: HoldsRequests> Backend for AppBackend<R> {
             // The caller rejects the message when this returns.
             return std::future::pending().await;
         }
-        let call = TaskCall::of(headers, properties, body, origin, &settings.hostname, &settings.accept);
+        let call =
+            TaskCall::of(headers, properties, body, origin, &settings.hostname, &settings.accept).await;
         let stored = match call {
             Ok(call) => self.main.lost(&call.as_call(), Lost::Unregistered).await,
             Err(error) => Err(HostError::Refused(error.to_string())),
@@ -102,7 +103,7 @@ impl<R: HoldsRequests> Backend for AppBackend<R> {
 
     async fn lost(&self, message: &TaskMessage, loss: Loss<'_>) -> Result<bool, String> {
         let (settings, TaskMessage { headers, properties, body }) = (&self.parts.settings, message);
-        let call = TaskCall::of(headers, properties, body, loss.origin, loss.worker, &settings.accept);
+        let call = TaskCall::of(headers, properties, body, loss.origin, loss.worker, &settings.accept).await;
         let call = call.map_err(|error| error.to_string())?;
         let actions =
             self.main.verdict(&call.as_call(), loss.reason).await.map_err(|error| error.to_string())?;

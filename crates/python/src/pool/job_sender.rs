@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use celeriac_worker::ExecutorContext;
+use celeriac_worker::spool::OUTPUT;
 use chrono::Utc;
 
 use super::job::{ChildId, Token};
@@ -30,6 +31,8 @@ pub struct JobSender {
 impl JobSender {
     /// Sends jobs to a child. Those that do not fit into its socket wait again.
     pub fn send(&self, state: &mut State, id: ChildId, tokens: Vec<Token>) {
+        // The line `received` precedes those of the child.
+        OUTPUT.catch_up();
         let calls: Vec<_> =
             tokens.into_iter().filter_map(|token| Some((token, self.prepare(state, id, token)?))).collect();
         let jobs: Vec<_> =

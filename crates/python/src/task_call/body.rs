@@ -5,13 +5,22 @@ use std::borrow::Cow;
 use bytes::Bytes;
 use celeriac_protocol::EncodedBody;
 use celeriac_protocol::codec::{Accept, Compression, DecodeError, Serializer, to_utf8};
+use celeriac_worker::{RequestInfo, offload};
 
 use super::error::CallError;
 
 /// The decompressed body. A body whose content type is not accepted is refused before anything of it is read.
-pub fn decompressed(body: &EncodedBody, accept: &Accept) -> Result<Bytes, CallError> {
-    if !accept.allows(&body.content_type) {
-        return Err(CallError::Refused(body.content_type.clone()));
+pub async fn decompressed(body: &EncodedBody, accept: &Accept) -> Result<Bytes, CallError> {
+    check(body, accept)?;
+    Ok(offload::decompress(body, accept.max_size).await?)
+}
+
+/// The same for a request. A worker with the app's codec has decompressed its body on receipt.
+pub fn of_request(info: &RequestInfo, accept: &Accept) -> Result<Bytes, CallError> {
+    let body = &info.body;
+    check(body, accept)?;
+    if let Some(bytes) = info.decompressed() {
+        return Ok(bytes.clone()?);
     }
     match body.compression.as_deref() {
         None | Some("") => Ok(body.data.clone()),
@@ -20,6 +29,14 @@ pub fn decompressed(body: &EncodedBody, accept: &Accept) -> Result<Bytes, CallEr
                 .ok_or_else(|| DecodeError::UnknownCompression(name.to_owned()))?;
             Ok(compression.decompress(&body.data, accept.max_size)?.into())
         }
+    }
+}
+
+fn check(body: &EncodedBody, accept: &Accept) -> Result<(), CallError> {
+    if accept.allows(&body.content_type) {
+        Ok(())
+    } else {
+        Err(CallError::Refused(body.content_type.clone()))
     }
 }
 

@@ -22,7 +22,7 @@ use crate::base::lock::lock;
 pub(crate) struct AckHistory {
     log: Mutex<ChangeLog>,
     /// The file that outlives this process.
-    journal: Option<Journal>,
+    journal: Option<Arc<Journal>>,
     /// The number of connections so far.
     connection: AtomicU32,
     /// The number of connections that RabbitMQ's `consumer_timeout` has ended.
@@ -43,26 +43,25 @@ impl AckHistory {
                 Line::Acknowledged(key) => log.push(key, Change::Acknowledged { is_lost: true }),
             }
         }
-        Ok(AckHistory { log: Mutex::new(log), journal: Some(journal), ..AckHistory::default() })
+        Ok(AckHistory { log: Mutex::new(log), journal: Some(journal.into()), ..AckHistory::default() })
     }
 
     /// Adds an acknowledged message; `is_lost` says that its connection was lost by then.
     pub(crate) fn add(&self, key: MessageKey, is_lost: bool) {
-        let mut log = lock(&self.log);
-        log.push(key, Change::Acknowledged { is_lost });
+        lock(&self.log).push(key, Change::Acknowledged { is_lost });
         self.write(Line::Acknowledged(key));
     }
 
     /// Adds that several messages have this key. None of them is taken for one that has run.
     pub(crate) fn add_twins(&self, key: MessageKey) {
-        let mut log = lock(&self.log);
-        log.push(key, Change::Twin);
+        lock(&self.log).push(key, Change::Twin);
         self.write(Line::Twins(key));
     }
 
+    /// The log must not be locked, because a disk may stall.
     fn write(&self, line: Line) {
         if let Some(journal) = &self.journal {
-            journal.write([line]);
+            journal.append(line);
         }
     }
 
@@ -92,10 +91,12 @@ impl AckHistory {
     pub(crate) fn delivered(&self, key: MessageKey) {
         let mut log = lock(&self.log);
         // Without a file, the log finds twins when it is next asked.
-        if self.journal.is_some() && log.find(key).is_some() {
+        let is_twin = self.journal.is_some() && log.find(key).is_some();
+        log.push(key, Change::Delivered);
+        drop(log);
+        if is_twin {
             self.write(Line::Twins(key));
         }
-        log.push(key, Change::Delivered);
     }
 
     /// Forgets a message that may come again without being marked as redelivered.
@@ -125,30 +126,29 @@ impl AckHistory {
         self.journal.as_ref().map(|journal| journal.file().clone())
     }
 
-    /// Limits the size of the file.
+    /// Limits the size of the file, and completes it after a stall. This blocks.
     #[cfg(feature = "statedb")]
     pub(crate) fn trim(&self) {
-        if self.journal.as_ref().is_some_and(Journal::is_large) {
+        if self.journal.as_deref().is_some_and(Journal::needs_rewrite) {
             self.rewrite(true);
         }
     }
 
     /// Removes the acknowledgements of the current connection from the file, after it was closed without a fault. The
-    /// broker has them, so a message with such a key that reaches the next worker is another call.
+    /// broker has them, so a message with such a key that reaches the next worker is another call. This blocks.
     pub(crate) fn confirm(&self) {
         self.rewrite(false);
     }
 
     fn rewrite(&self, with_current_connection: bool) {
         let Some(journal) = &self.journal else { return };
-        let mut log = lock(&self.log);
-        journal.clear();
-        journal.write(log.all().filter_map(|(key, known)| match known {
+        let line = |(key, known)| match known {
             Known::Delivered => None,
             Known::Acknowledged => with_current_connection.then_some(Line::Acknowledged(key)),
             Known::Unconfirmed => Some(Line::Acknowledged(key)),
             Known::Twins => Some(Line::Twins(key)),
-        }));
+        };
+        journal.rewrite(|| lock(&self.log).all().filter_map(line).collect());
     }
 }
 
@@ -160,6 +160,7 @@ mod tests {
     use uuid::Uuid;
 
     use super::*;
+    use crate::acks::journal::SPOOL;
 
     fn keys<const N: usize>() -> [MessageKey; N] {
         std::array::from_fn(|_| MessageKey::random())
@@ -209,10 +210,12 @@ mod tests {
         let first = AckHistory::open(&path).unwrap();
         [old, twins, twins].into_iter().for_each(|key| first.delivered(key));
         first.add(old, false);
+        SPOOL.flush();
         // Lines of another process, and one that a crash has cut.
         let lines = format!("{twins}\n{begun}\n{cut}");
         first.file().unwrap().write_all(&lines.as_bytes()[..lines.len() - 1]).unwrap();
         AckHistory::open(&path).unwrap().add(last, false);
+        SPOOL.flush();
         let next = AckHistory::open(&path).unwrap();
         let have_run = [old, twins, begun, cut, last].map(|key| next.redelivered(key));
         assert_eq!(have_run, [true, false, true, false, true]);

@@ -1,5 +1,5 @@
 //! The file of the acknowledgement history. It is written at once, because a worker that is killed has not
-//! sent its last acknowledgements to the broker.
+//! sent its last acknowledgements to the broker. Only a slow disk gets its lines later.
 //!
 //! A line is the key of a message whose run is beyond doubt, or a minus and a key that several messages have.
 //!
@@ -11,12 +11,17 @@
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
 
 use super::message_key::MessageKey;
+use crate::base::lock::lock;
+use crate::base::spool::{Destination, IS_TASK_THREAD, Spool};
 
 /// The size in bytes above which the file is rewritten without forgotten messages.
 const LARGE: u64 = 8 << 20;
+
+pub(super) static SPOOL: Spool = Spool::new("celeriac-acks");
 
 /// A line of the file.
 #[derive(Debug, Clone, Copy)]
@@ -28,7 +33,12 @@ pub(super) enum Line {
 }
 
 /// The open file.
-pub(super) struct Journal(Arc<File>);
+pub(super) struct Journal {
+    file: Arc<File>,
+    rewriting: Mutex<()>,
+    /// Whether lines were dropped while the disk stalled.
+    has_gap: AtomicBool,
+}
 
 impl Journal {
     /// Opens or creates a file, and reads its lines.
@@ -43,29 +53,46 @@ impl Journal {
             let _ = file.write_all(b"\n");
         }
         let lines = text.split(|byte| *byte == b'\n').filter_map(Line::parse).collect();
-        Ok((Journal(Arc::new(file)), lines))
+        Ok((Journal { file: Arc::new(file), rewriting: Mutex::default(), has_gap: false.into() }, lines))
     }
 
     pub(super) fn file(&self) -> &Arc<File> {
-        &self.0
+        &self.file
     }
 
-    /// Appends lines by a single write, so that those of several processes do not mix.
-    pub(super) fn write(&self, lines: impl IntoIterator<Item = Line>) {
-        let lines: String = lines.into_iter().map(Line::text).collect();
-        if let Err(error) = (&*self.0).write_all(lines.as_bytes()) {
+    /// Appends a line. The order of the lines does not matter.
+    pub(super) fn append(self: &Arc<Self>, line: Line) {
+        if IS_TASK_THREAD.get() { self.write(&line.text()) } else { SPOOL.write(self, line.text()) }
+    }
+
+    /// Whether it is too large or incomplete. This blocks until the waiting lines are written.
+    pub(super) fn needs_rewrite(&self) -> bool {
+        SPOOL.flush();
+        self.has_gap.load(Ordering::Relaxed) || self.file.metadata().is_ok_and(|file| file.len() > LARGE)
+    }
+
+    /// Replaces the content, and blocks. It asks for the lines when the file is empty, so it erases no newer one.
+    pub(super) fn rewrite(&self, lines: impl FnOnce() -> Vec<Line>) {
+        let _rewriting = lock(&self.rewriting);
+        SPOOL.flush();
+        self.has_gap.store(false, Ordering::Relaxed);
+        if let Err(error) = self.file.set_len(0) {
+            tracing::debug!("the noted acknowledgements are not cleared: {error}");
+        }
+        self.write(&lines().into_iter().map(Line::text).collect::<String>());
+    }
+}
+
+impl Destination for Journal {
+    /// A single write, so that the lines of several threads do not mix.
+    fn write(&self, text: &str) {
+        if let Err(error) = (&*self.file).write_all(text.as_bytes()) {
             tracing::debug!("an acknowledgement is not noted: {error}");
         }
     }
 
-    pub(super) fn is_large(&self) -> bool {
-        self.0.metadata().is_ok_and(|file| file.len() > LARGE)
-    }
-
-    pub(super) fn clear(&self) {
-        if let Err(error) = self.0.set_len(0) {
-            tracing::debug!("the noted acknowledgements are not cleared: {error}");
-        }
+    fn dropped(&self, _: u64) {
+        self.has_gap.store(true, Ordering::Relaxed);
     }
 }
 

@@ -11,6 +11,8 @@ use tokio::task::JoinSet;
 
 use super::announce::Announcer;
 use crate::acks::{AckHandle, MessageKey};
+use crate::base::offload;
+use crate::base::spool::OUTPUT;
 use crate::broker::topology::accepts_json;
 use crate::execute::Blocking;
 use crate::execute::Dismissal;
@@ -60,6 +62,7 @@ impl Receiver {
 
     /// Turns a delivery into a request, or handles it otherwise.
     pub(super) async fn receive(&mut self, mut delivery: Delivery, mut ack: AckHandle) -> Option<Received> {
+        OUTPUT.room().await;
         let body = delivery.message.body.clone();
         let observer = self.consumer.observer.as_ref().filter(|observer| observer.minds_rejected()).cloned();
         let kept = observer.map(|observer| (observer, delivery.message.clone()));
@@ -71,7 +74,12 @@ impl Receiver {
             ack.refuse(true);
             return None;
         }
-        let (origin, read) = request::read(delivery, &self.consumer.settings.accept);
+        let (origin, read) = if has_large_old_body(&delivery.message) {
+            let settings = self.consumer.settings.clone();
+            Box::pin(offload::run(true, move || request::read(delivery, &settings.accept))).await
+        } else {
+            request::read(delivery, &self.consumer.settings.accept)
+        };
         let mut message = match checked.and(read) {
             Ok(message) => message,
             Err(error) => {
@@ -137,6 +145,14 @@ impl Receiver {
             RequestInfo::new(message, origin, key, connection, task, &self.consumer.settings, metrics);
         if is_from_broker && self.postpones_acks() {
             info.policy.postpone_ack();
+        }
+        // A pool of processes needs the bytes at a moment when it cannot wait.
+        let accept = &self.consumer.settings.accept;
+        if info.body.compression.is_some()
+            && self.consumer.codec.is_some()
+            && accept.allows(&info.body.content_type)
+        {
+            info.decompressed = Some(Box::new(offload::decompress(&info.body, accept.max_size).await));
         }
         let info = Arc::new(info);
         self.announcer.recognize(&info, announced);
@@ -273,6 +289,12 @@ impl Receiver {
             );
         }
     }
+}
+
+/// Whether a large body may be of protocol 1, which is decoded on receipt.
+fn has_large_old_body(Message { headers, body, .. }: &Message) -> bool {
+    (body.starts_with(b"{") || headers.get("task").is_none())
+        && (body.len() > offload::SMALL || headers.get("compression").is_some_and(Value::is_true))
 }
 
 /// Celery sends no signal for a body that it cannot decode (`celery/worker/consumer/consumer.py`).

@@ -11,7 +11,7 @@ use celeriac_protocol::{Map, Value};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 
-use self::Call::{Async, Memory, Sync};
+use self::Call::{Async, Decoding, Memory, Sync};
 use super::arguments::{Arguments, cut};
 use super::error::{CommandError, ok};
 use super::memory::MemorySamples;
@@ -34,6 +34,8 @@ type Outcome = Result<Value, CommandError>;
 #[derive(Clone, Copy)]
 pub(super) enum Call {
     Sync(fn(&Arc<Consumer>, Arguments) -> Outcome),
+    /// For commands that decode the bodies of tasks. They run on another thread, and may be overtaken.
+    Decoding(fn(&Arc<Consumer>, Arguments) -> Outcome),
     /// For commands that use the broker.
     Async(fn(Arc<Consumer>, Arguments) -> BoxFuture<'static, Outcome>),
     /// For commands that collect or show samples of the used memory.
@@ -94,7 +96,7 @@ const fn closed(name: &'static str, optional: Names, call: Call) -> Builtin {
 }
 
 const BUILTINS: &[Builtin] = &[
-    open("active", &[], Sync(inspect::active)),
+    open("active", &[], Decoding(inspect::active)),
     closed("active_queues", &[], Sync(queues::active_queues)),
     open("clock", &[], Sync(clock)),
     open("cluster", &[], Sync(cluster::cluster)),
@@ -104,12 +106,12 @@ const BUILTINS: &[Builtin] = &[
     open("memsample", &[], Memory(memory::memsample)),
     closed("objgraph", &["num", "max_depth", "type"], Sync(memory::objgraph)),
     open("ping", &[], Sync(ping)),
-    open("query_task", &["ids"], Sync(inspect::query_task)),
+    open("query_task", &["ids"], Decoding(inspect::query_task)),
     open("registered", &[], Sync(tasks::registered)),
     closed("report", &[], Sync(conf::report)),
-    open("reserved", &[], Sync(inspect::reserved)),
+    open("reserved", &[], Decoding(inspect::reserved)),
     open("revoked", &[], Sync(revoke::revoked)),
-    open("scheduled", &[], Sync(inspect::scheduled)),
+    open("scheduled", &[], Decoding(inspect::scheduled)),
     open("stacks", &[], Async(|consumer, arguments| stacks::stacks(consumer, arguments).boxed())),
     open("stats", &[], Sync(stats::stats)),
     open(

@@ -13,6 +13,7 @@ use super::arguments::Arguments;
 use super::builtin::{self, Call};
 use super::error::{CommandError, other};
 use super::memory::MemorySamples;
+use crate::base::offload;
 use crate::worker::consumer::Consumer;
 
 /// The longest time that a command may take: the next one waits for it.
@@ -63,6 +64,8 @@ pub(crate) struct Commands {
     /// Those of them that change nothing.
     pub(crate) reading: HashSet<String>,
     samples: MemorySamples,
+    /// One command decodes at a time, which bounds their memory.
+    decoding: Arc<tokio::sync::Mutex<()>>,
     /// Whether later commands may overtake one of the program's own that is slow.
     pub(crate) may_overtake: bool,
     /// The command that changes the worker has it (`order.rs`).
@@ -85,6 +88,15 @@ impl Commands {
         self.own.contains_key(method)
     }
 
+    /// Whether later commands may overtake this one if it is slow.
+    pub(super) fn may_be_overtaken(&self, method: &str) -> bool {
+        if self.is_own(method) {
+            return self.may_overtake;
+        }
+        self.may_overtake && self.turn.try_lock().is_err()
+            || builtin::find(method).is_some_and(|builtin| matches!(builtin.call, Call::Decoding(_)))
+    }
+
     /// Carries out a command, with protection against panics and commands that hang.
     pub(super) async fn call(
         &self,
@@ -102,6 +114,14 @@ impl Commands {
             let arguments = Arguments(arguments);
             match builtin.call {
                 Call::Sync(call) => call(consumer, arguments),
+                Call::Decoding(call) => {
+                    let (consumer, turn) = (consumer.clone(), self.decoding.clone().lock_owned().await);
+                    let decode = move || {
+                        let _turn = turn;
+                        call(&consumer, arguments)
+                    };
+                    offload::blocking(decode).await
+                }
                 Call::Async(call) => call(consumer.clone(), arguments).await,
                 Call::Memory(call) => call(&self.samples),
             }

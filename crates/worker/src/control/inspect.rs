@@ -107,7 +107,7 @@ pub(super) fn query_task(consumer: &Arc<Consumer>, mut arguments: Arguments) -> 
 /// formatted them.
 fn describe(consumer: &Consumer, info: &RequestInfo, bodies: &mut usize) -> Value {
     let headers = &info.headers;
-    let decoded = bodies.checked_sub(info.body.data.len().max(1)).and_then(|left| {
+    let decoded = bodies.checked_sub(info.size().max(1)).and_then(|left| {
         *bodies = left;
         let is_json = consumer.settings.control.serializer == Serializer::Json;
         let foreign = if is_json { Foreign::Keep } else { Foreign::Refuse };

@@ -31,7 +31,7 @@ const MAILBOX_RETRY: Duration = Duration::from_millis(500);
 /// The longest ticket that an answer repeats, in bytes: a header that is too large would close the
 /// connection.
 const TICKET: usize = 1024;
-/// After this time, later commands may overtake one of the program's own. A revoke is overtaken at once.
+/// After this time, later commands may overtake a slow one. A revoke is overtaken at once.
 const SLOW: Duration = Duration::from_millis(100);
 /// The most overtaken commands that run at once.
 const MAX_OVERTAKEN: usize = 1000;
@@ -134,12 +134,11 @@ async fn answer(consumer: &Arc<Consumer>, commands: &Arc<Commands>, mut mailbox:
             overtaken.join_next().await;
         }
         let is_revoke = order::is_revoke(commands, &request.method);
-        let may_be_slow = commands.is_own(&request.method) || commands.turn.try_lock().is_err();
+        let patience = if commands.may_be_overtaken(&request.method) { SLOW } else { Duration::MAX };
         let mut handling = Box::pin(handle(consumer.clone(), commands.clone(), delivery, request, foreign));
         let is_done = if is_revoke {
             tokio::task::unconstrained(&mut handling).now_or_never().is_some()
         } else {
-            let patience = if commands.may_overtake && may_be_slow { SLOW } else { Duration::MAX };
             tokio::time::timeout(patience, &mut handling).await.is_ok()
         };
         if !is_done {
@@ -263,10 +262,10 @@ async fn reply(
         Err(error) => return tracing::error!("cannot encode a remote control reply: {error}"),
     };
     let address = Address::exchange(&reply_to.exchange, &reply_to.routing_key);
-    let sending = consumer.producer.control_publisher().publish_to(&exchange, &address, message);
-    match tokio::time::timeout(REPLY_TIMEOUT, sending).await {
-        Ok(Ok(_)) => consumer.traffic.sent("reply"),
-        Ok(Err(error)) => tracing::debug!("nobody waits for a remote control answer: {error}"),
-        Err(_) => tracing::warn!("cannot send a remote control reply within {REPLY_TIMEOUT:?}"),
+    let publisher = consumer.producer.control_publisher();
+    match publisher.within(REPLY_TIMEOUT, publisher.publish_to(&exchange, &address, message)).await {
+        Some(Ok(_)) => consumer.traffic.sent("reply"),
+        Some(Err(error)) => tracing::debug!("nobody waits for a remote control answer: {error}"),
+        None => tracing::warn!("cannot send a remote control reply within {REPLY_TIMEOUT:?}"),
     }
 }

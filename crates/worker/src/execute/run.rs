@@ -5,7 +5,7 @@ use std::pin::pin;
 use std::sync::Mutex;
 use std::time::Duration;
 
-use celeriac_protocol::{Body, Signature, State, TaskMeta};
+use celeriac_protocol::{Body, EncodedBody, Signature, State, TaskMeta};
 use futures_util::future::OptionFuture;
 use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
@@ -17,6 +17,8 @@ use super::overruns::ThreadEnd;
 use super::time_limits::{self, Outcome};
 use super::tracer::Tracer;
 use super::{repeats, unreadable};
+use crate::base::offload::{decode, may_be_large};
+use crate::base::spool::{IS_TASK_THREAD, OUTPUT};
 use crate::base::wall::now;
 use crate::error::SendError;
 use crate::observe::counters::TaskState;
@@ -64,7 +66,11 @@ async fn run_steps(
     request: Box<Request>,
     aftermath: &mut Aftermath,
 ) {
-    let (mut running, code, soft_limit) = match request.info.body.decode_lazily(&tracer.accept) {
+    let body = match may_be_large(&request.info.body) && !IS_TASK_THREAD.get() {
+        true => Box::pin(decode(&request.info.body, &tracer.accept, EncodedBody::decode_lazily)).await,
+        false => request.info.body.decode_lazily(&tracer.accept),
+    };
+    let (mut running, code, soft_limit) = match body {
         Ok(body) => match_arguments(span, tracer, request, body),
         Err(error) => return unreadable::settle(tracer, request, &error.to_string()).await,
     };
@@ -87,7 +93,11 @@ async fn run_steps(
     // Blocking code runs at once, and its first state must follow `STARTED`.
     let tracked = running.policy().track_started.then(|| running.task.clone());
     let reserved = OptionFuture::from(tracked.as_ref().map(|task| task.request().status.reserve())).await;
-    let awaits_ack = !running.policy().acks_late && !running.info.task.task.pace.is_below(AWAITS_ACK);
+    let is_long = !running.info.task.task.pace.is_below(AWAITS_ACK);
+    if is_long {
+        OUTPUT.catch_up();
+    }
+    let awaits_ack = is_long && !running.policy().acks_late;
     let (go, held) = (awaits_ack && blocks).then(oneshot::channel).unzip();
     let Some(mut code) = time_limits::start(code, held, &running.info.termination).await else {
         return tracer.discard(running.request, Revocation::Id).await;

@@ -5,6 +5,8 @@ use std::thread::available_parallelism;
 
 use tokio::runtime::{Builder, Handle, Runtime};
 
+use crate::base::spool::IS_TASK_THREAD;
+
 /// The worker's own runtime, or separate threads. Those are started with the first task, and end when this is
 /// dropped.
 pub(crate) struct Threads {
@@ -49,6 +51,7 @@ fn start_runtime(concurrency: usize) -> Option<Runtime> {
     let blocking = concurrency.saturating_add(64).max(512);
     let mut builder = Builder::new_multi_thread();
     builder.worker_threads(cores.min(concurrency.max(1))).max_blocking_threads(blocking);
+    builder.on_thread_start(|| IS_TASK_THREAD.set(true));
     let runtime = builder.thread_name("celeriac-task").enable_all().build();
     if let Err(error) = &runtime {
         tracing::error!("cannot start the task threads, so tasks share the worker's own threads: {error}");

@@ -14,6 +14,7 @@ use chrono::Utc;
 use super::backend::{Backend, Dismissal, Loss};
 use super::unreadable;
 use super::writer::Writer;
+use crate::base::offload;
 use crate::failed::Failed;
 use crate::observe::counters::Counters;
 use crate::observe::events::Dispatcher;
@@ -67,7 +68,7 @@ impl Tracer {
 
     /// Passes the end of a task that has no outcome of its own to its chord and to the rest of its chain.
     async fn end_workflow(&self, ended: Ended<'_>, body: &EncodedBody, meta: &TaskMeta) {
-        if let Ok(body) = body.decode(&self.accept) {
+        if let Ok(body) = self.decode(body).await {
             self.writer.end_part(ended, body.embed.chord, meta).await;
             // An earlier delivery that has succeeded has sent the next step.
             let has_succeeded =
@@ -88,14 +89,14 @@ impl Tracer {
     ) {
         if !errbacks.is_empty() {
             let (Origin { exchange, routing_key, .. }, hostname) = (origin, &*self.hostname);
-            let received = Received { body: body.decode(&self.accept).ok(), exchange, routing_key, hostname };
+            let received = Received { body: self.decode(body).await.ok(), exchange, routing_key, hostname };
             describe_failure(&mut errbacks, task, Some(received), failure);
             after_failure(&self.chords.sender(task), &task.id, errbacks).await;
         }
     }
 
     async fn call_errbacks_of(&self, info: &RequestInfo, failure: &TaskMeta) {
-        let errbacks = info.body.decode(&self.accept).map(|body| body.embed.errbacks).unwrap_or_default();
+        let errbacks = self.decode(&info.body).await.map(|body| body.embed.errbacks).unwrap_or_default();
         self.call_errbacks(&info.headers, &info.origin, &info.body, failure, errbacks).await;
     }
 
@@ -129,7 +130,7 @@ impl Tracer {
 
     /// Stores a state that a request has not reached by its own code.
     async fn store_for(&self, info: &RequestInfo, meta: TaskMeta) {
-        let extended = self.extended_by_body(&info.headers, &info.origin, &info.body);
+        let extended = self.extended_by_body(&info.headers, &info.origin, &info.body).await;
         self.store(TaskMeta { extended, ..meta }, Report::new(&info.headers, &info.reply_to(), true)).await;
     }
 
@@ -166,14 +167,19 @@ impl Tracer {
         })
     }
 
-    fn extended_by_body(
+    async fn decode(&self, body: &EncodedBody) -> Result<Body, celeriac_protocol::TaskError> {
+        offload::decode(body, &self.accept, EncodedBody::decode).await
+    }
+
+    async fn extended_by_body(
         &self,
         headers: &TaskHeaders,
         origin: &Origin,
         body: &EncodedBody,
     ) -> Option<Extended> {
-        let body = self.result_extended.then(|| body.decode_lazily(&self.accept).unwrap_or_default())?;
-        self.extended(headers, origin, &body)
+        let body =
+            self.result_extended.then(|| offload::decode(body, &self.accept, EncodedBody::decode_lazily))?;
+        self.extended(headers, origin, &body.await.unwrap_or_default())
     }
 }
 
@@ -191,7 +197,8 @@ impl Backend for Tracer {
 
     async fn dismiss(&self, mut request: Box<Request>, why: Dismissal) {
         if !matches!(why, Dismissal::Duplicate(_))
-            && let Err(error) = request.info.body.decode_lazily(&self.accept)
+            && let Err(error) =
+                offload::decode(&request.info.body, &self.accept, EncodedBody::decode_lazily).await
         {
             return unreadable::settle(self, request, &error.to_string()).await;
         }
@@ -259,7 +266,7 @@ impl Backend for Tracer {
         }
         let fields = [("uuid", headers.id.as_str().into()), ("exception", exception.repr().into())];
         let meta = TaskMeta::failure(&headers.id, exception, None);
-        let extended = self.extended_by_body(headers, origin, body);
+        let extended = self.extended_by_body(headers, origin, body).await;
         let extended = extended.map(|extended| Extended { worker: Some(worker.to_owned()), ..extended });
         let stored = TaskMeta { extended, ..meta.clone() };
         let reply_to = reply_to(headers, properties);
@@ -268,7 +275,7 @@ impl Backend for Tracer {
             return Err("the result store is unavailable".to_owned());
         }
         self.end_workflow(ended, body, &meta).await;
-        let errbacks = body.decode(&self.accept).map(|body| body.embed.errbacks).unwrap_or_default();
+        let errbacks = self.decode(body).await.map(|body| body.embed.errbacks).unwrap_or_default();
         self.call_errbacks(headers, origin, body, &meta, errbacks).await;
         self.events.send_for(worker, "task-failed", Map::from_iter(fields));
         Ok(true)

@@ -3,9 +3,10 @@
 use celeriac_broker::{Envelope, QueueKind};
 use celeriac_limits::{Keys, Offer, Rule, Source};
 use celeriac_protocol::codec::Foreign;
-use celeriac_protocol::{Map, Value};
+use celeriac_protocol::{EncodedBody, Map, Value};
 use uuid::Uuid;
 
+use crate::base::offload;
 use crate::broker::topology::is_needed;
 use crate::request::{RequestInfo, TaskEntry};
 use crate::settings::Settings;
@@ -85,7 +86,8 @@ pub(super) async fn arguments(consumer: &Consumer, info: &RequestInfo) -> Result
     let unreadable = |error: String| NoOffer::Unfit(format!("its arguments cannot be read: {error}"));
     let codec = consumer.codec.as_deref();
     if !codec.is_some_and(|codec| is_needed(codec, &info.body.content_type)) {
-        match info.body.decode_lazily(&consumer.settings.accept.with_foreign(Foreign::Keep)) {
+        let accept = consumer.settings.accept.with_foreign(Foreign::Keep);
+        match offload::decode(&info.body, &accept, EncodedBody::decode_lazily).await {
             Ok(body) => return Ok((body.args, body.kwargs)),
             Err(error) if codec.is_none() => return Err(unreadable(error.to_string())),
             // The app's serializer may read more than Rust's.

@@ -3,6 +3,8 @@
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 
+use bytes::Bytes;
+use celeriac_protocol::codec::DecodeError;
 use celeriac_protocol::{EncodedBody, Message, Properties, TaskHeaders, TaskMessage};
 use celeriac_results::ReplyTo;
 use chrono::{DateTime, Utc};
@@ -41,6 +43,8 @@ pub struct RequestInfo {
     pub(crate) redelivered: Redelivered,
     /// What is announced of it, and the event that waits for its start.
     pub(crate) announced: Mutex<(Announced, Option<SendEvent>)>,
+    /// The bytes of a compressed body, for an executor in another process.
+    pub(crate) decompressed: Option<Box<Result<Bytes, DecodeError>>>,
     /// Boxed, so that a worker without metrics pays one word for it.
     measurement: Option<Box<Measurement>>,
 }
@@ -86,8 +90,20 @@ impl RequestInfo {
             key,
             redelivered: Redelivered::new(connection),
             announced: Mutex::default(),
+            decompressed: None,
             measurement,
         }
+    }
+
+    /// The outcome of decompressing its body, if that was done on receipt.
+    #[doc(hidden)]
+    pub fn decompressed(&self) -> Option<&Result<Bytes, DecodeError>> {
+        self.decompressed.as_deref()
+    }
+
+    /// The bytes that its body takes in memory.
+    pub(crate) fn size(&self) -> usize {
+        self.body.data.len() + self.decompressed().map_or(0, |bytes| bytes.as_ref().map_or(0, Bytes::len))
     }
 
     /// Whether a worker or the broker drops it when it has waited for too long.

@@ -12,6 +12,7 @@ use super::consumer::Consumer;
 use super::lifecycle::State;
 use super::shutdown::Shutdown;
 use crate::base::backoff::{self, Reconnect};
+use crate::base::offload;
 use crate::error::WorkerError;
 use crate::execute::Executor;
 use crate::request::Stage;
@@ -165,8 +166,9 @@ async fn drain_and_stop(
     }
     let is_connected = was_connected && consumer.broker.lost().now_or_never().is_none();
     blueprint.stop().await;
-    if is_connected {
-        consumer.requests.acknowledged.confirm();
+    if is_connected && consumer.settings.statedb.is_some() {
+        let requests = consumer.requests.clone();
+        offload::blocking(move || requests.acknowledged.confirm()).await;
     }
     returned.log();
     wait_for_revoked_results(consumer).await;

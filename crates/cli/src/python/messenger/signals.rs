@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Poll;
 use std::time::Duration;
 
-use celeriac::cli::parts::{self, Effect, ShutdownProgress, Signal as Meaning};
+use celeriac::cli::parts::{self, Effect, Output, ShutdownProgress, Signal as Meaning};
 use celeriac_protocol::{Map, Value};
 use celeriac_python::host::MainProcess;
 use celeriac_worker::{Counters, ShutdownHandle, main_pid};
@@ -184,7 +184,7 @@ async fn show_stacks(main: Arc<MainProcess>) {
     for (name, child) in
         main.children().into_iter().filter(|(_, child)| child.pid().unsigned_abs() != main.pid())
     {
-        eprintln!("\n==== {name} pid:{} ====", child.pid());
+        Output::Stderr.print(&format!("\n==== {name} pid:{} ====", child.pid()));
         let _ = child.show_stacks(); // the child may have ended
         sleep(STACKS_PAUSE).await;
     }

@@ -2,8 +2,12 @@
 
 use celeriac_protocol::EncodedBody;
 
+use super::serializer::Serializer;
 use super::{MainProcess, messages};
 use crate::host::error::HostError;
+
+/// A task with more bytes goes to a second process, so that heartbeats and remote control do not queue behind it.
+const BULK: usize = 1 << 20;
 
 impl MainProcess {
     /// Decodes a message with the app's serializers, and returns it as JSON.
@@ -30,8 +34,7 @@ impl MainProcess {
         is_protocol_1: bool,
     ) -> Result<Option<[EncodedBody; 2]>, HostError> {
         let answer = self
-            .0
-            .serializer
+            .serializer_of_task(body)
             .ask(messages::about_body(if is_protocol_1 { "convert" } else { "check" }, body))
             .await?;
         let Some([headers, body]) = answer.as_list() else { return Ok(None) };
@@ -40,12 +43,12 @@ impl MainProcess {
 
     /// The arguments in the body of a task, as JSON.
     pub(crate) async fn task_arguments(&self, body: &EncodedBody) -> Result<EncodedBody, HostError> {
-        self.0.serializer.recode(messages::about_body("arguments", body)).await
+        self.serializer_of_task(body).recode(messages::about_body("arguments", body)).await
     }
 
     /// Decompresses a body by a method that the app has registered with kombu.
     pub(crate) async fn decompress(&self, body: &EncodedBody) -> Result<EncodedBody, HostError> {
-        self.0.serializer.recode(messages::decompress(body)).await
+        self.0.bulk_serializer.recode(messages::decompress(body)).await
     }
 
     /// Encodes a JSON body with the serializer that a setting names.
@@ -55,5 +58,9 @@ impl MainProcess {
         json: &EncodedBody,
     ) -> Result<EncodedBody, HostError> {
         self.0.serializer.recode(messages::encode(&json.data, setting)).await
+    }
+
+    fn serializer_of_task(&self, body: &EncodedBody) -> &Serializer {
+        if body.data.len() > BULK { &self.0.bulk_serializer } else { &self.0.serializer }
     }
 }

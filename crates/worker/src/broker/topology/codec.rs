@@ -4,6 +4,8 @@ use async_trait::async_trait;
 use celeriac_protocol::codec::{self, Accept, Serializer};
 use celeriac_protocol::{EncodedBody, Map, Message, Value};
 
+use crate::base::offload;
+
 /// Decodes and encodes messages with serializers that only the program has, such as pickle.
 #[async_trait]
 pub trait Codec: Send + Sync {
@@ -63,7 +65,8 @@ pub async fn decode(
         }
         _ => {
             // For pickle, `decode` would only say that Rust cannot read it.
-            let decoded = accept.check(&body.content_type).and_then(|()| codec::decode(&body, accept));
+            accept.check(&body.content_type).map_err(|error| error.to_string())?;
+            let decoded = offload::decode(&body, accept, codec::decode).await;
             decoded.map(|value| (value, false)).map_err(|error| error.to_string())
         }
     }

@@ -1,0 +1,56 @@
+//! What a running worker prints. It is spooled with the log, so a stalled reader does not block the worker.
+
+use std::io::{self, Write};
+use std::sync::{Arc, Once};
+
+use celeriac_worker::spool::{Destination, OUTPUT};
+
+/// A standard stream.
+#[derive(Debug, Clone, Copy)]
+pub enum Output {
+    /// Standard output.
+    Stdout,
+    /// Standard error.
+    Stderr,
+}
+
+impl Output {
+    /// Prints a line.
+    pub fn print(self, line: &str) {
+        OUTPUT.write(&Arc::new(self), format!("{line}\n"));
+    }
+}
+
+impl Destination for Output {
+    fn write(&self, text: &str) {
+        // There is nowhere to report an error.
+        let _ = match self {
+            Output::Stdout => io::stdout().write_all(text.as_bytes()),
+            Output::Stderr => io::stderr().write_all(text.as_bytes()),
+        };
+    }
+
+    fn dropped(&self, count: u64) {
+        self.write(&(dropped_lines(count) + "\n"));
+    }
+}
+
+pub(super) fn dropped_lines(count: u64) -> String {
+    format!("The log has stalled: {count} lines were dropped")
+}
+
+/// Has the message of a panic follow the lines before it.
+pub(super) fn catch_up_before_panics() {
+    static HOOK: Once = Once::new();
+    HOOK.call_once(|| {
+        let print = std::panic::take_hook();
+        std::panic::set_hook(Box::new(move |panic| {
+            if cfg!(panic = "abort") {
+                OUTPUT.flush()
+            } else {
+                OUTPUT.catch_up()
+            }
+            print(panic);
+        }));
+    });
+}
