@@ -1,4 +1,4 @@
-//! What the fuzz target of cluster messages does with its input. The cluster crate's tests feed it on a stable compiler.
+//! What the fuzz target of cluster messages does with its input. The cluster crate's tests feed it too.
 
 use celeriac_cluster::membership::message::Message;
 use celeriac_protocol::EncodedBody;

@@ -1,4 +1,4 @@
-//! What the fuzz target of kombu's envelope does with its input. The broker crate's tests feed it on a stable compiler.
+//! What the fuzz target of kombu's envelope does with its input. The broker crate's tests feed it too.
 
 use celeriac_broker::Envelope;
 

@@ -1,4 +1,4 @@
-//! What takes the place of a fuzzer on a stable compiler: random bytes, and good input with random changes, the same in
+//! What takes the place of a fuzzer in the quick tests: random bytes, and good input with random changes, the same in
 //! every run. The crates' tests include it.
 
 /// Changes a debug build gets through in seconds; `CELERIAC_FUZZ` asks for more.
@@ -6,18 +6,18 @@ fn rounds() -> usize {
     std::env::var("CELERIAC_FUZZ").ok().and_then(|rounds| rounds.parse().ok()).unwrap_or(20_000)
 }
 
-/// xorshift64.
-struct Random(u64);
+/// xorshift64, whose seed must not be 0.
+pub struct Random(pub u64);
 
 impl Random {
-    fn next(&mut self) -> u64 {
+    pub fn next(&mut self) -> u64 {
         self.0 ^= self.0 << 13;
         self.0 ^= self.0 >> 7;
         self.0 ^= self.0 << 17;
         self.0
     }
 
-    fn below(&mut self, end: usize) -> usize {
+    pub fn below(&mut self, end: usize) -> usize {
         (self.next() % end.max(1) as u64) as usize
     }
 
@@ -44,7 +44,7 @@ impl Random {
         data
     }
 
-    fn bytes(&mut self) -> Vec<u8> {
+    pub fn bytes(&mut self) -> Vec<u8> {
         (0..self.below(64)).map(|_| self.next() as u8).collect()
     }
 }

@@ -1,5 +1,5 @@
 //! What the fuzz targets do with their input; each returns whether it understood it. The protocol crate's tests feed the
-//! same functions on a stable compiler.
+//! same functions.
 
 use celeriac_protocol::codec::{self, Accept, Compression, PICKLE, Serializer};
 use celeriac_protocol::control::Request;

@@ -1,4 +1,4 @@
-//! What the fuzz target of Python's marshal does with its input. The python crate's tests feed it on a stable compiler.
+//! What the fuzz target of Python's marshal does with its input. The python crate's tests feed it too.
 
 use celeriac_protocol::repr;
 use celeriac_python::host::marshal::{dumps, loads};

@@ -11,6 +11,7 @@ mod demo;
 mod dice;
 mod dist;
 mod files;
+mod fuzz;
 mod lint;
 mod moved_task;
 mod neighbours;
@@ -45,6 +46,7 @@ cargo xtask snippets       runs the snippets of the manual
 cargo xtask browser        the monitor's pages in Chromium; --screenshots: also replaces the pictures of the manual
 cargo xtask chaos          plays generated deployments on celeriac and on Celery, and fails where celeriac does worse (--help)
 cargo xtask chaos --beat   faults for three schedulers on each broker, and counts missing and repeated runs (--times N)
+cargo xtask fuzz           builds the fuzz targets, and runs each for 10 s (--seconds N, names of targets)
 cargo xtask parity         what becomes of tasks with celeriac and with Celery, side by side (--help)
 cargo xtask upstream       Celery's own integration tests, with celeriac's worker; arguments go to pytest
 cargo xtask released       programs, files and workers of the released versions work with this one (--api, --help)
@@ -99,6 +101,7 @@ fn run(args: &[&str]) -> Result<ExitCode> {
         ["snippets"] => snippets::snippets().map(|()| ExitCode::SUCCESS),
         ["browser", args @ ..] => browser::browser(args),
         ["chaos", args @ ..] => chaos::chaos(args),
+        ["fuzz", args @ ..] => fuzz::fuzz(args).map(|()| ExitCode::SUCCESS),
         ["parity", args @ ..] => parity::parity(args),
         ["upstream", args @ ..] => upstream::upstream(args).map(|()| ExitCode::SUCCESS),
         ["released", args @ ..] => released::released(args),

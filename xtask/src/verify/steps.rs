@@ -1,4 +1,5 @@
-//! The steps of `verify`. The plain form has 90 minutes on two cores, so it needs no build but that of `.ci/run`.
+//! The steps of `verify`. The plain form has 90 minutes on two cores, so beyond the build of `.ci/run` it compiles only
+//! the fuzz targets.
 
 /// Tasks of `cargo xtask` that have one outcome and one log.
 pub struct Step {
@@ -34,6 +35,7 @@ pub const COMMON: &[Step] = &[
            a_class_with_a_file"],
     )
     .with(&[("CELERIAC_TEST_CELERY", "5.3.6")]),
+    Step::new("fuzz", "each fuzz target for 10 s", &["fuzz"]),
     Step::new("neighbours", "the crate beside others that link native libraries", &["neighbours"]),
 ];
 
