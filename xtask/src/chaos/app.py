@@ -36,7 +36,7 @@ if any(".resumable." in name for name in PLAN["tasks"]):
     sys.path.append(PLAN["package"])  # for Celery's workers
     each = getattr(__import__("celeriac"), "each", None)  # older releases lack it
 
-if "LD_PRELOAD" in os.environ:
+if "FAKETIME_TIMESTAMP_FILE" in os.environ:
     # Where the clock is faked, `time.sleep` fails. kombu sleeps between its retries, and celeriac while it waits.
     for module in filter(None, (time, functional, sys.modules.get("celeriac.wire"))):
         vars(module)["sleep"] = lambda seconds: select.select([], [], [], seconds)

@@ -39,6 +39,8 @@ pub struct Deployment {
     pub store: Store,
     /// Whether faults of the network hit only the way to the broker.
     pub spares_store: bool,
+    /// What is wrong with the name of the broker and the store, from the first faults on.
+    pub names: Option<Names>,
     pub limits: Option<LimitStore>,
     pub pool: &'static str,
     /// What the network adds to each round trip, in microseconds.
@@ -47,6 +49,8 @@ pub struct Deployment {
     pub are_apart: bool,
     /// Whether the workers run without mingle and gossip.
     pub are_strangers: bool,
+    /// Whether they send no heartbeat events.
+    pub are_quiet: bool,
     /// Whether a worker has only the tasks of its own queues.
     pub has_partial_code: bool,
     pub has_statedb: bool,
@@ -68,6 +72,14 @@ pub enum Store {
     None,
     Redis,
     Sql,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub enum Names {
+    /// Each lookup takes longer than `broker_connection_timeout`.
+    Slow,
+    /// The first of two addresses answers no packet.
+    DeadFirst,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -186,6 +198,12 @@ pub enum Kind {
     /// The same, but new ones work only some seconds later. So other workers get what the broker takes back.
     Isolate,
     Cut,
+    /// The first of the worker's two broker URLs answers no packet, for the rest of the play.
+    LosePower,
+    /// The broker's connections break, and it refuses the password of all workers.
+    RefuseLogins,
+    /// Nobody reads the worker's output.
+    StallLog,
     Restart,
     /// A replica of Redis takes over.
     Failover,
@@ -248,9 +266,13 @@ impl Deployment {
         self.steps.iter().flat_map(|step| &step.faults)
     }
 
-    /// Each fault with each worker that it reaches.
+    pub fn has_fault(&self, kind: Kind) -> bool {
+        self.faults().any(|fault| fault.kind == kind)
+    }
+
+    /// Each fault with each worker whose processes or connections it can break.
     pub fn hits(&self) -> impl Iterator<Item = (&Fault, &Worker)> {
-        self.faults().flat_map(|fault| {
+        self.faults().filter(|fault| fault.kind != Kind::StallLog).flat_map(|fault| {
             let workers = self.workers.iter().enumerate();
             workers.filter(|(number, _)| fault.reaches(*number)).map(move |(_, worker)| (fault, worker))
         })
@@ -265,6 +287,9 @@ impl Deployment {
         let mut calm = Deployment { name: format!("{} without faults", self.name), ..self.clone() };
         calm.broker = self.broker.trim_end_matches("-cluster");
         calm.steps.iter_mut().for_each(|step| step.faults.clear());
+        calm.names = None;
+        // A holder is long only to outlast a fault.
+        calm.calls.iter_mut().filter(|call| call.holds).for_each(|call| call.seconds = call.seconds.min(1.0));
         calm
     }
 

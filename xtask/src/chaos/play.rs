@@ -2,6 +2,8 @@
 
 mod faults;
 mod files;
+mod log_pipe;
+mod names;
 mod network;
 mod servers;
 mod site;
@@ -12,6 +14,7 @@ use std::thread;
 
 use anyhow::{Result, ensure};
 
+use self::names::NameServer;
 pub use self::servers::shared_rabbitmq;
 pub use self::site::Programs;
 use self::site::{DEADLINE, Site, finish};
@@ -64,6 +67,8 @@ fn run(site: &Site) -> Result<()> {
     wait(site, RECONNECT + deployment.demands.idle + deployment.demands.patience, 0.5, is_over)?;
     let has_faults = deployment.faults().next().is_some();
     wait(site, if has_faults { RECONNECT + LINGER } else { LINGER }, 0.2, |_| false)?;
+    // The last exit has a fixed bound, which is not meant for slow connections.
+    site.names.iter().for_each(NameServer::heal);
     thread::scope(|scope| {
         for (number, worker) in deployment.workers.iter().enumerate() {
             // The exit of Celery's worker takes seconds, and is not judged.
@@ -118,7 +123,8 @@ fn play_step(site: &Site, number: usize, step: &Step) -> Result<()> {
         // It has passed the revoked calls when it starts another one.
         wait(site, STEP_QUIET, 0.01, |history| {
             let is_other = |call: &usize| !site.deployment.calls[*call].is_revoked;
-            history.runs.keys().copied().filter(is_other).count() > before
+            (0..site.deployment.calls.len()).all(|call| is_other(&call))
+                || history.runs.keys().copied().filter(is_other).count() > before
         })?;
     }
     gate.take_if(|_| holders == 0 || step.starts > 0).map(std::fs::remove_file).transpose()?;
@@ -128,6 +134,7 @@ fn play_step(site: &Site, number: usize, step: &Step) -> Result<()> {
     sleep(step.pause);
     let memory = site.memory();
     site.history()?.memory.extend(memory);
+    site.names.iter().for_each(NameServer::spoil);
     thread::scope(|scope| {
         let faults: Vec<_> =
             step.faults.iter().map(|fault| scope.spawn(|| faults::inject(site, *fault))).collect();

@@ -2,16 +2,16 @@
 
 mod calls;
 mod faults;
+mod troubles;
 
 use serde_json::json;
 
+use self::troubles::{SHORT_LOST_AFTER, Trouble, add_witness};
 use super::{Demands, Deployment, LimitStore, Program, Store, Worker};
 use crate::dice::Dice;
 
 /// Longer than a reconnect takes on a busy machine.
 const IDLE: f64 = 10.0;
-/// A `celeriac_lost_after` that passes within a play.
-const SHORT_LOST_AFTER: f64 = 20.0;
 
 /// The same seed and broker give the same deployment. Without a broker, the seed draws one.
 pub fn generate(seed: u64, broker: Option<&'static str>, limits: Option<LimitStore>) -> Deployment {
@@ -20,9 +20,18 @@ pub fn generate(seed: u64, broker: Option<&'static str>, limits: Option<LimitSto
     let broker = broker.unwrap_or(drawn);
     let mut deployment = Deployment { name: format!("seed {seed} on {broker}"), limits, ..app(dice, broker) };
     add_settings(dice, &mut deployment);
-    add_workers(dice, &mut deployment);
-    let faults = faults::draw(dice, &deployment);
+    let trouble = Trouble::of(seed, &deployment);
+    trouble.inspect(|trouble| trouble.prepare(&mut deployment));
+    let has_witness = trouble.is_some_and(Trouble::has_witness);
+    add_workers(dice, &mut deployment, has_witness);
+    let faults = match trouble {
+        Some(trouble) => vec![trouble.fault(dice, &deployment)],
+        None => faults::draw(dice, &deployment),
+    };
     calls::add(dice, &mut deployment, faults);
+    if has_witness {
+        add_witness(&mut deployment);
+    }
     deployment
 }
 
@@ -60,12 +69,14 @@ fn add_settings(dice: &mut Dice, deployment: &mut Deployment) {
     }
 }
 
-fn add_workers(dice: &mut Dice, deployment: &mut Deployment) {
+fn add_workers(dice: &mut Dice, deployment: &mut Deployment, has_witness: bool) {
     let is_limited = deployment.limits.is_some();
     let count = dice.weighted(&[(if is_limited { 0 } else { 15 }, 1), (14, 2), (1, 3)]);
     let shared = 0..deployment.queues;
     for number in 0..count {
         let concurrency = if deployment.pool == "solo" { 1 } else { dice.pick(&[1, 2, 4]) };
+        // The long task takes a slot.
+        let concurrency = concurrency + usize::from(has_witness && number == 0);
         // Celery's workers ignore limits.
         let program =
             if number > 0 && !is_limited && dice.chance(15) { Program::Celery } else { Program::Tested };
@@ -90,6 +101,21 @@ fn add_workers(dice: &mut Dice, deployment: &mut Deployment) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::chaos::plan::{Kind, Names};
+
+    #[test]
+    fn twenty_seeds_in_a_row_meet_each_trouble_again() {
+        let troubles: [fn(&Deployment) -> bool; 4] = [
+            |one| one.names == Some(Names::Slow),
+            |one| one.names == Some(Names::DeadFirst) || one.has_fault(Kind::LosePower),
+            |one| one.has_fault(Kind::RefuseLogins),
+            |one| one.has_fault(Kind::StallLog),
+        ];
+        let all: Vec<_> = (0..100).map(|seed| generate(seed, Some("redis"), None)).collect();
+        for has_trouble in troubles {
+            assert!(all.windows(20).all(|sample| sample.iter().filter(|one| has_trouble(one)).count() >= 2));
+        }
+    }
 
     #[test]
     fn every_call_has_a_worker_and_every_slot_a_holder() {

@@ -16,6 +16,7 @@ impl fmt::Display for Deployment {
         let Deployment { name, store, pool, delay, .. } = self;
         write!(f, "{name}: store {store:?}, pool {pool}, delay {delay} µs")?;
         self.limits.iter().try_for_each(|limits| write!(f, ", limits in {limits:?}"))?;
+        self.names.iter().try_for_each(|names| write!(f, ", names {names:?}"))?;
         let flags = [
             (self.broker == "rabbitmq-cluster", "three nodes"),
             (self.has_quorum_queues, "quorum queues"),
@@ -24,6 +25,7 @@ impl fmt::Display for Deployment {
             (!self.spares_store, "one network for broker and store"),
             (self.are_apart, "separate machines"),
             (self.are_strangers, "no mingle or gossip"),
+            (self.are_quiet, "no heartbeat events"),
             (self.has_partial_code, "different code"),
             (self.second_app.is_some(), "a second app"),
         ];

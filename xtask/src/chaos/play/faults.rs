@@ -1,7 +1,7 @@
 //! Has a fault happen.
 
 use anyhow::{Context, Result, bail, ensure};
-use celeriac_testkit::Signal;
+use celeriac_testkit::{Proxy, Signal};
 
 use super::servers::fail_over;
 use super::site::{Site, finish};
@@ -23,6 +23,7 @@ pub fn inject(site: &Site, fault: Fault) -> Result<()> {
     match fault.target {
         Target::Worker(worker) => on_worker(site, fault, worker)?,
         Target::Node(node) => on_node(site, fault, node)?,
+        Target::Broker if fault.kind == Kind::RefuseLogins => refuse_logins(site, fault.seconds),
         Target::Broker | Target::Store | Target::Limits => on_server(site, fault)?,
     }
     site.history()?.faults.push((fault, Span(begun, now())));
@@ -72,6 +73,11 @@ fn on_worker(site: &Site, Fault { kind, seconds, .. }: Fault, worker: usize) -> 
             sleep(if kind == Kind::Isolate { ISOLATED } else { 0.0 });
             stall_new_ones(false);
         }
+        Kind::LosePower => network.broker[0].lose_power(),
+        Kind::StallLog => {
+            let pipe = site.worker(worker).and_then(|(life, _)| site.pipe(life));
+            pipe.inspect(|pipe| pipe.stall(seconds));
+        }
         Kind::ConsumeAnew => finish(&site.client(&["consume_anew"]))?,
         Kind::SetClock(offset) => drop(site.files.write("clock", format!("{offset:+}"))),
         _ => bail!("{kind:?} is no fault of a worker"),
@@ -91,6 +97,15 @@ fn kill_child(site: &Site, worker: usize) -> Result<()> {
         child.kill();
     }
     Ok(())
+}
+
+fn refuse_logins(site: &Site, seconds: f64) {
+    // Otherwise the number of exits would only say how fast a worker starts.
+    let _paused = site.pause_supervisor();
+    site.servers.accept_logins(false);
+    site.networks.iter().flat_map(|network| &network.broker).for_each(Proxy::cut);
+    sleep(seconds);
+    site.servers.accept_logins(true);
 }
 
 fn on_node(site: &Site, Fault { kind, seconds, .. }: Fault, node: usize) -> Result<()> {

@@ -4,15 +4,17 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
-use celeriac_testkit::{RabbitMq, RabbitMqCluster, Redis, Sentinels, Vhost, eventually};
+use celeriac_testkit::{RabbitMq, RabbitMqCluster, Redis, Sentinels, Vhost, eventually, unique_name};
 use serde_json::json;
 
+use super::names::LIVE;
 use crate::broker::Broker;
 use crate::chaos::history::sleep;
-use crate::chaos::plan::{Deployment, LimitStore, Store, Target};
+use crate::chaos::plan::{Deployment, Kind, LimitStore, Store, Target};
 
 /// Nodes notice a partition within 10 s instead of 75 s, and the one that is alone closes its connections.
 const CLUSTER: &str = "net_ticktime = 8\ncluster_partition_handling = pause_minority\n";
+const PASSWORD: &str = "secret";
 
 /// A broker that is a file has no server.
 pub struct Servers {
@@ -22,12 +24,15 @@ pub struct Servers {
     store: Mutex<Option<Broker>>,
     limits: Mutex<Option<Broker>>,
     pub sentinels: Option<Sentinels>,
+    /// The app's own user on the broker, if its logins get refused.
+    user: Option<String>,
     has_sql_limits: bool,
     has_sql_store: bool,
 }
 
 /// Where the servers are reached.
 pub struct Ports {
+    pub host: &'static str,
     pub broker: Vec<u16>,
     pub store: Option<u16>,
 }
@@ -56,7 +61,7 @@ impl Servers {
             let policy = json!({"pattern": "^celery$", "apply-to": "queues", "definition": policy});
             server.put(&format!("policies/{vhost}/tasks"), &policy);
         }
-        Servers {
+        let servers = Servers {
             cluster,
             vhost,
             broker: broker.into(),
@@ -68,8 +73,34 @@ impl Servers {
                     sentinels.settled();
                 },
             ),
+            user: deployment.has_fault(Kind::RefuseLogins).then(unique_name),
             has_sql_limits: deployment.limits == Some(LimitStore::Sqlite),
             has_sql_store: deployment.store == Store::Sql,
+        };
+        servers.accept_logins(true);
+        servers
+    }
+
+    /// Gives the app's own user its password, or another one.
+    pub fn accept_logins(&self, accepts: bool) {
+        let Some(user) = &self.user else { return };
+        let password = if accepts { PASSWORD } else { "rotated" };
+        if let Some((vhost, server)) = &self.vhost {
+            server.put(&format!("users/{user}"), &json!({"password": password, "tags": ""}));
+            let all = json!({"configure": ".*", "write": ".*", "read": ".*"});
+            server.put(&format!("permissions/{}/{user}", vhost.name()), &all);
+        } else if let Some(Broker::Redis(server)) = &*self.server(Target::Broker) {
+            server.cli(&[
+                "ACL",
+                "SETUSER",
+                user,
+                "reset",
+                "on",
+                &format!(">{password}"),
+                "~*",
+                "&*",
+                "+@all",
+            ]);
         }
     }
 
@@ -87,23 +118,27 @@ impl Servers {
         let nodes = self.cluster.iter().flat_map(RabbitMqCluster::nodes).map(|node| node.port());
         let nodes = nodes.chain(self.vhost.iter().map(|(_, server)| server.port()));
         let port = |target| self.server(target).as_ref().map(Broker::port);
-        Ports { broker: nodes.chain(port(Target::Broker)).collect(), store: port(Target::Store) }
+        Ports { host: LIVE, broker: nodes.chain(port(Target::Broker)).collect(), store: port(Target::Store) }
     }
 
     /// The variables that lead `app.py` to the servers by these ports. It replaces `NUMBER` by that of its store.
     pub fn variables(&self, ports: &Ports, files: &Path) -> Vec<(&'static str, String)> {
         let (server, files) = (self.server(Target::Broker), files.display());
-        let mut variables = match (&*server, &ports.broker[..]) {
-            (Some(server), &[port]) => [vec![("BROKER", server.url(port))], server.env(port)].concat(),
-            (_, []) => vec![("BROKER", format!("sqla+sqlite:///{files}/broker.db"))],
-            (_, ports) => {
-                let vhost = self.vhost.as_ref().map_or("/", |(vhost, _)| vhost.name());
-                let urls: Vec<_> =
-                    ports.iter().map(|port| format!("amqp://guest:guest@127.0.0.1:{port}/{vhost}")).collect();
-                vec![("BROKER", urls.join(";"))]
-            }
+        let (host, login) = (ports.host, self.user.as_ref().map(|user| format!("{user}:{PASSWORD}@")));
+        let urls = |scheme: &str, usual_login: &str, path: &str| {
+            let login = login.as_deref().unwrap_or(usual_login);
+            let urls = ports.broker.iter().map(|port| format!("{scheme}://{login}{host}:{port}/{path}"));
+            vec![("BROKER", Vec::from_iter(urls).join(";"))]
         };
-        variables.extend(ports.store.map(|port| ("BACKEND", format!("redis://127.0.0.1:{port}/NUMBER"))));
+        let mut variables = match (&*server, &ports.broker[..]) {
+            (_, []) => vec![("BROKER", format!("sqla+sqlite:///{files}/broker.db"))],
+            (Some(cloud @ Broker::Cloud(_)), &[port]) => {
+                [vec![("BROKER", cloud.url(port))], cloud.env(port)].concat()
+            }
+            (Some(Broker::Redis(_)), _) => urls("redis", "", "0"),
+            _ => urls("amqp", "guest:guest@", self.vhost.as_ref().map_or("/", |(vhost, _)| vhost.name())),
+        };
+        variables.extend(ports.store.map(|port| ("BACKEND", format!("redis://{host}:{port}/NUMBER"))));
         variables.extend(
             self.has_sql_store.then(|| ("BACKEND", format!("db+sqlite:///{files}/resultsNUMBER.db"))),
         );
@@ -120,7 +155,9 @@ impl Servers {
 /// The one RabbitMQ for all deployments whose faults spare it. It runs as long as anybody has it.
 pub fn shared_rabbitmq(deployment: &Deployment) -> Option<Arc<RabbitMq>> {
     static SHARED: Mutex<Weak<RabbitMq>> = Mutex::new(Weak::new());
-    if deployment.broker != "rabbitmq" || deployment.faults().any(|fault| fault.target == Target::Broker) {
+    let is_hit =
+        deployment.faults().any(|fault| fault.target == Target::Broker && fault.kind != Kind::RefuseLogins);
+    if deployment.broker != "rabbitmq" || is_hit {
         return None;
     }
     let mut shared = SHARED.lock().unwrap_or_else(PoisonError::into_inner);

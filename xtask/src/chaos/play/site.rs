@@ -11,6 +11,8 @@ use anyhow::{Result, ensure};
 use celeriac_testkit::{Marked, Process, Signal, TempDir};
 
 use super::files::{self, queue_name, store_of};
+use super::log_pipe::LogPipe;
+use super::names::NameServer;
 use super::network::Network;
 use super::servers::Servers;
 use crate::bench::cpu;
@@ -48,10 +50,14 @@ pub struct Site<'a> {
     programs: &'a Programs,
     /// One for each life.
     processes: Mutex<Vec<Arc<Process>>>,
+    /// One for each life too, if a log stalls.
+    pipes: Mutex<Vec<Arc<LogPipe>>>,
+    supervisor: Mutex<()>,
     /// The life of each worker. A fault takes it out before it ends it.
     current: Vec<Mutex<Option<usize>>>,
     /// The variables of each worker. No fault changes them.
     variables: Vec<Vec<(&'static str, String)>>,
+    pub names: Option<NameServer>,
     pub networks: Vec<Network>,
     pub servers: Servers,
     history: Mutex<History>,
@@ -63,20 +69,22 @@ pub struct Site<'a> {
 impl<'a> Site<'a> {
     pub fn start(deployment: &'a Deployment, programs: &'a Programs) -> Result<Self> {
         let (files, servers) = (files::write(deployment), Servers::start(deployment));
-        let (workers, delay) = (0..deployment.workers.len(), Duration::from_micros(deployment.delay));
-        let networks: Vec<_> = workers
-            .clone()
-            .map(|worker| Network::new(&servers, worker, delay, deployment.spares_store))
-            .collect();
+        let workers = 0..deployment.workers.len();
+        let networks: Vec<_> =
+            workers.clone().map(|worker| Network::new(&servers, worker, deployment)).collect();
+        let proxies = networks.iter().flat_map(|network| network.broker.iter().chain(&network.store));
         let site = Site {
             deployment,
             programs,
             processes: Mutex::default(),
+            pipes: Mutex::default(),
+            supervisor: Mutex::default(),
             current: workers.clone().map(|_| Mutex::default()).collect(),
             variables: networks
                 .iter()
                 .map(|network| servers.variables(&network.ports(), files.path()))
                 .collect(),
+            names: deployment.names.map(|trouble| NameServer::start(trouble, proxies)),
             networks,
             servers,
             history: Mutex::default(),
@@ -120,6 +128,9 @@ impl<'a> Site<'a> {
             ended: NEVER,
             is_killed: false,
         });
+        if self.deployment.has_fault(Kind::StallLog) {
+            lock(&self.pipes).push(Arc::new(LogPipe::open(self.files.path().join(format!("log-{life}")))));
+        }
         processes.push(Arc::new(Process::start(&self.command(worker, life))));
         drop(processes);
         *lock(&self.current[worker]) = Some(life);
@@ -137,12 +148,22 @@ impl<'a> Site<'a> {
         life.map(|life| (life, lock(&self.processes)[life].clone()))
     }
 
+    pub fn pipe(&self, life: usize) -> Option<Arc<LogPipe>> {
+        lock(&self.pipes).get(life).cloned()
+    }
+
+    /// No worker is replaced until the guard is dropped.
+    pub fn pause_supervisor(&self) -> MutexGuard<'_, ()> {
+        lock(&self.supervisor)
+    }
+
     /// Notes which workers have become ready, and replaces those that have exited.
     pub fn supervise(&self) {
+        let _turn = lock(&self.supervisor);
         for worker in 0..self.current.len() {
             let Some((life, process)) = self.worker(worker) else { continue };
             let is_starting = lock(&self.history).lives[life].ready == NEVER;
-            if is_starting && process.log().contains(" ready.") {
+            if is_starting && self.log(life, &process).contains(" ready.") {
                 lock(&self.history).lives[life].ready = now();
             }
             if process.exit_status().is_some()
@@ -192,7 +213,7 @@ impl<'a> Site<'a> {
         fs::create_dir_all(folder)?;
         for (life, process) in lock(&self.processes).iter().enumerate() {
             let worker = lock(&self.history).lives[life].worker;
-            fs::write(folder.join(format!("w{worker}-{life}.log")), process.log())?;
+            fs::write(folder.join(format!("w{worker}-{life}.log")), self.log(life, process))?;
         }
         Ok(fs::copy(self.files.path().join("notes"), folder.join("notes")).map(drop)?)
     }
@@ -209,6 +230,10 @@ impl<'a> Site<'a> {
         }
     }
 
+    fn log(&self, life: usize, process: &Process) -> String {
+        self.pipe(life).map_or_else(|| process.log(), |pipe| pipe.log())
+    }
+
     fn mark(&self, life: usize) -> String {
         format!("{}/{life}", self.files.path().display())
     }
@@ -216,11 +241,11 @@ impl<'a> Site<'a> {
     fn command(&self, worker: usize, life: usize) -> Command {
         let (deployment, name) = (self.deployment, format!("w{worker}-{life}"));
         let Worker { program, concurrency, queues, .. } = &deployment.workers[worker];
-        let program = self.executable(*program);
-        let mut command = Command::new(if deployment.are_apart { Path::new("unshare") } else { program });
+        let mut command = self.pipe(life).map_or_else(|| Command::new("env"), |pipe| pipe.writer());
         if deployment.are_apart {
-            command.args(APART).arg(&name).arg(program);
+            command.arg("unshare").args(APART).arg(&name);
         }
+        command.arg(self.executable(*program)).envs(self.names.iter().flat_map(|names| names.resolver.env()));
         let names = |queues: &[usize]| queues.iter().copied().map(queue_name).collect::<Vec<_>>().join(",");
         let store = store_of(deployment, queues[0]);
         let has_code = |queue: &usize| match deployment.has_partial_code {
@@ -243,6 +268,7 @@ impl<'a> Site<'a> {
         if deployment.are_strangers {
             command.args(["--without-mingle", "--without-gossip"]);
         }
+        command.args(deployment.are_quiet.then_some("--without-heartbeat"));
         if deployment.has_statedb {
             command.args(["--statedb", &format!("state{worker}")]);
         }
