@@ -157,7 +157,7 @@ mod long {
         timeout(DEADLINE, recover()).await.unwrap();
 
         proxy.stall(true);
-        for reason in ["not answered", "not accepted a connection"] {
+        for reason in ["not answered", "no answer within"] {
             // One after the other, their limits would add up to more than the deadline.
             let answers = timeout(DEADLINE, join_all((0..500).map(|_| store.fetch("id")))).await.unwrap();
             for answer in answers {

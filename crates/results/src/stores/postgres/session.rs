@@ -3,8 +3,9 @@
 use std::pin::pin;
 use std::time::Duration;
 
+use celeriac_broker::dial::{Dialer, TcpOptions};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
-use tokio::net::{TcpStream, UnixStream};
+use tokio::net::UnixStream;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 use tokio_postgres::types::Type;
@@ -38,12 +39,11 @@ type LoggedIn = (Client, oneshot::Sender<()>);
 impl Session {
     /// Connects to the first server that will do. The error says why none does.
     pub(super) async fn connect(address: &Address) -> Result<Self, String> {
-        let (limit, mut reasons) = (address.connect_timeout, Vec::new());
+        let mut reasons = Vec::new();
         for (endpoint, condition) in address.hosts.candidates() {
-            let reason = match timeout(limit, Self::connect_to(address, endpoint, condition)).await {
-                Ok(Ok(session)) => return Ok(session),
-                Ok(Err(fault)) => fault.to_string(),
-                Err(_) => format!("it has not accepted a connection within {limit:?}"),
+            let reason = match Self::connect_to(address, endpoint, condition).await {
+                Ok(session) => return Ok(session),
+                Err(fault) => fault.to_string(),
             };
             reasons.push(if address.hosts.endpoints.len() > 1 {
                 format!("{endpoint}: {reason}")
@@ -59,25 +59,36 @@ impl Session {
         endpoint: &Endpoint,
         condition: Option<&str>,
     ) -> Result<Self, Fault> {
-        let (client, in_use) = match (open(address, endpoint, &address.login).await, &address.role) {
+        let ((client, in_use), role) = match (open(address, endpoint, &address.login).await, &address.role) {
             // PgBouncer refuses the option, so the role is set as by Django.
             (Err(Fault::Unavailable(reason)), Some((role, login)))
                 if reason.contains("startup parameter") =>
             {
-                let (client, in_use) = open(address, endpoint, login).await?;
-                client.query_typed("SELECT set_config('role', $1, false)", &[(role, Type::TEXT)]).await?;
-                (client, in_use)
+                (open(address, endpoint, login).await?, Some(role))
             }
-            (opened, _) => opened?,
+            (opened, _) => (opened?, None),
         };
-        if let Some(condition) = condition
-            && client.query_typed(&format!("SELECT 1 WHERE {condition}"), &[]).await?.is_empty()
-        {
-            return Err(Fault::Unavailable("it does not meet target_session_attrs".to_owned()));
-        }
-        let tables = Tables::find(&client, &address.layout).await?;
+        let preparing = async {
+            if let Some(role) = role {
+                client.query_typed("SELECT set_config('role', $1, false)", &[(role, Type::TEXT)]).await?;
+            }
+            if let Some(condition) = condition
+                && client.query_typed(&format!("SELECT 1 WHERE {condition}"), &[]).await?.is_empty()
+            {
+                return Err(Fault::Unavailable("it does not meet target_session_attrs".to_owned()));
+            }
+            Tables::find(&client, &address.layout).await
+        };
+        let tables = dialer(address.connect_timeout).step(preparing).await?;
         Ok(Session { client, tables, _in_use: in_use })
     }
+}
+
+fn dialer(timeout: Duration) -> Dialer {
+    let mut tcp = TcpOptions::default();
+    // Each statement has a timeout of its own.
+    tcp.user_timeout = Duration::ZERO;
+    Dialer::new(timeout, tcp)
 }
 
 async fn open(address: &Address, endpoint: &Endpoint, login: &Config) -> Result<LoggedIn, Fault> {
@@ -94,28 +105,36 @@ async fn attempt(
     login: &Config,
     attempt: Attempt,
 ) -> Result<LoggedIn, Fault> {
+    let dialer = dialer(address.connect_timeout);
     let (host, port) = match endpoint {
         // libpq ignores `sslmode` here too.
         Endpoint::Socket(path) => {
-            return log_in(endpoint, login, (UnixStream::connect(path).await?, None)).await;
+            let socket = dialer.step(UnixStream::connect(path)).await?;
+            return dialer.step(log_in(endpoint, login, (socket, None))).await;
         }
         Endpoint::Tcp(host, port) => (host.as_str(), *port),
     };
-    let mut socket = TcpStream::connect((host, port)).await?;
-    socket.set_nodelay(true)?;
-    if attempt != Attempt::Plain {
-        socket.write_all(&TLS_REQUEST).await?;
-        // A single byte, so that nothing that was sent before the handshake passes for encrypted.
-        match socket.read_u8().await? {
-            b'S' => {
-                return log_in(endpoint, login, address.encryption.tls.connect_bound(host, socket).await?)
+    let mut socket = dialer.connect(host, port).await?;
+    let handshake = async move {
+        if attempt != Attempt::Plain {
+            socket.write_all(&TLS_REQUEST).await?;
+            // A single byte, so that nothing that was sent before the handshake passes for encrypted.
+            match socket.read_u8().await? {
+                b'S' => {
+                    return log_in(
+                        endpoint,
+                        login,
+                        address.encryption.tls.connect_bound(host, socket).await?,
+                    )
                     .await;
+                }
+                b'N' if attempt == Attempt::IfOffered => {}
+                _ => return Err(Fault::Unavailable("the server does not offer TLS".to_owned())),
             }
-            b'N' if attempt == Attempt::IfOffered => {}
-            _ => return Err(Fault::Unavailable("the server does not offer TLS".to_owned())),
         }
-    }
-    log_in(endpoint, login, (socket, None)).await
+        log_in(endpoint, login, (socket, None)).await
+    };
+    dialer.step(handshake).await
 }
 
 async fn log_in(
@@ -150,7 +169,7 @@ async fn cancel(endpoint: &Endpoint, token: CancelToken) -> Result<(), Fault> {
             token.cancel_query_raw(UnixStream::connect(path).await?, Binding(None)).await?
         }
         Endpoint::Tcp(host, port) => {
-            token.cancel_query_raw(TcpStream::connect((host.as_str(), *port)).await?, Binding(None)).await?;
+            token.cancel_query_raw(dialer(CANCEL_TIMEOUT).connect(host, *port).await?, Binding(None)).await?;
         }
     }
     Ok(())
