@@ -212,7 +212,53 @@ async fn a_user_has_the_rights_of_the_guide_or_changes_nothing() {
 }
 
 mod long {
+    use celeriac_testkit::{Proxy, Signal, eventually};
+
     use super::*;
+
+    #[tokio::test]
+    async fn a_replica_that_info_hides_is_waited_for_and_warned_of() {
+        let master = Redis::start_with(&["--repl-diskless-sync-delay", "0"]);
+        let replica = Redis::start();
+        replica.cli(&["REPLICAOF", "127.0.0.1", &master.port().to_string()]);
+        master.cli(&["ACL", "SETUSER", "few", "on", ">word", "~*", "+@all", "-info"]);
+        let proxy = Proxy::start(master.port());
+        proxy.edit_answers(|answer| {
+            Some(String::from_utf8_lossy(answer).replace(",state=", ",other=").into())
+        });
+        for url in
+            [master.url(0).replace("//", "//few:word@"), format!("redis://127.0.0.1:{}/1", proxy.port())]
+        {
+            master.cli(&["SET", "url", &url]);
+            eventually(Duration::from_secs(60), "the replica", || {
+                replica.cli(&["GET", "url"]).contains(&url).then_some(())
+            });
+            let store = Store::new(&url).unwrap();
+            assert!(store.risks().await.unwrap()[0].0.contains("INFO"));
+            let mut worker = Worker::new(&store, 1, 0);
+            worker.send("a1").await;
+            replica.signal(Signal::STOP);
+            let error = worker.client.exchange(Exchange::default()).await.unwrap_err();
+            assert!(error.to_string().contains("a replica is missing"), "{error}");
+            replica.signal(Signal::CONT);
+        }
+    }
+
+    #[tokio::test]
+    async fn connecting_goes_on_when_a_caller_gives_up() {
+        let redis = Redis::start();
+        let proxy = Proxy::start(redis.port());
+        let url =
+            format!("redis://127.0.0.1:{}/1?socket_connect_timeout=100&client_name=limits", proxy.port());
+        let store = Store::new(&url).unwrap();
+        proxy.stall(true);
+        assert!(tokio::time::timeout(Duration::from_millis(10), store.risks()).await.is_err());
+        proxy.stall(false);
+        let is_connected = move || redis.cli(&["CLIENT", "LIST"]).contains("name=limits").then_some(());
+        tokio::task::spawn_blocking(|| eventually(Duration::from_secs(60), "a login", is_connected))
+            .await
+            .unwrap();
+    }
 
     #[tokio::test]
     async fn a_planned_failover_loses_no_offer_that_was_confirmed() {

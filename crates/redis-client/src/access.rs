@@ -1,5 +1,6 @@
 //! How a server is entered, whatever its address.
 
+use celeriac_broker::dial::TcpOptions;
 use redis::RedisConnectionInfo;
 
 use crate::credentials::Provider;
@@ -11,6 +12,7 @@ pub(crate) struct Access {
     pub login: RedisConnectionInfo,
     /// Replaces user and password of `login`.
     pub provider: Option<Provider>,
+    pub tcp: TcpOptions,
     pub tls: Option<Tls>,
     /// If set, a server that cannot write to this sorted set is refused.
     pub write_probe: Option<String>,

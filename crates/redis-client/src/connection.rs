@@ -1,21 +1,69 @@
 use std::ops::{Deref, DerefMut};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
 use redis::aio::MultiplexedConnection;
+use tokio::sync::watch;
 use tokio::task::JoinSet;
+
+use crate::traffic::Traffic;
 
 /// An open connection, which takes the commands of [`MultiplexedConnection`]. The socket closes when the last clone
 /// is dropped, also if the server still owes an answer.
 #[derive(Debug, Clone)]
 pub struct Connection {
     commands: MultiplexedConnection,
+    socket: Arc<Socket>,
+}
+
+#[derive(Debug)]
+struct Socket {
+    traffic: Traffic,
+    /// Its sender is dropped when the socket closes.
+    is_open: watch::Receiver<()>,
     /// Serve the socket and renew the login. Dropping the set aborts them.
-    _tasks: Arc<JoinSet<()>>,
+    tasks: Mutex<JoinSet<()>>,
 }
 
 impl Connection {
-    pub(crate) fn new(commands: MultiplexedConnection, tasks: JoinSet<()>) -> Self {
-        Connection { commands, _tasks: Arc::new(tasks) }
+    pub(crate) fn new(
+        commands: MultiplexedConnection,
+        traffic: Traffic,
+        is_open: watch::Receiver<()>,
+        tasks: JoinSet<()>,
+    ) -> Self {
+        Connection { commands, socket: Arc::new(Socket { traffic, is_open, tasks: Mutex::new(tasks) }) }
+    }
+
+    /// Whether its health check has found that Redis keeps all clients waiting.
+    #[doc(hidden)]
+    pub fn is_blocked(&self) -> bool {
+        self.socket.traffic.record().is_blocked
+    }
+
+    /// For how long nothing has arrived in answer to a request.
+    #[doc(hidden)]
+    pub fn silence(&self) -> Duration {
+        self.socket.traffic.record().asked.map_or(Duration::ZERO, |at| at.elapsed())
+    }
+
+    /// Closes the socket, which ends the calls of all clones.
+    #[doc(hidden)]
+    pub fn abort(&self) {
+        self.socket.tasks.lock().unwrap_or_else(PoisonError::into_inner).abort_all();
+    }
+
+    /// Why the socket has failed, unless it works or Redis has closed it.
+    #[doc(hidden)]
+    pub fn failure(&self) -> Option<String> {
+        self.socket.traffic.record().failure.clone()
+    }
+
+    /// Waits until the socket is closed, without keeping it open.
+    #[doc(hidden)]
+    pub fn closed(&self) -> impl Future<Output = ()> + use<> {
+        let mut is_open = self.socket.is_open.clone();
+        async move { _ = is_open.changed().await }
     }
 }
 

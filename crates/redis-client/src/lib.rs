@@ -6,6 +6,7 @@
 //! classify errors for whoever decides whether to try again.
 
 mod access;
+mod attempt;
 mod cluster;
 mod connection;
 mod credentials;
@@ -13,19 +14,28 @@ mod deprecated;
 mod dialect;
 mod discovery;
 mod failure;
+mod health;
 mod replaced;
 mod replica;
 mod sentinel;
 mod server;
+mod sockets;
 mod stream;
 mod target;
 mod tls;
+mod traffic;
 mod urls;
 
+#[doc(hidden)]
+pub use attempt::Attempt;
 pub use connection::Connection;
 pub use credentials::Credentials;
 pub use dialect::Dialect;
 pub use failure::{code, is_lost, is_misplaced, is_refused};
+#[doc(hidden)]
+pub use health::HealthCheck;
 pub use server::Server;
+#[doc(hidden)]
+pub use sockets::SocketOptions;
 pub use target::Target;
 pub use urls::{SCHEMES, Urls, serves};

@@ -4,10 +4,11 @@ use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use futures_util::future::select_ok;
+use celeriac_broker::dial::Dialer;
 use redis::aio::{MultiplexedConnection, PubSub};
 use redis::{AsyncConnectionConfig, ProtocolVersion, RedisConnectionInfo, RedisError, RedisResult};
-use tokio::net::{TcpStream, UnixStream, lookup_host};
+use tokio::net::UnixStream;
+use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use crate::access::Access;
@@ -17,6 +18,7 @@ use crate::failure::is_refused;
 use crate::replaced::{Question, Watched};
 use crate::replica;
 use crate::stream::Stream;
+use crate::traffic::Traffic;
 
 /// One server, and how to enter it. It holds no open connection.
 #[derive(Debug, Clone)]
@@ -45,7 +47,7 @@ impl Server {
         self
     }
 
-    /// Connects. Connecting, the login and each answer may take as long as `timeout`.
+    /// Connects. Each address, the login and each answer may take as long as `timeout`; the look-up of a name has no limit.
     ///
     /// # Errors
     /// When the server cannot be reached, or one side refuses the other.
@@ -62,19 +64,38 @@ impl Server {
         timeout: Duration,
         config: AsyncConnectionConfig,
     ) -> RedisResult<Connection> {
-        let stream = within(timeout, self.stream()).await?;
+        self.open(timeout, config, |_, _| std::future::pending()).await
+    }
+
+    /// The socket closes when `check` ends.
+    pub(crate) async fn open<Check: Future<Output = ()> + Send + 'static>(
+        &self,
+        timeout: Duration,
+        config: AsyncConnectionConfig,
+        check: impl FnOnce(Traffic, MultiplexedConnection) -> Check,
+    ) -> RedisResult<Connection> {
+        let (dialer, traffic) = (self.dialer(timeout), Traffic::new());
+        let stream = traffic.observe(self.stream(&dialer).await?);
         let (login, credentials) = self.login().await?;
-        let opened = within(timeout, MultiplexedConnection::new_with_config(&login, stream, config)).await;
+        let opened = dialer.step(MultiplexedConnection::new_with_config(&login, stream, config)).await;
         let (mut commands, driver) = opened.map_err(|error| self.login_error(error))?;
         let mut tasks = JoinSet::new();
-        tasks.spawn(driver);
+        let ((open, is_open), check) = (watch::channel(()), check(traffic.clone(), commands.clone()));
+        tasks.spawn(async move {
+            tokio::select! {
+                biased;
+                () = driver => {}
+                () = check => {}
+            }
+            drop(open);
+        });
         if let Some(sorted_set) = &self.access.write_probe {
-            within(timeout, replica::refuse(&mut commands, sorted_set)).await?;
+            dialer.step(replica::refuse(&mut commands, sorted_set)).await?;
         }
         if let Some((provider, credentials)) = self.access.provider.clone().zip(credentials) {
             tasks.spawn(provider.renew(commands.clone(), credentials));
         }
-        Ok(Connection::new(commands, tasks))
+        Ok(Connection::new(commands, traffic, is_open, tasks))
     }
 
     /// Opens a connection that only receives messages of channels. Its login cannot be renewed.
@@ -82,25 +103,28 @@ impl Server {
     /// # Errors
     /// As [`connect`](Self::connect).
     pub async fn pubsub(&self, timeout: Duration) -> RedisResult<PubSub> {
-        let stream = within(timeout, self.stream()).await?;
-        let (login, _) = self.login().await?;
-        within(timeout, PubSub::new(&login, stream)).await.map_err(|error| self.login_error(error))
+        self.open_pubsub(timeout, &Traffic::new()).await
     }
 
-    async fn stream(&self) -> RedisResult<Box<dyn Stream>> {
+    pub(crate) async fn open_pubsub(&self, timeout: Duration, traffic: &Traffic) -> RedisResult<PubSub> {
+        let dialer = self.dialer(timeout);
+        let stream = traffic.observe(self.stream(&dialer).await?);
+        let (login, _) = self.login().await?;
+        dialer.step(PubSub::new(&login, stream)).await.map_err(|error| self.login_error(error))
+    }
+
+    pub(crate) fn dialer(&self, timeout: Duration) -> Dialer {
+        Dialer::new(timeout, self.access.tcp.clone())
+    }
+
+    async fn stream(&self, dialer: &Dialer) -> RedisResult<Box<dyn Stream>> {
         let (host, port) = match &self.address {
-            Address::Unix(path) => return Ok(Box::new(UnixStream::connect(path).await?)),
+            Address::Unix(path) => return Ok(Box::new(dialer.step(UnixStream::connect(path)).await?)),
             Address::Tcp(host, port) => (host.as_str(), *port),
         };
-        // All addresses at once, since one of them may never answer.
-        let addresses = lookup_host((host, port)).await?;
-        let attempts: Vec<_> = addresses.map(|address| Box::pin(TcpStream::connect(address))).collect();
-        if attempts.is_empty() {
-            return Err(io::Error::new(io::ErrorKind::NotFound, format!("cannot resolve {host}")).into());
-        }
-        let socket = select_ok(attempts).await?.0;
+        let socket = dialer.connect(host, port).await?;
         let stream = match &self.access.tls {
-            Some(tls) => tls.connect(host, socket).await?,
+            Some(tls) => dialer.step(tls.connect(host, socket)).await?,
             None => Box::new(socket),
         };
         Ok(match &self.sentinels {
@@ -128,9 +152,4 @@ impl Server {
             error
         }
     }
-}
-
-async fn within<T>(timeout: Duration, step: impl Future<Output = RedisResult<T>>) -> RedisResult<T> {
-    let outcome = tokio::time::timeout(timeout, step).await;
-    outcome.unwrap_or_else(|_| Err(io::Error::from(io::ErrorKind::TimedOut).into()))
 }

@@ -1,7 +1,7 @@
 //! What URLs lead to, and which server that is now.
 
 use std::error::Error;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use celeriac_broker::url::UrlError;
@@ -11,8 +11,10 @@ use crate::access::Access;
 use crate::cluster::{self, Cluster};
 use crate::credentials::{Credentials, Provider};
 use crate::dialect::Dialect;
+use crate::failure::is_refused;
 use crate::sentinel::Sentinels;
 use crate::server::{Address, Server};
+use crate::sockets::{SocketOptions, is_common};
 use crate::tls::{self, Tls};
 use crate::urls::{Kind, Urls};
 
@@ -26,11 +28,21 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 pub struct Target {
     place: Place,
     access: Access,
+    sockets: Arc<SocketOptions>,
     /// When it was last checked whether Redis is ready, and the result.
-    last_check: Arc<Mutex<Option<(Instant, bool)>>>,
+    last_check: Arc<Mutex<Option<(Instant, Readiness)>>>,
+    /// Logged at the first use, since a program reads its URLs before it sets up its log.
+    warnings: Arc<Mutex<Vec<String>>>,
     database: i64,
     prefix: String,
     display: String,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq)]
+enum Readiness {
+    Ready,
+    RefusesUser,
+    Away,
 }
 
 #[derive(Debug, Clone)]
@@ -46,11 +58,14 @@ impl Target {
     /// # Errors
     /// When a URL is invalid, a file that it names cannot be read, or a cluster's prefix has no hash tag.
     pub fn read(urls: &Urls, dialect: Dialect, prefix: Option<&str>) -> Result<Self, UrlError> {
+        let mut warnings = Vec::new();
         if let Some(name) = urls.parameter("credential_provider") {
-            tracing::warn!("{}: credential_provider {name} works in Python apps only", urls.display_url());
+            warnings.push(format!("credential_provider {name} works in Python apps only"));
         }
         let database = dialect.database(urls)?;
+        let sockets = Arc::new(SocketOptions::read(urls, &mut warnings)?);
         let access = Access {
+            tcp: sockets.tcp.clone(),
             login: dialect.credentials(urls).set_db(database),
             tls: tls(urls)?,
             ..Access::default()
@@ -82,7 +97,20 @@ impl Target {
             }
         };
         let display = urls.display_url().to_owned();
-        Ok(Target { place, access, last_check: Arc::default(), database, prefix, display })
+        let warnings = Arc::new(Mutex::new(warnings));
+        Ok(Target { place, access, sockets, warnings, last_check: Arc::default(), database, prefix, display })
+    }
+
+    /// Warns of each parameter that neither this crate reads, nor the caller as one of its `own`.
+    #[doc(hidden)]
+    pub fn warn_of_unread(&self, urls: &Urls, own: &[&str]) {
+        let unread =
+            urls.first.query.iter().filter(|(name, _)| !is_common(name) && !own.contains(&name.as_str()));
+        self.warnings().extend(unread.map(|(name, _)| format!("the parameter {name} has no effect")));
+    }
+
+    fn warnings(&self) -> MutexGuard<'_, Vec<String>> {
+        self.warnings.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Takes user and password from `ask` instead of the URL. It is called for each new connection, but not for those
@@ -102,6 +130,11 @@ impl Target {
     pub fn refuse_replicas(mut self, sorted_set: String) -> Self {
         self.access.write_probe = Some(sorted_set);
         self
+    }
+
+    #[doc(hidden)]
+    pub fn sockets(&self) -> &SocketOptions {
+        &self.sockets
     }
 
     /// Whether sentinels name the server.
@@ -130,6 +163,7 @@ impl Target {
     /// # Errors
     /// When none of them knows the server, with the answer of each.
     pub async fn server(&self, patience: Duration) -> RedisResult<Server> {
+        self.warnings().drain(..).for_each(|warning| tracing::warn!("{}: {warning}", self.display));
         match &self.place {
             Place::Server(address) => {
                 Ok(Server { address: address.clone(), access: self.access.clone(), sentinels: None })
@@ -142,20 +176,34 @@ impl Target {
     /// Whether the server that has the keys accepts commands; one that still loads its data does not. Sentinels,
     /// clusters and credential providers are asked at most once a second; in between the last answer counts.
     pub async fn is_ready(&self, patience: Duration) -> bool {
+        self.readiness(patience).await == Readiness::Ready
+    }
+
+    /// The same, but a server that refuses the user counts too, so that nobody tries a password several times a second.
+    #[doc(hidden)]
+    pub async fn is_reachable(&self, patience: Duration) -> bool {
+        self.readiness(patience).await != Readiness::Away
+    }
+
+    async fn readiness(&self, patience: Duration) -> Readiness {
         let last_check = || self.last_check.lock().unwrap_or_else(PoisonError::into_inner);
         if (!matches!(self.place, Place::Server(_)) || self.access.provider.is_some())
-            && let Some((at, was_ready)) = *last_check()
+            && let Some((at, last)) = *last_check()
             && at.elapsed() < CHECK_INTERVAL
         {
-            return was_ready;
+            return last;
         }
         let ping = async {
             let mut server = self.server(patience).await?.connect(patience).await?;
             redis::cmd("PING").query_async::<redis::Value>(&mut *server).await
         };
-        let is_ready = ping.await.is_ok();
-        *last_check() = Some((Instant::now(), is_ready));
-        is_ready
+        let readiness = match ping.await {
+            Ok(_) => Readiness::Ready,
+            Err(error) if is_refused(&error) => Readiness::RefusesUser,
+            Err(_) => Readiness::Away,
+        };
+        *last_check() = Some((Instant::now(), readiness));
+        readiness
     }
 }
 

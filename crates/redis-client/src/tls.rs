@@ -22,9 +22,9 @@ mod with_tls {
     use std::io;
     use std::sync::Arc;
 
+    use celeriac_broker::dial::Socket;
     use celeriac_broker::url::UrlError;
     use redis::{Client, ClientTlsConfig, ConnectionAddr, ConnectionInfo, RedisResult, TlsCertificates};
-    use tokio::net::TcpStream;
 
     use crate::stream::Stream;
     use crate::urls::Urls;
@@ -45,10 +45,8 @@ mod with_tls {
             Ok(Tls { options: Arc::new(options), urls: Arc::new(urls.clone()), prefix })
         }
 
-        pub async fn connect(&self, host: &str, socket: TcpStream) -> io::Result<Box<dyn Stream>> {
-            // The handshake and the login are small writes in a row, which would wait for each other.
-            socket.set_nodelay(true)?;
-            Ok(Box::new(self.options.connect(host, socket).await?))
+        pub async fn connect(&self, host: &str, socket: Socket) -> io::Result<Box<dyn Stream>> {
+            Ok(Box::new(self.options.connect_bound(host, socket).await?.0))
         }
 
         /// For the deprecated `Target::find`. A client of the redis crate takes no TLS but its own.
@@ -72,9 +70,9 @@ mod with_tls {
 mod without_tls {
     use std::io;
 
+    use celeriac_broker::dial::Socket;
     use celeriac_broker::url::UrlError;
     use redis::{Client, ConnectionInfo, RedisResult};
-    use tokio::net::TcpStream;
 
     use crate::stream::Stream;
     use crate::urls::Urls;
@@ -88,7 +86,7 @@ mod without_tls {
             Err(urls.error("this build has no TLS for Redis (feature `tls`)"))
         }
 
-        pub async fn connect(&self, _host: &str, _socket: TcpStream) -> io::Result<Box<dyn Stream>> {
+        pub async fn connect(&self, _host: &str, _socket: Socket) -> io::Result<Box<dyn Stream>> {
             match *self {}
         }
 

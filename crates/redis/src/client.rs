@@ -11,13 +11,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use celeriac_broker::Error;
-use celeriac_redis_client::{Connection, Server};
-use redis::aio::PubSub;
-use redis::{AsyncConnectionConfig, Cmd, PushInfo, RedisError, RedisResult, Value};
+use celeriac_redis_client::{Connection, HealthCheck, Server, Target};
+use futures_util::stream::BoxStream;
+use redis::aio::PubSubSink;
+use redis::{AsyncConnectionConfig, Cmd, Msg, PushInfo, RedisError, RedisResult, Value};
 use tokio::sync::{OnceCell, mpsc};
 
 use self::connect::{Socket, connect};
-use crate::endpoint::Endpoint;
+use crate::endpoint::{Endpoint, Logged};
 use crate::error::{connect_error, denial, error, is_denied};
 use crate::keys::Keys;
 use crate::scripts::Scripts;
@@ -27,18 +28,20 @@ pub(crate) struct RedisClient {
     socket: Connection,
     /// Opens further sockets to the same server.
     server: Server,
+    target: Target,
     pub keys: Arc<Keys>,
     pub scripts: Arc<Scripts>,
     display_url: String,
     /// Whether Redis may send over this socket what was not asked for (RESP3).
     pub has_pushes: bool,
     tracking_refusal: OnceCell<Option<String>>,
-    is_polling_logged: Arc<AtomicBool>,
+    logged: Arc<Logged>,
+    /// A call has ended with [`Error::Lost`]. The socket may still be open, as to a server that has become a replica.
+    is_lost: AtomicBool,
 }
 
 impl RedisClient {
-    /// Connects. The receiver yields what Redis sends unasked, and last that the socket is closed. Without RESP3 it
-    /// yields nothing: the next heartbeat notices a closed socket.
+    /// Connects. The receiver yields what Redis sends unasked, which is nothing without RESP3.
     pub async fn open(endpoint: &Endpoint) -> Result<(Self, mpsc::UnboundedReceiver<PushInfo>), Error> {
         let display_url = endpoint.target.display_url();
         let refused = |error: RedisError| connect_error(display_url, &error);
@@ -47,18 +50,20 @@ impl RedisClient {
         let mut client = RedisClient {
             socket: connection,
             server,
+            target: endpoint.target.clone(),
             keys: endpoint.keys.clone(),
             scripts: Arc::new(Scripts::new(&endpoint.keys)),
             display_url: display_url.to_owned(),
             has_pushes,
             tracking_refusal: OnceCell::new(),
-            is_polling_logged: endpoint.is_polling_logged.clone(),
+            logged: endpoint.logged.clone(),
+            is_lost: AtomicBool::new(false),
         };
         // A server that still loads its data refuses this.
         client.send(&redis::cmd("PING")).await.map_err(refused)?;
         if let Some(name) = &endpoint.keys.options.client_name {
             let mut command = Cmd::new();
-            client.query(command.arg("CLIENT").arg("SETNAME").arg(name)).await?;
+            client.send(command.arg("CLIENT").arg("SETNAME").arg(name)).await.map_err(refused)?;
         }
         client.keys = Arc::new(client.permitted_keys().await.map_err(refused)?);
         client.scripts = Arc::new(Scripts::new(&client.keys));
@@ -66,28 +71,37 @@ impl RedisClient {
     }
 
     /// A client with another socket to the same server. This one subscribes to no channel, so Redis does not limit
-    /// the size of its answers. Connecting and each answer may take as long as `timeout`.
+    /// the size of its answers. `timeout` replaces the connection's own times.
     pub async fn with_new_socket(&self, timeout: Duration) -> Result<Self, Error> {
-        let socket = self.server.connect(timeout).await;
+        let config = AsyncConnectionConfig::new()
+            .set_response_timeout(self.target.sockets().timeout.and(Some(timeout)));
+        let socket =
+            HealthCheck::new(&self.target, self.server.clone(), timeout).after(timeout).connect(config).await;
         Ok(RedisClient {
-            socket: socket.map_err(|failed| self.error(&failed))?,
+            socket: socket.map_err(|failed| error(&self.display_url, &failed))?,
             server: self.server.clone(),
+            target: self.target.clone(),
             keys: self.keys.clone(),
             scripts: self.scripts.clone(),
             display_url: self.display_url.clone(),
             has_pushes: false,
             tracking_refusal: OnceCell::new(),
-            is_polling_logged: self.is_polling_logged.clone(),
+            logged: self.logged.clone(),
+            is_lost: AtomicBool::new(false),
         })
     }
 
-    /// Another socket for blocking commands. The caller limits how long an answer may take.
+    /// Another socket for blocking commands. The caller limits how long their answers may take.
     pub async fn open_blocking(&self) -> RedisResult<Connection> {
         let options = &self.keys.options;
         let config = AsyncConnectionConfig::new().set_response_timeout(None);
         let mut socket = self.server.connect_with(options.socket_connect_timeout, config).await?;
         if let Some(name) = &options.client_name {
-            redis::cmd("CLIENT").arg("SETNAME").arg(name).exec_async(&mut *socket).await?;
+            within(
+                options.socket_timeout,
+                redis::cmd("CLIENT").arg("SETNAME").arg(name).exec_async(&mut *socket),
+            )
+            .await?;
         }
         Ok(socket)
     }
@@ -114,9 +128,8 @@ impl RedisClient {
         subject: &str,
         answer: impl Future<Output = RedisResult<T>>,
     ) -> Result<T, Error> {
-        let answer = tokio::time::timeout(self.keys.options.socket_timeout, answer).await;
-        let no_answer = || io::Error::new(io::ErrorKind::TimedOut, "Redis does not answer");
-        answer.unwrap_or_else(|_| Err(no_answer().into())).map_err(|failed| match is_denied(&failed) {
+        let answer = within(self.target.sockets().timeout.unwrap_or(Duration::MAX), answer).await;
+        answer.map_err(|failed| match is_denied(&failed) {
             true => denial(&self.display_url, subject, &failed),
             false => self.error(&failed),
         })
@@ -126,7 +139,7 @@ impl RedisClient {
     pub async fn is_tracking(&self) -> bool {
         let refusal = self.request_tracking().await;
         if let Some(reason) = refusal
-            && !self.is_polling_logged.swap(true, Ordering::Relaxed)
+            && !self.logged.polling.swap(true, Ordering::Relaxed)
         {
             tracing::warn!(
                 "{} does not report queue changes, so queues are polled more often ({reason})",
@@ -150,11 +163,10 @@ impl RedisClient {
     }
 
     /// Another socket that only receives messages of channels, for a server without RESP3.
-    pub async fn open_pubsub(&self) -> Result<PubSub, Error> {
-        self.server
-            .pubsub(self.keys.options.socket_connect_timeout)
-            .await
-            .map_err(|failed| self.error(&failed))
+    pub async fn open_pubsub(&self) -> Result<(PubSubSink, BoxStream<'static, Msg>), Error> {
+        let check =
+            HealthCheck::new(&self.target, self.server.clone(), self.keys.options.socket_connect_timeout);
+        check.pubsub().await.map_err(|failed| self.error(&failed))
     }
 
     /// The socket itself, to subscribe to channels.
@@ -164,7 +176,16 @@ impl RedisClient {
 
     /// Converts an error to the one that all transports use.
     pub fn error(&self, failed: &RedisError) -> Error {
-        error(&self.display_url, failed)
+        self.noted(error(&self.display_url, failed))
+    }
+
+    pub fn noted(&self, error: Error) -> Error {
+        self.is_lost.fetch_or(matches!(error, Error::Lost(_)), Ordering::Relaxed);
+        error
+    }
+
+    pub fn is_lost(&self) -> bool {
+        self.is_lost.load(Ordering::Relaxed)
     }
 
     pub fn display_url(&self) -> &str {
@@ -172,6 +193,17 @@ impl RedisClient {
     }
 
     async fn send(&self, command: &Cmd) -> RedisResult<Value> {
-        self.socket.clone().send_packed_command(command).await.and_then(Value::extract_error)
+        match self.socket.clone().send_packed_command(command).await {
+            Ok(answer) => answer.extract_error(),
+            Err(error) => Err(self.socket.failure().map_or(error, |reason| io::Error::other(reason).into())),
+        }
     }
+}
+
+pub(crate) async fn within<T>(
+    time: Duration,
+    answer: impl Future<Output = RedisResult<T>>,
+) -> RedisResult<T> {
+    let silence = |_| Err(io::Error::new(io::ErrorKind::TimedOut, "Redis does not answer").into());
+    tokio::time::timeout(time, answer).await.unwrap_or_else(silence)
 }

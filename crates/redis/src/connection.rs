@@ -9,10 +9,14 @@ mod publish;
 mod pushes;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use celeriac_broker::ledger::{Ledger, Purpose, Rows, polled};
-use celeriac_broker::{Address, Binding, Connection, Error, Inbox, Prefetch, Published, Session, Topology};
+use celeriac_broker::{
+    Address, Binding, Connection, ConnectionState as Health, Error, Inbox, Prefetch, Published, Session,
+    Topology,
+};
 use celeriac_protocol::Message;
 
 use self::candidate::RedisCandidate;
@@ -25,6 +29,9 @@ use crate::owner;
 use crate::owner::carried;
 use crate::reply::number;
 use crate::session::RedisSession;
+
+/// Calls that have waited for so long end when their connection closes. Younger ones may still get their answers.
+const OVERDUE: Duration = Duration::from_secs(2);
 
 /// A handle to a connection, which closes when the handle is dropped.
 pub(crate) struct RedisConnection {
@@ -77,7 +84,8 @@ impl Connection for RedisConnection {
 
     async fn publish(&self, address: &Address, message: Message) -> Result<Published, Error> {
         self.state.check()?;
-        self.publisher.publish(address, message).await
+        // A large message has a socket of its own, to the same server.
+        self.publisher.publish(address, message).await.map_err(|error| self.state.client.noted(error))
     }
 
     async fn open_session(&self, prefetch: Prefetch) -> Result<(Arc<dyn Session>, Inbox), Error> {
@@ -167,6 +175,19 @@ impl Connection for RedisConnection {
         self.state.client.has_mark(mark).await
     }
 
+    fn state(&self) -> Health {
+        match self.state.check() {
+            Err(_) => Health::Dead,
+            Ok(()) if self.state.client.is_lost() => Health::Dead,
+            Ok(()) if self.state.client.socket().is_blocked() => Health::Blocked,
+            Ok(()) => Health::Open,
+        }
+    }
+
+    fn silence(&self) -> Duration {
+        self.state.client.socket().silence()
+    }
+
     async fn closed(&self) -> Error {
         self.state.closed().await
     }
@@ -176,6 +197,9 @@ impl Connection for RedisConnection {
             self.state.abandon_leases();
         }
         self.state.close().await;
+        if self.silence() >= OVERDUE {
+            self.state.client.socket().abort();
+        }
     }
 }
 

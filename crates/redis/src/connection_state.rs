@@ -23,12 +23,12 @@
 //!   owner.
 //! - **Closed**: the owner has left. If a session could not requeue all its messages, the owner stays registered
 //!   without heartbeats instead: other workers then reap it and requeue them.
-//! - **Lost**: the socket is closed or silent, a heartbeat or a script has failed for good, or other workers have
+//! - **Lost**: the socket is closed or dead, a heartbeat or a script has failed for good, or other workers have
 //!   reaped this owner. All sessions end with the error. The next connection of the same transport reaps the lost
 //!   owner at once; without one, other workers do after the silence that its name allows.
 //!
 //! For callers a connection has ended as soon as it is closing, closed or lost. No state has a timeout of its own:
-//! each answer of Redis may take as long as `socket_timeout`, after which the connection is lost.
+//! the socket's health check finds out when it is dead, and an app may limit each answer by `socket_timeout`.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -2,6 +2,7 @@
 
 use celeriac_broker::description::Extra::{Durable, KeptPlaces, Ledgers};
 use celeriac_broker::description::{AppSettings, Check, Description, InvalidSetting, Parameters};
+use celeriac_broker::dial::TcpOptions;
 use celeriac_protocol::Value;
 use celeriac_redis_client::SCHEMES;
 
@@ -19,15 +20,17 @@ pub static DESCRIPTION: Description = Description::new("Redis", SCHEMES)
     .check(Check::RedisAcl);
 
 /// `broker_transport_options` that the transport takes as they are ([`Options`](crate::Options)).
-const TAKEN: [&str; 15] = [
+pub(crate) const TAKEN: [&str; 17] = [
     "client_name",
     "fanout_patterns",
     "fanout_prefix",
     "global_keyprefix",
+    "health_check_interval",
     "priority_steps",
     "queue_order_strategy",
     "sep",
     "socket_connect_timeout",
+    "socket_keepalive",
     "socket_timeout",
     "unacked_index_key",
     "unacked_key",
@@ -37,21 +40,12 @@ const TAKEN: [&str; 15] = [
     "visibility_timeout",
 ];
 
-/// `broker_transport_options` that are not needed: there is one socket, which is monitored all the time.
-const UNNEEDED: [&str; 9] = [
-    "health_check_interval",
-    "max_connections",
-    "polling_interval",
-    "reauth_check_interval",
-    "retry_on_timeout",
-    "socket_keepalive",
-    "socket_keepalive_options",
-    "unacked_restore_interval",
-    "unacked_restore_throttle",
-];
+/// `broker_transport_options` that hold without a parameter: commands share one socket, the app's credential provider
+/// gets its interval in Python, and a timeout is always followed by another attempt.
+const MET: [&str; 3] = ["max_connections", "reauth_check_interval", "retry_on_timeout"];
 
 /// `broker_transport_options` for sentinels.
-const SENTINEL: [&str; 3] = ["master_name", "min_other_sentinels", "sentinel_fanout_compat"];
+pub(crate) const SENTINEL: [&str; 3] = ["master_name", "min_other_sentinels", "sentinel_fanout_compat"];
 
 fn read_settings(app: &dyn AppSettings, parameters: &mut Parameters) -> Result<(), InvalidSetting> {
     let has_sentinels = parameters.scheme == "sentinel";
@@ -61,7 +55,9 @@ fn read_settings(app: &dyn AppSettings, parameters: &mut Parameters) -> Result<(
             parameters.add_value("", name, value)?;
         } else if name == "sentinel_kwargs" && has_sentinels {
             sentinel_kwargs(value, parameters)?;
-        } else if !(UNNEEDED.contains(&name) || name == "ack_emulation" && value.is_true()) {
+        } else if name == "socket_keepalive_options" {
+            keepalive_options(app.options(), value, parameters)?;
+        } else if !(MET.contains(&name) || name == "ack_emulation" && value.is_true()) {
             parameters.report(name);
         }
     }
@@ -74,6 +70,19 @@ fn read_settings(app: &dyn AppSettings, parameters: &mut Parameters) -> Result<(
     parameters.add_tls("", app.tls())
 }
 
+/// redis-py sets them only together with `socket_keepalive`.
+fn keepalive_options(all: &Value, given: &Value, parameters: &mut Parameters) -> Result<(), InvalidSetting> {
+    let is_on = Parameters::entries(all).any(|(name, value)| name == "socket_keepalive" && value.is_true());
+    for (number, value) in Parameters::entries(given) {
+        match TcpOptions::parameter(number) {
+            _ if !is_on => parameters.report("socket_keepalive_options without socket_keepalive"),
+            Some(name) => parameters.add_value("", name, value)?,
+            None => parameters.report(&format!("{number} in socket_keepalive_options")),
+        }
+    }
+    Ok(())
+}
+
 /// How to connect to the sentinels themselves.
 fn sentinel_kwargs(kwargs: &Value, parameters: &mut Parameters) -> Result<(), InvalidSetting> {
     for (name, value) in Parameters::entries(kwargs) {
@@ -83,8 +92,6 @@ fn sentinel_kwargs(kwargs: &Value, parameters: &mut Parameters) -> Result<(), In
                 parameters.add("sentinel_ssl", true);
                 parameters.add_tls("sentinel_", value)?;
             }
-            // One timeout covers all requests on the way to the master.
-            _ if name.starts_with("socket_") => {}
             _ => parameters
                 .unsupported
                 .push(format!("broker_transport_options: {name} in sentinel_kwargs has no effect")),

@@ -15,14 +15,22 @@ use crate::keys::Keys;
 pub(crate) struct Endpoint {
     pub target: Target,
     pub keys: Arc<Keys>,
-    /// Whether the log has said that this server does not notify of changed lists.
-    pub is_polling_logged: Arc<AtomicBool>,
+    pub logged: Arc<Logged>,
     /// The owner names of connections that could not take leave. Any other one requeues what they held.
     pub lost_owners: watch::Sender<Vec<String>>,
     /// It takes over the leases of these before that (`owner/carried.rs`).
     pub lost_sessions: Arc<Mutex<Vec<LostSession>>>,
     /// Set for the connection of a worker.
     pub lost_after: Option<Duration>,
+}
+
+/// What the log has said about this server.
+#[derive(Debug, Default)]
+pub(crate) struct Logged {
+    /// It does not notify of changed lists.
+    pub polling: AtomicBool,
+    /// It does not show whether it has restarted.
+    pub hidden_restarts: AtomicBool,
 }
 
 /// A session whose tasks may still run, or whose last acknowledgements may not have arrived.

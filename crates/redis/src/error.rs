@@ -8,7 +8,7 @@ use redis::RedisError;
 pub(crate) fn error(broker: &str, error: &RedisError) -> Error {
     let reason = error.to_string();
     if is_refused(error) {
-        return Error::AccessRefused { broker: broker.to_owned(), reason };
+        return refusal(broker, error);
     }
     match code(error) {
         Some(_) if is_refused_before_any_change(error) => Error::NotAccepted(reason),
@@ -29,7 +29,8 @@ pub(crate) fn error_of_partial_script(broker: &str, failed: &RedisError) -> Erro
     }
 }
 
-/// An error of a connection that could not be opened.
+/// An error of a connection that could not be opened. kombu retries them all (`kombu/connection.py`,
+/// `recoverable_connection_errors`).
 pub(crate) fn connect_error(broker: &str, error: &RedisError) -> Error {
     let (broker, mut reason) = (broker.to_owned(), error.to_string());
     // The server sends its reason before it closes the socket, but the redis crate does not read it.
@@ -43,9 +44,18 @@ pub(crate) fn connect_error(broker: &str, error: &RedisError) -> Error {
     }
     // `SELECT` of a database that the server does not have.
     if is_refused(error) || reason.contains("DB index is out of range") {
-        return Error::AccessRefused { broker, reason };
+        return Error::login_failed(&broker, &reason);
     }
     Error::Connect { broker, reason }
+}
+
+/// Once connected, Celery's worker outlasts a lost login, but not a missing permission (`kombu/transport/redis.py`,
+/// `get_redis_error_classes`).
+fn refusal(broker: &str, error: &RedisError) -> Error {
+    match is_denied(error) {
+        true => Error::AccessRefused { broker: broker.to_owned(), reason: error.to_string() },
+        false => Error::login_failed(broker, &error.to_string()),
+    }
 }
 
 /// The error for something that the user may not use.

@@ -214,17 +214,18 @@ impl FanoutSubscriptions {
     ) -> Result<&'a mut PubSubSink, Error> {
         if wanted.second_socket.is_none() {
             let connection = self.connection.clone();
-            let socket = IO.run(async move { connection.client.open_pubsub().await }).await?;
-            let (sink, mut messages) = socket.split();
+            let (sink, messages) = IO.run(async move { connection.client.open_pubsub().await }).await?;
             wanted.second_socket = Some(sink);
             let subscriptions = Arc::downgrade(self);
+            let closed = self.connection.client.socket().closed();
             self.connection.runtime.spawn(async move {
+                let mut messages = std::pin::pin!(messages.take_until(closed));
                 while let Some(message) = messages.next().await {
                     let Some(subscriptions) = subscriptions.upgrade() else { return };
                     subscriptions.deliver_message(&message);
                 }
                 if let Some(subscriptions) = subscriptions.upgrade() {
-                    let error = Error::Lost("Redis closed the connection".to_owned());
+                    let error = Error::Lost("the socket for subscriptions is closed or dead".to_owned());
                     subscriptions.connection.lose(error);
                 }
             });

@@ -5,7 +5,7 @@ use std::time::Duration;
 use celeriac_broker::BrokerUrl;
 
 /// The names of keys and channels, the order of queues, and timeouts. Each option has kombu's name and, except for
-/// `socket_timeout`, kombu's default.
+/// those of sockets, kombu's default.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Options {
     /// Precedes every key and channel (`global_keyprefix`).
@@ -36,10 +36,10 @@ pub struct Options {
     pub sentinel_fanout_compat: bool,
     /// The order in which queues are served (`queue_order_strategy`).
     pub queue_order_strategy: Order,
-    /// How long an answer may take before the connection counts as lost; 30 s here, unlimited in kombu
-    /// (`socket_timeout`).
+    /// How long an answer may take before the connection counts as lost (`socket_timeout`). Unless the URL sets
+    /// it, a connection waits for a stalled Redis as kombu's does, and the 30 s apply only to auxiliary sockets.
     pub socket_timeout: Duration,
-    /// How long connecting may take (`socket_connect_timeout`).
+    /// How long each address, and then the login, may take (`socket_connect_timeout`).
     pub socket_connect_timeout: Duration,
     /// The name that `CLIENT LIST` shows (`client_name`).
     pub client_name: Option<String>,

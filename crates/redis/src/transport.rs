@@ -9,7 +9,7 @@ use celeriac_broker::{BrokerUrl, Connection, Error, Transport};
 use celeriac_redis_client::{Credentials, Dialect, Target, Urls};
 
 use crate::connection::RedisConnection;
-use crate::description::DESCRIPTION;
+use crate::description::{DESCRIPTION, SENTINEL, TAKEN};
 use crate::endpoint::Endpoint;
 use crate::io::IO;
 use crate::keys::Keys;
@@ -38,11 +38,12 @@ impl RedisTransport {
     fn new(urls: &Urls) -> Result<Self, UrlError> {
         let mut options = Options::read(&urls.first).map_err(|reason| urls.error(reason))?;
         let target = Target::read(urls, Dialect::Kombu, Some(&options.global_keyprefix))?;
+        target.warn_of_unread(urls, &[&TAKEN[..], &SENTINEL].concat());
         target.prefix().clone_into(&mut options.global_keyprefix);
         let keys = Arc::new(Keys::new(options, target.database(), target.is_sentinel()));
-        let (is_polling_logged, lost_owners) = (Arc::default(), tokio::sync::watch::Sender::default());
+        let (logged, lost_owners) = (Arc::default(), tokio::sync::watch::Sender::default());
         let (lost_sessions, lost_after) = (Arc::default(), None);
-        let endpoint = Endpoint { target, keys, is_polling_logged, lost_owners, lost_sessions, lost_after };
+        let endpoint = Endpoint { target, keys, logged, lost_owners, lost_sessions, lost_after };
         Ok(RedisTransport { endpoint })
     }
 
@@ -128,6 +129,6 @@ impl Transport for RedisTransport {
 
     async fn is_reachable(&self) -> bool {
         let target = self.endpoint.target.clone();
-        IO.run(async move { Ok(target.is_ready(READY_TIMEOUT).await) }).await.unwrap_or(false)
+        IO.run(async move { Ok(target.is_reachable(READY_TIMEOUT).await) }).await.unwrap_or(false)
     }
 }

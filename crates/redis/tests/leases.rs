@@ -391,18 +391,6 @@ async fn a_worker_that_is_cut_off_keeps_its_messages_and_loses_its_claim() {
 }
 
 #[tokio::test]
-async fn a_restart_erases_a_mark_although_all_keys_survive() {
-    let server = celeriac_testkit::Redis::start();
-    let before = connect(&server.url(0)).await;
-    let mark = before.mark().await.unwrap().unwrap();
-    assert_eq!((before.has_mark(&mark).await, before.mark().await), (Ok(true), Ok(Some(mark.clone()))));
-    server.restart();
-    let after = connect(&server.url(0)).await;
-    let next = after.mark().await.unwrap().unwrap();
-    assert_eq!((after.has_mark(&mark).await, after.has_mark(&next).await), (Ok(false), Ok(true)));
-}
-
-#[tokio::test]
 async fn a_provisional_acknowledgement_counts_unless_redis_has_restarted() {
     for (restarts, first) in [(false, "waiting"), (true, "ended")] {
         let server = celeriac_testkit::Redis::start();

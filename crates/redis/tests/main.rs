@@ -10,6 +10,7 @@ mod ledgers;
 mod line;
 mod login;
 mod long;
+mod marks;
 mod python;
 mod queues;
 mod refusals;

@@ -9,13 +9,13 @@ async fn refusal(url: &str) -> Error {
     transport(url).connect().await.err().expect("a refusal")
 }
 
-/// Wrong passwords, users and databases.
+/// Wrong passwords, users and databases. A refused login is worth another attempt, but no hasty one.
 #[tokio::test]
-async fn access_is_refused_for_good() {
+async fn access_is_refused() {
     let server = Redis::start();
     let port = server.port();
     let error = refusal(&format!("redis://127.0.0.1:{port}/1000000")).await;
-    assert!(matches!(error, Error::AccessRefused { .. }), "{error}");
+    assert!(matches!(error, Error::AccessRefused { .. }) && error.is_recoverable(), "{error}");
     server.cli(&["ACL", "SETUSER", "reader", "on", ">word", "~*", "&*", "+@read", "+ping", "+info"]);
     server.cli(&["CONFIG", "SET", "requirepass", "s3cret"]);
     for url in [
@@ -24,7 +24,8 @@ async fn access_is_refused_for_good() {
         format!("redis://nobody:wr0ng@127.0.0.1:{port}/0"),
     ] {
         let error = refusal(&url).await;
-        assert!(matches!(error, Error::AccessRefused { .. }) && !error.is_recoverable(), "{error}");
+        assert!(matches!(error, Error::AccessRefused { .. }) && error.is_recoverable(), "{error}");
+        assert!(transport(&url).is_reachable().await);
         assert!(!error.to_string().contains("wr0ng"), "{error}");
     }
     // This user may connect, and nothing else.

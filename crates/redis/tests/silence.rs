@@ -1,4 +1,4 @@
-//! A Redis that does not answer ends the connection after `socket_timeout`; one that pauses does not.
+//! A silent connection ends if it is dead, or after `socket_timeout`. Otherwise it waits for Redis.
 
 use celeriac_broker::{Error, Event, Prefetch, Settlement};
 use celeriac_testkit::{Redis, Signal};
@@ -20,7 +20,75 @@ async fn a_pause_ends_nothing() {
 }
 
 mod long {
+    use celeriac_broker::{Binding, ConnectionState, Exchange, ExchangeKind, Queue, Topology};
+    use celeriac_testkit::{Proxy, eventually};
+    use tokio::time::timeout;
+
     use super::*;
+
+    fn checked_often(port: u16) -> String {
+        format!("redis://127.0.0.1:{port}/0?health_check_interval=1")
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_frozen_or_paused_server_blocks_its_connections() {
+        let server = Redis::start();
+        let connection = connect(&checked_often(server.port())).await;
+        declare(&connection, "q").await;
+        let freeze = |is_on| server.signal(if is_on { Signal::STOP } else { Signal::CONT });
+        let pause = |is_on| {
+            drop(server.cli(if is_on {
+                &["CLIENT", "PAUSE", "900000", "WRITE"]
+            } else {
+                &["CLIENT", "UNPAUSE"]
+            }))
+        };
+        for stall in [&freeze as &dyn Fn(bool), &pause] {
+            stall(true);
+            let sender = connection.clone();
+            let sending = tokio::spawn(async move { send(&sender, "q", 1).await });
+            eventually(DEADLINE, "a block", || {
+                (connection.state() == ConnectionState::Blocked).then_some(())
+            });
+            stall(false);
+            sending.await.unwrap();
+            assert_eq!(connection.state(), ConnectionState::Open);
+        }
+        assert_eq!(ask(&server, "0", &["LLEN", "q"]), "2");
+    }
+
+    #[tokio::test]
+    async fn a_call_ends_when_its_answer_breaks_off() {
+        let server = Redis::start();
+        let proxy = Proxy::start(server.port());
+        let connection = connect(&checked_often(proxy.port())).await;
+        let mut is_first = true;
+        proxy.edit_answers(move |answer| {
+            Some(if std::mem::take(&mut is_first) { b"$100000\r\n".to_vec() } else { answer.to_vec() })
+        });
+        let outcome = timeout(DEADLINE, connection.has_label("any")).await.unwrap();
+        assert!(matches!(&outcome, Err(Error::Lost(reason)) if reason.contains("silent")), "{outcome:?}");
+        connection.closed().await;
+        assert_eq!(connection.state(), ConnectionState::Dead);
+    }
+
+    #[tokio::test]
+    async fn each_socket_to_a_server_without_resp3_notices_that_it_is_forgotten() {
+        let server = Redis::start_with(&["--rename-command", "HELLO", ""]);
+        for from_last in [0, 1] {
+            let proxy = Proxy::start(server.port());
+            let connection = connect(&checked_often(proxy.port())).await;
+            let topology = Topology {
+                exchanges: vec![Exchange::new("all", ExchangeKind::Fanout)],
+                queues: vec![Queue::new("q")],
+                bindings: vec![Binding::new("q", "all", "")],
+            };
+            connection.declare(&topology).await.unwrap();
+            let _consuming = consume(&connection, Prefetch::Session(1), &["q"]).await;
+            proxy.connections().iter().nth_back(from_last).unwrap().hold(true);
+            assert!(matches!(timeout(DEADLINE, connection.closed()).await, Ok(Error::Lost(_))));
+        }
+    }
 
     #[tokio::test]
     async fn a_frozen_server_ends_its_connections() {

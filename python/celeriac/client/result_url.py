@@ -20,6 +20,13 @@ PASSED = {"application_name", "channel_binding", "connect_timeout", "gssencmode"
 LACKING = {"hostaddr", "passfile", "password", "require_auth", "service"}
 #: Those that choose among several hosts. Programs of version 0.3.0 refuse them, so one host goes without.
 CHOOSING = {"load_balance_hosts", "target_session_attrs"}
+#: The arguments of redis-py that a Rust program reads too, with their settings and Celery's defaults.
+SOCKETS = {
+    "client_name": ("redis_client_name", None),
+    "health_check_interval": ("redis_backend_health_check_interval", None),
+    "socket_connect_timeout": ("redis_socket_connect_timeout", None),
+    "socket_timeout": ("redis_socket_timeout", 120),
+}
 
 
 def result_url(app: Any, notes: Notes) -> str:
@@ -110,6 +117,9 @@ def redis_url(app: Any, given: dict[str, Any], notes: Notes) -> str:
         notes.append("redis_backend_credential_provider: it is Python code; give the program a URL with a password")
     tls = {name: value for name, value in given.items() if name.startswith("ssl_")}
     options = redis_parameters(tls, "redis_backend_use_ssl", {}, []) if tls else {}
+    for name, (setting, default) in SOCKETS.items():
+        if (value := given.get(name) or app.conf.get(setting)) and value != default:
+            options[name] = float(value) if name.startswith("socket_") else value
     user, password, database = given.get("username"), given.get("password"), given.get("db") or 0
     if "path" in given:
         options.update(virtual_host=database)

@@ -7,14 +7,14 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use celeriac_broker::url::UrlError;
-use celeriac_redis_client::{Connection, Dialect, Target, Urls};
-use redis::{AsyncConnectionConfig, InfoDict, RedisResult, Script};
+use celeriac_redis_client::{Attempt, Connection, Dialect, Target, Urls};
+use redis::{InfoDict, RedisResult, Script};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
 
-use self::replicas::{FAILOVER, Replicas, lacks_command};
+use self::replicas::{FAILOVER, Replicas, are_hidden, lacks_command};
 use super::backend::{Backend, Error, Sender};
 use crate::exchange::{CONSTANTS, Exchange, Reply};
 use crate::listing::{Listing, Query};
@@ -37,7 +37,8 @@ static LIST: LazyLock<Script> =
 const TIMEOUT: Duration = Duration::from_secs(3);
 /// Large messages may take longer, so each timeout of a request for messages doubles its time, up to this.
 const MAX_TIMEOUT: Duration = Duration::from_secs(96);
-/// The time between two looks at the master and its replicas, and how long sentinels have for one.
+/// The time between two looks at the master and its replicas, and how long a request waits for the sentinels. The next
+/// look takes a later answer.
 const LOOK: Duration = Duration::from_secs(2);
 const SENTINELS: Duration = Duration::from_millis(500);
 
@@ -49,6 +50,7 @@ pub(super) struct Redis {
 #[derive(Default)]
 struct Link {
     connection: Option<Connection>,
+    attempt: Attempt,
     timeout: Duration,
     replicas: Replicas,
     /// When the replicas were counted on this connection, and when they first were on any.
@@ -67,9 +69,11 @@ enum Access {
 
 impl Redis {
     pub(super) fn new(url: &str) -> Result<Self, Error> {
-        let target = Urls::parse(url)
-            .and_then(|urls| Target::read(&urls, Dialect::Kombu, urls.parameter("global_keyprefix")))
-            .map_err(|UrlError { url, reason }| Error::new(&url, reason))?;
+        let invalid = |UrlError { url, reason }| Error::new(&url, reason);
+        let urls = Urls::parse(url).map_err(invalid)?;
+        let target =
+            Target::read(&urls, Dialect::Kombu, urls.parameter("global_keyprefix")).map_err(invalid)?;
+        target.warn_of_unread(&urls, &["global_keyprefix"]);
         Ok(Redis { target, link: Mutex::new(Link { timeout: TIMEOUT, ..Link::default() }) })
     }
 
@@ -86,7 +90,7 @@ impl Redis {
             if !link.replicas.confirm_changes() {
                 // Its replica may just have taken over, which the sentinels learn in this time.
                 tokio::time::sleep(TIMEOUT).await;
-                connection = self.connect().await.map_err(|error| self.error(error))?;
+                connection = self.connect(link).await.map_err(|error| self.error(error))?;
             }
         }
         let time =
@@ -117,23 +121,22 @@ impl Redis {
     async fn connection(&self, link: &mut Link) -> RedisResult<Connection> {
         let Some(connection) = link.connection.take() else {
             link.counted = None;
-            return self.connect().await;
+            return self.connect(link).await;
         };
         let is_unsure =
             !link.replicas.confirm_changes() || link.first_counted.is_some_and(|at| at.elapsed() < FAILOVER);
         if self.target.is_sentinel()
             && is_unsure
             && link.counted.take_if(|at| at.elapsed() >= LOOK).is_some()
-            && let Ok(Ok(current)) = timeout(SENTINELS, self.connect()).await
+            && let Ok(Ok(current)) = timeout(SENTINELS, self.connect(link)).await
         {
             return Ok(current);
         }
         Ok(connection)
     }
 
-    async fn connect(&self) -> RedisResult<Connection> {
-        let config = AsyncConnectionConfig::new().set_response_timeout(None);
-        self.target.server(TIMEOUT).await?.connect_with(TIMEOUT, config).await
+    async fn connect(&self, link: &mut Link) -> RedisResult<Connection> {
+        link.attempt.connect(&self.target, TIMEOUT, None).await
     }
 
     /// A script takes and returns JSON, followed by messages.
@@ -181,7 +184,7 @@ impl Backend for Redis {
 
     async fn risks(&self) -> Result<Vec<(String, &'static str)>, Error> {
         let questions = async |mut connection: Connection| {
-            let info = match redis::cmd("INFO").query_async::<InfoDict>(&mut *connection).await {
+            let info = match redis::cmd("INFO").query_async::<String>(&mut *connection).await {
                 Err(error) if lacks_command(&error) => return Ok(None),
                 info => info?,
             };
@@ -193,6 +196,11 @@ impl Backend for Redis {
             return Ok(vec![(risk.to_owned(), "Allow the commands INFO and WAIT.")]);
         };
         let mut risks = Vec::new();
+        if are_hidden(&info) {
+            let risk = "INFO does not list the replicas, so a failover may lose or repeat tasks";
+            risks.push((risk.to_owned(), "Make sure that the command WAIT counts all of them."));
+        }
+        let info = InfoDict::new(&info);
         if cannot_wait && info.get::<u64>("connected_slaves") > Some(0) {
             let risk = "WAIT is refused, so a failover may lose or repeat tasks";
             risks.push((risk.to_owned(), "Allow the command WAIT."));

@@ -74,6 +74,18 @@ fn options_of_redis_are_read_as_kombu_reads_them() {
 }
 
 #[test]
+fn options_of_redis_s_sockets_are_obeyed_or_named() {
+    let report = with(
+        "broker_url='redis://one', broker_transport_options={'socket_keepalive': 1, 'health_check_interval': 4, \
+         'socket_keepalive_options': {4: 7, 2: 1200}, 'polling_interval': 9}",
+    );
+    let (url, unsupported) = (report.read.url, report.read.unsupported);
+    assert!(url.ends_with("?socket_keepalive=true&health_check_interval=4&tcp_keepidle=7"), "{url}");
+    let note = |name| format!("broker_transport_options: {name} has no effect on Redis");
+    assert_eq!(unsupported, ["2 in socket_keepalive_options", "polling_interval"].map(note));
+}
+
+#[test]
 fn kombu_reads_every_url_of_a_list() {
     let report = with(
         "broker_url='redis://:p@s:s%zz@one/1;redis://:p@s:s%zz@two/1; rediss://three?ssl_ca_certs=/ca.pem;four;\

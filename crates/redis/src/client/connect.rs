@@ -3,7 +3,7 @@
 //! With RESP3 one socket is enough. A server without it (before Redis 6) sends messages of fan-out exchanges over a
 //! second socket, and does not notify of changed lists, so these are polled.
 
-use celeriac_redis_client::{Connection, Server};
+use celeriac_redis_client::{Connection, HealthCheck, Server};
 use redis::{AsyncConnectionConfig, ErrorKind, ProtocolVersion, PushInfo, RedisError, RedisResult};
 use tokio::sync::mpsc;
 
@@ -22,14 +22,14 @@ pub(super) async fn connect(
     endpoint: &Endpoint,
     pushes: mpsc::UnboundedSender<PushInfo>,
 ) -> RedisResult<Socket> {
-    let options = &endpoint.keys.options;
-    let timeout = options.socket_connect_timeout;
-    let config = || AsyncConnectionConfig::new().set_response_timeout(Some(options.socket_timeout));
-    let server = endpoint.target.server(timeout).await?.speaking(ProtocolVersion::RESP3);
-    match server.connect_with(timeout, config().set_push_sender(pushes)).await {
+    let (target, timeout) = (&endpoint.target, endpoint.keys.options.socket_connect_timeout);
+    let checked = |server: &Server| HealthCheck::new(target, server.clone(), timeout);
+    let config = || AsyncConnectionConfig::new().set_response_timeout(target.sockets().timeout);
+    let server = target.server(timeout).await?.speaking(ProtocolVersion::RESP3);
+    match checked(&server).connect(config().set_push_sender(pushes)).await {
         Err(error) if lacks_resp3(&error) => {
             let server = server.speaking(ProtocolVersion::RESP2);
-            let connection = server.connect_with(timeout, config()).await?;
+            let connection = checked(&server).connect(config()).await?;
             Ok(Socket { server, connection, has_pushes: false })
         }
         connection => Ok(Socket { server, connection: connection?, has_pushes: true }),

@@ -17,11 +17,11 @@ pub(crate) async fn open(
     IO.run(async move {
         let runtime = IO.handle()?;
         let (client, pushes) = RedisClient::open(&endpoint).await?;
-        // A full Redis has no room for a new mark, and must still be drained.
+        let closed = client.socket().closed();
         let mark = if endpoint.lost_after.is_some() { client.mark().await.ok() } else { None };
         let state = Arc::new(ConnectionState::new(&endpoint, client, mark, runtime));
         let fanout = Arc::new(FanoutSubscriptions::new(state.clone()));
-        runtime.spawn(pushes::run(pushes, Arc::downgrade(&state), Arc::downgrade(&fanout)));
+        runtime.spawn(pushes::run(pushes, closed, Arc::downgrade(&state), Arc::downgrade(&fanout)));
         Ok((state, fanout))
     })
     .await

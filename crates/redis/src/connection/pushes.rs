@@ -12,9 +12,10 @@ use crate::connection_state::ConnectionState;
 use crate::fanout::FanoutSubscriptions;
 use crate::reply::{bytes, text};
 
-/// Runs until the connection is dropped.
+/// Runs until the socket is `closed`, and then ends the connection.
 pub(super) async fn run(
     mut pushes: mpsc::UnboundedReceiver<PushInfo>,
+    closed: impl Future<Output = ()>,
     connection: Weak<ConnectionState>,
     fanout: Weak<FanoutSubscriptions>,
 ) {
@@ -53,10 +54,17 @@ pub(super) async fn run(
                     deliver(Channel::Pattern(pattern), payload);
                 }
             }
-            PushKind::Disconnection => {
-                connection.lose(Error::Lost("Redis closed the connection".to_owned()));
-            }
+            PushKind::Disconnection => return lose(&connection),
             _ => {}
         }
     }
+    closed.await;
+    if let Some(connection) = connection.upgrade() {
+        lose(&connection);
+    }
+}
+
+fn lose(connection: &ConnectionState) {
+    let reason = connection.client.socket().failure();
+    connection.lose(Error::Lost(reason.unwrap_or_else(|| "Redis closed the connection".to_owned())));
 }

@@ -11,12 +11,12 @@
 //! Redis drops the script if it finds the socket closed between the two. The message then stays in the handover list
 //! until the next claim or subscription, or until the owner is reaped (`owner/shared_queues.rs`).
 
-use std::io;
 use std::time::Duration;
 
 use celeriac_redis_client::Connection;
 use redis::{RedisResult, Value};
 
+use crate::client::within;
 use crate::connection_state::ConnectionState;
 use crate::leases::format::json_string;
 
@@ -75,17 +75,14 @@ impl Claim {
         commands.cmd("EVAL").arg(SCRIPT).arg(6).arg(&self.handover).arg(&self.list).arg(&self.consumers);
         commands.arg(keys.own("owners")).arg(keys.unacked()).arg(keys.unacked_index());
         commands.arg(&self.tag).arg(&self.suffix).arg(owner).arg(&self.consumer);
-        let turn = async {
-            let mut socket = match socket {
-                Some(socket) => socket,
-                None => client.open_blocking().await?,
-            };
-            let answers =
-                Value::Array(socket.send_packed_commands(&commands, 0, 2).await?).extract_error()?;
-            let (moved, (is_found, consumers)): (Value, (bool, usize)) = redis::from_redis_value(answers)?;
-            Ok(Turn { socket, has_message: is_found || moved != Value::Nil, consumers })
+        let mut socket = match socket {
+            Some(socket) => socket,
+            None => client.open_blocking().await?,
         };
-        let turn = tokio::time::timeout(time.saturating_add(keys.options.socket_timeout), turn).await;
-        turn.unwrap_or_else(|_| Err(io::Error::from(io::ErrorKind::TimedOut).into()))
+        let time = time.saturating_add(keys.options.socket_timeout);
+        let answers = within(time, socket.send_packed_commands(&commands, 0, 2)).await?;
+        let answers = Value::Array(answers).extract_error()?;
+        let (moved, (is_found, consumers)): (Value, (bool, usize)) = redis::from_redis_value(answers)?;
+        Ok(Turn { socket, has_message: is_found || moved != Value::Nil, consumers })
     }
 }

@@ -99,6 +99,7 @@ impl RedisStore {
     fn with_urls(urls: &Urls, settings: Settings) -> Result<Self, Error> {
         let prefix = settings.global_keyprefix.as_deref();
         let target = Target::read(urls, Dialect::Celery, prefix).map_err(bad_url)?;
+        target.warn_of_unread(urls, &["health_check_interval", "socket_timeout"]);
         let keys = Arc::new(Keys::new(Some(target.prefix())));
         let settings = Arc::new(settings);
         let (waiters, changes) = Waiters::with_changes();

@@ -9,6 +9,7 @@ use crate::worker::consumer::Consumer;
 /// Whether the broker refuses something, so that a retry does not help.
 pub(super) fn is_refused(error: &Error) -> bool {
     matches!(error, Error::AccessRefused { .. } | Error::Precondition(_) | Error::Unsupported { .. })
+        && !error.is_recoverable()
 }
 
 /// Publishes a message.

@@ -51,7 +51,7 @@ fn they_know_each_other() {
         !key.starts_with("_kombu.binding") && key != "celeriac.swept" && key != "celeriac.aired"
     });
     left.sort();
-    assert_eq!(left, ["celeriac.bound.celery", "celeriac.exchanges", "celeriac.mark", "celeriac.queues"]);
+    assert_eq!(left, ["celeriac.bound.celery", "celeriac.exchanges", "celeriac.queues"]);
     assert_eq!(redis_cli(&project.broker, &["HKEYS", "celeriac.queues"]), "celery");
 }
 

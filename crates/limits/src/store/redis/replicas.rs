@@ -16,6 +16,9 @@ pub(super) const FAILOVER: Duration = Duration::from_secs(15);
 const ABSENCE: Duration = Duration::from_secs(2);
 /// For so long afterwards no replica is added. One that lags would otherwise stop all changes again at once.
 const RESPITE: Duration = Duration::from_secs(60);
+/// How often replicas that `INFO` does not list are counted, and how many milliseconds they have to show up.
+const ROLL_CALL: Duration = Duration::from_secs(60);
+const ROLL_CALL_WAIT: u64 = 100;
 
 #[derive(Default)]
 pub(super) struct Replicas {
@@ -24,6 +27,7 @@ pub(super) struct Replicas {
     expected: usize,
     missed_since: Option<Instant>,
     given_up: Option<Instant>,
+    roll_called: Option<Instant>,
     /// The end of the stream of changes at the last count.
     offset: u64,
     is_refused: bool,
@@ -34,7 +38,7 @@ impl Replicas {
         self.expected > 0 && !self.is_refused
     }
 
-    /// Counts those that keep up. A user that may not do so expects none.
+    /// Counts those that keep up.
     pub(super) async fn count(&mut self, connection: &mut Connection) -> RedisResult<()> {
         let info = match cmd("INFO").arg("replication").query_async::<String>(&mut **connection).await {
             Err(error) if is_lost(&error) => return Err(error),
@@ -44,17 +48,26 @@ impl Replicas {
         if master != self.master {
             *self = Replicas { master: master.to_owned(), ..Replicas::default() };
         }
-        let number = |text: &str, name| {
-            text.split([',', '\r', '\n']).find_map(|one| one.strip_prefix(name)?.parse::<u64>().ok())
-        };
         let before = std::mem::replace(&mut self.offset, number(&info, "master_repl_offset:").unwrap_or(0));
         let keeps_up = |line: &&str| {
             line.contains(",state=online,")
                 && number(line, "lag=") <= Some(2)
                 && number(line, "offset=") >= Some(before)
         };
-        if self.given_up.is_none_or(|at| at.elapsed() > RESPITE) {
-            self.expected = self.expected.max(info.lines().filter(keeps_up).count());
+        if self.given_up.is_some_and(|at| at.elapsed() <= RESPITE) {
+            return Ok(());
+        }
+        self.expected = self.expected.max(info.lines().filter(keeps_up).count());
+        if (listed(&info) == 0 || are_hidden(&info))
+            && self.roll_called.is_none_or(|at| at.elapsed() > ROLL_CALL)
+        {
+            // Most servers that claim to have none are right, and asking for none takes no time.
+            let wanted = if are_hidden(&info) { u8::MAX } else { 0 };
+            match cmd("WAIT").arg(wanted).arg(ROLL_CALL_WAIT).query_async(&mut **connection).await {
+                Err(error) if is_lost(&error) => return Err(error),
+                count => self.expected = self.expected.max(count.unwrap_or(0)),
+            }
+            self.roll_called = Some(Instant::now());
         }
         Ok(())
     }
@@ -83,6 +96,19 @@ impl Replicas {
         (self.expected, self.missed_since) = (count, None);
         Ok(())
     }
+}
+
+/// Whether the answer to `INFO` lacks the number of replicas, or the state of one.
+pub(super) fn are_hidden(info: &str) -> bool {
+    number(info, "connected_slaves:").is_none_or(|count| count > listed(info))
+}
+
+fn listed(info: &str) -> u64 {
+    info.lines().filter(|line| line.contains(",state=") && line.contains(",offset=")).count() as u64
+}
+
+fn number(text: &str, name: &str) -> Option<u64> {
+    text.split([',', '\r', '\n']).find_map(|one| one.strip_prefix(name)?.parse().ok())
 }
 
 /// Whether the user may not run a command, or the server does not have it.

@@ -6,16 +6,16 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use celeriac_redis_client::{Connection as Socket, Target, code, is_lost, is_misplaced};
-use redis::{AsyncConnectionConfig, Cmd, ErrorKind, RedisError, RedisResult, RetryMethod};
+use celeriac_redis_client::{Attempt, Connection as Socket, Target, code, is_lost, is_misplaced};
+use redis::{Cmd, ErrorKind, RedisError, RedisResult, RetryMethod};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
 use crate::{Error, backoff};
 
-/// The timeout for connecting.
+/// The default of `socket_connect_timeout`.
 pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// Without an answer in this time, the connection counts as lost.
+/// The default of `socket_timeout`. Without an answer in this time, the connection counts as lost.
 pub(super) const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 /// For this time after a failed attempt to connect, all callers get its error instead of connecting one by
 /// one.
@@ -24,6 +24,8 @@ const FAILURE_VALIDITY: Duration = Duration::from_millis(200);
 pub(super) struct Connection {
     target: Target,
     state: Mutex<State>,
+    /// Locked after `state`.
+    attempt: Mutex<Attempt>,
     /// Held during a transaction: any `EXEC` on the connection ends its `WATCH`.
     pub(super) transaction: Mutex<()>,
 }
@@ -46,7 +48,12 @@ enum Failure {
 
 impl Connection {
     pub(super) fn new(target: Target) -> Self {
-        Connection { target, state: Mutex::new(State::Disconnected), transaction: Mutex::new(()) }
+        Connection {
+            target,
+            state: Mutex::new(State::Disconnected),
+            attempt: Mutex::default(),
+            transaction: Mutex::new(()),
+        }
     }
 
     pub(super) fn display_url(&self) -> &str {
@@ -140,10 +147,8 @@ impl Connection {
             State::Disconnected | State::Failed(..) => {}
         }
         static NUMBER: std::sync::atomic::AtomicU64 = std::sync::atomic::AtomicU64::new(0);
-        let config = AsyncConnectionConfig::new().set_response_timeout(Some(ANSWER_TIMEOUT));
-        let opened =
-            async { self.target.server(CONNECT_TIMEOUT).await?.connect_with(CONNECT_TIMEOUT, config).await };
-        match opened.await {
+        let answer_timeout = self.target.sockets().timeout.or(Some(ANSWER_TIMEOUT));
+        match self.attempt.lock().await.connect(&self.target, CONNECT_TIMEOUT, answer_timeout).await {
             Ok(connection) => {
                 let number = NUMBER.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
                 *state = State::Connected(connection.clone(), number);
@@ -166,6 +171,7 @@ impl Connection {
 
     pub(super) async fn close(&self) {
         *self.state.lock().await = State::Closed;
+        *self.attempt.lock().await = Attempt::default();
     }
 
     pub(super) fn unavailable(&self, error: &RedisError) -> Error {

@@ -24,8 +24,6 @@ use crate::{Error, Settings, backoff};
 
 /// The maximum number of channels in one command.
 const BATCH_SIZE: usize = 500;
-/// The interval of pings on a connection without other commands.
-const PING_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Starts the task that listens when the first caller waits.
 pub(super) struct Subscriber {
@@ -129,9 +127,10 @@ impl Listen {
     async fn run(&mut self) {
         let mut retry = 0;
         loop {
-            let opened = async { self.target.server(CONNECT_TIMEOUT).await?.pubsub(CONNECT_TIMEOUT).await };
-            let error = match timeout(CONNECT_TIMEOUT, opened).await {
-                Ok(Ok(connection)) => {
+            let patience = self.target.sockets().connect_timeout.unwrap_or(CONNECT_TIMEOUT);
+            let opened = async { self.target.server(patience).await?.pubsub(patience).await };
+            let error = match opened.await {
+                Ok(connection) => {
                     let (sink, stream) = connection.split();
                     let (error, has_subscribed) = self.listen(sink, stream).await;
                     if has_subscribed {
@@ -139,8 +138,7 @@ impl Listen {
                     }
                     error
                 }
-                Ok(Err(error)) => error,
-                Err(_) => timed_out("timed out while connecting"),
+                Err(error) => error,
             };
             if retry >= backoff::MAX_RETRIES || !may_recover(&error) {
                 // The current waiters get the error. For later ones, the attempts go on.
@@ -177,9 +175,10 @@ impl Listen {
                 }
             }
         };
-        let changes = &mut self.changes;
+        let (changes, sockets) = (&mut self.changes, self.target.sockets());
+        let time = sockets.timeout.unwrap_or(ANSWER_TIMEOUT);
         let subscribe = async {
-            subscribe(&mut sink, keys, waiters, waiting).await?;
+            subscribe(&mut sink, time, keys, waiters, waiting).await?;
             has_subscribed = true;
             loop {
                 let mut batch = Vec::new();
@@ -188,9 +187,9 @@ impl Listen {
                         if count == 0 {
                             std::future::pending::<()>().await;
                         }
-                        apply(&mut sink, keys, waiters, batch).await?;
+                        apply(&mut sink, time, keys, waiters, batch).await?;
                     }
-                    () = sleep(PING_INTERVAL) => answer(sink.ping::<redis::Value>()).await.map(drop)?,
+                    () = sleep(sockets.health_check_interval) => answer(time, sink.ping::<redis::Value>()).await.map(drop)?,
                 }
             }
         };
@@ -205,13 +204,14 @@ impl Listen {
 /// Subscribes to the channels of tasks. Then their waiters fetch, in case a result was stored before.
 async fn subscribe(
     sink: &mut PubSubSink,
+    time: Duration,
     keys: &Keys,
     waiters: &Waiters,
     ids: Vec<String>,
 ) -> RedisResult<()> {
     for ids in ids.chunks(BATCH_SIZE) {
         let channels: Vec<_> = ids.iter().map(|id| keys.result(id)).collect();
-        answer(sink.subscribe(channels)).await?;
+        answer(time, sink.subscribe(channels)).await?;
         for id in ids {
             waiters.notify(id, Notice::Check);
         }
@@ -222,6 +222,7 @@ async fn subscribe(
 /// Subscribes and unsubscribes according to the last change of each task, with few commands.
 async fn apply(
     sink: &mut PubSubSink,
+    time: Duration,
     keys: &Keys,
     waiters: &Waiters,
     changes: Vec<Change>,
@@ -236,17 +237,17 @@ async fn apply(
     let (added, removed): (Vec<_>, Vec<_>) = wanted.into_iter().partition(|(_, wanted)| *wanted);
     if !removed.is_empty() {
         let channels: Vec<_> = removed.iter().map(|(id, _)| keys.result(id)).collect();
-        answer(sink.unsubscribe(channels)).await?;
+        answer(time, sink.unsubscribe(channels)).await?;
     }
-    subscribe(sink, keys, waiters, added.into_iter().map(|(id, _)| id).collect()).await
+    subscribe(sink, time, keys, waiters, added.into_iter().map(|(id, _)| id).collect()).await
 }
 
-async fn answer<T>(request: impl Future<Output = RedisResult<T>>) -> RedisResult<T> {
-    timeout(ANSWER_TIMEOUT, request).await.unwrap_or_else(|_| Err(timed_out("no answer in time")))
+async fn answer<T>(time: Duration, request: impl Future<Output = RedisResult<T>>) -> RedisResult<T> {
+    timeout(time, request).await.unwrap_or_else(|_| Err(timed_out()))
 }
 
-fn timed_out(what: &'static str) -> RedisError {
-    std::io::Error::new(std::io::ErrorKind::TimedOut, what).into()
+fn timed_out() -> RedisError {
+    std::io::Error::new(std::io::ErrorKind::TimedOut, "no answer in time").into()
 }
 
 fn lost() -> RedisError {

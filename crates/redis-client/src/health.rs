@@ -1,0 +1,159 @@
+//! Finds out why a connection is silent.
+//!
+//! | cause | sign | the connection is |
+//! |---|---|---|
+//! | The host is dead. | Its kernel acknowledges nothing, so the socket fails. | dead |
+//! | A gateway has forgotten the connection. | A new connection is not kept waiting. | dead |
+//! | The server has been replaced. | The sentinels or the cluster name another. | dead |
+//! | Redis is frozen, paused or busy. | A new connection waits too. | blocked |
+
+use std::time::Duration;
+
+use futures_util::stream::{BoxStream, StreamExt};
+use redis::aio::{MultiplexedConnection, PubSubSink};
+use redis::{AsyncConnectionConfig, Msg, RedisResult};
+use tokio::time::{Instant, sleep, sleep_until};
+
+use crate::connection::Connection;
+use crate::server::Server;
+use crate::target::Target;
+use crate::traffic::Traffic;
+
+/// How long a ping waits before a new connection is tried.
+const SUSPICION: Duration = Duration::from_secs(1);
+/// How long it waits after that. A server that wakes up serves its connections in any order.
+const GRACE: Duration = Duration::from_secs(4);
+const PING_BYTES: usize = b"*1\r\n$4\r\nPING\r\n".len();
+const DEAD: &str = "the connection is silent, although Redis does not keep a new one waiting";
+
+/// The health check of connections to one server.
+#[derive(Debug, Clone)]
+pub struct HealthCheck {
+    target: Target,
+    server: Server,
+    patience: Duration,
+    interval: Duration,
+}
+
+impl HealthCheck {
+    /// Each step of connecting may take `patience`.
+    pub fn new(target: &Target, server: Server, patience: Duration) -> Self {
+        HealthCheck {
+            interval: target.sockets().health_check_interval,
+            target: target.clone(),
+            server,
+            patience,
+        }
+    }
+
+    /// Checks only after this silence, instead of `health_check_interval`.
+    #[must_use]
+    pub fn after(self, interval: Duration) -> Self {
+        HealthCheck { interval, ..self }
+    }
+
+    /// Opens a connection whose calls all fail once it is dead.
+    ///
+    /// # Errors
+    /// As [`Server::connect`].
+    pub async fn connect(self, config: AsyncConnectionConfig) -> RedisResult<Connection> {
+        let (server, patience) = (self.server.clone(), self.patience);
+        let check = |traffic, commands: MultiplexedConnection| async move {
+            let ping = || {
+                let mut commands = commands.clone();
+                async move { redis::cmd("PING").exec_async(&mut commands).await }
+            };
+            self.until_dead(&traffic, false, ping).await;
+        };
+        server.open(patience, config, check).await
+    }
+
+    /// Opens a connection that only receives messages of channels. Their stream ends once it is dead.
+    ///
+    /// # Errors
+    /// As [`Server::connect`].
+    pub async fn pubsub(self) -> RedisResult<(PubSubSink, BoxStream<'static, Msg>)> {
+        let traffic = Traffic::new();
+        let (sink, messages) = self.server.open_pubsub(self.patience, &traffic).await?.split();
+        let own = sink.clone();
+        let dead = async move {
+            let ping = || {
+                let mut sink = own.clone();
+                async move { sink.ping::<()>().await }
+            };
+            self.until_dead(&traffic, true, ping).await;
+        };
+        Ok((sink, messages.take_until(dead).boxed()))
+    }
+
+    /// Answers come in order, so an answered ping shows that Redis owes none. Hosted servers bill by command, so only a
+    /// subscriber pings again before its next request.
+    async fn until_dead<Pong>(&self, traffic: &Traffic, is_subscriber: bool, ping: impl Fn() -> Pong)
+    where
+        Pong: Future<Output = RedisResult<()>>,
+    {
+        let (mut answered, mut idle_at) = (None, Instant::now());
+        loop {
+            let (heard, written) = {
+                let record = traffic.record();
+                (record.heard, record.bytes_written)
+            };
+            let due = heard.max(idle_at) + self.interval;
+            if answered == Some(written) && !is_subscriber {
+                idle_at = Instant::now();
+                sleep(self.interval.min(GRACE)).await;
+            } else if Instant::now() < due {
+                sleep_until(due).await;
+            } else {
+                tokio::select! {
+                    biased;
+                    pong = ping() => match pong {
+                        // That is `socket_timeout`, which the app has chosen.
+                        Err(error) if error.is_io_error() => return fail(traffic, &error.to_string()),
+                        _ => answered = Some(written.wrapping_add(PING_BYTES)),
+                    },
+                    () = self.until_passed_over(traffic) => return fail(traffic, DEAD),
+                }
+            }
+        }
+    }
+
+    async fn until_passed_over(&self, traffic: &Traffic) {
+        loop {
+            let heard = traffic.record().heard;
+            let is_silent = || traffic.record().heard == heard;
+            sleep(SUSPICION).await;
+            if !is_silent() {
+                sleep(self.interval).await;
+                continue;
+            }
+            let is_stalled = self.is_stalled().await;
+            let is_blocked = is_stalled && is_silent();
+            if !std::mem::replace(&mut traffic.record().is_blocked, is_blocked) && is_blocked {
+                tracing::warn!("{} answers no connection; waiting for it", self.target.display_url());
+            }
+            sleep(GRACE).await;
+            if !is_stalled && is_silent() {
+                return;
+            }
+        }
+    }
+
+    async fn is_stalled(&self) -> bool {
+        // No script has this hash. Unlike a ping, the call waits during `CLIENT PAUSE WRITE`.
+        let asking = async {
+            let mut other = self.server.connect(self.patience).await?;
+            redis::cmd("EVALSHA").arg("0".repeat(40)).arg(0).exec_async(&mut *other).await
+        };
+        let current = self.target.server(self.patience).await;
+        if current.is_ok_and(|current| current.address != self.server.address) {
+            return false;
+        }
+        // The redis crate drops the code `BUSY` from the answer to `SELECT`.
+        asking.await.is_err_and(|error| error.is_timeout() || error.to_string().contains("Redis is busy"))
+    }
+}
+
+fn fail(traffic: &Traffic, reason: &str) {
+    traffic.record().failure.get_or_insert_with(|| reason.to_owned());
+}

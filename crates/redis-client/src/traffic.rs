@@ -1,0 +1,93 @@
+//! Records when a socket has last shown life.
+
+use std::io;
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::{Context, Poll};
+
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::time::Instant;
+
+use crate::stream::Stream;
+
+#[derive(Debug, Clone)]
+pub(crate) struct Traffic(Arc<Mutex<Record>>);
+
+#[derive(Debug)]
+pub(crate) struct Record {
+    /// When bytes last arrived, or a full socket took more.
+    pub heard: Instant,
+    /// When the first request since then was written.
+    pub asked: Option<Instant>,
+    pub bytes_written: usize,
+    /// Whether a health check has found the server stalled since then.
+    pub is_blocked: bool,
+    /// Why the socket has failed. The redis crate tells only the oldest request.
+    pub failure: Option<String>,
+}
+
+impl Traffic {
+    pub fn new() -> Self {
+        let record =
+            Record { heard: Instant::now(), asked: None, bytes_written: 0, is_blocked: false, failure: None };
+        Traffic(Arc::new(Mutex::new(record)))
+    }
+
+    pub fn record(&self) -> MutexGuard<'_, Record> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub fn observe(&self, stream: Box<dyn Stream>) -> impl Stream + use<> {
+        Observed { stream, traffic: self.clone(), was_full: false }
+    }
+
+    fn note<T>(&self, outcome: &Poll<io::Result<T>>) {
+        let Poll::Ready(outcome) = outcome else { return };
+        let mut record = self.record();
+        match outcome {
+            Ok(_) => (record.heard, record.asked, record.is_blocked) = (Instant::now(), None, false),
+            Err(error) => record.failure = Some(error.to_string()),
+        }
+    }
+}
+
+struct Observed {
+    stream: Box<dyn Stream>,
+    traffic: Traffic,
+    was_full: bool,
+}
+
+impl AsyncRead for Observed {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        to: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let read = Pin::new(&mut self.stream).poll_read(cx, to);
+        self.traffic.note(&read);
+        read
+    }
+}
+
+impl AsyncWrite for Observed {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, data: &[u8]) -> Poll<io::Result<usize>> {
+        let written = Pin::new(&mut self.stream).poll_write(cx, data);
+        if std::mem::replace(&mut self.was_full, written.is_pending()) {
+            self.traffic.note(&written);
+        }
+        if let Poll::Ready(Ok(count)) = written {
+            let mut record = self.traffic.record();
+            record.asked.get_or_insert_with(Instant::now);
+            record.bytes_written = record.bytes_written.wrapping_add(count);
+        }
+        written
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(cx)
+    }
+}

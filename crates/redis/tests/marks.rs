@@ -1,0 +1,40 @@
+//! What shows that Redis has not restarted.
+
+use celeriac_testkit::Redis;
+
+use crate::support::*;
+
+#[tokio::test]
+async fn a_restart_erases_a_mark_although_all_keys_and_scripts_survive() {
+    let server = Redis::start();
+    let before = connect(&server.url(0)).await;
+    let mark = before.mark().await.unwrap().unwrap();
+    assert_eq!((before.has_mark(&mark).await, before.mark().await), (Ok(true), Ok(Some(mark.clone()))));
+    server.restart();
+    server.cli(&["SCRIPT", "LOAD", &format!("return '{mark}'")]);
+    let after = connect(&server.url(0)).await;
+    let next = after.mark().await.unwrap().unwrap();
+    assert_eq!((after.has_mark(&mark).await, after.has_mark(&next).await), (Ok(false), Ok(true)));
+}
+
+#[tokio::test]
+async fn nothing_is_proved_without_info() {
+    let server = Redis::start();
+    server.cli(&["ACL", "SETUSER", "few", "on", ">word", "~*", "+@all", "-info"]);
+    let (few, all) =
+        (connect(&server.url(0).replace("//", "//few:word@")).await, connect(&server.url(0)).await);
+    for (worker, judge) in [(&few, &few), (&few, &all), (&all, &few)] {
+        assert_eq!(judge.has_mark(&worker.mark().await.unwrap().unwrap()).await, Ok(false));
+    }
+}
+
+#[tokio::test]
+async fn marks_are_exchanged_with_earlier_releases() {
+    let server = Redis::start();
+    let connection = connect(&server.url(0)).await;
+    let script = redis::Script::new(&format!("return '{}'", connection.mark().await.unwrap().unwrap()));
+    assert_eq!(ask(&server, "0", &["SCRIPT", "EXISTS", script.get_hash()]), "1");
+    assert_eq!(connection.has_mark("0a1b").await, Ok(false));
+    server.cli(&["EVAL", "return '0a1b'", "0"]);
+    assert_eq!(connection.has_mark("0a1b").await, Ok(true));
+}
