@@ -18,13 +18,16 @@ async fn a_restart_erases_a_mark_although_all_keys_and_scripts_survive() {
 }
 
 #[tokio::test]
-async fn nothing_is_proved_without_info() {
+async fn a_user_without_info_relies_on_a_script() {
     let server = Redis::start();
     server.cli(&["ACL", "SETUSER", "few", "on", ">word", "~*", "+@all", "-info"]);
     let (few, all) =
         (connect(&server.url(0).replace("//", "//few:word@")).await, connect(&server.url(0)).await);
     for (worker, judge) in [(&few, &few), (&few, &all), (&all, &few)] {
-        assert_eq!(judge.has_mark(&worker.mark().await.unwrap().unwrap()).await, Ok(false));
+        let mark = worker.mark().await.unwrap().unwrap();
+        assert_eq!(judge.has_mark(&mark).await, Ok(true));
+        server.cli(&["SCRIPT", "FLUSH"]);
+        assert_eq!(judge.has_mark(&mark).await, Ok(false));
     }
 }
 

@@ -1,33 +1,75 @@
 //! Marks that a restart or a failover erases.
 //!
-//! A mark is the `run_id` of `INFO`, which each process of Redis draws anew. Earlier releases take a cached script for a
-//! mark, but Redis does not promise to forget those.
+//! A mark is the `run_id` of `INFO`, which each process of Redis draws anew. A user without `INFO` takes a cached script
+//! instead, as earlier releases do. That proves something only since Redis 7, which no longer saves or replicates scripts.
 
 use std::sync::atomic::Ordering;
 
 use celeriac_broker::Error;
 use celeriac_redis_client::is_lost;
 use redis::{InfoDict, cmd};
+use uuid::Uuid;
 
 use super::RedisClient;
+use crate::reply::text;
 
-/// No mark of an earlier release begins so.
+/// For how many seconds workers share a script, so that the cache does not grow with their starts.
+const SHARED: u64 = 86_400;
+/// What precedes a `run_id`.
 const PREFIX: &str = "run-";
 
 impl RedisClient {
-    /// Where Redis hides its `run_id`, this is a mark that no server has.
     pub async fn mark(&self) -> Result<String, Error> {
-        let Some(run) = self.run_id().await? else { return Ok(PREFIX.to_owned()) };
+        let Some(run) = self.run_id().await? else { return self.mark_without_info().await };
         let mark = format!("{PREFIX}{run}");
-        // For judges of earlier releases. Without the script they only pass no verdict.
-        let _ = self.send(cmd("EVAL").arg(script(&mark)).arg(1).arg(self.keys.own("mark"))).await;
+        // For judges that cannot read the id. Without the script they only pass no verdict.
+        let _ = self.evaluate_text(&script(&mark)).await;
         Ok(mark)
     }
 
     pub async fn has_mark(&self, mark: &str) -> Result<bool, Error> {
-        if let Some(run) = mark.strip_prefix(PREFIX) {
-            return Ok(self.run_id().await?.as_deref() == Some(run));
+        if let Some(marked) = mark.strip_prefix(PREFIX)
+            && let Some(run) = self.run_id().await?
+        {
+            return Ok(run == marked);
         }
+        Ok(self.forgets_scripts().await? && self.has_script(mark).await?)
+    }
+
+    /// Where a script proves nothing, this is a mark that no server has.
+    async fn mark_without_info(&self) -> Result<String, Error> {
+        if !self.forgets_scripts().await? {
+            if !self.logged.hidden_restarts.swap(true, Ordering::Relaxed) {
+                tracing::warn!(
+                    "{} does not show whether it has restarted, so the tasks of a dead worker are kept as unknown \
+                     outcomes instead of failing. Allow the command INFO.",
+                    self.display_url
+                );
+            }
+            return Ok(PREFIX.to_owned());
+        }
+        let key = self.keys.own("mark");
+        if let Some(mark) = text(self.query(cmd("GET").arg(&key)).await?)
+            && self.has_script(&mark).await?
+        {
+            return Ok(mark);
+        }
+        let mark = Uuid::new_v4().simple().to_string();
+        self.evaluate_text(&script(&mark)).await?;
+        self.query(cmd("SET").arg(&key).arg(&mark).arg("EX").arg(SHARED)).await?;
+        Ok(mark)
+    }
+
+    /// Redis 7 has added this field.
+    async fn forgets_scripts(&self) -> Result<bool, Error> {
+        Ok(self.evaluate_text("return redis.REDIS_VERSION").await?.is_some())
+    }
+
+    async fn evaluate_text(&self, script: &str) -> Result<Option<String>, Error> {
+        self.query(cmd("EVAL").arg(script).arg(1).arg(self.keys.own("mark"))).await.map(text)
+    }
+
+    async fn has_script(&self, mark: &str) -> Result<bool, Error> {
         let script = redis::Script::new(&script(mark));
         match self.send(cmd("EVALSHA").arg(script.get_hash()).arg(1).arg(self.keys.own("mark"))).await {
             Ok(_) => Ok(true),
@@ -42,17 +84,8 @@ impl RedisClient {
             info => info.ok().and_then(|info| redis::from_redis_value::<InfoDict>(info).ok()),
         };
         // A placeholder identifies nothing.
-        let run = info
-            .and_then(|info| info.get::<String>("run_id"))
-            .filter(|run| run.contains(|digit| digit != '0'));
-        if run.is_none() && !self.logged.hidden_restarts.swap(true, Ordering::Relaxed) {
-            tracing::warn!(
-                "{} does not show whether it has restarted, so the tasks of a dead worker are kept as unknown outcomes \
-                 instead of failing. Allow the command INFO.",
-                self.display_url
-            );
-        }
-        Ok(run)
+        let run = info.and_then(|info| info.get::<String>("run_id"));
+        Ok(run.filter(|run| run.contains(|digit| digit != '0')))
     }
 }
 
