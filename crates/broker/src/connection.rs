@@ -238,6 +238,10 @@ pub trait Connection: Send + Sync {
         Duration::ZERO
     }
 
+    /// Ends a connection whose [`close`](Self::close) would wait for a silent broker.
+    #[doc(hidden)]
+    fn abort(&self) {}
+
     /// Waits until the connection is lost or closed, and returns the reason.
     async fn closed(&self) -> Error;
 

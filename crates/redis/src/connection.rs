@@ -188,6 +188,10 @@ impl Connection for RedisConnection {
         self.state.client.socket().silence()
     }
 
+    fn abort(&self) {
+        self.state.client.socket().abort();
+    }
+
     async fn closed(&self) -> Error {
         self.state.closed().await
     }
@@ -198,7 +202,7 @@ impl Connection for RedisConnection {
         }
         self.state.close().await;
         if self.silence() >= OVERDUE {
-            self.state.client.socket().abort();
+            self.abort();
         }
     }
 }

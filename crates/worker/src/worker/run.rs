@@ -1,6 +1,7 @@
 //! Runs the steps of a worker: starts them, starts them again after each loss of the connection, and stops
 //! them (`celery/worker/consumer/consumer.py`). `lifecycle.rs` has the diagram of the states.
 
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,6 +23,8 @@ const STORE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a warm shutdown waits for each batch of revoked tasks. A busy store takes seconds for one, but Docker
 /// and supervisord kill a worker after 10 s.
 const WARM_STORE_TIMEOUT: Duration = Duration::from_secs(8);
+/// The silence of a broker that a cold shutdown waits for.
+const COLD_SILENCE: Duration = Duration::from_secs(30);
 
 /// Consumes until a shutdown is requested or an error makes a retry useless, then drains and stops. Logs
 /// states that take long.
@@ -43,6 +46,20 @@ pub(super) async fn run(consumer: &Arc<Consumer>, blueprint: &mut Blueprint) -> 
         biased;
         outcome = running => outcome,
         never = consumer.lifecycle.log_long_states() => match never {},
+        never = leave_silent_brokers(consumer) => match never {},
+    }
+}
+
+/// Only a cold shutdown gives up a broker that may still resume.
+async fn leave_silent_brokers(consumer: &Consumer) -> Infallible {
+    consumer.shutdown.reached(Shutdown::Cold).await;
+    loop {
+        let connections =
+            [consumer.broker.current(), consumer.control_broker().current()].into_iter().flatten();
+        connections
+            .filter(|connection| connection.silence() >= COLD_SILENCE)
+            .for_each(|silent| silent.abort());
+        tokio::time::sleep(Duration::from_secs(1)).await;
     }
 }
 

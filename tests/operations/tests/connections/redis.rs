@@ -34,6 +34,7 @@ table! {
     a_stalled_server_is_waited_for: Celeriac, Celery;
     // kombu replaces single sockets, if any, and keeps its connection.
     socket_timeout_ends_that_wait: Celeriac;
+    a_cold_shutdown_ends_that_wait: Celeriac;
     forgotten_connections_are_replaced: Celeriac;
     a_host_without_power_is_left: Celeriac;
 }
@@ -131,6 +132,13 @@ fn sockets_get_their_options(mut scene: Scene) {
             sockets.lines().filter_map(|line| Some(timer(line.split_once(&connected)?.1))).collect();
         (!timers.is_empty() && timers.iter().all(|left| matches!(left, Some(60_000..=90_000)))).then_some(())
     });
+}
+
+fn a_cold_shutdown_ends_that_wait(scene: Scene) {
+    let worker = scene.start_and_run_task(&scene.server.url(0));
+    scene.server.signal(Signal::STOP);
+    worker.signal(Signal::QUIT);
+    assert!(worker.wait(DEADLINE).code().is_some());
 }
 
 fn a_refused_login_is_retried(scene: Scene) {
