@@ -257,6 +257,7 @@ impl Instance {
 /// Whether an error means that the broker is not set up for a shared schedule.
 fn is_refusal(error: &Error) -> bool {
     matches!(error, Error::AccessRefused { .. } | Error::Unsupported { .. } | Error::Precondition(_))
+        && !error.is_recoverable()
 }
 
 /// Leaves the work to whoever watches the term, and has a backup of its rows.

@@ -5,14 +5,18 @@ use std::time::Duration;
 
 use redis::{AsyncConnectionConfig, RedisResult};
 use tokio::task::JoinSet;
+use tokio::time::Instant;
 
 use crate::connection::Connection;
 use crate::failure::is_lost;
 use crate::target::Target;
 
+/// For how long a connection that nobody has waited for counts as one to the current master.
+const FRESH: Duration = Duration::from_secs(5);
+
 /// Without it, callers with less patience than the name server would never get a connection.
 #[derive(Debug, Default)]
-pub struct Attempt(JoinSet<RedisResult<Connection>>);
+pub struct Attempt(JoinSet<(RedisResult<Connection>, Instant)>);
 
 impl Attempt {
     /// Continues the last attempt, or begins one. Each step may take `socket_connect_timeout`, or else `patience`.
@@ -26,14 +30,17 @@ impl Attempt {
         answer_timeout: Option<Duration>,
     ) -> RedisResult<Connection> {
         // A failure for which nobody has waited says nothing about now.
-        if let Some(Ok(Ok(connection))) = self.0.try_join_next() {
+        if let Some(Ok((Ok(connection), at))) = self.0.try_join_next()
+            && at.elapsed() < FRESH
+        {
             return Ok(connection);
         }
         if self.0.is_empty() {
             let patience = target.sockets().connect_timeout.unwrap_or(patience);
-            self.0.spawn(open(target.clone(), patience, answer_timeout));
+            let opening = open(target.clone(), patience, answer_timeout);
+            self.0.spawn(async move { (opening.await, Instant::now()) });
         }
-        let ended = self.0.join_next().await.and_then(Result::ok);
+        let ended = self.0.join_next().await.and_then(|ended| Some(ended.ok()?.0));
         ended.unwrap_or_else(|| Err(io::Error::other("the runtime that was connecting has ended").into()))
     }
 }

@@ -47,6 +47,20 @@ async fn callers_and_workers_survive_a_restart_of_redis() {
     stores.close().await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_login_that_has_worked_is_tried_again() {
+    let server = Redis::start();
+    let add_user = || server.cli(&["ACL", "SETUSER", "shop", "on", ">word", "~*", "&*", "+@all"]);
+    add_user();
+    let store = redis::open(&server.url(0).replace("//", "//shop:word@"), Settings::default());
+    store.fetch("any").await.unwrap();
+    server.cli(&["ACL", "DELUSER", "shop"]);
+    let fetching = tokio::spawn(async move { store.fetch("any").await });
+    eventually(DEADLINE, "a refusal", || server.cli(&["ACL", "LOG"]).contains("auth").then_some(()));
+    add_user();
+    fetching.await.unwrap().unwrap();
+}
+
 #[tokio::test(start_paused = true)]
 async fn an_unavailable_redis_is_an_error() {
     // There is no server at this port. The paused clock advances while all tasks wait.

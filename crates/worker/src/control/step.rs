@@ -103,7 +103,7 @@ async fn open(consumer: &Consumer) -> Result<Mailbox, Error> {
 /// be the one of this worker's earlier connection: the broker deletes it when it notices that the connection
 /// is lost.
 fn is_taken(error: &Error) -> bool {
-    matches!(error, Error::AccessRefused { .. } | Error::Precondition(_))
+    matches!(error, Error::AccessRefused { .. } | Error::Precondition(_)) && !error.is_recoverable()
 }
 
 /// Tries to open the mailbox again and again, while tasks already run.

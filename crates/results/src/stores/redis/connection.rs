@@ -4,6 +4,7 @@ use std::borrow::Borrow;
 use std::error::Error as StdError;
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use celeriac_redis_client::{Attempt, Connection as Socket, Target, code, is_lost, is_misplaced};
@@ -26,6 +27,7 @@ pub(super) struct Connection {
     state: Mutex<State>,
     /// Locked after `state`.
     attempt: Mutex<Attempt>,
+    has_connected: AtomicBool,
     /// Held during a transaction: any `EXEC` on the connection ends its `WATCH`.
     pub(super) transaction: Mutex<()>,
 }
@@ -52,6 +54,7 @@ impl Connection {
             target,
             state: Mutex::new(State::Disconnected),
             attempt: Mutex::default(),
+            has_connected: AtomicBool::new(false),
             transaction: Mutex::new(()),
         }
     }
@@ -108,7 +111,9 @@ impl Connection {
                 Err(Failure::Connect(error)) => error,
                 Err(Failure::Closed) => return Err(self.closed()),
             };
-            if retry >= backoff::MAX_RETRIES || !may_recover(&error) {
+            if retry >= backoff::MAX_RETRIES
+                || !may_recover(&error, self.has_connected.load(Ordering::Relaxed))
+            {
                 return Err(self.unavailable(&error));
             }
             let delay = backoff::delay(retry);
@@ -146,11 +151,12 @@ impl Connection {
             State::Closed => return Err(Failure::Closed),
             State::Disconnected | State::Failed(..) => {}
         }
-        static NUMBER: std::sync::atomic::AtomicU64 = std::sync::atomic::AtomicU64::new(0);
+        static NUMBER: AtomicU64 = AtomicU64::new(0);
         let answer_timeout = self.target.sockets().timeout.or(Some(ANSWER_TIMEOUT));
         match self.attempt.lock().await.connect(&self.target, CONNECT_TIMEOUT, answer_timeout).await {
             Ok(connection) => {
-                let number = NUMBER.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
+                let number = NUMBER.fetch_add(1, Ordering::Relaxed);
+                self.has_connected.store(true, Ordering::Relaxed);
                 *state = State::Connected(connection.clone(), number);
                 Ok((connection, number))
             }
@@ -196,14 +202,14 @@ fn is_busy(error: &RedisError) -> bool {
         || matches!(code(error), Some("OOM" | "MISCONF" | "NOREPLICAS" | "BUSY"))
 }
 
-/// Whether another attempt may succeed: the server is unavailable or busy. If it refuses the password or the
-/// certificate, it will do so again.
-pub(super) fn may_recover(error: &RedisError) -> bool {
+/// Whether another attempt may succeed: the server is unavailable or busy. A refused password or certificate is
+/// wrong, unless it has worked before.
+pub(super) fn may_recover(error: &RedisError, has_connected: bool) -> bool {
     let source = error.source().and_then(|source| source.downcast_ref::<Arc<dyn StdError + Send + Sync>>());
     let io_error = source.and_then(|source| source.downcast_ref::<io::Error>());
     let is_refused = error.kind() == ErrorKind::AuthenticationFailed
         || io_error.is_some_and(|error| error.kind() == io::ErrorKind::InvalidData);
-    is_busy(error) || is_misplaced(error) || is_lost(error) && !is_refused
+    is_busy(error) || is_misplaced(error) || if is_refused { has_connected } else { is_lost(error) }
 }
 
 #[cfg(test)]
@@ -226,10 +232,14 @@ mod tests {
                 (false, "WRONGTYPE Operation against a key"),
             ] {
                 let error = answer(&format!("{before}{text}"));
-                assert_eq!((is_busy(&error), may_recover(&error)), (is_temporary, is_temporary), "{error}");
+                assert_eq!(
+                    (is_busy(&error), may_recover(&error, false)),
+                    (is_temporary, is_temporary),
+                    "{error}"
+                );
             }
             let loading = answer(&format!("{before}LOADING Redis is loading the dataset in memory"));
-            assert!(!is_on_another_server(&loading) && may_recover(&loading), "{loading}");
+            assert!(!is_on_another_server(&loading) && may_recover(&loading, false), "{loading}");
         }
     }
 }

@@ -125,12 +125,13 @@ impl Drop for ListenTask {
 impl Listen {
     /// Listens until the store is closed, and reconnects when the connection is lost.
     async fn run(&mut self) {
-        let mut retry = 0;
+        let (mut retry, mut has_connected) = (0, false);
         loop {
             let patience = self.target.sockets().connect_timeout.unwrap_or(CONNECT_TIMEOUT);
             let opened = async { self.target.server(patience).await?.pubsub(patience).await };
             let error = match opened.await {
                 Ok(connection) => {
+                    has_connected = true;
                     let (sink, stream) = connection.split();
                     let (error, has_subscribed) = self.listen(sink, stream).await;
                     if has_subscribed {
@@ -140,7 +141,7 @@ impl Listen {
                 }
                 Err(error) => error,
             };
-            if retry >= backoff::MAX_RETRIES || !may_recover(&error) {
+            if retry >= backoff::MAX_RETRIES || !may_recover(&error, has_connected) {
                 // The current waiters get the error. For later ones, the attempts go on.
                 tracing::error!(
                     "Cannot reach the Redis result store at {}: {error}",
