@@ -131,10 +131,8 @@ where
         }
     };
     execute(app, parsed).unwrap_or_else(|error| {
-        eprintln!("Error: {error}");
-        if let Some(advice) = error.advice() {
-            eprintln!("{advice}");
-        }
+        let advice = error.advice().map(|advice| format!("\n{advice}")).unwrap_or_default();
+        output::Output::Stderr.print_last(&format!("Error: {error}{advice}"));
         ExitCode::from(error.exit_code())
     })
 }

@@ -19,6 +19,12 @@ impl Output {
     pub fn print(self, line: &str) {
         OUTPUT.write(&Arc::new(self), format!("{line}\n"));
     }
+
+    /// Prints a line before an exit, and waits for that unless the reader has stalled.
+    pub fn print_last(self, line: &str) {
+        self.print(line);
+        OUTPUT.flush();
+    }
 }
 
 impl Destination for Output {
@@ -50,7 +56,7 @@ pub(super) fn catch_up_before_panics() {
             } else {
                 OUTPUT.catch_up()
             }
-            print(panic);
+            if OUTPUT.is_behind() { Output::Stderr.print(&panic.to_string()) } else { print(panic) }
         }));
     });
 }

@@ -40,7 +40,7 @@ impl Stop {
             Stop::Parts(error) => (error, error.exit_code()),
             Stop::Other(error) => (error, 1),
         };
-        eprintln!("Error: {error}{}", self.advice());
+        parts::Output::Stderr.print_last(&format!("Error: {error}{}", self.advice()));
         code
     }
 

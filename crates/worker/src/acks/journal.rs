@@ -74,7 +74,7 @@ impl Journal {
     /// Replaces the content, and blocks. It asks for the lines when the file is empty, so it erases no newer one.
     pub(super) fn rewrite(&self, lines: impl FnOnce() -> Vec<Line>) {
         let _rewriting = lock(&self.rewriting);
-        SPOOL.flush();
+        SPOOL.drain();
         self.has_gap.store(false, Ordering::Relaxed);
         if let Err(error) = self.file.set_len(0) {
             tracing::debug!("the noted acknowledgements are not cleared: {error}");

@@ -22,7 +22,7 @@ pub static OUTPUT: Spool = Spool::new("celeriac-log");
 
 /// With this many unwritten bytes, further text is dropped.
 const CAPACITY: usize = 8 << 20;
-/// With this many, tasks wait.
+/// With this many, new tasks wait. Running ones wait at half of it, so that one of them cannot keep the others out.
 const BACKLOG: usize = 256 << 10;
 /// The most bytes that a pipe does not mix with those of other processes (`PIPE_BUF`).
 const ATOMIC: usize = 4096;
@@ -152,6 +152,18 @@ impl Spool {
         drop(self.wait_unless_stalled(state, |state| state.written < last));
     }
 
+    /// Blocks until the texts so far are written, however long that takes.
+    pub(crate) fn drain(&self) {
+        let state = lock(&self.state);
+        let last = state.added;
+        drop(self.written.wait_while(state, |state| state.written < last));
+    }
+
+    /// Whether a direct write to its destination may block.
+    pub fn is_behind(&self) -> bool {
+        lock(&self.state).is_behind
+    }
+
     /// Waits while a slow destination is far behind.
     pub(crate) async fn room(&self) {
         while self.size() > BACKLOG && !lock(&self.state).until_stall().is_zero() {
@@ -170,7 +182,7 @@ impl Spool {
         }
         let mut state = lock(&self.state);
         if IS_TASK_THREAD.get() {
-            state = self.wait_unless_stalled(state, |_| self.size() > CAPACITY / 2);
+            state = self.wait_unless_stalled(state, |_| self.size() > BACKLOG / 2);
         }
         let (size, length) = (self.size(), text.len());
         let has_room = |last: &Piece| {

@@ -17,11 +17,13 @@ use tokio::time::{Instant, sleep_until, timeout};
 use super::admission::Admission;
 use super::dispatcher::{Dispatch, Dispatcher};
 use super::queue_types::QueueTypes;
+use super::receive::has_large_old_body;
 use super::sessions::{self, Sessions};
 use super::subscribe::Subscriber;
 use super::suspects::Suspects;
 use super::watchdog::{self, Watchdog};
 use crate::acks::{SessionAcks, is_consumer_timeout};
+use crate::base::spool::OUTPUT;
 use crate::broker::connection::DisconnectReporter;
 use crate::dispatch::{Input, QueueId};
 use crate::request::{self, Request};
@@ -86,7 +88,7 @@ impl DeliveryLoop {
         let error = loop {
             let outcome = tokio::select! {
                 _ = quiet.changed() => return self.quiet(inbox).await,
-                taken = inbox.recv_many(&mut events, BATCH) => {
+                taken = async { OUTPUT.room().await; inbox.recv_many(&mut events, BATCH).await } => {
                     idle_since = Instant::now();
                     if taken == 0 { Err(Error::Lost("the session ended".to_owned())) } else { self.take(&mut events).await }
                 }
@@ -167,7 +169,9 @@ impl DeliveryLoop {
                 self.sessions.void();
             } else if let Event::Delivery(delivery) = event {
                 drop(self.acks.deliver(delivery.tag));
-                if let (_, Ok(message)) = request::read(delivery, &self.consumer.settings.accept) {
+                if has_large_old_body(&delivery.message) {
+                    returned.add_unnamed(1);
+                } else if let (_, Ok(message)) = request::read(delivery, &self.consumer.settings.accept) {
                     returned.add(&message.headers);
                 }
             }

@@ -12,7 +12,6 @@ use tokio::task::JoinSet;
 use super::announce::Announcer;
 use crate::acks::{AckHandle, MessageKey};
 use crate::base::offload;
-use crate::base::spool::OUTPUT;
 use crate::broker::topology::accepts_json;
 use crate::execute::Blocking;
 use crate::execute::Dismissal;
@@ -27,6 +26,8 @@ use crate::worker::consumer::Consumer;
 
 /// How long the result store may take at the end.
 const PATIENCE: Duration = Duration::from_secs(5);
+/// A countdown with at most so many bytes stays compressed while it waits.
+const DECOMPRESSED_AGAIN: usize = 1 << 20;
 /// Keeps a worker that cannot start a process from spinning on one message.
 const REQUEUE_DELAY: Duration = Duration::from_millis(200);
 
@@ -62,7 +63,6 @@ impl Receiver {
 
     /// Turns a delivery into a request, or handles it otherwise.
     pub(super) async fn receive(&mut self, mut delivery: Delivery, mut ack: AckHandle) -> Option<Received> {
-        OUTPUT.room().await;
         let body = delivery.message.body.clone();
         let observer = self.consumer.observer.as_ref().filter(|observer| observer.minds_rejected()).cloned();
         let kept = observer.map(|observer| (observer, delivery.message.clone()));
@@ -152,7 +152,9 @@ impl Receiver {
             && self.consumer.codec.is_some()
             && accept.allows(&info.body.content_type)
         {
-            info.decompressed = Some(Box::new(offload::decompress(&info.body, accept.max_size).await));
+            let bytes = offload::decompress(&info.body, accept.max_size).await;
+            let is_quick = bytes.as_ref().is_ok_and(|bytes| bytes.len() <= DECOMPRESSED_AGAIN);
+            info.decompressed = (info.headers.eta.is_none() || !is_quick).then(|| Box::new(bytes));
         }
         let info = Arc::new(info);
         self.announcer.recognize(&info, announced);
@@ -292,7 +294,7 @@ impl Receiver {
 }
 
 /// Whether a large body may be of protocol 1, which is decoded on receipt.
-fn has_large_old_body(Message { headers, body, .. }: &Message) -> bool {
+pub(super) fn has_large_old_body(Message { headers, body, .. }: &Message) -> bool {
     (body.starts_with(b"{") || headers.get("task").is_none())
         && (body.len() > offload::SMALL || headers.get("compression").is_some_and(Value::is_true))
 }

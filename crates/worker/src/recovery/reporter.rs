@@ -60,11 +60,11 @@ pub(crate) async fn report_during<T>(
     let (mut life, mut showing) = (pin!(life), pin!(lag.show(log)));
     let outcome = loop {
         tokio::select! {
-                    biased;
-                    outcome = &mut life => break outcome,
-                    () = reporter.turn(&lag) => {}
-        never = &mut showing => match never {},
-                }
+            biased;
+            outcome = &mut life => break outcome,
+            () = reporter.turn(&lag) => {}
+            never = &mut showing => match never {},
+        }
     };
     let last = async {
         while !reporter.write().await {

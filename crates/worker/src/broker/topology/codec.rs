@@ -66,7 +66,13 @@ pub async fn decode(
         _ => {
             // For pickle, `decode` would only say that Rust cannot read it.
             accept.check(&body.content_type).map_err(|error| error.to_string())?;
-            let decoded = offload::decode(&body, accept, codec::decode).await;
+            let decoded = if offload::may_be_large(&body) {
+                // Commands come one at a time, and must not queue behind the bodies of tasks.
+                let accept = accept.clone();
+                offload::blocking(move || codec::decode(&body, &accept)).await
+            } else {
+                codec::decode(&body, accept)
+            };
             decoded.map(|value| (value, false)).map_err(|error| error.to_string())
         }
     }
