@@ -75,7 +75,7 @@ impl Server {
         check: impl FnOnce(Traffic, MultiplexedConnection) -> Check,
     ) -> RedisResult<Connection> {
         let (dialer, traffic) = (self.dialer(timeout), Traffic::new());
-        let stream = traffic.observe(self.stream(&dialer).await?);
+        let stream = traffic.observe(self.stream(timeout).await?);
         let (login, credentials) = self.login().await?;
         let opened = dialer.step(MultiplexedConnection::new_with_config(&login, stream, config)).await;
         let (mut commands, driver) = opened.map_err(|error| self.login_error(error))?;
@@ -108,23 +108,25 @@ impl Server {
 
     pub(crate) async fn open_pubsub(&self, timeout: Duration, traffic: &Traffic) -> RedisResult<PubSub> {
         let dialer = self.dialer(timeout);
-        let stream = traffic.observe(self.stream(&dialer).await?);
+        let stream = traffic.observe(self.stream(timeout).await?);
         let (login, _) = self.login().await?;
         dialer.step(PubSub::new(&login, stream)).await.map_err(|error| self.login_error(error))
     }
 
+    /// For the steps of the handshake.
     pub(crate) fn dialer(&self, timeout: Duration) -> Dialer {
-        Dialer::new(timeout, self.access.tcp.clone())
+        Dialer::new(timeout.max(self.access.handshake_timeout), self.access.tcp.clone())
     }
 
-    async fn stream(&self, dialer: &Dialer) -> RedisResult<Box<dyn Stream>> {
+    async fn stream(&self, timeout: Duration) -> RedisResult<Box<dyn Stream>> {
+        let dialer = Dialer::new(timeout, self.access.tcp.clone());
         let (host, port) = match &self.address {
             Address::Unix(path) => return Ok(Box::new(dialer.step(UnixStream::connect(path)).await?)),
             Address::Tcp(host, port) => (host.as_str(), *port),
         };
         let socket = dialer.connect(host, port).await?;
         let stream = match &self.access.tls {
-            Some(tls) => dialer.step(tls.connect(host, socket)).await?,
+            Some(tls) => self.dialer(timeout).step(tls.connect(host, socket)).await?,
             None => Box::new(socket),
         };
         Ok(match &self.sentinels {

@@ -11,6 +11,8 @@ use crate::urls::Urls;
 const HEALTH_CHECK_INTERVAL: Duration = Duration::from_secs(25);
 /// For so long a host may acknowledge nothing, unless `socket_timeout` is longer. kombu notices that in 26 to 51 s.
 const HOST_SILENCE: Duration = Duration::from_secs(30);
+/// The bounds of [`SocketOptions::handshake_timeout`].
+const HANDSHAKE: (Duration, Duration) = (Duration::from_secs(5), Duration::from_secs(30));
 /// Longer times would overflow the clock, or the kernel's milliseconds.
 const LONGEST: Duration = Duration::from_secs(24 * 86_400);
 
@@ -29,6 +31,11 @@ pub struct SocketOptions {
 }
 
 impl SocketOptions {
+    /// redis-py applies `socket_connect_timeout` only to TCP, so apps choose one that is too short for a login.
+    pub(crate) fn handshake_timeout(&self) -> Duration {
+        self.timeout.or(self.connect_timeout.and(Some(HANDSHAKE.0))).unwrap_or_default().min(HANDSHAKE.1)
+    }
+
     pub(crate) fn read(urls: &Urls, warnings: &mut Vec<String>) -> Result<Self, UrlError> {
         let mut seconds = |name| {
             let text = urls.parameter(name)?;

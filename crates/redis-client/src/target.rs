@@ -66,6 +66,7 @@ impl Target {
         let sockets = Arc::new(SocketOptions::read(urls, &mut warnings)?);
         let access = Access {
             tcp: sockets.tcp.clone(),
+            handshake_timeout: sockets.handshake_timeout(),
             login: dialect.credentials(urls).set_db(database),
             tls: tls(urls)?,
             ..Access::default()

@@ -26,6 +26,7 @@ table! {
     no_timeout_covers_a_look_up: Celeriac, Celery;
     dead_and_closed_addresses_are_passed_over: Celeriac, Celery;
     a_name_is_looked_up_at_each_attempt: Celeriac, Celery;
+    the_connect_timeout_does_not_cover_the_login: Celeriac, Celery;
     sockets_get_their_options: Celeriac, Celery;
     a_refused_login_is_retried: Celeriac, Celery;
     a_refused_login_ends_a_worker_that_may_not_retry: Celeriac, Celery;
@@ -116,6 +117,12 @@ fn a_name_is_looked_up_at_each_attempt(mut scene: Scene) {
     worker.wait_for_line(RETRY, DEADLINE);
     resolver.set("redis.test", Duration::ZERO, &["127.0.0.1"]);
     scene.run_task(&worker);
+}
+
+fn the_connect_timeout_does_not_cover_the_login(mut scene: Scene) {
+    scene.set_options("'socket_connect_timeout': 0.3");
+    let proxy = Proxy::with_delay(scene.server.port(), Duration::from_millis(500));
+    scene.start(&format!("redis://127.0.0.1:{}/0", proxy.port())).wait_for_line("Connected to", DEADLINE);
 }
 
 fn sockets_get_their_options(mut scene: Scene) {
