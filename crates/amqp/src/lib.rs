@@ -28,6 +28,7 @@ mod io;
 mod ledger;
 mod link;
 mod lock;
+mod password;
 mod probe;
 mod publish;
 mod session;

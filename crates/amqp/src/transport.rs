@@ -8,10 +8,12 @@ use celeriac_broker::dial::{Dialer, TcpOptions};
 use celeriac_broker::url::UrlError;
 use celeriac_broker::{BrokerUrl, Connection, Error, Transport};
 use celeriac_protocol::Map;
+use futures_util::future::BoxFuture;
 
 use crate::client::{Client, Login};
 use crate::connection::AmqpConnection;
 use crate::description::{CLIENT_PROPERTY, DESCRIPTION, SCHEMES};
+use crate::password::PasswordProvider;
 use crate::wire::fields::put_table;
 use crate::{io, probe};
 
@@ -23,7 +25,8 @@ const MAX_MESSAGE_SIZE: usize = 16 << 20;
 const HEARTBEAT: u16 = 60;
 /// RabbitMQ closes a silent connection after two to three intervals, which frees its ledgers.
 const LEDGER_HEARTBEAT: u16 = 2;
-const PARAMETERS: [&str; 4] = ["auth_mechanism", "connection_timeout", "heartbeat", "no_heartbeat"];
+const PARAMETERS: [&str; 5] =
+    ["auth_mechanism", "connection_timeout", "heartbeat", "no_heartbeat", "python_credentials"];
 
 /// A RabbitMQ server, and how to reach it.
 ///
@@ -37,6 +40,7 @@ pub struct AmqpTransport {
     dialer: Dialer,
     heartbeat: u16,
     warning: Arc<Once>,
+    password: Option<Arc<PasswordProvider>>,
     /// The size in bytes up to which the broker is expected to accept messages. Once it has refused a message, this
     /// is the limit that it has named.
     pub(crate) max_message_size: Arc<AtomicUsize>,
@@ -87,12 +91,23 @@ impl AmqpTransport {
         Ok(AmqpTransport {
             dialer: Dialer::new(timeout, tcp),
             warning: Arc::new(Once::new()),
+            password: None,
             heartbeat,
             max_message_size: Arc::new(MAX_MESSAGE_SIZE.into()),
             #[cfg(feature = "tls")]
             tls: tls.transpose()?,
             url,
         })
+    }
+
+    /// Asks for the password at each login.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn password_provider(
+        self,
+        ask: impl Fn() -> BoxFuture<'static, Result<String, String>> + Send + Sync + 'static,
+    ) -> Self {
+        AmqpTransport { password: Some(Arc::new(PasswordProvider::new(Box::new(ask)))), ..self }
     }
 
     fn host(&self) -> &str {
@@ -166,14 +181,18 @@ impl Transport for AmqpTransport {
                 tracing::warn!("{}: the parameter {name:?} has no effect", self.url);
             }
         });
-        let this = self.clone();
+        let (mut this, failed) =
+            (self.clone(), |reason| Error::Connect { broker: self.display_url(), reason });
+        if let Some(provider) = &self.password {
+            this.url.password = Some(provider.ask().await.map_err(failed)?);
+        }
         let opening = async move { Ok(AmqpConnection::new(this.open().await?, this.max_message_size)) };
         let reason = match io::run(opening).await {
             Ok(connection) => return Ok(Arc::new(connection)),
             Err(Error::Lost(reason)) => reason,
             Err(error) => error.to_string(),
         };
-        Err(Error::Connect { broker: self.display_url(), reason })
+        Err(failed(reason))
     }
 
     async fn connect_for_ledgers(&self) -> Result<Arc<dyn Connection>, Error> {

@@ -62,7 +62,7 @@ def address_facts(conn: Connection, notes: Notes) -> dict[str, Any]:
         "transport": conn.transport_cls,
         "url": url,
         "ssl": tls_facts(conn, scheme, notes),
-        "credential_provider": provider_name(conn) if conn.transport.driver_type == "redis" else None,
+        "credential_provider": provider_name(conn),
         "options": transport_options(conn, scheme, notes),
         "heartbeat": HEARTBEAT("broker_url: heartbeat", conn.heartbeat, notes),
         "connect_timeout": timeout("broker_connection_timeout", conn.connect_timeout, notes),

@@ -1,9 +1,9 @@
-"""The `credential_provider` of kombu's Redis transport. The report names it, and the messenger asks by that name."""
+"""Redis's `credential_provider`, or a function for RabbitMQ's password. The messenger asks by its reported name."""
 
 from __future__ import annotations
 
 import threading
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import Any
 from urllib.parse import parse_qsl
 
@@ -15,11 +15,19 @@ REAUTH_INTERVAL = 10
 
 #: By name: the provider, or its path until it is first asked; and the time between two renewals.
 providers: dict[str, tuple[Any, float]] = {}
+password_functions: dict[str, Callable[[], str]] = {}
 creating = threading.Lock()
 
 
 def provider_name(conn: Connection) -> str | None:
-    """Remembers the provider of a connection to Redis, if it has one (`_connparams` in `kombu/transport/redis.py`)."""
+    """Remembers the provider of a connection, if it has one (`_connparams` in `kombu/transport/redis.py`)."""
+    if conn.transport.driver_type == "amqp" and callable(conn.password):
+        # Since kombu 5.7 (`establish_connection` in `kombu/transport/pyamqp.py`).
+        name = f"password@{id(conn.password):x}"
+        password_functions[name] = conn.password
+        return name
+    if conn.transport.driver_type != "redis":
+        return None
     of_socket = dict(parse_qsl(str(conn.hostname).partition("?")[2]))
     of_tls = conn.ssl if isinstance(conn.ssl, Mapping) else {}
     provider = (
@@ -40,6 +48,9 @@ def ask_provider(name: str) -> dict[str, Any]:
 
     As in redis-py, only a streaming provider renews open connections. This may block, and may raise.
     """
+    if name in password_functions:
+        return {"password": password_functions[name]()}
+
     from redis import credentials
 
     with creating:

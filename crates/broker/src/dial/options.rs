@@ -8,7 +8,7 @@ use tokio::net::TcpStream;
 
 /// The numbers that Python's `socket` has on Linux, the parameters of a URL, and the ranges that Linux accepts.
 const KNOWN: [(u32, &str, u32, u32); 5] = [
-    (1, "tcp_nodelay", 0, 1),
+    (1, "tcp_nodelay", 0, u32::MAX),
     (4, "tcp_keepidle", 1, 32767),
     (5, "tcp_keepintvl", 1, 32767),
     (6, "tcp_keepcnt", 1, 127),

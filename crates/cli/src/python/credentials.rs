@@ -1,8 +1,9 @@
-//! Asks the app's `credential_provider` for the user and the password of Redis.
+//! Asks the app's `credential_provider` for the user and the password of Redis, or its function for that of RabbitMQ.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use celeriac_amqp::AmqpTransport;
 use celeriac_protocol::Value;
 use celeriac_redis::{Credentials, RedisTransport};
 use futures_util::FutureExt;
@@ -16,35 +17,57 @@ const PATIENCE: Duration = Duration::from_secs(2);
 /// Asks the app's process for the answer of the provider with this name.
 pub type AskApp = Arc<dyn Fn(String) -> BoxFuture<'static, Result<Value, String>> + Send + Sync>;
 
-type Question = Shared<BoxFuture<'static, Result<Credentials, String>>>;
+type Answer<T> = BoxFuture<'static, Result<T, String>>;
+type Read<T> = fn(&Value) -> Option<T>;
 
-#[derive(Default)]
-struct State {
-    last: Option<Credentials>,
+struct State<T> {
+    last: Option<T>,
     /// Only one question waits for the main process.
-    open: Option<Question>,
+    open: Option<Shared<Answer<T>>>,
 }
 
 /// Has a transport log in with the answers of the provider with this name.
 pub fn provide(transport: RedisTransport, name: String, app: AskApp) -> RedisTransport {
-    let state = Arc::<Mutex<State>>::default();
-    transport.credential_provider(move || {
+    let ask = provider(name, app, read, None);
+    transport.credential_provider(move || ask().map(|answer| Ok(answer?)))
+}
+
+/// The same for RabbitMQ. `first` is the password that the app had at its start.
+pub fn provide_password(
+    transport: AmqpTransport,
+    name: String,
+    app: AskApp,
+    first: Option<String>,
+) -> AmqpTransport {
+    let read = |answer: &Value| answer.as_map()?.get("password")?.as_str().map(str::to_owned);
+    transport.password_provider(provider(name, app, read, first))
+}
+
+fn provider<T: Clone + Send + Sync + 'static>(
+    name: String,
+    app: AskApp,
+    read: Read<T>,
+    last: Option<T>,
+) -> impl Fn() -> Answer<T> {
+    let state = Arc::new(Mutex::new(State { last, open: None }));
+    move || {
         let mut known = state.lock().unwrap_or_else(PoisonError::into_inner);
         let question =
-            known.open.get_or_insert_with(|| ask(name.clone(), app.clone(), state.clone())).clone();
-        let last = known.last.clone();
-        async move {
-            let answer = match last {
-                Some(last) => timeout(PATIENCE, question).await.unwrap_or(Ok(last)),
-                None => question.await,
-            };
-            Ok(answer?)
+            known.open.get_or_insert_with(|| ask(name.clone(), app.clone(), read, state.clone())).clone();
+        match known.last.clone() {
+            Some(last) => timeout(PATIENCE, question).map(|answer| answer.unwrap_or(Ok(last))).boxed(),
+            None => question.boxed(),
         }
-    })
+    }
 }
 
 /// The question goes on even if nobody waits for it, so that its answer is never used late.
-fn ask(name: String, app: AskApp, state: Arc<Mutex<State>>) -> Question {
+fn ask<T: Clone + Send + Sync + 'static>(
+    name: String,
+    app: AskApp,
+    read: Read<T>,
+    state: Arc<Mutex<State<T>>>,
+) -> Shared<Answer<T>> {
     let asking = tokio::spawn(async move {
         let answer = app(name).await;
         let answer =

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use celeriac::connect;
-use celeriac_broker::Transport;
+use celeriac_amqp::AmqpTransport;
+use celeriac_broker::{BrokerUrl, Transport};
 use celeriac_python::report::Broker;
 use celeriac_redis::RedisTransport;
 
@@ -22,7 +23,15 @@ pub fn transport(broker: &Broker, ask: &AskApp) -> Result<Arc<dyn Transport>, ce
 
 fn address(url: &str, is_in_list: bool, ask: &AskApp) -> Result<Arc<dyn Transport>, celeriac::ConfigError> {
     if !RedisTransport::serves(url) {
-        return connect::transport(url);
+        let Some(name) = Broker::credential_provider(url) else { return connect::transport(url) };
+        let url = BrokerUrl::parse(url)?;
+        let first = url.password.clone();
+        return Ok(Arc::new(credentials::provide_password(
+            AmqpTransport::new(url)?,
+            name,
+            ask.clone(),
+            first,
+        )));
     }
     let mut redis: RedisTransport = url.parse()?;
     if is_in_list {

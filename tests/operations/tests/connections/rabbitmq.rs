@@ -162,6 +162,15 @@ fn counts_with_a_countdown(program: Program, settings: &str) -> String {
 }
 
 #[test]
+fn a_function_gives_the_password_of_each_login() {
+    let project = project("broker_transport_options={'password': lambda: open('password').read()}");
+    project.dir.write("password", "outdated");
+    let worker = crate::project::start(&project.line(Program::Celeriac, QUIET), "ACCESS_REFUSED");
+    project.dir.write("password", "guest");
+    worker.wait_for_line(" ready.", DEADLINE);
+}
+
+#[test]
 fn a_worker_with_a_slow_name_mingles_and_answers() {
     let (project, resolver) = (project(""), Resolver::build());
     let _first = project.worker(Program::Celery, &["-c", "1", "-n", "first@box"]);
@@ -217,7 +226,7 @@ mod ci {
     fn only_the_options_without_an_effect_are_named() {
         let project = project(
             "broker_transport_options={'confirm_publish': True, 'max_retries': 3, 'heartbeat': 50, 'read_timeout': 90, \
-             'socket_settings': {socket.TCP_KEEPCNT: 3, socket.TCP_SYNCNT: 4}}",
+             'socket_settings': {socket.TCP_NODELAY: 3, socket.TCP_SYNCNT: 4}}",
         );
         let log = crate::project::start(&project.line(Program::Celeriac, QUIET), " ready.").log();
         let named = log.lines().filter_map(|line| line.split_once(" has no effect")?.0.rsplit(": ").next());
