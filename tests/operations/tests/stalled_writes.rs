@@ -1,12 +1,14 @@
 //! A worker sends heartbeats and answers remote control while a write stalls or a large message is decoded.
 
 use std::fs;
+use std::time::Duration;
 
 use celeriac_testkit::{Process, Signal, eventually};
 
 use crate::project::{DEADLINE, Program, Project, end, output, stop};
 
 const APP: &str = include_str!("apps/stalled.py");
+const RABBITMQ_PATIENCE: Duration = Duration::from_secs(120);
 const OPTIONS: [&str; 3] = ["-c2", "--without-mingle", "--heartbeat-interval=1"];
 
 /// A worker whose output goes into the pipe `log`, and the process that reads it.
@@ -65,6 +67,32 @@ fn a_worker_exits_although_its_log_has_stalled() {
     let project = Project::on_redis(APP);
     let (worker, _reader) = with_stalled_log(&project, Program::Hello);
     stop(&worker);
+}
+
+#[test]
+fn a_pool_that_is_stuck_in_its_log_leaves_its_tasks_to_others_until_that_ends() {
+    leaves_its_tasks_to_others(&Project::on_redis(APP));
+}
+
+#[test]
+fn a_pool_that_is_stuck_in_its_log_returns_its_tasks_to_rabbitmq() {
+    leaves_its_tasks_to_others(&Project::on_rabbitmq(APP));
+}
+
+fn leaves_its_tasks_to_others(project: &Project) {
+    let (worker, reader) = with_stalled_log(project, Program::Celeriac);
+    project.in_app(
+        "for number in range(8): noop.apply_async(task_id=str(number))\n\
+         while not any((app.control.inspect().query_task('7') or {}).values()): pass",
+    );
+    let other = project.worker(Program::Celeriac, &["-c1", "-n", "other"]);
+    other.wait_for_line("[7] succeeded", RABBITMQ_PATIENCE + DEADLINE);
+    stop(&other);
+    reader.signal(Signal::CONT);
+    project.in_app("noop.delay().get(100)");
+    stop(&worker);
+    reader.wait(DEADLINE);
+    assert_eq!((reader.stdout() + &other.log()).matches("] succeeded").count(), 10);
 }
 
 #[test]

@@ -161,12 +161,16 @@ impl Spool {
 
     /// Whether a direct write to its destination may block.
     pub fn is_behind(&self) -> bool {
-        lock(&self.state).is_behind
+        self.size() > 0 && lock(&self.state).is_behind
+    }
+
+    pub(crate) fn has_stalled(&self) -> bool {
+        lock(&self.state).until_stall().is_zero()
     }
 
     /// Waits while a slow destination is far behind.
     pub(crate) async fn room(&self) {
-        while self.size() > BACKLOG && !lock(&self.state).until_stall().is_zero() {
+        while self.size() > BACKLOG && !self.has_stalled() {
             tokio::time::sleep(SLOW).await;
         }
     }

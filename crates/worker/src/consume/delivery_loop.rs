@@ -2,6 +2,7 @@
 
 mod actions;
 mod queues;
+mod stuck;
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -73,6 +74,7 @@ pub(super) struct Open {
     renewals: Requests,
     fetches: FuturesUnordered<BoxFuture<'static, Fetched>>,
     questions: Requests,
+    stuck: stuck::Stuck,
 }
 
 impl DeliveryLoop {
@@ -112,7 +114,8 @@ impl DeliveryLoop {
                 if self.is_session_full() {
                     self.replace_session(&mut inbox).await?;
                 }
-                self.advance().await
+                let check = self.check_log(&mut inbox).await?;
+                self.advance().await.map(|next| next.into_iter().chain(check).min())
             };
             let next = match stepped.await {
                 Ok(next) => next,

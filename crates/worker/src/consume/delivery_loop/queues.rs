@@ -54,7 +54,7 @@ impl DeliveryLoop {
     }
 
     /// A consumer of RabbitMQ may have to keep the limit that it starts with.
-    async fn prepare_subscription(&mut self) -> Result<(), Error> {
+    pub(super) async fn prepare_subscription(&mut self) -> Result<(), Error> {
         self.finish_requests().await?;
         if !self.session.can_renew() {
             return Ok(());
@@ -64,21 +64,21 @@ impl DeliveryLoop {
         self.session.set_prefetch(limit).await
     }
 
-    fn subscribed(&mut self, queue: &TaskQueue) {
+    pub(super) fn subscribed(&mut self, queue: &TaskQueue) {
         self.open.last_queue += 1;
         let id = self.open.queues.get(queue.name()).map_or(self.open.last_queue, |(id, _)| *id);
         self.open.queues.insert(queue.name().to_owned(), (id, None));
         self.dispatcher.handle(Input::Subscribed(id, self.types.rules(queue, self.open.sharing)));
     }
 
-    fn unsubscribed(&mut self, name: &str) {
+    pub(super) fn unsubscribed(&mut self, name: &str) {
         if let Some((id, _)) = self.open.queues.remove(name) {
             self.dispatcher.handle(Input::Unsubscribed(id));
         }
     }
 
     /// A renewal that ended after a subscription would replace its consumer, and the tags of a fetch belong to its session.
-    async fn finish_requests(&mut self) -> Result<(), Error> {
+    pub(super) async fn finish_requests(&mut self) -> Result<(), Error> {
         self.step().await?;
         while let Some(renewed) = self.open.renewals.next().await {
             self.dispatcher.handle(renewed?);
@@ -190,7 +190,10 @@ impl DeliveryLoop {
     pub(super) async fn check_queues(&mut self) -> Result<(), Error> {
         let machine = &self.dispatcher.machine;
         let scheduled = machine.prefetching().scheduled;
-        if !machine.is_idle() || !machine.facts.exempts && scheduled >= usize::from(u16::MAX) {
+        if self.open.stuck.has_left
+            || !machine.is_idle()
+            || !machine.facts.exempts && scheduled >= usize::from(u16::MAX)
+        {
             return Ok(());
         }
         self.watchdog.check(&self.subscriber.queue_lengths().await, scheduled == 0)

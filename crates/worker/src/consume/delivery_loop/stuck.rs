@@ -1,0 +1,75 @@
+//! Leaves the queues to other workers while all slots are stuck behind a stalled log.
+//!
+//! Celery's worker blocks as a whole then. It takes nothing more from Redis, and RabbitMQ takes its messages back after
+//! the missed heartbeats. This one stays alive, so it has to return them itself.
+
+use std::time::Duration;
+
+use celeriac_broker::{Error, Inbox};
+use tokio::time::Instant;
+
+use super::DeliveryLoop;
+use crate::base::spool::OUTPUT;
+
+/// For how long no task has to start. On RabbitMQ a returned message can expire, so it stays as long as with Celery.
+const PATIENCE: Duration = Duration::from_secs(5);
+const RABBITMQ_PATIENCE: Duration = Duration::from_secs(120);
+const CHECK: Duration = Duration::from_millis(500);
+
+#[derive(Default)]
+pub(super) struct Stuck {
+    /// The number of started tasks, and since when it has been that.
+    since: Option<(u64, Instant)>,
+    pub has_left: bool,
+}
+
+impl DeliveryLoop {
+    /// Returns when the next check is due.
+    pub(super) async fn check_log(&mut self, inbox: &mut Inbox) -> Result<Option<Instant>, Error> {
+        let is_full = || self.consumer.pool.executor.load() >= self.dispatcher.machine.facts.slots;
+        if !(OUTPUT.is_behind() && is_full()) {
+            if std::mem::take(&mut self.open.stuck).has_left {
+                self.return_to_queues().await?;
+            }
+            return Ok(None);
+        }
+        let (started, now, stuck) =
+            (self.consumer.counters.started.value(), Instant::now(), &mut self.open.stuck);
+        stuck.since.take_if(|(before, _)| *before != started || !OUTPUT.has_stalled());
+        let (_, since) = *stuck.since.get_or_insert((started, now));
+        let patience = if self.session.can_renew() { RABBITMQ_PATIENCE } else { PATIENCE };
+        if now - since >= patience && !std::mem::replace(&mut stuck.has_left, true) {
+            self.leave_queues(inbox).await?;
+        }
+        Ok(Some(now + CHECK))
+    }
+
+    async fn leave_queues(&mut self, inbox: &mut Inbox) -> Result<(), Error> {
+        let queues = self.consumer.queues.all();
+        if !queues.iter().all(|queue| self.types.rules(queue, self.open.sharing).can_pause) {
+            return Ok(());
+        }
+        tracing::warn!("The log has stalled and no slot is free: waiting tasks return to their queues");
+        self.finish_requests().await?;
+        for queue in &queues {
+            self.session.unsubscribe(queue.name()).await?;
+        }
+        self.take(&mut std::iter::from_fn(|| inbox.try_recv().ok()).collect()).await?;
+        queues.iter().for_each(|queue| self.unsubscribed(queue.name()));
+        self.step().await?;
+        self.give_back();
+        Ok(())
+    }
+
+    async fn return_to_queues(&mut self) -> Result<(), Error> {
+        self.prepare_subscription().await?;
+        for queue in self.consumer.queues.all() {
+            if !self.open.queues.contains_key(queue.name())
+                && self.subscriber.subscribe_or_forget(&*self.session, &queue).await?
+            {
+                self.subscribed(&queue);
+            }
+        }
+        Ok(())
+    }
+}
