@@ -48,7 +48,8 @@ fn time_out_unless_blocked(stream: &TcpStream, timeout: Duration) {
     let info = tcp_info(stream);
     // The times are ages. One probe of the window may be under way.
     let host_answers = info.tcpi_last_ack_recv <= info.tcpi_last_data_sent && info.tcpi_probes <= 1;
-    let is_blocked = info.tcpi_backoff > 0 && host_answers;
+    // A host that receives nothing may still send. Then each pause has grown for a lost packet, and none for a probe.
+    let is_blocked = info.tcpi_backoff > info.tcpi_retransmits && host_answers;
     let _ = socket2::SockRef::from(stream).set_tcp_user_timeout((!is_blocked).then_some(timeout));
 }
 
@@ -98,5 +99,32 @@ impl AsyncWrite for Socket {
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         Pin::new(&mut self.stream).poll_shutdown(context)
+    }
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use socket2::{SockFilter, SockRef};
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_host_that_sends_but_receives_nothing_is_not_blocked() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        let (server, _) = listener.accept().await.unwrap();
+        let keep_no_byte = SockFilter::new((libc::BPF_RET | libc::BPF_K) as u16, 0, 0, 0);
+        SockRef::from(&server).attach_filter(&[keep_no_byte]).unwrap();
+        SockRef::from(&client).send(b"lost").unwrap();
+        while tcp_info(&client).tcpi_backoff == 0 {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+        SockRef::from(&server).send(b"arrives").unwrap();
+        client.readable().await.unwrap();
+
+        let timeout = Duration::from_secs(10);
+        time_out_unless_blocked(&client, timeout);
+        assert_eq!(SockRef::from(&client).tcp_user_timeout().unwrap(), Some(timeout));
     }
 }
