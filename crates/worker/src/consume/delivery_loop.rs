@@ -74,7 +74,15 @@ pub(super) struct Open {
     renewals: Requests,
     fetches: FuturesUnordered<BoxFuture<'static, Fetched>>,
     questions: Requests,
-    stuck: stuck::Stuck,
+    stuck: Stuck,
+}
+
+/// A pool that waits for a stalled log.
+#[derive(Default)]
+struct Stuck {
+    /// The number of started tasks, and since when it has been that.
+    since: Option<(u64, Instant)>,
+    has_left: bool,
 }
 
 impl DeliveryLoop {

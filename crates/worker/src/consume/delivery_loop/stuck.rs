@@ -16,13 +16,6 @@ const PATIENCE: Duration = Duration::from_secs(5);
 const RABBITMQ_PATIENCE: Duration = Duration::from_secs(120);
 const CHECK: Duration = Duration::from_millis(500);
 
-#[derive(Default)]
-pub(super) struct Stuck {
-    /// The number of started tasks, and since when it has been that.
-    since: Option<(u64, Instant)>,
-    pub has_left: bool,
-}
-
 impl DeliveryLoop {
     /// Returns when the next check is due.
     pub(super) async fn check_log(&mut self, inbox: &mut Inbox) -> Result<Option<Instant>, Error> {
