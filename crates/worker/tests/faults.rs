@@ -182,8 +182,10 @@ async fn it_waits_for_the_broker_unless_retries_are_off() {
     worker.end(Shutdown::Warm).await.unwrap();
 
     rig.transport.halt();
-    rig.settings.connection_max_retries = Some(3);
+    rig.settings.connection_max_retries = Some(6);
+    let begun = Instant::now();
     assert!(matches!(rig.start().ended().await, Err(WorkerError::Broker(Error::Connect { .. }))));
+    assert_eq!(begun.elapsed().as_secs(), 2 + 4 + 6 + 8 + 10 + 12, "Celery's pauses");
     rig.settings.connection_retry_on_startup = false;
     assert!(matches!(rig.start().ended().await, Err(WorkerError::Broker(Error::Connect { .. }))));
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use celeriac_broker::Error;
 use futures_util::FutureExt;
+use tokio::time::Instant;
 
 use super::blueprint::Blueprint;
 use super::consumer::Consumer;
@@ -25,6 +26,9 @@ const STORE_TIMEOUT: Duration = Duration::from_secs(2);
 const WARM_STORE_TIMEOUT: Duration = Duration::from_secs(8);
 /// The silence of a broker that a cold shutdown waits for.
 const COLD_SILENCE: Duration = Duration::from_secs(30);
+/// Celery's pauses between attempts to connect grow by this step, up to this limit (`ensure_connection` in kombu).
+const RETRY_STEP: Duration = Duration::from_secs(2);
+const RETRY_LIMIT: Duration = Duration::from_secs(32);
 
 /// Consumes until a shutdown is requested or an error makes a retry useless, then drains and stops. Logs
 /// states that take long.
@@ -106,15 +110,18 @@ async fn consume(consumer: &Arc<Consumer>, blueprint: &mut Blueprint) -> Result<
 }
 
 /// Starts the steps, again and again until that succeeds (`celery/worker/consumer/consumer.py`, `connect`).
+///
+/// It tries whenever Celery would, and in between. Only the former count, so it outlasts the same outages.
 async fn start(consumer: &Arc<Consumer>, blueprint: &mut Blueprint, was_ready: bool) -> Result<(), Error> {
     let settings = &consumer.settings;
     let mut reconnect = Reconnect::new(consumer.broker.transport.clone());
-    let mut tries = 0;
+    let (mut tries, mut next_counted) = (0, Instant::now());
     consumer.broker.set_broker_was_down(false);
     if was_ready {
         backoff::spread().await;
     }
     loop {
+        let counts = Instant::now() >= next_counted;
         let error = match blueprint.start(consumer, |state| consumer.lifecycle.enter(state)).await {
             Ok(()) => return Ok(()),
             Err(error) => error,
@@ -123,12 +130,15 @@ async fn start(consumer: &Arc<Consumer>, blueprint: &mut Blueprint, was_ready: b
         // The step that failed may come after the one that consumes.
         discard_undelivered(consumer);
         let may_retry = was_ready || settings.connection_retry_on_startup;
-        let left = settings.connection_max_retries.is_none_or(|limit| tries < limit);
+        let left = !counts || settings.connection_max_retries.is_none_or(|limit| tries < limit);
         if !error.is_recoverable() || !may_retry || !left {
             return Err(error);
         }
-        tries += 1;
-        let pause = reconnect.pause();
+        if counts {
+            tries += 1;
+            next_counted = Instant::now() + RETRY_LIMIT.min(RETRY_STEP * tries);
+        }
+        let pause = reconnect.pause().min(next_counted - Instant::now());
         let limit = settings.connection_max_retries.map(|limit| format!("/{limit}")).unwrap_or_default();
         tracing::error!(
             "consumer: {error}. Trying again in {:.2} seconds... ({tries}{limit})",
