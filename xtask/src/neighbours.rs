@@ -40,6 +40,7 @@ pub fn neighbours(args: &[&str]) -> Result<()> {
         ensure!(!locked.contains("\"openssl-src\""), "the crate makes a program compile OpenSSL");
         if compiles {
             let mut check = cargo(["check", "--quiet", "--target-dir"]);
+            check.env("CARGO_PROFILE_DEV_DEBUG", "false");
             run(check.arg(root.join("target/neighbours")).current_dir(folder.path()))?;
         }
     }

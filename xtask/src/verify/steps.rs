@@ -1,5 +1,5 @@
 //! The steps of `verify`. The plain form has 90 minutes on two cores, so beyond the build of `.ci/run` it compiles only
-//! the fuzz targets.
+//! the fuzz targets and the neighbours.
 
 /// Tasks of `cargo xtask` that have one outcome and one log.
 pub struct Step {
@@ -36,7 +36,7 @@ pub const COMMON: &[Step] = &[
     )
     .with(&[("CELERIAC_TEST_CELERY", "5.3.6")]),
     Step::new("fuzz", "each fuzz target for 10 s", &["fuzz"]),
-    Step::new("neighbours", "the crate beside others that link native libraries", &["neighbours"]),
+    Step::new("neighbours", "the crate beside others that link native libraries", &["neighbours --compile"]),
 ];
 
 /// The plain form runs these in place of the long steps.

@@ -88,7 +88,8 @@ pub(super) fn open(path: &Path, synchronous: &str) -> std::result::Result<Connec
         connection.pragma_update(None, "synchronous", synchronous)?;
         connection.execute_batch(SCHEMA)?;
         let version: Option<u32> = connection.value("SELECT version FROM celeriac_limit_clock", [])?;
-        if version == Some(CONSTANTS.version) && !connection.table_exists(None, "celeriac_limit_state")? {
+        let added = "SELECT 1 FROM sqlite_schema WHERE name = 'celeriac_limit_state'";
+        if version == Some(CONSTANTS.version) && !connection.prepare(added)?.exists([])? {
             connection.execute_batch(ADDITIONS)?;
         }
         connection.execute_batch("COMMIT")?;

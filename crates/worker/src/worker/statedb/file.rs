@@ -83,7 +83,7 @@ impl File {
         let is_new = application == 0 && tables == 0;
         if !is_new && application != APPLICATION {
             // Since Python 3.13, `dbm` may use SQLite.
-            let python = connection.table_exists(None, "Dict")?;
+            let python = connection.prepare("SELECT 1 FROM sqlite_schema WHERE name = 'Dict'")?.exists([])?;
             let reason =
                 if python { foreign::PYTHON } else { "it is another program's database; name another file" };
             return Ok(Err(reason.to_owned()));
