@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import mmap
 import os
 import sys
 from contextlib import ExitStack
@@ -29,29 +30,35 @@ class Switch:
         try:
             from celery.contrib.testing.worker import test_worker_starting
 
+            from .testing import memory
             from .testing.thread import in_place_of_celerys
         except (ImportError, SystemExit) as error:
             raise pytest.UsageError(f"--celeriac: {error}") from error
         stack = ExitStack()
         stack.enter_context(in_place_of_celerys())
         config.add_cleanup(stack.close)
-        # xdist passes this on to its controller.
-        self.output = getattr(config, "workeroutput", {})
-        self.output["celeriac"] = 0
+        # Tests that run in forked processes share both.
+        memory.root()
+        self.started = memoryview(mmap.mmap(-1, 8)).cast("Q")
         test_worker_starting.connect(self.count)
 
     def count(self, **_: Any) -> None:
-        self.output["celeriac"] += 1
+        self.started[0] += 1
+
+    def pytest_sessionfinish(self, session: Any) -> None:
+        """xdist passes this on to its controller."""
+        getattr(session.config, "workeroutput", {})["celeriac"] = self.started[0]
 
     @pytest.hookimpl(optionalhook=True)
     def pytest_testnodedown(self, node: Any) -> None:
-        self.output["celeriac"] += getattr(node, "workeroutput", {}).get("celeriac", 0)
+        self.started[0] += getattr(node, "workeroutput", {}).get("celeriac", 0)
 
     def pytest_terminal_summary(self, terminalreporter: Any) -> None:
-        if count := self.output["celeriac"]:
+        if count := self.started[0]:
             terminalreporter.write_line(f"celeriac: the tests started {count} worker{'s' * (count > 1)}")
         else:
-            terminalreporter.write_line("celeriac: no test started a worker, so none ran on celeriac", yellow=True)
+            text = "celeriac: no test started a worker by a fixture or start_worker, so --celeriac had no effect"
+            terminalreporter.write_line(text, yellow=True)
 
 
 class Reminder:
@@ -59,5 +66,7 @@ class Reminder:
 
     def pytest_terminal_summary(self, terminalreporter: Any) -> None:
         text = "celeriac: without --celeriac, fixtures start Celery's worker, which ignores limits"
-        if "celery.contrib.testing.worker" in sys.modules or terminalreporter.config.getoption("numprocesses", None):
+        config = terminalreporter.config
+        has_other_processes = config.getoption("numprocesses", None) or config.pluginmanager.hasplugin("pytest_forked")
+        if "celery.contrib.testing.worker" in sys.modules or has_other_processes:
             terminalreporter.write_line(text, yellow=True)

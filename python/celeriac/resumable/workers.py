@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import mmap
 import socket
+from contextlib import closing
 from typing import Any, Protocol
 
 from celery.exceptions import Ignore, Reject
@@ -43,7 +44,7 @@ class Messenger:
 
     def ask(self, seconds: float, has_progress: bool) -> str | None:
         try:
-            with socket.socket(socket.AF_UNIX) as link:
+            with closing(socket.socket(socket.AF_UNIX)) as link:
                 link.settimeout(1)
                 link.connect("\0" + self.address)
                 link.sendall(json.dumps([self.task_id, seconds, has_progress]).encode() + b"\n")

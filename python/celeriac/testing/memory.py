@@ -35,9 +35,16 @@ os.register_at_fork(before=_lock.acquire, after_in_parent=_lock.release, after_i
 
 
 @cache
-def folder() -> Path:
+def root() -> Path:
+    """Holds the folder of this process, and those of its later forks, which end without `atexit`."""
     path, pid = Path(tempfile.mkdtemp(prefix="celeriac-tests-")), os.getpid()
     atexit.register(lambda: shutil.rmtree(path, ignore_errors=True) if os.getpid() == pid else None)
+    return path
+
+
+@cache
+def folder() -> Path:
+    path = Path(tempfile.mkdtemp(dir=root()))
     # Any command creates the tables.
     command = [find_program(), "-b", f"sqlite:///{path}/broker.db", "list", "bindings"]
     # A test may have mocked `subprocess`.
@@ -160,7 +167,7 @@ def share_broker() -> None:
 
 @cache
 def share_results() -> None:
-    query("CREATE TABLE cache (key PRIMARY KEY, value)")
+    query("CREATE TABLE IF NOT EXISTS cache (key PRIMARY KEY, value)")
     for key, value in cache_backend._DUMMY_CLIENT_CACHE.items():
         CacheClient().set(key, value)
     replace_methods(cache_backend.DummyClient, CacheClient)

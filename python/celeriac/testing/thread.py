@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import _socket
 import gc
 import os
 import signal
+import sys
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from threading import Thread
@@ -16,6 +18,7 @@ from celery._state import _set_task_join_will_block
 from celery.app import trace
 from celery.contrib.testing import worker as celerys
 from celery.utils.nodenames import anon_nodename
+from kombu.asynchronous import hub
 from kombu.serialization import prepare_accept_content
 
 from ..guards.outage import OUTAGE
@@ -70,6 +73,9 @@ def tracing(worker: Any) -> Iterator[None]:
     if not WORKERS:
         _shared.enter_context(patch.object(trace, "fast_trace_task", by_hostname(trace.fast_trace_task)))
         _shared.enter_context(patch.object(trace, "_localized", []))
+        # A suite may forbid `socket.socket`, which Celery's worker does not need for a broker in memory.
+        for module in filter(None, (hub, sys.modules.get("celeriac.resumable.workers"))):
+            _shared.enter_context(patch.object(module, "socket", _socket, create=True))
         for undo in (memory.forget_tasks, OUTAGE.reset, gc.unfreeze):
             _shared.callback(undo)
     WORKERS.append(worker)

@@ -6,7 +6,7 @@ import logging
 from threading import Event
 from typing import Any
 
-from celery.worker import WorkController
+from celery.worker import WorkController, strategy
 from kombu.asynchronous import Hub
 
 from .. import versions  # noqa: F401, since it refuses a Celery that is too old for the next imports
@@ -24,9 +24,16 @@ class EmbeddedRequests(Requests):
         if name != "worker_shutdown":
             super().on_signal(name, arguments)
 
+    def on_log(self, level: int, logger: str, text: str, data: dict[str, Any], created: float) -> None:
+        """Tests compare their records, and Celery's test worker does not log that it is ready."""
+        is_muted = logger == "celery.apps.worker" or (logger == strategy.logger.name and not self.worker.logs_received)
+        if level > logging.INFO or not is_muted:
+            super().on_log(level, logger, text, data, created)
+
     def on_steps(self, phase: str, arguments: dict[str, Any]) -> Any:
         answer = super().on_steps(phase, arguments)
         if phase == "ready":
+            self.worker.note_log_level()
             self.worker.is_ready.set()
         return answer
 
@@ -51,7 +58,7 @@ class EmbeddedLoop(Loop):
 
 class EmbeddedWorker(Worker, WorkController):
     is_embedded = quiet = no_color = _custom_logging = True
-    purge = False
+    purge = logs_received = False
     failure: Any = None
 
     def __init__(self, *args: Any, **options: Any) -> None:
@@ -62,6 +69,10 @@ class EmbeddedWorker(Worker, WorkController):
         if self.runner.name == "spawn":
             raise ValueError("a new interpreter lacks the app of a test; use the pool prefork instead of spawn")
         memory.share(self)
+
+    def note_log_level(self) -> None:
+        """Celery reads it only when it builds a task's strategy (`celery/worker/strategy.py`)."""
+        self.logs_received = strategy.logger.isEnabledFor(logging.INFO)
 
     def create_hub(self) -> Any:
         return Hub()
@@ -87,6 +98,7 @@ class EmbeddedWorker(Worker, WorkController):
     def reload(self, *args: Any, **options: Any) -> None:
         with self.sockets.selected():
             super().reload(*args, **options)
+        self.note_log_level()
 
     def stats(self) -> dict[str, Any]:
         with self.sockets.selected():

@@ -41,6 +41,14 @@ fn a_suite_may_patch_threads_and_processes_and_add_a_strategy() {
 }
 
 #[test]
+fn a_suite_may_compare_log_records_forbid_sockets_and_fork() {
+    let project = Project::without_servers(include_str!("apps/suite/test_alike.py"));
+    assert!(pytest(&project, "-x").contains("5 passed"));
+    let shown = pytest(&project, "--celeriac");
+    assert!(shown.contains("5 passed") && shown.contains("the tests started 5 workers"), "{shown}");
+}
+
+#[test]
 fn the_context_manager_uses_the_servers_of_the_app() {
     let project = Project::on_rabbitmq("from celery import Celery\napp = Celery('proj')");
     let script = "from proj import app\nfrom celeriac.testing import start_worker\n\

@@ -54,6 +54,7 @@ def worker_with(celery_app, celery_worker_parameters):
 def test_the_worker_is_celeriac_and_sees_mocks(celery_app, celery_worker, caplog):
     assert "celeriac" in celery_app.control.inspect([celery_worker.hostname], 100).stats()[celery_worker.hostname]
     with caplog.at_level(logging.INFO), patch(f"{__name__}.price", return_value=10):
+        celery_worker.reload()
         assert total.delay([1, 2]).get(**WAIT) == 30
         celery_app.control.inspect([celery_worker.hostname], 100).report()
     assert "] received" in caplog.text
