@@ -5,7 +5,7 @@ use std::time::Duration;
 use celeriac_testkit::{Moto, Process, RabbitMq, Redis, cargo_bin, example_bin, rabbitmq, workspace_root};
 use serde_json::json;
 
-use crate::project::Project;
+use crate::project::{Program, Project};
 
 const APP: &str = include_str!("apps/monitor/proj.py");
 const SCRIPTS: [(&str, &str); 6] = [
@@ -84,6 +84,19 @@ fn tasks_that_wait_beside_an_idle_worker_are_reported_with_the_remedy() {
 #[test]
 fn the_table_of_names_has_failures_times_leaks_and_unknown_waits() {
     check_answers(&on_redis(), "timing", "");
+}
+
+#[test]
+fn the_memory_of_a_worker_includes_its_app() {
+    let project = Project::on_redis(
+        "import celery, sys\napp = celery.Celery('proj')\nDATA = b'x' * (300 << 20) * ('worker' in sys.argv)",
+    );
+    let _worker = project.worker(Program::Celeriac, &["-c", "1", "-n", "one@h"]);
+    let sizes = project.in_app(
+        "ask = app.control.inspect(['one@h'], 100)\n\
+         print(ask.stats()['one@h']['rusage']['maxrss'] >> 10, ask.memsample()['one@h'].removesuffix('MB'))",
+    );
+    assert!(sizes.split(' ').all(|size| (300.0..600.0).contains(&size.parse::<f64>().unwrap())), "{sizes}");
 }
 
 #[test]

@@ -9,6 +9,7 @@ use celeriac_protocol::Value;
 use super::arguments::Arguments;
 use super::error::CommandError;
 use crate::base::lock::lock;
+use crate::base::main_pid;
 use crate::worker::consumer::Consumer;
 
 /// The most samples that are kept.
@@ -50,10 +51,17 @@ pub(super) fn objgraph(_: &Arc<Consumer>, _: Arguments) -> Result<Value, Command
     Err(CommandError::Value(text.to_owned()))
 }
 
-/// The resident memory of the process, if the system reports it.
+/// The folders in `/proc` of the processes that share the work of Celery's main process: this one, and the main
+/// process of a Python app.
+pub(super) fn processes() -> impl Iterator<Item = String> {
+    let main = Some(main_pid::get()).filter(|pid| *pid != std::process::id());
+    ["/proc/self".to_owned()].into_iter().chain(main.map(|pid| format!("/proc/{pid}")))
+}
+
+/// Their resident memory, if the system reports it.
 fn resident() -> Option<String> {
-    let statm = fs::read_to_string("/proc/self/statm").ok()?;
-    let pages: u64 = statm.split(' ').nth(1)?.parse().ok()?;
+    let pages = |folder| fs::read_to_string(format!("{folder}/statm")).ok()?.split(' ').nth(1)?.parse().ok();
+    let pages = processes().filter_map(pages).reduce(u64::saturating_add)?;
     Some(human(pages.saturating_mul(rustix::param::page_size() as u64)))
 }
 

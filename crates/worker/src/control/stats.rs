@@ -9,6 +9,7 @@ use celeriac_protocol::{Map, Value};
 
 use super::arguments::Arguments;
 use super::error::CommandError;
+use super::memory::processes;
 use super::tasks::seconds;
 use crate::consume::usual_count;
 use crate::dispatch::Prefetching;
@@ -123,43 +124,45 @@ fn broker(consumer: &Consumer) -> Map {
     ])
 }
 
-/// The resource usage of the process, by the names of `getrusage`. Context switches are those of the current
-/// threads. Values that Linux does not count are 0, as in `getrusage`.
+/// The summed resource usage of the [`processes`], by the names of `getrusage`. Context switches are those of the
+/// current threads. Values that Linux does not count are 0, as in `getrusage`.
 fn rusage() -> Option<Map> {
-    let stat = fs::read_to_string("/proc/self/stat").ok()?;
-    // The command name may contain anything, but ends at the last parenthesis. The next field is number 3 in
-    // proc(5).
-    let fields: Vec<&str> = stat.rsplit_once(')')?.1.split_whitespace().collect();
-    let field = |number: usize| fields.get(number - 3)?.parse::<u64>().ok();
+    let read = |name: &str| -> Vec<String> {
+        processes().filter_map(|folder| fs::read_to_string(format!("{folder}/{name}")).ok()).collect()
+    };
+    let (stat, status, io) = (read("stat"), read("status"), read("io"));
+    let field = |number| stat.iter().filter_map(|text| stat_field(text, number)).reduce(u64::saturating_add);
+    let sum = |texts: &[String], name| texts.iter().filter_map(|text| entry(text, name)).sum::<u64>();
     let ticks = rustix::param::clock_ticks_per_second().max(1) as f64;
-    let status = fs::read_to_string("/proc/self/status").ok()?;
-    let io = fs::read_to_string("/proc/self/io").unwrap_or_default();
-    let blocks = |name| entry(&io, name).unwrap_or_default() / BLOCK;
-    let threads = fs::read_dir("/proc/self/task").ok()?;
-    let (mut voluntary, mut involuntary) = (0, 0);
-    for thread in threads.flatten() {
-        let status = fs::read_to_string(thread.path().join("status")).unwrap_or_default();
-        voluntary += entry(&status, "voluntary_ctxt_switches").unwrap_or_default();
-        involuntary += entry(&status, "nonvoluntary_ctxt_switches").unwrap_or_default();
-    }
+    let threads: Vec<_> = processes()
+        .filter_map(|folder| fs::read_dir(format!("{folder}/task")).ok())
+        .flatten()
+        .filter_map(|thread| fs::read_to_string(thread.ok()?.path().join("status")).ok())
+        .collect();
     Some(Map::from_iter([
         ("utime", Value::from(field(14)? as f64 / ticks)),
         ("stime", (field(15)? as f64 / ticks).into()),
-        ("maxrss", entry(&status, "VmHWM")?.into()),
+        ("maxrss", sum(&status, "VmHWM").into()),
         ("ixrss", 0.into()),
         ("idrss", 0.into()),
         ("isrss", 0.into()),
         ("minflt", field(10)?.into()),
         ("majflt", field(12)?.into()),
         ("nswap", 0.into()),
-        ("inblock", blocks("read_bytes").into()),
-        ("oublock", blocks("write_bytes").into()),
+        ("inblock", (sum(&io, "read_bytes") / BLOCK).into()),
+        ("oublock", (sum(&io, "write_bytes") / BLOCK).into()),
         ("msgsnd", 0.into()),
         ("msgrcv", 0.into()),
         ("nsignals", 0.into()),
-        ("nvcsw", voluntary.into()),
-        ("nivcsw", involuntary.into()),
+        ("nvcsw", sum(&threads, "voluntary_ctxt_switches").into()),
+        ("nivcsw", sum(&threads, "nonvoluntary_ctxt_switches").into()),
     ]))
+}
+
+/// A field of the file `stat`, by its number in proc(5).
+fn stat_field(text: &str, number: usize) -> Option<u64> {
+    // The command name may contain anything, but ends at the last parenthesis. The next field is number 3.
+    text.rsplit_once(')')?.1.split_whitespace().nth(number - 3)?.parse().ok()
 }
 
 /// The number after `name:` in a file of `/proc`.
