@@ -11,22 +11,43 @@ from contextlib import suppress
 
 from . import wire
 
+#: A process that warms up grows in a few large steps and many tiny ones. Summed over many processes, that would look
+#: like a leak. So a task must add this many bytes to one process, apart from its largest steps.
+WARM_UP_BYTES, WARM_UP_STEPS = 32_000_000, 3
+
+
+class Steps:
+    """What the runs of one task have added to this process."""
+
+    def __init__(self) -> None:
+        self.total = self.reported = 0
+        self.largest: list[int] = []
+
+    def add(self, size: int) -> int:
+        """Returns the bytes to report: none during the warm-up, and then all that were held back."""
+        self.total += size
+        self.largest = sorted([*self.largest, size])[-WARM_UP_STEPS:]
+        if self.total - sum(self.largest) < WARM_UP_BYTES:
+            return 0
+        before, self.reported = self.reported, self.total
+        return self.total - before
+
 
 class Growth:
     def __init__(self, messenger: wire.Packets) -> None:
         self.messenger = messenger
         self.statm: int | None = None
         #: The tasks that have run here. A first run imports modules and fills caches.
-        self.seen: set[str] = set()
+        self.seen: dict[str, Steps] = {}
         self.largest = 0
 
     def end(self, token: int, name: str) -> None:
         before, self.largest = self.largest, max(self.largest, self.measure())
         if name not in self.seen:
-            self.seen.add(name)
-        elif 0 < before < self.largest:
+            self.seen[name] = Steps()
+        elif 0 < before < self.largest and (size := self.seen[name].add((self.largest - before) * mmap.PAGESIZE)):
             with suppress(OSError):  # the worker has ended
-                self.messenger.send(("grew", token, (self.largest - before) * mmap.PAGESIZE))
+                self.messenger.send(("grew", token, size))
 
     def measure(self) -> int:
         """The resident pages that belong to no file, or 0."""
