@@ -192,10 +192,10 @@ pub fn failure_groups(db: &Connection) -> Result<Vec<FailureGroup>> {
     db.prepare_cached(sql)?.query_map([MAX_GROUPS], group)?.collect()
 }
 
-/// The number of those failures since a time.
-pub fn count_failures(db: &Connection, since: f64) -> Result<u64> {
-    let sql = "SELECT count(*) FROM task INDEXED BY task_failed WHERE state = 5 AND retried = 0 AND at >= ?1";
-    db.prepare_cached(sql)?.query_row([since], |row| row.get(0)).map(i64::unsigned_abs)
+/// The time of the newest of those failures.
+pub fn last_failure(db: &Connection) -> Result<Option<f64>> {
+    let sql = "SELECT max(at) FROM task INDEXED BY task_failed WHERE state = 5 AND retried = 0";
+    db.prepare_cached(sql)?.query_row([], |row| row.get(0))
 }
 
 /// Takes failures off that list, and returns their number.

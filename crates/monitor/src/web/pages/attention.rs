@@ -33,7 +33,8 @@ pub struct Finding {
 
 /// What the history knows of the last hour.
 pub struct Recent {
-    pub failed: u64,
+    /// The seconds since the newest failure that nobody has retried or dismissed.
+    pub failure_age: Option<f64>,
     pub unknown: u64,
     pub gaps: Vec<(f64, f64)>,
     pub has_tasks: bool,
@@ -81,12 +82,10 @@ pub fn findings(live: &Live, recent: &Recent) -> Vec<Finding> {
     if has_stopped || live.schedule.entries.iter().any(|entry| entry.state() == "stopped") {
         all.push(finding("warning", ["No scheduler is sending the periodic tasks.", "", ""], "/schedule"));
     }
-    if recent.failed > 0 {
-        all.push(finding(
-            "warning",
-            [&format!("{} failed in the last hour.", counted(recent.failed, "task")), "", ""],
-            "/failures",
-        ));
+    // A count would contradict the tile "Failed", which includes what was retried, dismissed or deleted.
+    if let Some(age) = recent.failure_age {
+        let text = format!("There are failures to retry or dismiss. The newest was {} ago.", seconds(age));
+        all.push(finding("warning", [&text, "", ""], "/failures"));
     }
     if recent.unknown > 0 {
         let text = format!("The outcome of {} is unknown. ", counted(recent.unknown, "task"));

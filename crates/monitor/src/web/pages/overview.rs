@@ -43,7 +43,7 @@ pub async fn show(State(site): State<Arc<Site>>, frame: Frame, query: Parameters
         let first = range.first_minute(now);
         let unknown = Filter(vec![Term::State(vec![TaskState::Unknown]), Term::Since(now - 3600.0)]);
         let recent = Recent {
-            failed: tasks::count_failures(db, now - 3600.0)?,
+            failure_age: tasks::last_failure(db)?.map(|at| (now - at).max(0.0)).filter(|age| *age <= 3600.0),
             unknown: match counts[TaskState::Unknown as usize] {
                 0 => 0,
                 all => tasks::find(db, &unknown, i64::MAX, all as usize, Duration::ZERO)?.seqs.len() as u64,
@@ -110,8 +110,11 @@ pub async fn show(State(site): State<Arc<Site>>, frame: Frame, query: Parameters
             "/queues",
         ),
         tile(
-            "Workers",
-            (number(Some(live.cluster.online().count())), format!("{} running now", number(Some(running)))),
+            "Workers online",
+            (
+                number(Some(live.cluster.online().count())),
+                format!("running {}", text::counted(running, "task")),
+            ),
             "/cluster",
         ),
     ];

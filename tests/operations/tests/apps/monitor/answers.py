@@ -180,9 +180,10 @@ def dismissed_and_replaced():
         monitor.wait_for_state(task_id, "FAILURE")
     assert "Set celeriac_keep_failed" in text(monitor, f"task/{failed[0]}")
     assert "1 " in monitor.act("dismiss", id=failed[0])
-    until(lambda: "2 tasks failed in the last hour" in text(monitor, ""))
+    until(lambda: "2 tasks in 1 group" in text(monitor, "failures"))
+    until(lambda: re.search("failures to retry.* Failed 3 .* Workers online 1 running 0 tasks", text(monitor, "")))
     assert "2 " in monitor.act("dismiss-all", q="state:failed dismissed:no")
-    until(lambda: "No failures" in monitor.page("failures") and "failed in the last hour" not in text(monitor, ""))
+    until(lambda: "No failures" in monitor.page("failures") and "failures to retry" not in text(monitor, ""))
     assert all(task_id in monitor.page("tasks?q=state:failed") for task_id in failed)
 
     replaced = split.delay().id
