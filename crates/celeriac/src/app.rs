@@ -216,6 +216,7 @@ impl App {
         if settings.consume_from == self.0.settings.consume_from {
             self.missed_tasks().iter().for_each(|line| tracing::warn!("This worker misses a task: {line}"));
         }
+        crate::environment::misspelled().for_each(|line| tracing::warn!("{line}"));
         let mut registry = registry.clone();
         registry.add_state(self.clone());
         if let Some(exported) = &self.0.exported {

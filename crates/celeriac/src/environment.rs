@@ -4,6 +4,9 @@ use std::env;
 
 use celeriac_worker::settings::{Config, ExtraConfig, SettingError};
 
+/// The options of the command line that have a variable with the same prefix.
+const OPTIONS: [&str; 4] = ["config", "http", "liveness_file", "liveness_timeout"];
+
 /// Applies the variables `CELERIAC_SETTING`. Returns a line for each one whose value is invalid.
 pub(crate) fn apply(config: &mut Config, extra: &mut ExtraConfig) -> Vec<String> {
     let mut invalid = Vec::new();
@@ -26,6 +29,24 @@ pub(crate) fn apply(config: &mut Config, extra: &mut ExtraConfig) -> Vec<String>
         }
     }
     invalid
+}
+
+/// A warning for each variable that is nearly one of celeriac's.
+pub(crate) fn misspelled() -> impl Iterator<Item = String> {
+    env::vars_os().filter_map(|(name, _)| {
+        let name = name.to_str()?;
+        Some(format!("the variable {name} has no effect; did you mean {}?", meant_by(name)?))
+    })
+}
+
+/// Other programs may use the prefix too, so only one typing error counts, or two in a long name.
+fn meant_by(variable: &str) -> Option<String> {
+    let name = variable.strip_prefix("CELERIAC_")?.to_lowercase();
+    let name = name.trim_start_matches("celeriac_");
+    let settings = Config::DECLARED.iter().chain(ExtraConfig::DECLARED);
+    let known = settings.map(|setting| setting.name.trim_start_matches("celeriac_")).chain(OPTIONS);
+    let (errors, nearest) = known.map(|known| (strsim::osa_distance(name, known), known)).min()?;
+    (errors == 1 || errors == 2 && nearest.len() > 10).then(|| format!("CELERIAC_{}", nearest.to_uppercase()))
 }
 
 /// Applies Celery's variables for the broker and the result store.
@@ -59,5 +80,33 @@ pub(crate) fn set(
     match config.set(name, value) {
         Err(SettingError::Unknown(_)) => extra.set(name, value),
         done => done,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use celeriac_worker::settings::{PythonConfig, celery};
+
+    use super::*;
+
+    #[test]
+    fn a_typing_error_has_the_nearest_name() {
+        for (name, meant) in [
+            ("CELERIAC_RECOVER", "CELERIAC_RECOVERY"),
+            ("CELERIAC_WROKER_CONCURENCY", "CELERIAC_WORKER_CONCURRENCY"),
+            ("CELERIAC_HTPP", "CELERIAC_HTTP"),
+        ] {
+            assert_eq!(meant_by(name).as_deref(), Some(meant));
+        }
+    }
+
+    #[test]
+    fn settings_and_the_variables_of_others_pass() {
+        let declared = [Config::DECLARED, ExtraConfig::DECLARED, PythonConfig::DECLARED].concat();
+        let celerys = celery::OTHERS.iter().flat_map(|row| row.names).copied();
+        let others = ["", "größe", "recovery", "version", "program", "limits_password", "beat_port", "host"];
+        for name in declared.iter().map(|setting| setting.name).chain(celerys).chain(others) {
+            assert_eq!(meant_by(&format!("CELERIAC_{}", name.to_uppercase())), None, "{name}");
+        }
     }
 }

@@ -9,6 +9,7 @@ from celery.app.utils import HIDDEN_SETTINGS
 from celery.utils.serialization import strtobool
 
 from ..own_settings import REPORTED, own_setting
+from .misspelled import misspelled
 from .values import (
     LARGEST,
     LIMIT,
@@ -103,6 +104,7 @@ def setting_facts(app: Any, notes: Notes) -> dict[str, Any]:
     conf = {name: getattr(app.conf, name, None) for name in sorted(SETTING_KEYS)}
     conf.update((name, own_setting(app, name)) for name in REPORTED)
     changed = {*app.conf.without_defaults(), *(name for name in REPORTED if conf[name] is not None)}
+    notes.extend(misspelled(app))
     return {
         "conf": normalised(conf, READERS, notes),
         "changed": sorted(name for name in conf if name in changed),

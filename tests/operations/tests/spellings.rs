@@ -40,6 +40,22 @@ fn children_that_keep_dying_are_reported_and_the_worker_recovers() {
     assert_eq!(project.python("from proj import *; print(pid.delay().get(100) > 0)"), "True");
 }
 
+#[test]
+fn a_misspelled_name_gets_a_warning_with_the_nearest() {
+    let project =
+        Project::on_redis("import celery\napp = celery.Celery('proj')\napp.conf.celeriac_recover = False")
+            .with("CELERIAC_KEEP_FAILD", "true");
+    let setting = "celeriac_recover has no effect; did you mean celeriac_recovery?";
+    let variable = "CELERIAC_KEEP_FAILD has no effect; did you mean CELERIAC_KEEP_FAILED?";
+    let checked = project.run(Program::Celeriac, &["-A", "proj", "check"]);
+    assert_eq!(checked.code, Some(0), "{checked:?}");
+    for shown in [checked.stdout, project.worker(Program::Celeriac, &["-c", "1"]).log()] {
+        assert!(shown.contains(setting) && shown.contains(variable), "{shown}");
+    }
+    let shown = project.worker(Program::Hello, &[]).log();
+    assert!(shown.contains(variable) && shown.matches("did you mean").count() == 1, "{shown}");
+}
+
 mod ci {
     use super::*;
 

@@ -19,6 +19,10 @@ command line takes precedence over the environment, that over an [exported file]
 the program. A Python app reads only celeriac's own
 settings from the environment, as `CELERIAC_KEEP_FAILED=true`; these variables take precedence over all of `app.conf`.
 
+A worker and `celeriac check` warn of an unknown `celeriac_` setting, and suggest the nearest name. A project may have
+`CELERIAC_` names of its own, in the environment or in Django's settings, so those get a warning only if they are close
+to one of celeriac's.
+
 In a Rust program, `none` is the word `none` or an empty string, and lists are comma-separated. For a Python app Celery
 reads the arguments, which may name a type: `result_expires=(json)null`, `accept_content=(list)[\"json\",\"msgpack\"]`,
 `'celeriac_max_deliveries=(int)3'`.

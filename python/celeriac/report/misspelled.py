@@ -1,0 +1,52 @@
+"""Finds settings that were meant for celeriac. Celery accepts any name, so they would pass silently."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator, Sequence
+from difflib import get_close_matches
+from typing import Any
+
+from celery.utils.text import match_case
+
+from ..own_settings import ALL
+
+#: The variables of celeriac's options.
+OPTIONS = ("celeriac_http", "celeriac_ignore_unsupported", "celeriac_liveness_file", "celeriac_liveness_timeout")
+#: The least similarity of a typing error, and of a guess at a name that is certainly wrong.
+CLOSE, REMOTE = 0.8, 0.5
+
+
+def misspelled(app: Any) -> Iterator[str]:
+    """A warning for each such setting and variable."""
+    prefix = app.conf.prefix or ""
+    for key in sorted(key for key in app.conf if isinstance(key, str)):
+        if warning := about_setting(key, prefix):
+            yield warning
+    for key in sorted(os.environ):
+        if (meant := nearest(key.lower(), (*ALL, *OPTIONS), CLOSE)) and meant.upper() != key:
+            yield f"the variable {key} has no effect; did you mean {meant.upper()}?"
+
+
+def about_setting(key: str, prefix: str) -> str | None:
+    """`prefix` is the app's namespace. Without one, `CELERY_` is a mistake."""
+    name = key.lower().removeprefix(prefix.lower() or "celery_")
+    has_prefix = name != key.lower()
+    # Like variables, Django's settings may have names of the project's own, such as `CELERIAC_ENABLED`.
+    is_ours = name.startswith("celeriac_") and (has_prefix or key.islower())
+    if not (meant := nearest(name, ALL, REMOTE if is_ours else CLOSE)):
+        return f"{key} has no effect; celeriac has no such setting" if is_ours else None
+    if prefix and has_prefix:
+        meant = match_case(prefix + meant, prefix)
+    elif key.isupper():
+        meant = meant.upper()
+    return None if meant == key else f"{key} has no effect; did you mean {meant}?"
+
+
+def nearest(name: str, names: Sequence[str], similarity: float) -> str | None:
+    """The first word is compared on its own, since it makes all names similar."""
+    first, _, rest = name.partition("_")
+    if not get_close_matches(first, ["celeriac"], 1, CLOSE):
+        return None
+    found = get_close_matches(rest, [one.removeprefix("celeriac_") for one in names], 1, similarity)
+    return f"celeriac_{found[0]}" if found else None
