@@ -18,6 +18,7 @@ from billiard.einfo import ExceptionInfo
 from celery.concurrency import prefork
 
 from . import answers, fast, guards, limits, process, wire
+from .fast import tracers
 from .growth import Growth
 from .live_stacks import REPORTER
 from .own_settings import delivers_as_celery
@@ -81,6 +82,9 @@ class Jobs:
         self.began = 0
         self.exit_state = exit_state
         self.deferred = None
+        self.heap = None
+        self.poll = wire.poll()
+        self.poll.register(packets.socket.fileno(), wire.POLLIN)
         self.growth = Growth(packets)
         #: The name of the last task, if its growth is measured.
         self.measured = None
@@ -92,8 +96,11 @@ class Jobs:
             if job := self.take():
                 return TASK, (job[0], None, self.tracer(job[0]), job[1:], {})
             self.flush()
+            is_idle = not (self.deferred and self.deferred.is_due())
+            if is_idle and self.heap and not self.poll.poll(self.heap.delay * 1000):
+                self.heap.trim()
             try:
-                self.waiting = self.received(wait=not (self.deferred and self.deferred.is_due()))
+                self.waiting = self.received(wait=is_idle)
             except BlockingIOError:
                 self.deferred.wait(self.packets.socket.fileno())
 
@@ -107,7 +114,8 @@ class Jobs:
         token = page[limits.RUNNING]
         self.packets.send(("began", token, self.began))
         while page[limits.UNACKNOWLEDGED] == token and (waited := monotonic_ns() - self.began) < ACK_TIMEOUT:
-            sleep(min(waited / 4e9, 0.005))
+            if self.poll.poll(5) and page[limits.UNACKNOWLEDGED] == token:  # another packet precedes `wake`
+                sleep(min(waited / 4e9, 0.005))
             page[limits.SINCE] = monotonic_ns()  # its time limits begin afterwards
         return guards.trace_job(*call)
 
@@ -135,6 +143,8 @@ class Jobs:
 
     def received(self, wait=True):
         message = self.packets.receive(wait)
+        if message and message[0][0] == "wake":
+            return []
         if not message or message[0][0] != "run":
             raise SystemExit(0)
         (_, jobs), fds = message
@@ -193,7 +203,7 @@ class Jobs:
 
     def disown(self):
         """In what a task has forked: it must neither run jobs nor write to the page."""
-        self.waiting, self.deferred, self.measured = [], None, None
+        self.waiting, self.deferred, self.measured, self.heap = [], None, None, None
         self.packets.close()
         self.page = memoryview(bytearray(PAGE)).cast("Q")
 
@@ -214,6 +224,7 @@ class Worker(billiard_pool.Worker):
         self.initializer, self.initargs = prefork.process_initializer, (settings.app, settings.hostname)
         self.on_exit = prefork.process_destructor
         self.parent = parent
+        self.prepare_tracers = tracers.for_next_child()
 
     def _make_child_methods(self, *_):
         sock, page = self.fds
@@ -222,6 +233,7 @@ class Worker(billiard_pool.Worker):
         self.wait_for_job = self.jobs.next
 
     def after_fork(self):
+        self.prepare_tracers()
         super().after_fork()
         process.die_with(self.parent)
         limits.guard(self.jobs.page, shields=not delivers_as_celery(self.app))
@@ -232,6 +244,7 @@ class Worker(billiard_pool.Worker):
         guards.install(self.app, self.jobs.packets, self.jobs.page)
         paths = fast.install(self.app, self.jobs.packets)
         self.jobs.deferred = fast.defer_results(self.app, paths, self.jobs.page)
+        self.jobs.heap = fast.find_heap(self.app)
         REPORTER.start()
         self.jobs.packets.send(("up", pid))
 

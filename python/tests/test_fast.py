@@ -3,23 +3,29 @@
 import io
 import logging
 import random
+import sys
+import tempfile
 import unittest
+from collections import UserDict
 from copy import copy
 from datetime import datetime
 from decimal import Decimal
 from functools import partial, wraps
+from pathlib import Path
+from types import SimpleNamespace
 from unittest import mock
 
 import amqp
 import redis
-from celeriac.fast import amqp_properties, log_line, lookups, publishing, reprs
+from celeriac.fast import amqp_properties, log_line, lookups, plugins, publishing, reprs, settings
 from celeriac.fast.path import FastPath, Unavailable
 from celeriac.fast.redis_script import Script
 from celery import Celery
-from celery.app import trace
+from celery.app import backends, trace
 from celery.app.task import Context
 from celery.app.utils import Settings
 from celery.exceptions import SoftTimeLimitExceeded
+from celery.utils.collections import ConfigurationView, DictAttribute
 from celery.utils.log import ColorFormatter
 from celery.utils.saferepr import saferepr
 from celery.utils.threads import Local, _LocalStack
@@ -111,6 +117,49 @@ class Values(unittest.TestCase):
         install_lookups(self)
         self.assertEqual(seen(), expected)
         self.assertTrue(before <= app.now() <= datetime.now(before.tzinfo))
+
+
+class Configuration(unittest.TestCase):
+    def setUp(self):
+        restore_after(self, {ConfigurationView: "__getitem__", backends: "load_extension_class_names"})
+        self.celerys = Settings.__getitem__
+        settings.install.__wrapped__()
+
+    def test_a_setting_is_celerys_after_every_change(self):
+        def outcome(read, key):
+            try:
+                return read(conf, key)
+            except KeyError as error:
+                return error.args
+
+        dice = random.Random(3)
+        names = ["task_acks_late", "CELERY_ACKS_LATE", "CELERY_TASK_ACKS_LATE", "my_task_acks_late", "a", "CELERY_A"]
+        for _ in range(300):
+            conf = Settings({}, [], settings.CONVERTERS, dice.choice([None, "CELERY", "my_"]))
+            for step in range(8):
+                if dice.random() < 0.4:
+                    conf.add_defaults(dice.choice([dict, UserDict, SimpleNamespace])())
+                dice.choice(conf.maps)[dice.choice(names)] = dice.choice([step, step, None])
+                for name in names:
+                    self.assertEqual(outcome(Settings.__getitem__, name), outcome(self.celerys, name))
+
+    def test_it_applies_to_an_app_until_a_source_is_patched(self):
+        app = Celery(set_as_current=False)
+        app.config_from_object(SimpleNamespace(), namespace="CELERY")
+        self.assertFalse(app.conf.task_acks_late)
+        self.assertEqual((type(app.conf), app.conf._keys), (Settings, settings.CONVERTERS))
+        with mock.patch.object(DictAttribute, "__getitem__", lambda *_: "patched"):
+            self.assertEqual(app.conf.task_acks_late, "patched")
+
+    @unittest.skipIf(hasattr(backends.load_extension_class_names, "cache_info"), "Celery has its own cache")
+    def test_plugins_are_scanned_again_only_on_another_path(self):
+        plugins.install.__wrapped__()
+        with mock.patch("celery.utils.imports.entry_points", side_effect=AssertionError):
+            cache = backends.by_name("cache")
+        with tempfile.TemporaryDirectory() as folder, mock.patch.object(sys, "path", [*sys.path, folder]):
+            (package := Path(folder, "own-1.dist-info")).mkdir()
+            (package / "entry_points.txt").write_text(f"[celery.result_backends]\nown={cache.__module__}:CacheBackend")
+            self.assertIs(backends.by_name("own"), cache)
 
 
 class CurrentRequest(unittest.TestCase):

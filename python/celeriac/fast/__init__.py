@@ -16,7 +16,7 @@ from celery.utils.serialization import strtobool
 
 from .. import wire
 from ..own_settings import own_setting
-from . import log_line, lookups, publishing, reprs
+from . import heap, log_line, lookups, plugins, publishing, reprs, settings
 from .path import FastPath, Unavailable
 
 if TYPE_CHECKING:
@@ -26,12 +26,30 @@ if TYPE_CHECKING:
 NEWEST = (5, 7)
 
 
-def import_before_fork(app: Any) -> None:
-    """Imports what every child would import for its first result, so that they share the memory."""
+def before_fork(worker: Any) -> None:
+    """Does once what every child would do, so that they share the memory."""
+    from . import tracers  # its imports create loggers, which must not precede the app (`logs.py`)
+
+    app = worker.app
     if str(app.conf.result_backend).startswith(("redis://", "rediss://")):
         with suppress(ImportError):  # the first task reports it
             for name in (f"{__name__}.deferred", "encodings.idna", "secrets"):
                 import_module(name)
+    if not worker.is_embedded:  # the changes would outlast it
+        prepare(app)
+        with suppress(Exception):  # each child builds its tracers
+            require_allowed(app)
+            tracers.share(worker)
+        if found := find_heap(app):
+            found.fill_gaps()
+
+
+def prepare(app: Any) -> None:
+    """Installs what shortens the start of a child too. These have no state in `inspect stats`."""
+    with suppress(Exception):  # as in `install`
+        require_allowed(app)
+        plugins.install()
+        settings.install()
 
 
 def install(app: Any, messenger: wire.Packets) -> dict[str, FastPath]:
@@ -42,6 +60,7 @@ def install(app: Any, messenger: wire.Packets) -> dict[str, FastPath]:
         with suppress(OSError):  # the worker has ended, or a task has forked this process
             messenger.send(("paths", {name: path.state for name, path in paths.items()}))
 
+    prepare(app)
     for name, install_one in INSTALLERS.items():
         paths[name] = path = FastPath(on_change)
         try:
@@ -62,6 +81,13 @@ def defer_results(app: Any, paths: dict[str, FastPath], page: Any) -> Deferred |
 
         with suppress(Unavailable):
             return Deferred(app.backend, paths["redis_results"], page)
+    return None
+
+
+def find_heap(app: Any) -> heap.Heap | None:
+    with suppress(Exception):  # as in `install`
+        require_allowed(app)
+        return heap.find()
     return None
 
 

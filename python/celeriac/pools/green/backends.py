@@ -3,20 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from functools import cache
 from queue import LifoQueue
 from typing import Any
 
-from celery.app import backends
-
 #: The most connections to Redis that store results at once.
 CONNECTIONS = 32
-
-
-def cache_plugins() -> None:
-    """Before 5.7, Celery scans all installed packages for each backend, which takes about 5 ms."""
-    scan = backends.load_extension_class_names
-    backends.load_extension_class_names = cache(lambda namespace: tuple(scan(namespace)))
 
 
 def share_redis_connections(app: Any, is_in_task: Callable[[], bool]) -> None:

@@ -6,10 +6,11 @@ from typing import Any
 
 import greenlet
 from billiard.exceptions import SoftTimeLimitExceeded
-from celery import platforms
+from celery import platforms, signals
 from celery.exceptions import Ignore
 
 from ... import child, limits, wire
+from ...fast import plugins
 from ...messenger import calls
 from ..processes import Processes
 from ..threads import Threads
@@ -33,7 +34,7 @@ class Greenlets(Threads):
         self.prepared: set[str] = set()
 
     def start(self, processes: Processes) -> None:
-        backends.cache_plugins()
+        plugins.install()
         backends.share_redis_connections(self.app, lambda: greenlet.getcurrent() in self.by_greenlet)
         self.greenlets = self.worker.pool_cls(UNLIMITED, app=self.app)
         self.greenlets.start()
@@ -49,6 +50,18 @@ class Greenlets(Threads):
         self.page = child.page_of(page)
         platforms.signals["SIGURG"] = lambda *_: calls.outside_of_calls(self.interrupt)
         self.library.spawn(self.read_jobs)
+
+    def quiet(self) -> None:
+        self.announce(signals.eventlet_pool_preshutdown)
+
+    def close(self) -> None:
+        super().close()
+        self.announce(signals.eventlet_pool_postshutdown)
+
+    def announce(self, signal: Any) -> None:
+        """Celery's pool sends these while it waits for its tasks, which the messenger does here."""
+        if self.name == "eventlet" and self.packets:
+            signal.send(sender=self.greenlets)
 
     def interrupt(self) -> None:
         """The page names a job that has not ended when it was told to. If it never yields, this handler runs in it."""

@@ -1,0 +1,69 @@
+"""Reads a setting without exceptions. Celery raises one for each spelling that each source lacks.
+
+Only the spellings are cached, because the app may change a value at any time.
+"""
+
+from __future__ import annotations
+
+from functools import cache, lru_cache
+from typing import Any
+
+from celery.app.utils import Settings, _new_key_to_old, _old_key_to_new
+from celery.utils.collections import ChainMap, ConfigurationView, DictAttribute
+
+from .path import FastPath, replace, require_stock
+
+MISSING = object()
+CONVERTERS = (_old_key_to_new, _new_key_to_old)
+
+
+@cache
+def install() -> None:
+    require_stock(Settings, "__getitem__")
+    path = FastPath(lambda: None)
+    path.bypasses(Settings, "_to_keys", "_key", "__missing__")
+    path.bypasses(ChainMap, "__getitem__")
+    path.bypasses(DictAttribute, "__getitem__")
+
+    @lru_cache(maxsize=1024)
+    def search(key: str, prefix: str | None, sources: int) -> tuple[list[tuple[int, str]], tuple[Any, ...]]:
+        """Where Celery looks, and its error if it finds nothing. It is asked, because both depend on its version."""
+        asked: list[tuple[int, str]] = []
+        first, *others = (EmptySource(index, asked) for index in range(sources))
+        try:
+            original(ConfigurationView(first, others, CONVERTERS, prefix), key)
+        except KeyError as error:
+            arguments = error.args
+        return list(dict.fromkeys(asked)), arguments
+
+    def __getitem__(self: Any, key: Any) -> Any:
+        is_usual = type(self) is Settings and type(key) is str and self.key_t is None and self._keys == CONVERTERS
+        if not (is_usual and path.runs()):
+            return original(self, key)
+        sources = self.maps
+        places, arguments = search(key, self.prefix, len(sources))
+        for index, name in places:
+            source = sources[index]
+            try:
+                if type(source) is dict:
+                    value = source.get(name, MISSING)
+                elif type(source) is DictAttribute:
+                    value = getattr(source.obj, name, MISSING)
+                else:
+                    value = source[name]
+            except KeyError:
+                continue
+            if value is not MISSING:
+                return value
+        raise KeyError(*arguments)
+
+    original = replace(Settings, __getitem__)
+
+
+class EmptySource:
+    def __init__(self, index: int, asked: list[tuple[int, str]]) -> None:
+        self.index, self.asked = index, asked
+
+    def __getitem__(self, name: str) -> Any:
+        self.asked.append((self.index, name))
+        raise KeyError(name)
