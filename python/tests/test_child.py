@@ -11,6 +11,7 @@ import celery
 from billiard.einfo import ExceptionInfo
 from celery.exceptions import Reject
 from celeriac import answers
+from celeriac.child import ACK_TIMEOUT
 from tests.harness import Host, alive, dumps, eventually, job, rights
 
 
@@ -221,6 +222,23 @@ class Batches(unittest.TestCase):
             self.assertIn(b"basic.noop", child.theirs.recv(65536, socket.MSG_DONTWAIT))
             open(os.path.join(host.folder.name, "one"), "w").close()
             self.assertEqual(list(child.answers(1)), [1])
+
+
+class Acknowledgement(unittest.TestCase):
+    def test_only_the_page_lets_a_job_run_and_no_packet_is_lost(self):
+        with Host() as host:
+            child = host.fork()
+            child.page[9] = 1
+            child.run(job(1, "basic.add", 1, 1))
+            began = child.receive()[2]
+            child.send(("wake",))
+            child.run(job(2, "basic.add", 2, 2))
+            woken = time.monotonic_ns()
+            eventually(lambda: child.page[1] > min(woken + 50e6, began + 1e9), "a longer wait")
+            self.assertTrue(host.result("id-1") is None or time.monotonic_ns() - began > ACK_TIMEOUT)
+            child.page[9] = 0
+            child.send(("wake",))
+            self.assertEqual([answer[3] for answer in child.answers(2).values()], ["2", "4"])
 
 
 class Signals(unittest.TestCase):

@@ -205,6 +205,9 @@ impl Child {
     /// Has it send [`Message::Began`] for this job, and wait until the next call with `None`.
     pub(crate) fn set_unacknowledged(&self, token: Option<u64>) {
         let _ = self.page.set_unacknowledged(token.unwrap_or(0)); // the child waits for a limited time
+        if token.is_none() {
+            let _ = self.send_message(Writer::new().tuple(1).str("wake")); // it also reads the page each 5 ms
+        }
     }
 
     /// Lets it answer twice for a job whose result is on its way to the store (`python/celeriac/fast/deferred.py`).
