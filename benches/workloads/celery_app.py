@@ -1,9 +1,10 @@
 """The app of Celery and celeriac."""
 
+import logging
 import os
 from typing import Any
 
-from celery import Celery
+from celery import Celery, signals
 from tally import count
 
 if "SENTRY" in os.environ:
@@ -13,6 +14,17 @@ if "SENTRY" in os.environ:
 
 app = Celery("celery_app", broker=os.environ["BROKER"], backend=os.environ.get("BACKEND"))
 app.conf.update(task_acks_late="ACKS_LATE" in os.environ, broker_connection_retry_on_startup=True)
+if "NAMESPACE" in os.environ:
+    app.config_from_object("django.conf:settings", namespace=os.environ["NAMESPACE"])
+if "OBSERVED" in os.environ:
+
+    @signals.setup_logging.connect
+    def configure_logging(loglevel: int, logfile: Any, **_: Any) -> None:
+        logging.basicConfig(level=loglevel, stream=logfile or None)
+
+    @signals.task_postrun.connect
+    def observe(**_: Any) -> None:
+        pass
 
 
 @app.task

@@ -1,11 +1,11 @@
-"""`send SHAPE COUNT` fills the queue. `round-trip CLOCK` and `floor COUNT LEVEL` print microseconds."""
+"""`send SHAPE COUNT` and `pace COUNT` send tasks. `round-trip QUEUE...` and `floor COUNT LEVEL` print microseconds."""
 
 import logging
+import random
 import statistics
 import sys
 import tempfile
 import time
-from collections.abc import Callable
 
 from celery import chain, chord, signals
 from celery._state import _set_task_join_will_block
@@ -29,17 +29,29 @@ def send(shape: str, count: int) -> None:
         signature().apply_async()
 
 
-def round_trip(clock: Callable[[], float]) -> float:
-    """The median of `delay().get()` on an idle worker. No worker gets it below this client's CPU time."""
-    times = []
-    for _ in range(300):
-        time.sleep(0.01)
-        start = clock()
-        result = work.delay(ORDER)
-        result.get(timeout=60)
-        times.append(clock() - start)
-        del result  # it unsubscribes, which fails while the interpreter ends
-    return statistics.median(times) * 1e6
+def pace(count: int) -> None:
+    """Sends 50 tasks a second."""
+    start = time.monotonic()
+    for index in range(count):
+        time.sleep(max(0, start + index / 50 - time.monotonic()))
+        send("single", 1)
+
+
+def round_trip(queue: str) -> tuple[float, float]:
+    """The time of `delay().get()` on an idle worker, and this client's CPU time in it."""
+    time.sleep(0.01)
+    start, used = time.perf_counter(), time.process_time()
+    result = work.apply_async([ORDER], queue=queue)
+    result.get(timeout=60)
+    return time.perf_counter() - start, time.process_time() - used
+
+
+def compare_round_trips(queues: list[str]) -> None:
+    """Prints a line of medians for each queue. The calls alternate, so that the machine's noise favours none."""
+    dice = random.Random(0)
+    turns = [{queue: round_trip(queue) for queue in dice.sample(queues, len(queues))} for _ in range(400)]
+    for queue in queues:
+        print(*(statistics.median(times) * 1e6 for times in zip(*(turn[queue] for turn in turns[20:]))))
 
 
 def floor(count: int, level: str) -> float:
@@ -63,6 +75,8 @@ if __name__ == "__main__":
     if command == "send":
         send(arguments[0], int(arguments[1]))
     elif command == "round-trip":
-        print(round_trip(getattr(time, arguments[0])))
+        compare_round_trips(arguments)
+    elif command == "pace":
+        pace(int(arguments[0]))
     else:
         print(floor(int(arguments[0]), arguments[1]))

@@ -10,6 +10,11 @@ pub fn seconds(pid: u32) -> f64 {
     tree(pid).iter().map(|stat| stat.ticks).sum::<f64>() / TICKS_PER_SECOND
 }
 
+/// The same with the descendants that have ended.
+pub fn seconds_with_ended(pid: u32) -> f64 {
+    tree(pid).iter().map(|stat| stat.ticks + stat.ticks_of_ended_children).sum::<f64>() / TICKS_PER_SECOND
+}
+
 /// CPU seconds, user and system, of a process alone; none of one that has ended.
 pub fn own(pid: u32) -> f64 {
     let text = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();

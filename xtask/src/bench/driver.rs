@@ -7,12 +7,14 @@ use super::table::{median, print};
 
 /// What a contender gives in one round, each figure with its name and unit.
 pub type Figures = Vec<(&'static str, f64)>;
-type Measure<'a> = Box<dyn Fn() -> Result<Figures> + 'a>;
+/// Measures all contenders in the round with this number.
+type Measure<'a> = Box<dyn Fn(usize) -> Result<Vec<Figures>> + 'a>;
 
 /// One piece of work, and who does it.
 pub struct Row<'a> {
     name: String,
-    contenders: Vec<(String, Measure<'a>)>,
+    contenders: Vec<String>,
+    measure: Measure<'a>,
     most_rounds: usize,
 }
 
@@ -21,13 +23,31 @@ impl<'a> Row<'a> {
     pub fn new<C: 'a, N: Into<String>>(
         name: impl Into<String>,
         contenders: impl IntoIterator<Item = (N, C)>,
-        measure: impl Fn(&C) -> Result<Figures> + Clone + 'a,
+        measure: impl Fn(&C) -> Result<Figures> + 'a,
     ) -> Self {
-        let contenders = contenders.into_iter().map(|(name, contender)| {
-            let measure = measure.clone();
-            (name.into(), Box::new(move || measure(&contender)) as Measure<'a>)
-        });
-        Row { name: name.into(), contenders: contenders.collect(), most_rounds: usize::MAX }
+        let contenders: Vec<(String, C)> =
+            contenders.into_iter().map(|(name, each)| (name.into(), each)).collect();
+        Row::together(name, contenders.iter().map(|(name, _)| name.clone()).collect(), move |round| {
+            let mut all = vec![Vec::new(); contenders.len()];
+            let mut turns: Vec<_> = contenders.iter().zip(&mut all).collect();
+            // The order changes, so that a drift of the machine favours none.
+            if round % 2 == 0 {
+                turns.reverse();
+            }
+            for ((name, contender), figures) in turns {
+                *figures = measure(contender).with_context(|| name.clone())?;
+            }
+            Ok(all)
+        })
+    }
+
+    /// For contenders that run at the same time.
+    pub fn together(
+        name: impl Into<String>,
+        contenders: Vec<String>,
+        measure: impl Fn(usize) -> Result<Vec<Figures>> + 'a,
+    ) -> Self {
+        Row { name: name.into(), contenders, measure: Box::new(measure), most_rounds: usize::MAX }
     }
 
     /// For work that is slow and steady.
@@ -35,16 +55,12 @@ impl<'a> Row<'a> {
         Row { most_rounds: 1, ..self }
     }
 
-    /// The figures of each contender, round by round. The order changes, so that a drift of the machine favours none.
+    /// The figures of each contender, round by round.
     fn measure(&self, rounds: usize) -> Result<Vec<Vec<Figures>>> {
         let mut all = vec![Vec::new(); self.contenders.len()];
         for round in 1..=rounds.min(self.most_rounds) {
-            let mut turns: Vec<_> = self.contenders.iter().zip(&mut all).collect();
-            if round % 2 == 0 {
-                turns.reverse();
-            }
-            for ((name, measure), rounds) in turns {
-                let figures = measure().with_context(|| format!("{}: {name}", self.name))?;
+            let measured = (self.measure)(round).with_context(|| self.name.clone())?;
+            for ((name, rounds), figures) in self.contenders.iter().zip(&mut all).zip(measured) {
                 eprintln!("round {round}: {}: {name}: {figures:.1?}", self.name);
                 rounds.push(figures);
             }
@@ -62,9 +78,8 @@ pub fn run(options: &Options, rows: Vec<Row<'_>>) -> Result<()> {
         let Some(first) = all.first() else { continue };
         let names = first[0].iter().flat_map(|(name, _)| [*name, "ratio"]);
         let head: Vec<_> = [row.name.as_str()].into_iter().chain(names).collect();
-        let line = |((name, _), rounds): (&(String, _), &Vec<Figures>)| {
-            [vec![name.clone()], cells(rounds, first)].concat()
-        };
+        let line =
+            |(name, rounds): (&String, &Vec<Figures>)| [vec![name.clone()], cells(rounds, first)].concat();
         print(&head, &row.contenders.iter().zip(&all).map(line).collect::<Vec<_>>());
         println!();
     }

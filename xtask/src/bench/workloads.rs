@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::Result;
 use celeriac_testkit::RabbitMq;
 
-use self::catalog::{BARE, Contender, RESULTS, WORKLOADS, Workload};
+use self::catalog::{BARE, Contender, LARGE, PACED, RESULTS, WORKLOADS, Workload};
 use self::programs::Programs;
 use self::site::Site;
 use super::driver::{Figures, Row, run};
@@ -26,10 +26,16 @@ pub fn workloads(options: &Options) -> Result<()> {
     };
     let drained =
         WORKLOADS.iter().map(|workload| row(workload.name, workload, |site, count| site.drain(count)));
-    let idle = [
-        row("round-trip", &RESULTS, |site, _| site.round_trip()),
+    let names = RESULTS.contenders.iter().map(|contender| format!("{contender:?}")).collect();
+    let others = [
+        row(PACED.name, &PACED, |site, count| site.pace(count / 6)),
+        Row::together("round-trip", names, |_| {
+            Site::new(&RESULTS, Contender::Celery, programs, rabbitmq, delay).round_trips()
+        }),
         row("memory", &BARE, |site, _| site.memory()),
         row("memory-results", &RESULTS, |site, _| site.memory()),
+        row(LARGE.name, &LARGE, |site, _| site.large_memory()),
+        row("new-child", &LARGE, |site, _| site.new_child()),
     ];
-    run(options, drained.chain(idle).collect())
+    run(options, drained.chain(others).collect())
 }

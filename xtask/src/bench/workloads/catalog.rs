@@ -35,6 +35,8 @@ pub enum Store {
 /// An app's settings, its worker's options, and what is sent to it.
 pub struct Workload {
     pub name: &'static str,
+    /// The module of the Celery app.
+    pub app: &'static str,
     /// A key of `SHAPES` in `celery_client.py`.
     pub shape: &'static str,
     /// Whether the broker is Redis, and not RabbitMQ.
@@ -49,6 +51,7 @@ pub struct Workload {
 
 pub const RESULTS: Workload = Workload {
     name: "results",
+    app: "celery_app",
     shape: "single",
     is_on_redis: false,
     store: Store::Redis,
@@ -60,16 +63,41 @@ pub const RESULTS: Workload = Workload {
 
 pub const BARE: Workload = Workload { name: "bare", store: Store::None, ..RESULTS };
 
-pub const WORKLOADS: [Workload; 12] = [
+const ACKS_LATE: (&str, &str) = ("ACKS_LATE", "1");
+const DJANGO: (&str, &str) = ("DJANGO_SETTINGS_MODULE", "django_settings");
+const NAMESPACE: (&str, &str) = ("NAMESPACE", "CELERY");
+
+const PRODUCTION: Workload = Workload {
+    name: "production",
+    variables: &[ACKS_LATE, DJANGO],
+    level: "info",
+    options: &["-c", "2", "-E"],
+    ..RESULTS
+};
+
+pub const PACED: Workload =
+    Workload { name: "paced", variables: &[ACKS_LATE, DJANGO, NAMESPACE], ..PRODUCTION };
+
+pub const LARGE: Workload = Workload {
+    name: "large-app",
+    app: "large_app",
+    is_on_redis: true,
+    variables: &[("DJANGO_SETTINGS_MODULE", "large_settings")],
+    options: &[],
+    contenders: &[Celery, Celeriac],
+    ..RESULTS
+};
+
+/// Those that are measured on a full queue.
+pub const WORKLOADS: [Workload; 13] = [
     BARE,
     Workload { name: "logged", store: Store::None, level: "info", ..RESULTS },
     RESULTS,
+    PRODUCTION,
     Workload {
-        name: "production",
-        variables: &[("ACKS_LATE", "1"), ("DJANGO_SETTINGS_MODULE", "django_settings")],
-        level: "info",
-        options: &["-c", "2", "-E"],
-        ..RESULTS
+        name: "observed",
+        variables: &[ACKS_LATE, DJANGO, NAMESPACE, ("OBSERVED", "1")],
+        ..PRODUCTION
     },
     Workload { name: "sentry", variables: &[("SENTRY", "1")], level: "info", ..RESULTS },
     Workload { name: "chains", shape: "chain", level: "info", ..RESULTS },

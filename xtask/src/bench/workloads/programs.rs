@@ -31,7 +31,7 @@ impl Programs {
 
     /// A worker. The peers have two processes, and otherwise their defaults.
     pub fn worker(&self, contender: Contender, workload: &Workload) -> Command {
-        let celery = [&["-A", "celery_app", "worker", "-l", workload.level], workload.options].concat();
+        let celery = [&["-A", workload.app, "worker", "-l", workload.level], workload.options].concat();
         let (program, arguments) = match contender {
             Contender::Celery => (&self.python, [&["-m", "celery"], &celery[..]].concat()),
             Contender::Celeriac | Contender::Adaptive => (&self.celeriac, celery),
@@ -62,8 +62,12 @@ impl Programs {
 
     /// The client of the Celery app.
     pub fn client(&self, arguments: &[&str]) -> Command {
+        self.script("celery_client.py", arguments)
+    }
+
+    pub fn script(&self, file: &str, arguments: &[&str]) -> Command {
         let mut command = Command::new(&self.python);
-        command.arg("celery_client.py").args(arguments);
+        command.arg(file).args(arguments);
         command
     }
 }

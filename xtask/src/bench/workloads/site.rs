@@ -5,7 +5,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 use std::{fs, thread};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use celeriac_testkit::{Process, Proxy, RabbitMq, Redis, TempDir, Vhost, workspace_root};
 
 use super::catalog::{Contender, Store, Workload};
@@ -15,6 +15,8 @@ use crate::bench::driver::Figures;
 use crate::cargo::output;
 
 const POLL: Duration = Duration::from_millis(5);
+/// Enough for children to start, to finish, and to notice that they are idle.
+const REST: Duration = Duration::from_secs(3);
 const DEADLINE: Duration = Duration::from_secs(600);
 
 pub struct Site<'a> {
@@ -82,14 +84,30 @@ impl<'a> Site<'a> {
         ])
     }
 
-    /// `delay().get()` on an idle worker.
-    pub fn round_trip(&self) -> Result<Figures> {
-        let _worker = self.worker(&[]);
-        let by = |clock| self.ask(&["round-trip", clock]);
-        Ok(vec![
-            ("delay().get(), us", by("perf_counter")?),
-            ("the client's CPU time, us", by("process_time")?),
-        ])
+    /// Tasks that arrive one by one, after 100 that do not count.
+    pub fn pace(&self, count: u32) -> Result<Figures> {
+        self.fill(100)?;
+        let worker = self.worker(&[]);
+        self.wait_for(100, &worker)?;
+        let before = cpu::seconds(worker.id());
+        output(self.here(&mut self.programs.client(&["pace", &count.to_string()])))?;
+        self.wait_for(100 + count, &worker)?;
+        Ok(vec![("CPU a task, us", (cpu::seconds(worker.id()) - before) / f64::from(count) * 1e6)])
+    }
+
+    /// `delay().get()` on an idle worker of each of the workload's contenders.
+    pub fn round_trips(&self) -> Result<Vec<Figures>> {
+        let (mut client, mut workers) = (self.programs.client(&["round-trip"]), Vec::new());
+        for contender in self.workload.contenders {
+            let name = format!("{contender:?}");
+            workers.push(self.worker_of(*contender, &["-Q", &name, "-n", &name]));
+            client.arg(name);
+        }
+        let figures = |line: &str| {
+            let (time, cpu) = line.split_once(' ').context("the client must print two figures")?;
+            Ok(vec![("delay().get(), us", time.parse()?), ("the client's CPU time, us", cpu.parse()?)])
+        };
+        output(self.here(&mut client))?.lines().map(figures).collect()
     }
 
     /// All processes of a worker with four children, after 1,000 tasks.
@@ -100,12 +118,54 @@ impl<'a> Site<'a> {
         Ok(vec![("PSS, MiB", cpu::proportional_together(worker.id()))])
     }
 
+    /// All processes of the large app with 16 children.
+    pub fn large_memory(&self) -> Result<Figures> {
+        self.large_client(&["create"])?;
+        let worker = self.worker(&["-c", "16"]);
+        let after = |kind, count| {
+            self.run_large(kind, count, &worker).map(|()| cpu::proportional_together(worker.id()))
+        };
+        let (started, used) = (after("pages", 1)?, after("pages", 800)?);
+        after("collect", 16)?;
+        Ok(vec![
+            ("PSS at the start, MiB", started),
+            ("after 800 tasks", used),
+            ("after a large query", after("export", 16)?),
+        ])
+    }
+
+    /// A task of the large app, with the start and the end of its child.
+    pub fn new_child(&self) -> Result<Figures> {
+        self.large_client(&["create"])?;
+        let worker = self.worker(&["-c", "1", "--max-tasks-per-child", "1"]);
+        let after =
+            |count| self.run_large("pages", count, &worker).map(|()| cpu::seconds_with_ended(worker.id()));
+        let before = after(2)?;
+        Ok(vec![("CPU a task, ms", (after(20)? - before) / 20.0 * 1e3)])
+    }
+
+    fn run_large(&self, kind: &str, count: u32, worker: &Process) -> Result<()> {
+        let done = u32::try_from(fs::metadata(&self.tally)?.len())?;
+        self.large_client(&[kind, &count.to_string()])?;
+        self.wait_for(done + count, worker)?;
+        thread::sleep(REST);
+        Ok(())
+    }
+
+    fn large_client(&self, arguments: &[&str]) -> Result<()> {
+        output(self.here(&mut self.programs.script("large_app.py", arguments))).map(drop)
+    }
+
     fn fill(&self, count: u32) -> Result<()> {
         output(self.here(&mut self.programs.sender(self.contender, self.workload, count))).map(drop)
     }
 
     fn worker(&self, options: &[&str]) -> Process {
-        let mut worker = self.programs.worker(self.contender, self.workload);
+        self.worker_of(self.contender, options)
+    }
+
+    fn worker_of(&self, contender: Contender, options: &[&str]) -> Process {
+        let mut worker = self.programs.worker(contender, self.workload);
         self.here(worker.args(options));
         for (name, url) in self.urls() {
             let through = |url: String, (port, proxy): &(u16, Proxy)| {
