@@ -204,7 +204,7 @@ def failed(request, error, traceback=None):
 def rebuilt(text):
     """An exception from its repr, of its own type where that is a builtin."""
     name, _, arguments = text.partition("(")
-    cls = getattr(builtins, name, None)
+    cls = InvalidTaskError if name == "InvalidTaskError" else getattr(builtins, name, None)
     if not (isinstance(cls, type) and issubclass(cls, BaseException)):
         cls = create_exception_cls(name, __name__)
     try:
@@ -273,7 +273,7 @@ def consumer_of(worker):
 SENDERS = {
     "worker_shutting_down": lambda worker: worker.hostname,
     "worker_ready": consumer_of,
-    "heartbeat_sent": consumer_of,
+    "heartbeat_sent": lambda worker: worker.consumer.heart,
     "task_received": consumer_of,
     "task_rejected": consumer_of,
     "task_unknown": consumer_of,

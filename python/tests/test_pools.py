@@ -50,7 +50,7 @@ class Threads(Many):
         for token in range(3, 9):
             self.child.run(job(token, "many.about"))
             self.finished(1)
-        self.assertLessEqual({self.result(n)["thread"] for n in range(3, 9)}, {"Task-1", "Task-2"})
+        self.assertLessEqual({self.result(n)["thread"] for n in range(3, 9)}, {f"ThreadPoolExecutor-0_{n}" for n in (0, 1)})
 
     def test_a_task_that_exits_ends_alone(self):
         self.child.run(job(1, "many.leave"), job(2, "many.about"))
@@ -75,7 +75,7 @@ class Asyncio(Many):
     def test_what_is_no_coroutine_runs_in_a_thread(self):
         self.child.run(job(1, "many.about"))
         self.finished(1)
-        self.assertTrue(self.result(1)["thread"].startswith("Task"))
+        self.assertTrue(self.result(1)["thread"].startswith("ThreadPoolExecutor"))
 
     def cancelled(self, name, kind, argument=None):
         self.child.run(job(1, name, "it"))

@@ -33,6 +33,11 @@ def report_stacks(**_: Any) -> None:
     REPORTER.start()
 
 
+def send_as_consumer(send: Callable[..., Any], /, sender: Any, **arguments: Any) -> Any:
+    """Receivers get the consumer that the other signals have."""
+    return send(sender=sender.consumer if type(sender) is StrategyConsumer else sender, **arguments)
+
+
 class CeleryPool(Runner):
     uses_celery_pool = True
 
@@ -47,6 +52,8 @@ class CeleryPool(Runner):
         #: The requests that have not finished, by their tokens.
         self.requests: dict[int, Any] = {}
         self.is_running = False
+        if getattr(signals.task_received.send, "func", None) is not send_as_consumer:
+            signals.task_received.send = partial(send_as_consumer, signals.task_received.send)
 
     def shape(self) -> tuple[int, int]:
         return 1, self.pool.limit or self.worker.concurrency
@@ -57,6 +64,8 @@ class CeleryPool(Runner):
             signals.worker_process_init.connect(report_stacks)
         else:
             REPORTER.start()
+        with suppress(Exception):  # the report names the error
+            _ = self.app.backend  # Celery's banner loads it before the pool forks
         self.pool.start()
         self.is_running = True
         self.pool.register_with_event_loop(self.worker.hub)
@@ -247,6 +256,10 @@ class StrategyConsumer:
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self.consumer, name)
+
+    @property  # type: ignore[misc]
+    def __class__(self) -> Any:
+        return self.consumer.__class__
 
     def apply_eta_task(self, request: Any) -> None:
         state.task_reserved(request)

@@ -65,8 +65,8 @@ class Threads(InMainProcess):
         self.jobs.put(job)
         if self.idle.acquire(blocking=False):
             return
-        # Threads that a task starts inherit `daemon`.
-        thread = Thread(target=self.work, name=f"Task-{len(self.threads) + 1}", daemon=False)
+        # Threads that a task starts inherit `daemon`. The name is that in Celery's pool.
+        thread = Thread(target=self.work, name=f"ThreadPoolExecutor-0_{len(self.threads)}", daemon=False)
         try:
             thread.start()
         except RuntimeError as error:

@@ -67,7 +67,7 @@ class Consumer:
         self.prefetch_multiplier = worker.prefetch_multiplier
         self.initial_prefetch_count = (worker.max_concurrency or worker.concurrency) * worker.prefetch_multiplier
         self.qos = proxies.QoS(self.initial_prefetch_count)
-        self.event_dispatcher = proxies.EventDispatcher()
+        self.event_dispatcher = proxies.EventDispatcher(self.app, self.hostname)
         heart = proxies.Heart(self.event_dispatcher, options.get("heartbeat_interval"))
         self.heart = None if options.get("without_heartbeat") else heart
         self._gossip: Any = None

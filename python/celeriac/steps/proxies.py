@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from typing import Any
 
 from celery import current_app
@@ -82,6 +83,9 @@ class EventDispatcher:
 
     enabled = True
 
+    def __init__(self, app: Any, hostname: str) -> None:
+        self.app, self.hostname = app, hostname
+
     def send(self, type: str, **fields: Any) -> None:
         for option in ("blind", "utcoffset", "retry", "retry_policy", "Event"):
             fields.pop(option, None)
@@ -97,5 +101,10 @@ class Heart:
     start, stop = Missing(), Missing()
 
     def __init__(self, eventer: EventDispatcher, interval: float | None) -> None:
-        self.eventer = eventer
+        self.eventer, self.app, self.hostname = eventer, eventer.app, eventer.hostname
         self.interval = float(interval or 2.0)
+
+    @property  # type: ignore[misc]
+    def __class__(self) -> Any:
+        """`isinstance` takes it for Celery's class too."""
+        return getattr(sys.modules.get("celery.worker.heartbeat"), "Heart", Heart)

@@ -46,7 +46,7 @@ async fn threads_run_as_many_tasks_as_the_concurrency_says() {
 async fn a_thread_cannot_be_interrupted() {
     let mut rig = rig("threads", 1).await;
     rig.call("on", limited("until", vec!["go".into()], Some(1), Some(1))).await;
-    assert_eq!(rig.note("go-waits").await, "Task-1");
+    assert_eq!(rig.note("go-waits").await, "ThreadPoolExecutor-0_0");
     rig.send("waits", "add", vec![1.into(), 1.into()]).await;
     rig.wait("both", || (rig.executor.load() == 2).then_some(())).await;
     rig.terminate(&["on", "waits"]).await;

@@ -41,7 +41,7 @@ fn signals_of_the_main_process_reach_their_receivers() {
     wait("task_revoked add ('late', False, None, True)");
     wait(r#"task_rejected Consumer ('own', {'no': 'task'}, 'None')"#);
     wait(r#"task_rejected Consumer ('bad', [[], {}, {}], "InvalidTaskError("#);
-    wait("heartbeat_sent Consumer");
+    wait("heartbeat_sent Heart");
     assert_eq!(end(&worker, &[Signal::TERM]), Some(0), "{}", worker.log());
     let told = told();
     assert!(!told.contains("task_received Consumer ('proj.add', 'late'"), "{told}");
