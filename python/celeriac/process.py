@@ -6,10 +6,14 @@ import pkgutil
 import signal
 import sys
 import traceback
+from _thread import get_ident
 from contextlib import suppress
 
 from . import stacks, wire
 from .messenger import link
+
+#: The threads that are in `forked`.
+_forking = set()
 
 
 def become(uid, gid, umask):
@@ -62,26 +66,33 @@ def forked(process, close):
     """Forks a billiard process, which runs its target and ends; `close` lets go of what is not its own."""
     for stream in (sys.stdout, sys.stderr):
         stream.flush()
-    # Until the new process has its own handlers, a signal would run those of the main process.
-    mask = signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())
+    _forking.add(get_ident())
     pid = None
     try:
         pid = wire.fork()
     finally:
         if pid != 0:
-            signal.pthread_sigmask(signal.SIG_SETMASK, mask)
+            _forking.discard(get_ident())
     if pid:
         return pid
     code = 1
     try:
         leave_to_main_process()
-        signal.pthread_sigmask(signal.SIG_SETMASK, mask)
+        _forking.clear()
         close()
         code = process._bootstrap()
     except BaseException:
         traceback.print_exc()
     finally:
         os._exit(code)
+
+
+def is_new() -> bool:
+    """Whether a process of `forked` still has the handlers of the main process.
+
+    Signals cannot be blocked for that time: a thread that a fork hook starts would keep the mask.
+    """
+    return get_ident() in _forking
 
 
 def show_stacks_when_asked():

@@ -14,7 +14,7 @@ from celery import platforms, signals
 from celery.utils.log import in_sighandler
 from celery.worker import state
 
-from .. import messenger, stacks
+from .. import messenger, process, stacks
 from ..messenger import calls
 
 #: The handlers that the program had before.
@@ -55,6 +55,8 @@ def handle(worker: Any, main_pid: int, name: str, *_: Any) -> None:
         if name == "SIGUSR1":
             stacks.print_other_threads()
         calls.outside_of_calls(partial(forward, worker, name))
+    elif process.is_new() and os.getppid() == main_pid:
+        return
     elif name == "SIGINT":  # in a process that a task has forked
         raise KeyboardInterrupt
     else:
