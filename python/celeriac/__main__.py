@@ -4,10 +4,10 @@ import os
 import sys
 
 from .messenger.program import find_program
+from .start.marks import mark_as_module
 
 if __name__ == "__main__":
-    # Not `--python`, which only the commands for an app take.
-    os.environ["CELERY_WORKER_EXECUTABLE"] = sys.executable
+    mark_as_module(sys.executable)
     try:
         os.execvp(find_program(), ["celeriac", *sys.argv[1:]])
     except OSError as error:

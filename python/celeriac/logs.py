@@ -23,13 +23,6 @@ LOGGERS = (
 PARENTS = ("celery", "celery.apps", "celery.concurrency", "celery.worker.consumer")
 
 
-def create_consumer_loggers() -> None:
-    """Celery imports the modules of its consumer when it creates the worker's steps."""
-    for name in LOGGERS:
-        if name.startswith("celery.worker.consumer."):
-            logging.getLogger(name)
-
-
 def level():
     """The lowest level that any of these logs."""
     return min(logging.getLogger(name).getEffectiveLevel() for name in LOGGERS)

@@ -33,7 +33,8 @@ def prepare(options):
     """Makes this process look like ``celery ... worker``; returns the app's name, if one is given."""
     if options.get("workdir"):
         os.chdir(options["workdir"])
-    sys.argv[:] = options["argv"]
+    first = 0 if sys.argv[0] == "-c" else 1
+    sys.argv[first:] = options["argv"][first:]
     module_path.add_current_folder()
     given = {name: options.get(name) or first_of(variables) for name, (variables, _) in GLOBAL.items()}
     for name, (_, variable) in GLOBAL.items():

@@ -6,9 +6,10 @@ import sys
 from contextlib import suppress
 from types import SimpleNamespace
 
-from . import application, child, process, wire
+from . import application, child, preloaded, process, wire
 from .live_stacks import REPORTER
 from .plain import plain
+from .start.identity import set_main
 
 MFD_CLOEXEC = 1
 
@@ -28,8 +29,11 @@ def command_line(app, given):
 def known(worker, given, index, number):
     """A memfd with what the child cannot find out by itself."""
     fd = nameless_file()
+    script = vars(sys.modules["__main__"])
     facts = {
+        "script": (sys.argv[:1], script.get("__file__"), getattr(script.get("__spec__"), "name", None)),
         "given": given,
+        "path": list(map(str, sys.path)),
         "changes": plain(settings_set(worker.app)),
         "hostname": worker.hostname,
         "max_tasks_per_child": worker.max_tasks_per_child,
@@ -68,14 +72,22 @@ def main(sock, fd, *fds):
     """Imports the app, and runs tasks as a forked child would."""
     from billiard.context import SpawnProcess
 
+    for one in (sock, *fds):
+        os.set_inheritable(one, False)
     process.leave_to_main_process()
     process.show_stacks_when_asked()
     facts = marshal.loads(wire.body_of(fd, os.fstat(fd).st_size))
     sys.path[:] = facts["given"].get("path", sys.path)
+    argv, file, module = facts["script"]
+    sys.argv[: len(argv)] = argv
+    if file:
+        set_main(file, module)
     REPORTER.address = facts["stacks"]
     app = application.of(facts["given"])
+    sys.path.extend(entry for entry in facts["path"] if entry not in sys.path)
     app.celeriac_checkpoints = facts["checkpoints"]
     app.conf.update(facts["changes"])
+    preloaded.before_steps()
     target = child.Worker(SimpleNamespace(app=app, **facts), (sock, *fds), facts["parent"])
     new = process.pool_process(SpawnProcess, target, facts["index"], facts["number"])
     os._exit(new._bootstrap())

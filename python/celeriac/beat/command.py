@@ -18,7 +18,8 @@ from celery.bin.base import CeleryOption, CLIContext
 from celery.bin.beat import beat
 from celery.utils.imports import load_extension_class_names
 
-from .. import application, versions  # noqa: F401  `versions` exits if Celery is too old
+from .. import application, preloaded, versions  # noqa: F401  `versions` exits if Celery is too old
+from ..messenger.program import set_program
 from ..own_settings import own_setting
 from ..start import hook, titles
 
@@ -30,8 +31,10 @@ HEALTH = {
 }
 
 
-def prepare(*arguments: str) -> Callable[[], None]:
+def prepare(program: str, *arguments: str) -> Callable[[], None]:
+    set_program(program)
     hook.change_loader(celery.loaders.base)
+    preloaded.before_app()
     return partial(main, *arguments)
 
 

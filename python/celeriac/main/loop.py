@@ -12,7 +12,7 @@ from celery import signals
 from celery.utils.log import worker_logger
 from celery.utils.serialization import strtobool
 
-from .. import guards, process
+from .. import guards, preloaded, process
 from ..live_stacks import REPORTER
 from ..messenger import link
 from ..own_settings import own_setting
@@ -62,10 +62,14 @@ class Loop:
         try:
             worker.on_start()
             worker.pidfile = pidfile
+            preloaded.before_pool()
+            if worker.runner.uses_celery_pool:  # it forks at once, and its children inherit the handlers
+                self.take_process()
             worker.runner.start(self.requests.processes)
             worker.consumer.update_strategies()
             guards.follow_sentinel(worker.app)
-            self.take_process()
+            if not worker.runner.uses_celery_pool:
+                self.take_process()
             self.link.send(("ready", self.report()))
         except Exception as error:
             worker_logger.critical("Unrecoverable error: %r", error, exc_info=True)

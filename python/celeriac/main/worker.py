@@ -12,7 +12,7 @@ from typing import Any
 from celery import signals
 from kombu.asynchronous import Hub, get_event_loop, set_event_loop
 
-from .. import logs, messenger
+from .. import messenger, preloaded
 from ..pools import choice
 from ..report.options import normalise_options
 from ..steps import blueprint, proxies
@@ -26,7 +26,7 @@ class WorkerBlueprint(blueprint.Blueprint):
     def apply(self, parent: Any, **options: Any) -> WorkerBlueprint:
         """Adds what Celery's own steps would, then creates the app's steps of the worker and of the consumer."""
         worker = parent
-        logs.create_consumer_loggers()
+        preloaded.before_steps()
         worker.hub = worker.create_hub()
         worker.timer = worker.hub.timer
         worker.autoscale = bounds(options.get("autoscale"))

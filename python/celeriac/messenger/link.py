@@ -13,6 +13,7 @@ from typing import Any
 import celeriac
 
 from .. import wire
+from ..start.marks import remove_marks
 from . import calls, sockets
 from .program import find_program, start_messenger
 
@@ -24,6 +25,7 @@ class Link(wire.Stream):
         super().__init__(fd)
         os.set_inheritable(fd, False)
         self.environment = dict(os.environ)
+        remove_marks()
         message: Any = self.receive() or (("exit", 1), ())
         (kind, *arguments), fds = message
         if kind == "exit":  # the messenger has printed why

@@ -7,6 +7,7 @@ from typing import Any
 
 #: A test may clear the environment later.
 _GIVEN = os.environ.get("CELERIAC_PROGRAM")
+_named = ""
 
 
 def start_messenger(command: str, variables: Mapping[str, str]) -> tuple[int, int]:
@@ -19,15 +20,21 @@ def start_messenger(command: str, variables: Mapping[str, str]) -> tuple[int, in
         theirs.close()
 
 
+def set_program(path: str) -> None:
+    """Further messengers are this program. A variable would reach the programs that the app starts."""
+    global _named
+    _named = path
+
+
 def name_program(options: Mapping[str, Any]) -> None:
     """Further messengers are the program that has started the worker with these options."""
     if restart := options.get("restart"):
-        os.environ["CELERIAC_PROGRAM"] = os.fsdecode(restart["command"][0])
+        set_program(os.fsdecode(restart["command"][0]))
 
 
 def find_program() -> str:
     """The program of `celeriac run`, or the one that was installed with this package. It need not be in `PATH`."""
-    if program := os.environ.get("CELERIAC_PROGRAM", _GIVEN):
+    if program := _named or os.environ.get("CELERIAC_PROGRAM", _GIVEN):
         return program
     from importlib import metadata
     from pathlib import Path

@@ -44,7 +44,7 @@ class Prefork(Runner):
     def create_process(self, index: int, fds: list[int]) -> int:
         if not self.has_forked:
             self.has_forked = True
-            fast.import_before_fork(self.app)
+            fast.before_fork(self.worker)
             share_memory()
         target = child.Worker(self.worker, fds, os.getpid())
         pid: int = process.forked(process.pool_process(ForkProcess, target, index), self.processes.let_go)

@@ -10,5 +10,6 @@
 | `celeriac.install()` | `program`, which installs `hook` and adds `subcommands` to Celery's command |
 
 `bootstrap.py` calls `prepare` of the first module, removes the package from the module path, and calls the result.
+Before that, `identity` makes a process that imports the app look like the command `celery`.
 `demo`, `has_celery` and `plugin` only answer a question about the interpreter.
 """

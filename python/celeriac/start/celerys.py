@@ -38,19 +38,21 @@ class Fallback:
             os.execve(self.program, [self.program, "without-app", *self.words], self.environment)
 
 
-def prepare(program: str, *words: str) -> Callable[[], None]:
-    """`program` is celeriac's, or empty if the command needs the app."""
-    fallback = Fallback(program, words)
-    sys.argv[:] = ["celery", *words]
+def prepare(own: str, program: str) -> Callable[[], None]:
+    """`own` is celeriac's program. `program` is the same, or empty if the command needs the app."""
+    fallback = Fallback(program, tuple(sys.argv[1:]))
     # Last for now: it may have plugins, and must hide none of Celery's modules.
     current = [] if getattr(sys.flags, "safe_path", False) else [os.getcwd()]
     sys.path.extend(current)
     try:
         from celery.__main__ import main
         from celery.worker.control import inspect_command
+
+        from ..messenger.program import set_program
     except ImportError as error:
         fallback.run(f"{sys.executable} has no Celery ({error}).")
         raise
+    set_program(own)
     # Celery 5.3 lists the known commands during the next import.
     inspect_command(name="cluster", help="Show the leader, the watchers and the members.")(lambda _: None)
     stacks = {"variadic": "ids", "signature": "[id1 [id2 [... [idN]]]]", "help": "Show where the running tasks are."}

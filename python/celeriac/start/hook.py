@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import sys
 from collections.abc import Callable
 from functools import partial, wraps
@@ -42,8 +41,9 @@ def change_command(module: Any) -> None:
 def detach(original: Callable[..., Any], path: str, argv: list[str], **options: Any) -> Any:
     """`--detach` starts `python -m celery` in the background, which would be Celery's worker."""
     from ..messenger.program import find_program
+    from .marks import mark_as_module
 
-    os.environ["CELERY_WORKER_EXECUTABLE"] = options.pop("executable", None) or path
+    mark_as_module(options.pop("executable", None) or path)
     return original(find_program(), argv[2:], **options)
 
 

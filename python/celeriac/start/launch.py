@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import os
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from functools import partial
 from typing import Any
 
+from .. import preloaded
 from ..messenger import link
 from ..pools.green.libraries import LIBRARIES
 from . import hook, titles
@@ -17,10 +17,8 @@ from . import hook, titles
 def prepare(*descriptors: str) -> Callable[[], None]:
     """Imports Celery and the package. Returns the main function of the main process, or of a spawned child."""
     fd, *known = map(int, descriptors)
-    titles.setproctitle("[celeryd]")
-    if (package := link.package_descriptor()) is not None:
-        os.set_inheritable(package, False)
     if known:
+        titles.setproctitle("[celeryd]")
         from .. import spawn
 
         titles.install()
@@ -37,6 +35,8 @@ def prepare(*descriptors: str) -> Callable[[], None]:
     with hidden("pygments"):  # Celery's command would load it, for colours that a worker does not show
         from . import command
 
+    preloaded.before_app()
+    preloaded.for_pool_option(given.get("pool"))
     titles.install()
     return partial(command.run, given)
 

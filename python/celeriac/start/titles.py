@@ -1,8 +1,12 @@
 """Process titles, which `ps` shows. Celery chooses them; this module sets them where setproctitle is missing."""
 
+import os
 import sys
 from contextlib import suppress
 from pathlib import Path
+
+#: Without setproctitle, Celery's processes keep their command line, and scripts search for it. So a title follows it.
+_command: list[str] = []
 
 
 def install() -> None:
@@ -12,15 +16,24 @@ def install() -> None:
     platforms._setproctitle = sys.modules[__name__]
 
 
+def show_command(words: list[str]) -> None:
+    _command[:] = words
+    show(" ".join(words), words)
+
+
 def setproctitle(title: str) -> None:
-    """Sets the title. An installed setproctitle comes first: it stops working once the command line has changed."""
+    show(title, [*_command, title])
+
+
+def show(title: str, words: list[str]) -> None:
+    """An installed setproctitle comes first, and gets the title: it stops working once the command line has changed."""
     try:
         import setproctitle as library
     except ImportError:
         with suppress(ImportError, OSError, ValueError):  # no ctypes, no /proc, or an unusual C library
-            overwrite_command_line(title.encode(errors="replace"))
+            overwrite_command_line(os.fsencode("\0".join(words)))
     else:
-        library.setproctitle(title)
+        library.setproctitle(title.encode(errors="replace").decode())
 
 
 def overwrite_command_line(title: bytes) -> None:

@@ -42,6 +42,7 @@ mod redis_sharing;
 mod resumable;
 mod rust_client;
 mod rust_traces;
+mod same_process;
 mod servers;
 mod shutdown;
 mod signing;

@@ -28,7 +28,7 @@ fn every_process_has_a_title_without_setproctitle() {
                 let processes = Marked::find("CELERY_BROKER_URL", &project.broker);
                 let read =
                     |process: &Marked| fs::read_to_string(format!("/proc/{}/cmdline", process.id)).ok();
-                processes.iter().filter_map(read).find(|line| line.trim_end_matches('\0') == *title)
+                processes.iter().filter_map(read).find(|line| line.trim_end_matches('\0').ends_with(title))
             });
         }
     }

@@ -13,9 +13,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use celeriac_protocol::{Map, Value, from_value};
-use celeriac_python::host::{
-    BOOTSTRAP, HostError, MainProcess, StartError, Started, find_python, python_with_package,
-};
+use celeriac_python::host::{HostError, MainProcess, StartError, Started, find_python, python_as_celery};
 use futures_util::FutureExt;
 use rustix::io::{FdFlags, fcntl_setfd};
 use rustix::process::{Pid, Signal, WaitOptions, kill_process, waitpid};
@@ -170,8 +168,9 @@ fn spawn(options: &Options) -> anyhow::Result<(Pid, UnixStream)> {
     let spawn = || {
         let (ours, theirs) = UnixStream::pair()?;
         fcntl_setfd(&theirs, FdFlags::empty())?;
-        let mut command = python_with_package(&python, BOOTSTRAP)?;
-        command.arg("start.check").arg(theirs.as_raw_fd().to_string());
+        // With `check` among its words, no probe takes the process for a worker.
+        let (link, words) = (theirs.as_raw_fd().to_string(), env::args_os().skip(1).collect::<Vec<_>>());
+        let mut command = python_as_celery(&python, &["start.check".as_ref(), link.as_ref()], &words)?;
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
         std::io::Result::Ok((Pid::from_child(&command.spawn()?), ours))
     };

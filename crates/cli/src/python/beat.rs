@@ -7,6 +7,7 @@ mod messenger;
 pub mod metrics;
 
 use std::env;
+use std::ffi::OsStr;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::ExitCode;
@@ -14,7 +15,7 @@ use std::process::ExitCode;
 use anyhow::{Context, anyhow};
 use celeriac::cli::parts::ScheduleOptions;
 use celeriac_protocol::codec::{self, Serializer};
-use celeriac_python::host::{BOOTSTRAP, find_python, python_with_package};
+use celeriac_python::host::{find_python, python_as_celery};
 use clap::Parser;
 
 pub use self::messenger::run as run_messenger;
@@ -37,10 +38,11 @@ pub fn run(words: &[String], at: usize) -> Result<ExitCode, Stop> {
     let mut options = start_message(&given, words);
     options.insert("workdir", given.text("workdir"));
     let options = codec::encode(&options.into(), Serializer::Json, None).context("the options")?;
-    let mut command = python_with_package(&python, BOOTSTRAP).context("cannot prepare the interpreter")?;
-    command.env("CELERIAC_PROGRAM", env::current_exe().context("cannot find this program")?);
-    let error =
-        command.arg("beat.command").arg(&*String::from_utf8_lossy(&options.data)).args(&words[at..]).exec();
+    let options = String::from_utf8_lossy(&options.data);
+    let own = env::current_exe().context("cannot find this program")?;
+    let mut entry = vec![OsStr::new("beat.command"), own.as_os_str(), OsStr::new(&*options)];
+    entry.extend(words[at..].iter().map(OsStr::new));
+    let error = python_as_celery(&python, &entry, words).context("cannot prepare the interpreter")?.exec();
     Err(anyhow!("cannot run {}: {error}", python.display()).into())
 }
 

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use anyhow::{Context, anyhow};
-use celeriac_python::host::{BOOTSTRAP, find_python, python_with_package};
+use celeriac_python::host::{find_python, python_as_celery};
 
 use super::error::Stop;
 use super::parse;
@@ -25,13 +25,11 @@ fn exec(words: &[String], at: usize, fallback: &Path) -> Result<ExitCode, Stop> 
     let (globals, rest) = words.split_at(at);
     let given = parse::parse(globals).map_err(Stop::Usage)?;
     let python = find_python(given.text("executable").map(Path::new))?;
-    let error = python_with_package(&python, BOOTSTRAP).map_or_else(
-        |error| error,
-        |mut command| {
-            command.envs(std::env::current_exe().map(|own| ("CELERIAC_PROGRAM", own)));
-            command.arg("start.celerys").arg(fallback).args(without_interpreter(globals)).args(rest).exec()
-        },
-    );
+    let words: Vec<_> = without_interpreter(globals).into_iter().chain(rest).collect();
+    let own = env::current_exe().unwrap_or_default();
+    let command =
+        python_as_celery(&python, &["start.celerys".as_ref(), own.as_ref(), fallback.as_ref()], &words);
+    let error = command.map_or_else(|error| error, |mut command| command.exec());
     Err(anyhow!("cannot run {}: {error}", python.display()).into())
 }
 

@@ -13,7 +13,7 @@ use std::process::{Command, ExitCode};
 use anyhow::Context;
 use celeriac::cli::parts;
 use celeriac_protocol::Value;
-use celeriac_python::host::{StartError, find_python, python_command};
+use celeriac_python::host::{StartError, find_python, worker_command};
 use rustix::io::{FdFlags, fcntl_setfd};
 
 use super::error::Stop;
@@ -53,7 +53,8 @@ fn become_main_process(given: &Given, words: &[String]) -> Result<ExitCode, Stop
         env::set_current_dir(folder).map_err(|error| parts::Error::file(Path::new(folder), error))?;
     }
     let link = start_messenger(words, &started_in).context("cannot start the messenger")?;
-    let error = python_command(&python, link.into()).map_or_else(|error| error, |mut command| command.exec());
+    let error =
+        worker_command(&python, link.into(), words).map_or_else(|error| error, |mut command| command.exec());
     Err(StartError::Spawn(python, error).into())
 }
 

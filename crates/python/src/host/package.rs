@@ -3,13 +3,16 @@
 
 use std::fs::{self, DirBuilder, File, Permissions};
 use std::io::{self, Write};
-use std::os::fd::OwnedFd;
+use std::os::fd::{AsRawFd, OwnedFd};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
-use std::path::PathBuf;
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use rustix::fs::{MemfdFlags, SealFlags, fcntl_add_seals, memfd_create};
+use rustix::io::{FdFlags, fcntl_setfd};
 
-/// The script for `python -c`. Its arguments are the path of the package, and either the descriptor of a worker's
+/// The script of every interpreter. Its arguments are the path of the package, and either the descriptor of a worker's
 /// socket, or a module of the package and its arguments.
 #[doc(hidden)]
 pub const BOOTSTRAP: &str = include_str!("../../package/bootstrap.py");
@@ -31,7 +34,7 @@ macro_rules! files {
 const FILES: &[(&str, &[u8])] = files! {
     "__init__.py" "__main__.py" "amqp_fields.py" "answers.py" "application.py" "bootstrap.py" "carried.py" "child.py" "limits.py"
     "logs.py" "lost.py" "options.py" "plain.py" "process.py" "request.py" "serializer.py" "spawn.py" "statedb.py"
-    "sends.py" "log_probe.py" "pytest_plugin.py"
+    "sends.py" "log_probe.py" "preloaded.py" "pytest_plugin.py"
     "client/purge.py" "guards/patch.py" "guards/sentinel.py" "main/revokes.py" "messenger/sockets.py" "report/process.py"
     "start/program.py" "testing/__init__.py" "testing/memory.py" "testing/thread.py" "testing/worker.py"
     "growth.py" "live_stacks.py" "module_path.py" "own_settings.py" "receivers.py" "stacks.py" "verdict.py" "versions.py" "wire.py"
@@ -44,6 +47,7 @@ const FILES: &[(&str, &[u8])] = files! {
     "fast/__init__.py" "fast/log_line.py" "fast/lookups.py" "fast/path.py" "fast/publishing.py" "fast/redis_results.py"
     "fast/amqp_properties.py" "fast/redis_script.py" "fast/reprs.py" "fast/deferred.py"
     "fast/local_lock.py" "fast/redis_pipeline.py" "fast/sentry.py"
+    "fast/heap.py" "fast/plugins.py" "fast/settings.py" "fast/tracers.py"
     "guards/__init__.py" "guards/chords.py" "guards/errbacks.py" "guards/held.py" "guards/memory.py" "guards/outage.py"
     "guards/publishing.py" "guards/reachability.py" "guards/repeats.py"
     "main/__init__.py" "main/loop.py" "main/process_signals.py" "main/requests.py"
@@ -54,13 +58,13 @@ const FILES: &[(&str, &[u8])] = files! {
     "pools/green/__init__.py" "pools/green/backends.py" "pools/green/job.py" "pools/green/libraries.py"
     "pools/green/pool.py"
     "report/__init__.py" "report/connection.py" "report/controls.py" "report/credentials.py" "report/options.py"
-    "report/queues.py" "report/tls.py" "report/limits.py"
+    "report/queues.py" "report/tls.py" "report/limits.py" "report/misspelled.py"
     "report/settings.py" "report/tasks.py" "report/transport_options.py" "report/values.py" "report/worker.py"
     "resumable/__init__.py" "resumable/loops.py" "resumable/run.py" "resumable/steps.py" "resumable/store.py"
     "resumable/stored_run.py" "resumable/task.py" "resumable/testing.py" "resumable/transactions.py" "resumable/workers.py"
     "start/__init__.py" "start/command.py" "start/hook.py" "start/launch.py" "start/sitecustomize.py"
     "start/celerys.py" "start/check.py" "start/importer.py" "start/subcommands.py" "start/titles.py"
-    "start/demo.py" "start/has_celery.py" "start/multi.py" "start/plugin.py"
+    "start/demo.py" "start/has_celery.py" "start/identity.py" "start/marks.py" "start/multi.py" "start/plugin.py"
     "steps/__init__.py" "steps/blueprint.py" "steps/connection.py" "steps/consumer.py"
     "steps/consumer_steps.py" "steps/gossip.py" "steps/members.py" "steps/mingle.py"
     "steps/phases.py" "steps/proxies.py"
@@ -100,12 +104,27 @@ pub fn package_file() -> io::Result<PathBuf> {
     Ok(path)
 }
 
-/// A descriptor of the zip, which is sealed against changes.
-pub fn package() -> io::Result<OwnedFd> {
+/// A descriptor of the zip with `more` files, which is sealed against changes.
+pub fn package(more: &[(&str, &[u8])]) -> io::Result<OwnedFd> {
     let mut file = File::from(memfd_create("celeriac", MemfdFlags::CLOEXEC | MemfdFlags::ALLOW_SEALING)?);
-    file.write_all(&zip(FILES))?;
+    file.write_all(&zip(&[FILES, more].concat()))?;
     fcntl_add_seals(&file, SealFlags::SHRINK | SealFlags::GROW | SealFlags::WRITE | SealFlags::SEAL)?;
     Ok(file.into())
+}
+
+/// Lets the command inherit the package, and returns the path that it has there.
+pub fn hand_over(command: &mut Command, package: OwnedFd) -> String {
+    // Some sandboxes lack the link `/dev/fd`.
+    let folder = if Path::new("/dev/fd").exists() { "/dev/fd" } else { "/proc/self/fd" };
+    let path = format!("{folder}/{}", package.as_raw_fd());
+    inherit(command, package);
+    path
+}
+
+#[expect(unsafe_code, reason = "code between fork and exec needs it")]
+pub fn inherit(command: &mut Command, fd: OwnedFd) {
+    // SAFETY: the closure only makes a system call, on a descriptor that it owns, and does not allocate.
+    unsafe { command.pre_exec(move || Ok(fcntl_setfd(&fd, FdFlags::empty())?)) };
 }
 
 /// A zip of uncompressed files (PKWARE's APPNOTE, 4.3): each file after its header, then a directory that repeats the
@@ -152,8 +171,6 @@ fn header(name: &str, content: &[u8]) -> Vec<u8> {
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;
-    use std::os::fd::AsRawFd;
-    use std::path::Path;
 
     use celeriac_testkit::{Python, workspace_root};
 
@@ -183,7 +200,7 @@ mod tests {
 
     #[test]
     fn python_can_read_the_sealed_zip() {
-        let fd = package().unwrap();
+        let fd = package(&[]).unwrap();
         let path = format!("/proc/{}/fd/{}", std::process::id(), fd.as_raw_fd());
         let script = "import sys, zipfile; z = zipfile.ZipFile(sys.argv[1]); print(z.testzip(), len(z.namelist()), \
                       z.read('celeriac/bootstrap.py').decode(), sep='|', end='')";

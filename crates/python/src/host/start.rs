@@ -1,14 +1,13 @@
 //! The start of a main process: the command line of its interpreter, the start message, and its report.
 
+use std::ffi::OsStr;
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 use std::os::unix::net::UnixStream as StdStream;
-use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::Command;
 
 use celeriac_protocol::{Map, Value};
-use rustix::io::{FdFlags, fcntl_setfd};
 use rustix::process::Signal;
 use tokio::net::UnixStream;
 
@@ -18,8 +17,9 @@ use super::event::Events;
 use super::main_process::{Connection, MainProcess};
 use super::marshal::Writer;
 use super::message::{parts, unexpected};
-use super::package::{BOOTSTRAP, package};
+use super::package::{BOOTSTRAP, hand_over, inherit, package};
 use super::process::{Owned, Process};
+use super::script::python_as_celery;
 use super::stacks::Stacks;
 use super::stream::{Receiver, split};
 
@@ -46,25 +46,27 @@ pub fn python_command(python: &Path, link: OwnedFd) -> io::Result<Command> {
     Ok(command)
 }
 
+/// The same as [`python_command`], in a process that looks like `celery WORDS`.
+///
+/// # Errors
+/// When a system call fails.
+#[doc(hidden)]
+pub fn worker_command(python: &Path, link: OwnedFd, words: &[impl AsRef<OsStr>]) -> io::Result<Command> {
+    let mut command = python_as_celery(python, &[link.as_raw_fd().to_string().as_ref()], words)?;
+    inherit(&mut command, link);
+    Ok(command)
+}
+
 /// The command that runs a script, whose first argument is the path of the package `python/celeriac`.
 ///
 /// # Errors
 /// When a system call fails.
 #[doc(hidden)]
 pub fn python_with_package(python: &Path, script: &str) -> io::Result<Command> {
-    let package = package()?;
     let mut command = Command::new(python);
-    // Some sandboxes lack the link `/dev/fd`.
-    let folder = if Path::new("/dev/fd").exists() { "/dev/fd" } else { "/proc/self/fd" };
-    command.args(["-c", script, &format!("{folder}/{}", package.as_raw_fd())]);
-    inherit(&mut command, package);
+    let package = hand_over(&mut command, package(&[])?);
+    command.args(["-c", script, &package]);
     Ok(command)
-}
-
-#[expect(unsafe_code, reason = "code between fork and exec needs it")]
-fn inherit(command: &mut Command, fd: OwnedFd) {
-    // SAFETY: the closure only makes a system call, on a descriptor that it owns, and does not allocate.
-    unsafe { command.pre_exec(move || Ok(fcntl_setfd(&fd, FdFlags::empty())?)) };
 }
 
 impl MainProcess {
@@ -80,13 +82,16 @@ impl MainProcess {
         options: &Value,
         variables: &[(&str, &str)],
     ) -> Result<Started, StartError> {
+        let options = options.as_map().cloned().unwrap_or_default();
+        let argv = options.get("argv").and_then(Value::as_list).unwrap_or_default();
+        let words: Vec<_> = argv.iter().skip(1).filter_map(Value::as_str).collect();
         let spawn = || {
             let (ours, theirs) = StdStream::pair()?;
-            let child = python_command(python, theirs.into())?.envs(variables.iter().copied()).spawn()?;
+            let child =
+                worker_command(python, theirs.into(), &words)?.envs(variables.iter().copied()).spawn()?;
             Ok((ours, Owned(child)))
         };
         let (link, child) = spawn().map_err(|error| StartError::Spawn(python.to_owned(), error))?;
-        let options = options.as_map().cloned().unwrap_or_default();
         greet(link, child.0.id(), Some(child), options).await
     }
 
