@@ -50,7 +50,8 @@ class Threads(Many):
         for token in range(3, 9):
             self.child.run(job(token, "many.about"))
             self.finished(1)
-        self.assertLessEqual({self.result(n)["thread"] for n in range(3, 9)}, {f"ThreadPoolExecutor-0_{n}" for n in (0, 1)})
+        names = {f"ThreadPoolExecutor-0_{n}" for n in (0, 1)}
+        self.assertLessEqual({self.result(n)["thread"] for n in range(3, 9)}, names)
 
     def test_a_task_that_exits_ends_alone(self):
         self.child.run(job(1, "many.leave"), job(2, "many.about"))

@@ -34,6 +34,8 @@ def about_setting(key: str, prefix: str) -> str | None:
     has_prefix = name != key.lower()
     # Like variables, Django's settings may have names of the project's own, such as `CELERIAC_ENABLED`.
     is_ours = name.startswith("celeriac_") and (has_prefix or key.islower())
+    if is_ours and name in OPTIONS:
+        return f"{key} has no effect; set the variable {name.upper()}"
     if not (meant := nearest(name, ALL, REMOTE if is_ours else CLOSE)):
         return f"{key} has no effect; celeriac has no such setting" if is_ours else None
     if prefix and has_prefix:

@@ -26,7 +26,7 @@ def assume() -> None:
     script = find_script(package)
     sys.argv[0] = script or "celery"
     # multiprocessing runs a script again with our module path, in which an app's `celery.py` hides Celery.
-    if script and not os.path.exists("celery.py"):
+    if script and not any(map(os.path.exists, ("celery.py", "celery/__init__.py"))):
         set_main(script, None)
     else:
         set_main(str(package / "__main__.py"), "celery.__main__")

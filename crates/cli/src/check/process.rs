@@ -168,7 +168,7 @@ fn spawn(options: &Options) -> anyhow::Result<(Pid, UnixStream)> {
     let spawn = || {
         let (ours, theirs) = UnixStream::pair()?;
         fcntl_setfd(&theirs, FdFlags::empty())?;
-        // With `check` among its words, no probe takes the process for a worker.
+        // With `check` among its words, no search for `celery.*worker` finds the process.
         let (link, words) = (theirs.as_raw_fd().to_string(), env::args_os().skip(1).collect::<Vec<_>>());
         let mut command = python_as_celery(&python, &["start.check".as_ref(), link.as_ref()], &words)?;
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());

@@ -8,6 +8,7 @@ import greenlet
 from billiard.exceptions import SoftTimeLimitExceeded
 from celery import platforms, signals
 from celery.exceptions import Ignore
+from celery.worker import state
 
 from ... import child, limits, wire
 from ...fast import plugins
@@ -60,7 +61,7 @@ class Greenlets(Threads):
 
     def announce(self, signal: Any) -> None:
         """Celery's pool sends these while it waits for its tasks, which the messenger does here."""
-        if self.name == "eventlet" and self.packets:
+        if self.name == "eventlet" and self.packets and state.should_terminate is None:
             signal.send(sender=self.greenlets)
 
     def interrupt(self) -> None:
