@@ -14,11 +14,13 @@ mod compression;
 mod error;
 mod integer;
 pub(crate) mod json;
-mod msgpack;
+pub(crate) mod msgpack;
 mod node;
 mod serializer;
 mod text;
-mod yaml;
+pub(crate) mod yaml;
+
+use std::borrow::Cow;
 
 pub use accept::{Accept, Foreign};
 pub use compression::Compression;
@@ -54,23 +56,7 @@ pub(crate) fn decode_by(
     accept: &Accept,
     read_json: impl FnOnce(&[u8]) -> Result<Value, DecodeError>,
 ) -> Result<Value, DecodeError> {
-    if body.content_type == PICKLE {
-        return Err(DecodeError::Pickle);
-    }
-    accept.check(&body.content_type)?;
-    let decompressed;
-    let data = match body.compression.as_deref() {
-        None | Some("") => &body.data[..],
-        Some(name) => {
-            let compression = Compression::from_name(name)
-                .ok_or_else(|| DecodeError::UnknownCompression(name.to_owned()))?;
-            decompressed = compression.decompress(&body.data, accept.max_size)?;
-            &decompressed
-        }
-    };
-    if data.len() > accept.max_size {
-        return Err(DecodeError::TooLarge { limit: accept.max_size });
-    }
+    let data = &*content(body, accept)?;
     match body.content_type.as_str() {
         "" | "application/data" | "application/text" | "text/plain" => raw(data, &body.content_encoding),
         content_type => match Serializer::from_content_type(content_type) {
@@ -81,6 +67,24 @@ pub(crate) fn decode_by(
             }
             None => Err(DecodeError::UnknownContentType(content_type.to_owned())),
         },
+    }
+}
+
+/// What the serializer of an accepted body has written.
+pub(crate) fn content<'a>(body: &'a EncodedBody, accept: &Accept) -> Result<Cow<'a, [u8]>, DecodeError> {
+    if body.content_type == PICKLE {
+        return Err(DecodeError::Pickle);
+    }
+    accept.check(&body.content_type)?;
+    match body.compression.as_deref() {
+        None | Some("") if body.data.len() > accept.max_size => {
+            Err(DecodeError::TooLarge { limit: accept.max_size })
+        }
+        None | Some("") => Ok(Cow::Borrowed(&body.data)),
+        Some(name) => Compression::from_name(name)
+            .ok_or_else(|| DecodeError::UnknownCompression(name.to_owned()))?
+            .decompress(&body.data, accept.max_size)
+            .map(Cow::Owned),
     }
 }
 

@@ -9,7 +9,7 @@ use serde::de::{
 };
 use serde::forward_to_deserialize_any;
 
-use crate::codec::{Foreign, json};
+use crate::codec::{DecodeError, Foreign, json};
 use crate::types::marker;
 use crate::{Value, ValueError};
 
@@ -167,7 +167,12 @@ impl<'de> de::Deserializer<'de> for Value {
 
 /// Reads a value that only Python has, for another type than [`Value`].
 fn read_foreign(json: &str) -> Result<Value, ValueError> {
-    let value = json::read(json.as_bytes(), FOREIGN_DEPTH, Foreign::Refuse).map_err(ValueError::custom)?;
+    let value = json::read(json.as_bytes(), FOREIGN_DEPTH, Foreign::Refuse).map_err(|error| match error {
+        DecodeError::TooDeep { .. } => {
+            ValueError::custom(format_args!("{error} beyond the limit, which is 128 by default"))
+        }
+        error => ValueError::custom(error),
+    })?;
     // What is read without an error has been kept for its surrogate, or for its depth.
     if json.contains("\\ud") {
         tracing::warn!("A lone surrogate becomes U+FFFD in a String; a celeriac::Value keeps such text");

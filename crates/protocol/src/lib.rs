@@ -27,6 +27,8 @@ mod encoded_body;
 pub mod event;
 mod float;
 mod message;
+#[doc(hidden)]
+pub mod outline;
 pub mod repr;
 pub mod result;
 pub mod revoked;

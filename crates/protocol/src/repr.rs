@@ -9,7 +9,7 @@ use crate::{Map, Value, float};
 pub const MAX_LENGTH: usize = 1024;
 
 /// Deeper lists are written as `[...]` (`maxlevels` of `saferepr`).
-const MAX_LEVELS: usize = 3;
+pub(crate) const MAX_LEVELS: usize = 3;
 
 /// The `repr` of positional arguments: `(2, 2)`.
 pub fn args(args: &[Value]) -> String {

@@ -4,6 +4,7 @@
 //! In protocol 2 the headers describe the call, and the body contains the arguments and what follows the
 //! task. In protocol 1 the body contains everything.
 
+mod abridged;
 mod body;
 mod error;
 mod headers;
@@ -16,7 +17,8 @@ pub use headers::TaskHeaders;
 use body::{signature, signatures};
 use error::invalid;
 
-use crate::codec::{self, Accept, Compression, EncodeError, Foreign, Serializer};
+use crate::codec::{Accept, Compression, EncodeError, Serializer};
+use crate::outline::Outline;
 use crate::{EncodedBody, Map, Message, Properties, Value};
 
 /// A message that calls a task.
@@ -67,28 +69,30 @@ impl TaskMessage {
             compression,
             data,
         };
-        let read_body = || codec::decode_with(&body, accept, Foreign::Keep);
+        let read_body = || Outline::new(&body, accept).and_then(|old| Ok((abridged::fields(&old)?, old)));
         if headers.get("task").is_none() {
-            let Value::Map(fields) = read_body()? else {
+            let (Some(fields), old) = read_body()? else {
                 return Err(TaskError::Unknown(
                     "there is no `task` header, and the body is not a dict".to_owned(),
                 ));
             };
-            return Self::decode_v1(fields, headers, properties, &body);
+            return Self::decode_v1(fields, headers, properties, &body)?.complete(&old, accept);
         }
         // The headers of protocol 2 with the body of protocol 1 (`hybrid_to_proto2`).
         if body.data.starts_with(b"{")
-            && let Ok(Value::Map(fields)) = read_body()
+            && let Ok((Some(fields), old)) = read_body()
             && fields.get("args").is_some()
         {
-            return Self::decode_v1(
-                fields.into_iter().chain(headers).collect(),
-                Map::new(),
-                properties,
-                &body,
-            );
+            let fields = fields.into_iter().chain(headers).collect();
+            return Self::decode_v1(fields, Map::new(), properties, &body)?.complete(&old, accept);
         }
         Ok(TaskMessage { headers: TaskHeaders::from_map(headers)?, properties, body })
+    }
+
+    fn complete(self, old: &Outline, accept: &Accept) -> Result<Self, TaskError> {
+        let body = abridged::complete(self.body, old, accept)
+            .ok_or_else(|| TaskError::Invalid("cannot encode the arguments again".to_owned()))?;
+        Ok(TaskMessage { body, ..self })
     }
 
     fn decode_v1(

@@ -11,6 +11,7 @@ mod control;
 mod encodings;
 mod events;
 mod hostile;
+mod outlines;
 mod python;
 mod repr;
 mod revoked;

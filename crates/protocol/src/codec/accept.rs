@@ -1,10 +1,13 @@
 use super::{DecodeError, PICKLE, Serializer, UnknownSerializer};
 
+pub(super) const DEFAULT_SIZE: usize = 64 << 20;
+
 /// Which content types may be decoded, and how large and deep their content may be.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Accept {
     content_types: Vec<String>,
-    /// The maximum size of a body in bytes, before and after decompression. The default is 64 MiB.
+    /// The maximum size of a body in bytes, before and after decompression. The default is 64 MiB, and 1 GiB for
+    /// the tasks of a worker.
     pub max_size: usize,
     /// The maximum depth of nested lists and dicts. The default is 128; decoding is recursive, so thousands
     /// of levels need a large stack.
@@ -45,13 +48,27 @@ impl Accept {
                 .ok_or_else(|| UnknownSerializer(name.to_owned())),
         };
         let content_types = names.into_iter().map(content_type).collect::<Result<_, _>>()?;
-        Ok(Accept { content_types, max_size: 64 << 20, max_depth: 128, foreign: Foreign::Refuse })
+        Ok(Accept { content_types, max_size: DEFAULT_SIZE, max_depth: 128, foreign: Foreign::Refuse })
     }
 
     /// The same types and limits, with this treatment of values that only Python has.
     #[must_use]
     pub fn with_foreign(&self, foreign: Foreign) -> Self {
         Accept { foreign, ..self.clone() }
+    }
+
+    /// The same with the size limit of tasks, which is twice what RabbitMQ and Redis take.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn for_tasks(&self) -> Self {
+        Accept { max_size: 1 << 30, ..self.clone() }
+    }
+
+    /// The same with at most the default size, for messages that are decoded whole on receipt.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn for_commands(&self) -> Self {
+        Accept { max_size: self.max_size.min(DEFAULT_SIZE), ..self.clone() }
     }
 
     /// Whether content of this type is accepted.
@@ -86,6 +103,6 @@ impl Accept {
 impl Default for Accept {
     fn default() -> Self {
         let content_types = vec![Serializer::Json.content_type().to_owned()];
-        Accept { content_types, max_size: 64 << 20, max_depth: 128, foreign: Foreign::Refuse }
+        Accept { content_types, max_size: DEFAULT_SIZE, max_depth: 128, foreign: Foreign::Refuse }
     }
 }

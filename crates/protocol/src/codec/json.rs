@@ -4,7 +4,7 @@ mod envelope;
 mod read;
 mod write;
 
-pub(crate) use read::{check, read, read_task};
-pub(super) use write::write;
+pub(crate) use read::{check, parts, read, read_task};
+pub(super) use write::{write, write_node};
 
 const NAME: &str = "json";

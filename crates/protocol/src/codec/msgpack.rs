@@ -1,5 +1,7 @@
 //! msgpack as `msgpack.packb(use_bin_type=True)` writes and `unpackb(raw=False)` reads it.
 
+pub(crate) mod parts;
+
 use std::borrow::Cow;
 
 use rmp::Marker;

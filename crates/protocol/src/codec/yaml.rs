@@ -6,6 +6,7 @@ mod timestamp;
 mod write;
 
 pub(super) use read::read;
+pub(crate) use read::to_json;
 pub(super) use write::write;
 
 const NAME: &str = "yaml";

@@ -5,8 +5,8 @@ use base64::engine::general_purpose::STANDARD;
 
 use crate::{Map, Value};
 
-const TYPE: &str = "__type__";
-const CONTENT: &str = "__value__";
+pub(super) const TYPE: &str = "__type__";
+pub(super) const CONTENT: &str = "__value__";
 
 /// Whether kombu takes this dict for an envelope.
 pub(super) fn is_envelope(map: &Map) -> bool {

@@ -2,6 +2,7 @@
 //! integers of any size, floats that overflow to infinity, and lone surrogates. A strict parser refuses or
 //! rounds these.
 
+pub(crate) mod parts;
 mod task;
 
 use std::borrow::Cow;
@@ -116,7 +117,7 @@ impl<'a> Reader<'a> {
                 open.push(close);
                 has_item = self.peek() != Some(close);
             } else if next == Some(b'"') {
-                self.string()?;
+                self.scan_string::<false>()?;
             } else {
                 self.value(0)?;
             }
@@ -242,6 +243,11 @@ impl<'a> Reader<'a> {
 
     /// Reads a string; the next byte is its opening quote. The text is borrowed if it has no escapes.
     fn string(&mut self) -> Result<Cow<'a, str>, DecodeError> {
+        self.scan_string::<true>()
+    }
+
+    /// Without `KEEP`, nothing is copied and the result is meaningless.
+    fn scan_string<const KEEP: bool>(&mut self) -> Result<Cow<'a, str>, DecodeError> {
         self.at += 1;
         self.has_lost_surrogate = false;
         let mut owned = String::new();
@@ -258,6 +264,7 @@ impl<'a> Reader<'a> {
                     owned.push_str(text);
                     return Ok(Cow::Owned(owned));
                 }
+                b'\\' if !KEEP => _ = self.escape()?,
                 b'\\' => {
                     owned.push_str(text);
                     owned.push(self.escape()?);

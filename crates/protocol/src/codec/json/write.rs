@@ -9,7 +9,7 @@ pub(in crate::codec) fn write(node: Node<'_>) -> Result<Vec<u8>, EncodeError> {
     Ok(out)
 }
 
-fn write_node(out: &mut Vec<u8>, node: Node<'_>) -> Result<(), EncodeError> {
+pub(in crate::codec) fn write_node(out: &mut Vec<u8>, node: Node<'_>) -> Result<(), EncodeError> {
     match node {
         Node::Value(value) => write_value(out, value),
         Node::List(items) => write_list(out, items),

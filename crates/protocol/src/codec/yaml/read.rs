@@ -1,10 +1,14 @@
+mod translate;
+
 use std::borrow::Cow;
 use std::collections::HashMap;
 
 use saphyr_parser::{Event, Parser, ScalarStyle, StrInput, Tag};
 
+pub(crate) use self::translate::to_json;
 use super::{NAME, scalar};
 use crate::codec::DecodeError;
+use crate::codec::accept::DEFAULT_SIZE;
 use crate::{Map, Value, float};
 
 /// Reads one document with at most `max_depth` levels.
@@ -12,23 +16,8 @@ use crate::{Map, Value, float};
 /// Aliases may copy at most `max_size` bytes in total, so that a short text with aliases of aliases cannot
 /// exhaust the memory.
 pub(in crate::codec) fn read(data: &[u8], max_size: usize, max_depth: usize) -> Result<Value, DecodeError> {
-    let text = std::str::from_utf8(data).map_err(|error| DecodeError::malformed(NAME, error))?;
-    let mut reader = Reader {
-        parser: Parser::new_from_str(text),
-        anchors: HashMap::new(),
-        copies_left: max_size,
-        max_size,
-        max_depth,
-    };
-    let mut value = None;
-    loop {
-        match reader.next()? {
-            Event::StreamEnd => return Ok(value.unwrap_or_default()),
-            Event::Nothing | Event::StreamStart | Event::DocumentStart(_) | Event::DocumentEnd => {}
-            _ if value.is_some() => return Err(DecodeError::malformed(NAME, "more than one document")),
-            event => value = Some(reader.value(event, 0)?),
-        }
-    }
+    let value = Reader::new(data, max_size, max_depth)?.document(|reader, event| reader.value(event, 0));
+    value.map(Option::unwrap_or_default)
 }
 
 struct Reader<'a> {
@@ -40,6 +29,32 @@ struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
+    fn new(data: &'a [u8], max_size: usize, max_depth: usize) -> Result<Self, DecodeError> {
+        let text = std::str::from_utf8(data).map_err(|error| DecodeError::malformed(NAME, error))?;
+        // A limit that is raised for long texts gives a short one no more copies.
+        let max_size = max_size.min(DEFAULT_SIZE.max(data.len().saturating_mul(size_of::<Value>())));
+        let (parser, anchors) = (Parser::new_from_str(text), HashMap::new());
+        Ok(Reader { parser, anchors, copies_left: max_size, max_size, max_depth })
+    }
+
+    /// Reads the only document, if there is one.
+    fn document<T, E: From<DecodeError>>(
+        &mut self,
+        mut read: impl FnMut(&mut Self, Event<'a>) -> Result<T, E>,
+    ) -> Result<Option<T>, E> {
+        let mut value = None;
+        loop {
+            match self.next()? {
+                Event::StreamEnd => return Ok(value),
+                Event::Nothing | Event::StreamStart | Event::DocumentStart(_) | Event::DocumentEnd => {}
+                _ if value.is_some() => {
+                    return Err(DecodeError::malformed(NAME, "more than one document").into());
+                }
+                event => value = Some(read(self, event)?),
+            }
+        }
+    }
+
     fn next(&mut self) -> Result<Event<'a>, DecodeError> {
         match self.parser.next_event() {
             Some(Ok((event, _))) => Ok(event),

@@ -1,0 +1,63 @@
+//! Splits valid JSON into its parts without decoding them. A `depth` is the number of lists and dicts around the text.
+
+use std::borrow::Cow;
+use std::iter::from_fn;
+
+use super::{FIELD_LEVELS, Reader};
+use crate::Value;
+use crate::codec::json::envelope::{CONTENT, TYPE};
+use crate::codec::{DecodeError, Foreign};
+
+/// The value that this part has when its document is read with [`Foreign::Keep`].
+pub(crate) fn read_at(text: &str, depth: usize, max_depth: usize) -> Result<Value, DecodeError> {
+    reader(text, max_depth).value(depth)
+}
+
+/// The items of a list.
+pub(crate) fn items(text: &str) -> Option<impl Iterator<Item = &str>> {
+    let mut reader = reader(text.strip_prefix('[')?, 0);
+    Some(from_fn(move || reader.part()))
+}
+
+/// The entries of a dict, unless that is read as a value of another type, or stays text.
+pub(crate) fn entries(text: &str, depth: usize) -> Option<impl Iterator<Item = (Cow<'_, str>, &str)>> {
+    let inner = text.strip_prefix('{')?;
+    let (mut keys, mut seen) = (reader(inner, 0), [false; 3]);
+    while let Some(key) = keys.next_key() {
+        if keys.has_lost_surrogate && depth >= FIELD_LEVELS {
+            return None;
+        }
+        seen[[TYPE, CONTENT].iter().position(|name| *name == key).unwrap_or(2)] = true;
+        keys.part()?;
+    }
+    let (is_envelope, mut reader) = (seen == [true, true, false], reader(inner, 0));
+    (!is_envelope).then(|| from_fn(move || Some((reader.next_key()?, reader.part()?))))
+}
+
+fn reader(text: &str, max_depth: usize) -> Reader<'_> {
+    Reader {
+        text,
+        bytes: text.as_bytes(),
+        at: 0,
+        max_depth,
+        foreign: Foreign::Keep,
+        has_lost_surrogate: false,
+    }
+}
+
+impl<'a> Reader<'a> {
+    fn next_key(&mut self) -> Option<Cow<'a, str>> {
+        self.peek().filter(|next| *next != b'}')?;
+        self.key().ok()
+    }
+
+    /// Skips a value and the comma after it.
+    fn part(&mut self) -> Option<&'a str> {
+        self.peek().filter(|next| *next != b']')?;
+        let start = self.at;
+        self.skip(usize::MAX).ok()?;
+        let part = self.text.get(start..self.at);
+        self.take(b',');
+        part
+    }
+}

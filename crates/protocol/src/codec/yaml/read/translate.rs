@@ -1,0 +1,81 @@
+//! Translates YAML into kombu's JSON, one scalar at a time. A part of JSON can be read alone, unlike one with aliases.
+
+use std::collections::HashMap;
+use std::ops::Range;
+
+use saphyr_parser::Event;
+
+use super::{Reader, collection, key_text};
+use crate::Value;
+use crate::codec::{DecodeError, Node, json};
+
+/// `None` for a document that has to be read whole: it merges dicts, or has one that JSON would take for another type.
+pub(crate) fn to_json(
+    data: &[u8],
+    max_size: usize,
+    max_depth: usize,
+) -> Result<Option<Vec<u8>>, DecodeError> {
+    let mut json = Json::default();
+    match Reader::new(data, max_size, max_depth)?.document(|reader, event| json.node(reader, event, 0)) {
+        Ok(document) => Ok(document.map(|()| json.out)),
+        Err(stop) => stop.map_or(Ok(None), Err),
+    }
+}
+
+/// The fault of the document, or `None` if it only has no translation.
+type Stop = Option<DecodeError>;
+
+#[derive(Default)]
+struct Json {
+    out: Vec<u8>,
+    /// The lists and dicts that have an anchor. The reader keeps such scalars.
+    anchors: HashMap<usize, Range<usize>>,
+}
+
+impl Json {
+    fn node<'a>(&mut self, reader: &mut Reader<'a>, event: Event<'a>, depth: usize) -> Result<(), Stop> {
+        if let Event::Alias(anchor) = &event
+            && let Some(range) = self.anchors.get(anchor)
+        {
+            let left = reader.copies_left.checked_sub(range.len());
+            reader.copies_left = left.ok_or(DecodeError::TooLarge { limit: reader.max_size })?;
+            self.out.extend_from_within(range.clone());
+            return Ok(());
+        }
+        let (anchor, tag, kind, [open, close]) = match event {
+            Event::SequenceStart(anchor, tag) => (anchor, tag, "seq", *b"[]"),
+            Event::MappingStart(anchor, tag) => (anchor, tag, "map", *b"{}"),
+            event => return self.scalar(&reader.value(event, depth)?),
+        };
+        collection(tag.as_deref(), kind)?;
+        let (start, depth) = (self.out.len(), reader.deeper(depth)?);
+        self.out.push(open);
+        loop {
+            let mut event = reader.next()?;
+            if matches!(event, Event::SequenceEnd | Event::MappingEnd) {
+                break;
+            }
+            if self.out.len() > start + 1 {
+                self.out.push(b',');
+            }
+            if open == b'{' {
+                match &*key_text(reader.value(event, depth)?)? {
+                    "<<" | "__value__" => return Err(None),
+                    key => self.scalar(&key.into())?,
+                }
+                self.out.push(b':');
+                event = reader.next()?;
+            }
+            self.node(reader, event, depth)?;
+        }
+        self.out.push(close);
+        if anchor > 0 {
+            self.anchors.insert(anchor, start..self.out.len());
+        }
+        Ok(())
+    }
+
+    fn scalar(&mut self, value: &Value) -> Result<(), Stop> {
+        json::write_node(&mut self.out, Node::Value(value)).map_err(|_| None)
+    }
+}

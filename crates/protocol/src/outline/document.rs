@@ -1,0 +1,82 @@
+//! Prepares a body for reading its parts.
+
+use std::borrow::Cow;
+
+use bytes::Bytes;
+
+use super::part::{Content, Part};
+use crate::codec::{self, Accept, DecodeError, Foreign, Serializer, json, msgpack, yaml};
+use crate::{EncodedBody, Value};
+
+/// A body of at most so many bytes is decoded whole, which is faster.
+pub const SMALL: usize = 64 << 10;
+
+/// A body whose syntax is checked. Its parts have the values that decoding it with [`Foreign::Keep`] gives.
+#[derive(Debug)]
+pub struct Outline {
+    form: Form,
+    max_depth: usize,
+}
+
+#[derive(Debug)]
+enum Form {
+    Decoded(Value),
+    Json(Bytes),
+    Msgpack(Bytes),
+}
+
+impl Outline {
+    /// Decompresses and checks a body.
+    ///
+    /// # Errors
+    /// Those of [`codec::decode`]. A part of msgpack that only Python reads fails when it is decoded.
+    pub fn new(body: &EncodedBody, accept: &Accept) -> Result<Self, DecodeError> {
+        let data = shared(codec::content(body, accept)?, &body.data);
+        let text = || shared(codec::to_utf8(&data, &body.content_encoding), &data);
+        let whole = || {
+            let plain = EncodedBody { data: data.clone(), compression: None, ..body.clone() };
+            codec::decode_with(&plain, accept, Foreign::Keep).map(Form::Decoded)
+        };
+        let packed = || msgpack::parts::check(&data).map(|()| Form::Msgpack(data.clone()));
+        let form = match (Serializer::from_content_type(&body.content_type), data.len() > SMALL) {
+            (Some(Serializer::Json), true) => {
+                let text = text();
+                json::check(&text, usize::MAX).map(|_| Form::Json(text))
+            }
+            (Some(Serializer::Msgpack), true) => packed(),
+            (Some(Serializer::Msgpack), false) => whole().or_else(|error| packed().or(Err(error))),
+            (Some(Serializer::Yaml), true) => yaml::to_json(&text(), accept.max_size, accept.max_depth)?
+                .map_or_else(whole, |json| Ok(Form::Json(json.into()))),
+            _ => whole(),
+        };
+        Ok(Outline { form: form?, max_depth: accept.max_depth })
+    }
+
+    /// The whole body.
+    pub fn root(&self) -> Part<'_> {
+        let content = match &self.form {
+            Form::Decoded(value) => Content::Decoded(value),
+            Form::Json(text) => Content::Json(str::from_utf8(text.trim_ascii()).unwrap_or_default()),
+            Form::Msgpack(data) => Content::Msgpack(data),
+        };
+        Part { content, depth: 0, max_depth: self.max_depth }
+    }
+
+    /// The items of the body of a task, `[args, kwargs, embed]`.
+    pub fn task(&self) -> Option<[Part<'_>; 3]> {
+        self.root().items()?.take(4).collect::<Vec<_>>().try_into().ok()
+    }
+
+    /// Whether the body was decoded whole.
+    pub fn is_decoded(&self) -> bool {
+        matches!(self.form, Form::Decoded(_))
+    }
+}
+
+/// What a conversion has made of `original`, without a copy.
+fn shared(converted: Cow<'_, [u8]>, original: &Bytes) -> Bytes {
+    match converted {
+        Cow::Borrowed(_) => original.clone(),
+        Cow::Owned(data) => data.into(),
+    }
+}

@@ -1,0 +1,56 @@
+//! Converts a large body of protocol 1 without decoding its arguments. Their start stands in for them meanwhile.
+
+use std::borrow::Cow;
+
+use crate::codec::{Accept, DecodeError, Serializer};
+use crate::outline::{Outline, Part, join};
+use crate::repr::{MAX_LENGTH, MAX_LEVELS, cut};
+use crate::{EncodedBody, Map, Value};
+
+/// The fields of a body that is a dict. Arguments that are still encoded have only what their `repr` shows.
+pub(super) fn fields(body: &Outline) -> Result<Option<Map>, DecodeError> {
+    let field = |(name, part): (Cow<'_, str>, Part<'_>)| {
+        let value = match &*name {
+            "args" | "kwargs" if !body.is_decoded() => start(part, 0, &mut { MAX_LENGTH }),
+            _ => part.value()?.into_owned(),
+        };
+        Ok((Map::key(&name), value))
+    };
+    body.root().entries().map(|entries| entries.map(field).collect()).transpose()
+}
+
+/// Puts the arguments of the `original` into a body that was made of its [`fields`].
+pub(super) fn complete(converted: EncodedBody, original: &Outline, accept: &Accept) -> Option<EncodedBody> {
+    if original.is_decoded() {
+        return Some(converted);
+    }
+    let short = Outline::new(&converted, accept).ok()?;
+    let ([args, kwargs, embed], root) = (short.task()?, original.root());
+    let args = root.get("args").filter(|args| args.items().is_some()).unwrap_or(args);
+    let kwargs = root.get("kwargs").filter(|kwargs| !is_null(*kwargs)).unwrap_or(kwargs);
+    join([args, kwargs, embed], Serializer::from_content_type(&converted.content_type)?)
+}
+
+fn is_null(part: Part<'_>) -> bool {
+    part.encoded_size() <= "null".len() && part.value().is_ok_and(|value| value.is_null())
+}
+
+/// `room` counts values, each of which takes a byte of the `repr` at least.
+fn start(part: Part<'_>, level: usize, room: &mut usize) -> Value {
+    let Some(left) = room.checked_sub(1) else { return Value::Null };
+    *room = left;
+    let shown = if level < MAX_LEVELS { left } else { 0 };
+    if let Some(items) = part.items() {
+        return Value::List(items.take(shown).map(|item| start(item, level + 1, room)).collect());
+    }
+    if let Some(entries) = part.entries() {
+        let entries = entries.take(shown).map(|(key, item)| (Map::key(&key), start(item, level + 1, room)));
+        return Value::Map(entries.collect());
+    }
+    match part.value().map(Cow::into_owned) {
+        Ok(Value::String(text)) => cut(&text, 2 * MAX_LENGTH).into(),
+        Ok(Value::Bytes(bytes)) => Value::Bytes(bytes.iter().copied().take(2 * MAX_LENGTH).collect()),
+        Ok(value) => value,
+        Err(_) => "...".into(),
+    }
+}
