@@ -1,14 +1,14 @@
 //! Kombu's JSON form of a message, for brokers without headers (`kombu/transport/virtual/base.py`,
 //! `Channel.prepare_message` and `Message`).
 
+use std::borrow::Cow;
+
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use celeriac_protocol::codec::{self, DecodeError, EncodeError, Serializer};
-use celeriac_protocol::{Map, Message, Properties, Value};
-
-/// The most bytes of an envelope.
-const MAX_SIZE: usize = 1 << 30;
+use celeriac_protocol::codec::{self, Accept, DecodeError, EncodeError, Serializer};
+use celeriac_protocol::outline::{Outline, SMALL};
+use celeriac_protocol::{EncodedBody, Map, Message, Properties, Value};
 
 /// A message with the data that a broker without headers has to store in it.
 #[derive(Debug, Clone, PartialEq, Default)]
@@ -45,7 +45,6 @@ impl Envelope {
         let Message { mut headers, properties, body } = self.message;
         let extra = headers.remove(Properties::EXTRA_HEADER);
         let mut outer = Map::with_capacity(6);
-        outer.insert("body", STANDARD.encode(body));
         outer.insert("content-encoding", properties.content_encoding.clone());
         outer.insert("content-type", properties.content_type.clone());
         outer.insert("headers", headers);
@@ -61,7 +60,15 @@ impl Envelope {
         if self.redelivered {
             outer.insert("redelivered", true);
         }
-        Ok(codec::encode(&Value::Map(outer), Serializer::Json, None)?.data.into())
+        let others = codec::encode(&Value::Map(outer), Serializer::Json, None)?.data;
+        // The body may be large, so it is written in its final place.
+        let mut json = String::with_capacity(body.len().div_ceil(3) * 4 + others.len() + 16);
+        json.push_str("{\"body\":\"");
+        STANDARD.encode_string(body, &mut json);
+        json.push_str("\",");
+        let mut json = json.into_bytes();
+        json.extend_from_slice(&others[1..]);
+        Ok(json)
     }
 
     /// Reads what kombu or [`encode`](Self::encode) has written. Properties that [`Properties`] cannot
@@ -71,12 +78,26 @@ impl Envelope {
     /// # Errors
     /// When it is not a JSON object, or its body is neither text nor base64.
     pub fn decode(bytes: Bytes) -> Result<Self, EnvelopeError> {
-        if bytes.len() > MAX_SIZE {
-            return Err(DecodeError::TooLarge { limit: MAX_SIZE }.into());
+        const NO_OBJECT: EnvelopeError = EnvelopeError::Shape("it is not a JSON object");
+        if bytes.len() <= SMALL {
+            let Value::Map(outer) = codec::carry_json(&bytes)? else { return Err(NO_OBJECT) };
+            return Self::from_fields(outer, None);
         }
-        let Value::Map(mut outer) = codec::carry_json(&bytes)? else {
-            return Err(EnvelopeError::Shape("it is not a JSON object"));
-        };
+        let content_type = Serializer::Json.content_type().to_owned();
+        let json = EncodedBody { content_type, data: bytes, ..EncodedBody::default() };
+        let outline = Outline::new(&json, &Accept::default().for_tasks())?;
+        let (mut outer, mut body) = (Vec::new(), None);
+        for (name, part) in outline.root().entries().ok_or(NO_OBJECT)? {
+            match (name == "body").then(|| part.text()).flatten() {
+                Some(text) => body = Some(text),
+                None => outer.push((Map::key(&name), part.value()?.into_owned())),
+            }
+        }
+        Self::from_fields(outer.into_iter().collect(), body.as_deref())
+    }
+
+    /// `body` stands for the field of that name, which is then not copied.
+    fn from_fields(mut outer: Map, body: Option<&str>) -> Result<Self, EnvelopeError> {
         let Some(Value::Map(mut inner)) = outer.remove("properties") else {
             return Err(EnvelopeError::Shape("it has no properties"));
         };
@@ -89,7 +110,7 @@ impl Envelope {
             Some(Value::Map(info)) => info,
             _ => Map::new(),
         };
-        let body = decode_body(outer.remove("body"), inner.remove("body_encoding").as_ref())?;
+        let body = decode_body(body, outer.remove("body"), inner.remove("body_encoding").as_ref())?;
         // Kombu's SQLAlchemy transport writes the first, its Redis transport the second.
         let redelivered = [outer.get("redelivered"), info.get("redelivered")].into_iter().flatten();
         let redelivered = redelivered.filter_map(Value::as_bool).any(|redelivered| redelivered);
@@ -112,20 +133,27 @@ impl Envelope {
     }
 }
 
-fn decode_body(body: Option<Value>, encoding: Option<&Value>) -> Result<Bytes, EnvelopeError> {
-    let body = match body {
-        Some(Value::String(body)) => body.into_bytes(),
-        Some(Value::Bytes(body)) => body,
-        None | Some(Value::Null) => return Ok(Bytes::new()),
-        Some(_) => return Err(EnvelopeError::Shape("its body is not a string")),
+fn decode_body(
+    text: Option<&str>,
+    field: Option<Value>,
+    encoding: Option<&Value>,
+) -> Result<Bytes, EnvelopeError> {
+    let body: Cow<'_, [u8]> = match (text, field) {
+        (Some(text), _) => text.as_bytes().into(),
+        (_, Some(Value::String(body))) => body.into_bytes().into(),
+        (_, Some(Value::Bytes(body))) => body.into(),
+        (_, None | Some(Value::Null)) => return Ok(Bytes::new()),
+        _ => return Err(EnvelopeError::Shape("its body is not a string")),
     };
     match encoding.and_then(Value::as_str) {
-        Some("base64") => match STANDARD.decode(&body).or_else(|_| STANDARD.decode(unwrapped(body))) {
-            Ok(body) => Ok(body.into()),
-            Err(_) => Err(EnvelopeError::Shape("its body is not valid base64")),
-        },
-        None | Some("") => Ok(body.into()),
-        Some(encoding) if encoding.eq_ignore_ascii_case("utf-8") => Ok(body.into()),
+        Some("base64") => {
+            match STANDARD.decode(&body).or_else(|_| STANDARD.decode(unwrapped(body.into_owned()))) {
+                Ok(body) => Ok(body.into()),
+                Err(_) => Err(EnvelopeError::Shape("its body is not valid base64")),
+            }
+        }
+        None | Some("") => Ok(body.into_owned().into()),
+        Some(encoding) if encoding.eq_ignore_ascii_case("utf-8") => Ok(body.into_owned().into()),
         Some(_) => Err(EnvelopeError::Shape("its body_encoding is unknown")),
     }
 }
@@ -210,6 +238,14 @@ mod tests {
         "application/json", "headers": {"h": 1}, "properties": {"delivery_mode": 2, "delivery_info": {"exchange": "q",
         "routing_key": "k"}, "priority": 3, "body_encoding": "base64", "delivery_tag":
         "ef02543a-402c-4f65-8088-192500fa635b"}, "redelivered": true}"#;
+
+    #[test]
+    fn a_large_envelope_is_read_like_a_small_one() {
+        for json in [KOMBU.to_owned(), KOMBU.replace("eyJh", r"eyJh\n"), KOMBU.replace("base64", "utf-8")] {
+            let large = json.clone() + &" ".repeat(SMALL);
+            assert_eq!(Envelope::decode(large.into()).unwrap(), Envelope::decode(json.into()).unwrap());
+        }
+    }
 
     #[test]
     fn kombu_s_envelope_is_read() {

@@ -4,6 +4,7 @@
 //! `export.rs`, `demo.rs` and `redis.rs` are celeriac's own.
 //! `help.rs` completes `--help`, and `page.rs` generates `docs/reference/command-line.md`.
 
+mod allocator;
 mod check;
 mod commands;
 mod demo;
@@ -23,10 +24,6 @@ use std::process::ExitCode;
 
 use anyhow::Result;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
-
-/// A worker frees memory on another thread than the one that allocated it, which is slow with glibc.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// Celery's worker, rewritten in Rust.
 #[derive(Debug, Parser)]

@@ -24,6 +24,8 @@ use crate::leases::format::json_string;
 const SCRIPT: &str = include_str!("../lua/claim.lua");
 /// Claims have higher numbers than all deliveries, so they are requeued behind them.
 const FIRST_NUMBER: u64 = 1 << 62;
+/// A socket that has received a larger message is closed, because its buffer would keep that size.
+const MAX_BUFFER: usize = 1 << 20;
 
 /// The names by which one session claims messages of one list, one at a time.
 pub(super) struct Claim {
@@ -40,7 +42,7 @@ pub(super) struct Claim {
 /// How a wait has ended.
 pub(super) struct Turn {
     /// Free for the next wait.
-    pub socket: Connection,
+    pub socket: Option<Connection>,
     /// False when the time ran out.
     pub has_message: bool,
     /// How many of celeriac's sessions consume the queue; 0 when the script did not count them.
@@ -83,6 +85,11 @@ impl Claim {
         let answers = within(time, socket.send_packed_commands(&commands, 0, 2)).await?;
         let answers = Value::Array(answers).extract_error()?;
         let (moved, (is_found, consumers)): (Value, (bool, usize)) = redis::from_redis_value(answers)?;
-        Ok(Turn { socket, has_message: is_found || moved != Value::Nil, consumers })
+        let is_large = matches!(&moved, Value::BulkString(message) if message.len() > MAX_BUFFER);
+        Ok(Turn {
+            socket: (!is_large).then_some(socket),
+            has_message: is_found || moved != Value::Nil,
+            consumers,
+        })
     }
 }

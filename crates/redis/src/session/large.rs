@@ -81,6 +81,8 @@ impl LargeMessages {
                 Ok(lease) => lease,
                 Err(error) => return Attempt { message, outcome: Err(error) },
             };
+            // Lets the task of the closed socket free its buffer, which has a second copy.
+            tokio::task::yield_now().await;
             let queue = message.queue.name.clone();
             let open = move || Some(OpenedMessage::new(&queue, payload(lease?, &queue)?));
             // Parsing so much JSON takes a while, and this thread also sends the heartbeats.

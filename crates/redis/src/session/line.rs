@@ -217,7 +217,7 @@ impl Line {
             Ok(Turn { socket, has_message, consumers }) => {
                 place.turn = place.turn.filter(|_| !has_message || place.misses >= place.consumers);
                 place.consumers = if consumers > 0 { consumers } else { place.consumers };
-                self.spare_sockets.push((socket, Instant::now()));
+                self.spare_sockets.extend(socket.map(|socket| (socket, Instant::now())));
             }
             Err(error) if is_denied(&error) || error.to_string().contains("unknown command") => {
                 self.deny(&error.to_string());
