@@ -6,6 +6,7 @@ mod template;
 mod tests;
 mod text;
 
+use celeriac_protocol::outline::Part;
 use celeriac_protocol::{Map, Value, repr};
 use serde::Serialize;
 
@@ -63,9 +64,11 @@ pub struct Keys {
 impl Keys {
     /// The keys of a call that has none of its own.
     pub fn of_source(queue: &str, task: &str) -> Self {
+        let mut name = text::Key::default();
+        name.push(task);
         Keys {
             lane: format!("queue:{queue}:{task}"),
-            rate: format!("rate:{}", text::shortened(task.to_owned())),
+            rate: format!("rate:{}", name.shortened()),
             ..Keys::default()
         }
     }
@@ -146,6 +149,16 @@ impl Limits {
     /// # Errors
     /// Why the call does not fit a template.
     pub fn keys(&self, queue: &str, args: &[Value], kwargs: &Map) -> Result<Keys, String> {
+        self.keys_of_parts(queue, (&Value::List(args.to_vec())).into(), (&Value::Map(kwargs.clone())).into())
+    }
+
+    /// The same for arguments that may still be encoded.
+    ///
+    /// # Errors
+    /// Also when one that is needed cannot be decoded.
+    #[doc(hidden)]
+    pub fn keys_of_parts(&self, queue: &str, args: Part<'_>, kwargs: Part<'_>) -> Result<Keys, String> {
+        let kwargs = kwargs.entries().into_iter().flatten().collect();
         let arguments = Arguments { parameters: &self.parameters, args, kwargs };
         let mut keys = Keys::of_source(queue, &self.task);
         if let Some((_, key)) = &self.rate {
@@ -157,7 +170,7 @@ impl Limits {
         }
         if let Some(Unique { until_started, period, key }) = &self.unique {
             // Only a hash, because arguments may be secret.
-            let whole = || Ok(format!("{}:{}", self.task, text::hash(&arguments.text())));
+            let whole = || Ok(format!("{}:{}", self.task, arguments.hash()?));
             keys.unique =
                 format!("unique:{}", key.as_ref().map_or_else(whole, |key| key.render(&arguments))?);
             (keys.until_started, keys.period) = (*until_started, *period);

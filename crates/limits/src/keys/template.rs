@@ -1,9 +1,9 @@
 //! Templates of keys: a part of the syntax of Python's `str.format`.
 
-use celeriac_protocol::Value;
+use celeriac_protocol::outline;
 
 use super::arguments::{Arguments, Parameters};
-use super::text;
+use super::text::{self, Key};
 
 /// Text with fields such as `{account}`, `{0}` and `{order[customer]}`.
 #[derive(Debug)]
@@ -66,17 +66,17 @@ impl Template {
     }
 
     pub(super) fn render(&self, arguments: &Arguments<'_>) -> Result<String, String> {
-        let mut key = String::new();
+        let mut key = Key::default();
         for part in &self.parts {
             match part {
-                Part::Text(text) => key += text,
+                Part::Text(text) => key.push(text),
                 Part::Field(field) => {
                     let unfit = |reason| format!("{} needs {{{}}}, but {reason}", self.option, field.whole);
-                    key += &field.find(arguments).and_then(text::plain).map_err(unfit)?;
+                    field.find(arguments).and_then(|value| key.plain(value)).map_err(unfit)?;
                 }
             }
         }
-        Ok(text::shortened(key))
+        Ok(key.shortened())
     }
 }
 
@@ -108,7 +108,7 @@ impl Field {
         Ok(Field { whole: whole.to_owned(), argument: argument.to_owned(), path })
     }
 
-    fn find<'a>(&self, arguments: &'a Arguments<'_>) -> Result<&'a Value, String> {
+    fn find<'a>(&self, arguments: &Arguments<'a>) -> Result<outline::Part<'a>, String> {
         let value = match self.argument.parse() {
             Ok(place) => arguments.by_position(place),
             Err(_) => arguments.by_name(&self.argument),
@@ -116,12 +116,12 @@ impl Field {
         let mut value = value.ok_or_else(|| format!("the call has no argument {}", self.argument))?;
         for key in &self.path {
             value = text::without_class(value)?;
-            let item = match value {
-                Value::List(items) => key.parse().ok().and_then(|place: usize| items.get(place)),
-                value => value.as_map().and_then(|map| map.get(key)),
+            value = match value.get(key).or_else(|| value.at(key.parse().ok()?)) {
+                Some(item) => item,
+                None => {
+                    return Err(format!("a value of the type {} has no item {key}", text::type_name(value)?));
+                }
             };
-            value =
-                item.ok_or_else(|| format!("a value of the type {} has no item {key}", value.type_name()))?;
         }
         Ok(value)
     }

@@ -1,4 +1,6 @@
-use celeriac_protocol::codec::carry_json;
+use celeriac_protocol::EncodedBody;
+use celeriac_protocol::codec::{Accept, carry_json};
+use celeriac_protocol::outline::{Outline, SMALL};
 
 use super::*;
 
@@ -20,7 +22,14 @@ fn json(text: &str) -> Value {
 }
 
 fn keys(limits: &Limits, args: &str, kwargs: &str) -> Result<Keys, String> {
-    limits.keys("celery", json(args).as_list().unwrap(), json(kwargs).as_map().unwrap())
+    let keys = limits.keys("celery", json(args).as_list().unwrap(), json(kwargs).as_map().unwrap());
+    // A large body stays encoded, and must have the same keys.
+    let data = format!("[{args}, {kwargs}, {} null]", " ".repeat(SMALL)).into();
+    let body = EncodedBody { content_type: "application/json".to_owned(), data, ..EncodedBody::default() };
+    let body = Outline::new(&body, &Accept::default()).unwrap();
+    let [args, kwargs, _] = body.task().unwrap();
+    assert_eq!(limits.keys_of_parts("celery", args, kwargs), keys);
+    keys
 }
 
 fn with_key(template: &str) -> Result<Limits, String> {
@@ -44,6 +53,23 @@ fn fields_are_filled_as_python_fills_them() {
     let uuid = [Value::Uuid("6BA7B8109DAD11D180B400C04FD430C8".to_owned())];
     let lane = with_key("{account}").unwrap().keys("celery", &uuid, &Map::new()).unwrap().lane;
     assert_eq!(lane, "concurrency:6ba7b810-9dad-11d1-80b4-00c04fd430c8");
+}
+
+/// Workers of different releases share keys.
+#[test]
+fn hashes_are_those_of_a_fixed_text() {
+    let hash = |text: &str| format!("{:032x}", xxhash_rust::xxh3::xxh3_128(text.as_bytes()));
+    let long = "ü".repeat(2000);
+    let args = format!(
+        r#"["{long}", {{"b": [1.0, "\n"], "a": {{"__type__": "bytes", "__value__": "x"}}}}, null, true]"#
+    );
+    let text = format!(
+        r#"None, True, "account"="{long}", "order"={{"a": b"x", "b": [1.0, "\n"]}}, "region"="eu", "order"=1"#
+    );
+    let unique = keys(&limits(r#"{"unique": true}"#).unwrap(), &args, r#"{"order": 1}"#).unwrap().unique;
+    assert_eq!(unique, format!("unique:sync:{}", hash(&text)));
+    let lane = keys(&with_key("{account}").unwrap(), &args, "{}").unwrap().lane;
+    assert_eq!(lane, format!("concurrency:{}…{}", "ü".repeat(40), hash(&long)));
 }
 
 #[test]

@@ -1,10 +1,13 @@
 //! Values as text in keys. Workers of different releases share keys, so these forms must not change.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::io::{self, Write};
 
+use celeriac_protocol::outline::Part;
 use celeriac_protocol::{Value, repr};
 use uuid::Uuid;
-use xxhash_rust::xxh3::xxh3_128;
+use xxhash_rust::xxh3::Xxh3;
 
 /// The key of a dict that stands for an object which only Python can read. Its value is the object's type, a hash and,
 /// for a subclass of a plain type, the plain value.
@@ -12,53 +15,129 @@ pub const OBJECT: &str = "__celeriac_object__";
 /// The most bytes of a key that are kept as they are.
 const MAX_KEY: usize = 200;
 
-/// What a field is replaced by: mostly Python's `str(value)`.
-pub(super) fn plain(value: &Value) -> Result<String, String> {
-    Ok(match without_class(value)? {
-        Value::String(text)
-        | Value::Decimal(text)
-        | Value::DateTime(text)
-        | Value::Date(text)
-        | Value::Time(text) => text.clone(),
-        Value::Uuid(text) => hyphenated(text),
-        value => exact(value),
-    })
+/// The text of a key. Only its start and its hash are kept, because arguments may be large.
+#[derive(Default)]
+pub(super) struct Key {
+    /// At most one byte more than [`MAX_KEY`].
+    start: Vec<u8>,
+    hasher: Xxh3,
+}
+
+impl Key {
+    pub(super) fn push(&mut self, text: impl AsRef<[u8]>) {
+        self.start.extend(text.as_ref().iter().take(MAX_KEY + 1 - self.start.len()));
+        self.hasher.update(text.as_ref());
+    }
+
+    /// Adds what a field is replaced by: mostly Python's `str(value)`.
+    pub(super) fn plain(&mut self, part: Part<'_>) -> Result<(), String> {
+        let part = without_class(part)?;
+        if part.items().is_some() || part.entries().is_some() {
+            return self.exact(part);
+        }
+        match &*decoded(part)? {
+            Value::String(text)
+            | Value::Decimal(text)
+            | Value::DateTime(text)
+            | Value::Date(text)
+            | Value::Time(text) => self.push(text),
+            Value::Uuid(text) => self.push(hyphenated(text)),
+            value => self.exact(value.into())?,
+        }
+        Ok(())
+    }
+
+    /// Adds a text that differs for any two values that differ. The order of a dict does not count.
+    pub(super) fn exact(&mut self, part: Part<'_>) -> Result<(), String> {
+        if let Some(items) = part.items() {
+            self.push("[");
+            self.list(items.map(|item| (None, item)), "")?;
+            self.push("]");
+        } else if let Some(entries) = part.entries() {
+            self.push("{");
+            let sorted = entries.collect::<BTreeMap<_, _>>().into_iter();
+            self.list(sorted.map(|(key, item)| (Some(key), item)), ": ")?;
+            self.push("}");
+        } else {
+            self.scalar(&*decoded(part)?).map_err(|error| error.to_string())?;
+        }
+        Ok(())
+    }
+
+    /// Adds values with commas between them. One that has a name follows that and the `sign`.
+    pub(super) fn list<'a>(
+        &mut self,
+        items: impl Iterator<Item = (Option<Cow<'a, str>>, Part<'a>)>,
+        sign: &str,
+    ) -> Result<(), String> {
+        for (place, (name, item)) in items.enumerate() {
+            self.push(if place > 0 { ", " } else { "" });
+            if let Some(name) = name {
+                self.push(quoted(&name) + sign);
+            }
+            self.exact(item)?;
+        }
+        Ok(())
+    }
+
+    /// A long key keeps its start, for people, and gets a hash of the whole.
+    pub(super) fn shortened(&self) -> String {
+        let start = String::from_utf8_lossy(&self.start);
+        if self.start.len() <= MAX_KEY {
+            return start.into_owned();
+        }
+        format!("{}…{}", start.chars().take(40).collect::<String>(), self.hash())
+    }
+
+    pub(super) fn hash(&self) -> String {
+        format!("{:032x}", self.hasher.digest128())
+    }
+
+    fn scalar(&mut self, value: &Value) -> io::Result<()> {
+        if let Some(json) = value.as_verbatim() {
+            return write!(self, "json({json})");
+        }
+        match value {
+            Value::BigInt(digits) => write!(self, "{digits}"),
+            Value::String(text) => Ok(serde_json::to_writer(self, text)?),
+            Value::Bytes(bytes) => write!(self, "b\"{}\"", bytes.escape_ascii()),
+            Value::Uuid(text) => write!(self, "UUID({})", quoted(&hyphenated(text))),
+            Value::Decimal(text) | Value::DateTime(text) | Value::Date(text) | Value::Time(text) => {
+                write!(self, "{}({})", value.type_name(), quoted(text))
+            }
+            _ => self.write_all(repr::value(value).as_bytes()),
+        }
+    }
+}
+
+impl Write for Key {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.push(bytes);
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
 }
 
 /// The plain value of an object. Its hash cannot stand in, because equal objects may have different ones.
-pub(super) fn without_class(value: &Value) -> Result<&Value, String> {
-    match value.as_map().and_then(|map| map.get(OBJECT)?.as_list()) {
-        Some([_, _, plain]) => Ok(plain),
-        Some([Value::String(kind), _]) => {
-            Err(format!("an object of the type {kind} cannot be a part of a key"))
-        }
-        _ => Ok(value),
+pub(super) fn without_class(part: Part<'_>) -> Result<Part<'_>, String> {
+    let object: Vec<_> = part.get(OBJECT).and_then(Part::items).into_iter().flatten().take(4).collect();
+    match (&object[..], object.first().and_then(|kind| kind.text())) {
+        ([_, _, plain], _) => Ok(*plain),
+        ([_, _], Some(kind)) => Err(format!("an object of the type {kind} cannot be a part of a key")),
+        _ => Ok(part),
     }
 }
 
-/// Differs for any two values that differ. The order of a dict does not count.
-pub(super) fn exact(value: &Value) -> String {
-    if let Some(json) = value.as_verbatim() {
-        return format!("json({json})");
-    }
-    match value {
-        Value::Null => "None".to_owned(),
-        Value::Bool(_) | Value::Int(_) | Value::Float(_) => repr::value(value),
-        Value::BigInt(digits) => digits.clone(),
-        Value::String(text) => quoted(text),
-        Value::Bytes(bytes) => format!("b\"{}\"", bytes.escape_ascii()),
-        Value::List(items) => format!("[{}]", items.iter().map(exact).collect::<Vec<_>>().join(", ")),
-        Value::Map(map) => {
-            let sorted = map.iter().collect::<BTreeMap<_, _>>().into_iter();
-            let items: Vec<_> =
-                sorted.map(|(key, item)| format!("{}: {}", quoted(key), exact(item))).collect();
-            format!("{{{}}}", items.join(", "))
-        }
-        Value::Uuid(text) => format!("UUID({})", quoted(&hyphenated(text))),
-        Value::Decimal(text) | Value::DateTime(text) | Value::Date(text) | Value::Time(text) => {
-            format!("{}({})", value.type_name(), quoted(text))
-        }
-    }
+pub(super) fn type_name(part: Part<'_>) -> Result<&'static str, String> {
+    let container = part.items().map(|_| "list").or_else(|| part.entries().map(|_| "dict"));
+    container.map_or_else(|| Ok(decoded(part)?.type_name()), Ok)
+}
+
+fn decoded(part: Part<'_>) -> Result<Cow<'_, Value>, String> {
+    part.value().map_err(|error| format!("its arguments cannot be read: {error}"))
 }
 
 pub(super) fn quoted(text: &str) -> String {
@@ -67,16 +146,4 @@ pub(super) fn quoted(text: &str) -> String {
 
 fn hyphenated(uuid: &str) -> String {
     Uuid::try_parse(uuid).map_or_else(|_| uuid.to_owned(), |uuid| uuid.to_string())
-}
-
-/// A long key keeps its start, for people, and gets a hash of the whole.
-pub(super) fn shortened(key: String) -> String {
-    if key.len() <= MAX_KEY {
-        return key;
-    }
-    format!("{}…{}", key.chars().take(40).collect::<String>(), hash(&key))
-}
-
-pub(super) fn hash(text: &str) -> String {
-    format!("{:032x}", xxh3_128(text.as_bytes()))
 }
