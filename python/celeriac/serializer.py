@@ -29,8 +29,12 @@ from .report.controls import own_commands
 
 #: How many seconds a serializer may take for one message: further ones wait.
 LIMIT = 5.0
-#: A task that takes longer to decompress is discarded, so a busy machine must not reach this.
-DECOMPRESSION_LIMIT = 120.0
+#: The same in the process for large tasks. One that takes longer fails, so a busy machine must not reach this.
+BULK_LIMIT = 120.0
+#: That process gets bodies above this size (`crates/python/src/host/main_process/recode.rs`).
+BULK = 1 << 20
+#: The largest body that the messenger takes (`crates/python/src/host/stream.rs`).
+MAX_SIZE = 1 << 30
 
 #: The argument that tells the main process that the reply to a command comes through this process, too.
 FOREIGN = "celeriac_foreign"
@@ -87,9 +91,16 @@ def comparable(value: Any) -> Any:
     return {OBJECT: [type(value).__name__, hashlib.sha256(content).hexdigest(), *plains]}
 
 
+def bounded(data: bytes) -> bytes:
+    if len(data) > MAX_SIZE:
+        raise ValueError(f"the content is larger than {MAX_SIZE} bytes")
+    return data
+
+
 def encoded(value: Any, serializer: str) -> Encoded:
     content_type, content_encoding, data = dumps(value, serializer=serializer)
-    return content_type, content_encoding, data.encode(content_encoding) if isinstance(data, str) else bytes(data)
+    data = data.encode(content_encoding) if isinstance(data, str) else bytes(data)
+    return content_type, content_encoding, bounded(data)
 
 
 def load(conf: Any, body: bytes, content_type: str, content_encoding: str) -> Any:
@@ -113,7 +124,8 @@ class Serializer:
         stream = wire.Stream(self.fd)
         while message := stream.receive():
             (kind, *arguments), _ = message
-            limit = DECOMPRESSION_LIMIT if kind == "decompress" else LIMIT
+            is_bulk = kind == "decompress" or (kind in ("arguments", "convert") and len(arguments[0]) > BULK)
+            limit = BULK_LIMIT if is_bulk else LIMIT
             try:
                 signal.setitimer(signal.ITIMER_REAL, limit)
                 answer = getattr(self, kind)(*arguments)
@@ -139,11 +151,11 @@ class Serializer:
         return encoded(carried.loads(body), self.conf[setting])
 
     def decompress(self, body: bytes, content_type: str, content_encoding: str, method: str) -> Encoded:
-        return content_type, content_encoding, bytes(compression.decompress(body, method))
+        return content_type, content_encoding, bounded(bytes(compression.decompress(body, method)))
 
     def arguments(self, *task: Any) -> Encoded:
         args, kwargs, _ = load(self.conf, *task)
-        return "application/json", "utf-8", json.dumps(comparable([args or [], kwargs or {}])).encode()
+        return "application/json", "utf-8", bounded(json.dumps(comparable([args or [], kwargs or {}, None])).encode())
 
     def check(self, *task: Any) -> None:
         # kombu returns an empty body without asking the serializer.
@@ -156,7 +168,9 @@ class Serializer:
         args, kwargs = headers.pop("args", None) or (), headers.pop("kwargs", None) or {}
         embed = {name: headers.pop(name, None) for name in ("callbacks", "errbacks", "chord", "chain")}
         headers.pop("utc", None)
-        headers.update(argsrepr=saferepr(args), kwargsrepr=saferepr(kwargs))
+        # The messenger copies headers often, so those of a large task are cut as in protocol 2.
+        length = 1024 if len(body) > BULK else None
+        headers.update(argsrepr=saferepr(args, length), kwargsrepr=saferepr(kwargs, length))
         headers["group"] = headers.pop("taskset", None) or headers.get("group")
         serializer = registry.type_to_name[content_type or "application/data"]
         return as_json(headers), encoded((args, kwargs, embed), serializer)

@@ -23,7 +23,7 @@ use chrono::Utc;
 use tokio::sync::watch;
 
 use crate::host::{Child, MainProcess, PoolView};
-use crate::pool::{AppBackend, HoldsRequests, MainSettler, Requests, Token, Unfinished, blocking, settle};
+use crate::pool::{AppBackend, HoldsRequests, MainSettler, Requests, Token, Unfinished, blocking};
 use crate::report::Report;
 use crate::task_call::TaskCall;
 
@@ -216,12 +216,12 @@ impl CeleryPool {
             }
             return true;
         }
-        let Some(mut held) = state.requests.remove(token).filter(|_| !is_void) else { return false };
+        let Some(held) = state.requests.remove(token).filter(|_| !is_void) else { return false };
         if let Some(revocation) = revocation {
             revocation.tell(&info, &self.parts.counters);
             self.settler.settle_soon(held, Unfinished::Revoked(revocation));
         } else if let Err(error) = call {
-            settle::invalid(&self.parts, &mut held.request, &error);
+            self.settler.refuse(held, &error);
         }
         false
     }

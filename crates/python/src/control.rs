@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use celeriac_protocol::codec::{self, Accept, DecodeError, PICKLE, Serializer};
-use celeriac_protocol::{EncodedBody, Map, Message, Value};
+use celeriac_protocol::outline::Outline;
+use celeriac_protocol::{EncodedBody, Message, Value};
 use celeriac_worker::control::Codec;
 use celeriac_worker::{Settings, Worker, offload};
 
@@ -58,20 +59,30 @@ impl AppCodec {
         worker.control_codec(control)
     }
 
-    async fn decompress(&self, body: EncodedBody) -> Result<EncodedBody, String> {
-        let data = decompressed(&body, &self.accept).await.map_err(|error| error.to_string())?;
-        let limit = self.accept.max_size;
-        if data.len() > limit {
-            return Err(DecodeError::TooLarge { limit }.to_string());
+    /// Whether this is YAML that is too deep for Rust's reader, which PyYAML may still read.
+    async fn is_beyond_rust(&self, body: &EncodedBody) -> bool {
+        if body.content_type != Serializer::Yaml.content_type() {
+            return false;
         }
-        Ok(EncodedBody { data, ..body })
+        let (body, accept) = (body.clone(), self.accept.clone());
+        let error = offload::run(offload::may_be_large(&body), move || Outline::new(&body, &accept).err());
+        matches!(error.await, Some(DecodeError::TooDeep { .. }))
     }
+}
+
+async fn decompress(body: EncodedBody, accept: &Accept) -> Result<EncodedBody, String> {
+    let data = decompressed(&body, accept).await.map_err(|error| error.to_string())?;
+    if data.len() > accept.max_size {
+        return Err(DecodeError::TooLarge { limit: accept.max_size }.to_string());
+    }
+    Ok(EncodedBody { data, ..body })
 }
 
 #[async_trait]
 impl Codec for AppCodec {
     async fn decode(&self, body: EncodedBody) -> Result<Value, String> {
-        let json = self.main.decode(&self.decompress(body).await?).await.map_err(reason)?;
+        let json =
+            self.main.decode(&decompress(body, &self.accept.for_commands()).await?).await.map_err(reason)?;
         read_json(json).await
     }
 
@@ -91,28 +102,21 @@ impl Codec for AppCodec {
         let body = message.encoded_body();
         self.accept.check(&body.content_type).map_err(|error| error.to_string())?;
         message.body = match self.main.decompress(&body).await {
-            Ok(body) => self.decompress(body).await?.data,
-            Err(HostError::Refused(exception)) => {
-                return Err(format!("cannot decompress the body: {exception}"));
-            }
+            Ok(body) => decompress(body, &self.accept).await?.data,
+            Err(HostError::Refused(exception)) => return Err(exception),
             Err(_) => return Ok(false),
         };
         message.headers.remove("compression");
         Ok(true)
     }
 
-    async fn task_arguments(&self, body: EncodedBody) -> Result<Option<(Vec<Value>, Map)>, String> {
+    async fn task_as_json(&self, body: EncodedBody) -> Result<Option<EncodedBody>, String> {
         if !self.accept.names(&body.content_type) {
             return Err(format!("accept_content refuses {:?}", body.content_type));
         }
-        let json = match self.main.task_arguments(&self.decompress(body).await?).await {
-            Ok(json) => json,
-            Err(HostError::Refused(exception)) => return Err(exception),
-            Err(_) => return Ok(None),
-        };
-        match read_json(json).await?.as_list() {
-            Some([Value::List(args), Value::Map(kwargs)]) => Ok(Some((args.clone(), kwargs.clone()))),
-            _ => Err("they are not a list and a dict".to_owned()),
+        match self.main.task_arguments(&decompress(body, &self.accept).await?).await {
+            Err(HostError::Refused(exception)) => Err(exception),
+            json => Ok(json.ok()),
         }
     }
 
@@ -130,16 +134,18 @@ impl Codec for AppCodec {
         let builtin = Serializer::from_content_type(content_type);
         // Anybody can write these, so there is nothing to check.
         if builtin.is_some_and(|builtin| builtin != Serializer::Json || !self.replaces_json)
+            && !(is_protocol_1 && self.is_beyond_rust(&body).await)
             || content_type == PICKLE && !is_protocol_1
         {
             return Ok(());
         }
-        let [headers, body] = match self.main.check_task(&self.decompress(body).await?, is_protocol_1).await {
-            Ok(Some(converted)) => converted,
-            Err(HostError::Refused(exception)) => return Err(exception),
-            // A task is not discarded for a failure of the serializer's process. The pool decodes it again.
-            Ok(None) | Err(_) => return Ok(()),
-        };
+        let [headers, body] =
+            match self.main.check_task(&decompress(body, &self.accept).await?, is_protocol_1).await {
+                Ok(Some(converted)) => converted,
+                Err(HostError::Refused(exception)) => return Err(exception),
+                // A task is not discarded for a failure of the serializer's process. The pool decodes it again.
+                Ok(None) | Err(_) => return Ok(()),
+            };
         let headers = codec::carry_json(&headers.data).map_err(|error| error.to_string())?;
         message.headers.remove("compression");
         for (name, value) in headers.as_map().cloned().unwrap_or_default() {

@@ -11,6 +11,7 @@ use celeriac_protocol::{EncodedBody, Message, Properties, TaskHeaders};
 use celeriac_worker::{Origin, RequestInfo};
 
 pub use self::error::CallError;
+use crate::host::marshal::Writer;
 use crate::host::{Body, Call};
 
 /// A task call that owns its data. [`Call`] borrows from it.
@@ -36,7 +37,14 @@ impl TaskCall {
         TaskCall::of_bytes(&info.headers, &info.properties, &info.body, &info.origin, hostname, bytes)
     }
 
-    /// The call of a task message that is not a request yet. Messages of protocol 1 have been converted to protocol 2.
+    /// The call of a request for storing its outcome. If its body is past a limit, it is [bare](Self::bare).
+    pub fn for_outcome(info: &RequestInfo, hostname: &str, accept: &Accept) -> Result<Self, CallError> {
+        TaskCall::or_bare(body::of_request(info, accept), |bytes| {
+            TaskCall::of_bytes(&info.headers, &info.properties, &info.body, &info.origin, hostname, bytes)
+        })
+    }
+
+    /// The same for a task message that is not a request. Messages of protocol 1 have been converted to protocol 2.
     pub async fn of(
         headers: &TaskHeaders,
         properties: &Properties,
@@ -45,14 +53,26 @@ impl TaskCall {
         hostname: &str,
         accept: &Accept,
     ) -> Result<Self, CallError> {
-        TaskCall::of_bytes(
-            headers,
-            properties,
-            body,
-            origin,
-            hostname,
-            body::decompressed(body, accept).await?,
-        )
+        TaskCall::or_bare(body::decompressed(body, accept).await, |bytes| {
+            TaskCall::of_bytes(headers, properties, body, origin, hostname, bytes)
+        })
+    }
+
+    fn or_bare(
+        bytes: Result<Bytes, CallError>,
+        call: impl FnOnce(Bytes) -> Result<Self, CallError>,
+    ) -> Result<Self, CallError> {
+        match bytes {
+            Err(error) if error.may_be_limit() => call(Bytes::new()).map(TaskCall::bare),
+            bytes => call(bytes?),
+        }
+    }
+
+    /// The same call without arguments and without the calls that follow it.
+    pub fn bare(self) -> Self {
+        let mut body = Writer::new();
+        body.tuple(3).list(0).dict().end().dict().end();
+        TaskCall { arguments: Arguments::Decoded(body.finish().unwrap_or_default()), ..self }
     }
 
     fn of_bytes(

@@ -1,6 +1,8 @@
 //! Generated values take every way through a worker and a scheduler, and arrive as with Celery's.
 //! `CELERIAC_TEST_SEED` chooses other values.
 
+mod large;
+
 use std::collections::BTreeMap;
 use std::process::Command;
 

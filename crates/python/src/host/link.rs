@@ -188,7 +188,7 @@ impl Link {
         }
         // What Python logs for this message follows the lines so far.
         OUTPUT.catch_up();
-        let bytes = framed(&message.finish()?)?;
+        let bytes = framed(message.finish()?)?;
         state.queued_bytes += bytes.len();
         state.outbox.push_back(Outgoing { bytes, written: 0, fds });
         if state.outbox.len() > 1 {

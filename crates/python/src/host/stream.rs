@@ -13,8 +13,10 @@ use tokio::net::UnixStream;
 use super::error::HostError;
 use super::marshal::loads;
 
-/// The largest valid message. A report with 10,000 tasks has about 6 MiB.
-const MAX_SIZE: usize = 64 << 20;
+/// The largest valid message: the body of a task, which has up to 1 GiB (`python/celeriac/serializer.py`), and its headers.
+const MAX_SIZE: usize = (1 << 30) + (64 << 20);
+/// The most bytes that a sender copies, and that an inbox keeps allocated.
+const BUFFER: usize = 1 << 20;
 
 /// The most descriptors in a message: the socket, the page and the notes of a child.
 const MAX_FDS: usize = 3;
@@ -26,9 +28,13 @@ pub fn split(stream: UnixStream) -> (Sender, Receiver) {
 }
 
 /// A marshalled message with its length in front.
-pub fn framed(message: &[u8]) -> io::Result<Vec<u8>> {
-    let length = u32::try_from(message.len()).map_err(|_| io::ErrorKind::FileTooLarge)?;
-    Ok([&length.to_le_bytes(), message].concat())
+pub fn framed(mut message: Vec<u8>) -> io::Result<Vec<u8>> {
+    message.splice(..0, length_of(&message)?);
+    Ok(message)
+}
+
+fn length_of(message: &[u8]) -> io::Result<[u8; 4]> {
+    Ok(u32::try_from(message.len()).map_err(|_| io::ErrorKind::FileTooLarge)?.to_le_bytes())
 }
 
 /// Sends messages. If a send is cancelled within a message, the stream cannot be used any more.
@@ -37,11 +43,14 @@ pub struct Sender(Arc<UnixStream>);
 impl Sender {
     /// Sends a marshalled message with descriptors.
     pub async fn send(&self, message: &[u8], mut fds: &[BorrowedFd<'_>]) -> io::Result<()> {
-        let bytes = framed(message)?;
-        let mut rest = &bytes[..];
-        while !rest.is_empty() {
-            rest = &rest[self.when_writable(|| self.try_write(rest, fds)).await?..];
-            fds = &[];
+        // A small message takes one write, and a large one is not copied.
+        let (start, end) = message.split_at(message.len().min(BUFFER));
+        let start = [&length_of(message)?, start].concat();
+        for mut rest in [&start[..], end] {
+            while !rest.is_empty() {
+                rest = &rest[self.when_writable(|| self.try_write(rest, fds)).await?..];
+                fds = &[];
+            }
         }
         Ok(())
     }
@@ -107,6 +116,7 @@ impl Receiver {
         let Some(message) = rest.get(..length) else { return Ok(None) };
         let message = loads(message);
         self.inbox.drain(..4 + length);
+        self.inbox.shrink_to(BUFFER);
         Ok(Some(message?))
     }
 }

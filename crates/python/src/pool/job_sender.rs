@@ -103,7 +103,8 @@ impl JobSender {
         match call.and_then(|call| if self.decodes_json { call.decode_json() } else { Ok(call) }) {
             Ok(call) => Some(call),
             Err(error) => {
-                self.reject(state, id, token, &error);
+                forget(state);
+                self.settler.refuse(state.requests.remove(token)?, &error);
                 None
             }
         }

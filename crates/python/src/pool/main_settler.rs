@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use celeriac_protocol::{Map, Value};
+use celeriac_protocol::{Map, Value, repr};
 use celeriac_worker::{ExecutorContext, RequestInfo, TaskState};
 
 use super::fatal_delivery::FatalDelivery;
@@ -12,7 +12,7 @@ use super::requests::HeldRequest;
 use super::settle;
 use super::unfinished::Unfinished;
 use crate::host::{About, Action, Answer, HostError, Lost, MainProcess};
-use crate::task_call::TaskCall;
+use crate::task_call::{CallError, TaskCall};
 
 /// Settles requests with the help of the main process.
 pub struct MainSettler {
@@ -31,6 +31,16 @@ impl MainSettler {
     pub fn settle_soon(self: &Arc<Self>, held: HeldRequest, why: Unfinished) {
         let settler = self.clone();
         tokio::spawn(async move { settler.settle(held, why).await });
+    }
+
+    /// Rejects a request that Python cannot be given. Celery might have run one that is past a limit, so that one fails.
+    pub fn refuse(self: &Arc<Self>, mut held: HeldRequest, error: &CallError) {
+        if !error.may_be_limit() {
+            return settle::invalid(&self.parts, &mut held.request, error);
+        }
+        settle::note_invalid(&self.parts, &held.request.info, error);
+        let exception = format!("InvalidTaskError({})", repr::value(&error.to_string().into()));
+        self.settle_soon(held, Unfinished::PastLimit(exception));
     }
 
     /// Hands a resumable task over in the background.
@@ -52,14 +62,18 @@ impl MainSettler {
             parts.settings.max_deliveries.filter(|_| self.kind.is_some_and(|kind| !kind.is_shared()));
         let fatal = FatalDelivery::of(&request.info, &why, max_deliveries);
         let is_last = fatal.as_ref().is_some_and(|fatal| fatal.is_last);
-        let call = match TaskCall::new(&request.info, &parts.settings.hostname, &parts.settings.accept) {
-            Ok(call) => call,
-            Err(error) => {
-                tracing::error!("Cannot store the outcome of {}: {error}", request.info.label());
-                return settle::reject(parts, request, false);
-            }
-        };
+        let call =
+            match TaskCall::for_outcome(&request.info, &parts.settings.hostname, &parts.settings.accept) {
+                Ok(call) => call,
+                Err(error) => {
+                    tracing::error!("Cannot store the outcome of {}: {error}", request.info.label());
+                    return settle::reject(parts, request, false);
+                }
+            };
         let mut stored = self.store(&call, &why, is_last).await;
+        if matches!(&stored, Err(HostError::Refused(exception)) if is_too_deep(exception)) {
+            stored = self.store(&call.bare(), &why, is_last).await;
+        }
         if let Ok(actions) = &mut stored
             && held.is_started
             && request.info.policy.is_ack_postponed
@@ -80,6 +94,10 @@ impl MainSettler {
         if let (Ok(actions), Unfinished::Unfit(_)) = (&mut stored, &why) {
             actions.retain(|action| *action != Action::Reject { requeue: true });
             actions.push(Action::Ack);
+        }
+        if let (Ok(actions), Unfinished::PastLimit(_)) = (&mut stored, &why) {
+            actions.retain(|action| matches!(action, Action::Event { .. }));
+            actions.push(Action::Reject { requeue: false });
         }
         match stored {
             Ok(actions) => match fatal.filter(|fatal| fatal.is_counted(&actions)) {
@@ -165,6 +183,7 @@ impl MainSettler {
             | Unfinished::Revoked(_)
             | Unfinished::Duplicate(_)
             | Unfinished::Unfit(_)
+            | Unfinished::PastLimit(_)
             | Unfinished::Cancelled => {}
         }
     }
@@ -178,6 +197,13 @@ impl MainSettler {
         let why = why.as_lost();
         self.main.lost(&call.as_call(), if is_last { Lost::Last(&why) } else { why }).await
     }
+}
+
+/// Whether Python has failed to decode a body at its own limit of depth, or at that of msgpack.
+fn is_too_deep(exception: &str) -> bool {
+    ["DecodeError(RecursionError(", "DecodeError(StackError("]
+        .iter()
+        .any(|start| exception.starts_with(start))
 }
 
 /// The exception and the traceback of a task that has failed and does not run again.

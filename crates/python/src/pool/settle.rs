@@ -93,9 +93,14 @@ pub fn reject(parts: &ExecutorContext, request: &mut Request, requeue: bool) {
 
 /// Rejects a request that Python cannot be given. Its message goes to the dead-letter exchange, if there is one.
 pub fn invalid(parts: &ExecutorContext, request: &mut Request, error: &dyn std::error::Error) {
-    parts.counters.invalid.count();
-    tracing::error!("Received invalid task message: {}: {error}", request.info.label());
+    note_invalid(parts, &request.info, error);
     reject(parts, request, false);
+}
+
+/// Counts and logs such a request.
+pub fn note_invalid(parts: &ExecutorContext, info: &RequestInfo, error: &dyn std::error::Error) {
+    parts.counters.invalid.count();
+    tracing::error!("Received invalid task message: {}: {error}", info.label());
 }
 
 fn raised(parts: &ExecutorContext, info: &RequestInfo, kind: &'static str, answer: Answer, findings: Map) {

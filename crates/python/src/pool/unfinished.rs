@@ -25,6 +25,8 @@ pub enum Unfinished {
     Duplicate(String),
     /// Its arguments do not fit its keys: the exception.
     Unfit(String),
+    /// Its body is past a limit: the exception.
+    PastLimit(String),
     /// Cancelled while it ran. It comes again.
     Cancelled,
 }
@@ -66,7 +68,9 @@ impl Unfinished {
             Unfinished::Duplicate(reason) => {
                 Lost::Revoked { reason, terminated: false, signum: None, expired: false }
             }
-            Unfinished::Unfit(exception) => Lost::Internal { exception, traceback: "" },
+            Unfinished::Unfit(exception) | Unfinished::PastLimit(exception) => {
+                Lost::Internal { exception, traceback: "" }
+            }
             Unfinished::Cancelled => Lost::Retry,
         }
     }

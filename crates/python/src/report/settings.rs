@@ -79,7 +79,7 @@ impl Report {
             consume_from: names(&self.consume),
             // An empty `consume_from` stands for all known queues.
             exclude_queues: if self.consume.is_empty() { names(&self.known) } else { Vec::new() },
-            accept: facts.accept.clone(),
+            accept: facts.accept.for_tasks(),
             task_time_limit: facts.time_limit,
             task_soft_time_limit: facts.soft_time_limit,
             connection_retry_on_startup: retry.unwrap_or_else(|| conf.truth("broker_connection_retry")),

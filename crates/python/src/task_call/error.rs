@@ -20,3 +20,11 @@ pub enum CallError {
     #[error(transparent)]
     Headers(#[from] MarshalError),
 }
+
+impl CallError {
+    /// Whether the message may be valid, and only past a limit. Decompressors report theirs like any other error.
+    pub fn may_be_limit(&self) -> bool {
+        use DecodeError::{Compression, TooDeep, TooLarge};
+        matches!(self, CallError::Body(TooLarge { .. } | TooDeep { .. } | Compression { .. }))
+    }
+}

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use celeriac_broker::Delivery;
-use celeriac_protocol::codec::Compression;
+use celeriac_protocol::codec::{Compression, DecodeError};
 use celeriac_protocol::{Message, TaskError, TaskHeaders, Value, repr};
 use chrono::{DateTime, Utc};
 use tokio::task::JoinSet;
@@ -66,14 +66,19 @@ impl Receiver {
         let body = delivery.message.body.clone();
         let observer = self.consumer.observer.as_ref().filter(|observer| observer.minds_rejected()).cloned();
         let kept = observer.map(|observer| (observer, delivery.message.clone()));
-        let checked = self.check(&mut delivery.message).await;
-        if matches!(checked, Ok(false)) {
+        let decompressed = self.decompress_by_app(&mut delivery.message).await;
+        if decompressed == Ok(false) {
             let id = delivery.message.headers.get("id").map_or_else(|| "?".to_owned(), repr::value);
             tracing::warn!("The process that decompresses task {id} has failed: the message is requeued");
             tokio::time::sleep(REQUEUE_DELAY).await;
             ack.refuse(true);
             return None;
         }
+        let checked = match &decompressed {
+            // Protocol 1 has its id in the body, so no failure can be stored.
+            Err(error) if delivery.message.headers.get("task").is_none() => Err(error.clone().into()),
+            _ => self.check(&mut delivery.message).await,
+        };
         let (origin, read) = if has_large_old_body(&delivery.message) {
             let settings = self.consumer.settings.clone();
             Box::pin(offload::run(true, move || request::read(delivery, &settings.accept))).await
@@ -92,6 +97,8 @@ impl Receiver {
                 return None;
             }
         };
+        // A message of protocol 1 has a new body now.
+        drop((body, kept));
         if let Some(reason) = dead_letter_reason(&message.headers) {
             tracing::error!("Task {} is rejected permanently: {reason}", label(&message.headers));
             ack.refuse(false);
@@ -148,7 +155,9 @@ impl Receiver {
         }
         // A pool of processes needs the bytes at a moment when it cannot wait.
         let accept = &self.consumer.settings.accept;
-        if info.body.compression.is_some()
+        if let Err(error) = decompressed {
+            info.decompressed = Some(Box::new(Err(error)));
+        } else if info.body.compression.is_some()
             && self.consumer.codec.is_some()
             && accept.allows(&info.body.content_type)
         {
@@ -230,20 +239,24 @@ impl Receiver {
         tokio::time::sleep(REQUEUE_DELAY).await;
     }
 
-    /// Lets the program's serializers check a signature before the message has any effect. Returns whether the message can
-    /// be read now.
-    async fn check(&self, message: &mut Message) -> Result<bool, TaskError> {
+    /// Undoes a compression that only the program has. Returns whether the message can be read now.
+    async fn decompress_by_app(&self, message: &mut Message) -> Result<bool, DecodeError> {
         let Some(codec) = &self.consumer.codec else { return Ok(true) };
         let compression = message.headers.get("compression").and_then(Value::as_str);
-        if compression.is_some_and(|name| !name.is_empty() && Compression::from_name(name).is_none())
-            && !codec.decompress_task(message).await.map_err(TaskError::Invalid)?
-        {
-            return Ok(false);
+        if compression.is_none_or(|name| name.is_empty() || Compression::from_name(name).is_some()) {
+            return Ok(true);
         }
+        let decompressed = codec.decompress_task(message).await;
+        decompressed.map_err(|reason| DecodeError::Compression { compression: "the body", reason })
+    }
+
+    /// Lets the program's serializers check a signature before the message has any effect.
+    async fn check(&self, message: &mut Message) -> Result<(), TaskError> {
+        let Some(codec) = &self.consumer.codec else { return Ok(()) };
         if !accepts_json(&self.consumer.settings.accept) || message.headers.get("task").is_none() {
             codec.check_task(message).await.map_err(TaskError::Invalid)?;
         }
-        Ok(true)
+        Ok(())
     }
 
     /// Handles a message that was delivered again although its task has run or still runs. Returns the handle

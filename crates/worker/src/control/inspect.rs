@@ -5,18 +5,22 @@ use std::sync::atomic::Ordering;
 
 use celeriac_cluster::mingle;
 use celeriac_protocol::codec::{Foreign, Serializer};
+use celeriac_protocol::outline::Outline;
 use celeriac_protocol::{Map, Value, time};
 
 use super::arguments::{Arguments, cut, maybe_list};
 use super::error::CommandError;
+use crate::base::offload::may_be_large;
 use crate::base::wall::now;
 use crate::cluster::{monotonic, watched};
 use crate::request::{RequestInfo, Stage};
 use crate::worker::consumer::Consumer;
 
-/// The most bytes of bodies that are decoded for one answer. For further ones, it shows the arguments as
+/// The most bytes of bodies that are shown in one answer. For further ones, it shows the arguments as
 /// their callers formatted them.
-const DECODED: usize = 16 << 20;
+const SHOWN: usize = 16 << 20;
+/// The largest body that is decoded for an answer. JSON need not be, if the answer is JSON too.
+const MAX_DECODED: usize = 1 << 20;
 /// The priority of all scheduled tasks (`celery/worker/strategy.py`).
 const PRIORITY: i64 = 6;
 
@@ -55,19 +59,19 @@ fn from_node(arguments: &Map) -> &str {
 }
 
 pub(super) fn active(consumer: &Arc<Consumer>, mut arguments: Arguments) -> Result<Value, CommandError> {
-    let mut bodies = if arguments.flag("safe") { 0 } else { DECODED };
+    let mut bodies = if arguments.flag("safe") { 0 } else { SHOWN };
     let active = consumer.requests.at(Stage::Active);
     Ok(Value::List(active.iter().map(|info| describe(consumer, info, &mut bodies)).collect()))
 }
 
 pub(super) fn reserved(consumer: &Arc<Consumer>, _: Arguments) -> Result<Value, CommandError> {
-    let mut bodies = DECODED;
+    let mut bodies = SHOWN;
     let reserved = consumer.requests.at(Stage::Reserved);
     Ok(Value::List(reserved.iter().map(|info| describe(consumer, info, &mut bodies)).collect()))
 }
 
 pub(super) fn scheduled(consumer: &Arc<Consumer>, _: Arguments) -> Result<Value, CommandError> {
-    let mut bodies = DECODED;
+    let mut bodies = SHOWN;
     let mut scheduled = consumer.requests.at(Stage::Scheduled);
     scheduled.sort_by_key(|info| info.headers.eta);
     let entry = |info: &Arc<RequestInfo>| {
@@ -86,7 +90,7 @@ pub(super) fn query_task(consumer: &Arc<Consumer>, mut arguments: Arguments) -> 
     if ids.is_null() {
         return Err(CommandError::Argument("'NoneType' object is not iterable".to_owned()));
     }
-    let mut bodies = DECODED;
+    let mut bodies = SHOWN;
     let ids = maybe_list(ids);
     let found = ids.iter().filter_map(|id| consumer.requests.find(&id.to_name()?));
     let described = found.map(|info| {
@@ -102,24 +106,32 @@ pub(super) fn query_task(consumer: &Arc<Consumer>, mut arguments: Arguments) -> 
     Ok(described.collect::<Map>().into())
 }
 
+fn arguments_of(consumer: &Consumer, info: &RequestInfo, bodies: &mut usize) -> Option<(Value, Value)> {
+    *bodies = bodies.checked_sub(info.size().max(1))?;
+    let (body, is_json) = (info.plain_body().ok()?, consumer.settings.control.serializer == Serializer::Json);
+    let mut accept =
+        consumer.settings.accept.with_foreign(if is_json { Foreign::Keep } else { Foreign::Refuse });
+    if is_json && body.content_type == Serializer::Json.content_type() && may_be_large(&body) {
+        accept.max_size = accept.max_size.min(SHOWN);
+        let outline = Outline::new(&body, &accept).ok()?;
+        let [args, kwargs, _] = outline.task()?;
+        if !outline.is_decoded() {
+            return args.to_verbatim().zip(kwargs.to_verbatim());
+        }
+    }
+    accept.max_size = accept.max_size.min(MAX_DECODED);
+    body.decode(&accept).ok().map(|body| (body.args.into(), body.kwargs.into()))
+}
+
 /// Describes a request (`celery/worker/request.py`, `info`). The size of its body is subtracted from
 /// `bodies`. If that is too small, or the body cannot be decoded, the arguments are shown as their caller
 /// formatted them.
 fn describe(consumer: &Consumer, info: &RequestInfo, bodies: &mut usize) -> Value {
     let headers = &info.headers;
-    let decoded = bodies.checked_sub(info.size().max(1)).and_then(|left| {
-        *bodies = left;
-        let is_json = consumer.settings.control.serializer == Serializer::Json;
-        let foreign = if is_json { Foreign::Keep } else { Foreign::Refuse };
-        info.body.decode(&consumer.settings.accept.with_foreign(foreign)).ok()
+    let (args, kwargs) = arguments_of(consumer, info, bodies).unwrap_or_else(|| {
+        let shown = |text: &Option<String>| Value::from(text.as_deref().unwrap_or_default());
+        (shown(&headers.argsrepr), shown(&headers.kwargsrepr))
     });
-    let (args, kwargs) = match decoded {
-        Some(body) => (Value::List(body.args), Value::Map(body.kwargs)),
-        None => {
-            let shown = |text: &Option<String>| Value::from(text.as_deref().unwrap_or_default());
-            (shown(&headers.argsrepr), shown(&headers.kwargsrepr))
-        }
-    };
     let started = info.progress.started();
     let origin = &info.origin;
     let delivery_info = Map::from_iter([

@@ -2,8 +2,9 @@
 
 use celeriac_broker::{Envelope, QueueKind};
 use celeriac_limits::{Keys, Offer, Rule, Source};
-use celeriac_protocol::codec::Foreign;
-use celeriac_protocol::{EncodedBody, Map, Value};
+use celeriac_protocol::codec::Accept;
+use celeriac_protocol::outline::{Outline, Part};
+use celeriac_protocol::{EncodedBody, Map};
 use uuid::Uuid;
 
 use crate::base::offload;
@@ -41,11 +42,15 @@ pub(crate) async fn offer(
     let (origin, task) = (&info.origin, &info.task.name);
     let keys = match &info.task.task.limits {
         Ok(None) => Keys::of_source(&origin.queue, task),
-        Ok(Some(limits)) => {
-            let (args, kwargs) =
-                if limits.needs_arguments() { arguments(consumer, info).await? } else { Default::default() };
-            limits.keys(&origin.queue, &args, &kwargs).map_err(NoOffer::Unfit)?
+        Ok(Some(limits)) if limits.needs_arguments() => {
+            let (entry, queue) = (info.task.clone(), origin.queue.clone());
+            let keys = with_arguments(consumer, info, move |args, kwargs| match &entry.task.limits {
+                Ok(Some(limits)) => limits.keys_of_parts(&queue, args, kwargs),
+                _ => Ok(Keys::of_source(&queue, &entry.name)),
+            });
+            keys.await?
         }
+        Ok(Some(limits)) => limits.keys(&origin.queue, &[], &Map::new()).map_err(NoOffer::Unfit)?,
         Err(invalid) => return Err(NoOffer::Unfit(invalid.clone())),
     };
     let envelope = Envelope {
@@ -82,20 +87,43 @@ pub(crate) async fn offer(
     })
 }
 
-pub(super) async fn arguments(consumer: &Consumer, info: &RequestInfo) -> Result<(Vec<Value>, Map), NoOffer> {
-    let unreadable = |error: String| NoOffer::Unfit(format!("its arguments cannot be read: {error}"));
-    let codec = consumer.codec.as_deref();
-    if !codec.is_some_and(|codec| is_needed(codec, &info.body.content_type)) {
-        let accept = consumer.settings.accept.with_foreign(Foreign::Keep);
-        match offload::decode(&info.body, &accept, EncodedBody::decode_lazily).await {
-            Ok(body) => return Ok((body.args, body.kwargs)),
-            Err(error) if codec.is_none() => return Err(unreadable(error.to_string())),
-            // The app's serializer may read more than Rust's.
-            Err(_) => {}
-        }
+/// What `read` makes of the positional and the keyword arguments of a request.
+pub(super) async fn with_arguments<T: Send + 'static>(
+    consumer: &Consumer,
+    info: &RequestInfo,
+    read: impl Fn(Part<'_>, Part<'_>) -> Result<T, String> + Clone + Send + Sync + 'static,
+) -> Result<T, NoOffer> {
+    // An inner error is final. After an outer one, the app's serializer may read more than Rust's.
+    let attempt = |body: EncodedBody, accept: Accept| {
+        let read = read.clone();
+        offload::run(offload::may_be_large(&body), move || {
+            let body = Outline::new(&body, &accept).map_err(unreadable)?;
+            let [args, kwargs] =
+                arguments(&body).ok_or_else(|| unreadable("they are not a list and a dict"))?;
+            let outcome = read(args, kwargs).map_err(NoOffer::Unfit);
+            if body.is_decoded() { Ok(outcome) } else { outcome.map(Ok) }
+        })
+    };
+    let (body, accept) = (info.plain_body().map_err(unreadable)?, consumer.settings.accept.clone());
+    let Some(codec) = consumer.codec.as_deref() else { return attempt(body, accept).await? };
+    if !is_needed(codec, &body.content_type)
+        && let Ok(outcome) = attempt(body.clone(), accept).await
+    {
+        return outcome;
     }
-    let Some(codec) = codec else { return Err(NoOffer::NotNow) };
-    codec.task_arguments(info.body.clone()).await.map_err(unreadable)?.ok_or(NoOffer::NotNow)
+    let json = codec.task_as_json(body).await.map_err(unreadable)?.ok_or(NoOffer::NotNow)?;
+    attempt(json, Accept::default().for_tasks()).await?
+}
+
+fn arguments(body: &Outline) -> Option<[Part<'_>; 2]> {
+    let [args, kwargs, _] = body.task()?;
+    let is_null = |part: Part<'_>| part.value().is_ok_and(|value| value.is_null());
+    ((args.items().is_some() || is_null(args)) && (kwargs.entries().is_some() || is_null(kwargs)))
+        .then_some([args, kwargs])
+}
+
+fn unreadable(reason: impl std::fmt::Display) -> NoOffer {
+    NoOffer::Unfit(format!("its arguments cannot be read: {reason}"))
 }
 
 /// The priority as the broker orders by it, lowest first.

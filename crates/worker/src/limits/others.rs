@@ -8,10 +8,11 @@ use std::time::Duration;
 use celeriac_limits::Query;
 use celeriac_protocol::Value;
 use celeriac_protocol::control::Request;
+use celeriac_protocol::outline::Part;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::limiter::Limiter;
-use super::offer::arguments;
+use super::offer::with_arguments;
 use crate::base::lock::lock;
 use crate::broker::topology::decode;
 use crate::cluster::Question;
@@ -35,12 +36,14 @@ pub fn disobeying(worker: &str, active_queues: &Value, queues: &[String]) -> Opt
 
 /// `map`, `starmap` and `chunks` send one of Celery's own tasks, which has the signature of the app's.
 pub(crate) async fn warn_of_bypass(consumer: &Consumer, limiter: &Limiter, info: &RequestInfo) {
+    let called = |args: Part<'_>, kwargs: Part<'_>| {
+        let signature = kwargs.get("task").or_else(|| args.at(0));
+        Ok(signature.and_then(|signature| Some(signature.get("task")?.text()?.into_owned())))
+    };
     if matches!(&*info.headers.task, "celery.map" | "celery.starmap")
-        && let Ok((args, kwargs)) = arguments(consumer, info).await
-        && let Some(name) =
-            kwargs.get("task").or(args.first()).and_then(|task| task.as_map()?.get("task")?.as_str())
-        && consumer.tasks.get(name).is_some_and(|task| !matches!(task.task.limits, Ok(None)))
-        && lock(&limiter.bypassed).insert(name.to_owned())
+        && let Ok(Some(name)) = with_arguments(consumer, info, called).await
+        && consumer.tasks.get(&name).is_some_and(|task| !matches!(task.task.limits, Ok(None)))
+        && lock(&limiter.bypassed).insert(name.clone())
     {
         tracing::warn!(
             "{} calls {name} without its limits. Use a group instead of map, starmap or chunks.",

@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 
 use celeriac_broker::Envelope;
-use celeriac_protocol::codec::{Accept, Serializer};
-use celeriac_protocol::{Body, TaskMessage, Value};
+use celeriac_protocol::codec::Serializer;
+use celeriac_protocol::outline::{Part, join};
+use celeriac_protocol::{Body, Map, Value};
 use xxhash_rust::xxh3::Xxh3;
 
 use super::entry::{Early, Late, Needs};
@@ -12,6 +13,8 @@ use crate::request::{RequestInfo, TaskEntries};
 
 /// The largest body that a record has with its arguments.
 const MAX_BODY: usize = 1 << 20;
+/// The most bytes of the calls that follow a task in its record.
+const MAX_EMBED: usize = 2 << 20;
 
 pub(super) fn call(info: &RequestInfo) -> String {
     let mut call = Xxh3::new();
@@ -40,18 +43,16 @@ pub(super) fn late(info: &RequestInfo, max_deliveries: Option<u32>, reply_to: Op
     }
 }
 
-pub(super) fn early(info: &RequestInfo, accept: &Accept, needs: Needs) -> Option<Early> {
+pub(super) fn early(info: &RequestInfo, embed: Option<Part<'_>>, needs: Needs) -> Option<Early> {
     let (mut task, is_whole) = (info.message(), info.body.data.len() <= MAX_BODY);
     if !is_whole {
-        let embed = info.body.decode(accept).map(|body| body.embed).unwrap_or_default();
         let serializer = Serializer::from_content_type(&info.body.content_type).unwrap_or_default();
-        let with = |embed| {
-            TaskMessage::new(task.headers.clone(), &Body { embed, ..Body::default() }, serializer, None).ok()
-        };
-        task.body = with(embed)
-            .filter(|task| task.body.data.len() <= MAX_BODY)
-            .or_else(|| with(Default::default()))?
-            .body;
+        let (args, kwargs) = (Value::List(Vec::new()), Value::Map(Map::new()));
+        task.body = embed
+            .filter(|embed| embed.encoded_size() <= MAX_EMBED)
+            .and_then(|embed| join([(&args).into(), (&kwargs).into(), embed], serializer))
+            .filter(|body| body.data.len() <= MAX_EMBED)
+            .or_else(|| Body::default().encode(serializer, None).ok())?;
     }
     let (exchange, routing_key) = (info.origin.exchange.clone(), info.origin.routing_key.clone());
     let envelope = Envelope { message: task.into_message(), exchange, routing_key, ..Envelope::default() };
@@ -60,23 +61,19 @@ pub(super) fn early(info: &RequestInfo, accept: &Accept, needs: Needs) -> Option
 }
 
 /// Celery calls an errback in the process that stores the failure if that has its code, and else sends it only the id.
-pub(super) fn needs(info: &RequestInfo, accept: &Accept, store: &str, known: &TaskEntries) -> Needs {
+pub(super) fn needs(info: &RequestInfo, embed: Option<Part<'_>>, store: &str, known: &TaskEntries) -> Needs {
     let mut tasks = BTreeSet::new();
-    match info.body.decode_lazily(accept) {
-        Ok(Body { embed, .. }) => {
-            tasks.extend(embed.errbacks.into_iter().map(|errback| errback.task));
-            let errbacks = match embed.chord.as_ref().and_then(|body| body.options.get("link_error")) {
-                Some(Value::List(errbacks)) => errbacks.iter().collect(),
-                errback => Vec::from_iter(errback),
-            };
-            tasks.extend(
-                errbacks
-                    .iter()
-                    .filter_map(|errback| Some(errback.as_map()?.get("task")?.as_str()?.to_owned())),
-            );
+    match embed {
+        Some(embed) => {
+            let of_chord = embed.get("chord").and_then(|body| body.get("options")?.get("link_error"));
+            for errbacks in embed.get("errbacks").into_iter().chain(of_chord) {
+                // It is a list of signatures, or a single one.
+                let errbacks = errbacks.items().into_iter().flatten().chain([errbacks]);
+                tasks.extend(errbacks.filter_map(|errback| Some(errback.get("task")?.text()?.into_owned())));
+            }
         }
         // Only Python reads this body. A worker with the task is the most likely to have its errbacks.
-        Err(_) => tasks.extend([info.headers.task.clone()]),
+        None => tasks.extend([info.headers.task.clone()]),
     }
     Needs {
         store: store.to_owned(),

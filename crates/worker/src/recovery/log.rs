@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use celeriac_broker::presence::{self, Presence};
 use celeriac_broker::{Address, ConnectionState, Error, Published, PublisherConnection, Topology};
-use celeriac_protocol::codec::Foreign;
+use celeriac_protocol::outline::Outline;
 use celeriac_protocol::{Message, from_value, to_value};
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -167,8 +167,10 @@ impl RecoveryLog {
         let task = match info.policy.acks_late {
             true => Task::Late(late(info, self.worker_settings.max_deliveries, reply_to)),
             false => {
-                let accept = &self.worker_settings.accept.with_foreign(Foreign::Keep);
-                Task::Early(early(info, accept, needs(info, accept, &self.settings.store, &self.tasks))?)
+                let body =
+                    info.plain_body().and_then(|body| Outline::new(&body, &self.worker_settings.accept));
+                let embed = body.as_ref().ok().and_then(Outline::task).map(|[_, _, embed]| embed);
+                Task::Early(early(info, embed, needs(info, embed, &self.settings.store, &self.tasks))?)
             }
         };
         Some(self.entry(serial, state, task))

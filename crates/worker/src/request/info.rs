@@ -155,6 +155,12 @@ impl RequestInfo {
         self.key.map(acknowledgement_line)
     }
 
+    /// Its body, without the compression if that was undone on receipt.
+    pub(crate) fn plain_body(&self) -> Result<EncodedBody, DecodeError> {
+        let Some(data) = self.decompressed() else { return Ok(self.body.clone()) };
+        Ok(EncodedBody { data: data.clone()?, compression: None, ..self.body.clone() })
+    }
+
     /// A copy of its message.
     pub(crate) fn message(&self) -> TaskMessage {
         let headers = TaskHeaders::clone(&self.headers);

@@ -32,7 +32,7 @@ impl Config {
         Ok(Settings {
             hostname: format!("celery@{}", host()),
             queues: self.queues(),
-            accept: accept("accept_content", &self.accept_content)?,
+            accept: accept("accept_content", &self.accept_content)?.for_tasks(),
             result_retry: self.retry(),
             task_default_rate_limit: self.rate_limit()?,
             gossip_watchers,

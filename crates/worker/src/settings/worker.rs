@@ -128,7 +128,7 @@ impl Default for Settings {
             delayed_queue_kind: QueueKind::Quorum,
             consume_from: Vec::new(),
             exclude_queues: Vec::new(),
-            accept: Accept::default(),
+            accept: Accept::default().for_tasks(),
             task_acks_late: false,
             task_acks_on_failure_or_timeout: true,
             task_ignore_result: false,

@@ -33,7 +33,7 @@ impl Serializer {
             let mut process = None;
             while let Some((request, reply)) = waiting.recv().await {
                 if !reply.is_closed() {
-                    let _ = reply.send(exchange(&link, &mut process, &request).await);
+                    let _ = reply.send(exchange(&link, &mut process, request).await);
                 }
             }
         });
@@ -54,10 +54,10 @@ impl Serializer {
     }
 }
 
-async fn exchange(link: &Link, process: &mut Option<(Sender, Receiver)>, request: &[u8]) -> Answer {
+async fn exchange(link: &Link, process: &mut Option<(Sender, Receiver)>, request: Vec<u8>) -> Answer {
     let mut running = process.take();
     if let Some((sender, _)) = &running
-        && sender.send(request, &[]).await.is_err()
+        && sender.send(&request, &[]).await.is_err()
     {
         running = None;
     }
@@ -65,10 +65,12 @@ async fn exchange(link: &Link, process: &mut Option<(Sender, Receiver)>, request
         Some(running) => running,
         None => {
             let (sender, receiver) = fork(link).await?;
-            sender.send(request, &[]).await?;
+            sender.send(&request, &[]).await?;
             (sender, receiver)
         }
     };
+    // The answer may be as large.
+    drop(request);
     let answer = receiver.receive().await?;
     *process = Some((sender, receiver));
     match answer {

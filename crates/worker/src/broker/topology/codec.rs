@@ -2,7 +2,7 @@
 
 use async_trait::async_trait;
 use celeriac_protocol::codec::{self, Accept, Serializer};
-use celeriac_protocol::{EncodedBody, Map, Message, Value};
+use celeriac_protocol::{EncodedBody, Message, Value};
 
 use crate::base::offload;
 
@@ -28,7 +28,7 @@ pub trait Codec: Send + Sync {
         false
     }
 
-    /// Decompresses a task whose compression only the program may have. An error discards the message. `false` requeues
+    /// Decompresses a task whose compression only the program may have. An error fails the task. `false` requeues
     /// it: the program could not be asked.
     #[doc(hidden)]
     async fn decompress_task(&self, _message: &mut Message) -> Result<bool, String> {
@@ -42,9 +42,9 @@ pub trait Codec: Send + Sync {
         Ok(())
     }
 
-    /// The arguments in the body of a task, for its keys. `None` if the program could not be asked.
+    /// The body of a task as JSON, with the arguments for its keys. `None` if the program could not be asked.
     #[doc(hidden)]
-    async fn task_arguments(&self, body: EncodedBody) -> Result<Option<(Vec<Value>, Map)>, String> {
+    async fn task_as_json(&self, body: EncodedBody) -> Result<Option<EncodedBody>, String> {
         Err(format!("this worker cannot decode {}", body.content_type))
     }
 }
@@ -68,7 +68,7 @@ pub async fn decode(
             accept.check(&body.content_type).map_err(|error| error.to_string())?;
             let decoded = if offload::may_be_large(&body) {
                 // Commands come one at a time, and must not queue behind the bodies of tasks.
-                let accept = accept.clone();
+                let accept = accept.for_commands();
                 offload::blocking(move || codec::decode(&body, &accept)).await
             } else {
                 codec::decode(&body, accept)
