@@ -83,6 +83,8 @@ class Jobs:
         self.exit_state = exit_state
         self.deferred = None
         self.heap = None
+        #: The last job's arguments. billiard's loop holds this list until the next job.
+        self.call = []
         self.poll = wire.poll()
         self.poll.register(packets.socket.fileno(), wire.POLLIN)
         self.growth = Growth(packets)
@@ -94,10 +96,12 @@ class Jobs:
         while True:
             self.confirm()
             if job := self.take():
-                return TASK, (job[0], None, self.tracer(job[0]), job[1:], {})
+                self.call = list(job[1:])
+                return TASK, (job[0], None, self.tracer(job[0]), self.call, {})
             self.flush()
             is_idle = not (self.deferred and self.deferred.is_due())
             if is_idle and self.heap and not self.poll.poll(self.heap.delay * 1000):
+                self.call.clear()
                 self.heap.trim()
             try:
                 self.waiting = self.received(wait=is_idle)

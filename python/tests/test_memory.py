@@ -1,6 +1,7 @@
 """Children share their tracers and return free memory, and the app notices neither."""
 
 import mmap
+import os
 import platform
 import sys
 import unittest
@@ -52,6 +53,12 @@ class Heap(unittest.TestCase):
             result(host, child, "fragment", 100)
             eventually(lambda: mebibytes() < before + 30)
             self.assertIn("word", result(host, child, "text"))
+
+            large = job(2, "traced.text", "x" * (40 << 20))
+            with open(os.memfd_create("body"), "wb", buffering=0) as body:
+                child.send(("run", ((*large[:4], body.write(large[4]), *large[5:]),)), [body.fileno()])
+            self.assertEqual(child.answers(1)[2][1], "ok")
+            eventually(lambda: mebibytes() < before + 30)
 
     def test_nothing_is_trimmed_without_ctypes_or_glibc(self):
         for ctypes in (None, mock.Mock(CDLL=lambda _: object()), mock.Mock(CDLL=mock.Mock(side_effect=OSError))):

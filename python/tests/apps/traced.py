@@ -12,7 +12,7 @@ kept = []
 
 
 @app.task
-def text():
+def text(*_):
     return "word " * 20
 
 
