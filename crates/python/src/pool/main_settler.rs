@@ -64,6 +64,7 @@ impl MainSettler {
         let is_last = fatal.as_ref().is_some_and(|fatal| fatal.is_last);
         let call =
             match TaskCall::for_outcome(&request.info, &parts.settings.hostname, &parts.settings.accept) {
+                Ok(call) if matches!(why, Unfinished::PastLimit(_)) => call.bare(),
                 Ok(call) => call,
                 Err(error) => {
                     tracing::error!("Cannot store the outcome of {}: {error}", request.info.label());

@@ -77,7 +77,8 @@ impl Receiver {
         let checked = match &decompressed {
             // Protocol 1 has its id in the body, so no failure can be stored.
             Err(error) if delivery.message.headers.get("task").is_none() => Err(error.clone().into()),
-            _ => self.check(&mut delivery.message).await,
+            Err(error) => self.check(&mut delivery.message).await.map_err(|_| error.clone().into()),
+            Ok(_) => self.check(&mut delivery.message).await,
         };
         let (origin, read) = if has_large_old_body(&delivery.message) {
             let settings = self.consumer.settings.clone();

@@ -19,8 +19,6 @@ use crate::worker::consumer::Consumer;
 /// The most bytes of bodies that are shown in one answer. For further ones, it shows the arguments as
 /// their callers formatted them.
 const SHOWN: usize = 16 << 20;
-/// The largest body that is decoded for an answer. JSON need not be, if the answer is JSON too.
-const MAX_DECODED: usize = 1 << 20;
 /// The priority of all scheduled tasks (`celery/worker/strategy.py`).
 const PRIORITY: i64 = 6;
 
@@ -111,15 +109,14 @@ fn arguments_of(consumer: &Consumer, info: &RequestInfo, bodies: &mut usize) -> 
     let (body, is_json) = (info.plain_body().ok()?, consumer.settings.control.serializer == Serializer::Json);
     let mut accept =
         consumer.settings.accept.with_foreign(if is_json { Foreign::Keep } else { Foreign::Refuse });
+    accept.max_size = accept.max_size.min(SHOWN);
     if is_json && body.content_type == Serializer::Json.content_type() && may_be_large(&body) {
-        accept.max_size = accept.max_size.min(SHOWN);
         let outline = Outline::new(&body, &accept).ok()?;
         let [args, kwargs, _] = outline.task()?;
         if !outline.is_decoded() {
             return args.to_verbatim().zip(kwargs.to_verbatim());
         }
     }
-    accept.max_size = accept.max_size.min(MAX_DECODED);
     body.decode(&accept).ok().map(|body| (body.args.into(), body.kwargs.into()))
 }
 

@@ -13,6 +13,8 @@ use crate::request::{RequestInfo, TaskEntries};
 
 /// The largest body that a record has with its arguments.
 const MAX_BODY: usize = 1 << 20;
+/// Judges of earlier releases decompress no more than this.
+const MAX_DECOMPRESSED: usize = 64 << 20;
 /// The most bytes of the calls that follow a task in its record.
 const MAX_EMBED: usize = 2 << 20;
 
@@ -44,7 +46,9 @@ pub(super) fn late(info: &RequestInfo, max_deliveries: Option<u32>, reply_to: Op
 }
 
 pub(super) fn early(info: &RequestInfo, embed: Option<Part<'_>>, needs: Needs) -> Option<Early> {
-    let (mut task, is_whole) = (info.message(), info.body.data.len() <= MAX_BODY);
+    let mut task = info.message();
+    // The workflow in a body that only Python reads cannot be kept without the arguments.
+    let is_whole = info.body.data.len() <= MAX_BODY && (embed.is_none() || info.size() <= MAX_DECOMPRESSED);
     if !is_whole {
         let serializer = Serializer::from_content_type(&info.body.content_type).unwrap_or_default();
         let (args, kwargs) = (Value::List(Vec::new()), Value::Map(Map::new()));

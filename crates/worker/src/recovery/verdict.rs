@@ -63,15 +63,16 @@ pub(super) async fn carry_out(
     let is_overdue = (wall::now() as u64).saturating_sub(case.decided) > REFERRED;
     let read = read(consumer, task);
     let name = read.as_ref().ok().map(|(message, _)| &*message.headers.task);
+    let has_needs = is_competent(consumer, log, task, name);
     // A Rust worker may share the log of a Python app, and would miss the workflow in a pickle.
     let accept = consumer.settings.accept.with_foreign(Foreign::Keep);
     let is_opaque = match &read {
-        Ok((message, _)) if consumer.codec.is_none() => {
+        Ok((message, _)) if has_needs && consumer.codec.is_none() => {
             offload::decode(&message.body, &accept, |body, accept| body.decode(accept).is_err()).await
         }
         _ => false,
     };
-    let is_competent = is_competent(consumer, log, task, name) && !is_opaque;
+    let is_competent = has_needs && !is_opaque;
     if !is_competent && !is_overdue {
         return Outcome::NotCompetent;
     }

@@ -1,6 +1,6 @@
 //! Messages that cannot be decoded.
 
-use celeriac_testkit::{Process, Python, Signal, Vhost, rabbitmq};
+use celeriac_testkit::{Process, Python, Signal, Vhost, eventually, rabbitmq};
 
 use crate::command_line::python::APP;
 use crate::project::{DEADLINE, Program, Project, end};
@@ -29,11 +29,13 @@ mod ci {
         client.args(["-c", CLIENT]).current_dir(project.dir.path()).envs(variables);
         let told = client.output().unwrap();
         assert_eq!(String::from_utf8_lossy(&told.stdout), "8\n", "{told:?}{}", worker.log());
-        worker.wait_for_line("Received invalid task message", DEADLINE);
+        // Two are too deep, and two cannot be decompressed.
+        let failures = || worker.stderr().matches("Task handler raised error").count();
+        eventually(DEADLINE, "four failures", || (failures() >= 4).then_some(()));
         assert_eq!(end(&worker, &[Signal::TERM]), Some(0), "{}", worker.log());
         let lines: Vec<_> =
             worker.stderr().lines().filter(|line| line.starts_with('[')).map(str::to_owned).collect();
-        assert_eq!(lines.len(), 8, "{lines:#?}");
-        assert!(lines.iter().all(|line| line.contains("Received invalid task message")), "{lines:#?}");
+        let invalid = lines.iter().filter(|line| line.contains("Received invalid task message")).count();
+        assert_eq!((invalid, failures(), lines.len()), (8, 4, 12), "{lines:#?}");
     }
 }
