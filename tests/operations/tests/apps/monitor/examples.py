@@ -10,7 +10,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from proj import add, app, mail
+from proj import add, app, leak, mail
 from rig import DEADLINE, Monitor, Process, Site, depth, until, worker
 
 ROOT = Path(os.environ["ROOT"])
@@ -148,9 +148,8 @@ def alerts():
     own.url = f"http://127.0.0.1:{port}/"
     mail.delay("x")
     app.send_task("missing")
-    # A first run is not measured. Each further one needs more memory than any before it.
-    for size in (1, 2, 4):
-        add.apply_async(("x" * (size << 20), "y"), ignore_result=True)
+    for _ in range(12):  # more than the warm-up of a process
+        leak.delay()
 
     def missing():
         """The series of the tests count too, so that these have the real labels. Prometheus adds `instance`."""
