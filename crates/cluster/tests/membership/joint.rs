@@ -73,6 +73,22 @@ fn a_leader_that_dies_before_its_new_watcher_has_heard_it_is_reported_in_ten_sec
     });
 }
 
+/// In some of these runs, two followers call the roll before either hears the other.
+#[test]
+fn one_survivor_claims_the_next_term() {
+    each(500, |run| {
+        let size = run.size(4, 6);
+        let mut sim = run.settled(size, Faults::NONE);
+        kill(&sim.watchers(), &mut sim, Death::Killed);
+        sim.run(10.0);
+        let claims = sim.reigns.claims();
+        if claims != 1 {
+            sim.fail(format_args!("{claims} claims"));
+        }
+        sim
+    });
+}
+
 /// The simulation fails when a live worker is reported.
 #[test]
 fn survivors_that_stall_during_the_takeover_are_not_lost() {

@@ -30,6 +30,11 @@ impl Reigns {
         }
     }
 
+    /// How many have claimed the newest term.
+    pub fn claims(&self) -> usize {
+        self.terms.iter().max_by_key(|(term, _)| **term).map_or(0, |(_, reigns)| reigns.len())
+    }
+
     /// The longest time that two leads shared a term, in seconds.
     pub fn shared(&self) -> f64 {
         let mut longest: f64 = 0.0;

@@ -5,6 +5,8 @@
 pub(super) struct RollCall {
     pub(super) step: Step,
     pub(super) answers: usize,
+    /// The callers with a lower node id. Calls can cross, and with the same turn both callers would claim the term.
+    pub(super) callers_ahead: usize,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq)]

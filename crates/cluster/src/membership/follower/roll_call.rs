@@ -73,6 +73,7 @@ impl Follower {
             }
         } else if call.answers < MAX_ANSWERS && members.roster.hostname(node).is_some() {
             call.answers += 1;
+            call.callers_ahead += usize::from(call.is_ours() && node < cx.local.id());
             cx.send(Key::Node(node), Message::Ask { node: cx.local.id() });
             if !is_watching && !call.is_ours() && now - self.last_beat >= self.interval {
                 call.step = Step::Passed;

@@ -138,7 +138,8 @@ impl Follower {
         match roster.member(&cx.local.hostname) {
             Some(_) if members.can_watch(cx) => {
                 let rank = watchers.iter().position(|node| *node == cx.local.id());
-                let rank = rank.or(self.roll_call.is_ours().then_some(watchers.len()));
+                let as_caller = watchers.len() + self.roll_call.callers_ahead;
+                let rank = rank.or(self.roll_call.is_ours().then_some(as_caller));
                 let before = watchers.len() + usize::from(self.roll_call.is_anothers());
                 let rank = rank.unwrap_or_else(|| before + roster.rank(&cx.local.hostname, silent));
                 last.min(RANK_DELAY * rank as f64)
