@@ -4,12 +4,12 @@ PYTEST_DONT_REWRITE: pytest would warn that `celeriac run` has imported the pack
 """
 
 __version__ = "0.4.0"
-__all__ = ["CheckpointError", "each", "idempotency_key", "install", "start_over", "step"]
+__all__ = ["CheckpointError", "each", "idempotency_key", "install", "is_handover", "start_over", "step"]
 
 # To import `typing` would slow the start of every interpreter under `celeriac run`.
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from .resumable import CheckpointError, each, idempotency_key, start_over, step
+    from .resumable import CheckpointError, each, idempotency_key, is_handover, start_over, step
 else:
 
     def __getattr__(name: str) -> object:

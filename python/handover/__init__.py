@@ -1,12 +1,12 @@
 """The package `celeriac` of the pure Python wheel, for systems without a build. Celery's own worker runs there."""
 
 __version__ = "0.4.0"
-__all__ = ["CheckpointError", "each", "idempotency_key", "install", "start_over", "step"]
+__all__ = ["CheckpointError", "each", "idempotency_key", "install", "is_handover", "start_over", "step"]
 
 # The build adds `resumable` from the full package.
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from .resumable import CheckpointError, each, idempotency_key, start_over, step
+    from .resumable import CheckpointError, each, idempotency_key, is_handover, start_over, step
 else:
 
     def __getattr__(name: str) -> object:

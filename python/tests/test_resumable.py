@@ -163,7 +163,14 @@ class Interrupted(Case):
 
         cases = [
             ("used twice", lambda: [step("a", int), step("b", int), step("a", int)]),
-            ("cannot be nested", lambda: [step("a", int) for _ in each("items", three)]),
+            ("used twice", lambda: [[step("a", int), step("a", int)] for _ in each("items", three)]),
+            ("beside the loop", lambda: zip(each("a", three), each("b", three))),
+            ("in its source", lambda: consume(lambda _: step("a", list))),
+            ("positive integer", lambda: each("items", three, batch=0)),
+            ("takes no batch=", lambda: each("items", three, token=len, batch=2)),
+            ("token 1 comes twice", lambda: [_ for _ in each("items", lambda _: [0], token=len)]),
+            ("is None", lambda: consume(lambda _: [[{}]], lambda rows: rows[-1].get("day"))),
+            ("is None", lambda: consume(lambda _: [{}, {"day": 1}], lambda row: row.get("day"))),
             ("cannot be nested", lambda: step("a", step, "b", int)),
             ("json cannot store", lambda: step("a", object)),
             ("json cannot store", lambda: consume(lambda _: [object()])),

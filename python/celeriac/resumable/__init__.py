@@ -4,21 +4,27 @@ The pure Python wheel has this package too, so of celeriac it imports only `own_
 
 | module | job |
 |---|---|
-| `steps`, `loops` | what a task calls |
-| `run` | the rules that hold in every call, so that tests find misuse |
+| `steps`, `loops`, `cleanup` | what a task calls |
+| `sources`, `queries` | where the items of a loop come from |
+| `position`, `states` | how far a loop has come |
+| `run`, `scope` | the rules that hold in every call, so that tests find misuse |
+| `key_order`, `variables` | notice loops that lose work |
 | `stored_run` | on a worker: when checkpoints are stored, and where the task stops |
-| `store` | their place in the result store |
-| `transactions` | whether the task has work that is not committed |
+| `message` | whether a message continues a call |
+| `record`, `saver`, `store`, `threads` | the checkpoints in the result store |
+| `transactions`, `uncommitted`, `orm_hooks` | whether the task has work that is not committed |
+| `observers` | keeps Sentry and OpenTelemetry from taking a handover for an error |
 | `workers` | how celeriac's worker and Celery's stop a task |
 | `task` | what `resumable=True` adds to a task |
 | `testing` | interrupts a task at every checkpoint |
 """
 
+from .cleanup import is_handover
 from .loops import each
 from .run import CheckpointError
 from .steps import idempotency_key, start_over, step
 from .task import install
 
-__all__ = ["CheckpointError", "each", "idempotency_key", "start_over", "step"]
+__all__ = ["CheckpointError", "each", "idempotency_key", "is_handover", "start_over", "step"]
 
 install()

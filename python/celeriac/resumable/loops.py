@@ -2,142 +2,147 @@
 
 from __future__ import annotations
 
+import sys
 import weakref
 from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable, Iterable, Iterator
 from copy import deepcopy
-from datetime import date, datetime
-from decimal import Decimal
-from inspect import isawaitable
 from time import monotonic
-from typing import Any, Generic, TypeVar
-from uuid import UUID
+from typing import Any, Generic, TypeVar, Union, overload
 
-from .run import CheckpointError, current
+from .cleanup import is_unwinding
+from .position import Position
+from .queries import pager_for
+from .run import CheckpointError, Run, current
+from .sources import Batches, Function, Pages, Query, Source
 
 T = TypeVar("T")
 G = TypeVar("G")
-#: A copy of these would cost more than the rest of an item.
-IMMUTABLE = frozenset({int, str, float, bytes, date, datetime, Decimal, UUID})
+Items = Union[Callable[[Any], Union[Iterable[T], AsyncIterable[T], Awaitable[Iterable[T]]]], Iterable[T]]
+NO_STATE: Any = object()
 
 
+@overload
+def each(name: str, source: Items[T], key: Callable[[T], Any] = ..., *, state: Any = ...) -> Loop[T]: ...
+@overload
+def each(
+    name: str, source: Items[T], key: Callable[[T], Any] = ..., *, batch: int, state: Any = ...
+) -> Loop[list[T]]: ...
+@overload
+def each(name: str, source: Callable[[Any], Any], *, token: Callable[[Any], Any], state: Any = ...) -> Loop[Any]: ...
+@overload
+def each(name: str, source: Any, *, session: Any, batch: int = ..., state: Any = ...) -> Loop[Any]: ...
 def each(
     name: str,
-    source: Callable[[Any], Iterable[T] | AsyncIterable[T] | Awaitable[Iterable[T]]],
-    key: Callable[[T], Any] = lambda item: item,
-) -> Loop[T]:
+    source: Any,
+    key: Any = None,
+    *,
+    batch: int | None = None,
+    token: Any = None,
+    session: Any = None,
+    state: Any = NO_STATE,
+) -> Loop[Any]:
     """The items that no earlier run has finished, for `for` or `async for`.
 
-    `source` gets the key of the last finished item, or `None`. It returns some or all of the items after that one, in
-    the order of their keys, and is called again until it has none. An item is finished when the loop asks for the next.
+    An item is finished when the loop asks for the next. `source` is one of these:
+
+    - a queryset of Django, or a `select` of SQLAlchemy with its `session`;
+    - a function that returns the page for a token, with `token`, which reads the next token from a page;
+    - a function that gets the `key` of the last finished item, and returns some or all of the items after that one, in
+      the order of their keys. It is called until it has none.
+
+    Both functions get `None` at first. `batch` makes lists of at most so many items. `state` is the first value of the
+    loop's attribute `state`, which is stored with the cursor.
     """
-    return Loop(name, source, key)
+    run = current()
+    pager = pager_for(name, source, session)
+    if not isinstance(name, str) or not (pager or callable(source)):
+        raise CheckpointError(f"expected a name and a function or a query, not {type(name)} and {type(source)}")
+    if batch is not None and (not isinstance(batch, int) or batch < 1):
+        raise CheckpointError(f"{name!r}: batch must be a positive integer, not {batch!r}")
+    items: Source
+    if pager:
+        refuse(name, "a query", key=key, token=token)
+        items = Query(pager, batch or 1)
+    elif token is not None:
+        refuse(name, "a source of pages", key=key, batch=batch, session=session)
+        items = Pages(run, name, source, token)
+    else:
+        refuse(name, "a function", session=session)
+        items = Function(run, name, source, key or (lambda item: item))
+    return Loop(run, name, Batches(items, batch) if batch else items, state)
+
+
+def refuse(name: str, kind: str, **options: Any) -> None:
+    for option, value in options.items():
+        if value is not None:
+            raise CheckpointError(f"{name!r}: {kind} takes no {option}=")
 
 
 class Loop(Generic[T]):
-    def __init__(self, name: str, source: Callable[[Any], Any], key: Callable[[T], Any]) -> None:
-        self.run, self.name, self.source, self.key = current(), name, source, key
-        #: The keys of the last item, and of the first one in the last answer of the source.
-        self.last = self.run.record["cursors"].get(name)
-        self.first = None
-        #: Whether an item has come since the source was called.
-        self.has_items = name not in self.run.record["loops"]
+    #: What the task has set it to by the end of the last finished item.
+    state: Any
+
+    def __init__(self, run: Run, name: str, source: Source, state: Any) -> None:
+        self.run, self.name, self.source = run, name, source
+        self.has_state, self.is_used = state is not NO_STATE, False
+        if self.has_state:
+            scope = run.current_scope()
+            stored = scope and scope.data["states"].get(name)
+            self.state = deepcopy(stored[-1] if stored else state)
+            #: The argument and a copy of it. They show a task that changes the argument, and takes it for the state.
+            self.first_state = state, deepcopy(state)
 
     def __iter__(self) -> Iterator[T]:
-        return self.open(self.items())
+        return self.open(self.items)
 
     def __aiter__(self) -> AsyncIterator[T]:
-        return self.open(self.async_items())
-
-    def open(self, iterator: G) -> G:
-        self.run.begin(self.name, self.source)
-        if self.run.steps:
-            raise CheckpointError(f"{self.name!r}: a loop cannot run beside a step")
-        self.run.loop = weakref.ref(iterator)
-        return iterator
-
-    def items(self) -> Iterator[T]:
-        if self.has_items:
-            self.run.checkpoint()
-        while self.has_items:
-            for item in self.fetch():
-                self.enter(item)
-                yield item
-                if self.advance():
-                    self.run.checkpoint()
-        if self.finish():
-            self.run.checkpoint(is_end=True)
-
-    async def async_items(self) -> AsyncIterator[T]:
-        if self.has_items:
-            await self.run.async_checkpoint()
-        while self.has_items:
-            async for item in as_async(self.fetch()):
-                self.enter(item)
-                yield item
-                if self.advance():
-                    await self.run.async_checkpoint()
-        if self.finish():
-            await self.run.async_checkpoint(is_end=True)
+        return self.open(self.async_items)
 
     def __length_hint__(self) -> int:
         """`list`, `tuple` and `sorted` call this."""
         raise CheckpointError(f"{self.name!r}: collecting the items would count them as finished; use a for loop")
 
-    def fetch(self) -> Any:
-        if self.first is None:
-            self.run.due = 0.0  # so that the first item shows a transaction which the source holds open
-        self.has_items, self.after = False, self.run.copy(self.name, self.last)
-        items = self.source(self.run.copy(self.name, self.last))
-        if lacks_order(getattr(items, "query", None)):
-            raise CheckpointError(f"{self.name!r}: the queryset needs order_by() for the key")
-        return items
+    def open(self, generator: Callable[[Position | None], G]) -> G:
+        if is_unwinding(self.run):
+            return generator(None)
+        if self.is_used:
+            raise CheckpointError(f"the name {self.name!r} is used twice")
+        if hasattr(self, "state") and not self.has_state:
+            raise CheckpointError(f"{self.name!r}: pass the first state to each()")
+        self.is_used = True
+        self.run.variables.before_loop(sys._getframe(2))  # the caller of `__iter__` or `__aiter__`
+        position = Position(self.run, self.name, self.source, [self] if self.has_state else [])
+        iterator = generator(position)
+        position.open(weakref.ref(iterator))
+        return iterator
 
-    def enter(self, item: T) -> None:
-        """The key is read first, because the task may change or delete the item."""
-        key = self.key(item)
-        if key is None:
-            raise CheckpointError(f"{self.name!r}: the key of an item is None")
-        stored = key if self.has_items else self.run.copy(self.name, key)
-        if key == self.last or stored == self.after or stored == self.first:
-            # After this cursor, a retry would skip the other items with its key.
-            self.run.cursors[self.name] = None
-            rule = "keys must be unique, and the source must return only the items after its argument, ordered by key"
-            raise CheckpointError(f"{self.name!r}: the key {key!r} comes twice; {rule}")
-        if not self.has_items:
-            self.has_items, self.first = True, stored
-        is_immutable = type(key) in IMMUTABLE or type(key) is tuple and IMMUTABLE.issuperset(map(type, key))
-        self.last = key if is_immutable else deepcopy(key)
+    def items(self, position: Position | None) -> Iterator[T]:
+        if position is None:
+            return
+        if self.starts_with_checkpoint(position):
+            self.run.checkpoint()
+        while self.source.has_more and not position.has_ended:
+            for item, key in self.source.fetch():
+                position.key = key
+                yield item
+                if position.advance():
+                    self.run.checkpoint()
+        if position.finish():
+            self.run.checkpoint(is_end=True)
 
-    def advance(self) -> bool:
-        """Returns whether a checkpoint is due."""
-        run = self.run
-        is_due = monotonic() >= run.due
-        if is_due or run.transactions:
-            run.require_commit(self.name)
-        run.cursors[self.name] = self.last
-        return is_due
+    async def async_items(self, position: Position | None) -> AsyncIterator[T]:
+        if position is None:
+            return
+        if self.starts_with_checkpoint(position):
+            await self.run.async_checkpoint()
+        while self.source.has_more and not position.has_ended:
+            async for item, key in self.source.async_fetch():
+                position.key = key
+                yield item
+                if position.advance():
+                    await self.run.async_checkpoint()
+        if position.finish():
+            await self.run.async_checkpoint(is_end=True)
 
-    def finish(self) -> bool:
-        """Returns false if an earlier run has finished it."""
-        self.run.loop = None
-        if self.name in self.run.record["loops"]:
-            return False
-        self.run.keep_cursors()
-        self.run.keep("loops", self.name, True)
-        return True
-
-
-def lacks_order(query: Any) -> bool:
-    """A Django model's default order does not count, because it is seldom that of the key."""
-    return hasattr(query, "extra_order_by") and not (query.order_by or query.extra_order_by or query.is_empty())
-
-
-async def as_async(items: Any) -> AsyncIterator[Any]:
-    if isawaitable(items) and not isinstance(items, AsyncIterable):
-        items = await items
-    if isinstance(items, AsyncIterable):
-        async for item in items:
-            yield item
-    else:
-        for item in items:
-            yield item
+    def starts_with_checkpoint(self, position: Position) -> bool:
+        return not position.has_ended and (len(self.run.loops) == 1 or monotonic() >= self.run.due)

@@ -2,34 +2,39 @@
 
 from __future__ import annotations
 
+import sys
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
 from time import monotonic
-from typing import Any
-from uuid import uuid4
+from typing import Any, Protocol
 
 from celery import current_app
 from celery._state import get_current_task
 from celery.exceptions import SoftTimeLimitExceeded
-from celery.utils.saferepr import saferepr
+from celery.utils.log import get_logger
 from kombu import serialization
 from kombu.exceptions import SerializationError
 
-from . import transactions
+from .record import Record, new_record, scope_of, with_scope
+from .scope import Scope
+from .transactions import Transactions
+from .variables import Variables
+from .workers import HANDOVER
 
-#: `crates/worker/src/task/resume/record.rs` describes the fields.
-Record = dict[str, Any]
+logger = get_logger("celery.app.trace")
 
-VERSION = 1
-#: The most steps and loops of a task, and the most bytes of their names and values.
+#: The most steps and loops of a task or an item, and the most bytes of all names and values.
 MAX_NAMES, MAX_SIZE = 1000, 256 << 10
+MAX_WARNINGS = 10
 #: The seconds between two checkpoints of a fast loop.
 PAUSE = 0.2
 
 CURRENT: ContextVar[Run] = ContextVar("run")
 WITHIN_STEP: ContextVar[Run] = ContextVar("within_step")
+#: The loop that this coroutine or thread has opened last, and those around it. They tell nesting from concurrency.
+WITHIN_LOOPS: ContextVar[tuple[OpenLoop, ...]] = ContextVar("within_loops", default=())
 #: The runs in all threads of this process.
 ACTIVE: set[Run] = set()
 
@@ -38,9 +43,23 @@ class CheckpointError(Exception):
     """A task uses `step` or `each` in a way that cannot be resumed."""
 
 
-def new_record(call: str = "", key: str | None = None) -> Record:
-    head = {"version": VERSION, "call": call, "key": key or str(uuid4()), "handovers": 0}
-    return {**head, "step": None, "cursor": None, "steps": {}, "cursors": {}, "loops": {}}
+class Interrupted(BaseException):
+    """Unwinds a task that stops at a checkpoint. It passes `except Exception` and `autoretry_for`."""
+
+
+class OpenLoop(Protocol):
+    """What a run needs of a `Position`."""
+
+    name: str
+    scope: Scope
+    states: Any
+    is_routine: bool
+    #: A weak reference. Only the iterator's end of life shows a `break` in `async for`.
+    iterator: Callable[[], Any]
+
+    def scope_of_item(self) -> Scope | None: ...
+
+    def write(self) -> None: ...
 
 
 class Run:
@@ -54,50 +73,86 @@ class Run:
         #: Each change replaces it, because another thread may be storing it.
         self.record = new_record()
         self.changing = threading.RLock()
-        #: The cursors that are newer than the record.
-        self.cursors: dict[str, Any] = {}
-        self.names: set[str] = set()
+        self.scope = Scope(scope_of(self.record), self.warn)
+        #: The loops whose cursors are newer than the record, in the order of their first change.
+        self.cursors: dict[OpenLoop, None] = {}
         #: The steps that have begun and not ended, and whether the function of each runs.
         self.steps: dict[str, bool] = {}
-        #: A weak reference to the iterator of the open loop. Only its end of life shows a `break` in `async for`.
-        self.loop: Callable[[], Any] | None = None
+        #: The open loops, outermost first.
+        self.loops: list[OpenLoop] = []
+        #: The scopes of unfinished items that an earlier run has begun.
+        self.resumed: list[Scope] = []
         self.has_advanced = False
         #: The time of a loop's next checkpoint.
         self.due = 0.0
-        self.transactions = transactions.Transactions()
-        #: The caller's transactions, such as that of a test, do not count.
-        self.outer_depth = transactions.django_depth()
-        transactions.follow_sqlalchemy()
+        #: Why the task has been interrupted.
+        self.stop: str | None = None
+        self.outer_error = sys.exc_info()[1]
+        self.warnings: set[str] = set()
+        self.variables = Variables()
+        #: The loops outside of items that have a state. It outlasts their end.
+        self.stateful: list[Any] = []
+        #: The names of the last idempotency key, and of the last step in an item that had a key of its own name.
+        self.key_name: str | None = None
+        self.keyed_step: str | None = None
+        self.transactions = Transactions()
+
+    def restore(self, record: Record) -> None:
+        self.cursors.clear()
+        self.record = record
+        self.scope = Scope(self.copy("the record", scope_of(record)), self.warn)
 
     @contextmanager
     def active(self) -> Iterator[None]:
-        run, opened = CURRENT.set(self), transactions.OPEN.set(self.transactions)
+        run, loops = CURRENT.set(self), WITHIN_LOOPS.set(())
         ACTIVE.add(self)
         try:
-            yield
+            with self.transactions.followed():
+                yield
         finally:
             ACTIVE.discard(self)
-            transactions.OPEN.reset(opened)
+            WITHIN_LOOPS.reset(loops)
             CURRENT.reset(run)
 
-    def begin(self, name: str, function: Any) -> None:
-        if not isinstance(name, str) or not callable(function):
-            raise CheckpointError(f"expected a name and a function, not {type(name)} and {type(function)}")
-        # A later run skips the outer one, and so could not tell which names that has taken.
-        if self.loop and self.loop() or WITHIN_STEP.get(None) is self:
-            raise CheckpointError(f"{name!r} is inside a step or a loop, and these cannot be nested")
-        if name in self.names:
-            raise CheckpointError(f"the name {name!r} is used twice")
-        if len(self.names) >= MAX_NAMES:
-            raise CheckpointError(f"{name!r}: a task has at most {MAX_NAMES} steps and loops; use each() for items")
-        transactions.follow_sqlalchemy()
-        self.names.add(name)
+    def current_scope(self) -> Scope | None:
+        """`None` if a loop is open, and the caller is not in its item."""
+        while self.loops and self.loops[-1].iterator() is None:
+            self.loops.pop()
+        if not self.loops:
+            return self.scope
+        return self.loops[-1].scope_of_item() if self.loops[-1] in WITHIN_LOOPS.get() else None
+
+    def begin(self, name: str) -> Scope:
+        self.raise_if_stopped()
+        # A later run skips the step, and so could not tell which names that has taken.
+        if WITHIN_STEP.get(None) is self:
+            raise CheckpointError(f"{name!r} is inside a step, and steps cannot be nested")
+        with self.changing:
+            if not (scope := self.current_scope()):
+                raise CheckpointError(f"{name!r} cannot run beside the loop {self.loops[-1].name!r}, or in its source")
+            if name in scope.names:
+                raise CheckpointError(f"the name {name!r} is used twice")
+            if len(scope.names) >= MAX_NAMES:
+                advice = "use each() for the loop around it"
+                raise CheckpointError(f"{name!r}: a task has at most {MAX_NAMES} steps and loops; {advice}")
+            scope.reach(name, self.is_in_handler())
         self.require_commit(name)
+        return scope
+
+    def is_in_handler(self) -> bool:
+        error = sys.exc_info()[1]
+        return error is not None and error is not self.outer_error
+
+    def raise_if_stopped(self) -> None:
+        if self.stop == HANDOVER:
+            loops = [*self.stateful, *(self.loops[-1].states if self.loops else ())]
+            if lost := " and ".join(self.variables.lost([loop.state for loop in loops])):
+                self.warn(f"is handed over, and starts {lost} anew; if that holds work, use a loop's state= or batch=")
+        if self.stop:
+            raise Interrupted(self.stop)
 
     def require_commit(self, name: str) -> None:
-        # A session may be that of a concurrent step.
-        has_changes = not self.steps and transactions.have_changes(self.transactions)
-        if has_changes or transactions.django_depth() > self.outer_depth:
+        if self.transactions.has_open(not self.steps):
             raise CheckpointError(f"{name!r} is inside an open transaction; commit within each step or item")
 
     def copy(self, name: str, value: Any) -> Any:
@@ -112,16 +167,51 @@ class Run:
                 raise error.__context__ from None
             raise CheckpointError(f"{name!r}: {self.serializer} cannot store its value or key: {error}") from error
 
-    def keep(self, part: str, name: str, value: Any) -> None:
+    def keep_step(self, scope: Scope, name: str, value: Any) -> None:
         with self.changing:
-            shown = {"step": name, "cursor": saferepr(value, 200)[:200] if part == "cursors" else None}
-            self.record = self.copy(name, {**self.record, **shown, part: {**self.record[part], name: value}})
-            self.has_advanced |= part != "loops"
+            self.keep_cursors()
+            scope.data["steps"][name] = self.copy(name, value)
+            if not self.is_in_handler():
+                self.on_progress(scope, name)
+            elif scope.has_unfinished_loop():
+                scope.data["handlers"][name] = True
+            if scope is self.scope:
+                scope.data.update(step=name, cursor=None)
+            try:
+                self.renew_record(name)
+            except CheckpointError:
+                del scope.data["steps"][name]
+                raise
+            self.has_advanced = True
 
     def keep_cursors(self) -> None:
         with self.changing:
-            while self.cursors:
-                self.keep("cursors", *self.cursors.popitem())
+            place = self.scope.data["place"]
+            if self.cursors or place != self.record.get("place"):
+                for loop in list(self.cursors):
+                    loop.write()
+                self.renew_record(place)
+                self.cursors.clear()
+
+    def renew_record(self, name: str) -> None:
+        self.record = self.copy(name, with_scope(self.record, self.scope.data))
+
+    def on_progress(self, scope: Scope, name: str) -> None:
+        for loop in self.loops:
+            loop.scope.on_progress(loop.name)
+        scope.on_progress(name)
+
+    def on_return(self) -> None:
+        for scope in (self.scope, *self.resumed):
+            scope.on_end()
+
+    def warn(self, text: str) -> None:
+        if text not in self.warnings and len(self.warnings) < MAX_WARNINGS:
+            self.warnings.add(text)
+            self.report(text)
+
+    def report(self, text: str) -> None:
+        logger.warning("A resumable task %s", text)
 
     def checkpoint(self, is_end: bool = False) -> None:
         """The task is before a step or an item, where it may stop; or at the end of a step or a loop."""

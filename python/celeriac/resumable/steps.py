@@ -2,12 +2,17 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from inspect import isawaitable, iscoroutine, iscoroutinefunction, unwrap
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
+from celery.exceptions import Retry
+
+from .cleanup import is_handover, is_unwinding, skip
 from .run import WITHIN_STEP, CheckpointError, Run, current
+from .scope import Scope
 
 T = TypeVar("T")
 if TYPE_CHECKING:
@@ -21,6 +26,8 @@ def step(name: str, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwar
 
     The value passes through the app's `result_serializer` in every run, so with JSON a tuple is always a list.
     """
+    if not isinstance(name, str) or not callable(function):
+        raise CheckpointError(f"expected a name and a function, not {type(name)} and {type(function)}")
     perform = perform_async if is_async(function) else perform_sync
     return cast(T, perform(current(), name, function, args, kwargs))
 
@@ -33,55 +40,74 @@ def is_async(function: Any) -> bool:
 
 
 def perform_sync(run: Run, name: str, function: Any, args: Any, kwargs: Any) -> Any:
-    run.begin(name, function)
-    if name not in run.record["steps"]:
-        with within(run, name):
+    if is_unwinding(run):
+        return skip(run, name) if is_handover() else function(*args, **kwargs)
+    scope = run.begin(name)
+    if name not in scope.data["steps"]:
+        with within(run, scope, name):
             run.checkpoint()
             run.steps[name] = True
             value = function(*args, **kwargs)
-        keep(run, name, value)
+        keep(run, scope, name, value)
         run.checkpoint(is_end=True)
-    return run.copy(name, run.record["steps"][name])
+    return run.copy(name, scope.data["steps"][name])
 
 
 async def perform_async(run: Run, name: str, function: Any, args: Any, kwargs: Any) -> Any:
-    run.begin(name, function)
-    if name not in run.record["steps"]:
-        with within(run, name):
+    if is_unwinding(run):
+        return skip(run, name) if is_handover() else await function(*args, **kwargs)
+    scope = run.begin(name)
+    if name not in scope.data["steps"]:
+        with within(run, scope, name):
             await run.async_checkpoint()
             run.steps[name] = True
             value = await function(*args, **kwargs)
-        keep(run, name, value)
+        keep(run, scope, name, value)
         await run.async_checkpoint(is_end=True)
-    return run.copy(name, run.record["steps"][name])
+    return run.copy(name, scope.data["steps"][name])
 
 
 @contextmanager
-def within(run: Run, name: str) -> Iterator[None]:
+def within(run: Run, scope: Scope, name: str) -> Iterator[None]:
+    states = run.loops[-1].states if run.loops and not run.steps else None
+    before, begun = states and states.snapshot(), len(scope.names)
     run.steps[name], token = False, WITHIN_STEP.set(run)
     try:
         yield
     except BaseException:
-        run.names.remove(name)  # the task may try it again
+        scope.names.remove(name)  # the task may try it again
         raise
     finally:
         del run.steps[name]
         WITHIN_STEP.reset(token)
+    # Beside a concurrent step, the change may be that of its caller.
+    if states and len(scope.names) == begun and states.differ_from(before):
+        raise CheckpointError(f"{name!r} changes a loop's state, but a later run skips it; return a value instead")
 
 
-def keep(run: Run, name: str, value: Any) -> None:
+def keep(run: Run, scope: Scope, name: str, value: Any) -> None:
     # A later run does not call the function, so it could not know that the value has to be awaitable.
     if isawaitable(value):
         if iscoroutine(value):
             value.close()
         raise CheckpointError(f"{name!r} returns an awaitable; pass an `async def` function that awaits it")
     run.require_commit(name)
-    run.keep("steps", name, value)
+    run.keep_step(scope, name, value)
+    # The name of a step belongs to its item, but that of a key to the whole call.
+    if run.loops and name == run.key_name:
+        if name == run.keyed_step:
+            run.warn(f"uses idempotency_key({name!r}) for several items; add the item's id to the name")
+        run.keyed_step = name
+    # The retry has been sent with its checkpoints, so it will not notice this step.
+    if isinstance(sys.exc_info()[1], Retry) and scope.has_unfinished_loop():
+        run.warn(f"runs {name!r} although a retry continues its loop; it may have cleaned up too early")
 
 
 def idempotency_key(name: str) -> str:
     """A text that is the same in all runs of this call, for a service that has to recognize a repeated step."""
-    return f"{current().record['key']}:{name}"
+    run = current()
+    run.key_name = name
+    return f"{run.record['key']}:{name}"
 
 
 def start_over() -> None:

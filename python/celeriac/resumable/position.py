@@ -1,0 +1,162 @@
+"""How far a loop has come: its cursor, its states, and the checkpoints inside its current item."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from time import monotonic
+from typing import Any
+
+from celery.utils.saferepr import saferepr
+
+from .record import Record
+from .run import WITHIN_LOOPS, CheckpointError, Run
+from .scope import Scope
+from .sources import Source
+from .states import States, is_same
+
+NO_ITEM = object()
+#: The most items that keep their inner checkpoints although the source has not returned them again.
+MAX_BEGUN = 10
+
+
+class Position:
+    iterator: Callable[[], Any]
+
+    def __init__(self, run: Run, name: str, source: Source, own_state: list[Any]) -> None:
+        self.run, self.name, self.source = run, name, source
+        self.scope = run.begin(name)
+        if run.steps:
+            raise CheckpointError(f"{name!r}: a loop cannot run beside a step")
+        self.data = self.scope.data
+        self.states = States([*(run.loops[-1].states if run.loops else ()), *own_state])
+        self.has_ended = name in self.data["loops"]
+        if self.has_ended or self.data["cursors"].get(name) is not None or name in self.data["inner"]:
+            self.resume()
+        #: The key of the current item, and its scope if it has steps or loops.
+        self.key: Any = NO_ITEM
+        self.inner: Scope | None = None
+        #: The key of the last finished item, and the states at its end. One assignment changes both.
+        self.finished: tuple[Any, bytes] = NO_ITEM, self.states.snapshot()
+        #: Whether the end of the current item needs nothing but a new cursor.
+        self.is_routine = False
+        source.start(self.data["cursors"].get(name), self.discard)
+
+    def resume(self) -> None:
+        states = self.data["states"].get(self.name, [])
+        has_other_order = self.data["orders"].get(self.name) != self.source.order and not self.has_ended
+        if has_other_order or len(states) != len(self.states):
+            change = "its kind of source or its order" if has_other_order else "whether it has a state"
+            advice = "finish the task with the earlier code, or rename the loop to start it anew"
+            raise CheckpointError(f"{self.name!r} has changed {change} since it began; {advice}")
+        self.states.restore(self.run.copy(self.name, states))
+
+    def open(self, iterator: Callable[[], Any]) -> None:
+        self.iterator = iterator
+        if not self.run.loops:
+            self.run.stateful += self.states
+        self.run.loops.append(self)
+        WITHIN_LOOPS.set(tuple(self.run.loops))
+        if not self.has_ended:
+            self.run.cursors[self] = None
+
+    def scope_of_item(self) -> Scope | None:
+        if self.inner is None and self.key is not NO_ITEM:
+            self.is_routine = False
+            self.inner = Scope(self.data_of_item(), self.run.warn)
+            if self.inner.awaited is not None:
+                self.run.resumed.append(self.inner)
+        return self.inner
+
+    def data_of_item(self) -> Record:
+        item = self.run.copy(self.name, self.source.identity(self.key))
+        before = self.states.storable(self.run, self.finished[1])
+        begun: list[Record] = self.data["inner"].get(self.name, [])
+        data = next((one for one in begun if is_same(one["item"], item)), None)
+        others = [one for one in begun if one is not data]
+        if begun and data is None:
+            self.warn_of(begun[-1])
+        # Its inner loops would put back states that lack the items in between.
+        if data is None or data.get("states") and not is_same(data["before"], before):
+            data = {"item": item, "before": before}
+        self.data["inner"][self.name] = [*others[-MAX_BEGUN:], data]
+        return data
+
+    def warn_of(self, begun: Record) -> None:
+        item = saferepr(begun["item"], 100)
+        self.run.warn(f"does not continue {self.name!r} with the begun item {item}; its work may be missing or repeat")
+
+    def advance(self) -> bool:
+        """Counts the current item as finished, and returns whether a checkpoint is due."""
+        run = self.run
+        is_due = monotonic() >= run.due
+        if is_due or not self.is_routine or run.transactions.finish_item():
+            self.check_end_of_item()
+        self.finished = self.key, self.states.snapshot() if self.states else b""
+        run.cursors[self] = None
+        self.key = NO_ITEM
+        if self.inner:
+            self.drop_inner(self.inner)
+        return is_due
+
+    def check_end_of_item(self) -> None:
+        run = self.run
+        # Its body has swallowed the interruption of an inner step or loop.
+        run.raise_if_stopped()
+        if run.steps or self not in run.loops:
+            raise CheckpointError(f"{self.name!r}: a step or loop must end within the item in which it has begun")
+        while run.loops[-1] is not self:  # it was left by `break`, and its iterator must not go on
+            run.loops.pop().is_routine = False
+        run.require_commit(self.name)
+        self.states.check_arguments()
+        if not run.is_in_handler():
+            run.on_progress(self.scope, self.name)
+        if self.name in self.data["inner"]:  # an earlier run may have begun this item
+            self.scope_of_item()
+        self.is_routine = self.name not in self.data["inner"]
+
+    def drop_inner(self, inner: Scope) -> None:
+        self.inner = None
+        begun = self.data["inner"][self.name]
+        begun.pop()
+        if not begun:
+            del self.data["inner"][self.name]
+        if inner in self.run.resumed:
+            first = self.run.resumed.index(inner)
+            for scope in self.run.resumed[first:]:
+                scope.on_end()
+            del self.run.resumed[first:]
+
+    def finish(self) -> bool:
+        """Returns whether the end has to be stored now. That of an inner loop would cost a write for each item."""
+        if self in self.run.loops:
+            del self.run.loops[self.run.loops.index(self) :]
+        if self.has_ended:
+            return False
+        self.has_ended = True
+        self.run.cursors[self] = None
+        for begun in self.data["inner"].pop(self.name, ()):
+            self.warn_of(begun)
+        return not self.run.loops
+
+    def write(self) -> None:
+        """Brings the scope up to date. A soft time limit may interrupt this, so it can be repeated."""
+        (key, snapshot), name = self.finished, self.name
+        for table, value in ("states", self.states.storable(self.run, snapshot)), ("orders", self.source.order):
+            if value:
+                self.data[table][name] = value
+            else:
+                self.data[table].pop(name, None)
+        if key is not NO_ITEM:
+            cursor = self.data["cursors"][name] = self.source.cursor(key)
+            self.run.has_advanced = True
+            self.run.scope.data.update(step=name, cursor=saferepr(cursor, 200)[:200])
+        if self.has_ended or key is not NO_ITEM and self.data["cursors"][name] is None:
+            self.data["loops"][name] = True
+
+    def discard(self) -> None:
+        """The cursor cannot be trusted, so a retry starts the loop anew."""
+        self.run.cursors.pop(self, None)
+        self.run.keep_cursors()
+        for table in "cursors", "states", "inner":
+            self.data[table].pop(self.name, None)
+        self.run.renew_record(self.name)

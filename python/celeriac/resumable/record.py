@@ -1,0 +1,39 @@
+"""The stored form of a call's checkpoints. `crates/worker/src/task/resume/record.rs` describes its head.
+
+The task itself is a *scope*, and so is each begun item that has steps or loops. A scope has these fields:
+
+| field | content |
+|---|---|
+| `steps`, `cursors`, `loops` | by name: the values of steps, the keys of the last finished items, the ended loops |
+| `place` | the name of the last step or loop that has begun |
+| `handlers` | by name: the steps that ran while an exception was raised |
+| `orders` | by loop: what its cursor means, unless that is the task's own key |
+| `states` | by loop: a list of the states of the loops around it, outermost first, and then its own |
+| `inner` | by loop: a list of scopes, each with `item`, which identifies it, and `before`, the states at its start |
+
+A record with any of the last three has version 2, because a reader of version 1 would misread it.
+"""
+
+from __future__ import annotations
+
+from typing import Any
+from uuid import uuid4
+
+Record = dict[str, Any]
+
+VERSIONS = (1, 2)
+TABLES_OF_VERSION_2 = ("orders", "states", "inner")
+TABLES = ("steps", "cursors", "loops", "handlers", *TABLES_OF_VERSION_2)
+
+
+def new_record(call: str = "", key: str | None = None) -> Record:
+    head = {"version": 1, "call": call, "key": key or str(uuid4()), "handovers": 0}
+    return {**head, "step": None, "cursor": None, "steps": {}, "cursors": {}, "loops": {}}
+
+
+def scope_of(record: Record) -> Record:
+    return {"place": record.get("place") or record.get("step"), **{name: record.get(name) or {} for name in TABLES}}
+
+
+def with_scope(record: Record, scope: Record) -> Record:
+    return {**record, **scope, "version": 2 if any(scope[name] for name in TABLES_OF_VERSION_2) else 1}

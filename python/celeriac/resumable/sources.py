@@ -1,0 +1,202 @@
+"""Where the items of a loop come from: a query, pages with tokens, or a function of the cursor."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterable, AsyncIterator, Callable, Iterable, Iterator
+from copy import deepcopy
+from datetime import date, datetime
+from decimal import Decimal
+from hashlib import sha256
+from inspect import isawaitable
+from itertools import islice
+from typing import Any
+from uuid import UUID
+
+from .key_order import KeyOrder, is_model
+from .queries import OrderCheck, Pager
+from .run import CheckpointError, Run
+
+#: An item and its key. The key is read first, because the task may change or delete the item.
+Pair = tuple[Any, Any]
+
+#: A copy of these would cost more than the rest of an item.
+IMMUTABLE = frozenset({int, str, float, bytes, date, datetime, Decimal, UUID})
+#: The rows that one query fetches, unless a batch has more.
+PAGE = 2000
+
+
+class Source:
+    #: What the cursor means, unless it is the task's own key.
+    order: str | None = None
+    has_more = True
+
+    def start(self, cursor: Any, discard: Callable[[], None]) -> None:
+        self.last, self.discard = cursor, discard
+
+    def fetch(self) -> Iterable[Pair]:
+        raise NotImplementedError
+
+    def async_fetch(self) -> AsyncIterator[Pair]:
+        raise NotImplementedError
+
+    def cursor(self, key: Any) -> Any:
+        """Where to continue after this item, or `None` if it is known to be the last."""
+        return key
+
+    def identity(self, key: Any) -> Any:
+        """By what a later run recognizes this item."""
+        return key
+
+
+class Query(Source):
+    def __init__(self, pager: Pager, batch: int) -> None:
+        self.pager, self.order, self.size = pager, pager.order, max(batch, PAGE - PAGE % batch)
+
+    def fetch(self) -> Iterable[Pair]:
+        return self.pairs(*self.pager.fetch(self.last, self.size))
+
+    async def async_fetch(self) -> AsyncIterator[Pair]:
+        for pair in self.pairs(*await self.pager.async_fetch(self.last, self.size)):
+            yield pair
+
+    def pairs(self, items: list[Any], keys: list[Any]) -> Iterable[Pair]:
+        self.has_more = bool(items)
+        if items:
+            self.last = self.cursor(keys[-1])
+        return zip(items, keys)
+
+    def cursor(self, key: Any) -> Any:
+        return self.pager.cursor(key)
+
+    def identity(self, key: Any) -> Any:
+        return self.pager.identity(key)
+
+
+class Pages(Source):
+    """The key of a page is its own token and the next one. A service may give another next one at each request."""
+
+    order = "token"
+
+    def __init__(self, run: Run, name: str, function: Callable[[Any], Any], token: Callable[[Any], Any]) -> None:
+        self.run, self.name, self.function, self.token = run, name, function, token
+        #: The token of page 1, 2, 4, 8 and so on shows a cycle of any length (Brent's method).
+        self.count, self.earlier = 0, None
+
+    def fetch(self) -> Iterable[Pair]:
+        return [self.pair(self.function(deepcopy(self.last)))]
+
+    async def async_fetch(self) -> AsyncIterator[Pair]:
+        page = self.function(deepcopy(self.last))
+        yield self.pair(await page if isawaitable(page) else page)
+
+    def pair(self, page: Any) -> Pair:
+        own, following = self.last, self.run.copy(self.name, self.token(page))
+        self.has_more = following is not False and following not in (None, "", b"", [], {})
+        self.count += 1
+        if self.count & (self.count - 1) == 0:
+            self.earlier = own
+        if self.has_more and following in (own, self.earlier):
+            rule = "the source must return the page of its argument, and the last page has the token None"
+            raise CheckpointError(f"{self.name!r}: the token {following!r} comes twice; {rule}")
+        self.last = following if self.has_more else None
+        return page, (own, self.last)
+
+    def cursor(self, key: Any) -> Any:
+        return key[1]
+
+    def identity(self, key: Any) -> Any:
+        return key[0]
+
+
+class Function(Source):
+    """The task's own paging, which can be wrong in many ways."""
+
+    def __init__(self, run: Run, name: str, function: Callable[[Any], Any], key: Callable[[Any], Any]) -> None:
+        self.run, self.name, self.function, self.key = run, name, function, key
+        #: The first key in the last answer.
+        self.first = None
+        self.query_order, self.key_order = OrderCheck(name, run.warn), KeyOrder(name, key, run.warn)
+
+    def fetch(self) -> Iterable[Pair]:
+        answer = self.ask()
+        if hasattr(answer, "query"):
+            self.query_order.check(answer, self.after)
+        return (self.pair(item, answer) for item in answer)
+
+    async def async_fetch(self) -> AsyncIterator[Pair]:
+        answer = self.ask()
+        if isawaitable(answer) and not isinstance(answer, AsyncIterable):
+            answer = await answer
+        if hasattr(answer, "query"):
+            await self.query_order.async_check(answer, self.after)
+        if isinstance(answer, AsyncIterable):
+            async for item in answer:
+                yield self.pair(item, answer)
+        else:
+            for item in answer:
+                yield self.pair(item, answer)
+
+    def ask(self) -> Any:
+        self.has_more, self.after = False, self.run.copy(self.name, self.last)
+        self.key_order.on_answer()
+        return self.function(self.run.copy(self.name, self.last))
+
+    def pair(self, item: Any, answer: Any) -> Pair:
+        key = self.key(item)
+        if key is None:
+            # A lone item is a page whose key is the token of the next one. Among rows, the key would be a NULL.
+            if isinstance(answer, (list, tuple)) and len(answer) == 1 and may_be_page(item):
+                return item, None
+            raise CheckpointError(f"{self.name!r}: the key of an item is None")
+        stored = key if self.has_more else self.run.copy(self.name, key)
+        if key == self.last or stored == self.after or stored == self.first or self.key_order.repeats(item, key):
+            self.discard()
+            rule = "keys must be unique, and the source must return only the items after its argument, ordered by key"
+            raise CheckpointError(f"{self.name!r}: the key {key!r} comes twice; {rule}")
+        if not self.has_more:
+            self.has_more, self.first = True, stored
+        is_immutable = type(key) in IMMUTABLE or type(key) is tuple and IMMUTABLE.issuperset(map(type, key))
+        self.last = key if is_immutable else deepcopy(key)
+        return item, self.last
+
+
+class Batches(Source):
+    """A batch ends with its page, because the next page may depend on the work of this one."""
+
+    def __init__(self, source: Source, size: int) -> None:
+        self.source, self.size, self.order = source, size, source.order
+
+    def start(self, cursor: Any, discard: Callable[[], None]) -> None:
+        self.source.start(cursor, discard)
+
+    def fetch(self) -> Iterator[Pair]:
+        pairs = iter(self.source.fetch())
+        while batch := list(islice(pairs, self.size)):
+            yield unzip(batch)
+        self.has_more = self.source.has_more
+
+    async def async_fetch(self) -> AsyncIterator[Pair]:
+        batch = []
+        async for pair in self.source.async_fetch():
+            batch.append(pair)
+            if len(batch) == self.size:
+                yield unzip(batch)
+                batch = []
+        if batch:
+            yield unzip(batch)
+        self.has_more = self.source.has_more
+
+    def cursor(self, key: Any) -> Any:
+        return self.source.cursor(key[-1])
+
+    def identity(self, key: Any) -> Any:
+        return sha256(repr([self.source.identity(one) for one in key]).encode()).hexdigest()[:32]
+
+
+def may_be_page(item: Any) -> bool:
+    return item is not None and type(item) is not list and not is_model(item)
+
+
+def unzip(pairs: list[Pair]) -> Pair:
+    items, keys = zip(*pairs)
+    return list(items), keys
