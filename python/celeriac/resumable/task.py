@@ -5,7 +5,7 @@ from __future__ import annotations
 import sys
 from collections.abc import Callable
 from contextvars import ContextVar
-from functools import partial
+from functools import cache, partial
 from inspect import iscoroutine
 from typing import Any
 
@@ -14,9 +14,13 @@ from celery._state import _get_active_apps
 from celery.app.trace import task_has_custom
 from celery.exceptions import ImproperlyConfigured
 from celery.utils.saferepr import saferepr
+from kombu.exceptions import EncodeError
 
+from . import orm_hooks
+from .message import with_token
+from .observers import hide_handovers
 from .run import CheckpointError, Run
-from .store import Store, obstacle
+from .store import Store, obstacle, weakness
 from .stored_run import StoredRun
 from .workers import CeleryWorker, worker_of
 
@@ -29,6 +33,7 @@ class Resumable:
 
     #: For the report. An app that never imports this package may have an option `resumable` of its own.
     celeriac_resumable = True
+    name: str
     request: Any
     app: Any
     backend: Any
@@ -47,11 +52,16 @@ class Resumable:
             return EAGER.get(perform_eagerly)(self, call)
         if reason := why_not_resumable(self):
             raise CheckpointError(reason)
-        return perform_stored(StoredRun(self, Store(self.backend), worker_of(self.app, request)), call)
+        return perform_stored(run_on_worker(self), call)
 
     def retry(self, args: Any = None, kwargs: Any = None, *more: Any, **options: Any) -> Any:
         request, inner = self.request, super().retry  # type: ignore[misc]
-        if not (run := request.get("celeriac_run")):
+        if is_before_run(self):
+            # In `before_start`. The retry would take the checkpoints of an earlier call for its own.
+            run = run_on_worker(self)
+            request.celeriac_arguments = digest(request.args or (), request.kwargs or {})
+            run.load()
+        elif not (run := request.get("celeriac_run")):
             return inner(args, kwargs, *more, **options)
         # The reprs identify the call. They stay although a tuple has become a list, and change although they are cut.
         reprs = {name: request.get(name) or "" for name in ("argsrepr", "kwargsrepr")}
@@ -65,18 +75,49 @@ class Resumable:
     def on_success(self, *args: Any, **kwargs: Any) -> Any:
         """The result is stored by now, so a kill up to here repeats no step."""
         if run := self.request.get("celeriac_run"):
-            run.remove()
+            run.saver.remove()
         return super().on_success(*args, **kwargs)  # type: ignore[misc]
+
+    def on_failure(self, /, *args: Any, **kwargs: Any) -> Any:
+        """A value that cannot be serialized fails the task after its function has returned."""
+        if args and isinstance(args[0], EncodeError) and (run := self.request.get("celeriac_run")):
+            run.save_at_end(is_final=True)
+        return super().on_failure(*args, **kwargs)  # type: ignore[misc]
+
+
+class SendsToken(Task):
+    """The last base class before Celery's, because the task's own classes may choose the id or the headers."""
+
+    def apply_async(self, *args: Any, **options: Any) -> Any:
+        task_id = args[2] if len(args) > 2 else options.get("task_id")
+        if task_id and not self.app.conf.task_always_eager:
+            options = with_token(options)
+        return super().apply_async(*args, **options)
+
+
+def is_before_run(task: Any) -> bool:
+    request = task.request
+    is_delivered = request.delivery_info and not request.called_directly and not request.is_eager
+    return bool(is_delivered) and not hasattr(request, "celeriac_run") and not why_not_resumable(task)
+
+
+def run_on_worker(task: Any) -> StoredRun:
+    return StoredRun(task, Store(task.backend), worker_of(task.app, task.request))
 
 
 def perform(run: Run, call: Callable[[], Any]) -> Any:
     async def awaited() -> Any:
         with run.active():
-            return await value
+            result = await value
+        run.on_return()
+        return result
 
     with run.active():
         value = call()
-    return awaited() if iscoroutine(value) else value
+    if iscoroutine(value):
+        return awaited()
+    run.on_return()
+    return value
 
 
 def perform_eagerly(task: Any, call: Callable[[], Any]) -> Any:
@@ -85,6 +126,7 @@ def perform_eagerly(task: Any, call: Callable[[], Any]) -> Any:
 
 def perform_stored(run: StoredRun, call: Callable[[], Any]) -> Any:
     run.request.update(celeriac_run=run, celeriac_arguments=digest(run.request.args, run.request.kwargs))
+    hide_handovers()
     run.load()
     return perform(run, call)
 
@@ -107,7 +149,7 @@ def adopt_all(app: Any) -> None:
         if getattr(task, "resumable", False) is True and not isinstance(task, Resumable):
             cls, options = task.__class__, {"acks_late": True, "has_own_call": bool(task_has_custom(task, "__call__"))}
             names = {name: getattr(cls, name) for name in ("__module__", "__qualname__", "__doc__")}
-            task.__class__ = type(cls)(cls.__name__, (Resumable, cls), {**names, **options})
+            task.__class__ = type(cls)(cls.__name__, (Resumable, cls, SendsToken), {**names, **options})
             task.reject_on_worker_lost = True
 
 
@@ -119,8 +161,19 @@ def on_worker_init(sender: Any, **_: Any) -> None:
 def check_tasks(app: Any) -> None:
     adopt_all(app)
     for task in app.tasks.values():
-        if isinstance(task, Resumable) and (reason := why_not_resumable(task)):
+        if not isinstance(task, Resumable):
+            continue
+        if reason := why_not_resumable(task):
             sys.exit(f"Error: {reason}")
+        if reason := weakness(task.backend):
+            warn_once(f"the resumable task {task.name} needs another result store: {reason}")
+        orm_hooks.install()  # before the first `task_prerun` opens a session
+
+
+@cache
+def warn_once(text: str) -> None:
+    """Logging is not set up yet, and a filter could turn `warnings.warn` into an error."""
+    sys.stderr.write(f"Warning: {text}\n")
 
 
 def install() -> None:

@@ -11,7 +11,8 @@ from uuid import uuid4
 
 from celery.exceptions import Ignore
 
-from .run import CheckpointError, Record
+from .record import Record
+from .run import CheckpointError
 from .store import Store
 from .stored_run import StoredRun
 from .task import EAGER, digest, perform_eagerly, perform_stored
@@ -59,6 +60,9 @@ class Interrupter(Store):
 
     def ask(self, seconds: float, has_progress: bool) -> str | None:
         return HANDOVER
+
+    def report(self, text: str) -> None:
+        """The run has logged it, and a test has no monitor."""
 
     def outcome(self, stop: str) -> Any:
         self.has_stopped = True
