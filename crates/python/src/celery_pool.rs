@@ -23,7 +23,9 @@ use chrono::Utc;
 use tokio::sync::watch;
 
 use crate::host::{Child, MainProcess, PoolView};
-use crate::pool::{AppBackend, HoldsRequests, MainSettler, Requests, Token, Unfinished, blocking};
+use crate::pool::{
+    AppBackend, HoldsRequests, MainSettler, Requests, Token, Unfinished, blocking, enforced_limits,
+};
 use crate::report::Report;
 use crate::task_call::TaskCall;
 
@@ -313,6 +315,13 @@ impl Executor for CeleryPool {
     /// A strategy of the app may have to collect many messages.
     fn blocking(&self) -> Blocking {
         if self.lock().own_strategies.is_empty() { blocking(self.main.pool_name()) } else { Blocking::Never }
+    }
+
+    /// Celery's requests keep the limits with which their strategy has started.
+    fn time_limit(&self, info: &RequestInfo) -> Option<std::time::Duration> {
+        let (has_soft, has_hard) = enforced_limits(self.main.pool_name());
+        let policies = [&info.policy, &info.declared_policy(&self.parts.settings)];
+        policies.iter().filter_map(|policy| policy.first_limit(has_soft, has_hard)).min()
     }
 
     fn load(&self) -> usize {

@@ -117,9 +117,10 @@ impl Pool {
         let mut scheduler = Scheduler::new(kind, concurrency, timeout, Instant::now());
         if !parts.producer.is_adaptive() {
             scheduler.sends_ahead = false;
-            // Celery ignores these limits (`celery/concurrency`), so an app may have tasks that exceed them.
-            scheduler.has_soft_limits &= !["solo", "eventlet", "gevent"].contains(&main.pool_name());
-            scheduler.has_hard_limits &= !["solo", "eventlet"].contains(&main.pool_name());
+            // An app may have tasks that exceed the limits which Celery ignores.
+            let (has_soft, has_hard) = enforced_limits(main.pool_name());
+            scheduler.has_soft_limits &= has_soft;
+            scheduler.has_hard_limits &= has_hard;
         }
         let state = Arc::new(SharedState::new(scheduler, parts.clone()));
         let settler = Arc::new(MainSettler::new(Some(kind), parts.clone(), main.clone()));
@@ -202,6 +203,11 @@ impl Executor for Pool {
         blocking(self.driver.main.pool_name())
     }
 
+    fn time_limit(&self, info: &RequestInfo) -> Option<Duration> {
+        let scheduler = &self.state.lock().scheduler;
+        info.policy.first_limit(scheduler.has_soft_limits, scheduler.has_hard_limits)
+    }
+
     fn load(&self) -> usize {
         *self.load.borrow()
     }
@@ -264,6 +270,15 @@ impl PoolView for View {
 
     fn occupies_main_process(&self) -> bool {
         self.0.runs_in_main_process() && self.1.upgrade().is_some_and(|state| state.lock().requests.has_any())
+    }
+}
+
+/// Whether Celery's pool of this name enforces soft and hard time limits (`celery/concurrency`).
+pub(crate) fn enforced_limits(pool_name: &str) -> (bool, bool) {
+    match pool_name {
+        "solo" | "threads" | "eventlet" => (false, false),
+        "gevent" => (false, true),
+        _ => (true, true),
     }
 }
 

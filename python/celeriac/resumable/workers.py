@@ -1,12 +1,14 @@
-"""How a task learns that it should stop, and how it returns to its queue."""
+"""How a task learns that it should stop, how it returns to its queue, and how it warns the monitor."""
 
 from __future__ import annotations
 
 import json
 import mmap
 import socket
-from contextlib import closing
-from typing import Any, Protocol
+import struct
+import threading
+from contextlib import closing, suppress
+from typing import Any, ClassVar, Protocol
 
 from celery.exceptions import Ignore, Reject
 from celery.utils.log import get_logger
@@ -18,6 +20,10 @@ logger = get_logger("celery.app.trace")
 HANDOVER, REVOKED = "handover", "revoked"
 #: The default of `celeriac_handover_after`, in seconds.
 HANDOVER_AFTER = 900
+#: The most characters of a warning.
+MAX_WARNING = 1000
+#: A hard and a soft time limit; 0 is none.
+LIMITS = struct.Struct("dd")
 
 
 class Worker(Protocol):
@@ -26,6 +32,9 @@ class Worker(Protocol):
 
     def outcome(self, stop: str) -> Exception:
         """What a task that has stopped raises to Celery's tracer."""
+
+    def report(self, text: str) -> None:
+        """Brings a warning to the monitor, if the worker sends task events."""
 
 
 class Stopped(Ignore):
@@ -43,11 +52,17 @@ class Messenger:
         self.address, self.task_id = address, task_id
 
     def ask(self, seconds: float, has_progress: bool) -> str | None:
+        return self.send(seconds, has_progress)
+
+    def report(self, text: str) -> None:
+        self.send(sendable(text))
+
+    def send(self, *parts: Any) -> str | None:
         try:
             with closing(socket.socket(socket.AF_UNIX)) as link:
                 link.settimeout(1)
                 link.connect("\0" + self.address)
-                link.sendall(json.dumps([self.task_id, seconds, has_progress]).encode() + b"\n")
+                link.sendall(json.dumps([self.task_id, *parts]).encode() + b"\n")
                 return link.recv(64).decode() or None
         except OSError:  # it is busy, or has ended
             return None
@@ -64,8 +79,14 @@ class CeleryWorker:
     #: A byte that forked processes see too. They wait for the end of the event loop: billiard writes a `Reject` in two
     #: parts, and a loop that ends between them loses it. The worker would then hang for 30 s, and hold the message.
     has_closed: Any = bytearray(1)
+    #: None in a process that was spawned.
+    worker: Any = None
+    #: The tasks' own time limits, as the main process applies them.
+    limits: ClassVar[dict[str, mmap.mmap]] = {}
 
     def __init__(self, app: Any, request: Any) -> None:
+        self.app, self.request, self.task = app, request, app.tasks.get(request.get("task"), app.Task)
+        self.limit = self.time_limit()
         setting = own_setting(app, "celeriac_handover_after")
         setting = setting.total_seconds() if hasattr(setting, "total_seconds") else setting
         self.longest = float(HANDOVER_AFTER if setting is None else setting or 0)
@@ -91,22 +112,75 @@ class CeleryWorker:
 
         cls.has_signal, cls.has_closed = False, mmap.mmap(-1, 1)
         inner, worker.on_close = worker.on_close, on_close
+        tasks = (task for task in worker.app.tasks.values() if getattr(task, "resumable", False) is True)
+        cls.worker, cls.limits = worker, {task.name: share_limits(task) for task in tasks}
 
     @classmethod
     def on_shutdown(cls, **_: Any) -> None:
         cls.has_signal = True
 
+    def time_limit(self) -> float:
+        """The first limit that the pool enforces, or 0 (`celery/worker/request.py`, `execute_using_pool`)."""
+        pool = {cls.__module__ for cls in type(getattr(self.worker, "pool", None)).__mro__}
+        if pool & {f"celery.concurrency.{name}" for name in ("solo", "thread", "eventlet")}:
+            return 0
+        shared, conf = self.limits.get(self.task.name), self.app.conf
+        of_task = LIMITS.unpack(shared) if shared else limits_of(self.task)
+        of_worker = limits_of(self.worker) if self.worker else (conf.task_time_limit, conf.task_soft_time_limit)
+        sources = self.request.timelimit or (0, 0), of_task, of_worker
+        hard, soft = (next((float(one[kind]) for one in sources if one[kind]), 0) for kind in (0, 1))
+        return hard if "celery.concurrency.gevent" in pool else min(hard or soft, soft or hard)
+
     def ask(self, seconds: float, has_progress: bool) -> str | None:
-        if not (self.has_signal or self.has_closed[0] or 0 < self.longest <= seconds):
+        is_ending, is_near_limit = self.has_signal or self.has_closed[0], 0 < self.limit / 2 <= seconds
+        if not (is_ending or is_near_limit or 0 < self.longest <= seconds):
             return None
-        if self.obstacle and not self.has_warned:
+        obstacle = self.obstacle or (None if is_ending or self.longest else "celeriac_handover_after is 0")
+        if obstacle and not self.has_warned:
             self.has_warned = True
-            logger.warning("Task %s is not handed over, because %s", self.label, self.obstacle)
-        return None if self.obstacle else HANDOVER
+            when = f" before its time limit of {self.limit:g} s" if self.limit and not is_ending else ""
+            logger.warning("Task %s is not handed over%s, because %s", self.label, when, obstacle)
+        return None if obstacle else HANDOVER
+
+    def report(self, text: str) -> None:
+        def send() -> None:
+            try:
+                with self.app.connection_for_write() as connection:
+                    events = self.app.events.Dispatcher(connection, self.request.hostname, buffer_while_offline=False)
+                    events.send("celeriac-warning", uuid=self.request.id, text=sendable(text))
+            except Exception as error:
+                logger.warning("Cannot send the warning of %s to monitors: %r", self.label, error)
+
+        if self.task.send_events and getattr(self.worker, "task_events", self.app.conf.worker_send_task_events):
+            # A broker that blocks publishers must not hold the task up.
+            thread = threading.Thread(target=send, daemon=True)
+            thread.start()
+            thread.join(2)
 
     def outcome(self, stop: str) -> Exception:
         error: Exception = Reject("it continues from its checkpoint", requeue=True)
         return error
+
+
+def limits_of(owner: Any) -> tuple[float, float]:
+    return float(owner.time_limit or 0), float(owner.soft_time_limit or 0)
+
+
+def share_limits(task: Any) -> mmap.mmap:
+    """Remote control changes a task only in the main process, and that counts from the consumer's next start."""
+
+    def start_strategy(*args: Any, **kwargs: Any) -> Any:
+        with suppress(TypeError, ValueError):  # remote control sets any value
+            shared[:] = LIMITS.pack(*limits_of(task))
+        return inner(*args, **kwargs)
+
+    shared = mmap.mmap(-1, LIMITS.size)
+    inner, task.start_strategy = task.start_strategy, start_strategy
+    return shared
+
+
+def sendable(text: str) -> str:
+    return text[:MAX_WARNING].encode(errors="replace").decode()
 
 
 def worker_of(app: Any, request: Any) -> Worker:

@@ -2,6 +2,7 @@
 //!
 //! Each question has a connection of its own, so that any thread or greenlet can ask. It is a line of JSON: the task's id,
 //! the seconds of its run, and whether that has stored progress. The answer is `handover`, `revoked` or nothing.
+//! A line with the id and a text is a warning for monitors.
 
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
@@ -39,8 +40,12 @@ impl Checkpoints {
 async fn answer(mut socket: UnixStream, consumer: Option<Weak<Consumer>>) -> Option<()> {
     let mut line = String::new();
     BufReader::new((&mut socket).take(MAX_QUESTION)).read_line(&mut line).await.ok()?;
+    let consumer = consumer?.upgrade()?;
+    if let Ok((id, text)) = serde_json::from_str::<(String, String)>(&line) {
+        consumer.warn_of(&id, &text);
+        return None;
+    }
     let (id, seconds, has_progress): (String, f64, bool) = serde_json::from_str(&line).ok()?;
-    let stop =
-        consumer?.upgrade()?.at_checkpoint(&id, Duration::try_from_secs_f64(seconds).ok()?, has_progress)?;
+    let stop = consumer.at_checkpoint(&id, Duration::try_from_secs_f64(seconds).ok()?, has_progress)?;
     socket.write_all(stop.as_bytes()).await.ok()
 }

@@ -15,7 +15,7 @@ use crate::base::offload;
 use crate::broker::topology::accepts_json;
 use crate::execute::Blocking;
 use crate::execute::Dismissal;
-use crate::failed::Failed;
+use crate::failed::{Failed, is_original};
 use crate::limits::{is_limited, warn_of_bypass};
 use crate::observe::events::Observer;
 use crate::request::revokes::Revocation;
@@ -134,9 +134,11 @@ impl Receiver {
                     let exception =
                         format!("NotRegistered({})", repr::value(&message.headers.task.as_str().into()));
                     let (queue, worker) = (&*origin.queue, &*settings.hostname);
-                    keeper
-                        .keep(message, Failed { queue, worker, exception: &exception, traceback: "" })
-                        .await;
+                    let had_checkpoints =
+                        (!origin.redelivered && is_original(&message.headers)).then_some(false);
+                    let failed =
+                        Failed { queue, worker, exception: &exception, traceback: "", had_checkpoints };
+                    keeper.keep(message, failed).await;
                 }
                 ack.refuse(false);
             });

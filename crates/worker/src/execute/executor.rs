@@ -2,6 +2,7 @@
 
 use std::fs::File;
 use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use celeriac_protocol::{Map, Value};
@@ -59,6 +60,12 @@ pub trait Executor: Send + Sync {
     #[doc(hidden)]
     fn blocking(&self) -> Blocking {
         Blocking::Never
+    }
+
+    /// The first time limit that it enforces for a request.
+    #[doc(hidden)]
+    fn time_limit(&self, info: &RequestInfo) -> Option<Duration> {
+        info.policy.first_limit(true, true)
     }
 
     /// The number of requests that wait or run.
@@ -180,8 +187,7 @@ impl ExecutorContext {
     #[doc(hidden)]
     pub async fn keep_failed(&self, info: &RequestInfo, exception: &str, traceback: &str) {
         if let Some(keeper) = &self.producer.keeper {
-            let failed =
-                Failed { queue: &info.origin.queue, worker: &self.settings.hostname, exception, traceback };
+            let failed = Failed::of(info, &self.settings.hostname, exception, traceback);
             keeper.keep(info.message(), failed).await;
         }
     }

@@ -137,7 +137,7 @@ impl Tracer {
     /// Keeps the message of a task that has failed for good, if `celeriac_keep_failed` is set.
     pub(super) async fn keep(&self, info: &RequestInfo, exception: &str, traceback: &str) {
         if let Some(keeper) = &self.producer.keeper {
-            let failed = Failed { queue: &info.origin.queue, worker: &self.hostname, exception, traceback };
+            let failed = Failed::of(info, &self.hostname, exception, traceback);
             // Boxed, so that the futures of all other tasks stay small.
             Box::pin(keeper.keep(info.message(), failed)).await;
         }

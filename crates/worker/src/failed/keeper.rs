@@ -10,6 +10,7 @@ use super::reader::Reader;
 use super::store::FailedStore;
 use super::task::{FailedTask, QUEUE, true_exception};
 use crate::base::wall::now;
+use crate::request::RequestInfo;
 use crate::settings::ExtraConfig;
 
 /// How long a failed task waits for the broker before it is settled without a copy.
@@ -32,6 +33,14 @@ pub(crate) struct Failed<'a> {
     pub(crate) worker: &'a str,
     pub(crate) exception: &'a str,
     pub(crate) traceback: &'a str,
+    pub(crate) had_checkpoints: Option<bool>,
+}
+
+impl<'a> Failed<'a> {
+    pub(crate) fn of(info: &'a RequestInfo, worker: &'a str, exception: &'a str, traceback: &'a str) -> Self {
+        let had_checkpoints = Some(info.task.task.task.is_resumable());
+        Failed { queue: &info.origin.queue, worker, exception, traceback, had_checkpoints }
+    }
 }
 
 /// Keeps the failed tasks of a worker.
@@ -63,7 +72,7 @@ impl Keeper {
 
     /// Returns when the broker has the copy, or it is logged why not. Returns false if another attempt may succeed.
     pub(crate) async fn keep(&self, message: TaskMessage, failed: Failed<'_>) -> bool {
-        let Failed { queue, worker, exception, traceback } = failed;
+        let Failed { queue, worker, exception, traceback, had_checkpoints } = failed;
         let label = format!("{}[{}]", message.headers.name(), message.headers.id);
         let size = message.body.data.len();
         if !self.accepts(size) {
@@ -85,6 +94,7 @@ impl Keeper {
             traceback,
             failed,
             expires,
+            had_checkpoints,
         };
         let added = self.store.add_within(KEEP_TIMEOUT, task).await;
         match &added {

@@ -1,5 +1,5 @@
 use celeriac_protocol::codec::Accept;
-use celeriac_protocol::{Map, Message, Properties, TaskMessage, Value};
+use celeriac_protocol::{Map, Message, Properties, TaskHeaders, TaskMessage, Value};
 
 /// The queue of the kept tasks.
 pub const QUEUE: &str = "celeriac.failed";
@@ -43,6 +43,9 @@ pub struct FailedTask {
     pub failed: f64,
     /// When it is deleted, in seconds since 1970.
     pub expires: f64,
+    /// Whether it has run as a resumable task. Workers that lack the task may not know, and 0.4.0 does not state it.
+    #[doc(hidden)]
+    pub had_checkpoints: Option<bool>,
 }
 
 impl FailedTask {
@@ -82,6 +85,7 @@ impl FailedTask {
             ("traceback", self.traceback[start.unwrap_or(0)..].into()),
             ("failed_ms", ((self.failed * 1e3) as i64).into()),
             ("expires_ms", ((self.expires * 1e3) as i64).into()),
+            ("checkpoints", self.had_checkpoints.into()),
             // On Redis, a priority would change the order of the queue.
             ("priority", properties.priority.take().map(i32::from).into()),
         ]);
@@ -99,7 +103,12 @@ impl FailedTask {
         let priority = failure.get("priority").and_then(Value::as_i64);
         message.properties.priority = priority.and_then(|priority| priority.try_into().ok());
         message.properties.expiration = None;
+        let had_checkpoints = match failure.get("checkpoints") {
+            Some(Value::Bool(stated)) => Some(*stated),
+            _ => message.headers.get(HANDOVERS).map(|_| true),
+        };
         Some(FailedTask {
+            had_checkpoints,
             message: TaskMessage::decode(message, &Accept::default()).ok()?,
             queue: text("queue")?,
             app: text("app"),
@@ -110,6 +119,11 @@ impl FailedTask {
             expires: time("expires_ms")?,
         })
     }
+}
+
+/// Whether no retry and no handover has come before this message.
+pub(crate) fn is_original(headers: &TaskHeaders) -> bool {
+    headers.retries == 0 && [HANDOVERS, RETRY_OF].iter().all(|name| headers.other.get(name).is_none())
 }
 
 /// Makes a received message fit to be sent anew, without a delay or an expiry.
@@ -134,8 +148,8 @@ pub fn true_exception<'a>(exception: &'a str, traceback: &'a str) -> &'a str {
 
 #[cfg(test)]
 mod tests {
+    use celeriac_protocol::Body;
     use celeriac_protocol::codec::Serializer;
-    use celeriac_protocol::{Body, TaskHeaders};
 
     use super::*;
 
@@ -149,7 +163,17 @@ mod tests {
         let [queue, worker, exception, traceback] =
             ["mail", "w@h", "KeyError('a')", "line"].map(String::from);
         let app = Some("shop".to_owned());
-        FailedTask { message, queue, app, worker, exception, traceback, failed: 1.5, expires: 9.25 }
+        FailedTask {
+            message,
+            queue,
+            app,
+            worker,
+            exception,
+            traceback,
+            failed: 1.5,
+            expires: 9.25,
+            had_checkpoints: Some(true),
+        }
     }
 
     #[test]

@@ -149,7 +149,10 @@ pub(crate) async fn fail_lost(
             tracing::error!("Task {label} is lost: {reason}");
             if let Some(keeper) = consumer.producer.keeper.as_ref().filter(|_| is_whole) {
                 let exception = &format!("WorkerLostError({})", repr::value(&reason.into()));
-                keeper.keep(message, Failed { queue: &origin.queue, worker, exception, traceback: "" }).await;
+                let had_checkpoints = consumer.tasks.is_resumable(&message.headers.task);
+                let failed =
+                    Failed { queue: &origin.queue, worker, exception, traceback: "", had_checkpoints };
+                keeper.keep(message, failed).await;
             }
         }
         Err(error) => {
@@ -176,7 +179,9 @@ async fn report_unknown(
     };
     let keeper = Keeper::new(store, consumer.producer.app.clone(), &log.settings.config);
     let exception = &format!("OutcomeUnknown({})", repr::value(&reason.into()));
-    let failed = Failed { queue: &case.task.queue, worker: &case.hostname, exception, traceback: "" };
+    let had_checkpoints = consumer.tasks.is_resumable(&message.headers.task);
+    let failed =
+        Failed { queue: &case.task.queue, worker: &case.hostname, exception, traceback: "", had_checkpoints };
     if !keeper.keep(message, failed).await {
         return Outcome::TryAgain;
     }

@@ -9,10 +9,13 @@ use celeriac_protocol::TaskMessage;
 use chrono::DateTime;
 
 use super::info::RequestInfo;
+use super::policy::Policy;
 use super::revokes::Revokes;
+use super::task_entry::TaskEntry;
 use crate::base::lock::lock;
 use crate::broker::topology::Queues;
 use crate::failed::{HANDOVERS, RETRY_OF, forget_deliveries};
+use crate::settings::Settings;
 use crate::task::{Past, Stop};
 use crate::worker::shutdown::{Shutdown, ShutdownHandle};
 
@@ -24,13 +27,24 @@ pub(crate) struct Handovers {
     pub after: Duration,
     pub queues: Queues,
     pub transport: Arc<dyn Transport>,
-    /// The queues of which the worker has said that they prevent handovers.
-    pub warned: Mutex<HashSet<Arc<str>>>,
+    /// The names of tasks, each with a reason that the worker has given for not handing it over.
+    pub warned: Mutex<HashSet<(String, String)>>,
 }
 
 impl Handovers {
     /// `has_progress` says that this run has stored a step or an item.
     pub(crate) fn stop(&self, info: &RequestInfo, ran: Duration, has_progress: bool) -> Option<Stop> {
+        self.stop_before(info.policy.first_limit(true, true), info, ran, has_progress)
+    }
+
+    /// The same in a pool that enforces this time limit.
+    pub(crate) fn stop_before(
+        &self,
+        limit: Option<Duration>,
+        info: &RequestInfo,
+        ran: Duration,
+        has_progress: bool,
+    ) -> Option<Stop> {
         if has_progress {
             info.progress.advance();
         }
@@ -38,17 +52,29 @@ impl Handovers {
         if self.revokes.check(info, DateTime::<chrono::Utc>::MIN_UTC).is_some() {
             return Some(Stop::Revoked);
         }
-        let is_due = match self.shutdown.current() {
-            Shutdown::No => !self.after.is_zero() && ran.as_millis() >= self.after.as_millis(),
-            _ => self.transport.capabilities().durable,
-        };
+        let is_ending = !matches!(self.shutdown.current(), Shutdown::No);
+        let is_long = !self.after.is_zero() && ran.as_millis() >= self.after.as_millis();
+        // The other half is for the step or item that began just before.
+        let is_near_limit = limit.is_some_and(|limit| ran >= limit / 2);
+        let is_due = if is_ending { self.transport.capabilities().durable } else { is_long || is_near_limit };
         if !is_due {
             return None;
         }
         let queue = &info.origin.queue;
-        let Some(obstacle) = self.obstacle(queue) else { return Some(Stop::Handover) };
-        if lock(&self.warned).insert(queue.clone()) {
-            tracing::warn!("Task {} is not handed over, because the queue {queue} {obstacle}", info.label());
+        let reason = match self.obstacle(queue) {
+            Some(obstacle) => format!("the queue {queue} {obstacle}"),
+            None if self.after.is_zero() && !is_ending => "celeriac_handover_after is 0".to_owned(),
+            None => return Some(Stop::Handover),
+        };
+        if lock(&self.warned).insert((info.task.name.clone(), reason.clone())) {
+            let when = limit
+                .filter(|_| !is_ending)
+                .map(|limit| format!(" before its time limit of {} s", limit.as_secs_f64()));
+            tracing::warn!(
+                "Task {} is not handed over{}, because {reason}",
+                info.label(),
+                when.unwrap_or_default()
+            );
         }
         None
     }
@@ -77,6 +103,16 @@ impl RequestInfo {
     /// The number of messages of its call that a handover has replaced.
     pub(crate) fn handovers(&self) -> u32 {
         self.headers.other.get(HANDOVERS).and_then(|count| count.as_i64()?.try_into().ok()).unwrap_or(0)
+    }
+
+    /// Its options without the changes of remote control.
+    #[doc(hidden)]
+    pub fn declared_policy(&self, settings: &Settings) -> Policy {
+        Policy::new(
+            &self.headers,
+            &TaskEntry::new(&self.task.name, self.task.task.clone(), settings),
+            settings,
+        )
     }
 
     pub(crate) fn past(&self) -> Past {

@@ -50,6 +50,13 @@ impl Policy {
         }
     }
 
+    /// The shorter of its time limits, among the kinds that a pool enforces.
+    #[doc(hidden)]
+    pub fn first_limit(&self, has_soft: bool, has_hard: bool) -> Option<Duration> {
+        let limits = [self.soft_time_limit.filter(|_| has_soft), self.time_limit.filter(|_| has_hard)];
+        limits.into_iter().flatten().filter(|limit| !limit.is_zero()).min()
+    }
+
     /// Celery's event loop sends an early acknowledgement, which a task in that loop delays until its end
     /// (`celery/worker/consumer/consumer.py`, `call_soon`). So the task outlasts the death of its worker.
     pub(crate) fn postpone_ack(&mut self) {

@@ -28,6 +28,10 @@ impl TaskEntries {
         self.0.read().unwrap_or_else(PoisonError::into_inner).get(name).cloned()
     }
 
+    pub(crate) fn is_resumable(&self, name: &str) -> Option<bool> {
+        Some(self.get(name)?.task.task.is_resumable())
+    }
+
     pub(crate) fn all(&self) -> Vec<Arc<TaskEntry>> {
         self.0.read().unwrap_or_else(PoisonError::into_inner).values().cloned().collect()
     }

@@ -152,11 +152,21 @@ impl Consumer {
         has_progress: bool,
     ) -> Option<&'static str> {
         let stop = match self.requests.find_running(id) {
-            Some(info) => self.handovers.stop(&info, ran, has_progress),
+            Some(info) => {
+                self.handovers.stop_before(self.pool.executor.time_limit(&info), &info, ran, has_progress)
+            }
             // A thread outlasts its request.
             None => self.revokes.contains(id).then_some(Stop::Revoked),
         };
         stop.map(|stop| if stop == Stop::Handover { "handover" } else { "revoked" })
+    }
+
+    /// Sends monitors a warning of a task of its executor.
+    #[doc(hidden)]
+    pub fn warn_of(&self, id: &str, text: &str) {
+        if let Some(info) = self.requests.find_running(id) {
+            self.events.warning(&info, text);
+        }
     }
 
     /// Whether it holds a task that waits or runs.

@@ -34,6 +34,8 @@ const UNCONFIRMED: usize = 64;
 /// The pause after a message that empties the queue, so that the next one has more events. Each costs the broker as much
 /// as a task.
 const COLLECT: Duration = Duration::from_millis(5);
+/// The most characters of a warning.
+const MAX_WARNING: usize = 1000;
 
 /// Sends events. Those of tasks are collected and sent together. The first word of a kind is its group, and
 /// groups can be switched off.
@@ -142,6 +144,13 @@ impl Dispatcher {
         fields.insert("uuid", info.headers.id.as_str());
         fill(&mut fields);
         self.push(self.event(Cow::Borrowed(kind), None, fields));
+    }
+
+    /// Sends a resumable task's warning. Celery and Flower would take a kind of the group `task` for the task's state.
+    pub(crate) fn warning(&self, info: &RequestInfo, text: &str) {
+        self.task("celeriac-warning", info, |fields| {
+            fields.insert("text", text.chars().take(MAX_WARNING).collect::<String>());
+        });
     }
 
     /// Publishes an event now. It is not kept if that fails.
