@@ -1,6 +1,7 @@
 //! The command `failed`.
 
 mod output;
+mod resumption;
 mod selection;
 
 use std::cell::Cell;
@@ -10,11 +11,12 @@ use std::pin::pin;
 use std::time::Duration;
 
 use celeriac_protocol::Map;
-use celeriac_worker::failed::Reader;
+use celeriac_worker::failed::{FailedTask, Reader};
 use clap::{ArgGroup, Args, Parser, Subcommand};
 use uuid::Uuid;
 
 use self::output::summary;
+pub(crate) use self::resumption::Resumptions;
 use self::selection::{Filter, Selection};
 use crate::app::Client;
 use crate::error::Error;
@@ -51,7 +53,13 @@ enum Command {
         json: bool,
     },
     /// Send tasks again, and print the old and the new id of each.
-    Retry(Chosen),
+    Retry {
+        #[command(flatten)]
+        chosen: Chosen,
+        /// Also send resumable tasks whose checkpoints are gone. They repeat their work.
+        #[arg(long)]
+        start_over: bool,
+    },
     /// Delete tasks. There is no undo.
     Delete(Chosen),
 }
@@ -97,27 +105,32 @@ impl FailedCommand {
         let (filter, ids) = match &self.command {
             Command::List { filter, .. } => (filter, &[][..]),
             Command::Show { id, .. } => (&any, std::slice::from_ref(id)),
-            Command::Retry(chosen) | Command::Delete(chosen) => (&chosen.filter, &chosen.ids[..]),
+            Command::Retry { chosen, .. } | Command::Delete(chosen) => (&chosen.filter, &chosen.ids[..]),
         };
         // An id is unambiguous, and showing changes nothing.
         let deployment = client.deployment.as_ref().filter(|_| !matches!(self.command, Command::Show { .. }));
         let selection = &mut Selection::new(filter, ids, deployment);
+        let is_guarded = matches!(self.command, Command::Retry { start_over: false, .. });
+        let guard =
+            &mut Guard { resumptions: is_guarded.then(|| Resumptions::new(client)), held: HashSet::new() };
         let mut reader = open(client).await?;
         // A pager that stops reading a list must not keep others from the store.
         let mut text = Vec::new();
         let done = match &self.command {
             Command::List { json, .. } => list(&mut reader, selection, *json, &mut text).await,
             Command::Show { json, .. } => show(&mut reader, selection, *json, &mut text).await,
-            Command::Retry(Chosen { dry_run: true, .. }) => {
-                rehearse(&mut reader, selection, "retry", &mut text).await
+            Command::Retry { chosen: Chosen { dry_run: true, .. }, .. } => {
+                rehearse(&mut reader, selection, guard, "retry", &mut text).await
             }
             Command::Delete(Chosen { dry_run: true, .. }) => {
-                rehearse(&mut reader, selection, "delete", &mut text).await
+                rehearse(&mut reader, selection, guard, "delete", &mut text).await
             }
-            Command::Retry(_) => {
-                retry_or_delete(&mut reader, selection, Some(client), out, is_stopping).await
+            Command::Retry { .. } => {
+                retry_or_delete(&mut reader, selection, guard, Some(client), out, is_stopping).await
             }
-            Command::Delete(_) => retry_or_delete(&mut reader, selection, None, out, is_stopping).await,
+            Command::Delete(_) => {
+                retry_or_delete(&mut reader, selection, guard, None, out, is_stopping).await
+            }
         };
         reader.close().await;
         client.producer().close().await;
@@ -131,6 +144,35 @@ impl FailedCommand {
             Err(error) if error.kind() != std::io::ErrorKind::BrokenPipe => done.and(Err(error.into())),
             _ => done,
         }
+    }
+}
+
+/// Holds back the resumable tasks that would start over.
+#[derive(Default)]
+struct Guard<'a> {
+    resumptions: Option<Resumptions<'a>>,
+    held: HashSet<String>,
+}
+
+impl Guard<'_> {
+    async fn admits(&mut self, task: &FailedTask) -> bool {
+        let Some(resumptions) = &mut self.resumptions else { return true };
+        let Some(reason) = resumptions.obstacle(task).await else { return true };
+        tracing::warn!(
+            "Task {:?} needs --start-over: {}.",
+            task.message.headers.id,
+            printable(&reason, false)
+        );
+        self.held.insert(task.message.headers.id.clone());
+        false
+    }
+
+    fn refusal(&self) -> Option<Error> {
+        let tasks = counted(self.held.len() as u64, "resumable task");
+        let text = format!(
+            "kept {tasks} whose checkpoints were not found; add --start-over to repeat the finished work"
+        );
+        (!self.held.is_empty()).then_some(Error::Refused(text))
     }
 }
 
@@ -148,10 +190,14 @@ async fn open(client: &Client) -> Result<Reader, Error> {
     Ok(opening.await?)
 }
 
-async fn summaries(reader: &mut Reader, selection: &mut Selection<'_>) -> Result<Vec<Map>, Error> {
+async fn summaries(
+    reader: &mut Reader,
+    selection: &mut Selection<'_>,
+    guard: &mut Guard<'_>,
+) -> Result<Vec<Map>, Error> {
     let mut tasks = Vec::new();
     while let Some(task) = reader.next().await? {
-        if selection.takes(&task) {
+        if selection.takes(&task) && guard.admits(&task).await {
             tasks.push(summary(&task));
         }
     }
@@ -164,7 +210,7 @@ async fn list(
     is_json: bool,
     out: &mut Vec<u8>,
 ) -> Result<(), Error> {
-    let tasks = summaries(reader, selection).await?;
+    let tasks = summaries(reader, selection, &mut Guard::default()).await?;
     match selection.why_empty() {
         _ if is_json => json(&tasks, out),
         Some(reason) => Ok(writeln!(out, "{reason}")?),
@@ -189,20 +235,22 @@ async fn show(
 async fn rehearse(
     reader: &mut Reader,
     selection: &mut Selection<'_>,
+    guard: &mut Guard<'_>,
     verb: &str,
     out: &mut Vec<u8>,
 ) -> Result<(), Error> {
-    let tasks = summaries(reader, selection).await?;
+    let tasks = summaries(reader, selection, guard).await?;
     if !tasks.is_empty() {
         output::table(&tasks, out)?;
     }
-    Ok(writeln!(out, "Would {verb} {}.", counted(selection.count(), "task"))?)
+    Ok(writeln!(out, "Would {verb} {}.", counted(selection.count() - guard.held.len() as u64, "task"))?)
 }
 
 /// Deletes tasks. With a client, it first sends each again.
 async fn retry_or_delete(
     reader: &mut Reader,
     selection: &mut Selection<'_>,
+    guard: &mut Guard<'_>,
     client: Option<&Client>,
     out: &mut dyn Write,
     is_stopping: &Cell<bool>,
@@ -218,6 +266,9 @@ async fn retry_or_delete(
         }
         // A task that was delivered twice is kept twice.
         if let Some(client) = client.filter(|_| !done.contains(&headers.id)) {
+            if !guard.admits(&task).await {
+                continue;
+            }
             let new_id = Uuid::new_v4().to_string();
             match client.producer().send_to_queue(&task.queue, task.again(&new_id)).await {
                 Ok(()) => sent_as = Some(new_id),
@@ -240,5 +291,5 @@ async fn retry_or_delete(
     if client.is_none() {
         writeln!(out, "Deleted {}.", counted(done.len() as u64, "task"))?;
     }
-    refused.map_or(Ok(()), Err)
+    refused.or(guard.refusal()).map_or(Ok(()), Err)
 }

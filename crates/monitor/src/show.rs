@@ -134,6 +134,7 @@ async fn task(client: &Client, db: Option<&Connection>, id: &str) -> Result<Task
         (answer.state, answer.worker) = (task.label(now()).to_owned(), task.worker().map(str::to_owned));
         (answer.progress, answer.stack_at_time_limit) = (Progress::of_event(&task), task.stack.clone());
         answer.name.clone_from(&task.name);
+        answer.warnings.clone_from(&task.warnings);
         if task.state() == State::Failed {
             answer.checkpoint =
                 tokio::time::timeout(REPLIES, Checkpoint::stored(client, id)).await.ok().flatten();

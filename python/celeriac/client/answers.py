@@ -27,7 +27,7 @@ class Answers:
         self.app = app
 
     def attach(self, link: Link) -> None:
-        link.answers.update(decode=self.decode, encode=self.encode)
+        link.answers.update(decode=self.decode, encode=self.encode, is_resumable=self.is_resumable)
         slow: tuple[Callable[..., Any], ...] = (self.result, self.send, self.resend, self.abort)
         link.slow_answers.update({answer.__name__: partial(with_fresh_database, answer) for answer in slow})
 
@@ -36,6 +36,9 @@ class Answers:
 
     def encode(self, body: bytes) -> Any:
         return encoded(json.loads(body), self.app.conf.task_serializer)
+
+    def is_resumable(self, name: str) -> list[bool]:
+        return [hasattr(self.app.tasks.get(name), "celeriac_resumable")]
 
     def result(self, task_id: str) -> Any:
         meta = self.app.backend.get_task_meta(task_id, cache=False)
@@ -62,11 +65,13 @@ class Answers:
         return [self.apply_async(name, args, kwargs, options).id]
 
     def resend(self, ids: list[str]) -> None:
-        task_id, new_id, root_id, queue = ids
+        task_id, new_id, root_id, queue, *reprs = ids
         call = self.stored_call(self.app.backend.get_task_meta(task_id, cache=False))
         if call is None:
             raise LookupError("its result has no arguments")
         options = {"task_id": new_id, "parent_id": task_id, "root_id": root_id}
+        if reprs:
+            options["argsrepr"], options["kwargsrepr"] = reprs
         # The queue's own exchange may route to other queues too.
         route = {"queue": Queue(queue, no_declare=True), "exchange": "", "routing_key": queue}
         self.apply_async(*call, {**options, **route, "headers": {"celeriac_retry_of": task_id}})

@@ -53,7 +53,8 @@ def facts(app: Any, words: list[str], beat_name: Any) -> Any:
         "event_content_type": own_content_type(app.conf.event_serializer),
         "replaces_json": not reads_json(),
         "tasks": list(app.tasks),
-        "has_results": words[0] not in ("failed", "limits") and has_results(app),
+        # Loading a backend may wait for its server, and `failed` needs it only for resumable tasks.
+        "has_results": words[0] == "failed" or words[0] != "limits" and has_results(app),
         "routed_queues": routed_queues(app),
         **deployment_facts(app),
     })  # fmt: skip

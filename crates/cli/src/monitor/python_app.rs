@@ -67,6 +67,11 @@ impl TaskApp for PythonApp {
         Some(self.tasks.contains(name))
     }
 
+    async fn is_resumable(&self, name: &str) -> bool {
+        let answer = self.link.ask("is_resumable", name.into()).await;
+        answer.is_ok_and(|answer| answer.as_list() == Some(&[Value::Bool(true)]))
+    }
+
     async fn result(&self, id: &str) -> Result<StoredResult, String> {
         from_value(self.ask_for_value("result", id.into()).await?).map_err(|error| error.to_string())
     }
@@ -78,11 +83,11 @@ impl TaskApp for PythonApp {
         Ok(answer.as_list().and_then(|parts| parts.first()?.as_str()).unwrap_or_default().to_owned())
     }
 
-    async fn resend(&self, Resend { id, new_id, root_id, queue, .. }: Resend<'_>) -> Result<(), String> {
-        self.link
-            .ask("resend", Value::List([id, new_id, root_id, queue].map(Value::from).into()))
-            .await
-            .map(drop)
+    async fn resend(&self, resend: Resend<'_>) -> Result<(), String> {
+        let Resend { id, new_id, root_id, queue, reprs, .. } = resend;
+        let texts =
+            [id, new_id, root_id, queue].into_iter().chain(reprs.into_iter().flat_map(<[_; 2]>::from));
+        self.link.ask("resend", Value::List(texts.map(Value::from).collect())).await.map(drop)
     }
 
     async fn abort(&self, id: &str) -> Result<(), String> {

@@ -9,6 +9,7 @@ use uuid::Uuid;
 use super::scope::{FOREIGN, Scope};
 use crate::app::Resend;
 use crate::error::Error;
+use crate::failed::Resumptions;
 use crate::history::{State, Task, Unkept, tasks};
 use crate::monitor::Monitor;
 use crate::text::counted;
@@ -111,6 +112,7 @@ async fn send_all(monitor: &Monitor, outcomes: &mut Outcomes) -> Result<(), Erro
             Err(error) => return Err(error.into()),
         }
     }
+    let mut resumptions = Resumptions::new(&monitor.client);
     for (id, outcome) in outcomes.iter_mut().filter(|(_, outcome)| outcome.is_none()) {
         let (key, new_id) = (id.clone(), Uuid::new_v4().to_string());
         let Some(task) = monitor.history.read(move |db| tasks::by_id(db, &key)).await? else { continue };
@@ -120,7 +122,16 @@ async fn send_all(monitor: &Monitor, outcomes: &mut Outcomes) -> Result<(), Erro
                 return Err(format!("it {FOREIGN}"));
             }
             let root_id = task.root_id.as_deref().unwrap_or(id);
-            monitor.client.app.resend(Resend { id, new_id: &new_id, root_id, queue }).await
+            let (app, name) = (&monitor.client.app, task.name.as_deref().unwrap_or_default());
+            let was_handed_over = task.attempts.iter().any(|attempt| attempt.label() == "handed over");
+            if was_handed_over || app.is_resumable(name).await {
+                resumptions
+                    .find(id)
+                    .await
+                    .map_err(|reason| format!("{reason}. If it should, call it anew"))?;
+            }
+            let reprs = task.args.as_deref().zip(task.kwargs.as_deref());
+            app.resend(Resend { id, new_id: &new_id, root_id, queue, reprs }).await
         };
         if outcome.insert(sent.await).is_ok() {
             note_sent(monitor, id, new_id).await?;
@@ -136,6 +147,7 @@ async fn send_kept(
     reader: &mut Reader,
     outcomes: &mut Outcomes,
 ) -> Result<(), Error> {
+    let mut resumptions = Resumptions::new(&monitor.client);
     while let Some(failed) = reader.next().await? {
         let id = &failed.message.headers.id;
         match outcomes.get_mut(id) {
@@ -144,6 +156,12 @@ async fn send_kept(
             // A task that was delivered twice is kept twice.
             Some(Some(Ok(()))) => reader.delete().await?,
             Some(outcome @ None) => {
+                if let Some(reason) = resumptions.obstacle(&failed).await {
+                    *outcome = Some(Err(format!(
+                        "{reason}. To allow that, run `celeriac failed retry --start-over` with the id {id:?}"
+                    )));
+                    continue;
+                }
                 let new_id = Uuid::new_v4().to_string();
                 let sending = monitor.client.producer().send_to_queue(&failed.queue, failed.again(&new_id));
                 let sent = match tokio::time::timeout(CONFIRMATION, sending).await {

@@ -116,11 +116,15 @@ pub struct Checkpoint {
 
 impl Checkpoint {
     pub async fn stored(client: &Client, id: &str) -> Option<Self> {
-        let app = Some(&client.app).filter(|app| app.has_results())?;
-        let Checkpoint { step, cursor, handovers } =
-            from_value(app.result(&checkpoint_id(id)).await.ok()?.value).ok()?;
+        if client.app.has_results() { Self::read(client, id).await.ok()? } else { None }
+    }
+
+    /// These fields are the same in every version of the record.
+    pub async fn read(client: &Client, id: &str) -> Result<Option<Self>, String> {
+        let record = client.app.result(&checkpoint_id(id)).await?.value;
+        let Ok(Checkpoint { step, cursor, handovers }) = from_value(record) else { return Ok(None) };
         let [step, cursor] = [step, cursor].map(|text| text.map(|text| cut(&text, 1000)));
-        Some(Checkpoint { step, cursor, handovers })
+        Ok(Some(Checkpoint { step, cursor, handovers }))
     }
 }
 

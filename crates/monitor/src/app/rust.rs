@@ -55,8 +55,10 @@ impl TaskApp for RustApp {
         let headers = TaskHeaders {
             root_id: Some(resend.root_id.to_owned()),
             parent_id: Some(resend.id.to_owned()),
-            argsrepr: Some(repr::args(&body.args)),
-            kwargsrepr: Some(repr::kwargs(&body.kwargs)),
+            argsrepr: Some(resend.reprs.map_or_else(|| repr::args(&body.args), |reprs| reprs.0.to_owned())),
+            kwargsrepr: Some(
+                resend.reprs.map_or_else(|| repr::kwargs(&body.kwargs), |reprs| reprs.1.to_owned()),
+            ),
             origin: Some(settings.origin.clone()),
             other: Map::from_iter([(RETRY_OF, Value::from(resend.id))]),
             ..TaskHeaders::new(name, resend.new_id)

@@ -12,6 +12,12 @@ pub trait TaskApp: Send + Sync {
     /// Whether it has a task. `None` if the monitor does not know the app's tasks.
     fn has_task(&self, name: &str) -> Option<bool>;
 
+    /// Whether it is known to have a resumable task with this name.
+    #[doc(hidden)]
+    async fn is_resumable(&self, _name: &str) -> bool {
+        false
+    }
+
     /// The stored state of a task.
     async fn result(&self, id: &str) -> Result<StoredResult, String>;
 
@@ -56,4 +62,7 @@ pub struct Resend<'a> {
     pub root_id: &'a str,
     /// A queue that exists.
     pub queue: &'a str,
+    /// The reprs of the arguments as they were sent, by which a resumable task recognizes its checkpoints.
+    #[doc(hidden)]
+    pub reprs: Option<(&'a str, &'a str)>,
 }

@@ -159,7 +159,7 @@ fn take(monitor: &Monitor, body: celeriac_protocol::Value, of_tasks: &mut Vec<Ev
     let now = now();
     for event in Event::read_all(body) {
         match event {
-            Ok(event) if event.group() == "task" && Task::id_in(&event).is_none() => {
+            Ok(event) if Task::is_subject_of(&event) && Task::id_in(&event).is_none() => {
                 skip(monitor, "the event has no valid uuid".to_owned());
             }
             Ok(mut event) => {
@@ -167,7 +167,7 @@ fn take(monitor: &Monitor, body: celeriac_protocol::Value, of_tasks: &mut Vec<Ev
                 live.events += 1;
                 match event.group() {
                     "worker" => live.cluster.on_worker_event(&event, now),
-                    "task" => {
+                    _ if Task::is_subject_of(&event) => {
                         live.cluster.on_task_event(&mut event, now);
                         of_tasks.push(event);
                     }

@@ -8,12 +8,16 @@ use celeriac_worker::failed::true_exception;
 
 use super::attempt::Attempt;
 use super::state::State;
-use super::task::{MAX_NAME, MAX_TEXT, MAX_TRACEBACK, Step, Task, Unkept, WORKER_LOST, number, text};
+use super::task::{
+    MAX_NAME, MAX_TEXT, MAX_TRACEBACK, Step, Task, Unkept, WARNING, WORKER_LOST, number, text,
+};
 use crate::text::{cut, tail};
 
 /// Of more attempts, the first and the last ones are kept.
 const MAX_ATTEMPTS: usize = 30;
 const MAX_FRAMES: usize = 70;
+/// Of more warnings, too, the first and the last ones are kept.
+const MAX_WARNINGS: usize = 10;
 
 /// A field that only celeriac's workers send.
 fn own<'a>(event: &'a Event, name: &str) -> Option<&'a Value> {
@@ -36,6 +40,7 @@ impl Task {
             "revoked" => self.on_ended(event, State::Revoked),
             "rejected" if own(event, "handover").is_some() => self.on_ended(event, State::Pending),
             "rejected" => self.on_ended(event, State::Rejected),
+            _ if event.kind == WARNING => self.on_warning(event),
             _ => self.on_own_kind(event),
         };
         self.end_replaced();
@@ -66,6 +71,16 @@ impl Task {
         let is_first =
             before.is_none() && self.eta.is_none() && self.attempts.len() == 1 && retries(event) == 0;
         started.filter(|_| is_first).map_or(Step::Other, |at| Step::Waited((at - event.timestamp).max(0.0)))
+    }
+
+    fn on_warning(&mut self, event: &Event) -> Step {
+        let text = event.fields.get("text").and_then(Value::as_str).map(|text| cut(text, MAX_TEXT));
+        let Some(text) = text.filter(|text| !self.warnings.contains(text)) else { return Step::Repeated };
+        self.warnings.push(text);
+        if self.warnings.len() > MAX_WARNINGS {
+            self.warnings.remove(1);
+        }
+        Step::Other
     }
 
     fn on_own_kind(&mut self, event: &Event) -> Step {

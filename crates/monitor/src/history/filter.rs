@@ -7,7 +7,7 @@ use crate::text::duration;
 
 const MAX_LENGTH: usize = 2048;
 const MAX_TERMS: usize = 32;
-const KEYS: &str = "state, name, queue, worker, exception, since, until, id, parent, retried, dismissed, args, kwargs and result";
+const KEYS: &str = "state, name, queue, worker, exception, since, until, id, parent, retried, dismissed, warned, args, kwargs and result";
 /// What a word without a key is looked for in.
 const ALL_TEXT: &str = "(id LIKE ?# ESCAPE '\\' OR args LIKE ?# ESCAPE '\\' OR kwargs LIKE ?# ESCAPE '\\' \
                         OR result LIKE ?# ESCAPE '\\' OR exception LIKE ?# ESCAPE '\\')";
@@ -30,6 +30,7 @@ pub enum Term {
     /// Whether an operator has retried it.
     Retried(bool),
     Dismissed(bool),
+    Warned(bool),
     /// It waits for an ETA after this time.
     Scheduled(f64),
     /// A part of a column, or of the name or any text.
@@ -87,6 +88,8 @@ impl Filter {
                 }
                 Term::Retried(is_retried) => format!("(retried = 1) = {is_retried}"),
                 Term::Dismissed(is_dismissed) => format!("(retried = 2) = {is_dismissed}"),
+                Term::Warned(true) => "seq IN warned".to_owned(),
+                Term::Warned(false) => "seq NOT IN warned".to_owned(),
                 Term::Scheduled(now) => {
                     format!("seq IN (SELECT seq FROM scheduled WHERE eta > {})", add((*now).into()))
                 }
@@ -183,7 +186,8 @@ fn term(Word { key, value, is_quoted }: Word, now: f64) -> Result<Term, String> 
         "parent" => Term::Id("parent", value),
         "retried" if value == "yes" || value == "no" => Term::Retried(value == "yes"),
         "dismissed" if value == "yes" || value == "no" => Term::Dismissed(value == "yes"),
-        "retried" | "dismissed" => return Err(format!("{key}: takes yes or no.")),
+        "warned" if value == "yes" || value == "no" => Term::Warned(value == "yes"),
+        "retried" | "dismissed" | "warned" => return Err(format!("{key}: takes yes or no.")),
         "args" => Term::Text(Some("args"), value),
         "kwargs" => Term::Text(Some("kwargs"), value),
         "result" => Term::Text(Some("result"), value),

@@ -43,6 +43,7 @@ CREATE INDEX IF NOT EXISTS task_unfinished ON task (state, queue, worker) WHERE 
 CREATE TABLE IF NOT EXISTS scheduled (seq INTEGER PRIMARY KEY, queue INTEGER NOT NULL, eta REAL NOT NULL, deaths INTEGER NOT NULL);
 CREATE INDEX IF NOT EXISTS scheduled_queue ON scheduled (queue, eta);
 CREATE INDEX IF NOT EXISTS scheduled_held ON scheduled (eta) WHERE deaths > 0;
+CREATE TABLE IF NOT EXISTS warned (seq INTEGER PRIMARY KEY);
 CREATE TABLE IF NOT EXISTS backlog (
     queue TEXT NOT NULL, minute INTEGER NOT NULL, depth INTEGER NOT NULL, since REAL, at REAL NOT NULL,
     PRIMARY KEY (queue, minute)

@@ -14,6 +14,8 @@ pub(super) const MAX_TRACEBACK: usize = 16_384;
 /// Seconds after its last event at which an unfinished task is first checked.
 const FIRST_CHECK: f64 = 10.0;
 pub(super) const WORKER_LOST: &str = "WorkerLostError";
+/// The kind of a resumable task's warning.
+pub(super) const WARNING: &str = "celeriac-warning";
 /// The field that the monitor adds to `task-received` of a worker with one queue.
 pub const ONLY_QUEUE: &str = "only_queue";
 
@@ -111,6 +113,9 @@ pub struct Task {
     /// Where it was at its hard time limit.
     #[serde(skip_serializing_if = "is_default")]
     pub stack: Vec<String>,
+    /// What it has warned of as a resumable task. Each text follows its name.
+    #[serde(skip_serializing_if = "is_default")]
+    pub warnings: Vec<String>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -148,6 +153,11 @@ pub enum Step {
 }
 
 impl Task {
+    /// Whether an event is about a task.
+    pub fn is_subject_of(event: &Event) -> bool {
+        event.group() == "task" || event.kind == WARNING
+    }
+
     /// The id of an event's task, if it has a valid one.
     pub fn id_in(event: &Event) -> Option<&str> {
         event.fields.get("uuid")?.as_str().filter(|id| (1..=MAX_NAME).contains(&id.len()))

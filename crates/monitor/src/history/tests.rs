@@ -204,3 +204,23 @@ fn a_newer_history_is_refused() {
     rusqlite::Connection::open(&path).unwrap().execute_batch("PRAGMA user_version = 2").unwrap();
     assert!(History::open(&path, ROOMY).err().unwrap().to_string().contains("a newer celeriac"));
 }
+
+#[tokio::test]
+async fn warnings_are_bounded_and_change_no_state() {
+    let dir = TempDir::new();
+    let history = open(&dir, ROOMY);
+    let warning = |number: u32| {
+        let text = format!("{:02}{}", number / 2, "€".repeat(9000));
+        Event { kind: "celeriac-warning".into(), ..event("", "w", 0.5, &[("text", text.into())]) }
+    };
+    record(&history, ["id", "other"].map(|id| ended(id, "export", "succeeded", "")).concat()).await;
+    record(&history, (0..60).map(warning)).await;
+    assert_eq!(ids(&history, "warned:yes state:succeeded").await, ["id"]);
+    assert_eq!(ids(&history, "warned:no").await, ["other"]);
+    let warnings = history.read(|db| tasks::by_id(db, "id")).await.unwrap().unwrap().warnings;
+    assert!(warnings.iter().all(|text| text.len() < 4200));
+    assert_eq!(
+        warnings.iter().map(|text| &text[..2]).collect::<Vec<_>>().join(" "),
+        "00 21 22 23 24 25 26 27 28 29"
+    );
+}

@@ -162,6 +162,7 @@ impl Writer {
         timing::prune(&self.db, now)?;
         let oldest = "SELECT coalesce(min(seq), 1e18) FROM task WHERE kept = 0";
         self.db.execute(&format!("DELETE FROM scheduled WHERE eta < ?1 OR seq < ({oldest})"), [now])?;
+        self.db.execute("DELETE FROM warned WHERE seq NOT IN (SELECT seq FROM task)", [])?;
         if self.db.query_row("SELECT count(*) FROM label", [], |row| row.get::<_, i64>(0))?
             > MAX_LABELS as i64
         {
@@ -242,6 +243,9 @@ impl Writer {
             insert.execute(params![task.seq, queue, eta, task.deaths])?;
         } else if task.eta.is_some() {
             self.db.prepare_cached("DELETE FROM scheduled WHERE seq = ?1")?.execute([task.seq])?;
+        }
+        if !task.warnings.is_empty() {
+            self.db.prepare_cached("INSERT OR IGNORE INTO warned VALUES (?1)")?.execute([task.seq])?;
         }
         // An update leaves the large index of ids alone.
         let sql = match was {

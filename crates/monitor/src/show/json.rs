@@ -14,6 +14,8 @@ pub(super) struct TaskAnswer {
     pub progress: Option<Progress>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub checkpoint: Option<Checkpoint>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
     pub process: Option<Process>,
     pub stack_at_time_limit: Vec<String>,
 }

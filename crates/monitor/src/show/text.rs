@@ -99,6 +99,7 @@ pub(super) fn task(task: &TaskAnswer, out: &mut Vec<u8>) -> Result<(), Error> {
     ] {
         value.iter().try_for_each(|value| writeln!(out, "{name:10}{}", printable(value, false)))?;
     }
+    task.warnings.iter().try_for_each(|text| writeln!(out, "warning   {}", printable(text, false)))?;
     for (title, stack) in
         [("It is at:", &process.stack), ("At its time limit, it was at:", &task.stack_at_time_limit)]
     {

@@ -10,7 +10,7 @@ use crate::history::Task;
 use crate::history::timeline::Change;
 use crate::limits::keys::Keys;
 use crate::monitor::{Foreign, Live};
-use crate::text::{count, counted, rate, seconds};
+use crate::text::{count, counted, cut, rate, seconds};
 
 /// The most findings of one kind.
 pub const OF_A_KIND: usize = 5;
@@ -40,6 +40,8 @@ pub struct Recent {
     pub has_tasks: bool,
     pub overdue: Vec<Overdue>,
     pub held_back: Vec<Task>,
+    /// The newest tasks of the last day that have warnings.
+    pub warned: Vec<Task>,
     pub timing: Vec<Row>,
 }
 
@@ -172,7 +174,11 @@ fn of_tasks(recent: &Recent) -> impl Iterator<Item = Finding> {
         let text = format!(" makes its processes grow: {} in the last hour.", row.text(Column::Growth));
         finding("warning", ["The task ", &row.name, &text], "/timing?sort=growth")
     });
-    overdue.chain(more).chain(held_back).chain(leaks)
+    let warned = recent.warned.iter().enumerate().map(move |(index, task)| match task.warnings.last() {
+        Some(text) if index < OF_A_KIND => about(task, format!(" {}.", cut(text, 300))),
+        _ => finding("warning", ["More tasks have warnings.", "", ""], &tasks_path("warned:yes")),
+    });
+    warned.chain(overdue).chain(more).chain(held_back).chain(leaks)
 }
 
 fn of_workers(live: &Live, recent: &Recent) -> Vec<Finding> {

@@ -42,6 +42,8 @@ pub async fn show(State(site): State<Arc<Site>>, frame: Frame, query: Parameters
     let read = move |db: &rusqlite::Connection| {
         let first = range.first_minute(now);
         let unknown = Filter(vec![Term::State(vec![TaskState::Unknown]), Term::Since(now - 3600.0)]);
+        let warned = Filter(vec![Term::Warned(true), Term::Since(now - 86_400.0)]);
+        let warned = tasks::find(db, &warned, i64::MAX, OF_A_KIND + 1, Duration::ZERO)?.seqs;
         let recent = Recent {
             failure_age: tasks::last_failure(db)?.map(|at| (now - at).max(0.0)).filter(|age| *age <= 3600.0),
             unknown: match counts[TaskState::Unknown as usize] {
@@ -52,6 +54,7 @@ pub async fn show(State(site): State<Arc<Site>>, frame: Frame, query: Parameters
             has_tasks: counts[1..].iter().any(|count| *count > 0),
             overdue: overdue(db, now)?,
             held_back: unfinished::held_back(db, now, OF_A_KIND as u32)?,
+            warned: tasks::by_seq(db, &warned)?,
             timing: timing::table(db, Window::Hour, None, Column::Growth, now)?,
         };
         Ok((

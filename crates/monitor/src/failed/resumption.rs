@@ -1,0 +1,54 @@
+//! Keeps a retry from repeating the work of a resumable task unasked.
+//!
+//! Every run stores a record, and only that shows its progress. So a task that has finished no step is no exception.
+
+use std::time::Duration;
+
+use celeriac_worker::failed::FailedTask;
+
+use crate::answers::running::Checkpoint;
+use crate::app::Client;
+
+const PATIENCE: Duration = Duration::from_secs(10);
+
+/// Looks for the checkpoints of the tasks of one retry.
+pub(crate) struct Resumptions<'a> {
+    client: &'a Client,
+    /// Why the store cannot be read. It is not asked again, because others wait for the kept tasks meanwhile.
+    outage: Option<String>,
+}
+
+impl<'a> Resumptions<'a> {
+    pub(crate) fn new(client: &'a Client) -> Self {
+        let advice = "name their store with -A or --result-backend";
+        Resumptions { client, outage: (!client.app.has_results()).then(|| advice.to_owned()) }
+    }
+
+    /// Why a kept task would not continue where it has failed, if it is resumable.
+    pub(crate) async fn obstacle(&mut self, task: &FailedTask) -> Option<String> {
+        let headers = &task.message.headers;
+        let had_checkpoints = match task.had_checkpoints {
+            Some(stated) => stated,
+            None => self.client.app.is_resumable(&headers.task).await,
+        };
+        if had_checkpoints { self.find(&headers.id).await.err() } else { None }
+    }
+
+    /// Succeeds if the store has the task's checkpoints.
+    pub(crate) async fn find(&mut self, id: &str) -> Result<(), String> {
+        let reason = match &self.outage {
+            Some(reason) => reason,
+            None => match tokio::time::timeout(PATIENCE, Checkpoint::read(self.client, id)).await {
+                Ok(Ok(Some(_))) => return Ok(()),
+                Ok(Ok(None)) => return Err("its checkpoints are gone, so it would start over".to_owned()),
+                Ok(Err(reason)) => return Err(unreadable(&reason)),
+                Err(_) => self.outage.insert("the result store does not answer".to_owned()),
+            },
+        };
+        Err(unreadable(reason))
+    }
+}
+
+fn unreadable(reason: &str) -> String {
+    format!("its checkpoints cannot be read ({reason}), so it may start over")
+}
