@@ -15,8 +15,8 @@ use crate::test::LATER;
 /// It runs the suites that it names, as a team runs its own.
 const PYTEST_RUNNER: &str = "tests/operations/tests/own_tests.rs";
 
-/// The folders whose `test_*.py` are run.
-const PYTHON: [&str; 2] = ["python/tests", "python/tests/long"];
+/// The folders whose `test_*.py` are run. `test_queries.py` runs the last one.
+const PYTHON: [&str; 3] = ["python/tests", "python/tests/long", "python/tests/queries"];
 
 /// A line for each test program, module and file whose tests have no tier, or not the one that its place suggests.
 pub fn check<'a>(root: &Path, targets: impl IntoIterator<Item = &'a Target>) -> Result<Vec<String>> {
