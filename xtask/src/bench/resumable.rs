@@ -7,7 +7,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use celeriac_testkit::{Process, Python, RabbitMq, Redis, Signal, TempDir, Vhost, eventually};
+use celeriac_testkit::{Postgres, Process, Python, RabbitMq, Redis, Signal, TempDir, Vhost, eventually};
 
 use super::driver::{Figures, Row, run};
 use super::options::Options;
@@ -22,6 +22,8 @@ pub fn resumable(options: &Options) -> Result<()> {
     let (count, celeriac) = (options.get("--count")?, build_as_pip()?);
     let (server, workers) = (&RabbitMq::start_plain(), both(&celeriac));
     let sizes = [count, 100 * count].map(|count| (format!("{count} items"), count));
+    let tables = [("SQLite", false, count), ("SQLite", false, 10 * count), ("PostgreSQL", true, 10 * count)]
+        .map(|(name, on_postgres, count)| (format!("{name}, {count} rows"), (on_postgres, count)));
     let rows = vec![
         Row::new("deploys", workers, move |program| Site::new(server, *program).interrupt(count, 20, GRACE))
             .once(),
@@ -30,12 +32,17 @@ pub fn resumable(options: &Options) -> Result<()> {
         })
         .once(),
         Row::new("cost", sizes, |count| Site::new(server, Some(&celeriac)).cost(*count)),
+        Row::new("queryset", tables, |(on_postgres, count)| {
+            let database = on_postgres.then(Postgres::start);
+            Site::new(server, Some(&celeriac)).queryset(database.as_ref(), *count)
+        }),
     ];
     run(options, rows)
 }
 
 struct Site<'a> {
     program: Option<&'a Path>,
+    app: &'static str,
     vhost: Vhost,
     redis: Redis,
     dir: TempDir,
@@ -45,7 +52,7 @@ impl<'a> Site<'a> {
     fn new(server: &RabbitMq, program: Option<&'a Path>) -> Self {
         let dir = TempDir::new();
         dir.write("exportapp.py", workspace_file("benches/resumable/exportapp.py"));
-        Site { program, vhost: server.vhost(), redis: Redis::start(), dir }
+        Site { program, app: "exportapp", vhost: server.vhost(), redis: Redis::start(), dir }
     }
 
     /// Replaces the task's worker so many times.
@@ -76,14 +83,24 @@ impl<'a> Site<'a> {
         figures(&self.client("cost", count), &["an item beyond a plain loop, us", "peak RSS, MiB"])
     }
 
+    fn queryset(mut self, database: Option<&Postgres>, count: u64) -> Result<Figures> {
+        self.app = "rowsapp";
+        self.dir.write("rowsapp.py", workspace_file("benches/resumable/rowsapp.py"));
+        self.dir.write("database-url", database.map(|server| server.url("postgres")).unwrap_or_default());
+        let _worker = self.worker(0)?;
+        let names = ["iterator(), s", "each() / iterator()", "the same, ordered by a time", "peak RSS, MiB"];
+        figures(&self.client("compare", count), &names)
+    }
+
     fn worker(&self, number: u64) -> Result<Process> {
-        let arguments = ["-A", "exportapp", "worker", "-l", "info", "-c", "2", "-n", &format!("w{number}@h")];
+        let arguments = ["-A", self.app, "worker", "-l", "info", "-c", "2", "-n", &format!("w{number}@h")];
         Ok(start_until_ready(self.here(celery(self.program).args(arguments)))?.0)
     }
 
     fn client(&self, scenario: &str, count: u64) -> Process {
         Process::start(self.here(Python::find().command().args([
-            "exportapp.py",
+            "-m",
+            self.app,
             scenario,
             &count.to_string(),
         ])))
