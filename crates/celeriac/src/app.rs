@@ -6,6 +6,8 @@ use std::sync::Arc;
 use celeriac_broker::Transport;
 use celeriac_protocol::{LamportClock, Signature, TaskHeaders, Value};
 use celeriac_results::{ResultStore, Saved};
+use celeriac_worker::failed::RETRY_OF;
+use celeriac_worker::task::mark_new_call;
 use celeriac_worker::{Call, Producer, Registry, SendError, Settings, Worker};
 use tokio::sync::OnceCell;
 use uuid::Uuid;
@@ -153,6 +155,10 @@ impl App {
         let Inner { store, producer, .. } = &*self.0;
         let mut call = call.into_call()?;
         let options = &mut call.options;
+        let is_resumable = || self.0.registry.task(&call.task).is_some_and(|known| known.task.is_resumable());
+        if options.task_id.is_some() && options.headers.get(RETRY_OF).is_none() && is_resumable() {
+            mark_new_call(&mut options.headers);
+        }
         let id = options.task_id.take().unwrap_or_else(|| Uuid::new_v4().to_string());
         if let Some((root, parent)) = self.ancestors() {
             options.root_id.get_or_insert_with(|| root.to_owned());

@@ -233,9 +233,9 @@ pub use celeriac_worker::Worker;
 pub use celeriac_worker::settings::Config;
 pub use celeriac_worker::settings::{ConfigError, DeliveryMode, ExtraConfig, PublishRetryPolicy, Route};
 pub use celeriac_worker::{
-    ArgumentError, Call, CallOptions, CheckpointError, Each, Expires, Failure, GossipMode, NativeTask, Next,
-    Rate, RateError, Registry, Replaced, RetryOptions, Run, SendError, Settings, Shutdown, ShutdownHandle,
-    TaskOptions, WorkerError,
+    ArgumentError, Call, CallOptions, CheckpointError, Each, Expires, Failure, GossipMode, LoopItem,
+    LoopState, NativeTask, Next, Pages, Rate, RateError, Registry, Replaced, RetryOptions, Run, SendError,
+    Settings, Shutdown, ShutdownHandle, TaskOptions, WorkerError,
 };
 #[doc(hidden)]
 pub use client_context::of_parts::ClientParts;
@@ -273,8 +273,9 @@ mod pages {
     #[doc = include_str!("../../../docs/guides/rust.md")]
     struct Rust;
 
-    #[doc = include_str!("../../../docs/guides/resumable-tasks.md")]
+    #[doc = include_str!("../../../docs/guides/resumable-rust.md")]
     struct ResumableTasks;
+
     #[doc = include_str!("../../../docs/guides/workflows.md")]
     struct Workflows;
 

@@ -1,12 +1,17 @@
 //! Resumable tasks in Rust.
 
+mod generated;
+mod mistakes;
+
 use std::convert::Infallible;
+use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use celeriac::events::Received;
 use celeriac::extract::State;
 use celeriac::testing::TestApp;
-use celeriac::{App, AppBuilder, Shutdown, Task, TaskError, Value};
+use celeriac::{App, AppBuilder, Each, Shutdown, Task, TaskError, TaskMeta, Value};
 use celeriac_testkit::TempDir;
 use tokio::time::sleep;
 
@@ -45,6 +50,7 @@ async fn export(task: Task, State(notes): State<Notes>, count: u32, how: String)
         match (&*how, item, task.retries()) {
             ("retries", 1, 0) => return Err(task.retry()),
             ("restarts", 1, 0) => return Err(task.start_over().await.map(|()| task.retry())?),
+            ("rejects", 1, _) => return Err(TaskError::Reject { requeue: false, reason: String::new() }),
             ("nests", ..) => drop(task.step("inner", notes.add("inner")).await?),
             _ => {}
         }
@@ -132,6 +138,15 @@ async fn a_task_is_not_handed_over_where_later_ones_must_not_pass_it() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_task_is_handed_over_before_its_time_limit() {
+    let notes = Notes::default();
+    let app = TestApp::new(builder(&notes)).unwrap();
+    app.send(export::new(8, String::new()).time_limit(4 * SECOND)).await.unwrap();
+    app.run_until_idle().await;
+    assert_eq!(notes.all(), "open 0 1 2 3 4 5 6 7 close");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_revoke_stops_a_task_after_its_item() {
     let notes = Notes::default();
     let app = TestApp::new(builder(&notes)).unwrap();
@@ -172,8 +187,78 @@ async fn a_warm_shutdown_hands_a_task_to_the_next_worker() {
     assert!(all.split(' ').skip(1).enumerate().all(|(index, item)| item == index.to_string()), "{all}");
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_new_call_does_not_continue_an_ended_one_with_its_id() {
+    let (notes, id) = (Notes::default(), uuid::Uuid::new_v4().to_string());
+    let app = TestApp::new(builder(&notes)).unwrap();
+    let (store, call) = (app.result_store(), || export::new(3, "rejects".to_owned()).task_id(&id));
+    // Both come as redeliveries, so only their tokens tell them apart.
+    app.send(call().header("celeriac_deliveries", 0)).await.unwrap();
+    app.run_until_idle().await;
+    let record = store.fetch(&format!("{id}.checkpoint")).await.unwrap();
+    assert_eq!(record.state, celeriac::State::Success);
+    // As a kill leaves it.
+    store.forget(&record.id).await.unwrap();
+    store.store(&TaskMeta { state: celeriac::State::from_name("CHECKPOINT"), ..record }, None).await.unwrap();
+    app.send(call().header("celeriac_deliveries", 0)).await.unwrap();
+    app.run_until_idle().await;
+    assert_eq!(notes.all(), "open 0 1 open 0 1");
+}
+
+#[celeriac::task(bind, resumable)]
+async fn many(task: Task, State(notes): State<Notes>, count: u32) -> Result<(), TaskError> {
+    let work = async {
+        let mut ids =
+            task.each("ids", |after| ok((after.unwrap_or(0) + 1..=count).collect()), |id: &u32| *id);
+        while ids.next().await??.is_some() {
+            ids.item().step("load", ok("x".repeat(300))).await??;
+        }
+        Ok(())
+    };
+    let outcome = work.await;
+    notes.add(task.is_handover()).await?;
+    outcome
+}
+
+#[tokio::test(start_paused = true)]
+async fn finished_items_take_no_room() {
+    let app = TestApp::new(builder(&Notes::default()).task(many)).unwrap();
+    app.start_worker().await;
+    app.send(many::new(1100)).await.unwrap().get().await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_task_tells_a_handover_from_its_end() {
+    let notes = Notes::default();
+    let app = TestApp::interrupting(builder(&notes).task(many)).unwrap();
+    app.send(many::new(2)).await.unwrap();
+    app.run_until_idle().await;
+    assert_eq!(notes.all(), "true true false");
+}
+
+#[test]
+fn a_loop_keeps_its_auto_traits() {
+    fn has_all<T: Send + Sync + Unpin + UnwindSafe + RefUnwindSafe>() {}
+    has_all::<Each<'_, (), (), ()>>();
+}
+
 async fn until(notes: &Notes, text: &str) {
     while !notes.all().contains(text) {
         sleep(SECOND / 100).await;
     }
+}
+
+fn ok<T>(value: T) -> std::future::Ready<Result<T, Infallible>> {
+    std::future::ready(Ok(value))
+}
+
+/// What the monitor gets.
+async fn warnings_until_idle(app: &TestApp) -> String {
+    let (mut events, mut texts) = (app.events(), String::new());
+    assert!(matches!(events.next().await, Received::Connected));
+    app.run_until_idle().await;
+    while let Ok(Received::Event { event, .. }) = tokio::time::timeout(SECOND, events.next()).await {
+        texts.extend(event.fields.get("text").and_then(Value::as_str));
+    }
+    texts
 }

@@ -84,8 +84,8 @@ pub use request::{Origin, Policy, Progress, Request, RequestInfo, Stage, TaskEnt
 pub use settings::autoscale::Autoscale;
 pub use settings::{GossipMode, Settings};
 pub use task::{
-    ArgumentError, CheckpointError, Each, Failure, NativeTask, Next, Rate, RateError, Registry, Replaced,
-    RetryOptions, Run, Task, TaskError, TaskOptions,
+    ArgumentError, CheckpointError, Each, Failure, LoopItem, LoopState, NativeTask, Next, Pages, Rate,
+    RateError, Registry, Replaced, RetryOptions, Run, Task, TaskError, TaskOptions,
 };
 #[doc(hidden)]
 pub use task::{Period, Replacement, StateType, Twin};

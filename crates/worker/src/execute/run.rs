@@ -2,9 +2,10 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::pin;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use celeriac_broker::StandardFeature;
 use celeriac_protocol::{Body, EncodedBody, Signature, State, TaskMeta};
 use futures_util::future::OptionFuture;
 use tokio::sync::{oneshot, watch};
@@ -24,10 +25,11 @@ use crate::error::SendError;
 use crate::observe::counters::TaskState;
 use crate::observe::spans::OptionalSpan;
 use crate::publish::sends;
-use crate::request::Request;
 use crate::request::revokes::Revocation;
+use crate::request::{Request, RequestInfo};
 use crate::task::{
-    ArgumentError, Checkpoints, Context, Failure, Run, SoftLimit, Status, Stop, Task, TaskError,
+    ArgumentError, Checkpoints, Context, Failure, Run, RunMessage, SoftLimit, Status, Stop, Task, TaskError,
+    Warnings,
 };
 
 /// A task of this length starts after its early acknowledgement has left. For a shorter one that would take longer than its run.
@@ -126,10 +128,12 @@ async fn run_steps(
         return Box::pin(running.stop(tracer, stop)).await;
     }
     if let Some(steps) = running.replacement(&outcome) {
+        running.on_return();
         return Box::pin(running.replace(tracer, steps)).await;
     }
     match outcome {
         Outcome::Returned(Ok(value)) => {
+            running.on_return();
             if let Some(success) = running.succeed(tracer, value).await {
                 finisher.finish(tracer, running, success).await;
             }
@@ -137,9 +141,12 @@ async fn run_steps(
         Outcome::Returned(Err(TaskError::Failure(failure))) => running.fail_or_retry(tracer, failure).await,
         Outcome::Returned(Err(TaskError::Retry(options))) => running.retry(tracer, *options).await,
         Outcome::Returned(Err(TaskError::Reject { requeue, reason })) => {
-            running.decline(tracer, requeue, &reason)
+            running.decline(tracer, requeue, &reason).await;
         }
-        Outcome::Returned(Err(TaskError::Ignore)) => running.ignore(tracer).await,
+        Outcome::Returned(Err(TaskError::Ignore)) => {
+            running.on_return();
+            running.ignore(tracer).await;
+        }
         Outcome::TimedOut(limit) => running.time_out(tracer, limit).await,
         Outcome::Terminated(signal) => running.terminate(tracer, signal).await,
     }
@@ -156,11 +163,7 @@ fn match_arguments(
     let soft_limit = info.policy.soft_time_limit.map(|_| watch::channel(false));
     let (notify, soft_limit) = soft_limit.map(|(notify, watch)| (notify, SoftLimit::new(watch))).unzip();
     let extended = tracer.extended(&info.headers, &info.origin, &body);
-    let checkpoints = info.task.task.task.is_resumable().then(|| {
-        let (handovers, asking) = (tracer.handovers.clone(), info.clone());
-        let ask = Box::new(move |ran, has_progress| handovers.stop(&asking, ran, has_progress));
-        Box::new(Checkpoints::new(info.headers.clone(), info.past(), tracer.store.clone(), ask))
-    });
+    let checkpoints = info.task.task.task.is_resumable().then(|| Box::new(checkpoints_of(tracer, &info)));
     let task = Task::new(Context {
         checkpoints,
         headers: info.headers.clone(),
@@ -195,6 +198,22 @@ fn match_arguments(
         undone: false,
     };
     (running, code, notify)
+}
+
+fn checkpoints_of(tracer: &Tracer, info: &Arc<RequestInfo>) -> Checkpoints {
+    // The brokers without order are those of clouds, which may also duplicate a message or return a rejected one.
+    let has_exact_deliveries = [StandardFeature::RedeliveryMarks, StandardFeature::Order]
+        .into_iter()
+        .all(|feature| tracer.handovers.transport.supports(feature));
+    let message = RunMessage { headers: info.headers.clone(), past: info.past(), has_exact_deliveries };
+    let (handovers, asking) = (tracer.handovers.clone(), info.clone());
+    let ask = Box::new(move |ran, has_progress| handovers.stop(&asking, ran, has_progress));
+    let (events, info) = (tracer.events.clone(), info.clone());
+    let warnings = Warnings::new(move |text| {
+        tracing::warn!("Task {} {text}", info.label());
+        events.warning(&info, text);
+    });
+    Checkpoints::new(message, tracer.store.clone(), ask, warnings)
 }
 
 impl Running {
@@ -249,6 +268,12 @@ impl Running {
         self.task.take_replacement(returned.is_ok())
     }
 
+    fn on_return(&self) {
+        if let Some(checkpoints) = self.checkpoints() {
+            checkpoints.on_return();
+        }
+    }
+
     /// Handles a task that has stopped at a checkpoint.
     async fn stop(mut self, tracer: &Tracer, stop: Stop) {
         match stop {
@@ -268,7 +293,10 @@ impl Running {
     }
 
     /// Handles `Reject`: no state is stored.
-    fn decline(&mut self, tracer: &Tracer, requeue: bool, reason: &str) {
+    async fn decline(&mut self, tracer: &Tracer, requeue: bool, reason: &str) {
+        if let (false, Some(checkpoints)) = (requeue, self.checkpoints()) {
+            Box::pin(checkpoints.on_reject()).await;
+        }
         self.info.count(TaskState::Rejected, &tracer.counters);
         self.span.record(|span| span.set_state(&State::Rejected));
         tracing::info!("Task {} rejected: {reason}", self.label());

@@ -4,7 +4,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::context::Task;
-use super::resume::{CheckpointError, Checkpoints, Each};
+use super::resume::{CheckpointError, Checkpoints, Each, Level, Pages};
 
 /// For tasks with the option `resumable`. One that is not async runs these by `tokio::runtime::Handle::block_on`.
 impl Task {
@@ -18,7 +18,7 @@ impl Task {
         name: &str,
         work: impl Future<Output = Result<T, E>>,
     ) -> Result<Result<T, E>, CheckpointError> {
-        self.checkpoints()?.step(name, work).await
+        Level::top(self.checkpoints()?).step(name, work).await
     }
 
     /// The items that no earlier run has finished: `while let Some(order) = orders.next().await?? { … }`.
@@ -31,7 +31,25 @@ impl Task {
         Page: Future<Output = Result<Vec<T>, E>>,
         F: Fn(&T) -> K,
     {
-        Each::new(self.checkpoints(), name, source, key)
+        Each::new(self.checkpoints().map(Level::top), name, source, key)
+    }
+
+    /// The pages that no earlier run has finished: `while let Some(page) = pages.next().await?? { … }`.
+    ///
+    /// `source` returns the page for a token, and gets `None` at first. `token` reads the next token from a page. The loop
+    /// ends after a page with `None` or an empty token, and not at a page without items.
+    pub fn pages<P, K, E, S, Fetch, F>(&self, name: &str, source: S, token: F) -> Pages<'_, S, F>
+    where
+        S: FnMut(Option<K>) -> Fetch,
+        Fetch: Future<Output = Result<P, E>>,
+        F: Fn(&P) -> Option<K>,
+    {
+        Pages::new(self.checkpoints().map(Level::top), name, source, token)
+    }
+
+    /// Whether this run has stopped at a checkpoint, and another one continues the call. For clean-up code and middleware.
+    pub fn is_handover(&self) -> bool {
+        self.request().checkpoints.as_deref().is_some_and(Checkpoints::is_handover)
     }
 
     /// A text that is the same in all runs of this call, for a service that has to recognize a repeated step.

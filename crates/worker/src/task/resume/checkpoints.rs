@@ -1,17 +1,16 @@
 //! One run of a resumable task: when its checkpoints are stored, and where it stops.
 
-use std::collections::HashSet;
 use std::fmt;
 use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use celeriac_protocol::{TaskHeaders, repr};
 use celeriac_results::{Error, ResultStore};
 use tokio::time::{Instant, sleep, timeout};
-use uuid::{Uuid, Version};
 
+use super::message::RunMessage;
 use super::record::{Record, Store, call_of};
+use super::warnings::Warnings;
 use crate::base::lock::lock;
 
 /// The time between two writes of a cursor.
@@ -28,6 +27,12 @@ pub(super) fn misuse(name: &str, reason: impl fmt::Display) -> CheckpointError {
     CheckpointError(format!("{name:?}: {reason}"))
 }
 
+tokio::task_local!(pub(super) static WITHIN_STEP: ());
+
+pub(super) fn is_within_step() -> bool {
+    WITHIN_STEP.try_with(|()| ()).is_ok()
+}
+
 /// Why a task stops at a checkpoint.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Stop {
@@ -37,36 +42,25 @@ pub(crate) enum Stop {
     Superseded,
 }
 
-/// What a message says about earlier runs.
-pub(crate) struct Past {
-    pub handovers: u32,
-    pub is_repeated: bool,
-    /// The id under which the call has failed, if an operator has sent it again.
-    pub failed: Option<String>,
-}
-
 /// Gets the length of the run, and whether that has stored progress.
 type Ask = Box<dyn Fn(Duration, bool) -> Option<Stop> + Send + Sync>;
 
 pub(crate) struct Checkpoints {
-    headers: Arc<TaskHeaders>,
-    pub(super) call: String,
-    has_random_id: bool,
-    past: Past,
+    message: RunMessage,
+    call: String,
     /// Locked for each write, so that they keep their order.
     store: tokio::sync::Mutex<Store>,
     ask: Ask,
     began: Instant,
     pub(super) state: Mutex<State>,
-    /// Each step that runs holds a clone of the first, and an open loop one of the second.
+    /// Each step that runs holds a clone.
     pub(super) busy: Arc<()>,
-    pub(super) looping: Arc<()>,
+    pub(super) warnings: Warnings,
 }
 
 #[derive(Default)]
 pub(super) struct State {
     pub record: Record,
-    pub names: HashSet<String>,
     /// The number of changes, and up to which one they are stored.
     revision: u64,
     stored: Option<u64>,
@@ -83,7 +77,9 @@ pub(super) struct State {
     has_warned: bool,
     is_failing: bool,
     /// Whether it stores nothing more.
-    pub is_closed: bool,
+    is_closed: bool,
+    /// Whether the run has ended without a handover. Its thread may go on after a time limit.
+    has_outcome: bool,
     stop: Option<Stop>,
 }
 
@@ -92,64 +88,100 @@ impl RefUnwindSafe for Checkpoints {}
 impl UnwindSafe for Checkpoints {}
 
 impl Checkpoints {
-    pub(crate) fn new(headers: Arc<TaskHeaders>, past: Past, store: Arc<dyn ResultStore>, ask: Ask) -> Self {
-        let has_random_id =
-            Uuid::try_parse(&headers.id).is_ok_and(|id| id.get_version() == Some(Version::Random));
-        let call = call_of(&headers.id, &headers);
-        let state =
-            State { record: Record::new(&call, has_random_id.then_some(&call)), ..State::default() }.into();
+    pub(crate) fn new(
+        message: RunMessage,
+        store: Arc<dyn ResultStore>,
+        ask: Ask,
+        warnings: Warnings,
+    ) -> Self {
+        let record = message.new_record();
+        let (call, state) = (record.call.clone(), State { record, ..State::default() }.into());
         let (store, began, busy) = (Store(store).into(), Instant::now(), Arc::default());
-        Checkpoints {
-            headers,
-            call,
-            has_random_id,
-            past,
-            store,
-            ask,
-            began,
-            state,
-            busy,
-            looping: Arc::default(),
-        }
+        Checkpoints { message, call, store, ask, began, state, busy, warnings }
     }
 
     /// Reads what earlier runs have stored. Returns why the task does not start, if it is stopped while the store fails.
     pub(crate) async fn load(&self) -> Option<Stop> {
-        let Past { is_repeated, failed, .. } = &self.past;
-        let is_original = self.message() == (0, 0) && failed.is_none();
-        let is_first = is_original && !is_repeated;
+        let RunMessage { headers, past, .. } = &self.message;
         let read = async || {
             let store = self.store.lock().await;
-            Ok(match (store.read(&self.headers.id).await?, failed) {
-                ((None, _), Some(failed)) => {
-                    store.read(failed).await?.0.filter(|found| found.call == call_of(failed, &self.headers))
-                }
-                ((_, is_final), _) if is_original && is_final || is_first && !self.has_random_id => None,
-                ((found, _), _) => found.filter(|found| found.call == self.call),
+            Ok(match (store.read(&headers.id).await?, &past.failed) {
+                ((None, _), Some(failed)) => (store.read(failed).await?, failed),
+                (own, _) => (own, &headers.id),
             })
         };
-        let found = loop {
+        let ((found, has_ended), source) = loop {
             match (self.tolerate("read", read()).await, (self.ask)(self.began.elapsed(), false)) {
                 (Some(found), _) => break found,
-                (None, _) if is_first => return None,
+                (None, _) if self.message.is_first() => return None,
                 (None, None) => sleep(INTERVAL).await,
                 (None, stop) => return stop,
             }
         };
-        let is_inherited = found.as_ref().is_some_and(|found| found.call != self.call);
-        if let Some(mut found) = found {
-            found.call.clone_from(&self.call);
-            lock(&self.state).record = found;
-            tracing::info!("Task {self:?} continues from its checkpoint");
-        } else if !is_first {
-            tracing::warn!("Task {self:?} has no checkpoint, so it starts from the beginning");
-            // A task that waits in its queue for longer than `result_expires` would start over for ever.
-            lock(&self.state).is_untimed = self.past.handovers > 0;
-        }
-        if let (true, Some(failed)) = (self.save(false).await && is_inherited, failed) {
-            self.tolerate("remove", self.store.lock().await.remove(failed)).await;
+        let is_inherited = self.adopt(found, has_ended, source) && *source != headers.id;
+        if self.save(false).await && is_inherited {
+            self.tolerate("remove", self.store.lock().await.remove(source)).await;
         }
         None
+    }
+
+    /// Returns whether this run continues what was found under the id `source`.
+    fn adopt(&self, found: Option<Record>, has_ended: bool, source: &str) -> bool {
+        let message = &self.message;
+        let (reason, is_lost) = match found.filter(|found| found.call == call_of(source, &message.headers)) {
+            None => ("no checkpoint", message.past.handovers > 0),
+            Some(found) if !message.continues(&found, has_ended) => {
+                ("a checkpoint of another call with its id", message.is_redelivered() && !has_ended)
+            }
+            Some(mut found) => {
+                found.call.clone_from(&self.call);
+                found.sender = message.token().map(str::to_owned).or(found.sender);
+                lock(&self.state).record = found;
+                tracing::info!("Task {self:?} continues from its checkpoint");
+                return true;
+            }
+        };
+        // What has destroyed the checkpoints during one handover would do so again, and the task would never end.
+        lock(&self.state).is_untimed = is_lost;
+        let text = format!("has {reason}, so it starts from the beginning");
+        if !message.is_original() {
+            self.warnings.add(text);
+        } else if message.is_redelivered() {
+            // It may only have waited in another worker, so the monitor is not alarmed.
+            tracing::warn!("Task {self:?} {text}");
+        }
+        false
+    }
+
+    pub(crate) fn idempotency_key(&self, name: &str) -> String {
+        format!("{}:{name}", lock(&self.state).record.key)
+    }
+
+    pub(crate) async fn start_over(&self) -> Result<(), CheckpointError> {
+        self.unless_stopped()?;
+        self.change(false, |record| *record = Record::new(&self.call, None, record.sender.take()));
+        if !self.save(false).await && !lock(&self.state).is_closed {
+            return Err(CheckpointError(
+                "cannot discard the checkpoints while the result store fails".to_owned(),
+            ));
+        }
+        lock(&self.state).is_closed = true;
+        Ok(())
+    }
+
+    pub(crate) fn is_handover(&self) -> bool {
+        let state = lock(&self.state);
+        !state.has_outcome && matches!(state.stop, Some(Stop::Handover | Stop::Superseded))
+    }
+
+    /// The task has ended without an error.
+    pub(crate) fn on_return(&self) {
+        lock(&self.state).record.scope.on_end(&self.warnings);
+    }
+
+    /// The task has rejected its message without `requeue`.
+    pub(crate) async fn on_reject(&self) {
+        self.save(self.message.has_exact_deliveries).await;
     }
 
     pub(crate) fn has_stopped(&self) -> bool {
@@ -158,7 +190,11 @@ impl Checkpoints {
 
     /// Stores the last checkpoint, and returns why the task has stopped. A thread that runs on stops at its next one.
     pub(crate) async fn end(&self) -> Option<Stop> {
-        let stop = lock(&self.state).stop.replace(Stop::Superseded);
+        let stop = {
+            let state = &mut *lock(&self.state);
+            state.has_outcome = matches!(state.stop, None | Some(Stop::Revoked));
+            state.stop.replace(Stop::Superseded)
+        };
         if stop == Some(Stop::Handover) {
             self.change(false, |record| record.handovers = record.handovers.saturating_add(1));
         }
@@ -166,10 +202,10 @@ impl Checkpoints {
         stop
     }
 
-    /// Returns whether the store has all checkpoints. `is_final` says that the task has failed.
+    /// Returns whether the store has all checkpoints. `is_final` says that the call has ended.
     pub(crate) async fn save(&self, is_final: bool) -> bool {
         // A concurrent step that the task no longer polls may hold the lock.
-        let (Ok(store), id) = (timeout(LONG_STEP, self.store.lock()).await, &self.headers.id) else {
+        let (Ok(store), id) = (timeout(LONG_STEP, self.store.lock()).await, &self.message.headers.id) else {
             return false;
         };
         let (mut record, revision, has_advanced, has_written) = match &mut *lock(&self.state) {
@@ -180,13 +216,11 @@ impl Checkpoints {
                 (state.record.clone(), state.revision, state.has_advanced, state.stored.is_some())
             }
         };
-        let cursor = record.step.as_ref().and_then(|name| record.cursors.get(name));
-        record.cursor = cursor.map(|key| repr::value(key).chars().take(200).collect());
-        record.message = self.message();
+        record.message = self.message.number();
         let write = async {
             let (found, was_final) = store.read(id).await?;
-            let is_later = |found: Record| found.call == self.call && found.message > self.message();
-            if has_written && self.has_random_id && found.is_some_and(is_later) {
+            let is_later = |found: Record| found.call == self.call && found.message > self.message.number();
+            if has_written && self.message.has_random_id() && found.is_some_and(is_later) {
                 let state = &mut *lock(&self.state);
                 (state.stop, state.is_closed) = (Some(Stop::Superseded), true);
                 return Ok(false);
@@ -194,7 +228,7 @@ impl Checkpoints {
             if was_final {
                 store.remove(id).await?; // a store never replaces it
             }
-            store.write(id, &record, is_final).await?;
+            store.write(id, record, is_final).await?;
             let state = &mut *lock(&self.state);
             (state.stored, state.has_progress) = (Some(revision), has_advanced);
             (state.is_failing, state.store_at) = (false, self.began.elapsed() + INTERVAL);
@@ -205,10 +239,15 @@ impl Checkpoints {
 
     /// A replacement has the same id, and may have started.
     pub(crate) async fn remove(&self) {
-        let (store, id) = (self.store.lock().await, &self.headers.id);
+        let (store, id) = (self.store.lock().await, &self.message.headers.id);
         let remove = async {
             match store.read(id).await? {
-                (Some(found), false) if found.call == self.call => store.remove(id).await,
+                (Some(found), false) if found.call == self.call => {
+                    match self.tolerate("remove", store.remove(id)).await {
+                        Some(()) => Ok(()),
+                        None => store.write(id, found, true).await,
+                    }
+                }
                 _ => Ok(()),
             }
         };
@@ -225,10 +264,6 @@ impl Checkpoints {
                 (true, self.began.elapsed() + INTERVAL.max(4 * since.elapsed()));
         });
         outcome.ok()
-    }
-
-    fn message(&self) -> (u32, u32) {
-        (self.headers.retries, self.past.handovers)
     }
 
     pub(super) fn change(&self, is_progress: bool, change: impl FnOnce(&mut Record)) {
@@ -290,6 +325,6 @@ impl Checkpoints {
 
 impl fmt::Debug for Checkpoints {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}[{}]", self.headers.name(), self.headers.id)
+        write!(f, "{}[{}]", self.message.headers.name(), self.message.headers.id)
     }
 }

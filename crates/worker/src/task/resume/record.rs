@@ -3,12 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use celeriac_protocol::{Map, State, TaskHeaders, TaskMeta, from_value, time, to_value};
+use celeriac_protocol::{State, TaskHeaders, TaskMeta, Value, ValueError, from_value, repr, time, to_value};
 use celeriac_results::{Error, ResultStore};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-const VERSION: u32 = 1;
+use super::scope::Scope;
+
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The id of the result that has a task's checkpoints.
@@ -19,9 +20,13 @@ pub fn checkpoint_id(task: &str) -> String {
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(super) struct Record {
+    /// 2 if a reader of version 1 would misread it.
     version: u32,
     /// Tells it from other calls with its id.
     pub call: String,
+    /// Tells it from those with its arguments too: a token, or the process that has sent it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub sender: Option<String>,
     /// The beginning of its idempotency keys.
     pub key: String,
     /// The retries and handovers of the message whose run has written it.
@@ -30,16 +35,42 @@ pub(super) struct Record {
     pub handovers: u32,
     pub step: Option<String>,
     pub cursor: Option<String>,
-    /// By name: the values of finished steps, the keys of the last finished items, and the loops that have ended.
-    pub steps: Map,
-    pub cursors: Map,
-    pub loops: Map,
+    /// A repr for each item would cost more than the rest of it.
+    #[serde(skip)]
+    pub newer_cursor: Option<Value>,
+    /// Its fields are stored beside these. serde's `flatten` would lose types such as decimals.
+    #[serde(skip)]
+    pub scope: Scope,
 }
 
 impl Record {
-    pub(super) fn new(call: &str, key: Option<&str>) -> Self {
-        let key = key.map_or_else(|| Uuid::new_v4().to_string(), str::to_owned);
-        Record { version: VERSION, call: call.to_owned(), key, ..Record::default() }
+    pub(super) fn new(call: &str, key: Option<String>, sender: Option<String>) -> Self {
+        let key = key.unwrap_or_else(|| Uuid::new_v4().to_string());
+        Record { call: call.to_owned(), key, sender, ..Record::default() }
+    }
+
+    fn decode(value: Value) -> Option<Self> {
+        let mut record =
+            from_value::<Record>(value.clone()).ok().filter(|head| matches!(head.version, 1 | 2))?;
+        record.scope = from_value(value).ok()?;
+        record.scope.place = record.scope.place.or(record.step.clone());
+        record.scope.enter();
+        Some(record)
+    }
+
+    fn encode(mut self) -> Result<Value, ValueError> {
+        let Scope { orders, states, inner, .. } = &self.scope;
+        self.version = if orders.is_empty() && states.is_empty() && inner.is_empty() { 1 } else { 2 };
+        if let Some(key) = &self.newer_cursor {
+            self.cursor = Some(repr::value(key).chars().take(200).collect());
+        }
+        let mut value = to_value(&self)?;
+        if let (Value::Map(fields), Value::Map(scope)) = (&mut value, to_value(&self.scope)?) {
+            for (name, field) in scope.into_iter().filter(|(name, _)| name != "item" && name != "before") {
+                fields.insert(name, field);
+            }
+        }
+        Ok(value)
     }
 }
 
@@ -59,16 +90,16 @@ impl Store {
             Err(Error::Invalid { .. }) => return Ok((None, true)),
             meta => meta?,
         };
-        let record = from_value::<Record>(meta.result).ok().filter(|record| record.version == VERSION);
-        Ok((record, meta.state == State::Success))
+        Ok((Record::decode(meta.result), meta.state == State::Success))
     }
 
     /// Some stores let only final states expire, and the other final states must hold an exception.
-    pub(super) async fn write(&self, task: &str, record: &Record, is_final: bool) -> Result<(), Error> {
+    pub(super) async fn write(&self, task: &str, record: Record, is_final: bool) -> Result<(), Error> {
         let id = checkpoint_id(task);
         let meta = TaskMeta {
             state: if is_final { State::Success } else { State::from_name("CHECKPOINT") },
-            result: to_value(record)
+            result: record
+                .encode()
                 .map_err(|error| Error::Encode { id: id.clone(), reason: error.to_string() })?,
             date_done: Some(time::iso(chrono::Utc::now())),
             ..TaskMeta::pending(&id)

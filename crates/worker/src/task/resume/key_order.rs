@@ -1,0 +1,61 @@
+//! Notices a source that filters by its key and orders by something else.
+//!
+//! Keys in no order prove nothing, since a service may look an id up to continue after it. But a source that compares them
+//! returns some again, and has then skipped others.
+
+use std::cmp::Ordering;
+use std::collections::HashSet;
+
+use celeriac_protocol::Value;
+
+use super::warnings::Warnings;
+
+/// The keys of the last answer, if they were in no order.
+#[derive(Default)]
+pub(super) struct KeyOrder(HashSet<String>);
+
+impl KeyOrder {
+    /// Takes the keys of an answer, and returns one that shows the mistake.
+    pub(super) fn repeated<'k>(
+        &mut self,
+        name: &str,
+        keys: &'k [Value],
+        warnings: &Warnings,
+    ) -> Option<&'k Value> {
+        let (earlier, text) = (std::mem::take(&mut self.0), |key: &Value| format!("{key:?}"));
+        let has =
+            |order| keys.iter().zip(keys.iter().skip(1)).any(|(one, next)| compare(one, next) == Some(order));
+        if has(Ordering::Greater) && has(Ordering::Less) {
+            self.0 = keys.iter().map(text).collect();
+            // A database may have another order for texts.
+            if matches!(keys, [Value::Int(_) | Value::Float(_), ..]) {
+                warnings.add(format!(
+                    "gets the items of '{name}' out of the order of their keys; some may be skipped"
+                ));
+            }
+        }
+        keys.iter().find(|key| !earlier.is_empty() && earlier.contains(&text(key)))
+    }
+}
+
+fn compare(one: &Value, other: &Value) -> Option<Ordering> {
+    use Value::{BigInt, Bytes, Date, DateTime, Decimal, Float, Int, List, String, Uuid};
+    match (one, other) {
+        (Int(one), Int(other)) => one.partial_cmp(other),
+        (Float(one), Float(other)) => one.partial_cmp(other),
+        (Bytes(one), Bytes(other)) => one.partial_cmp(other),
+        (BigInt(one), BigInt(other)) | (Decimal(one), Decimal(other)) => {
+            one.parse::<f64>().ok()?.partial_cmp(&other.parse().ok()?)
+        }
+        (String(one), String(other))
+        | (Uuid(one), Uuid(other))
+        | (Date(one), Date(other))
+        | (DateTime(one), DateTime(other)) => one.partial_cmp(other),
+        (List(one), List(other)) => one
+            .iter()
+            .zip(other)
+            .find(|(one, other)| one != other)
+            .and_then(|(one, other)| compare(one, other)),
+        _ => None,
+    }
+}
