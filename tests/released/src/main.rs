@@ -6,6 +6,7 @@
 #![allow(deprecated, reason = "it uses the names of the released versions")]
 
 mod api;
+mod checkpoints;
 mod files;
 mod frozen;
 mod running;
@@ -35,8 +36,9 @@ fn command_line() -> Result<ExitCode> {
 fn check() -> Result<ExitCode> {
     let runtime = Runtime::new()?;
     let files: (&str, Check) = ("files", |runtime| runtime.block_on(files::check()));
+    let checkpoints: (&str, Check) = ("checkpoints", |runtime| runtime.block_on(checkpoints::check()));
     let mut failed = Vec::new();
-    for (name, check) in api::CHECKS.into_iter().chain([files]) {
+    for (name, check) in api::CHECKS.into_iter().chain([files, checkpoints]) {
         // A failed assertion panics, and is printed by that.
         let outcome = catch_unwind(AssertUnwindSafe(|| check(&runtime)));
         if let Ok(Err(error)) = &outcome {
