@@ -40,6 +40,7 @@ mod redis_credentials;
 mod redis_list;
 mod redis_sharing;
 mod resumable;
+mod resumable_queries;
 mod rust_client;
 mod rust_traces;
 mod same_process;

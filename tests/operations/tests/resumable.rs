@@ -1,5 +1,8 @@
 //! Resumable tasks of a Python app. `python/tests/test_resumable.py` has the rules of steps and loops.
 
+mod operators;
+mod time_limits;
+
 use celeriac_testkit::{Process, Signal, eventually, rabbitmq, redis, workspace_root};
 use serde_json::{Value, json};
 
@@ -301,24 +304,4 @@ fn a_lost_checkpoint_is_logged_and_the_task_starts_over() {
     });
     second.wait_for_line("has no checkpoint, so it starts from the beginning", DEADLINE);
     assert_eq!((&*site.finish(&id), site.count("open"), site.count("0")), (SUCCESS, 2, 2));
-}
-
-#[test]
-fn the_monitor_shows_step_cursor_and_handovers() {
-    let site = Exports::new(Project::on_rabbitmq, "", "");
-    let monitor = start(&site.0.line(Program::Celeriac, "monitor --port 0"), "Connected to");
-    let line = monitor.wait_for_line("http://127.0.0.1", DEADLINE);
-    let url = line.split_whitespace().find(|word| word.starts_with("http://")).unwrap().trim_end_matches('/');
-    let worker = site.worker();
-    let id = site.begin("export.delay('a')");
-    stop(&worker);
-    let cursor = site.0.notes("a").pop().unwrap();
-    let parts =
-        [">handed over<", r#""step">items<"#, &format!(r#""cursor"><code>{cursor}<"#), r#""handovers">1<"#];
-    eventually(DEADLINE, "the task's page", || {
-        let page = output(site.0.any_command("curl").args(["-s", &format!("{url}/task/{id}")]));
-        parts.iter().all(|part| page.contains(part)).then_some(())
-    });
-    let shown = output(&site.0.line(Program::Celeriac, &format!("show task {id}")));
-    assert!(shown.contains(&format!("step      items\ncursor    {cursor}\nhandovers 1")), "{shown}");
 }

@@ -37,10 +37,11 @@ def takes(name):
 
 
 @app.task(**OPTIONS)
-def export(self, name):
+def export(self, name, pause=0.02):
     note("runs", name)
     price = step("open", note, name, "open")
-    step(f"on-{os.getpid()}", int)
+    if os.path.exists("new-step"):
+        step("<new>", int)
     for item in each("items", numbers(name)):
         if takes("fail"):
             raise ValueError(item)
@@ -49,7 +50,7 @@ def export(self, name):
         if takes("crash"):
             os._exit(1)
         note(name, item)
-        time.sleep(0.02)
+        time.sleep(pause)
     step("close", note, name, "close")
     return repr(price)
 
@@ -66,10 +67,35 @@ async def export_async(self, name):
     return repr(price)
 
 
+@app.task(**OPTIONS)
+def export_shops(self):
+    """Only the second of its three shops has many orders."""
+    names = ["before", "a", "later"]
+    shops = each("shops", lambda after: range(0 if after is None else after + 1, 3), state=0)
+    for shop in shops:
+        shops.state += 1_000_000
+        for order in each("orders", numbers("a" if shop == 1 else ".")):
+            note(names[shop], order)
+            shops.state += 1
+            time.sleep(0.02)
+    return shops.state
+
+
 @app.task
 def echo(value):
     note("echo", value)
     return value
+
+
+def print_states():
+    """The tasks' states after each event, as Flower gets them from Celery."""
+
+    def on_event(event):
+        state.event(event)
+        print(event["type"], *(task.state for task in state.tasks.values()))
+
+    state = app.events.State()
+    app.events.Receiver(app.connection(), handlers={"*": on_event}).capture()
 
 
 def outcome(task_id):
