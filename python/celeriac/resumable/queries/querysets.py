@@ -158,7 +158,8 @@ class QuerysetPager(Pager):
             return Sql(f"({{}}) {operator}", expression)
         if operator != "IN":
             return Sql(f"({{}}) {operator} %s", expression, parameters=(value,))
-        if set(map(type, value)) == {int}:  # psycopg takes longer for a parameter than for a row
+        # psycopg is slow with many parameters, whereas SQLite would cache each distinct statement.
+        if connections[self.queryset.db].vendor == "postgresql" and set(map(type, value)) == {int}:
             return Sql(f"({{}}) IN ({str(value)[1:-1]})", expression)
         return Sql(f"({{}}) IN ({', '.join(['%s'] * len(value))})", expression, parameters=tuple(value))
 
