@@ -13,6 +13,7 @@ import django.conf
 django.conf.settings.configure(DATABASES={"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": ":memory:"}})
 django.setup()
 import logging, sys
+from itertools import islice
 from pathlib import Path
 from celery import Celery
 from celeriac.testing import run_interrupted
@@ -39,13 +40,13 @@ open_upload = lambda shop: say("open") or shop
 append = lambda upload, order: say(f"{upload}:{order.id}")
 close_upload = lambda upload: say("close")
 fetch_contacts = {None: {"items": [], "next": "x"}, "x": {"items": [7], "next": ""}}.get
-save_contacts = set_status = say
+save_contacts = set_status = send_greeting = say
 stage = lambda job: len(Staged.objects.bulk_create([Staged(job=job), Staged(job=job)]))
 load = lambda row: say(row.id)
 unstage = lambda job: Staged.objects.all().delete()
 """
 AFTER = """
-for call in (export, 1), (export_all,), (import_contacts,), (import_orders, 9):
+for call in (export, 1), (export_all,), (import_contacts,), (import_orders, 9), (greet, "ab"):
     print(run_interrupted(*call))
 run_interrupted(write_csv, sys.argv[1])
 Order.objects.bulk_create(Order(shop_id=1, cents=1) for _ in range(1100))
@@ -67,6 +68,7 @@ class Guide(unittest.TestCase):
             "open 2:2 close open 1:1 1:3 close None",
             "[] [7] None",
             "1 2 9 done None",
+            "a b None",
             "1110 1102",
         ]
         self.assertEqual(done.stdout.splitlines(), expected)

@@ -56,7 +56,8 @@ def each(
     run = current()
     pager = pager_for(name, source, session)
     if not isinstance(name, str) or not (pager or callable(source)):
-        raise CheckpointError(f"expected a name and a function or a query, not {type(name)} and {type(source)}")
+        wanted = "a name and a function that returns the items after a key, or a query"
+        raise CheckpointError(f"expected {wanted}, not {type(name)} and {type(source)}")
     if batch is not None and (not isinstance(batch, int) or batch < 1):
         raise CheckpointError(f"{name!r}: batch must be a positive integer, not {batch!r}")
     items: Source

@@ -40,13 +40,16 @@ class Position:
         #: Whether the end of the current item needs nothing but a new cursor.
         self.is_routine = False
         source.start(self.data["cursors"].get(name), self.discard)
+        for begun in self.data["inner"].get(name, [])[-1:]:
+            source.begin_with(begun.get("rows", []))
 
     def resume(self) -> None:
         states = self.data["states"].get(self.name, [])
         has_other_order = self.data["orders"].get(self.name) != self.source.order and not self.has_ended
         if has_other_order or len(states) != len(self.states):
-            change = "its kind of source or its order" if has_other_order else "whether it has a state"
-            advice = "finish the task with the earlier code, or rename the loop to start it anew"
+            orders = [order or "its key" for order in (self.data["orders"].get(self.name), self.source.order)]
+            change = f"its order from {orders[0]} to {orders[1]}" if has_other_order else "whether it has a state"
+            advice = "keep that the same in all runs, or rename the loop to start it anew"
             raise CheckpointError(f"{self.name!r} has changed {change} since it began; {advice}")
         self.states.restore(self.run.copy(self.name, states))
 
@@ -71,13 +74,15 @@ class Position:
         item = self.run.copy(self.name, self.source.identity(self.key))
         before = self.states.storable(self.run, self.finished[1])
         begun: list[Record] = self.data["inner"].get(self.name, [])
-        data = next((one for one in begun if is_same(one["item"], item)), None)
-        others = [one for one in begun if one is not data]
+        rows = self.source.rows(self.key)
+        # A batch stays the same item although some of its rows have been deleted.
+        data = next((one for one in begun if is_same(one["item"], item) or shares_a_row(one, rows)), None)
+        others = [one for one in begun if one is not data and not one.get("rows")]
         if begun and data is None:
             self.warn_of(begun[-1])
         # Its inner loops would put back states that lack the items in between.
         if data is None or data.get("states") and not is_same(data["before"], before):
-            data = {"item": item, "before": before}
+            data = {"item": item, "before": before, "rows": rows}
         self.data["inner"][self.name] = [*others[-MAX_BEGUN:], data]
         return data
 
@@ -160,3 +165,7 @@ class Position:
         for table in "cursors", "states", "inner":
             self.data[table].pop(self.name, None)
         self.run.renew_record(self.name)
+
+
+def shares_a_row(begun: Record, rows: list[Any]) -> bool:
+    return bool(rows) and rows[0] in begun.get("rows", ())

@@ -9,9 +9,12 @@ The task itself is a *scope*, and so is each begun item that has steps or loops.
 | `handlers` | by name: the steps that ran while an exception was raised |
 | `orders` | by loop: what its cursor means, unless that is the task's own key |
 | `states` | by loop: a list of the states of the loops around it, outermost first, and then its own |
-| `inner` | by loop: a list of scopes, each with `item`, which identifies it, and `before`, the states at its start |
+| `inner` | by loop: a list of the scopes of begun items |
 
-A record with any of the last three has version 2, because a reader of version 1 would misread it.
+An item's scope also has `item`, which identifies it, `before`, the states at its start, and `rows`, the cursors of its
+rows in a query.
+
+A record with `orders`, `states` or `inner` has version 2, because a reader of version 1 would misread it.
 """
 
 from __future__ import annotations

@@ -47,20 +47,31 @@ class Source:
         """By what a later run recognizes this item."""
         return key
 
+    def rows(self, key: Any) -> list[Any]:
+        """The cursors by which a later run can fetch this item again, if any."""
+        return []
+
+    def begin_with(self, rows: list[Any]) -> None:
+        """Makes the first page of these rows, which a begun item had. Its own steps may have unlisted them."""
+
 
 class Query(Source):
     def __init__(self, pager: Pager, batch: int) -> None:
         self.pager, self.order, self.size = pager, pager.order, max(batch, PAGE - PAGE % batch)
+        self.begun: list[Any] = []
 
     def fetch(self) -> Iterable[Pair]:
-        return self.pairs(*self.pager.fetch(self.last, self.size))
+        page = self.pager.fetch_again(self.begun) if self.begun else self.pager.fetch(self.last, self.size)
+        return self.pairs(*page)
 
     async def async_fetch(self) -> AsyncIterator[Pair]:
-        for pair in self.pairs(*await self.pager.async_fetch(self.last, self.size)):
+        page = self.pager.async_fetch_again(self.begun) if self.begun else self.pager.async_fetch(self.last, self.size)
+        for pair in self.pairs(*await page):
             yield pair
 
     def pairs(self, items: list[Any], keys: list[Any]) -> Iterable[Pair]:
-        self.has_more = bool(items)
+        self.has_more = bool(items or self.begun)
+        self.begun = []
         if items:
             self.last = self.cursor(keys[-1])
         return zip(items, keys)
@@ -70,6 +81,12 @@ class Query(Source):
 
     def identity(self, key: Any) -> Any:
         return self.pager.identity(key)
+
+    def rows(self, key: Any) -> list[Any]:
+        return [self.cursor(key)]
+
+    def begin_with(self, rows: list[Any]) -> None:
+        self.begun = rows
 
 
 class Pages(Source):
@@ -165,32 +182,42 @@ class Batches(Source):
 
     def __init__(self, source: Source, size: int) -> None:
         self.source, self.size, self.order = source, size, source.order
+        #: The size of a begun batch, which a deploy does not change.
+        self.begun = 0
 
     def start(self, cursor: Any, discard: Callable[[], None]) -> None:
         self.source.start(cursor, discard)
 
     def fetch(self) -> Iterator[Pair]:
         pairs = iter(self.source.fetch())
-        while batch := list(islice(pairs, self.size)):
+        while batch := list(islice(pairs, self.begun or self.size)):
             yield unzip(batch)
-        self.has_more = self.source.has_more
+        self.has_more, self.begun = self.source.has_more, 0
 
     async def async_fetch(self) -> AsyncIterator[Pair]:
         batch = []
         async for pair in self.source.async_fetch():
             batch.append(pair)
-            if len(batch) == self.size:
+            if len(batch) == (self.begun or self.size):
                 yield unzip(batch)
                 batch = []
         if batch:
             yield unzip(batch)
-        self.has_more = self.source.has_more
+        self.has_more, self.begun = self.source.has_more, 0
 
     def cursor(self, key: Any) -> Any:
         return self.source.cursor(key[-1])
 
     def identity(self, key: Any) -> Any:
-        return sha256(repr([self.source.identity(one) for one in key]).encode()).hexdigest()[:32]
+        parts = [self.source.identity(one) for one in key]
+        return f"{parts[0]} to {parts[-1]} ({sha256(repr(parts).encode()).hexdigest()[:16]})"
+
+    def rows(self, key: Any) -> list[Any]:
+        return [row for one in key for row in self.source.rows(one)]
+
+    def begin_with(self, rows: list[Any]) -> None:
+        self.begun = len(rows)
+        self.source.begin_with(rows)
 
 
 def may_be_page(item: Any) -> bool:

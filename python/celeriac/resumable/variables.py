@@ -6,6 +6,7 @@ import dis
 import io
 import sys
 from collections import Counter, defaultdict, deque
+from collections.abc import Iterator
 from decimal import Decimal
 from inspect import CO_ASYNC_GENERATOR, CO_GENERATOR
 from traceback import walk_stack
@@ -50,12 +51,22 @@ class Variables:
 
 
 def collects(code: CodeType, name: str, value: Any) -> bool:
-    """A number that is never computed, such as an index, collects nothing."""
-    if type(value) not in COLLECTORS or is_empty(value) or name in code.co_freevars:
+    """The variable of a `for` collects nothing, and nor does a number that is never computed."""
+    if type(value) not in COLLECTORS or is_empty(value):
         return False
-    steps = list(dis.get_instructions(code))
-    stores = (after for one, after in zip(steps, steps[1:]) if one.opname.endswith(("BINARY_OP", "_ADD")))
-    return type(value) not in SUMS or any(one.opname.startswith("STORE") and one.argval == name for one in stores)
+    if type(value) in SUMS:
+        return any(one.startswith(("BINARY_OP", "BINARY_ADD", "INPLACE")) for one in origins(code, name))
+    return any(not one.startswith(("FOR_ITER", "UNPACK")) for one in origins(code, name))
+
+
+def origins(code: CodeType, name: str) -> Iterator[str]:
+    """The instructions whose values the function assigns to this variable."""
+    last = ""
+    for one in dis.get_instructions(code):
+        if not one.opname.startswith("STORE"):
+            last = one.opname
+        elif name in (one.argval if isinstance(one.argval, tuple) else [one.argval]):
+            yield last
 
 
 def is_empty(value: Any) -> bool:
