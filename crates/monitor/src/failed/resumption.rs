@@ -20,8 +20,7 @@ pub(crate) struct Resumptions<'a> {
 
 impl<'a> Resumptions<'a> {
     pub(crate) fn new(client: &'a Client) -> Self {
-        let advice = "name their store with -A or --result-backend";
-        Resumptions { client, outage: (!client.app.has_results()).then(|| advice.to_owned()) }
+        Resumptions { client, outage: None }
     }
 
     /// Why a kept task would not continue where it has failed, if it is resumable.
@@ -31,6 +30,12 @@ impl<'a> Resumptions<'a> {
             Some(stated) => stated,
             None => self.client.app.is_resumable(&headers.task).await,
         };
+        // Scripts that name only the broker have to keep working.
+        if had_checkpoints && !self.client.app.has_results() {
+            let advice = "with -A or --result-backend, they are looked for first";
+            tracing::warn!("Task {:?} starts over if its checkpoints are gone; {advice}.", headers.id);
+            return None;
+        }
         if had_checkpoints { self.find(&headers.id).await.err() } else { None }
     }
 

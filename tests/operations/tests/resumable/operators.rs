@@ -127,12 +127,14 @@ fn a_failed_task_starts_over_only_with_a_flag() {
     assert!(site.outcome(&plain).starts_with("FAILURE"));
     let (id, Project { broker, backend, .. }) = (site.fail(), &site.0);
     stop(&worker);
-    let without_store = ["-b", broker, "--result-backend", "rpc://"];
-    assert!(site.assert_refuses(&without_store, &id, "cannot be read").contains(&plain));
-    assert!(site.command("failed retry --all --dry-run").contains("Would retry 1 task."));
+    let without_store = ["-b", broker, "--result-backend", "rpc://", "failed", "retry", "--all", "--dry-run"];
+    let blind = site.0.run(Program::Celeriac, &without_store);
+    assert!(blind.stdout.contains("Would retry 2") && blind.stderr.contains("starts over if"), "{blind:?}");
+    assert!(site.command("failed retry --all --dry-run").contains("Would retry 2 tasks."));
 
     redis_cli(backend, &["del", &site.checkpoints()]);
-    site.assert_refuses(&["-b", broker, "--result-backend", backend], &id, "checkpoints are gone");
+    let sent = site.assert_refuses(&["-b", broker, "--result-backend", backend], &id, "checkpoints are gone");
+    assert!(sent.contains(&plain), "{sent}");
     monitor.retry(&id, "checkpoints are gone");
     assert!(site.command("failed retry --all --dry-run").contains("Would retry 0 tasks."));
 
