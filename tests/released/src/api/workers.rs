@@ -27,6 +27,9 @@ pub async fn check() -> Result<()> {
     });
     let app = app.build()?;
     let worker = Running::start(&app, NODE).await?;
+    // A worker answers and runs tasks before its last step has started, and a shutdown ends its start.
+    let has_started = || journal.lock().unwrap_or_else(PoisonError::into_inner).first().copied();
+    celeriac_testkit::eventually(DEADLINE, "the start of the step", has_started);
     app.send(add::new(1, 2)).await?.get_timeout(DEADLINE).await?;
     commands(&app).await?;
     counters(&worker.counters);
