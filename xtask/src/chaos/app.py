@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 import os
 import select
 import sys
 import time
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
@@ -55,42 +58,71 @@ def note(*words: Any) -> None:
 
 
 def work(task: Any, number: int, seconds: float, retries: int, key: int | None, items: int) -> int:
+    with noted_run(task, number, retries) as run:
+        while is_held(task):
+            time.sleep(0.03)
+        if items and each:
+            for item in each_of(items):
+                time.sleep(seconds / items)
+                note(f"item-{item}", *run)
+        else:
+            with watched_state(task, number):
+                time.sleep(seconds)
+    return number
+
+
+async def async_work(task: Any, number: int, seconds: float, retries: int, key: int | None, items: int) -> int:
+    with noted_run(task, number, retries) as run:
+        while is_held(task):
+            await asyncio.sleep(0.03)
+        if items and each:
+            async for item in each_of(items):
+                await asyncio.sleep(seconds / items)
+                note(f"item-{item}", *run)
+        else:
+            with watched_state(task, number):
+                await asyncio.sleep(seconds)
+    return number
+
+
+def work_in_new_loop(task: Any, number: int, seconds: float, retries: int, key: int | None, items: int) -> int:
+    return asyncio.run(async_work(task, number, seconds, retries, key, items))
+
+
+@contextmanager
+def noted_run(task: Any, number: int, retries: int) -> Iterator[tuple[Any, ...]]:
+    """Notes the start and the end of a run, and then retries if the call asks for it."""
     run = (number, task.request.retries, os.environ["LIFE"], os.getpid())
     note("start", *run)
     if task.request.delivery_info.get("redelivered"):
         note("redelivered", number)
-    while (".holds" in task.name or not HAS_HOLDERS) and os.path.exists("gate"):
-        time.sleep(0.03)
-    if items and each:
-        work_through(items, seconds / items, run)
-    elif task.name.endswith(".again"):
-        watch_state(task, number, seconds)
-    else:
-        time.sleep(seconds)
-    note("end", *run)
-    if task.request.retries < retries:
-        # With delayed delivery, Celery would send it to the default queue.
-        task.retry(countdown=PLAN["retry_after"], queue=task.name.split(".")[0].removeprefix("on_"))
-    return number
-
-
-def watch_state(task: Any, number: int, seconds: float) -> None:
-    """A caller gets a failure that is stored during this run, although the run's result replaces it in the end."""
-    before = task.backend.get_state(task.request.id)
-    time.sleep(seconds)
-    if before != task.backend.get_state(task.request.id) == "FAILURE":
-        note("errback", number, "StoredFailure")
-
-
-def work_through(items: int, seconds: float, run: tuple[Any, ...]) -> None:
     try:
-        for item in each("items", lambda after: range(0 if after is None else after + 1, items)):
-            time.sleep(seconds)
-            note(f"item-{item}", *run)
+        yield run
     except BaseException as error:
         if type(error).__name__ == "Interrupted":
             note("pause", *run)
         raise
+    note("end", *run)
+    if task.request.retries < retries:
+        # With delayed delivery, Celery would send it to the default queue.
+        task.retry(countdown=PLAN["retry_after"], queue=task.name.split(".")[0].removeprefix("on_"))
+
+
+def is_held(task: Any) -> bool:
+    return (".holds" in task.name or not HAS_HOLDERS) and os.path.exists("gate")
+
+
+def each_of(items: int) -> Any:
+    return each("items", lambda after: range(0 if after is None else after + 1, items))
+
+
+@contextmanager
+def watched_state(task: Any, number: int) -> Iterator[None]:
+    """A caller gets a failure that is stored during this run, although the run's result replaces it in the end."""
+    before = task.name.endswith(".again") and task.backend.get_state(task.request.id)
+    yield
+    if before and before != task.backend.get_state(task.request.id) == "FAILURE":
+        note("errback", number, "StoredFailure")
 
 
 def errback(request: Any, error: Any = None, traceback: Any = None, *, number: int) -> None:
@@ -131,12 +163,13 @@ def make_app(store: int, queues: list[str]) -> Celery:
         app.conf.task_create_missing_queue_type = "quorum"
         app.conf.task_create_missing_queue_exchange_type = "topic"
     app.conf.update(PLAN["settings"] or {})
+    function = globals()[os.environ.get("TASK_FUNCTION", "work")]
     for queue in queues:
         app.task(name=f"on_{queue}.errback", shared=False, ignore_result=True)(errback)
         for name in PLAN["tasks"]:
             if name.startswith(f"on_{queue}."):
                 options = {key: value for word in name.split(".") for key, value in OPTIONS.get(word, {}).items()}
-                app.task(name=name, bind=True, shared=False, **options)(work)
+                app.task(name=name, bind=True, shared=False, **options)(function)
     return app
 
 

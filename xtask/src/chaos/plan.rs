@@ -43,6 +43,7 @@ pub struct Deployment {
     pub names: Option<Names>,
     pub limits: Option<LimitStore>,
     pub pool: &'static str,
+    pub coroutines: Option<Coroutines>,
     /// What the network adds to each round trip, in microseconds.
     pub delay: u64,
     /// Whether each worker counts as a machine of its own.
@@ -72,6 +73,13 @@ pub enum Store {
     None,
     Redis,
     Sql,
+}
+
+/// Where celeriac awaits the tasks, if they are `async def`. Celery runs them under `asyncio.run`, in the drawn pool.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub enum Coroutines {
+    InDrawnPool,
+    InAsyncioPool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq)]

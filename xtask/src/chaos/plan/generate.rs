@@ -7,7 +7,7 @@ mod troubles;
 use serde_json::json;
 
 use self::troubles::{SHORT_LOST_AFTER, Trouble, add_witness};
-use super::{Demands, Deployment, LimitStore, Program, Store, Worker};
+use super::{Coroutines, Demands, Deployment, Kind, LimitStore, Program, Store, Worker};
 use crate::dice::Dice;
 
 /// Longer than a reconnect takes on a busy machine.
@@ -32,7 +32,20 @@ pub fn generate(seed: u64, broker: Option<&'static str>, limits: Option<LimitSto
     if has_witness {
         add_witness(&mut deployment);
     }
-    deployment
+    Deployment { coroutines: coroutines(seed, &deployment), ..deployment }
+}
+
+/// The period has no factor in common with that of the troubles, so coroutines meet each of them.
+fn coroutines(seed: u64, deployment: &Deployment) -> Option<Coroutines> {
+    match (seed % 9, deployment.pool) {
+        // Greenlets share a thread, which can be in only one `asyncio.run`.
+        (2.., _) | (_, "gevent") => None,
+        // Celery's `solo` acknowledges later than other pools, and so is no reference for them.
+        (1, "prefork" | "threads") if !deployment.has_fault(Kind::KillChild) => {
+            Some(Coroutines::InAsyncioPool)
+        }
+        _ => Some(Coroutines::InDrawnPool),
+    }
 }
 
 fn app(dice: &mut Dice, broker: &'static str) -> Deployment {
@@ -101,7 +114,7 @@ fn add_workers(dice: &mut Dice, deployment: &mut Deployment, has_witness: bool) 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::chaos::plan::{Kind, Names};
+    use crate::chaos::plan::Names;
 
     #[test]
     fn twenty_seeds_in_a_row_meet_each_trouble_again() {
@@ -114,6 +127,14 @@ mod tests {
         let all: Vec<_> = (0..100).map(|seed| generate(seed, Some("redis"), None)).collect();
         for has_trouble in troubles {
             assert!(all.windows(20).all(|sample| sample.iter().filter(|one| has_trouble(one)).count() >= 2));
+        }
+    }
+
+    #[test]
+    fn twenty_seeds_in_a_row_have_coroutines_in_both_places() {
+        let all: Vec<_> = (0..100).map(|seed| generate(seed, Some("redis"), None).coroutines).collect();
+        for place in [Coroutines::InDrawnPool, Coroutines::InAsyncioPool] {
+            assert!(all.windows(20).all(|sample| sample.contains(&Some(place))));
         }
     }
 

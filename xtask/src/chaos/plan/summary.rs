@@ -15,6 +15,7 @@ impl fmt::Display for Deployment {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Deployment { name, store, pool, delay, .. } = self;
         write!(f, "{name}: store {store:?}, pool {pool}, delay {delay} µs")?;
+        self.coroutines.iter().try_for_each(|place| write!(f, ", coroutines {place:?}"))?;
         self.limits.iter().try_for_each(|limits| write!(f, ", limits in {limits:?}"))?;
         self.names.iter().try_for_each(|names| write!(f, ", names {names:?}"))?;
         let flags = [

@@ -17,7 +17,7 @@ use super::network::Network;
 use super::servers::Servers;
 use crate::bench::cpu;
 use crate::chaos::history::{History, Life, NEVER, now, sleep};
-use crate::chaos::plan::{Deployment, Kind, Program, Store, Worker};
+use crate::chaos::plan::{Coroutines, Deployment, Kind, Program, Store, Worker};
 
 /// The seconds that a client, or the start of all workers, may take.
 pub const DEADLINE: f64 = 300.0;
@@ -264,7 +264,14 @@ impl<'a> Site<'a> {
             "-Q",
             &names(queues),
         ]);
-        command.args(["-P", deployment.pool, "-c", &concurrency.to_string()]).current_dir(self.files.path());
+        let (pool, function) = match deployment.coroutines {
+            None => (deployment.pool, "work"),
+            Some(_) if self.runs_celery(*program) => (deployment.pool, "work_in_new_loop"),
+            Some(Coroutines::InDrawnPool) => (deployment.pool, "async_work"),
+            Some(Coroutines::InAsyncioPool) => ("asyncio", "async_work"),
+        };
+        command.env("TASK_FUNCTION", function);
+        command.args(["-P", pool, "-c", &concurrency.to_string()]).current_dir(self.files.path());
         if deployment.are_strangers {
             command.args(["--without-mingle", "--without-gossip"]);
         }
