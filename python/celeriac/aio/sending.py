@@ -1,0 +1,77 @@
+"""Calls `apply_async` on another thread, which takes on what Celery knows about the caller's."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from contextvars import ContextVar
+from typing import Any
+
+from celery import _state
+from celery.backends.rpc import RPCBackend
+from celery.canvas import Signature
+from celery.result import AsyncResult, GroupResult
+
+from .replies import Replies
+from .results import detach, unsubscribed
+from .threads import Threads, shared
+
+#: The most sends of an app at once. Celery's pool has 10 connections, so some remain for other threads.
+THREADS = 8
+
+_eager_depth = ContextVar("eager_depth", default=0)
+
+
+async def send(signature: Signature, *, timeout: float | None = None, **options: Any) -> AsyncResult | GroupResult:
+    """Sends a task, chain, group or chord, with the options, the result and the errors of `apply_async`.
+
+    Raises `TimeoutError` after `timeout` seconds. A send that has begun goes on after that, or after a cancellation.
+    """
+    if not isinstance(signature, Signature):
+        raise TypeError(f"send() takes a signature, such as task.s(1, 2), and not {type(signature).__name__}")
+    app, current_app = _app_of(signature), _state._get_current_app()
+    parent = _state.get_current_worker_task()
+    request, callers_queue = parent and parent.request, app.thread_oid
+    depth = _eager_depth.get() + 1 if app.conf.task_always_eager else 0
+
+    def apply() -> Any:
+        current_app.set_current()
+        with _inside(parent, request):
+            if depth:
+                _eager_depth.set(depth)
+                return signature.apply_async(**options)
+            if isinstance(app.backend, RPCBackend):
+                return Replies.of(app.backend).send(signature, options, callers_queue)
+            with unsubscribed(app.backend):
+                return detach(signature.apply_async(**options))
+
+    # Eager tasks save and restore a global of Celery's, so they may nest but not overlap.
+    threads = shared((send, app, depth), lambda: Threads(1 if depth else THREADS))
+    return await threads.call(apply, timeout, "The send timed out. The task may still be sent.")
+
+
+def _app_of(signature: Signature) -> Any:
+    # The signature of a single task names the current app, but its task's app sends it.
+    while signature._type is None:
+        tasks = getattr(signature, "tasks", ())
+        first = tasks if isinstance(tasks, Signature) else next(iter(tasks), None)
+        if not isinstance(first, Signature):
+            break
+        signature = first
+    app = (signature._type or signature).app
+    return _state._get_current_app() if app is _state.current_app else app
+
+
+@contextmanager
+def _inside(task: Any, request: Any) -> Iterator[None]:
+    """Makes the task the parent of what this thread sends."""
+    if task is None or (_state.get_current_worker_task() is task and task.request is request):
+        yield
+        return
+    _state.push_current_task(task)
+    task.request_stack.push(request)
+    try:
+        yield
+    finally:
+        task.request_stack.pop()
+        _state.pop_current_task()
