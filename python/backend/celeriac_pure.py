@@ -15,9 +15,10 @@ SCRIPTS = b'\n[project.scripts]\nceleriac = "celeriac.command:main"\n'
 
 
 def copy_package(folder: Path) -> None:
-    """Resumable tasks run on Celery's worker too."""
+    """The caller, lifespans and resumable tasks work with Celery's worker too."""
     shutil.copytree(ROOT / "python/handover", folder)
-    shutil.copytree(ROOT / "python/celeriac/resumable", folder / "resumable")
+    for name in ("aio", "coroutines", "resumable"):
+        shutil.copytree(ROOT / "python/celeriac" / name, folder / name)
     shutil.copy(ROOT / "python/celeriac/own_settings.py", folder)
 
 

@@ -4,7 +4,14 @@ from typing import Any
 
 
 def pytest_addoption(parser: Any) -> None:
-    parser.addoption("--celeriac", action="store_true", help="has no effect, because this system has no celeriac")
+    parser.addoption("--celeriac", action="store_true", help="only awaits eager tasks: this system has no celeriac")
+
+
+def pytest_configure(config: Any) -> None:
+    if config.getoption("celeriac"):
+        from .coroutines import await_eager_tasks
+
+        config.add_cleanup(await_eager_tasks())
 
 
 def pytest_terminal_summary(terminalreporter: Any, config: Any) -> None:

@@ -12,6 +12,13 @@ def start_worker(app: Any, *args: Any, **options: Any) -> Any:
     return worker.start_worker(app, *args, **options)
 
 
+def await_eager_tasks() -> None:
+    """From now on, `apply()` and eager calls run an `async def` task to its end, as they do in a worker."""
+    from .coroutines import await_eager_tasks
+
+    await_eager_tasks()
+
+
 def run_interrupted(task: Any, /, *args: Any, **kwargs: Any) -> Any:
     """Calls a resumable task eagerly, and anew after each step and item. Returns its value, or raises its exception."""
     from .resumable import testing

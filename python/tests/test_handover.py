@@ -42,6 +42,18 @@ class HandOver(unittest.TestCase):
         )
         self.assertEqual(self.python("-c", script), (0, "1\n2\n", []))
 
+    def test_the_caller_and_lifespans_work(self):
+        script = (
+            "from celeriac import aio, lifespan, testing; import asyncio, celery\n"
+            "@lifespan\n"
+            "async def number(): yield 7\n"
+            "@celery.Celery(broker='memory://', task_always_eager=True).task\n"
+            "async def read(): return await number()\n"
+            "async def main(): print(await aio.wait(await aio.send(read.s())))\n"
+            "testing.await_eager_tasks(); asyncio.run(main())"
+        )
+        self.assertEqual(self.python("-c", script), (0, "7\n", []))
+
     def python(self, *words, **variables):
         inherited = {name: value for name, value in os.environ.items() if not name.startswith("CELER")}
         done = subprocess.run(
