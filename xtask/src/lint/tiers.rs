@@ -15,6 +15,10 @@ use crate::test::LATER;
 /// It runs the suites that it names, as a team runs its own.
 const PYTEST_RUNNER: &str = "tests/operations/tests/own_tests.rs";
 
+/// Folders of Python tests that need servers or a worker, and the file that runs those that it names.
+const RUNNERS: [(&str, &str); 2] =
+    [("apps/suite", PYTEST_RUNNER), ("apps/caller", "tests/operations/tests/async_caller.rs")];
+
 /// The folders whose `test_*.py` are run. `test_queries.py` runs the last one.
 const PYTHON: [&str; 3] = ["python/tests", "python/tests/long", "python/tests/queries"];
 
@@ -41,11 +45,13 @@ pub fn check<'a>(root: &Path, targets: impl IntoIterator<Item = &'a Target>) -> 
             Some("py") => {
                 let is_run = name.starts_with("test_")
                     && PYTHON.iter().any(|folder| root.join(folder).join(&*name) == file);
-                let is_input = || {
-                    let runner = fs::read_to_string(root.join(PYTEST_RUNNER)).unwrap_or_default();
-                    file.ends_with(format!("apps/suite/{name}")) && runner.contains(&*name)
+                let is_input = |(folder, runner): &(&str, &str)| {
+                    let runner = fs::read_to_string(root.join(runner)).unwrap_or_default();
+                    file.ends_with(format!("{folder}/{name}")) && runner.contains(&*name)
                 };
-                !is_run && !is_input() && String::from_utf8_lossy(&fs::read(&file)?).contains("def test_")
+                !is_run
+                    && !RUNNERS.iter().any(is_input)
+                    && String::from_utf8_lossy(&fs::read(&file)?).contains("def test_")
             }
             _ => false,
         };
