@@ -95,7 +95,7 @@ class Child:
     def receive(self):
         while data := self.sock.recv(65536):
             message = marshal.loads(data)
-            if message[0] != "paths":
+            if message[0] not in ("paths", "loop"):
                 return message
         return None
 

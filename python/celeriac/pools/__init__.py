@@ -4,7 +4,8 @@
 |---|---|---|
 | `prefork` | prefork, spawn | children of the main process (`child.py`) |
 | `solo` | solo | the main thread |
-| `threads`, `coroutines` | threads, asyncio | other threads of the main process |
+| `threads` | threads | other threads of the main process |
+| `coroutines` | asyncio | one event loop of the main process, with their tracers on `lanes` |
 | `green` | gevent, eventlet | greenlets of the main process |
 | `celery_pool` | the app's own; any, if a task has its own `Request` or `Strategy` | Celery's pool class |
 """

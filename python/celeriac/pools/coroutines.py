@@ -1,126 +1,229 @@
 """The pool asyncio: `async def` tasks run on one event loop, which has a thread of its own.
 
-Celery's tracer is synchronous and keeps its state by thread. So each running task has a thread with a tracer, which
-waits for the coroutine, and the coroutine sees the state of that thread. Other tasks run in the thread.
+Celery's tracer is synchronous, and never runs on the loop. It is suspended while its coroutine is there: on a lane that
+it shares with others (`lanes.py`, `sharing.py`), or else in a thread of its own, like that of a synchronous task.
 """
 
 from __future__ import annotations
 
-import asyncio
-import contextvars
 import threading
 from collections.abc import Callable
-from concurrent.futures import CancelledError
-from functools import wraps
-from inspect import isawaitable
-from typing import Any
+from contextlib import suppress
+from functools import lru_cache, partial
+from queue import SimpleQueue
+from typing import TYPE_CHECKING, Any
 
-from celery._state import _task_stack
+from celery.exceptions import Ignore
+from celery.utils.log import worker_logger
 from celery.utils.threads import get_ident  # the current greenlet, if that package is installed
 
 from .. import limits, wire
-from ..live_stacks import Frames, awaited_by
+from ..coroutines import is_coroutine_task, loops
+from ..coroutines.call import Call
+from ..guards import repeats
 from ..own_settings import own_setting
+from .green.backends import share_redis_connections
+from .loop_watch import LoopWatch
 from .processes import Processes
+from .sharing import Sharing
 from .threads import Job, Threads
 
-#: In a coroutine: the thread of its tracer.
-tracer: contextvars.ContextVar[Any] = contextvars.ContextVar("tracer")
+if TYPE_CHECKING:
+    from .lanes import Caller, Lanes
+
+#: Those to Redis through which the tasks with their own threads store results. Each lane has another.
+CONNECTIONS = 16
+#: How many seconds the worker's end waits for a loop that a task blocks.
+STOP_TIMEOUT = 1.0
+
+
+class OwnThread:
+    """Suspends a tracer that has no lane."""
+
+    def __init__(self) -> None:
+        wakes: SimpleQueue[None] = SimpleQueue()
+        self.suspend, self.resume = wakes.get, partial(wakes.put, None)
 
 
 class RunningJob:
-    future: Any = None
-    task: asyncio.Task[Any] | None = None
-    #: What the job ends with, once it is cancelled.
-    outcome: Exception | None = None
+    __slots__ = ("call", "id", "name", "outcome", "overdue", "tracer", "unfinished")
+    tracer: Caller | OwnThread
+
+    def __init__(self, job: Job) -> None:
+        self.name, self.id = job[1:3]
+        #: The call that is on the loop. Only the loop's thread uses it.
+        self.call: Call | None = None
+        #: The calls that the tracer has sent to the loop, and that have not ended.
+        self.unfinished: list[Call] = []
+        #: What the job ends with, once it is cancelled.
+        self.outcome: Exception | None = None
+        #: The calls that were unfinished at the hard limit. They fail even if they catch their cancellation.
+        self.overdue: tuple[Call, ...] = ()
+
+    def start(self, call: Call, loop: Any) -> None:
+        """In the loop's thread. A cancelled task must not begin again. Its errbacks, which have no id, still run."""
+        self.call = call
+        if self.outcome and call.id is not None:
+            call.interrupt(self.outcome)
+        call.start(loop).add_done_callback(partial(self.on_done, call))
+
+    def on_done(self, call: Call, _: Any) -> None:
+        if self.call is call:
+            self.call = None
+        self.unfinished.remove(call)
+        self.tracer.resume()
+
+    def interrupt(self, error: Exception) -> None:
+        if self.call:
+            self.call.interrupt(error)
 
 
 class Coroutines(Threads):
-    def start(self, processes: Processes) -> None:
+    watch: LoopWatch | None = None
+
+    def __init__(self, worker: Any, name: str) -> None:
+        super().__init__(worker, name)
         self.running: dict[int, RunningJob] = {}
-        self.current = threading.local()
-        self.prepared: set[str] = set()
-        self.loop = asyncio.new_event_loop()
-        threading.Thread(target=self.loop.run_forever, name="EventLoop", daemon=True).start()
-        follow_tracer(_task_stack)
+        self.by_tracer: dict[Any, RunningJob] = {}
+        self.sharing = Sharing(self.app)
+        #: By `ignore_result`, so that a stalled store delays no task that does not use it.
+        self.lanes: dict[bool, Lanes] = {}
+        self.is_open = False
+
+    def start(self, processes: Processes) -> None:
+        self.loop, self.is_open = loops.create(), True
+        run = partial(loops.run_until, self.loop, lambda: not self.is_open)
+        self.loop_thread = threading.Thread(target=run, name="EventLoop", daemon=True)
+        self.loop_thread.start()
+        share_redis_connections(self.app, self.is_in_own_thread, CONNECTIONS)
         self.send_process_init()
 
+    def is_in_own_thread(self) -> bool:
+        job = self.by_tracer.get(get_ident())
+        return job is not None and isinstance(job.tracer, OwnThread)
+
     def update_tasks(self) -> None:
-        for name, task in self.app.tasks.items():
-            if name not in self.prepared:
-                self.prepared.add(name)
-                follow_tracer(task.request_stack)
-                # Automatic retries wrap what they keep here.
-                body = "_orig_run" if hasattr(task, "_orig_run") else "run"
-                setattr(task, body, self.awaiting(getattr(task, body)))
         super().update_tasks()
+        self.sharing.forget()
 
-    def awaiting(self, run: Callable[..., Any]) -> Callable[..., Any]:
-        @wraps(run)
-        def awaited(*args: Any, **kwargs: Any) -> Any:
-            value = run(*args, **kwargs)
-            job = getattr(self.current, "job", None)
-            return self.wait(job, value) if job and isawaitable(value) else value
-
-        return awaited
-
-    def wait(self, job: RunningJob, coroutine: Any) -> Any:
-        """In a tracer's thread: the result of a coroutine, or what its cancellation means."""
-        job.future = asyncio.run_coroutine_threadsafe(self.run(job, coroutine, get_ident()), self.loop)
-        try:
-            return job.future.result()
-        except CancelledError:
-            if job.outcome is None:
-                raise
-            raise job.outcome from None
-
-    async def run(self, job: RunningJob, coroutine: Any, ident: Any) -> Any:
-        """In the loop: runs the coroutine, unless it has been cancelled before."""
-        tracer.set(ident)
-        job.task = asyncio.current_task()
-        if job.outcome is None:
-            return await coroutine
-        if asyncio.iscoroutine(coroutine):
-            coroutine.close()
-        raise asyncio.CancelledError
-
-    def frames_of_task(self, frames: Frames) -> Frames:
-        jobs = [frame.f_locals["job"] for frame in frames if frame.f_code is Coroutines.wait.__code__]
-        return (jobs and awaited_by(jobs[-1].task)) or frames
+    def take_jobs(self, packets: wire.Packets, page: int) -> None:
+        warn_of_time_limits(self.worker)
+        self.watch = LoopWatch(self.loop, packets)
+        super().take_jobs(packets, page)
 
     def submit(self, job: Job) -> None:
-        self.running[job[0]] = RunningJob()
+        running = self.running[job[0]] = RunningJob(job)
+        # The tracer reports a body that cannot be decoded, and `Threads` a lack of threads.
+        with suppress(Exception):
+            if self.sharing.applies_to(job[1]):
+                job = (*job[:4], *repeats.decoded(*job[4:]))
+                if not (job[4][2] or {}).get("errbacks"):  # the tracer calls them, and they may block
+                    return self.lanes_for(job).submit(job)
+        running.tracer = OwnThread()
         super().submit(job)
 
+    def lanes_for(self, job: Job) -> Lanes:
+        key = bool(job[3].get("ignore_result") or self.app.tasks[job[1]].ignore_result)
+        if key not in self.lanes:
+            from .lanes import Lanes  # it needs greenlet
+
+            self.lanes[key] = Lanes(f"Tracers-{len(self.lanes)}", self.run_on_lane)
+        return self.lanes[key]
+
+    def run_on_lane(self, job: Job) -> None:
+        self.running[job[0]].tracer = get_ident()
+        request, properties = job[3], job[3].get("properties") or {}
+        share_keys(request, request.get("delivery_info"), properties, properties.get("application_headers"))
+        self.send(self.trace(job))
+
     def trace(self, job: Job) -> list[bytes]:
-        self.current.job = self.running[job[0]]
+        running = self.by_tracer[get_ident()] = self.running[job[0]]
         try:
-            if self.current.job.outcome is None:
+            if running.outcome is None:
                 return super().trace(job)
             # It was cancelled before it began, so another worker may run it.
             return [wire.dumps(("left", (job[0],)))]
         finally:
-            self.outlast_cleanup(job[1], self.current.job.task)
-            del self.running[job[0]]
+            # A coroutine may go on after its hard limit. The answer would give its permit to the next task.
+            while running.unfinished and self.has_permit(job[1]):
+                running.tracer.suspend()
+            del self.running[job[0]], self.by_tracer[get_ident()]
 
-    def outlast_cleanup(self, name: str, task: asyncio.Task[Any] | None) -> None:
-        """A coroutine may go on after its hard limit. The answer would give its permit to the next task."""
-        while task and not task.done() and own_setting(self.app, "celeriac_limits_url"):
-            if not any(getattr(self.app.tasks[name], limit, None) for limit in ("unique", "concurrency_limit")):
-                return
-            wire.sleep(0.01)
+    def has_permit(self, name: str) -> bool:
+        is_limited = any(getattr(self.app.tasks[name], limit, None) for limit in ("unique", "concurrency_limit"))
+        return is_limited and bool(own_setting(self.app, "celeriac_limits_url"))
+
+    def wait_for(self, call: Call) -> bool:
+        """Suspends the tracer until the call has ended. At the hard limit, it does not wait for the cleanup."""
+        if (job := self.by_tracer.get(get_ident())) is None:
+            return False
+        job.unfinished.append(call)
+        self.in_loop(job.start, call, self.loop)
+        while call in job.unfinished and call not in job.overdue:
+            job.tracer.suspend()
+        if call in job.overdue and job.outcome:
+            raise job.outcome
+        if not self.is_open:  # the loop's end has cancelled it, and its message may be with another worker
+            raise Ignore()
+        return True
 
     def cancel(self, tokens: tuple[int, ...], kind: str, argument: Any) -> None:
-        """Cancels coroutines; `wait` raises the outcome in their tracers."""
         for job in filter(None, map(self.running.get, tokens)):
             job.outcome = limits.CANCELLED[kind](argument)
-            if job.task is not None:
-                self.loop.call_soon_threadsafe(job.task.cancel)
-            if kind == "hard" and job.future is not None:
-                job.future.cancel()  # the tracer does not wait for its cleanup
+            if kind == "hard":
+                job.overdue = tuple(job.unfinished)
+            # Before the tracer goes on, or this would hit an errback.
+            self.in_loop(job.interrupt, limits.CANCELLED[kind](argument))
+            if job.overdue:
+                job.tracer.resume()
+            elif kind == "hard" and isinstance(job.tracer, OwnThread):
+                worker_logger.warning("%s[%s] keeps running: a thread cannot be stopped", job.name, job.id)
+
+    def in_loop(self, function: Callable[..., None], *args: Any) -> None:
+        with suppress(RuntimeError):  # the worker has ended
+            self.loop.call_soon_threadsafe(function, *args)
+
+    def close(self) -> None:
+        super().close()
+        if not self.is_open:
+            return
+        self.is_open = False
+        if self.watch:
+            self.watch.stop()
+        for lanes in list(self.lanes.values()):
+            lanes.close()
+        self.in_loop(self.loop.stop)
+        self.loop_thread.join(STOP_TIMEOUT)
+        if not self.loop_thread.is_alive():
+            loops.close(self.loop)
+
+    def has_abandoned_tasks(self) -> bool:
+        return bool(self.running)
 
 
-def follow_tracer(stack: Any) -> None:
-    """Makes a stack of Celery's show a coroutine what its tracer's thread has."""
-    own = stack.__ident_func__
-    stack.__ident_func__ = lambda: tracer.get(None) or own()
+def share_keys(*dictionaries: Any) -> None:
+    """Each request arrives with its own copies of the same names, a tenth of a waiting task's memory."""
+    for each in filter(None, dictionaries):
+        shared = dict(zip(first_seen(*each), each.values()))
+        each.clear()
+        each.update(shared)
+
+
+@lru_cache(maxsize=64)
+def first_seen(*keys: str) -> tuple[str, ...]:
+    """`sys.intern` would keep any sender's names for good in Python 3.12."""
+    return keys
+
+
+def warn_of_time_limits(worker: Any) -> None:
+    def has_limit(owner: Any) -> bool:
+        return bool(owner.time_limit or owner.soft_time_limit)
+
+    tasks = (task for name, task in worker.app.tasks.items() if not name.startswith("celery."))
+    limited = (task for task in tasks if has_limit(task) or has_limit(worker))
+    if names := sorted(task.name for task in limited if not is_coroutine_task(task)):
+        worker_logger.warning(
+            "Time limits cannot stop synchronous tasks in the pool asyncio. Run these in the pool prefork: %s%s",
+            ", ".join(names[:10]),
+            f" and {len(names) - 10} more" if len(names) > 10 else "",
+        )

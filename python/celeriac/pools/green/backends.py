@@ -1,4 +1,4 @@
-"""Makes result backends cheap in a green pool, where Celery creates one for each greenlet and so for each task."""
+"""Makes result backends cheap in a pool of many greenlets or threads, where Celery creates one for each of them."""
 
 from __future__ import annotations
 
@@ -10,14 +10,14 @@ from typing import Any
 CONNECTIONS = 32
 
 
-def share_redis_connections(app: Any, is_in_task: Callable[[], bool]) -> None:
+def share_redis_connections(app: Any, is_in_task: Callable[[], bool], connections: int = CONNECTIONS) -> None:
     """Has tasks store results through a few lasting backends: connecting costs several times as much as storing.
 
     A task keeps its own backend for all else, because waiting for results is not safe to share.
     """
     create = app._get_backend
     idle: LifoQueue[Any] = LifoQueue()
-    for _ in range(CONNECTIONS):
+    for _ in range(connections):
         idle.put(None)
 
     def store_result(*args: Any, **kwargs: Any) -> Any:
