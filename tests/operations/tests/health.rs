@@ -162,6 +162,31 @@ fn processes_that_do_not_respond_fail_liveness_until_they_recover() {
     worker.wait_for("/livez", 200, "ok");
 }
 
+#[test]
+fn a_blocked_loop_of_coroutines_fails_liveness_until_it_moves() {
+    let (redis, mut project) = (Redis::start(), Project::on_redis(include_str!("apps/blocked_loop.py")));
+    project.broker = redis.url(0);
+    let worker =
+        Monitored::start(&project, Language::Python, &["-P", "asyncio", "--liveness-timeout", "0.5"]);
+    let hold = project.dir.write("hold", "");
+    let reason = format!("task blocks[{}] blocks the event loop", call(&project, &["blocks"]));
+    worker.wait_for("/livez", 503, &reason);
+    worker.process.wait_for_line(&format!("held up for 10 s: {reason}"), DEADLINE);
+    worker.process.wait_for_line(" in hold: ", DEADLINE);
+    redis.kill();
+    worker.wait_for("/livez", 200, "ok");
+    redis.restart();
+    worker.wait_for("/livez", 503, &reason);
+    fs::remove_file(hold).unwrap();
+    worker.wait_for("/livez", 200, "ok");
+    worker.process.wait_for_line("The event loop runs again", DEADLINE);
+
+    call(&project, &["holds_gil"]);
+    worker.wait_for("/livez", 503, "respond");
+    fs::write(project.dir.path().join("pipe"), "").unwrap();
+    worker.wait_for("/livez", 200, "ok");
+}
+
 mod ci {
     use super::*;
 

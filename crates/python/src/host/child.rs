@@ -1,5 +1,6 @@
 //! A child: a process that runs tasks. The parent talks to it by packets, signals and the page.
 
+mod event_loop;
 mod packets;
 mod reported;
 

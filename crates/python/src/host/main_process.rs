@@ -6,11 +6,13 @@
 //! | `driver` | follows the children, and kills them when the process has ended |
 //! | `messages` | the form of each request |
 //! | `calls` | answers what the main process asks |
+//! | `health` | answers the health checks |
 //! | `recode` | has the app's own serializers decode, encode, check and decompress messages |
 //! | `serializer` | talks to the process that runs the app's own serializers |
 
 mod calls;
 mod driver;
+mod health;
 mod messages;
 mod recode;
 mod serializer;
@@ -21,9 +23,7 @@ use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use async_trait::async_trait;
 use celeriac_protocol::{Map, Value};
-use celeriac_worker::ChildProcesses;
 use rustix::process::Signal;
 use tokio::net::UnixStream;
 use tokio::sync::{mpsc, watch};
@@ -375,19 +375,6 @@ impl MainProcess {
     async fn ask(&self, message: impl FnOnce(u64) -> Writer) -> link::Answer {
         self.0.link.room().await;
         self.0.link.request(message).await
-    }
-}
-
-#[async_trait]
-impl ChildProcesses for MainProcess {
-    fn started(&self) -> Vec<u32> {
-        self.0.pool.get().map(|pool| pool.pids()).unwrap_or_default()
-    }
-
-    async fn ping(&self) -> bool {
-        let is_busy = self.0.is_starting.load(Ordering::Relaxed)
-            || self.0.pool.get().is_some_and(|pool| pool.occupies_main_process());
-        is_busy || self.barrier().await.is_ok()
     }
 }
 

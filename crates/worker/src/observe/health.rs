@@ -114,7 +114,7 @@ impl Monitor {
         let _ = self.consumer.set(Arc::downgrade(consumer));
         let pool = async {
             if let Some(children) = self.children.get() {
-                self.pool_check.run(consumer, &**children).await;
+                self.pool_check.run(consumer, &**children, &self.broker_check).await;
             }
         };
         tokio::join!(self.broker_check.run(consumer), pool).0

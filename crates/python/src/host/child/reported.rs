@@ -1,9 +1,11 @@
 //! What a child reports besides its jobs.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::time::Instant;
 
 use celeriac_protocol::{Map, Value};
 
+use super::event_loop::EventLoop;
 use crate::host::message::{parts, unsigned};
 
 /// The most jobs whose growth waits for their answers.
@@ -17,6 +19,7 @@ pub struct Reported {
     pub fast_paths: Map,
     /// Whether one of its tasks or results waits for the result store (`python/celeriac/guards/outage.py`).
     pub has_outage: bool,
+    pub event_loop: EventLoop,
     /// Whether it was told to measure, and the bytes by which jobs have changed its size (`python/celeriac/growth.py`).
     pub is_measuring: bool,
     pub has_sibling: bool,
@@ -31,6 +34,11 @@ impl Reported {
         match parts(message) {
             Some(("paths", [Value::Map(states)])) => self.fast_paths.clone_from(states),
             Some(("outage", [Value::Bool(has_outage)])) => self.has_outage = *has_outage,
+            Some(("loop", [])) => self.event_loop.moved(Instant::now()),
+            Some(("loop", [reason, stack])) => {
+                self.event_loop
+                    .stuck(reason.as_str().unwrap_or_default(), stack.as_str().unwrap_or_default());
+            }
             Some(("grew", [token, Value::Int(bytes)])) => {
                 self.grown.truncate(MAX_GROWN - 1);
                 self.grown.push_front((unsigned(token).unwrap_or(0), *bytes));

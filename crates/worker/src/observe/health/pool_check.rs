@@ -10,6 +10,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use tokio::time::{Instant, sleep, timeout};
 
+use super::broker_check::BrokerCheck;
 use super::procfs::ProcessStat;
 use crate::base::lock::lock;
 use crate::base::log_target;
@@ -28,6 +29,12 @@ pub trait ChildProcesses: Send + Sync {
 
     /// Waits for an answer of the process that forks the children. Returns false if there is no such process.
     async fn ping(&self) -> bool;
+
+    /// What else keeps the pool from running tasks at this moment.
+    #[doc(hidden)]
+    fn fault(&self) -> Option<String> {
+        None
+    }
 }
 
 /// Remembers for how long the checks have failed without a break.
@@ -55,7 +62,12 @@ impl PoolCheck {
         }
     }
 
-    pub(super) async fn run(&self, consumer: &Consumer, children: &dyn ChildProcesses) -> Infallible {
+    pub(super) async fn run(
+        &self,
+        consumer: &Consumer,
+        children: &dyn ChildProcesses,
+        broker: &BrokerCheck,
+    ) -> Infallible {
         loop {
             let taken_before = taken(consumer);
             sleep(INTERVAL).await;
@@ -63,7 +75,7 @@ impl PoolCheck {
             let mut ping = children.ping();
             let fault = loop {
                 match timeout(INTERVAL, &mut ping).await {
-                    Ok(true) => break find_fault(consumer, &children.started(), taken_before),
+                    Ok(true) => break find_fault(consumer, children, broker, taken_before),
                     Ok(false) => break Some(NO_ANSWER.to_owned()),
                     Err(_) => self.note(Some(NO_ANSWER.to_owned())),
                 }
@@ -90,7 +102,13 @@ impl PoolCheck {
     }
 }
 
-fn find_fault(consumer: &Consumer, children: &[u32], taken_before: u64) -> Option<String> {
+fn find_fault(
+    consumer: &Consumer,
+    pool: &dyn ChildProcesses,
+    broker: &BrokerCheck,
+    taken_before: u64,
+) -> Option<String> {
+    let children = pool.started();
     if let Some(pid) = children.iter().find(|pid| ProcessStat::read(pid).is_some_and(|stat| stat.is_stopped))
     {
         return Some(format!("child process {pid} is stopped"));
@@ -100,7 +118,13 @@ fn find_fault(consumer: &Consumer, children: &[u32], taken_before: u64) -> Optio
         && consumer.pool.executor.load() > 0
         && taken(consumer) == taken_before
         && consumer.requests.count(Stage::Active) == 0;
-    is_stuck.then(|| "tasks are waiting, but no child process starts them".to_owned())
+    // A coroutine that retries or stores its state blocks its loop while the server is away. A restart would not help.
+    let has_servers = consumer.lifecycle.state().consumes()
+        && broker.verdict().is_ok()
+        && !consumer.pool.backend.has_outage();
+    pool.fault()
+        .filter(|_| has_servers)
+        .or_else(|| is_stuck.then(|| "tasks are waiting, but no child process starts them".to_owned()))
 }
 
 /// The number of tasks that were started or discarded.

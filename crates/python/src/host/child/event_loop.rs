@@ -1,0 +1,41 @@
+//! Whether the event loop of the pool `asyncio` moves (`python/celeriac/pools/loop_watch.py`).
+//!
+//! This process writes the log, because the task that blocks the loop may hold the lock of Python's.
+
+use std::time::{Duration, Instant};
+
+/// Reports come every second, so a health check in between must not take their pause for a fault.
+const PATIENCE: Duration = Duration::from_secs(3);
+/// The reports of one fault after which it is logged. A stopped process sends none, and so is not blamed.
+const LOG_AFTER: u64 = 10;
+const SILENT: &str = "the event loop does not respond; C code may hold the GIL";
+
+#[derive(Debug, Default)]
+pub struct EventLoop {
+    /// `None` in other pools.
+    moved_at: Option<Instant>,
+    reason: Option<String>,
+    reports: u64,
+}
+
+impl EventLoop {
+    pub fn moved(&mut self, now: Instant) {
+        if self.reports >= LOG_AFTER {
+            tracing::warn!("The event loop runs again");
+        }
+        *self = EventLoop { moved_at: Some(now), ..EventLoop::default() };
+    }
+
+    pub fn stuck(&mut self, reason: &str, stack: &str) {
+        self.reason = Some(reason.to_owned());
+        self.reports += 1;
+        if self.reports == LOG_AFTER {
+            tracing::warn!("Coroutines have been held up for {LOG_AFTER} s: {reason}{stack}");
+        }
+    }
+
+    pub fn fault(&self, now: Instant) -> Option<String> {
+        (now.duration_since(self.moved_at?) > PATIENCE)
+            .then(|| self.reason.as_deref().unwrap_or(SILENT).to_owned())
+    }
+}

@@ -1,0 +1,26 @@
+//! What the health checks learn about the main process and its pool.
+
+use std::sync::atomic::Ordering;
+use std::time::Instant;
+
+use async_trait::async_trait;
+use celeriac_worker::ChildProcesses;
+
+use super::MainProcess;
+
+#[async_trait]
+impl ChildProcesses for MainProcess {
+    fn started(&self) -> Vec<u32> {
+        self.0.pool.get().map(|pool| pool.pids()).unwrap_or_default()
+    }
+
+    async fn ping(&self) -> bool {
+        let is_busy = self.0.is_starting.load(Ordering::Relaxed)
+            || self.0.pool.get().is_some_and(|pool| pool.occupies_main_process());
+        is_busy || self.barrier().await.is_ok()
+    }
+
+    fn fault(&self) -> Option<String> {
+        self.children().iter().find_map(|(_, child)| child.reported().event_loop.fault(Instant::now()))
+    }
+}
