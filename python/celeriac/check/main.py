@@ -18,6 +18,7 @@ from celery.app import backends
 from celery.bin.worker import worker as worker_command
 
 from .. import application, fast
+from ..coroutines import is_coroutine_task
 from ..messenger import link
 from ..plain import plain
 from ..pools.runner import needs_celery_pool
@@ -103,7 +104,11 @@ def serve(worker: Any) -> NoReturn:
     worker.on_start()
     skipped = [name for name in SKIPPED_SIGNALS if has_receivers_of_app(getattr(signals, name))]
     messenger = link.current()
-    facts = {"skipped_signals": skipped, "problems": problems(worker, FILES, bool(skipped))}
+    facts = {
+        "skipped_signals": skipped,
+        "problems": problems(worker, FILES, bool(skipped)),
+        "coroutines": coroutine_tasks(worker),
+    }
     messenger.send(("ready", {**report(worker, worker.report_notes), **facts}))
     questions: dict[str, Callable[..., Any]] = {
         "redis_rights": partial(broker_rights, worker.app),
@@ -118,6 +123,13 @@ def serve(worker: Any) -> NoReturn:
             answer = False, describe(error)
         messenger.send(("answer", number, *answer))
     os._exit(0)
+
+
+def coroutine_tasks(worker: Any) -> list[str]:
+    """Those that Celery would not await. An app with coroutines and a pool class of its own has that to run them."""
+    if worker.runner.name == "custom":
+        return []
+    return sorted(name for name, task in worker.app.tasks.items() if is_coroutine_task(task))
 
 
 def fast_paths(worker: Any, timeout: float) -> dict[str, str]:

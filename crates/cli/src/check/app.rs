@@ -8,7 +8,7 @@ use celeriac_python::report::Report;
 use celeriac_worker::Settings;
 use serde::Deserialize;
 
-use super::findings::{About, Area, Findings};
+use super::findings::{About, Area, Findings, Status};
 use super::process::AppProcess;
 use crate::python::messenger::setup::{Setup, control_url, limit_store, notes, producer};
 use crate::python::parse::Given;
@@ -18,6 +18,8 @@ use crate::python::{Stop, failover};
 const TESTED: [[u32; 3]; 2] = [[5, 3, 6], [5, 8, 0]];
 /// The most log lines that are kept.
 const MAX_WARNINGS: usize = 100;
+/// The most tasks that a finding names.
+const MAX_NAMES: usize = 5;
 
 /// The worker that would start.
 pub struct Worker {
@@ -38,6 +40,8 @@ pub struct Facts {
     steps: Vec<String>,
     /// The subject, message and advice of each error that `python/celeriac/check/prerequisites.py` has found.
     problems: Vec<(String, String, String)>,
+    /// The names of the tasks that only celeriac awaits.
+    coroutines: Vec<String>,
 }
 
 #[derive(Default, Deserialize)]
@@ -94,6 +98,7 @@ fn describe(report: &Report, facts: &Facts, about: &mut About<'_>) {
     for (subject, message, advice) in &facts.problems {
         about.error(subject, message).advise(advice);
     }
+    coroutines(&facts.coroutines, pool, about);
     if !facts.skipped_signals.is_empty() {
         let signals = facts.skipped_signals.join(" and ");
         about.not_checked(
@@ -106,6 +111,24 @@ fn describe(report: &Report, facts: &Facts, about: &mut About<'_>) {
             "bootsteps",
             "they were created but not started; the worker may refuse what start() uses",
         );
+    }
+}
+
+/// This is no warning: the worker runs as it is configured, so `--strict` has to pass.
+fn coroutines(tasks: &[String], pool: &str, about: &mut About<'_>) {
+    let names = match tasks.len() {
+        0 => return,
+        1..=MAX_NAMES => tasks.join(", "),
+        count => format!("{} and {} more", tasks[..MAX_NAMES].join(", "), count - MAX_NAMES),
+    };
+    about
+        .add(Status::Ok, "coroutines", format!("Celery's workers cannot run these async def tasks: {names}"))
+        .advise("Celery's workers must not share the queues of these tasks.");
+    if ["gevent", "eventlet"].contains(&pool) {
+        let message = format!("whether they reach this worker; the pool {pool} cannot run them either");
+        about
+            .add(Status::NotChecked, "coroutines", message)
+            .advise("Send them to a worker with another pool.");
     }
 }
 

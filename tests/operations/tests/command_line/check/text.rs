@@ -82,3 +82,20 @@ fn an_app_with_priorities_learns_how_urgent_tasks_start_sooner() {
         assert_eq!(named, remedy, "{settings}: {out}");
     }
 }
+
+#[test]
+fn only_coroutines_that_celery_cannot_run_are_named() {
+    let line = format!("-b {} check --timeout 60 --strict", redis().fresh_url());
+    for (pool, expected) in [
+        ("'prefork'", Some("in_context, plain, retried")),
+        ("'threads'", Some("in_context, plain, retried")),
+        ("OwnPool", None),
+    ] {
+        let setup =
+            format!("{}app.conf.worker_pool = {pool}", include_str!("../../scripts/check_coroutines.py"));
+        let (code, out) = App::new().run(&setup, &line);
+        let named = out.lines().find_map(|line| Some(line.split_once("these async def tasks: ")?.1));
+        assert_eq!((code, named), (0, expected), "{out}");
+        assert_eq!(out.contains("must not share the queues"), named.is_some(), "{out}");
+    }
+}
