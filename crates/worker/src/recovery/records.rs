@@ -26,9 +26,15 @@ pub(super) struct Records {
 
 struct Own {
     info: Arc<RequestInfo>,
+    /// What the log has, and when that needs its renewal.
     written: Option<(State, Instant)>,
     /// Whether its task is known to have stored a checkpoint.
     has_advanced: bool,
+}
+
+/// Whether this is a late task that has succeeded and is acknowledged.
+pub(super) fn is_leftover(info: &RequestInfo) -> bool {
+    info.policy.acks_late && info.progress.has_succeeded() && info.progress.end() == Some(End::Orderly)
 }
 
 impl Records {
@@ -36,7 +42,7 @@ impl Records {
     pub(super) fn open(&mut self, info: Arc<RequestInfo>, is_written: bool) -> u64 {
         info.progress.set_recorded(true);
         self.newest += 1;
-        let written = is_written.then(|| (State::Open, Instant::now()));
+        let written = is_written.then(|| (State::Open, Instant::now() + RENEWAL));
         self.by_serial.insert(self.newest, Own { info, written, has_advanced: false });
         self.newest
     }
@@ -62,7 +68,7 @@ impl Records {
     /// Closes the records of which the log needs no more, and returns those that have to be written.
     pub(super) fn update(&mut self) -> Vec<(u64, State, Arc<RequestInfo>)> {
         let (mut due, before) = (Vec::new(), self.by_serial.len());
-        let mut acknowledged = 0;
+        let (mut acknowledged, now) = (0, Instant::now());
         self.by_serial.retain(|serial, Own { info, written, has_advanced }| {
             if info.progress.has_advanced() && !std::mem::replace(has_advanced, true) {
                 *written = None;
@@ -70,13 +76,13 @@ impl Records {
             let state = match info.progress.end() {
                 None => State::Open,
                 Some(End::Orderly) => {
-                    acknowledged += usize::from(info.policy.acks_late && info.progress.has_succeeded());
+                    acknowledged += usize::from(is_leftover(info));
                     return false;
                 }
                 Some(End::Abandoned) => State::Abandoned,
                 Some(End::Unacknowledged) => State::Finished,
             };
-            let is_known = written.is_some_and(|(known, at)| known == state && at.elapsed() < RENEWAL);
+            let is_known = written.is_some_and(|(known, at)| known == state && now < at);
             due.extend((!is_known).then(|| (*serial, state, info.clone())));
             state == State::Open || !is_known
         });
@@ -87,7 +93,7 @@ impl Records {
 
     pub(super) fn written(&mut self, serial: u64, state: State) {
         if let Some(own) = self.by_serial.get_mut(&serial) {
-            own.written = Some((state, Instant::now()));
+            own.written = Some((state, Instant::now() + RENEWAL));
         }
     }
 

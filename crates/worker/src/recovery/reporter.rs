@@ -17,7 +17,7 @@ use super::entry::{Entry, Heartbeat, pulse};
 use super::judge::REMEMBERED;
 use super::lag::Lag;
 use super::log::RecoveryLog;
-use super::records::RENEWAL;
+use super::records::{RENEWAL, is_leftover};
 use super::unrecorded;
 use super::withdrawal::withdraw_records;
 use crate::base::{offload, wall};
@@ -115,11 +115,24 @@ impl Reporter<'_> {
             let heartbeat_at = self.heartbeat_at.filter(|_| !self.log.records().is_empty());
             let wake = heartbeat_at.map_or(next, |at| next.min(at + pulse(self.log.settings.lost_after)));
             tokio::select! {
-                Some(info) = self.ended.recv() => self.note_end(info),
+                Some(info) = self.next_urgent_end() => self.note_end(info),
                 () = tokio::time::sleep_until(wake) => {}
             }
             if Instant::now() >= next {
                 return;
+            }
+        }
+    }
+
+    /// Skips the ends that wait for the next pulse anyway, because each write looks at all records.
+    async fn next_urgent_end(&mut self) -> Option<Arc<RequestInfo>> {
+        loop {
+            let info = self.ended.recv().await?;
+            if !is_leftover(&info)
+                || info.is_first_return()
+                || self.consumer.shutdown.current() != Shutdown::No
+            {
+                return Some(info);
             }
         }
     }
