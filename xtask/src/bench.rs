@@ -6,6 +6,7 @@
 mod beat;
 mod chatter;
 mod cloud;
+mod coroutines;
 mod countdown;
 pub mod cpu;
 mod drain;
@@ -39,7 +40,7 @@ use self::options::Options;
 type Benchmark = (&'static str, &'static str, fn(&Options) -> Result<()>, &'static str);
 
 #[rustfmt::skip]
-const BENCHMARKS: [Benchmark; 22] = [
+const BENCHMARKS: [Benchmark; 23] = [
     ("readme", "--count 10000 --rounds 3 --program -", readme::readme,
         "the README's table: a Python app with default settings, and with adaptive delivery"),
     ("resumable", "--count 100000 --rounds 3", resumable::resumable,
@@ -71,6 +72,8 @@ const BENCHMARKS: [Benchmark; 22] = [
         "this build beside the programs `celeriac` and `hello` in a folder"),
     ("green", "--rounds 3", green::green,
         "1,000 tasks that each sleep 1 s, in the pools gevent and eventlet"),
+    ("coroutines", "--count 5000 --rounds 3 --program -", coroutines::coroutines,
+        "1,000 and 10,000 `async def` tasks at once, and so many more, beside Taskiq: CPU time, threads, connections, memory"),
     ("countdown", "--count 1000000 --celery 50000 --seconds 60 --size 0 --rounds 1", countdown::countdown,
         "tasks that wait for their time, and fewer for Celery: memory, and how late they and others start"),
     ("cloud", "--count 100000 --backlog 0 --seconds 120 --rounds 3", cloud::cloud,

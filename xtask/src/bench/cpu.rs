@@ -54,6 +54,11 @@ pub fn proportional_together(pid: u32) -> f64 {
     tree(pid).iter().filter_map(|stat| proportional(stat.pid)).sum()
 }
 
+/// The threads of a process and its living descendants.
+pub fn threads(pid: u32) -> usize {
+    tree(pid).iter().flat_map(|stat| fs::read_dir(format!("/proc/{}/task", stat.pid))).flatten().count()
+}
+
 fn tree(pid: u32) -> Vec<Stat> {
     let mut others: Vec<Stat> =
         fs::read_dir("/proc").into_iter().flatten().flatten().filter_map(stat).collect();

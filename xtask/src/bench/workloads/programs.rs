@@ -12,9 +12,9 @@ use crate::setup::{setup, tools};
 
 /// Where the contenders are installed.
 pub struct Programs {
-    python: PathBuf,
+    pub python: PathBuf,
     /// The interpreter that has Taskiq and Dramatiq.
-    peers: PathBuf,
+    pub peers: PathBuf,
     pub celeriac: PathBuf,
 }
 
