@@ -4,18 +4,23 @@ PYTEST_DONT_REWRITE: pytest would warn that `celeriac run` has imported the pack
 """
 
 __version__ = "0.4.0"
-__all__ = ["CheckpointError", "each", "idempotency_key", "install", "is_handover", "start_over", "step"]
+__all__ = ["CheckpointError", "each", "idempotency_key", "install", "is_handover", "lifespan", "start_over", "step"]
 
 # To import `typing` would slow the start of every interpreter under `celeriac run`.
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    from .coroutines.lifespans import lifespan
     from .resumable import CheckpointError, each, idempotency_key, is_handover, start_over, step
 else:
 
     def __getattr__(name: str) -> object:
-        """These import Celery, which has to wait for the patches of gevent or eventlet."""
+        """These import Celery or asyncio, which have to wait for the patches of gevent or eventlet."""
         if name not in __all__:
             raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+        if name == "lifespan":
+            from .coroutines.lifespans import lifespan
+
+            return lifespan
         from . import resumable
 
         return getattr(resumable, name)

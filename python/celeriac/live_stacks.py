@@ -13,8 +13,10 @@ import os
 import signal
 import sys
 from _socket import AF_UNIX, SHUT_RDWR, SOCK_STREAM, socket
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import suppress
+from inspect import CO_COROUTINE
+from itertools import dropwhile
 from operator import methodcaller
 from types import BuiltinFunctionType, FrameType
 from typing import Any
@@ -36,8 +38,7 @@ class Reporter:
     address: str | None = None
     socket: Any = None
 
-    def start(self, follow: Callable[[Frames], Frames] = lambda frames: frames) -> None:
-        """`follow` gets the frames of a tracer, and returns those of its task if that runs elsewhere."""
+    def start(self) -> None:
         # A test suite may patch threads before it imports this package. A greenlet would block the process in `recv`.
         if self.socket or not self.address or not isinstance(wire.start_new_thread, BuiltinFunctionType):
             return
@@ -49,7 +50,7 @@ class Reporter:
             self.socket.connect("\0" + self.address)
             self.socket.settimeout(None)
             self.socket.sendall(b"%d\n" % os.getpid())
-            wire.start_new_thread(answer_all, (self.socket, follow))
+            wire.start_new_thread(answer_all, (self.socket,))
         signal.pthread_sigmask(signal.SIG_SETMASK, mask)
 
     def stop(self) -> None:
@@ -68,7 +69,7 @@ REPORTER = Reporter()
 os.register_at_fork(after_in_child=REPORTER.forget)
 
 
-def answer_all(messenger: socket, follow: Callable[[Frames], Frames]) -> None:
+def answer_all(messenger: socket) -> None:
     """Each question is a line with a number and an id, or `null` for all tasks."""
     with suppress(OSError):  # the worker has ended
         unread = b""
@@ -77,11 +78,11 @@ def answer_all(messenger: socket, follow: Callable[[Frames], Frames]) -> None:
             for number, wanted in map(json.loads, questions):
                 found = {}
                 with suppress(Exception):  # a debugger or a profiler has changed what is read here
-                    found = stacks_of(wanted, follow)
+                    found = stacks_of(wanted)
                 messenger.sendall(b"\n%b\n" % json.dumps([number, found]).encode())
 
 
-def stacks_of(wanted: str | None, follow: Callable[[Frames], Frames]) -> dict[str, list[str]]:
+def stacks_of(wanted: str | None) -> dict[str, list[str]]:
     found = {}
     for frames in map(outermost_first, innermost_frames()):
         tracer = next((index for index, frame in enumerate(frames) if is_tracer(frame)), None)
@@ -111,6 +112,18 @@ def outermost_first(frame: FrameType | None) -> Frames:
         frames.append(frame)
         frame = frame.f_back
     return frames[::-1]
+
+
+def follow(frames: Frames) -> Frames:
+    """The frames below a tracer, or those of the coroutine that they wait for."""
+    for index, frame in enumerate(frames):
+        if frame.f_code.co_name == "outcome_of" and is_wrapper(frame):
+            task = getattr(frame.f_locals.get("call"), "task", None)
+            # While the loop runs a coroutine here, that may be a child which blocks it.
+            running = list(dropwhile(lambda each: not each.f_code.co_flags & CO_COROUTINE, frames[index:]))
+            awaited = awaited_by(task)
+            return frames[:index] + awaited + [each for each in running if each not in awaited]
+    return frames
 
 
 def awaited_by(task: Any) -> Frames:

@@ -30,12 +30,14 @@ class Switch:
         try:
             from celery.contrib.testing.worker import test_worker_starting
 
+            from .coroutines import await_eager_tasks
             from .testing import memory
             from .testing.thread import in_place_of_celerys
         except (ImportError, SystemExit) as error:
             raise pytest.UsageError(f"--celeriac: {error}") from error
         stack = ExitStack()
         stack.enter_context(in_place_of_celerys())
+        stack.callback(await_eager_tasks())
         config.add_cleanup(stack.close)
         # Tests that run in forked processes share both.
         memory.root()

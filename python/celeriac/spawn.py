@@ -5,8 +5,11 @@ import os
 import sys
 from contextlib import suppress
 from types import SimpleNamespace
+from typing import Any
 
-from . import application, child, preloaded, process, wire
+from celery.app import trace
+
+from . import application, child, coroutines, preloaded, process, wire
 from .live_stacks import REPORTER
 from .plain import plain
 from .start.identity import set_main
@@ -68,6 +71,17 @@ def settings_set(app):
     return {name: value for name, value in app.conf.changes.items() if plain(value) == value}
 
 
+def prepare_coroutines() -> None:
+    """Celery's initializer calls this function between the import of the tasks and their tracers."""
+    original = trace.setup_worker_optimizations
+
+    def set_up(app: Any, *args: Any, **kwargs: Any) -> None:
+        original(app, *args, **kwargs)
+        coroutines.prepare(app)
+
+    trace.setup_worker_optimizations = set_up
+
+
 def main(sock, fd, *fds):
     """Imports the app, and runs tasks as a forked child would."""
     from billiard.context import SpawnProcess
@@ -88,6 +102,7 @@ def main(sock, fd, *fds):
     app.celeriac_checkpoints = facts["checkpoints"]
     app.conf.update(facts["changes"])
     preloaded.before_steps()
+    prepare_coroutines()
     target = child.Worker(SimpleNamespace(app=app, **facts), (sock, *fds), facts["parent"])
     new = process.pool_process(SpawnProcess, target, facts["index"], facts["number"])
     os._exit(new._bootstrap())

@@ -12,7 +12,7 @@ from celery import signals
 from celery.utils.log import worker_logger
 from celery.utils.serialization import strtobool
 
-from .. import guards, preloaded, process
+from .. import coroutines, guards, preloaded, process
 from ..live_stacks import REPORTER
 from ..messenger import link
 from ..own_settings import own_setting
@@ -40,7 +40,8 @@ class Loop:
     def run(self) -> None:
         """Returns when the worker has ended, with its `exitcode` set. A restart does not return."""
         try:
-            end = self.serve() if self.set_up() else Exit(self.worker.exitcode)
+            with coroutines.serving(self.worker.runner.wait_for):
+                end = self.serve() if self.set_up() else Exit(self.worker.exitcode)
         finally:
             guards.finish()
             self.worker.runner.close()
@@ -65,6 +66,7 @@ class Loop:
             preloaded.before_pool()
             if worker.runner.uses_celery_pool:  # it forks at once, and its children inherit the handlers
                 self.take_process()
+            worker.runner.prepare_coroutines()
             worker.runner.start(self.requests.processes)
             worker.consumer.update_strategies()
             guards.follow_sentinel(worker.app)

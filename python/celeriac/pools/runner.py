@@ -12,8 +12,8 @@ from celery.app.task import Task
 from celery.utils.imports import symbol_by_name
 from celery.worker.request import Request
 
-from .. import fast, guards, versions, wire
-from ..live_stacks import REPORTER, Frames
+from .. import coroutines, fast, guards, versions, wire
+from ..live_stacks import REPORTER
 from ..steps import proxies
 from .processes import Processes
 
@@ -40,6 +40,15 @@ class Runner:
 
     def start(self, processes: Processes) -> None:
         """The worker is set up, and its steps have not started."""
+
+    def wait_for(self, call: Any) -> bool:
+        """Waits for a task's coroutine, if the pool has a loop for it. Otherwise that of the calling thread runs it."""
+        if self.worker.pool_cls.is_green:  # all other greenlets of the thread would find the loop running
+            raise RuntimeError(f"{call.name} is a coroutine, which gevent and eventlet cannot run; use another pool")
+        return False
+
+    def prepare_coroutines(self) -> None:
+        coroutines.prepare(self.app, awaits_all=self.name == "asyncio")
 
     def update_tasks(self) -> None:
         """Builds the tracers, at the start and when the app has changed its tasks."""
@@ -78,17 +87,13 @@ class InMainProcess(Runner):
         if not self.worker.is_embedded:
             fast.install(self.app, packets)
         self.take_jobs(packets, page)
-        REPORTER.start(self.frames_of_task)
+        REPORTER.start()
         packets.send(("up", os.getpid()))
         return os.getpid()
 
     def take_jobs(self, packets: wire.Packets, page: int) -> None:
         """Arranges that jobs are read and run from now on."""
         raise NotImplementedError
-
-    def frames_of_task(self, frames: Frames) -> Frames:
-        """Where a task is whose tracer has called these frames."""
-        return frames
 
     def send_process_init(self) -> None:
         signals.worker_process_init.send(sender=self.worker.hostname if versions.IS_5_7 else None)

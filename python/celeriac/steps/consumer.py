@@ -130,6 +130,7 @@ class Consumer:
     def update_strategies(self) -> None:
         """Takes over the tasks that the app has added or changed since the report."""
         runner = self.controller.runner
+        runner.prepare_coroutines()
         runner.update_tasks()
         tasks = {name: task_facts(task, []) for name, task in self.app.tasks.items()}
         changed = {name: facts for name, facts in tasks.items() if facts != self.declared.get(name)}

@@ -13,7 +13,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from typing import Any
 
-__all__ = ["run_interrupted", "start_worker"]
+__all__ = ["await_eager_tasks", "run_interrupted", "start_worker"]
 
 
 @contextmanager
@@ -27,6 +27,13 @@ def start_worker(app: Any, *args: Any, **options: Any) -> Iterator[Any]:
         with in_place_of_celerys():
             started = stack.enter_context(worker.start_worker(app, *args, **options))
         yield started
+
+
+def await_eager_tasks() -> None:
+    """From now on, `apply()` and eager calls run an `async def` task to its end, as they do in a worker."""
+    from .. import coroutines
+
+    coroutines.await_eager_tasks()
 
 
 def run_interrupted(task: Any, /, *args: Any, **kwargs: Any) -> Any:

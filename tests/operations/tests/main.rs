@@ -2,6 +2,8 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by a panic")]
 
+mod async_caller;
+mod asyncio_pool;
 mod beat;
 mod bootsteps;
 mod clouds;
@@ -9,6 +11,7 @@ mod cluster;
 mod command_line;
 mod commands;
 mod connections;
+mod coroutines;
 mod dead_workers;
 mod deferred_results;
 mod delivery;

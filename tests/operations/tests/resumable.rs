@@ -152,6 +152,17 @@ fn every_pool_hands_over_and_obeys_a_revoke() {
 }
 
 #[test]
+fn a_coroutine_is_handed_over_in_the_default_pool() {
+    let site = Exports::new(Project::on_redis, "", "");
+    let worker = || site.0.worker(Program::Celeriac, &["-c", "1", "--without-mingle"]);
+    let first = worker();
+    let id = site.begin("export_async.delay('a')");
+    let _second = site.deploy(&first, worker);
+    assert_eq!(site.finish(&id), SUCCESS);
+    site.assert_each_ran_once();
+}
+
+#[test]
 fn bounded_runs_outlast_the_expiry_and_the_delivery_limit() {
     let queue = r#""task_queues": {"celery": {"queue_arguments": {"x-queue-type": "quorum", "x-delivery-limit": 2}}}"#;
     for store in ["null", r#""sqlite:///limits.db""#, &format!("{:?}", redis().fresh_url())] {

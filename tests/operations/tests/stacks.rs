@@ -74,6 +74,15 @@ fn each_task_in_the_main_process_has_its_own_stack() {
 }
 
 #[test]
+fn a_coroutine_in_a_child_shows_where_it_waits() {
+    let project = Project::on_redis(APP);
+    let _worker = worker(&project, "prefork");
+    start(&project, &["charge_async"]);
+    let tasks = stacks_until(&project, "", "charge_async", "in await_lock: ");
+    assert!(tasks["charge_async"]["stack"][0].as_str().unwrap().contains(" in charge_async: "), "{tasks}");
+}
+
+#[test]
 fn a_system_call_goes_on_whether_it_holds_the_gil_or_not() {
     for (pool, keeps_gil) in [("prefork", "False"), ("prefork", "True"), ("spawn", "True")] {
         let project = Project::on_redis(APP);

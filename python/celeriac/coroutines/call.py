@@ -1,0 +1,186 @@
+"""One coroutine of a task: its context, its interruption and its outcome."""
+
+from __future__ import annotations
+
+import asyncio
+import concurrent.futures
+import sys
+import threading
+from collections.abc import Callable, Coroutine
+from contextvars import ContextVar, copy_context
+from functools import cache, partial
+from typing import Any
+
+from billiard.exceptions import SoftTimeLimitExceeded
+from celery._state import _task_stack
+from celery.utils.threads import get_ident  # the current greenlet, if that package is installed
+
+from . import lifespans
+
+#: In a task's coroutine, and in all that it starts.
+CURRENT: ContextVar[Call] = ContextVar("celeriac.call")
+
+
+class SoftLimitCancellation(SoftTimeLimitExceeded, asyncio.CancelledError):
+    """A soft time limit to the app, and a cancellation to the libraries that it awaits."""
+
+    def __reduce__(self) -> Any:
+        return SoftTimeLimitExceeded, ()
+
+
+class Call:
+    """It is created and left by the tracer. `start` and `interrupt` belong to the loop's thread."""
+
+    task: asyncio.Task[None] | None = None
+    loop_thread: int | None = None
+    on_start: Callable[[], None] | None = None
+    value: Any = None
+    error: BaseException | None = None
+    #: What the call ends with if it is cancelled.
+    interruption: BaseException | None = None
+    is_soft_limit_due = False
+    #: Django's connections on which the tracer is in a transaction.
+    transactions: tuple[Any, ...] = ()
+
+    def __init__(self, task: Any, awaitable: Any) -> None:
+        request = requests_of(task)[0]
+        self.name, self.id, self.is_eager = task.name, request.id, request.is_eager
+        self.awaitable = awaitable
+        self.thread = threading.get_ident()
+        #: The key of the tracer in Celery's stacks, while it waits.
+        self.tracer = ident({})
+        self.copies: list[tuple[dict[Any, Any], Any]] = []
+        self.context = copy_context()
+        self.context.run(CURRENT.set, self)
+        follow_tracer(_task_stack)
+
+    def start(self, loop: asyncio.AbstractEventLoop) -> asyncio.Task[None]:
+        self.loop_thread = threading.get_ident()
+        # A task factory would hide the driver. Sentry's would also report a retry as an error.
+        self.task = self.context.run(asyncio.Task, Driver(self, self.run()), loop=loop)
+        return self.task
+
+    async def run(self) -> None:
+        """Raises nothing, because asyncio lets `SystemExit` end the loop."""
+        try:
+            if self.interruption is not None or self.tracer is None:
+                raise asyncio.CancelledError
+            if self.on_start:
+                self.on_start()
+            await lifespans.open_all()
+            self.value = await self.awaitable
+        except BaseException as error:
+            self.error = error
+
+    def interrupt(self, error: BaseException) -> None:
+        self.interruption = error
+        self.is_soft_limit_due = isinstance(error, SoftTimeLimitExceeded)
+        if self.task is not None:
+            self.task.cancel()
+
+    def outcome(self) -> Any:
+        error = asyncio.CancelledError() if self.task and self.task.cancelled() else self.error
+        if self.interruption is not None and not isinstance(self.interruption, Exception):
+            raise self.interruption
+        if isinstance(error, asyncio.CancelledError):
+            # The tracer stores only an `Exception`.
+            raise (self.interruption or concurrent.futures.CancelledError()).with_traceback(error.__traceback__)
+        if error is not None:
+            raise error
+        return self.value
+
+    def leave(self) -> None:
+        """Background tasks keep this object, but must neither hold the outcome nor see the next task's request."""
+        self.tracer = self.value = self.error = None
+        self.transactions = ()
+        while self.copies:
+            dict.pop(*self.copies.pop(), None)
+        if self.task is not None and self.task.done():
+            if getattr(self.awaitable, "cr_frame", None) and self.awaitable.cr_await is None:
+                self.awaitable.close()  # it has not begun
+            self.task = self.context = self.interruption = None  # type: ignore[assignment]
+            self.awaitable = None
+
+
+class Driver(Coroutine):  # type: ignore[type-arg]
+    """Stands between asyncio and a coroutine, to choose the exception that a cancellation raises."""
+
+    __slots__ = ("call", "coroutine", "send")
+    send: Callable[[Any], Any]
+
+    def __init__(self, call: Call, coroutine: Any) -> None:
+        self.call, self.coroutine, self.send = call, coroutine, coroutine.send
+
+    def throw(self, error: Any, *more: Any) -> Any:
+        if self.call.is_soft_limit_due and isinstance(error, asyncio.CancelledError):
+            self.call.is_soft_limit_due = False
+            if expects_soft_limit(self.call.awaitable):
+                pass_task_groups()
+                error = SoftLimitCancellation()
+        return self.coroutine.throw(error, *more)
+
+    def close(self) -> None:
+        self.coroutine.close()
+
+    def __await__(self) -> Any:
+        return self.coroutine.__await__()
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self.coroutine, name)
+
+
+def requests_of(task: Any) -> list[Any]:
+    """`Task.__call__` may have put one of its own above the tracer's."""
+    return getattr(task.request_stack, "stack", None) or [task.request]
+
+
+def call_of(task: asyncio.Task[Any] | None) -> Call | None:
+    """The call that a task of asyncio runs or, from Python 3.12, was started by."""
+    if task is not None and isinstance(driver := task.get_coro(), Driver):
+        return driver.call
+    get_context = getattr(task, "get_context", None)
+    return get_context().get(CURRENT) if get_context else None
+
+
+def expects_soft_limit(coroutine: Any) -> bool:
+    """Whether a waiting function names the exception. Others get a cancellation, which `except Exception` spares."""
+    is_named = takes_both = False
+    while frame := getattr(coroutine, "cr_frame", None):
+        names = frame.f_code.co_names
+        values = (frame.f_globals.get(name) for name in names)
+        named = (each for value in values for each in (value if type(value) is tuple else (value,)))
+        if "SoftTimeLimitExceeded" in names or any(each is SoftTimeLimitExceeded for each in named):
+            is_named, takes_both = True, "CancelledError" in names
+        elif takes_both and "Exception" in names:  # it could keep the limit from that handler
+            is_named = False
+        coroutine = coroutine.cr_await
+    return is_named
+
+
+@cache
+def pass_task_groups() -> None:
+    """Before Python 3.13, a `TaskGroup` wraps a subclass of `CancelledError` in an `ExceptionGroup`."""
+    group: Any = getattr(asyncio, "TaskGroup", None)
+    if group and sys.version_info < (3, 13):
+        original = group._is_base_error
+        group._is_base_error = lambda self, error: isinstance(error, SoftLimitCancellation) or original(self, error)
+
+
+def ident(storage: dict[Any, Any]) -> Any:
+    """The caller's key in a stack. Each other thread gets a copy of the tracer's, because it may call tasks."""
+    call = CURRENT.get(None)
+    if call is None:
+        return get_ident()
+    if call.tracer is not None and call.loop_thread == threading.get_ident():
+        return call.tracer
+    key = call, get_ident()
+    if key not in storage and (original := storage.get(call.tracer)):
+        storage[key] = {"stack": list(original["stack"])}
+        call.copies.append((storage, key))
+    return key
+
+
+def follow_tracer(stack: Any) -> None:
+    """Makes a stack of Celery's show a coroutine and its threads what their tracer has."""
+    if getattr(stack, "__ident_func__", None) is get_ident:  # an app with a loop of its own may have replaced it
+        stack.__ident_func__ = partial(ident, stack._local.__storage__)

@@ -1,0 +1,171 @@
+"""The loop of each thread. It runs only while a task's coroutine does, so synchronous tasks never meet it."""
+
+from __future__ import annotations
+
+import asyncio
+import atexit
+import os
+import threading
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from inspect import CO_COROUTINE, getclosurevars
+from time import monotonic
+from traceback import walk_tb
+from typing import Any
+
+from billiard.common import _should_have_exited
+from celery.exceptions import WorkerShutdown, WorkerTerminate
+from celery.signals import worker_process_shutdown
+from celery.utils.log import worker_logger
+
+from . import database, lifespans
+from .call import Call
+from .signals import interrupting
+
+Loop = asyncio.AbstractEventLoop
+
+#: How long the end of a process waits for its loops, and then for each further step, in seconds.
+CLOSE_TIMEOUT, MIN_WAIT = 10, 0.1
+#: The turns that a loop gets before a task, in which pools notice the connections that were closed meanwhile.
+CATCH_UP_TURNS = 3
+
+#: The loops that are not running, and their threads.
+_idle: dict[Loop, threading.Thread] = {}
+#: Those of the parent process. To free one would remove the parent's sockets from the selector that both share.
+_inherited: list[Loop] = []
+
+
+def create() -> Loop:
+    return asyncio.new_event_loop()
+
+
+def run(call: Call) -> None:
+    """Returns when the call is done."""
+    loop, pid = take(), os.getpid()
+    try:
+        if asyncio._get_running_loop():  # an eager call in a coroutine
+            with ThreadPoolExecutor(1) as thread:
+                thread.submit(run_on, loop, call).result()
+        else:
+            run_on(loop, call)
+    finally:
+        if os.getpid() == pid:
+            _idle[loop] = threading.current_thread()
+
+
+def take() -> Loop:
+    """A server may make each eager call in a new thread, so the loop of one that has ended is used again."""
+    current, idle = threading.current_thread(), _idle.copy()
+    own = [loop for loop, thread in idle.items() if thread is current]
+    for loop in reversed(own or [loop for loop, thread in idle.items() if not thread.is_alive()]):
+        if _idle.pop(loop, None) and not loop.is_closed():
+            return loop
+    worker_process_shutdown.connect(close_idle)
+    return create()
+
+
+def run_on(loop: Loop, call: Call) -> None:
+    done: list[Any] = []
+    is_ending = False
+
+    def start(turns: int) -> None:
+        if turns:
+            loop.call_soon(start, turns - 1)
+        elif call.tracer is not None:
+            call.start(loop).add_done_callback(end)
+
+    def end(task: Any) -> None:
+        # They would pause with their locks and transactions, and go on within the next task.
+        if left := [each for each in asyncio.all_tasks(loop) if is_abandoned(each) and each.cancel()]:
+            loop.create_task(asyncio.wait(left, timeout=CLOSE_TIMEOUT)).add_done_callback(stop)
+        else:
+            stop(task)
+
+    def stop(task: Any) -> None:
+        done.append(task)
+        loop.stop()
+
+    with interrupting(call, loop):
+        start(CATCH_UP_TURNS)
+        while not done:
+            try:
+                loop.run_forever()
+            except BaseException as error:
+                if is_stray_exit(error):
+                    log_escape(error)
+                    continue
+                # A signal handler has raised it. The coroutine may clean up, until the next one does.
+                call.interrupt(error)
+                if is_ending or call.task is None or call.task.done():
+                    raise
+                is_ending = True
+
+
+def is_abandoned(task: Any) -> bool:
+    """Whether only a `gather` that has failed waits for it. Other background tasks may serve a pool of connections."""
+    callbacks = [callback for callback, _ in getattr(task, "_callbacks", None) or ()]
+    gathers = [each for each in callbacks if "gather.<locals>._done_callback" in getattr(each, "__qualname__", "")]
+    outers = (getclosurevars(each).nonlocals.get("outer") for each in gathers)
+    return bool(gathers) and gathers == callbacks and all(outer and outer.done() for outer in outers)
+
+
+def is_stray_exit(error: BaseException) -> bool:
+    """Whether a child task or callback has raised it. That may be another task's, so it ends only its awaiter."""
+    if _should_have_exited[0] or isinstance(error, (WorkerShutdown, WorkerTerminate)):
+        return False
+    codes = [frame.f_code for frame, _ in walk_tb(error.__traceback__)]
+    names = {code.co_name.rpartition(".")[2] for code in codes}
+    is_callback = "_run" in names and "_invoke_signals" not in names  # uvloop calls signal handlers in a callback
+    return is_callback or any(code.co_flags & CO_COROUTINE for code in codes)
+
+
+def run_until(loop: Loop, is_done: Callable[[], bool]) -> None:
+    """Runs the loop, whatever its tasks raise, until it is stopped and `is_done`."""
+    while not is_done():
+        try:
+            loop.run_forever()
+        except (SystemExit, KeyboardInterrupt) as error:
+            log_escape(error)
+
+
+def log_escape(error: BaseException) -> None:
+    worker_logger.error("A coroutine or callback raised %r; the event loop goes on", error, exc_info=error)
+
+
+def close(loop: Loop, since: float | None = None) -> None:
+    """Lifespans end first, because they may need their background tasks. Loops that end together share `since`."""
+    deadline = (since or monotonic()) + CLOSE_TIMEOUT
+
+    def wait(tasks: set[Any]) -> None:
+        if tasks:
+            waiting = loop.create_task(asyncio.wait(tasks, timeout=max(deadline - monotonic(), MIN_WAIT)))
+            waiting.add_done_callback(lambda _: loop.stop())
+            run_until(loop, waiting.done)
+
+    if loop.is_closed():
+        return
+    wait({closing := loop.create_task(lifespans.close_all())})
+    if not closing.done():
+        worker_logger.warning("A lifespan has not closed within %d s", CLOSE_TIMEOUT)
+    wait({task for task in asyncio.all_tasks(loop) if task.cancel()})
+    wait({loop.create_task(loop.shutdown_asyncgens())})
+    database.forget(loop)
+    loop.close()
+
+
+def close_idle(**_: Any) -> None:
+    if asyncio._get_running_loop():  # a signal handler ends the process from within another loop
+        return
+    since = monotonic()
+    for loop in _idle.copy():
+        if _idle.pop(loop, None):
+            close(loop, since)
+
+
+def disown() -> None:
+    _inherited.extend(_idle)
+    _idle.clear()
+
+
+atexit.register(close_idle)
+os.register_at_fork(after_in_child=disown)

@@ -1,0 +1,90 @@
+"""Turns the signal of a time limit into an interruption of the coroutine.
+
+The pool's handler raises wherever the thread is, which is mostly in the loop's own code. So its exception is given to
+the loop instead. If a coroutine blocks the loop, the signal is repeated, and raises there.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import signal
+import threading
+from _thread import allocate_lock, start_new_thread
+from collections.abc import Iterator
+from contextlib import contextmanager
+from time import sleep
+from types import FrameType
+from typing import Any
+
+from .call import Call
+
+#: That of a soft limit in a child, and that of all interruptions in the pool solo.
+SIGNALS = (signal.SIGUSR1, signal.SIGURG)
+#: After this many seconds without a turn, the loop counts as blocked.
+PATIENCE = 0.1
+
+
+@contextmanager
+def interrupting(call: Call, loop: asyncio.AbstractEventLoop) -> Iterator[None]:
+    is_main = threading.current_thread() is threading.main_thread()
+    handlers = [Handler(each, call, loop) for each in SIGNALS if is_main and callable(signal.getsignal(each))]
+    try:
+        for handler in handlers:
+            signal.signal(handler.number, handler)
+        yield
+    finally:
+        for handler in handlers:
+            handler.remove()
+
+
+class Handler:
+    def __init__(self, number: int, call: Call, loop: asyncio.AbstractEventLoop) -> None:
+        self.number, self.call, self.loop = number, call, loop
+        self.original: Any = signal.getsignal(number)
+        #: What the loop has not taken yet.
+        self.error: BaseException | None = None
+        self.is_repeated = False
+        self.repeating = allocate_lock()
+
+    def __call__(self, number: int, frame: FrameType | None) -> None:
+        if self.is_repeated:
+            self.is_repeated = False
+            self.raise_if_blocked(frame)
+            return
+        try:
+            self.original(number, frame)
+        except BaseException as error:
+            self.error = error.with_traceback(None)
+            self.loop.call_soon_threadsafe(self.deliver)
+            start_new_thread(self.repeat, ())
+
+    def deliver(self) -> None:
+        error, self.error = self.error, None
+        if error is not None:
+            self.call.interrupt(error)
+
+    def repeat(self) -> None:
+        while True:
+            sleep(PATIENCE)
+            with self.repeating:
+                if self.error is None:
+                    return
+                self.is_repeated = True
+                os.kill(os.getpid(), self.number)
+
+    def raise_if_blocked(self, frame: FrameType | None) -> None:
+        error, task = self.error, asyncio.current_task(self.loop)
+        module = str(frame and frame.f_globals.get("__name__"))
+        if error is None or module.startswith(("asyncio.", __package__)) or (module == "selectors" and task is None):
+            return
+        if task is not None and task is self.call.task:
+            self.error = None
+        raise error
+
+    def remove(self) -> None:
+        with self.repeating:
+            self.error = None
+        current: Any = signal.getsignal(self.number)
+        if current is self:
+            signal.signal(self.number, self.original)
