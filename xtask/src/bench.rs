@@ -43,7 +43,7 @@ type Benchmark = (&'static str, &'static str, fn(&Options) -> Result<()>, &'stat
 const BENCHMARKS: [Benchmark; 23] = [
     ("readme", "--count 10000 --rounds 3 --program -", readme::readme,
         "the README's table: a Python app with default settings, and with adaptive delivery"),
-    ("resumable", "--count 100000 --rounds 3", resumable::resumable,
+    ("resumable", "--count 100000 --rounds 3 --program -", resumable::resumable,
         "a task with so many items in a chord, under 20 deploys and under kills; what an item costs"),
     ("workloads", "--count 6000 --rounds 3 --delay 0 --program -", workloads::workloads,
         "Python apps with results, logs, events, Django and workflows; on Redis also Taskiq and Dramatiq. \
