@@ -22,7 +22,7 @@ In {same} of them, both have the same outcome, result and events. This generated
 `parity/observed.md` lists all.
 
 An outcome says how often the task ran, its stored state if it has one, and what the broker did with the message.
-Without a dead-letter exchange, a *dead-lettered* message is dropped.
+Without a dead-letter exchange, a *dead-lettered* message is dropped. What differs is in bold.
 """
 #: It has the equal outcomes too, so that a run notices when both workers change alike.
 RECORD = ROOT / "parity/observed.md"
@@ -122,8 +122,18 @@ def differences(area: Sequence[Row]) -> list[str]:
         "",
         "| situation | Celery | celeriac | reason |",
         "|---|---|---|---|",
-        *(table_line("<br> ".join(names), *cells) for cells, names in titles.items()),
+        *(
+            table_line("<br> ".join(names), contrast(theirs, ours), contrast(ours, theirs), reason)
+            for (theirs, ours, reason), names in titles.items()
+        ),
     ]
+
+
+def contrast(outcome: str, other: str) -> str:
+    """The outcome, with the parts that the other lacks in bold."""
+    parts, others = (re.split(r"([;,:] )", text) for text in (outcome, other))
+    shared = {*others, "; ", ", ", ": "}
+    return "".join(part if part in shared else f"**{part}**" for part in parts)
 
 
 def table_line(*cells: str) -> str:
