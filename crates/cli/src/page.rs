@@ -28,8 +28,8 @@ Only `celeriac` has [`check`](../guides/check.md), [`multi`](../guides/multi.md)
 Python app, [`beat`](../guides/periodic-tasks.md) also takes all of Celery's options.
 
 With `-A APP`, the app's own Celery runs all other commands, such as `shell` and `flower`; `amqp`, `graph`,
-`logtool`, `migrate`, `report`, `shell` and `upgrade` need no `-A`. It also runs those that need a broker if neither `-b` nor
-`CELERY_BROKER_URL` names one.
+`logtool`, `migrate`, `report`, `shell` and `upgrade` need no `-A`. It [usually](../guides/monitoring.md#two-ways-to-ask) also runs
+`inspect`, `call` and the other commands of a client, even if `-b` names the broker.
 
 Exit codes: 0: success; 1: failure; 2: invalid command line; 3: `check --strict` has warnings; 69: no worker replied; 73: a live worker holds the pidfile.
 
