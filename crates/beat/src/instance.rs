@@ -167,8 +167,8 @@ impl Instance {
     /// Performs the duty without an election, until it is time to try that again.
     async fn send_alone(&self, duty: &mut dyn Duty, stop: &Stop) -> Result<(), Error> {
         let Ok(connection) = self.transport.connect_for_ledgers().await else { return Ok(()) };
-        // Only there does celeriac need more rights to publish than Celery, whose scheduler may still succeed.
-        let term = Arc::new(Term::alone(connection.clone(), self.transport.name() == "redis"));
+        // Where Celery needs fewer rights, its scheduler may succeed after a refusal.
+        let term = Arc::new(Term::alone(connection.clone(), self.transport.quirks().needs_more_rights));
         self.status.set_role(Role::Standalone);
         let expiring = async {
             sleep(ALONE).await;
@@ -244,7 +244,7 @@ impl Instance {
         let mut pause = RELISTING.0;
         loop {
             match register(connection, &self.app, class).await {
-                Ok(()) if self.transport.name() != "amqp" => std::future::pending().await,
+                Ok(()) if !self.transport.quirks().has_policies => std::future::pending().await,
                 Ok(()) => {}
                 Err(error) => tracing::debug!("beat: Cannot add {} to the list of apps: {error}", self.app),
             }

@@ -1,8 +1,10 @@
 //! All that the rest of celeriac knows about one of its brokers. This module is not part of the public API.
 
 mod parameters;
+mod quirks;
 
 pub use self::parameters::{AppSettings, InvalidSetting, Parameters};
+pub use self::quirks::Quirks;
 use crate::{Capabilities, StandardFeature};
 
 /// Adds the settings of a Python app to the URL of its broker.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 
-use crate::description::{self, Description, Extra};
+use crate::description::{self, Description, Extra, Quirks};
 use crate::{Capabilities, Connection, Error, StandardFeature};
 
 /// One broker, and how to reach it. It opens nothing before [`connect`](Transport::connect).
@@ -26,7 +26,8 @@ use crate::{Capabilities, Connection, Error, StandardFeature};
 ///    that make no sense at once: a worker then ends with a clear message instead of trying to connect again
 ///    and again.
 /// 3. **Describe the broker** in `src/description.rs`: its schemes, its features, how a Python app's settings become
-///    parameters of its URL, and how `celeriac check` examines it. A broker outside celeriac states its features by
+///    parameters of its URL, and how `celeriac check` examines it. What callers have to allow for is listed in
+///    `crates/broker/src/description/quirks.rs`. A broker outside celeriac states its features by
 ///    [`capabilities`](Transport::capabilities), [`supports`](Transport::supports),
 ///    [`has_ledgers`](Transport::has_ledgers) and [`limits_queues`](Transport::limits_queues) instead. Their
 ///    documentation says what is lost without each. Only the methods without a default are required, in all three
@@ -81,6 +82,12 @@ pub trait Transport: Send + Sync + fmt::Debug {
     #[doc(hidden)]
     fn description(&self) -> Option<&'static Description> {
         None
+    }
+
+    /// Where it behaves unlike other brokers. Ask this instead of comparing its name.
+    #[doc(hidden)]
+    fn quirks(&self) -> Quirks {
+        Quirks::of(self.name())
     }
 
     /// What this broker can do. By default, it has none of these extras.

@@ -114,7 +114,7 @@ fn client(globals: &Globals, name: &str) -> Option<Run> {
     let broker = globals.broker.as_deref().and_then(|url| celeriac::connect::transport(url).ok());
     let url_may_suffice = match broker {
         None => false,
-        Some(broker) if broker.name() == "sqlite" => return None,
+        Some(broker) if broker.quirks().is_file => return None,
         // Without broadcasts, remote control needs the app's second broker.
         Some(broker) => broker.supports(StandardFeature::Broadcast),
     };

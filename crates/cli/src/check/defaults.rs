@@ -30,7 +30,7 @@ pub fn list(worker: &Worker, process: &AppProcess, findings: &mut Findings) {
         about
             .ok("price", "a kill or a broker fault repeats or delays more short tasks, and can hang a chord");
     }
-    if config.is_adaptive() && broker.name() == "amqp" && !report.uses_celery_pool() {
+    if config.is_adaptive() && broker.quirks().marks_given_back && !report.uses_celery_pool() {
         about.ok("price", "RabbitMQ marks a task that is given back as redelivered");
     }
     if config.is_adaptive() && ["solo", "gevent", "eventlet"].contains(&report.worker.pool.as_str()) {
@@ -63,12 +63,11 @@ fn fixed_delivery(config: &ExtraConfig) -> &'static str {
 /// Those of `docs/reference/prefetching.md` that a fixed count does not have.
 fn adaptive_prices(broker: &dyn Transport) -> Vec<&'static str> {
     let mut prices = Vec::new();
-    // On the cloud brokers, the count never falls below Celery's.
-    if !["sqs", "gcpubsub"].contains(&broker.name()) {
+    if !broker.quirks().prefetch_only_grows {
         prices.push("long tasks stay in their queue, so a worker that has missed their revoke may run them");
         prices.push("countdowns stay in their queue while all slots are busy, and look like a backlog");
     }
-    if broker.name() == "amqp" {
+    if broker.quirks().has_policies {
         prices.push("RabbitMQ drops more tasks for expires or a policy, without a result");
     }
     prices
@@ -77,8 +76,8 @@ fn adaptive_prices(broker: &dyn Transport) -> Vec<&'static str> {
 /// A broker can only put an urgent task before those that it still has.
 fn priorities(worker: &Worker, broker: &dyn Transport, can_adapt: bool, about: &mut About<'_>) {
     let Worker { report, settings, .. } = worker;
-    let has_priorities = if broker.name() == "redis" {
-        // Its queues declare no priorities. A task inherits `task_default_priority`.
+    let has_priorities = if broker.quirks().has_priority_steps {
+        // A task inherits `task_default_priority`.
         report.tasks.values().any(|task| task.priority.is_some())
     } else {
         broker.capabilities().priorities
@@ -110,7 +109,7 @@ fn silence(worker: &Worker, config: &ExtraConfig, broker: &dyn Transport, about:
              worker's task that stores no result fails even if it has just ended",
         );
     }
-    let has_leases = ["redis", "sqs"].contains(&broker.name());
+    let has_leases = broker.quirks().takes_from_silent_workers;
     let harm = match (recovers, has_leases) {
         _ if config.celeriac_lost_after.is_zero() => return,
         (true, true) => "fail or run twice",

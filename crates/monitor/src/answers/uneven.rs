@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 
+use celeriac_broker::description::Quirks;
 use celeriac_protocol::Value;
 
 use crate::cluster::{Cluster, Worker};
@@ -64,16 +65,17 @@ pub fn waiting_for_slots(worker: &Worker, answer: &Value) -> Vec<Reserved> {
     answer.as_list().unwrap_or_default().iter().filter_map(read).take(EXAMINED).collect()
 }
 
-/// The settings with which a worker leaves such tasks to others. `broker` is the name of a transport.
-pub fn remedy(worker: &Worker, broker: &str) -> &'static str {
-    match (worker.is_celeriac(), broker) {
-        (true, "amqp") => {
+/// The settings with which a worker leaves such tasks to others.
+pub fn remedy(worker: &Worker, broker: Quirks) -> &'static str {
+    match worker.is_celeriac() {
+        true if broker.pushes_deliveries => {
             "Set celeriac_delivery = \"adaptive\" and no worker_prefetch_multiplier. For a quorum queue, set \
              worker_prefetch_multiplier = 1 and task_acks_late = True instead."
         }
-        (true, "redis" | "sqlite") => "Set worker_disable_prefetch = True.",
-        // Celery ignores this setting on other brokers (`celery/worker/consumer/tasks.py`).
-        (false, "redis") => "Set worker_disable_prefetch = True, which needs Celery 5.6.",
+        true if broker.suits_disabled_prefetch => "Set worker_disable_prefetch = True.",
+        false if broker.celery_can_disable_prefetch => {
+            "Set worker_disable_prefetch = True, which needs Celery 5.6."
+        }
         _ => "Set worker_prefetch_multiplier = 1 and task_acks_late = True.",
     }
 }

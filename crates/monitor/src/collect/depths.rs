@@ -125,9 +125,9 @@ async fn sample(monitor: &Monitor, name: &str) -> Result<u64, Error> {
         return Ok(0);
     }
     let length = length(&monitor.client, name).await?;
-    let is_amqp = monitor.client.producer().publisher().transport().name() == "amqp";
+    let quirks = monitor.client.producer().publisher().transport().quirks();
     if let Some(queue) = monitor.live().queues.0.get_mut(name) {
-        queue.absence.note(is_amqp && length.is_none(), now());
+        queue.absence.note(quirks.logs_missing_queues && length.is_none(), now());
     }
     Ok(length.unwrap_or(0))
 }

@@ -76,7 +76,7 @@ impl Follower {
         }
         let failures = monitor.live().failures;
         let count = self.store.count().await?;
-        self.absence.note(count.is_none() && self.store.is_amqp(), now());
+        self.absence.note(count.is_none() && self.store.quirks().logs_missing_queues, now());
         let count = count.unwrap_or(0);
         let allowed = match &self.last {
             _ if count == 0 && marked == 0 => return Ok(()),

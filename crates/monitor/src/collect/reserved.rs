@@ -49,7 +49,7 @@ async fn look(monitor: &Monitor, busy: &mut BTreeMap<String, Seen>) -> Result<Ve
     if names.is_empty() || monitor.live().disconnected.is_some() {
         return Ok(Vec::new());
     }
-    let broker = monitor.client.parts.producer.publisher().transport().name();
+    let broker = monitor.client.parts.producer.publisher().transport().quirks();
     let mut found = Vec::new();
     for reply in monitor.ask(&names, "reserved", Map::new()).await? {
         let Some(seen) = busy.get_mut(&reply.node) else { continue };

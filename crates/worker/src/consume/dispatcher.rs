@@ -43,7 +43,7 @@ pub(crate) fn usual_count(consumer: &Consumer) -> u16 {
     let (slots, settings) = (consumer.pool.max_concurrency().max(1), &consumer.settings);
     // Celery multiplies the option even for `solo`, and RabbitMQ delivers to a consumer that is blocked.
     let follows_option = consumer.pool.executor.blocking() == Blocking::WhileRunning
-        && consumer.broker.transport.name() == "amqp"
+        && consumer.broker.transport.quirks().pushes_deliveries
         && !consumer.producer.is_adaptive();
     let concurrency = if follows_option { settings.concurrency.max(slots) } else { slots };
     let multiplied = concurrency.saturating_mul(settings.prefetch_multiplier.into());

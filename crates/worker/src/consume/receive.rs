@@ -106,7 +106,7 @@ impl Receiver {
             return None;
         }
         let announced = Announced::take_from(&mut message.headers);
-        let is_amqp = self.consumer.broker.transport.name() == "amqp";
+        let is_amqp = self.consumer.broker.transport.quirks().speaks_amqp;
         let key = MessageKey::of(&message, [&origin.exchange, &origin.routing_key, &origin.queue], is_amqp);
         let key = key.filter(|_| self.skips_repeats);
         // The history knows only the connections to the broker. The judge examines what the store of limits gives out again.
@@ -174,11 +174,11 @@ impl Receiver {
         self.sort(request, is_from_broker).await
     }
 
-    /// Whether Celery would run the tasks in its event loop, which it has only for these brokers.
+    /// Whether Celery would run the tasks in its event loop.
     fn postpones_acks(&self) -> bool {
         self.consumer.pool.executor.blocking() == Blocking::WhileRunning
             && !self.consumer.producer.is_adaptive()
-            && ["amqp", "redis", "sqs"].contains(&self.consumer.broker.transport.name())
+            && self.consumer.broker.transport.quirks().celery_has_event_loop
     }
 
     /// Discards a revoked request, and announces one that waits here whatever other workers do.

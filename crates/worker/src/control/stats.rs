@@ -101,7 +101,7 @@ fn broker(consumer: &Consumer) -> Map {
     let text = |text: Option<&str>| Value::from(text.filter(|text| !text.is_empty()));
     let url = url.as_ref();
     let scheme = url.map_or("", |url| url.scheme.as_str());
-    let amqp = transport.name() == "amqp";
+    let amqp = transport.quirks().speaks_amqp;
     let is_secure = scheme == "amqps" || scheme == "rediss";
     let default_port = if is_secure { 5671 } else { 5672 };
     let port = url.and_then(|url| url.port).or(amqp.then_some(default_port));

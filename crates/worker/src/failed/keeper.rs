@@ -137,7 +137,11 @@ impl Keeper {
     async fn trim(&self, is_age_check: bool, plateau: &mut Plateau) -> Result<(), Error> {
         // The count lacks the tasks that a reader holds, so it is trusted only far below the limit.
         let Some(count) = self.store.count().await? else { return Ok(()) };
-        if !is_age_check && count < self.max_count && plateau.begins_at(count) && self.store.is_amqp() {
+        if !is_age_check
+            && count < self.max_count
+            && plateau.begins_at(count)
+            && self.store.quirks().has_policies
+        {
             tracing::warn!(
                 "The queue {QUEUE} stays at {count} tasks although more fail. Check RabbitMQ for a policy with \
                  max-length, max-length-bytes or message-ttl, which drops the oldest."

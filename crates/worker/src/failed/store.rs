@@ -1,6 +1,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use celeriac_broker::description::Quirks;
 use celeriac_broker::{Address, Error, Published, PublisherConnection, Queue, Topology};
 
 use super::reader::Reader;
@@ -39,9 +40,9 @@ impl FailedStore {
         count
     }
 
-    /// Whether the broker is RabbitMQ, or another server of its protocol.
-    pub fn is_amqp(&self) -> bool {
-        self.0.transport().name() == "amqp"
+    /// Those of its broker.
+    pub fn quirks(&self) -> Quirks {
+        self.0.transport().quirks()
     }
 
     /// Waits until nobody else reads, and starts at the oldest task. It ends at the newest one of that moment.
@@ -53,7 +54,7 @@ impl FailedStore {
     }
 
     pub(super) async fn open(&self, page: u16) -> Result<Reader, Error> {
-        Reader::open(self.0.transport().connect_for_ledgers().await?, self.is_amqp(), page).await
+        Reader::open(self.0.transport().connect_for_ledgers().await?, self.quirks().speaks_amqp, page).await
     }
 
     /// `None` without an answer in time.
@@ -65,7 +66,7 @@ impl FailedStore {
         let (expires, address) = (task.expires - now(), Address::queue(QUEUE));
         let mut message = task.into_message();
         // Under a policy, RabbitMQ would put an expired task among the app's dead letters. Readers delete it instead.
-        if self.0.transport().capabilities().expiry && !self.is_amqp() {
+        if self.0.transport().capabilities().expiry && !self.quirks().has_policies {
             message.properties.expiration =
                 u32::try_from((expires * 1e3) as i64).ok().map(|ms| ms.to_string());
         }
@@ -76,16 +77,16 @@ impl FailedStore {
             outcome = match self.0.publish_to(&topology, &address, message.clone()).await {
                 Ok(Published::Accepted) => return Ok(()),
                 Ok(_) => {
-                    if self.is_amqp() {
+                    if self.quirks().has_policies {
                         tracing::warn!(
                             "The queue {QUEUE} is gone with its tasks. Somebody or RabbitMQ's policy `expires` has deleted it."
                         );
                     }
                     Err(Error::NotFound(format!("the queue {QUEUE}")))
                 }
-                Err(Error::NotAccepted(reason)) if self.is_amqp() => Err(Error::NotAccepted(format!(
-                    "{reason}. Check the policy of {QUEUE} for max-length and max-length-bytes"
-                ))),
+                Err(Error::NotAccepted(reason)) if self.quirks().has_policies => Err(Error::NotAccepted(
+                    format!("{reason}. Check the policy of {QUEUE} for max-length and max-length-bytes"),
+                )),
                 Err(error) => Err(error),
             };
             self.0.notice(&self.0.connection().await?, &outcome).await;

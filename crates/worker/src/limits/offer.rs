@@ -129,7 +129,7 @@ fn unreadable(reason: impl std::fmt::Display) -> NoOffer {
 /// The priority as the broker orders by it, lowest first.
 pub(crate) fn rank(consumer: &Consumer, info: &RequestInfo) -> u8 {
     let (transport, priority) = (&consumer.broker.transport, info.properties.priority);
-    if transport.name() == "redis" {
+    if transport.quirks().has_priority_steps {
         return priority.unwrap_or(0).min(9);
     }
     let queues = consumer.queues.lock();

@@ -240,9 +240,9 @@ impl RecoveryLog {
         Topology { queues: vec![declaration(queue, &*self.broker.transport)], ..Topology::default() }
     }
 
-    /// RabbitMQ logs an error for each question about a queue that does not exist.
+    /// Whether a queue is declared before any question about it.
     pub(super) fn must_declare(&self) -> bool {
-        self.broker.transport.name() == "amqp"
+        self.broker.transport.quirks().logs_missing_queues
     }
 
     async fn publish(&self, queue: &str, entry: &Entry) -> Result<(), Error> {

@@ -1,0 +1,76 @@
+//! Where one broker, or Celery on that broker, behaves unlike the others.
+//!
+//! This part of a description is found by the transport's name. A program's own transport may wrap one of ours, and it
+//! can pass on the name, but not the hidden [`Description`](super::Description).
+
+/// What callers have to allow for. A new broker needs none of these.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Quirks {
+    /// It has AMQP's ports, login, timestamps and exclusive queues.
+    pub speaks_amqp: bool,
+    /// It is a file, which only celeriac can read.
+    pub is_file: bool,
+    /// An operator's policy can drop messages, or delete a queue.
+    pub has_policies: bool,
+    /// It logs an error for each question about a queue that does not exist.
+    pub logs_missing_queues: bool,
+    /// Without a stamp, only a question about a queue shows that the broker answers.
+    pub may_lack_stamps: bool,
+    /// It sends messages to a consumer that does not ask for them.
+    pub pushes_deliveries: bool,
+    /// A message that a worker gives back unstarted counts as redelivered.
+    pub marks_given_back: bool,
+    /// Every queue has the priorities 0 to 9 without declaring them, and 0 comes first.
+    pub has_priority_steps: bool,
+    /// Other workers get the messages of one that is silent for `celeriac_lost_after`.
+    pub takes_from_silent_workers: bool,
+    /// Adaptive delivery never holds fewer messages than Celery.
+    pub prefetch_only_grows: bool,
+    /// With `worker_disable_prefetch`, celeriac leaves waiting tasks to other workers, whatever their queue.
+    pub suits_disabled_prefetch: bool,
+    /// To publish, celeriac needs rights that Celery does not.
+    pub needs_more_rights: bool,
+    /// Celery's worker runs an event loop, and not a loop that blocks.
+    pub celery_has_event_loop: bool,
+    /// Whatever its settings, Celery raises an error for a message that has not arrived.
+    pub celery_confirms_sends: bool,
+    /// Celery follows `worker_disable_prefetch` (`celery/worker/consumer/tasks.py`).
+    pub celery_can_disable_prefetch: bool,
+}
+
+impl Quirks {
+    pub(crate) fn of(transport: &str) -> Self {
+        match transport {
+            "amqp" => Quirks {
+                speaks_amqp: true,
+                has_policies: true,
+                logs_missing_queues: true,
+                may_lack_stamps: true,
+                pushes_deliveries: true,
+                marks_given_back: true,
+                celery_has_event_loop: true,
+                ..Quirks::default()
+            },
+            "redis" => Quirks {
+                has_priority_steps: true,
+                takes_from_silent_workers: true,
+                suits_disabled_prefetch: true,
+                needs_more_rights: true,
+                celery_has_event_loop: true,
+                celery_confirms_sends: true,
+                celery_can_disable_prefetch: true,
+                ..Quirks::default()
+            },
+            "sqlite" => Quirks { is_file: true, suits_disabled_prefetch: true, ..Quirks::default() },
+            "sqs" => Quirks {
+                takes_from_silent_workers: true,
+                prefetch_only_grows: true,
+                celery_has_event_loop: true,
+                ..Quirks::default()
+            },
+            "gcpubsub" => Quirks { prefetch_only_grows: true, ..Quirks::default() },
+            _ => Quirks::default(),
+        }
+    }
+}
