@@ -22,6 +22,7 @@ use super::marshal::{Writer, loads};
 use super::message::{Answer, Message, parts, unsigned};
 use super::page::{Page, Running};
 use super::process::Process;
+use super::received::{Received, Reply};
 
 /// The size of a packet without its jobs: two tuples and the kind.
 const OVERHEAD: usize = 18;
@@ -113,6 +114,10 @@ impl Child {
     /// # Errors
     /// [`HostError::Marshal`] and [`HostError::Unexpected`], which lose that message; [`HostError::Io`].
     pub async fn recv(&self) -> Result<Message, HostError> {
+        self.receive().await.map(Message::from)
+    }
+
+    pub(crate) async fn receive(&self) -> Result<Received, HostError> {
         loop {
             if let Some(message) = self.packets.recv(|packet| self.read(packet)).await?? {
                 return Ok(message);
@@ -125,6 +130,10 @@ impl Child {
     /// # Errors
     /// As [`recv`](Child::recv).
     pub fn try_recv(&self) -> Result<Option<Message>, HostError> {
+        Ok(self.try_receive()?.map(Message::from))
+    }
+
+    pub(crate) fn try_receive(&self) -> Result<Option<Received>, HostError> {
         while let Some(read) = self.packets.try_recv(|packet| self.read(packet))? {
             if let Some(message) = read? {
                 return Ok(Some(message));
@@ -134,9 +143,9 @@ impl Child {
     }
 
     /// Keeps the reports, which are no [`Message`].
-    fn read(&self, packet: &[u8]) -> Result<Option<Message>, HostError> {
+    fn read(&self, packet: &[u8]) -> Result<Option<Received>, HostError> {
         let message = loads(packet)?;
-        if self.reported().take_in(&message) { Ok(None) } else { Message::read(&message).map(Some) }
+        if self.reported().take_in(&message) { Ok(None) } else { Received::read(&message).map(Some) }
     }
 
     pub(crate) fn reported(&self) -> MutexGuard<'_, Reported> {
@@ -263,8 +272,12 @@ impl Child {
     /// The answers that it holds back while it runs a job, even if that job is in C code or has crashed. They may arrive
     /// as a message as well, before or after this call.
     pub fn held_answers(&self) -> Vec<Answer> {
+        self.held_replies().into_iter().map(|reply| reply.answer).collect()
+    }
+
+    pub(crate) fn held_replies(&self) -> Vec<Reply> {
         match self.page.held_packet().ok().flatten().map(|packet| self.read(&packet)) {
-            Some(Ok(Some(Message::Done(answers)))) => answers,
+            Some(Ok(Some(Received::Done(replies)))) => replies,
             _ => Vec::new(),
         }
     }

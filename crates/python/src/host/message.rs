@@ -74,66 +74,6 @@ pub enum AnswerState {
     Refused,
 }
 
-impl Message {
-    pub(super) fn read(message: &Value) -> Result<Self, HostError> {
-        match parts(message) {
-            Some(("up", [_])) => Ok(Message::Up),
-            Some(("done", [Value::List(answers)])) => {
-                let read = |answer| Answer::read(answer).ok_or_else(|| unexpected(answer));
-                answers.iter().map(read).collect::<Result<_, _>>().map(Message::Done)
-            }
-            Some(("began", [token, since])) => match (unsigned(token), unsigned(since)) {
-                (Some(token), Some(since)) => Ok(Message::Began { token, since }),
-                _ => Err(unexpected(message)),
-            },
-            Some(("left", [Value::List(tokens)])) => {
-                let tokens = tokens.iter().map(|token| unsigned(token).ok_or_else(|| unexpected(message)));
-                tokens.collect::<Result<_, _>>().map(Message::Left)
-            }
-            Some(("bye", [Value::String(reason)])) if reason == "limit" => Ok(Message::Bye(Bye::Limit)),
-            Some(("bye", [_])) => Ok(Message::Bye(Bye::Exit)),
-            _ => Err(unexpected(message)),
-        }
-    }
-}
-
-impl Answer {
-    /// Whether its result is on its way to the store, so that another answer follows.
-    pub(crate) fn is_unconfirmed(&self) -> bool {
-        self.state == AnswerState::Ok && self.traceback == "sent"
-    }
-
-    /// Whether it only says that the result has arrived.
-    pub(crate) fn is_confirmation(&self) -> bool {
-        self.state == AnswerState::Ok && self.traceback == "stored"
-    }
-
-    fn read(answer: &Value) -> Option<Self> {
-        let [token, state, runtime, text, second, rss, ..] = answer.as_list()? else { return None };
-        let second = second.as_str()?;
-        let state = match state.as_str()? {
-            "ok" => AnswerState::Ok,
-            "failure" => AnswerState::Failure,
-            "retry" => AnswerState::Retry,
-            "ignore" => AnswerState::Ignore,
-            "reject" => AnswerState::Reject { requeue: second == "requeue" },
-            "internal" => AnswerState::Internal,
-            "exit" => AnswerState::Exit,
-            "refused" => AnswerState::Refused,
-            _ => return None,
-        };
-        let traceback = if matches!(state, AnswerState::Reject { .. }) { "" } else { second };
-        Some(Answer {
-            token: unsigned(token)?,
-            state,
-            runtime: runtime.as_f64()?,
-            text: text.as_str()?.to_owned(),
-            traceback: traceback.to_owned(),
-            rss: unsigned(rss)?,
-        })
-    }
-}
-
 /// The kind of a message, and its arguments.
 pub fn parts(message: &Value) -> Option<(&str, &[Value])> {
     let (kind, rest) = message.as_list()?.split_first()?;

@@ -15,7 +15,7 @@ use super::scheduler::Ended;
 use super::state::State;
 use super::unfinished::Unfinished;
 use super::{exit_status, settle};
-use crate::host::{Answer, AnswerState, Child, Message};
+use crate::host::{Answer, AnswerState, Child, Received, Reply, Sends, Stage};
 
 /// Updates the state by what a child says, shows on its page, and leaves behind.
 #[derive(Clone)]
@@ -29,17 +29,17 @@ pub struct ChildTracker {
 
 impl ChildTracker {
     /// A child has sent a message.
-    pub fn message(&self, state: &mut State, id: ChildId, message: Message) {
+    pub fn message(&self, state: &mut State, id: ChildId, message: Received) {
         match message {
-            Message::Up => state.scheduler.children.started(id, Instant::now()),
-            Message::Done(answers) => {
-                answers.into_iter().for_each(|answer| self.answered(state, id, answer));
+            Received::Up => state.scheduler.children.started(id, Instant::now()),
+            Received::Done(replies) => {
+                replies.into_iter().for_each(|reply| self.answered(state, id, reply));
             }
-            Message::Bye(_) => {
+            Received::Bye(_) => {
                 state.take_back(id);
                 state.scheduler.says_goodbye(id);
             }
-            Message::Began { token, .. } if !self.kind.is_shared() => {
+            Received::Began { token, .. } if !self.kind.is_shared() => {
                 state.started(id, token, true);
                 if !state.scheduler.may_await_ack(id, token) {
                     return;
@@ -53,11 +53,11 @@ impl ChildTracker {
                     child.inspect(|child| child.set_unacknowledged(None));
                 });
             }
-            Message::Began { token, since } => {
+            Received::Began { token, since } => {
                 state.processes.began(id, token, since);
                 state.started(id, token, true);
             }
-            Message::Left(tokens) => state.scheduler.returned(id, &tokens),
+            Received::Left(tokens) => state.scheduler.returned(id, &tokens),
         }
     }
 
@@ -79,14 +79,14 @@ impl ChildTracker {
             }
         }
         if running.is_some() && running != state.scheduler.assigned(id).next() {
-            self.message(state, id, Message::Done(child.held_answers()));
+            self.message(state, id, Received::Done(child.held_replies()));
         }
     }
 
     /// A child has ended, and all of its messages have been handled.
     pub fn ended(&self, state: &mut State, id: ChildId, child: &Child, status: i32) {
         state.take_back(id);
-        self.message(state, id, Message::Done(child.held_answers()));
+        self.message(state, id, Received::Done(child.held_replies()));
         let running: Vec<Token> =
             state.processes.running(id).into_iter().map(|running| running.token).collect();
         let begun = child.begun().unwrap_or_default();
@@ -119,12 +119,11 @@ impl ChildTracker {
         self.unreported(state, unreported);
     }
 
-    fn answered(&self, state: &mut State, id: ChildId, answer: Answer) {
-        let may_be_lost =
-            state.processes.get(id).and_then(|child| child.reported().senders.remove(&answer.token));
-        if state.unconfirmed.contains(answer.token) || answer.is_confirmation() {
-            if let Some((held, answer)) = state.unconfirmed.answered(answer) {
-                if may_be_lost == Some(true) {
+    fn answered(&self, state: &mut State, id: ChildId, reply: Reply) {
+        let Reply { answer, stage, sends } = reply;
+        if state.unconfirmed.contains(answer.token) || stage == Stage::ResultStored {
+            if let Some((held, answer)) = state.unconfirmed.answered(answer, stage) {
+                if sends == Sends::Unconfirmed {
                     held.request.info.progress.doubt();
                 }
                 self.settle(held, answer);
@@ -149,14 +148,14 @@ impl ChildTracker {
         if let Some(bytes) = state.processes.get(id).and_then(|child| child.reported().take_growth(token)) {
             held.findings.insert("growth", bytes);
         }
-        match may_be_lost {
-            Some(true) => held.request.info.progress.doubt(),
-            Some(false) => {}
-            None => held.request.info.progress.sent_nothing(),
+        match sends {
+            Sends::Unconfirmed => held.request.info.progress.doubt(),
+            Sends::Confirmed => {}
+            Sends::Nothing => held.request.info.progress.sent_nothing(),
         }
-        match answer.is_unconfirmed() {
-            true => state.unconfirmed.insert(id, held, answer),
-            false => self.settle(held, answer),
+        match stage {
+            Stage::ResultSent => state.unconfirmed.insert(id, held, answer),
+            Stage::Final | Stage::ResultStored => self.settle(held, answer),
         }
     }
 

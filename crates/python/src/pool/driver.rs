@@ -15,7 +15,7 @@ use super::look_up::look_up_overdue;
 use super::scheduler::Action;
 use super::state::{SharedState, State};
 use crate::host::stacks::{PATIENCE, PATIENCE_BEFORE_KILL};
-use crate::host::{Child, Event, Events, HostError, MainProcess, Message, Signal};
+use crate::host::{Child, Event, Events, HostError, MainProcess, Received, Signal};
 
 /// Connects the scheduler with the processes.
 pub struct Driver {
@@ -188,7 +188,7 @@ impl Driver {
         let status = loop {
             tokio::select! {
                 biased;
-                message = child.recv() => match message {
+                message = child.receive() => match message {
                     Ok(message) => self.message(id, message),
                     Err(error) => {
                         // A task has tampered with the socket, so the child can no longer be trusted.
@@ -204,7 +204,7 @@ impl Driver {
                 tokio::task::yield_now().await;
             }
         };
-        while let Ok(Some(message)) = child.try_recv() {
+        while let Ok(Some(message)) = child.try_receive() {
             self.message(id, message);
         }
         let status = status.unwrap_or(-Signal::KILL.as_raw());
@@ -213,7 +213,7 @@ impl Driver {
         self.turn();
     }
 
-    fn message(self: &Arc<Self>, id: ChildId, message: Message) {
+    fn message(self: &Arc<Self>, id: ChildId, message: Received) {
         self.tracker.message(&mut self.state.lock(), id, message);
         self.turn();
     }

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use super::job::{ChildId, Token};
 use super::requests::HeldRequest;
-use crate::host::Answer;
+use crate::host::{Answer, Stage};
 
 /// How long a second answer may take before the store is asked. The time doubles with each attempt.
 pub const PATIENCE: Duration = Duration::from_millis(50);
@@ -39,11 +39,11 @@ impl Unconfirmed {
     }
 
     /// Takes another answer for a task. Returns the request and its outcome if it can be settled now.
-    pub fn answered(&mut self, answer: Answer) -> Option<(HeldRequest, Answer)> {
+    pub fn answered(&mut self, answer: Answer, stage: Stage) -> Option<(HeldRequest, Answer)> {
         let token = answer.token;
-        let task = self.tasks.get_mut(&token).filter(|task| !task.is_final && !answer.is_unconfirmed())?;
+        let task = self.tasks.get_mut(&token).filter(|task| !task.is_final && stage != Stage::ResultSent)?;
         task.is_final = true;
-        if !answer.is_confirmation() {
+        if stage == Stage::Final {
             task.answer = Answer { runtime: task.answer.runtime, ..answer };
         }
         let held = task.held.take()?;

@@ -1,6 +1,6 @@
 //! What a child reports besides its jobs.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::time::Instant;
 
 use celeriac_protocol::{Map, Value};
@@ -10,8 +10,6 @@ use crate::host::message::{parts, unsigned};
 
 /// The most jobs whose growth waits for their answers.
 const MAX_GROWN: usize = 256;
-/// More answers than a packet has. One that arrives twice leaves its token behind.
-const MAX_SENDERS: usize = 4096;
 
 #[derive(Debug, Default)]
 pub struct Reported {
@@ -24,12 +22,10 @@ pub struct Reported {
     pub is_measuring: bool,
     pub has_sibling: bool,
     grown: VecDeque<(u64, i64)>,
-    /// The jobs that have sent something, and whether it may be lost (`python/celeriac/sends.py`).
-    pub senders: BTreeMap<u64, bool>,
 }
 
 impl Reported {
-    /// Returns whether the message is nothing but a report.
+    /// Returns whether the message is a report.
     pub fn take_in(&mut self, message: &Value) -> bool {
         match parts(message) {
             Some(("paths", [Value::Map(states)])) => self.fast_paths.clone_from(states),
@@ -43,23 +39,9 @@ impl Reported {
                 self.grown.truncate(MAX_GROWN - 1);
                 self.grown.push_front((unsigned(token).unwrap_or(0), *bytes));
             }
-            Some(("done", [Value::List(answers)])) => {
-                answers.iter().for_each(|answer| self.note_doubt(answer));
-                return false;
-            }
             _ => return false,
         }
         true
-    }
-
-    /// The released type `Answer` has no field for it.
-    fn note_doubt(&mut self, answer: &Value) {
-        if let Some([token, .., Value::Bool(may_be_lost)]) = answer.as_list() {
-            if self.senders.len() >= MAX_SENDERS {
-                self.senders.pop_first();
-            }
-            self.senders.extend(unsigned(token).zip(Some(*may_be_lost)));
-        }
     }
 
     pub fn take_growth(&mut self, token: u64) -> Option<i64> {
