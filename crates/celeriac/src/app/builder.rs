@@ -308,7 +308,7 @@ impl AppBuilder {
                 RecoverySettings::new(&app_id(&name, default_queue), Some(&config.result_backend), &preset)
             });
         producer = producer
-            .recover(recovery)
+            .for_workers(preset.clone(), recovery)
             .keep_failed(&extra)
             .map_err(|error| ConfigError::Broker { url: broker, reason: error.to_string() })?;
         preset.show_in(&mut settings);

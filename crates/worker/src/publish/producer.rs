@@ -42,6 +42,8 @@ pub struct Producer {
     pub(crate) keeper: Option<Keeper>,
     /// Set for an app, whose workers recover each other's tasks.
     pub(crate) recovery: Option<RecoverySettings>,
+    /// The released constructors of workers take a producer, but not these settings.
+    extra_config: ExtraConfig,
     testing: Option<Testing>,
 }
 
@@ -59,6 +61,7 @@ impl Producer {
             app: None,
             keeper: None,
             recovery: None,
+            extra_config: ExtraConfig::default(),
             testing: None,
             settings,
             clock: Arc::default(),
@@ -113,11 +116,12 @@ impl Producer {
         Ok(self)
     }
 
-    /// Has workers with this producer recover the tasks of those that have died.
+    /// Has workers with this producer follow their app's further settings, and recover the tasks of those that have died.
     #[doc(hidden)]
     #[must_use]
-    pub fn recover(mut self, settings: RecoverySettings) -> Self {
-        self.recovery = Some(settings);
+    pub fn for_workers(mut self, config: ExtraConfig, recovery: RecoverySettings) -> Self {
+        self.extra_config = config;
+        self.recovery = Some(recovery);
         self
     }
 
@@ -138,9 +142,9 @@ impl Producer {
         self.testing.as_ref().map(|testing| testing.revoke(more)).unwrap_or_default()
     }
 
-    /// The further settings of its app. The constructors of workers are released without them.
-    pub(crate) fn extra_config(&self) -> ExtraConfig {
-        self.recovery.as_ref().map(|recovery| recovery.config.clone()).unwrap_or_default()
+    /// The further settings of its app.
+    pub(crate) fn extra_config(&self) -> &ExtraConfig {
+        &self.extra_config
     }
 
     /// See [`ExtraConfig::is_adaptive`].

@@ -29,7 +29,8 @@ pub struct RecoverySettings {
     /// Whether a worker can read the results that another has stored.
     pub(super) shares_results: bool,
     pub(super) chosen: Chosen,
-    pub(crate) config: ExtraConfig,
+    /// `celeriac_recovery`.
+    is_on: bool,
 }
 
 impl RecoverySettings {
@@ -45,7 +46,7 @@ impl RecoverySettings {
             shares_results: store
                 .is_some_and(|url| !UNSHARED.contains(&url.split(':').next().unwrap_or(url))),
             chosen: config.chosen(),
-            config: config.clone(),
+            is_on: config.celeriac_recovery,
         }
     }
 
@@ -62,7 +63,7 @@ impl RecoverySettings {
 
     /// Whether the log is on, and a broker can have it: it has exclusive consumers, and outlasts a worker.
     pub fn suits(&self, transport: &dyn Transport) -> bool {
-        self.config.celeriac_recovery && transport.has_ledgers() && transport.capabilities().durable
+        self.is_on && transport.has_ledgers() && transport.capabilities().durable
     }
 
     /// The log and the queue of referrals.

@@ -115,7 +115,7 @@ pub(super) async fn carry_out(
             Err(error) => return postpone(&label, hostname, &error.to_string()),
         }
     };
-    report_unknown(consumer, log, case, message, &format!("{hostname} is gone, and {why}")).await
+    report_unknown(consumer, case, message, &format!("{hostname} is gone, and {why}")).await
 }
 
 fn postpone(label: &str, hostname: &str, reason: &str) -> Outcome {
@@ -164,20 +164,14 @@ pub(crate) async fn fail_lost(
 }
 
 /// Only an operator can decide, so the copy does not depend on `celeriac_keep_failed`.
-async fn report_unknown(
-    consumer: &Consumer,
-    log: &RecoveryLog,
-    case: &Case,
-    message: TaskMessage,
-    reason: &str,
-) -> Outcome {
+async fn report_unknown(consumer: &Consumer, case: &Case, message: TaskMessage, reason: &str) -> Outcome {
     let label = label(&message.headers);
     tracing::error!("The outcome of task {label} is unknown: {reason}. See `celeriac failed list`.");
     let Some(store) = consumer.producer.failed_store().ok().filter(|_| case.task.is_whole) else {
         tracing::warn!("Task {label} is not kept: its arguments were too large to be recorded");
         return Outcome::Closed;
     };
-    let keeper = Keeper::new(store, consumer.producer.app.clone(), &log.settings.config);
+    let keeper = Keeper::new(store, consumer.producer.app.clone(), consumer.producer.extra_config());
     let exception = &format!("OutcomeUnknown({})", repr::value(&reason.into()));
     let had_checkpoints = consumer.tasks.is_resumable(&message.headers.task);
     let failed =

@@ -150,8 +150,6 @@ pub fn producer(report: &Report, credentials: &failover::AskApp) -> anyhow::Resu
         producer = producer.control_broker(celeriac::connect::control_transport(&url)?);
     }
     let extra = report.extra_config()?;
-    producer
-        .recover(RecoverySettings::new(&report.app_id(), report.text("result_backend"), &extra))
-        .keep_failed(&extra)
-        .context("celeriac_keep_failed")
+    let recovery = RecoverySettings::new(&report.app_id(), report.text("result_backend"), &extra);
+    producer.for_workers(extra.clone(), recovery).keep_failed(&extra).context("celeriac_keep_failed")
 }
