@@ -1,6 +1,7 @@
 //! The file that `celeriac export-config` writes: what a Rust program needs of a Python app's settings.
 
 mod app;
+mod parts;
 mod queue;
 mod urls;
 
@@ -12,6 +13,7 @@ use celeriac_worker::{Queues, Registry, Router, Settings, TaskQueue, Twin};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
+use self::parts::Parts;
 use self::queue::ExportedQueue;
 pub use self::urls::Secrets;
 
@@ -26,8 +28,8 @@ pub struct Exported {
     pub not_exported: Vec<String>,
     /// Those that differ from their defaults.
     pub settings: Map<String, Value>,
-    /// For settings that are URLs: the scheme and the parameters that the app's other settings give to any address.
-    pub url_options: BTreeMap<String, String>,
+    #[serde(rename = "url_options")]
+    parts: Parts,
     /// The options of the app's tasks, and its routes.
     pub routes: Vec<Route>,
     /// The app's tasks, with the queues to which the app sends them.
@@ -73,6 +75,11 @@ impl Exported {
         Exported { version: VERSION, queues, ..Exported::default() }
     }
 
+    /// Sets the scheme and the parameters of each setting that is a URL.
+    pub fn set_url_options(&mut self, options: BTreeMap<String, String>) {
+        self.parts.url_options = options;
+    }
+
     /// Reads a file, and applies its settings.
     pub(crate) fn load(
         path: &Path,
@@ -110,7 +117,7 @@ impl Exported {
         let limits = extra.celeriac_limits_url.as_mut().map(|url| ("celeriac_limits_url", url));
         let urls = [("broker_url", &mut config.broker_url), ("result_backend", &mut config.result_backend)];
         for (setting, url) in urls.into_iter().chain(control).chain(limits) {
-            let exported = self.url_options.get(setting).map_or("", String::as_str);
+            let exported = self.parts.url_options.get(setting).map_or("", String::as_str);
             *url = urls::fill(&urls::with_options(url, exported))
                 .map_err(|reason| ConfigError::Setting { setting, reason })?;
         }

@@ -99,7 +99,7 @@ fn export(start: &Value) -> Result<()> {
     exported.not_exported = [not_exported, app.broker.unsupported.clone()].concat();
     conf.insert("broker_url", app.broker.urls().collect::<Vec<_>>().join(";"));
     exported.settings = settings::changed(&conf, &mut secrets, &mut exported.not_exported);
-    exported.url_options = settings::url_options([&any_broker_url, &any_result_url], &mut secrets);
+    exported.set_url_options(settings::url_options([&any_broker_url, &any_result_url], &mut secrets));
     exported.set_newer_settings_aside();
     twins.into_iter().for_each(|(task, json)| exported.set_twin(&task, json));
     // A worker must be able to read the recovery log that it may come to keep.
