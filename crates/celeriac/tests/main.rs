@@ -21,3 +21,4 @@ mod tasks;
 mod testing;
 mod type_names;
 mod workflows;
+mod wrapped_broker;
