@@ -272,7 +272,7 @@ impl Child {
     /// The answers that it holds back while it runs a job, even if that job is in C code or has crashed. They may arrive
     /// as a message as well, before or after this call.
     pub fn held_answers(&self) -> Vec<Answer> {
-        self.held_replies().into_iter().map(|reply| reply.answer).collect()
+        self.held_replies().into_iter().map(Reply::into_released).collect()
     }
 
     pub(crate) fn held_replies(&self) -> Vec<Reply> {

@@ -66,6 +66,15 @@ impl Received {
 }
 
 impl Reply {
+    /// Callers of the released methods tell the stages by the traceback.
+    pub(super) fn into_released(self) -> Answer {
+        match self.stage {
+            Stage::Final => self.answer,
+            Stage::ResultSent => Answer { traceback: "sent".to_owned(), ..self.answer },
+            Stage::ResultStored => Answer { traceback: "stored".to_owned(), ..self.answer },
+        }
+    }
+
     fn read(answer: &Value) -> Option<Self> {
         let [token, state, runtime, text, second, rss, rest @ ..] = answer.as_list()? else { return None };
         let second = second.as_str()?;
@@ -107,7 +116,7 @@ impl From<Received> for Message {
     fn from(received: Received) -> Self {
         match received {
             Received::Up => Message::Up,
-            Received::Done(replies) => Message::Done(replies.into_iter().map(|reply| reply.answer).collect()),
+            Received::Done(replies) => Message::Done(replies.into_iter().map(Reply::into_released).collect()),
             Received::Began { token, since } => Message::Began { token, since },
             Received::Left(tokens) => Message::Left(tokens),
             Received::Bye(reason) => Message::Bye(reason),
