@@ -57,6 +57,8 @@ impl SessionAcks {
     /// Marks the session as lost.
     pub(crate) fn void(&self) {
         self.void.store(true, Ordering::Relaxed);
+        // Wakes the tasks that wait in `until_sent`.
+        self.sent.send_modify(|_| {});
     }
 
     /// Whether the session is lost.
