@@ -10,7 +10,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::interface::QueueRules;
-use super::state::{State, Tally, Ticket};
+use super::state::{State, Tally, Ticket, recount};
 
 pub(super) const UNLIMITED: usize = usize::MAX;
 /// Credit that has not come back after this time is stuck, for example behind a process that starts.
@@ -77,12 +77,12 @@ impl Queue {
     pub(super) fn add(&mut self, ticket: &Ticket, change: isize) {
         self.all.add(ticket.state, change);
         if ticket.can_expire && ticket.state == State::Scheduled {
-            self.expiring = self.expiring.saturating_add_signed(change);
+            self.expiring = recount(self.expiring, change, ticket.state);
         }
         if ticket.consumer == self.consumer {
             self.current.add(ticket.state, change);
         } else if ticket.state != State::Acknowledged {
-            let count = self.earlier.remove(&ticket.consumer).unwrap_or(0).saturating_add_signed(change);
+            let count = recount(self.earlier.remove(&ticket.consumer).unwrap_or(0), change, ticket.state);
             self.earlier.extend((count > 0).then_some((ticket.consumer, count)));
         }
     }

@@ -1,6 +1,7 @@
 //! Holds the tasks that have not started, and counts all.
 
 mod fetch;
+mod invariants;
 mod refill;
 mod share;
 mod start;
@@ -235,7 +236,9 @@ impl<T: Task> Machine<T> {
         self.fetch();
         let refill = self.refill();
         let poll = self.share();
-        debug_assert!(self.keeps_messages_in_place());
+        if cfg!(debug_assertions) {
+            self.assert_invariants();
+        }
         let Waiting { scheduled, parked, .. } = &self.waiting;
         let eta = scheduled.keys().take(1).chain(parked.keys().take(1)).min().map(|(eta, _)| {
             let least = if has_claim { Duration::ZERO } else { TICK };
@@ -246,16 +249,6 @@ impl<T: Task> Machine<T> {
             .into_iter()
             .flatten()
             .min()
-    }
-
-    /// Standard delivery replaces no consumer, and returns a message only for the limits that the app has set.
-    fn keeps_messages_in_place(&self) -> bool {
-        let departs = |action: &Action<T>| match action {
-            Action::Renew { .. } | Action::Poll(_) | Action::Start { is_ahead: true, .. } => true,
-            Action::Return(_) => !self.rules.has_store,
-            _ => false,
-        };
-        !self.rules.is_standard() || self.waiting.due.is_empty() && !self.actions.iter().any(departs)
     }
 
     /// Whether the worker has no tasks, or only those that wait for their ETA.

@@ -1,6 +1,7 @@
 //! The states of a task, and how they are counted.
 
 use std::ops::Index;
+use std::sync::Once;
 
 /// Identifies a queue within a connection.
 pub(crate) type QueueId = u32;
@@ -97,13 +98,28 @@ impl Ticket {
     }
 }
 
+/// Changes a count of tasks. One that would fall below zero is a bug, but no reason for a release build to end its tasks.
+pub(super) fn recount(count: usize, change: isize, state: State) -> usize {
+    static LOGGED: Once = Once::new();
+    let changed = count.checked_add_signed(change);
+    debug_assert!(changed.is_some(), "more tasks leave the state {state:?} than have entered it");
+    changed.unwrap_or_else(|| {
+        LOGGED.call_once(|| {
+            tracing::error!(
+                "The worker has miscounted its tasks in the state {state:?}. Please report this bug."
+            );
+        });
+        0
+    })
+}
+
 /// The number of tasks in each state.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Tally([usize; State::Acknowledged as usize + 1]);
 
 impl Tally {
     pub(super) fn add(&mut self, state: State, change: isize) {
-        self.0[state as usize] = self[state].saturating_add_signed(change);
+        self.0[state as usize] = recount(self[state], change, state);
     }
 
     pub(super) fn merge(&mut self, other: Tally) {

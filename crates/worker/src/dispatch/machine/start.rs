@@ -191,6 +191,11 @@ impl<T: Task> Machine<T> {
     }
 
     fn submit(&mut self, mut task: T, is_ahead: bool) {
+        debug_assert!(
+            matches!(task.ticket().state, State::Ready | State::Due | State::Checking | State::Elsewhere),
+            "a task starts out of turn: {:?}",
+            task.ticket()
+        );
         let state = if task.ticket().acks_late { State::Running } else { State::Starting };
         if is_ahead {
             self.ahead.push_back(self.facts.now);
