@@ -1,7 +1,7 @@
 //! Decides when a task starts, how many a worker takes, and which it leaves to others.
 //!
 //! The [`Machine`] has no I/O and no clock: [`Input`]s and [`Facts`] go in, and [`Action`]s come out.
-//! `consume/delivery_loop.rs` drives it, and so does `tests/simulation`. `docs/internals/architecture.md` shows its states.
+//! `consume/delivery_loop.rs` drives it. `docs/internals/architecture.md` shows its states.
 //!
 //! | file | decides |
 //! |---|---|
@@ -13,6 +13,8 @@
 //! | `credit` | in adaptive delivery, the limit of each consumer of RabbitMQ |
 //! | `machine/share` | in adaptive delivery, which tasks go back to their queues |
 //! | `fate` | what follows from the judge's answer about a redelivered task |
+//!
+//! Debug builds assert `machine/invariants` after each step.
 
 mod credit;
 mod fate;
@@ -20,10 +22,9 @@ mod interface;
 mod machine;
 mod pace;
 mod rate_limiter;
-#[cfg(test)]
-#[path = "../tests/simulation/simulation.rs"]
-mod simulation;
 mod state;
+#[cfg(test)]
+mod tests;
 
 pub(crate) use self::fate::{Fate, Recovery};
 pub(crate) use self::interface::{Action, Broker, Facts, Input, Prefetching, QueueRules, Rules, Task};

@@ -54,9 +54,6 @@
 //! | `referrals` | takes the verdicts that the judge of another service cannot pass |
 
 mod asker;
-#[cfg(test)]
-#[path = "../tests/simulation/court.rs"]
-pub(crate) mod court;
 mod describe;
 mod entry;
 mod judge;

@@ -21,6 +21,8 @@ mod same_id;
 mod second_broker;
 mod shim;
 mod shutdown;
+#[cfg(target_os = "linux")]
+mod simulation;
 mod stalled;
 mod statedb;
 mod steps;

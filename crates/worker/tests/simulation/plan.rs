@@ -1,78 +1,71 @@
 //! Draws a deployment from a seed.
 
-/// Microseconds since the start.
+use std::fmt;
+
+/// Milliseconds.
 pub type Time = u64;
-pub const MS: Time = 1_000;
-pub const SECOND: Time = 1_000 * MS;
-
-#[derive(Debug, Clone, Copy, PartialEq)]
-pub enum Kind {
-    Classic,
-    Quorum,
-    Redis,
-}
-
-/// A mistake that the checks have to find.
-#[derive(Debug, Clone, Copy, PartialEq)]
-pub enum Planted {
-    CountsItselfAsAnother,
-    AnnouncesTooSoon,
-    NeverRecalls,
-    ReturnsToQuorumQueues,
-    NeverAsksTheJudge,
-    IgnoresPriorities,
-    Adapts,
-    NeverFetches,
-}
-
-#[derive(Debug, Clone, Copy)]
-pub enum Fault {
-    Cut(usize),
-    Kill(usize),
-    StoreOutage,
-}
-
-#[derive(Debug, Clone, Copy, Default)]
-pub struct Call {
-    pub id: usize,
-    pub queue: u32,
-    pub sent: Time,
-    pub eta: Time,
-    pub length: Time,
-    pub expires: Option<Time>,
-    pub is_late: bool,
-    pub rank: u8,
-    /// Ten a second on each worker, or one at a time in the cluster.
-    pub has_rate: bool,
-    pub has_limits: bool,
-}
-
-#[derive(Debug, Clone, Copy)]
-pub struct Settings {
-    pub kind: Kind,
-    /// One way.
-    pub latency: Time,
-    /// Only the first `used` get tasks.
-    pub queues: u32,
-    pub used: u32,
-    pub is_adaptive: bool,
-    /// Whether RabbitMQ obeys a limit for the whole channel.
-    pub shares: bool,
-    pub multiplier: Option<usize>,
-    pub is_disabled: bool,
-    pub acks_late: bool,
-    pub has_store: bool,
-    pub is_observed: bool,
-}
+pub const SECOND: Time = 1_000;
+/// `celeriac_lost_after`.
+pub const LOST_AFTER: Time = 15 * SECOND;
 
 pub struct Plan {
-    pub settings: Settings,
-    /// The start and the slots of each.
-    pub workers: Vec<(Time, usize)>,
+    pub is_adaptive: bool,
+    pub is_one_machine: bool,
+    /// One way.
+    pub latency: Time,
+    /// Those of each worker.
+    pub slots: Vec<usize>,
     pub calls: Vec<Call>,
     pub faults: Vec<(Time, Fault)>,
-    pub planted: Option<Planted>,
-    pub is_traced: bool,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub struct Call {
+    pub sent: Time,
+    pub countdown: Time,
+    pub length: Time,
+    pub is_late: bool,
+    /// Whether its task has a `concurrency_limit` of 1.
+    pub is_limited: bool,
+    pub outcome: Outcome,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub enum Outcome {
+    Succeeds,
+    Fails,
+    RetriesOnce,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub enum Fault {
+    Worker(usize, Hit),
+    BrokerStalls(Time),
+    BrokerRestarts(Time),
+    /// It restarts without its data.
+    BrokerForgets,
+    LimitsAreAway,
+}
+
+impl Fault {
+    pub fn length(self) -> Time {
+        match self {
+            Fault::Worker(_, Hit::Stall(length))
+            | Fault::BrokerStalls(length)
+            | Fault::BrokerRestarts(length) => length,
+            Fault::LimitsAreAway => 3 * SECOND,
+            Fault::Worker(..) | Fault::BrokerForgets => 0,
+        }
+    }
+}
+
+/// What happens to one process. After a kill or a warm shutdown, another takes its place.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub enum Hit {
+    Cut,
+    Stall(Time),
+    Kill,
+    Shutdown,
 }
 
 struct Dice(u64);
@@ -93,63 +86,82 @@ impl Dice {
 }
 
 impl Plan {
-    /// The same deployment with standard delivery.
-    pub fn standard(seed: u64) -> Self {
-        let mut plan = Plan::draw(seed);
-        let shares = plan.settings.kind == Kind::Classic && !seed.is_multiple_of(3);
-        plan.settings = Settings { is_adaptive: false, is_disabled: false, shares, ..plan.settings };
+    pub fn draw(seed: u64) -> Self {
+        let mut dice = Dice(seed << 32);
+        let mut plan = Plan {
+            is_adaptive: dice.one_in(3),
+            is_one_machine: dice.one_in(2),
+            latency: dice.pick(&[1, 1, 5, 20]),
+            slots: (0..dice.pick(&[1, 2, 2, 3])).map(|_| dice.pick(&[1, 2, 4])).collect(),
+            calls: Vec::new(),
+            faults: Vec::new(),
+        };
+        // SQLite makes these seeds slower.
+        let has_limits = seed.is_multiple_of(8);
+        for burst in 0..2 + dice.below(2) {
+            plan.add_burst(&mut dice, has_limits && burst != 1);
+        }
+        for _ in 0..dice.pick(&[0, 1, 1, 1, 1, 2, 2, 3]) {
+            plan.add_fault(&mut dice);
+        }
         plan
     }
 
-    pub fn draw(seed: u64) -> Self {
-        let mut dice = Dice(seed << 32);
-        let queues = dice.pick(&[1, 1, 1, 1, 2, 3, 3, 20]);
-        let settings = Settings {
-            kind: dice.pick(&[Kind::Classic, Kind::Classic, Kind::Quorum, Kind::Redis]),
-            latency: dice.pick(&[100, MS, 5 * MS]),
-            queues,
-            is_adaptive: true,
-            shares: false,
-            used: queues.min(dice.pick(&[1, 2, 3])),
-            multiplier: dice.one_in(5).then(|| dice.pick(&[0, 1, 1, 4])),
-            is_disabled: dice.one_in(12),
-            acks_late: dice.one_in(2),
-            has_store: dice.one_in(4),
-            is_observed: dice.one_in(8),
-        };
-        let count = dice.pick(&[1, 2, 2, 3, 5]);
-        let worker = |number| (number * dice.pick(&[0, 0, SECOND]), dice.pick(&[1, 1, 2, 4, 16]));
-        let (workers, mut calls) = ((0..count).map(worker).collect(), Vec::new());
-        let (mut sent, has_ranks) = (0, count == 1 || dice.one_in(4));
-        for _ in 0..2 + dice.below(4) {
-            sent += dice.pick(&[0, 0, 300 * MS, 2 * SECOND]);
-            let (length, most) = dice.pick(&[(MS / 2, 60), (20 * MS, 30), (300 * MS, 20), (3 * SECOND, 5)]);
-            let (gap, countdown) =
-                (dice.pick(&[0, 0, length / 3]), dice.pick(&[0, 0, 0, 200 * MS, 1_500 * MS]));
-            let (expires, is_limited) = (dice.one_in(8), dice.one_in(5));
-            let has_limits = is_limited && settings.has_store && dice.one_in(2);
-            let burst = Call {
-                queue: dice.below(settings.used.into()) as u32,
-                is_late: settings.acks_late != dice.one_in(8),
-                rank: if has_ranks { dice.pick(&[1, 9]) } else { 0 },
-                has_rate: is_limited && !has_limits,
-                has_limits,
-                ..Call::default()
+    pub fn has_limits(&self) -> bool {
+        self.calls.iter().any(|call| call.is_limited)
+    }
+
+    fn add_burst(&mut self, dice: &mut Dice, is_limited: bool) {
+        use Outcome::{Fails, RetriesOnce, Succeeds};
+
+        let (length, most) = dice.pick(&[(2, 10), (200, 6), (4 * SECOND, 3), (4 * SECOND, 3)]);
+        let sent = 500 + dice.below(2 * SECOND);
+        let countdown = dice.pick(&[0, 0, 0, 2 * SECOND]);
+        let is_late = dice.one_in(2);
+        for _ in 0..=dice.below(most) {
+            // Some outlast the silence after which their worker would count as dead.
+            let length = if !is_limited && dice.one_in(80) {
+                LOST_AFTER + 5 * SECOND
+            } else {
+                length / 2 + dice.below(length)
             };
-            for _ in 0..=dice.below(most) {
-                sent += gap;
-                let (eta, length) = (sent + countdown, length / 2 + dice.below(length));
-                let expires = expires.then_some(eta + dice.pick(&[2, 4, 60]) * SECOND);
-                calls.push(Call { id: calls.len(), sent, eta, length, expires, ..burst });
-            }
+            let outcome = dice.pick(&[Succeeds, Succeeds, Succeeds, Succeeds, Fails, RetriesOnce]);
+            self.calls.push(Call { sent, countdown, length, is_late, is_limited, outcome });
         }
-        let faults = (0..dice.pick(&[0, 0, 0, 1, 3])).map(|_| {
-            let worker = dice.below(count) as usize;
-            (
-                dice.below(sent + 3 * SECOND),
-                dice.pick(&[Fault::Cut(worker), Fault::Kill(worker), Fault::StoreOutage]),
-            )
-        });
-        Plan { settings, workers, calls, faults: faults.collect(), planted: None, is_traced: false }
+    }
+
+    /// It aims at a call, because a fault at any time would seldom meet a short one.
+    fn add_fault(&mut self, dice: &mut Dice) {
+        let call = dice.pick(&self.calls);
+        let at = call.sent
+            + dice.below(call.countdown + call.length + 8 * self.latency)
+            + dice.pick(&[0, 0, 2 * SECOND]);
+        let worker = dice.below(self.slots.len() as u64) as usize;
+        let length = dice.pick(&[SECOND, 3 * SECOND, 8 * SECOND, 8 * SECOND, LOST_AFTER + 5 * SECOND]);
+        let fault = match dice.below(if self.has_limits() { 14 } else { 12 }) {
+            0..=2 => Fault::Worker(worker, Hit::Kill),
+            3..=5 => Fault::Worker(worker, Hit::Cut),
+            6..=7 => Fault::Worker(worker, Hit::Stall(length)),
+            8 => Fault::Worker(worker, Hit::Shutdown),
+            9 => Fault::BrokerStalls(length),
+            10 => Fault::BrokerRestarts(length),
+            11 => Fault::BrokerForgets,
+            _ => Fault::LimitsAreAway,
+        };
+        self.faults.push((at, fault));
+    }
+}
+
+impl fmt::Display for Plan {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Plan { is_adaptive, is_one_machine, latency, slots, calls, faults } = self;
+        writeln!(
+            f,
+            "adaptive: {is_adaptive}, one machine: {is_one_machine}, latency: {latency}, slots: {slots:?}"
+        )?;
+        for (number, call) in calls.iter().enumerate() {
+            writeln!(f, "{number}: {call:?}")?;
+        }
+        write!(f, "{faults:?}")
     }
 }

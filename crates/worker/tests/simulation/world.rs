@@ -1,464 +1,193 @@
-//! Passes messages between the parts, in the order of virtual time.
+//! Plays a plan: it starts the workers, sends the calls and causes the faults.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::cell::{Cell, RefCell};
+use std::fs;
+use std::sync::Arc;
 use std::time::Duration;
 
-use celeriac_broker::{Prefetch, QueueLoad, SharedPrefetch};
-use tokio::time::Instant;
+use celeriac_broker::Transport;
+use celeriac_results::MemoryStore;
+use celeriac_worker::{Call, Shutdown, ShutdownHandle};
+use futures_util::future::join_all;
+use tokio::task::JoinHandle;
+use tokio::time::timeout;
 
-use super::broker::{Broker, Delivery, Frame, Message};
-use super::checks::Checks;
-use super::plan::{Call, Fault, Kind, MS, Plan, Planted, SECOND, Time};
-use super::worker::{Job, Parts, Worker, wall};
-use crate::dispatch::{self, Action, Facts, Fate, Input, Machine, QueueRules, Recovery, Rules, State};
-use crate::recovery::court::Court;
+use super::broker::Broker;
+use super::journal::{self, Event, id_of, note};
+use super::network::Link;
+use super::plan::{Fault, Hit, Plan, SECOND, Time};
+use super::{process, rules, system};
 
-const RECOVERY: Recovery = Recovery { max_deliveries: None, backoff: Duration::from_secs(1) };
+/// By then every call has ended that ever will.
+const DEADLINE: Time = 240 * SECOND;
+const SHUTDOWN: Duration = Duration::from_secs(90);
 
-#[derive(Debug)]
-enum Event {
-    Send(Call),
-    Fault(Fault),
-    Connect(usize),
-    Wake(usize),
-    /// These two name a connection, and are lost with it.
-    Request(usize, Vec<Frame>),
-    Reply(usize, Reply),
+struct World<'a> {
+    plan: &'a Plan,
+    broker: Arc<Broker>,
+    results: Arc<MemoryStore>,
+    /// By their numbers.
+    processes: RefCell<Vec<Process>>,
+    /// A process that starts before then joins the stall.
+    broker_stalls_until: Cell<Time>,
 }
 
-#[derive(Debug)]
-enum Reply {
-    Delivery(Delivery),
-    Renewed(u32),
-    Counted(u32, QueueLoad),
-    Fetched(u32, usize, Vec<Delivery>),
-    Judge(Message),
-    Store { has_room: bool },
+struct Process {
+    worker: usize,
+    link: Link,
+    shutdown: ShutdownHandle,
+    /// Whoever ends the process takes it.
+    life: Option<JoinHandle<()>>,
 }
 
-pub struct World {
-    plan: Plan,
-    zero: Instant,
-    now: Time,
-    serial: usize,
-    events: BTreeMap<(Time, usize), Event>,
-    broker: Broker,
-    workers: Vec<Worker>,
-    court: Court,
-    /// The store of limits: its tasks, whether one has the permit, and until when it is away.
-    stored: VecDeque<Message>,
-    is_permit_taken: bool,
-    store_is_back: Time,
-    checks: Checks,
+pub async fn play(plan: &Plan) {
+    fs::create_dir(process::LIMITS).unwrap();
+    let world = World {
+        plan,
+        broker: Arc::default(),
+        results: Arc::new(MemoryStore::new(celeriac_results::Settings::default())),
+        processes: RefCell::default(),
+        broker_stalls_until: Cell::new(0),
+    };
+    (0..plan.slots.len()).for_each(|worker| world.spawn(worker));
+    tokio::spawn(note_backlogs(world.broker.clone()));
+    tokio::join!(
+        join_all((0..plan.calls.len()).map(|call| world.send(call))),
+        join_all(plan.faults.iter().map(|(at, fault)| world.cause(*at, *fault))),
+    );
+    while system::now() < DEADLINE && (world.has_messages() || !rules::is_over(plan, &journal::read())) {
+        sleep(SECOND).await;
+    }
+    assert!(!world.has_messages(), "a message is never settled");
+    join_all(world.links().iter().map(|link| world.shut_down(link.process))).await;
+    // A play that has drawn other random numbers differs here at the latest.
+    println!("{:>6} {}", system::now(), uuid::Uuid::new_v4());
 }
 
-impl World {
-    pub fn run(plan: Plan) -> Checks {
-        let (events, workers, court, stored, checks, now, serial, is_permit_taken, store_is_back) =
-            Default::default();
-        let (zero, broker) = (Instant::now(), Broker::new(plan.settings.kind, plan.settings.shares));
-        let mut world = World {
-            plan,
-            zero,
-            now,
-            serial,
-            events,
-            broker,
-            workers,
-            court,
-            stored,
-            is_permit_taken,
-            store_is_back,
-            checks,
-        };
-        world.checks.trace.push(format!("{:?} {:?}", world.plan.settings, world.plan.workers));
-        for (index, (start, slots)) in world.plan.workers.clone().into_iter().enumerate() {
-            let worker = world.new_worker(slots);
-            world.workers.push(worker);
-            world.after(start, Event::Connect(index));
-        }
-        world.plan.calls.clone().into_iter().for_each(|call| world.after(call.sent, Event::Send(call)));
-        world.plan.faults.clone().into_iter().for_each(|(at, fault)| world.after(at, Event::Fault(fault)));
-        while let Some(((now, _), event)) =
-            world.events.pop_first().filter(|_| world.checks.violation.is_none())
+async fn note_backlogs(broker: Arc<Broker>) {
+    loop {
+        sleep(SECOND).await;
+        if let Ok(connection) = broker.state().memory.connect().await
+            && let Ok(1..) = connection.queue_len("celery").await
         {
-            world.now = now;
-            world.handle(event);
-            world.checks.after_event(&world.plan, &world.broker, &world.workers, now);
-            world
-                .checks
-                .require(now < 300 * SECOND && world.serial < 100_000, || "it never rests".to_owned());
+            note(Event::Backlog);
         }
-        let (open, is_idle) =
-            (world.checks.open.clone(), world.workers.iter().all(|one| one.machine.is_idle()));
-        world.checks.require(open.is_empty(), || format!("tasks {open:?} never end"));
-        world
-            .checks
-            .require(is_idle && world.broker.unsettled.is_empty(), || "a delivery is left".to_owned());
-        world.checks
     }
+}
 
-    fn after(&mut self, delay: Time, event: Event) {
-        self.serial += 1;
-        self.events.insert((self.now + delay, self.serial), event);
-    }
+async fn sleep(time: Time) {
+    tokio::time::sleep(Duration::from_millis(time)).await;
+}
 
-    fn instant(&self) -> Instant {
-        self.zero + Duration::from_micros(self.now)
-    }
-
-    fn is_sound(&self, planted: Planted) -> bool {
-        self.plan.planted != Some(planted)
-    }
-
-    fn note(&mut self, line: impl FnOnce() -> String) {
-        self.checks.trace.extend(self.plan.is_traced.then(|| format!("{} {}", self.now, line())));
-    }
-
-    fn new_worker(&mut self, slots: usize) -> Worker {
-        let settings = self.plan.settings;
-        let (usual, round_trip) =
-            (slots * settings.multiplier.unwrap_or(4), Duration::from_micros(2 * settings.latency));
-        let facts = Facts {
-            slots,
-            usual,
-            round_trip,
-            is_observed: settings.is_observed,
-            ..Facts::new(self.instant())
-        };
-        self.serial += 1;
-        let machine = Machine::new(facts, self.serial as u64);
-        Worker { machine, outbox: Default::default(), life: self.serial, link: None, parts: Parts::default() }
-    }
-
-    fn handle(&mut self, event: Event) {
-        self.note(|| format!("{event:?}"));
-        let linked = |link| self.workers.iter().position(|worker| worker.link == Some(link));
-        match event {
-            Event::Send(call) => {
-                self.checks.open.insert(call.id);
-                self.checks.unstarted.insert((call.eta, call.id));
-                self.broker.handle(0, &Frame::Publish(Message { call, ..Message::default() }), self.now);
+impl World<'_> {
+    fn spawn(&self, worker: usize) {
+        let (process, slots) = (self.processes.borrow().len(), self.plan.slots[worker]);
+        note(Event::Spawned { process, slots });
+        let link = Link::new(process, self.broker.clone(), Duration::from_millis(self.plan.latency));
+        if let Some(left) = self.broker_stalls_until.get().checked_sub(system::now()).filter(|left| *left > 0)
+        {
+            let link = link.clone();
+            tokio::spawn(async move { link.stall(Duration::from_millis(left), false).await });
+        }
+        let running = process::worker(self.plan, slots, &link, self.results.clone());
+        let shutdown = running.shutdown_handle();
+        let exiting = link.clone();
+        let life = tokio::spawn(async move {
+            tokio::select! {
+                biased;
+                () = exiting.death() => {}
+                outcome = Box::pin(running.run()) => outcome.unwrap(),
             }
-            Event::Fault(fault) => self.suffer(fault),
-            Event::Connect(index) => self.connect(index),
-            Event::Wake(index) => self.step(index),
-            Event::Request(link, frames) if linked(link).is_some() => self.serve(link, &frames),
-            Event::Request(..) => {}
-            Event::Reply(link, reply) => {
-                if let Some(index) = linked(link) {
-                    self.measure(index);
-                    self.hear(index, reply);
-                    self.step(index);
-                }
-            }
-        }
-        for queue in 0..self.plan.settings.used {
-            while let Some(call) = self.broker.expire(queue, self.now) {
-                self.checks.expire(&self.plan, call, self.now);
-            }
-        }
-        while let Some(delivery) = self.broker.deliver(self.plan.settings.used, self.now) {
-            self.checks.take(&self.plan, &self.broker, &self.workers, delivery, self.now);
-            self.after(self.plan.settings.latency, Event::Reply(delivery.link, Reply::Delivery(delivery)));
-        }
-    }
-
-    fn serve(&mut self, link: usize, frames: &[Frame]) {
-        for frame in frames {
-            self.checks.request(&self.plan, frame);
-            self.broker.handle(link, frame, self.now);
-            let reply = match *frame {
-                Frame::Consume { queue, number: 1.., .. } => Reply::Renewed(queue),
-                Frame::Count(queue) => Reply::Counted(queue, self.broker.load(queue)),
-                Frame::Fetch(queue, count) if self.is_sound(Planted::NeverFetches) => Reply::Fetched(
-                    queue,
-                    count,
-                    (0..count).map_while(|_| self.broker.fetch(link, queue)).collect(),
-                ),
-                _ => continue,
-            };
-            self.after(self.plan.settings.latency, Event::Reply(link, reply));
-        }
-    }
-
-    fn suffer(&mut self, fault: Fault) {
-        self.checks.last_fault = Some(self.now);
-        let (Fault::Cut(index) | Fault::Kill(index)) = fault else {
-            self.store_is_back = self.now + 2 * SECOND;
-            return self.wake_all(2 * SECOND);
-        };
-        let worker = &mut self.workers[index];
-        let Some(link) = worker.link.take() else { return };
-        let held = self.broker.unsettled.values().filter(|one| one.link == link).map(|one| one.message.call);
-        let limited = self.plan.calls.iter().copied().filter(|call| call.has_limits);
-        self.checks.disturbed.extend(held.chain(limited).map(|call| call.id));
-        self.broker.disconnect(link);
-        drop(worker.machine.take_waiting());
-        let Parts { running, history, .. } = std::mem::take(&mut worker.parts);
-        if let Fault::Kill(_) = fault {
-            for (_, job) in running.into_iter().filter(|(_, job)| job.is_settled) {
-                self.checks.open.remove(&job.message.call.id);
-            }
-            self.court.dead.push(worker.life);
-            self.flush(index);
-            self.workers[index] = self.new_worker(self.plan.workers[index].1);
-        } else {
-            (worker.parts.running, worker.parts.history) = (running, history);
-        }
-        self.after(700 * MS, Event::Connect(index));
-    }
-
-    fn wake_all(&mut self, delay: Time) {
-        (0..self.workers.len()).for_each(|index| self.after(delay, Event::Wake(index)));
-    }
-
-    fn connect(&mut self, index: usize) {
-        self.measure(index);
-        let (settings, link) = (self.plan.settings, self.serial);
-        let counts_deliveries =
-            settings.kind == Kind::Quorum && self.is_sound(Planted::ReturnsToQuorumQueues);
-        let is_adaptive = settings.is_adaptive || !self.is_sound(Planted::Adapts);
-        let (worker, is_redis) = (&mut self.workers[index], settings.kind == Kind::Redis);
-        worker.machine.connect(Rules {
-            beyond_slots: None,
-            broker: if is_redis { dispatch::Broker::Exact } else { dispatch::Broker::Credit },
-            is_adaptive,
-            reduction: 0,
-            grows: is_adaptive && settings.multiplier.is_none(),
-            shrinks: is_adaptive && settings.multiplier.is_none(),
-            is_disabled: settings.is_disabled,
-            eta_task_limit: 50_000,
-            acks_late: settings.acks_late,
-            obeys_rates: true,
-            has_store: settings.has_store,
+            exiting.kill().await;
         });
-        worker.machine.handle(Input::Opened(match settings.kind {
-            Kind::Classic if settings.shares => SharedPrefetch::Yes,
-            Kind::Classic if !is_adaptive => SharedPrefetch::Perhaps,
-            _ => SharedPrefetch::No,
-        }));
-        let may_strand = counts_deliveries && !is_adaptive;
-        let rules = QueueRules { can_pause: true, counts_deliveries, may_strand, ..QueueRules::default() };
-        let opening = worker.machine.opening(&vec![rules; settings.queues as usize]);
-        let (limit, mut frames) =
-            (if self.broker.shares { Prefetch::Unlimited } else { opening }, vec![Frame::Limit(opening)]);
-        for queue in 0..settings.queues {
-            worker.machine.handle(Input::Subscribed(queue, rules));
-            frames.push(Frame::Consume { queue, number: 0, limit, drains: false });
+        self.processes.borrow_mut().push(Process { worker, link, shutdown, life: Some(life) });
+    }
+
+    /// Those of the processes that live.
+    fn links(&self) -> Vec<Link> {
+        self.processes
+            .borrow()
+            .iter()
+            .map(|process| process.link.clone())
+            .filter(|link| !link.is_dead())
+            .collect()
+    }
+
+    fn has_messages(&self) -> bool {
+        self.broker.state().memory.has_messages("celery")
+    }
+
+    /// The client sends each call exactly once.
+    async fn send(&self, number: usize) {
+        let planned = self.plan.calls[number];
+        sleep(planned.sent).await;
+        while self.broker.state().outages > 0 {
+            sleep(SECOND).await;
         }
-        worker.link = Some(link);
-        self.after(settings.latency, Event::Request(link, frames));
-        self.step(index);
+        let mut call = Call::new(process::task_name(planned.is_late, planned.is_limited), Vec::new());
+        call.options.countdown = (planned.countdown > 0).then(|| Duration::from_millis(planned.countdown));
+        let client = process::producer(self.broker.state().memory);
+        tokio::task::unconstrained(client.send(id_of(number), call)).await.unwrap();
+        note(Event::Sent { call: number });
     }
 
-    fn measure(&mut self, index: usize) {
-        let (now, Worker { machine, outbox, parts, .. }) = (self.instant(), &mut self.workers[index]);
-        let load = parts.running.len() + parts.waiting.len();
-        machine.facts = Facts { now, wall: wall(self.now), load, ..machine.facts };
-        let reports = std::mem::take(&mut outbox.borrow_mut().reports);
-        reports.into_iter().for_each(|report| machine.handle(Input::Left(report)));
-    }
-
-    fn hear(&mut self, index: usize, reply: Reply) {
-        let (now, phantom) = (self.instant(), !self.is_sound(Planted::CountsItselfAsAnother));
-        let Worker { machine, parts, life, .. } = &mut self.workers[index];
-        match reply {
-            Reply::Delivery(delivery) => self.receive(index, delivery.message, Some(delivery)),
-            Reply::Renewed(queue) => machine.handle(Input::Renewed(queue)),
-            Reply::Counted(queue, load) => {
-                let consumers = load.consumers + usize::from(phantom);
-                machine.handle(Input::Polled(queue, Some(QueueLoad { consumers, ..load })));
+    async fn cause(&self, at: Time, fault: Fault) {
+        sleep(at).await;
+        match fault {
+            Fault::Worker(worker, hit) => self.hit(worker, hit).await,
+            Fault::BrokerStalls(length) => {
+                self.note_for_all(Hit::Stall(length));
+                self.broker_stalls_until.update(|until| until.max(at + length));
+                join_all(self.links().iter().map(|link| link.stall(Duration::from_millis(length), false)))
+                    .await;
             }
-            Reply::Fetched(queue, asked, deliveries) => {
-                machine.handle(Input::Fetched(queue, deliveries.len() == asked));
-                deliveries.into_iter().for_each(|one| self.receive(index, one.message, Some(one)));
+            Fault::BrokerRestarts(length) => {
+                self.note_for_all(Hit::Cut);
+                self.broker.stop();
+                sleep(length).await;
+                self.broker.start();
             }
-            Reply::Judge(Message { call, deaths, .. }) => {
-                let answer = self.court.ask(*life, call.id, deaths, now);
-                let fate = answer.map(|answer| RECOVERY.fate(answer, deaths, false));
-                parts.elsewhere.retain(|id| *id != call.id || fate.is_none());
-                parts.elsewhere.extend((fate == Some(Fate::Wait)).then_some(call.id));
-                machine.handle(Input::Judged(fate));
+            Fault::BrokerForgets => {
+                self.note_for_all(Hit::Cut);
+                note(Event::BrokerForgot);
+                self.broker.stop();
+                self.broker.forget();
+                self.broker.start();
             }
-            Reply::Store { has_room } => {
-                parts.is_asking_store = false;
-                for mut job in parts.offers.drain(..) {
-                    machine.shift(&mut job, State::Offered);
-                    self.stored.push_back(job.message);
-                    job.ack();
+            Fault::LimitsAreAway => {
+                if fs::rename(process::LIMITS, "away").is_ok() {
+                    sleep(fault.length()).await;
+                    fs::rename("away", process::LIMITS).unwrap();
                 }
-                if has_room
-                    && !self.is_permit_taken
-                    && let Some(message) = self.stored.pop_front()
-                {
-                    self.is_permit_taken = true;
-                    machine.handle(Input::StoreHadTurn);
-                    self.receive(index, message, None);
-                }
-                self.wake_all(1);
             }
         }
     }
 
-    fn receive(&mut self, index: usize, message: Message, from: Option<Delivery>) {
-        self.checks.deliver(&self.plan, message.call);
-        let (asks, ranks) =
-            (self.is_sound(Planted::NeverAsksTheJudge), self.is_sound(Planted::IgnoresPriorities));
-        let (Worker { machine, parts, outbox, .. }, call) = (&mut self.workers[index], message.call);
-        let current = parts.consumers.get(&call.queue).copied().unwrap_or(0);
-        let mut ticket = machine.deliver(from.map(|from| (call.queue, from.consumer == current)));
-        (ticket.acks_late, ticket.is_redelivered) = (call.is_late, message.deliveries > 0);
-        ticket.was_passed_on = message.is_announced && call.eta <= self.now;
-        parts.has_loner |= message.deaths > 1;
-        ticket.is_suspect = asks && call.is_late && (ticket.is_redelivered || message.deaths > 0);
-        (ticket.runs_alone, ticket.rank) = (message.deaths > 1, if ranks { call.rank } else { 0 });
-        let (delivery, outbox) = (from.map(|from| (from.link, from.tag)), outbox.clone());
-        let mut job =
-            Job { message, delivery, ticket, outbox, queue: "".into(), is_settled: false, is_fresh: false };
-        if parts.history.contains(&call.id) {
-            job.ack();
-            machine.handle(Input::Repeated);
-        } else if parts.running.iter().any(|(_, job)| job.message.call.id == call.id) {
-            parts.twins.push(job);
-        } else {
-            if call.eta > self.now || call.has_rate && !self.plan.settings.has_store {
-                self.checks.announce(&mut job.message);
-            }
-            machine.handle(Input::Received(job, (call.eta > self.now).then(|| wall(call.eta))));
+    fn note_for_all(&self, hit: Hit) {
+        self.links().iter().for_each(|link| note(Event::Hit { process: link.process, hit }));
+    }
+
+    async fn hit(&self, worker: usize, hit: Hit) {
+        let is_its = |link: &Link| self.processes.borrow()[link.process].worker == worker;
+        let Some(link) = self.links().into_iter().find(is_its) else { return };
+        note(Event::Hit { process: link.process, hit });
+        match hit {
+            Hit::Cut => return link.cut().await,
+            Hit::Stall(length) => return link.stall(Duration::from_millis(length), true).await,
+            Hit::Kill => link.kill().await,
+            Hit::Shutdown => {}
+        }
+        if self.shut_down(link.process).await {
+            sleep(SECOND).await;
+            self.spawn(worker);
         }
     }
 
-    fn step(&mut self, index: usize) {
-        self.execute(index);
-        while let Some(link) = self.workers[index].link {
-            self.act(index, link);
-            self.measure(index);
-            let is_up = self.now >= self.store_is_back;
-            let is_due = is_up && !self.is_permit_taken && !self.stored.is_empty();
-            self.workers[index].machine.handle(Input::StoreIsDue(is_due));
-            let next = self.workers[index]
-                .machine
-                .step()
-                .map(|at| (at - self.zero).as_nanos().div_ceil(1_000) as Time);
-            let has_acted = self.act(index, link);
-            self.execute(index);
-            let Worker { machine, parts, .. } = &mut self.workers[index];
-            parts.offers.iter_mut().filter(|_| !is_up).for_each(|job| machine.shift(job, State::Unstored));
-            if has_acted || !machine.actions.is_empty() {
-                continue;
-            }
-            let is_idle = parts.running.len() < machine.facts.slots && !parts.has_loner;
-            parts.idle_since = is_idle.then(|| parts.idle_since.unwrap_or(self.now));
-            let next = next.filter(|next| parts.wakes_at.is_none_or(|at| at <= self.now || at > *next));
-            parts.wakes_at = next.or(parts.wakes_at);
-            let has_room = is_due && machine.free_for_store() > 0;
-            if is_up
-                && (has_room || !parts.offers.is_empty())
-                && !std::mem::replace(&mut parts.is_asking_store, true)
-            {
-                self.after(2 * self.plan.settings.latency, Event::Reply(link, Reply::Store { has_room }));
-            }
-            next.into_iter().for_each(|next| self.after(next - self.now, Event::Wake(index)));
-            break;
-        }
-        self.flush(index);
-    }
-
-    fn act(&mut self, index: usize, link: usize) -> bool {
-        let has_any = !self.workers[index].machine.actions.is_empty();
-        let (waits, recalls) =
-            (self.is_sound(Planted::AnnouncesTooSoon), self.is_sound(Planted::NeverRecalls));
-        while let Some(action) = self.workers[index].machine.actions.pop_front() {
-            let Worker { machine, parts, outbox, .. } = &mut self.workers[index];
-            let send = |frame| outbox.borrow_mut().frames.push((link, frame));
-            match action {
-                Action::Start { mut task, is_ahead } => {
-                    if !(is_ahead && waits) {
-                        self.checks.announce(&mut task.message);
-                    }
-                    parts.waiting.push_back(task);
-                }
-                Action::Recall if recalls => {
-                    machine.handle(Input::Recalled(parts.waiting.drain(..).collect()))
-                }
-                Action::Recall | Action::Unpark(_) => {}
-                Action::Offer(task) => parts.offers.push(task),
-                Action::Ask { question, .. } => {
-                    self.after(6 * self.plan.settings.latency, Event::Reply(link, Reply::Judge(question)));
-                }
-                Action::End(mut task, fate) => {
-                    if let Fate::Postpone(deaths) = fate {
-                        self.broker.handle(
-                            link,
-                            &Frame::Publish(Message { deaths, ..task.message }),
-                            self.now,
-                        );
-                    }
-                    task.ack();
-                }
-                Action::Return(tasks) => {
-                    tasks
-                        .into_iter()
-                        .for_each(|mut task| task.keep_fresh(self.plan.settings.kind == Kind::Redis));
-                }
-                Action::Fetch(queue, count) => send(Frame::Fetch(queue, count)),
-                Action::Exempt(_, change) => send(Frame::Exempt(change)),
-                Action::Limit(limit, _) => send(Frame::Limit(limit)),
-                Action::Renew { queue, limit, drains } => {
-                    let number = *parts.consumers.entry(queue).and_modify(|number| *number += 1).or_insert(1);
-                    send(Frame::Consume { queue, number, limit, drains });
-                }
-                Action::Poll(queue) => send(Frame::Count(queue)),
-            }
-        }
-        has_any
-    }
-
-    /// Ends the tasks whose time is over, and fills the slots.
-    fn execute(&mut self, index: usize) {
-        let Worker { machine: Machine { facts, .. }, parts, .. } = &mut self.workers[index];
-        for (_, mut job) in parts.running.extract_if(.., |(end, _)| *end <= self.now) {
-            let Call { id, length, .. } = job.message.call;
-            job.ack();
-            parts.twins.extract_if(.., |twin| twin.message.call.id == id).for_each(|mut twin| twin.ack());
-            parts.history.insert(id);
-            self.checks.open.remove(&id);
-            facts.ended += 1;
-            let memory = facts.ended.min(64) as u32;
-            facts.mean = (facts.mean * (memory - 1) + Duration::from_micros(length)) / memory;
-        }
-        while self.workers[index].parts.running.len() < self.plan.workers[index].1
-            && let Some(mut job) = self.workers[index].parts.waiting.pop_front()
-        {
-            let call = job.message.call;
-            self.note(|| format!("worker {index} starts {}", call.id));
-            self.checks.announce(&mut job.message);
-            self.checks.start(&self.plan, call, &self.workers, self.now);
-            if !call.is_late {
-                job.ack();
-            }
-            self.workers[index].parts.running.push((self.now + call.length, job));
-            self.after(call.length, Event::Wake(index));
-        }
-    }
-
-    fn flush(&mut self, index: usize) {
-        let (now, Worker { outbox, parts, life, link, .. }) = (self.instant(), &self.workers[index]);
-        if !self.court.dead.contains(life) {
-            let late = parts.running.iter().filter(|(_, job)| !job.is_settled);
-            self.court.report(*life, &late.map(|(_, job)| job.message.call.id).collect::<Vec<_>>(), now);
-        }
-        let (link, released) = (*link, outbox.borrow_mut().released.take());
-        let frames = std::mem::take(&mut outbox.borrow_mut().frames).into_iter();
-        let frames: Vec<_> = frames.filter(|(own, _)| Some(*own) == link).map(|(_, frame)| frame).collect();
-        if let Some(link) = link.filter(|_| !frames.is_empty()) {
-            self.after(self.plan.settings.latency, Event::Request(link, frames));
-        }
-        if let Some(returned) = released {
-            self.is_permit_taken = false;
-            self.stored.extend(returned);
-            self.wake_all(1);
-        }
+    /// Returns false if the process is ending already.
+    async fn shut_down(&self, process: usize) -> bool {
+        let Some(life) = self.processes.borrow_mut()[process].life.take() else { return false };
+        self.processes.borrow()[process].shutdown.request(Shutdown::Warm);
+        timeout(SHUTDOWN, life).await.expect("a warm shutdown never ends").unwrap();
+        true
     }
 }

@@ -65,26 +65,21 @@ impl Checks {
         }
     }
 
-    pub fn start(&mut self, plan: &Plan, call: Call, workers: &[Worker], now: Time) {
+    pub fn start(&mut self, plan: &Plan, call: Call, now: Time) {
         let (id, is_first) = (call.id, self.unstarted.remove(&(call.eta, call.id)));
         self.require(now >= call.eta, || format!("task {id} starts early"));
         self.require(is_first || self.disturbed.contains(&id), || format!("task {id} runs twice"));
-        let mut running = workers.iter().flat_map(|worker| &worker.parts.running);
-        // A worker does not ask about each of many short tasks.
-        let is_beside =
-            call.is_late && call.length > SECOND && running.any(|(_, job)| job.message.call.id == id);
-        self.require(!is_beside, || format!("task {id} runs beside itself"));
         let ([(_, slots)], None | Some(1)) = (&plan.workers[..], plan.settings.multiplier) else { return };
         let is_urgent = |other: &&Call| {
             let are_countdowns = other.eta > other.sent && call.eta > call.sent;
             let is_older =
                 are_countdowns && other.rank == call.rank && other.eta < call.eta && other.sent < call.sent;
-            other.queue == call.queue && (other.rank < call.rank || is_older) && !is_limited(other)
+            other.queue == call.queue && (other.rank < call.rank || is_older) && !other.has_rate
         };
         let waiting = self.unstarted.range(..(now.saturating_sub(SECOND), 0)).map(|(_, id)| &plan.calls[*id]);
         // Short tasks pass one that is in flight, and so do the few that were prefetched before it.
         let is_plain =
-            call.eta > call.sent && call.length > 100 * MS && !is_limited(&call) && self.last_fault.is_none();
+            call.eta > call.sent && call.length > 100 * MS && !call.has_rate && self.last_fault.is_none();
         if let Some(urgent) = waiting.filter(is_urgent).find(|_| is_plain && plan.settings.is_adaptive) {
             let passed = *self.passed.entry(urgent.id).and_modify(|count| *count += 1).or_insert(1);
             self.require(passed <= 4 * slots + 2, || {
@@ -121,7 +116,7 @@ impl Checks {
         self.require(most == 0 || held <= most, || format!("a worker holds {held} instead of {most}"));
     }
 
-    /// It holds that many while messages wait, beside countdowns and tasks that run elsewhere.
+    /// It holds that many while messages wait, beside countdowns.
     fn check_counts(&mut self, plan: &Plan, broker: &Broker, workers: &[Worker], now: Time) {
         for (index, worker) in (0..).zip(workers) {
             for queue in 0..plan.settings.used {
@@ -168,7 +163,7 @@ impl Checks {
         if is_calm && is_idle && since_rates > SECOND && (is_paced || workers.len() == 1) {
             let is_quorum = settings.kind == Kind::Quorum;
             let may_stay = |call: &Call| {
-                is_limited(call)
+                call.has_rate
                     || call.expires.is_some_and(|at| at < now + SECOND)
                     || is_quorum && (self.disturbed.contains(&call.id) || self.deliveries.get(&call.id) > Some(&1))
                     // On RabbitMQ a countdown stays with its worker.
@@ -183,14 +178,10 @@ impl Checks {
 /// The deliveries of a worker that count for the limit which a queue has.
 fn counted(broker: &Broker, worker: &Worker, queue: u32, now: Time) -> usize {
     let counts = |Message { call, .. }: Message| {
-        let is_exempt = call.eta > now.max(call.sent) || worker.parts.elsewhere.contains(&call.id);
+        let is_exempt = call.eta > now.max(call.sent);
         (broker.shares || call.queue == queue) && !is_exempt
     };
     broker.unsettled.values().filter(|one| Some(one.link) == worker.link && counts(one.message)).count()
-}
-
-fn is_limited(call: &Call) -> bool {
-    call.has_rate || call.has_limits
 }
 
 /// For how long something has been true.

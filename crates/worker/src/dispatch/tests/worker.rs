@@ -1,7 +1,7 @@
 //! A worker: the real machine, with a model of its requests and its executor.
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -18,14 +18,12 @@ pub struct Outbox {
     pub reports: Vec<Report>,
     /// Each with its connection.
     pub frames: Vec<(usize, Frame)>,
-    /// The permit has ended, and perhaps its message goes back to the store.
-    pub released: Option<Option<Message>>,
 }
 
 pub struct Job {
     pub message: Message,
-    /// Its connection and tag, unless it is from the store.
-    pub delivery: Option<(usize, u64)>,
+    /// Its connection and tag.
+    pub delivery: (usize, u64),
     pub ticket: Ticket,
     pub outbox: Rc<RefCell<Outbox>>,
     pub queue: Arc<str>,
@@ -36,8 +34,7 @@ pub struct Job {
 pub struct Worker {
     pub machine: Machine<Job>,
     pub outbox: Rc<RefCell<Outbox>>,
-    /// Identifies the process, and its connection.
-    pub life: usize,
+    /// Identifies its connection.
     pub link: Option<usize>,
     pub parts: Parts,
 }
@@ -48,16 +45,7 @@ pub struct Parts {
     pub waiting: VecDeque<Job>,
     /// With the time of the end.
     pub running: Vec<(Time, Job)>,
-    /// Second deliveries of running tasks, and the tasks that have run.
-    pub twins: Vec<Job>,
-    pub history: BTreeSet<usize>,
-    pub offers: Vec<Job>,
-    pub is_asking_store: bool,
-    /// The tasks that another worker runs, by the judge's last answer.
-    pub elsewhere: BTreeSet<usize>,
     pub wakes_at: Option<Time>,
-    /// Whether a task has had to run alone, which leaves slots idle.
-    pub has_loner: bool,
     pub idle_since: Option<Time>,
 }
 
@@ -73,7 +61,8 @@ impl Job {
     pub fn ack(&mut self) {
         if !std::mem::replace(&mut self.is_settled, true) {
             let mut outbox = self.outbox.borrow_mut();
-            outbox.frames.extend(self.delivery.map(|(link, tag)| (link, Frame::Ack(tag))));
+            let (link, tag) = self.delivery;
+            outbox.frames.push((link, Frame::Ack(tag)));
             if self.ticket.state.is_with_executor() {
                 outbox.reports.extend(self.ticket.settle());
             }
@@ -86,18 +75,16 @@ impl Drop for Job {
         let mut outbox = self.outbox.borrow_mut();
         outbox.reports.push(self.ticket.end());
         let fresh = self.is_fresh.then_some(self.message.is_announced);
-        match self.delivery {
-            Some((link, tag)) => {
-                outbox.frames.extend((!self.is_settled).then_some((link, Frame::Requeue(tag, fresh))))
-            }
-            None => outbox.released = Some((!self.is_settled).then_some(self.message)),
+        if !self.is_settled {
+            let (link, tag) = self.delivery;
+            outbox.frames.push((link, Frame::Requeue(tag, fresh)));
         }
     }
 }
 
 impl Task for Job {
     type Parked = Job;
-    type Question = Message;
+    type Question = ();
 
     fn ticket(&self) -> &Ticket {
         &self.ticket
@@ -126,16 +113,14 @@ impl Task for Job {
     }
 
     fn has_limits(&self) -> bool {
-        self.message.call.has_limits
+        false
     }
 
     fn expires(&self) -> Option<DateTime<Utc>> {
         self.message.call.expires.map(wall)
     }
 
-    fn question(&self) -> Message {
-        self.message
-    }
+    fn question(&self) {}
 
     fn park(self) -> Job {
         self

@@ -1,5 +1,5 @@
-//! Runs whole deployments in virtual time: the real dispatch machines and the real judge, with models of the broker, the
-//! executors and the store of limits. It is a module of the crate, because the machine is private.
+//! Checks the scheduling of several machines in virtual time, against models of RabbitMQ's and Redis's prefetch limits.
+//! Whether a task is lost or runs twice is the subject of `tests/simulation.rs`, which runs whole workers.
 //!
 //! `SEED=17 cargo xtask test one_seed_gives_one_trace --no-capture` prints a trace.
 
@@ -21,11 +21,6 @@ fn run(draw: fn(u64) -> Plan, seeds: std::ops::Range<u64>) {
 #[test]
 fn the_rules_hold_for_500_seeds() {
     run(Plan::draw, 0..500);
-}
-
-#[test]
-fn the_rules_hold_for_500_more() {
-    run(Plan::draw, 500..1_000);
 }
 
 #[test]
@@ -97,7 +92,6 @@ fn each_planted_fault_is_found() {
         (Planted::AnnouncesTooSoon, "received twice"),
         (Planted::NeverRecalls, "is idle"),
         (Planted::ReturnsToQuorumQueues, "delivery count"),
-        (Planted::NeverAsksTheJudge, "beside itself"),
         (Planted::IgnoresPriorities, "urgent"),
     ] {
         let run = |seed| World::run(Plan { planted: Some(planted), ..Plan::draw(seed) }).violation;
@@ -105,10 +99,16 @@ fn each_planted_fault_is_found() {
     }
 }
 
+#[test]
+#[cfg_attr(debug_assertions, should_panic = "more tasks leave")]
+fn a_miscount_panics_only_in_a_debug_build() {
+    assert_eq!(super::state::recount(0, -1, super::State::Ready), 0);
+}
+
 mod long {
     #[test]
     fn the_rules_hold_for_5000_more() {
-        super::run(super::Plan::draw, 1_000..6_000);
+        super::run(super::Plan::draw, 500..5_500);
         super::run(super::Plan::standard, 500..2_000);
     }
 }

@@ -1,0 +1,287 @@
+//! The way from one process to the broker. A request and its answer each take time, and a fault may lose either.
+
+use std::sync::{Arc, Mutex, Weak};
+use std::time::Duration;
+
+use async_trait::async_trait;
+use celeriac_broker::{
+    self as broker, Address, Binding, Capabilities, Claim, Connection, Error, Inbox, Prefetch, Published,
+    Session, Settlement, Subscription, Topology, Transport,
+};
+use celeriac_protocol::Message;
+use futures_util::FutureExt;
+use tokio::sync::{mpsc, oneshot, watch};
+use tokio::time::{Instant, sleep};
+
+use super::broker::Broker;
+use super::journal::{Event, call_in, note};
+
+/// The silence after which the broker closes a connection. A session's claim ends before that.
+const TIMEOUT: Duration = Duration::from_secs(5);
+const CLAIM: Duration = Duration::from_secs(4);
+
+#[derive(Debug, Clone)]
+pub struct Link {
+    pub process: usize,
+    broker: Arc<Broker>,
+    latency: Duration,
+    stalls: watch::Sender<u32>,
+    is_dead: watch::Sender<bool>,
+    connections: Arc<Mutex<Vec<Weak<dyn Connection>>>>,
+}
+
+impl Link {
+    pub fn new(process: usize, broker: Arc<Broker>, latency: Duration) -> Self {
+        let (stalls, is_dead) = (watch::Sender::new(0), watch::Sender::new(false));
+        Link { process, broker, latency, stalls, is_dead, connections: Arc::default() }
+    }
+
+    pub async fn cut(&self) {
+        let connections = std::mem::take(&mut *self.connections.lock().unwrap());
+        for connection in connections.iter().filter_map(Weak::upgrade) {
+            connection.close().await;
+        }
+    }
+
+    /// A broker that stalls itself times out nobody.
+    pub async fn stall(&self, length: Duration, may_time_out: bool) {
+        self.stalls.send_modify(|stalls| *stalls += 1);
+        let end = sleep(length);
+        if may_time_out && length > TIMEOUT {
+            sleep(TIMEOUT).await;
+            note(Event::TimedOut { process: self.process });
+            self.cut().await;
+        }
+        end.await;
+        self.stalls.send_modify(|stalls| *stalls -= 1);
+        if !self.is_stalled() {
+            note(Event::Resumed { process: self.process });
+        }
+    }
+
+    pub async fn kill(&self) {
+        self.is_dead.send_replace(true);
+        self.cut().await;
+    }
+
+    pub fn is_dead(&self) -> bool {
+        *self.is_dead.borrow()
+    }
+
+    pub async fn death(&self) {
+        drop(self.is_dead.subscribe().wait_for(|is_dead| *is_dead).await);
+    }
+
+    fn is_stalled(&self) -> bool {
+        *self.stalls.borrow() > 0
+    }
+
+    async fn travel(&self) {
+        sleep(self.latency).await;
+        if self.is_stalled() {
+            drop(self.stalls.subscribe().wait_for(|stalls| *stalls == 0).await);
+        }
+    }
+}
+
+fn reset() -> Error {
+    Error::Lost("the connection was reset".to_owned())
+}
+
+#[async_trait]
+impl Transport for Link {
+    fn name(&self) -> &'static str {
+        "simulated"
+    }
+
+    fn display_url(&self) -> String {
+        "simulated://broker".to_owned()
+    }
+
+    fn capabilities(&self) -> Capabilities {
+        Capabilities { durable: true, ..self.broker.state().memory.capabilities() }
+    }
+
+    /// Recovery takes this as the sign of exclusive consumers.
+    fn has_ledgers(&self) -> bool {
+        true
+    }
+
+    async fn connect(&self) -> Result<Arc<dyn Connection>, Error> {
+        self.travel().await;
+        if self.is_dead() {
+            return Err(reset());
+        }
+        let state = self.broker.state();
+        let inner = state.memory.connect().await?;
+        self.connections.lock().unwrap().push(Arc::downgrade(&inner));
+        Ok(Arc::new(Wire { link: self.clone(), inner, restarts: state.restarts, losses: state.losses }))
+    }
+}
+
+#[derive(Clone)]
+struct Wire {
+    link: Link,
+    inner: Arc<dyn Connection>,
+    /// The broker's counts when it opened.
+    restarts: u32,
+    losses: u32,
+}
+
+impl Wire {
+    fn is_open(&self) -> bool {
+        tokio::task::unconstrained(self.inner.closed()).now_or_never().is_none()
+    }
+
+    async fn ask<T>(&self, request: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
+        self.link.travel().await;
+        let answer = request.await;
+        self.link.travel().await;
+        if self.is_open() { answer } else { Err(reset()) }
+    }
+
+    async fn forward(self, mut from: Inbox, to: mpsc::UnboundedSender<broker::Event>) {
+        let mut events = Vec::new();
+        while from.recv_many(&mut events, usize::MAX).await > 0 {
+            // The broker in memory stops one connection after another, and passes their messages on meanwhile.
+            if self.link.broker.state().restarts > self.restarts {
+                break;
+            }
+            self.link.travel().await;
+            for event in events.drain(..) {
+                match &event {
+                    broker::Event::Lost(_) => break,
+                    broker::Event::Cancelled { .. } => {}
+                    broker::Event::Delivery(delivery) => {
+                        if let Some(call) = call_in(&delivery.message) {
+                            note(Event::Delivered { process: self.link.process, call });
+                        }
+                    }
+                }
+                drop(to.send(event));
+            }
+        }
+        if !self.is_open() {
+            self.link.travel().await;
+            drop(to.send(broker::Event::Lost(reset())));
+        }
+    }
+
+    async fn renew_claim(self, claim: Weak<Claim>) {
+        while let Some(claim) = claim.upgrade().filter(|_| self.is_open()) {
+            if !self.link.is_stalled() {
+                claim.extend(Instant::now() + CLAIM);
+            }
+            drop(claim);
+            sleep(CLAIM / 2).await;
+            self.link.travel().await;
+        }
+    }
+}
+
+#[async_trait]
+impl Connection for Wire {
+    async fn declare(&self, topology: &Topology) -> Result<(), Error> {
+        self.ask(self.inner.declare(topology)).await
+    }
+
+    async fn publish(&self, address: &Address, message: Message) -> Result<Published, Error> {
+        let publishing = async {
+            let call = call_in(&message);
+            let published = self.inner.publish(address, message).await?;
+            if let Some(call) = call {
+                note(Event::Published { process: self.link.process, call });
+            }
+            Ok(published)
+        };
+        self.ask(publishing).await
+    }
+
+    async fn open_session(&self, prefetch: Prefetch) -> Result<(Arc<dyn Session>, Inbox), Error> {
+        let (inner, events) = self.ask(self.inner.open_session(prefetch)).await?;
+        let (sender, inbox) = mpsc::unbounded_channel();
+        tokio::spawn(self.clone().forward(events, sender));
+        Ok((Arc::new(Channel { wire: self.clone(), inner }), inbox))
+    }
+
+    async fn queue_len(&self, queue: &str) -> Result<u64, Error> {
+        self.ask(self.inner.queue_len(queue)).await
+    }
+
+    async fn purge(&self, queue: &str) -> Result<u64, Error> {
+        self.ask(self.inner.purge(queue)).await
+    }
+
+    async fn delete_queue(&self, queue: &str) -> Result<(), Error> {
+        self.ask(self.inner.delete_queue(queue)).await
+    }
+
+    async fn bindings(&self) -> Result<Vec<Binding>, Error> {
+        self.ask(self.inner.bindings()).await
+    }
+
+    async fn mark(&self) -> Result<Option<String>, Error> {
+        self.ask(async { Ok(Some(self.link.broker.state().restarts.to_string())) }).await
+    }
+
+    async fn has_mark(&self, mark: &str) -> Result<bool, Error> {
+        Ok(self.mark().await?.as_deref() == Some(mark))
+    }
+
+    async fn closed(&self) -> Error {
+        self.inner.closed().await;
+        self.link.travel().await;
+        reset()
+    }
+
+    async fn close(&self) {
+        self.link.travel().await;
+        self.inner.close().await;
+    }
+}
+
+struct Channel {
+    wire: Wire,
+    inner: Arc<dyn Session>,
+}
+
+#[async_trait]
+impl Session for Channel {
+    async fn subscribe(&self, subscription: &Subscription) -> Result<(), Error> {
+        self.wire.ask(self.inner.subscribe(subscription)).await
+    }
+
+    async fn unsubscribe(&self, queue: &str) -> Result<(), Error> {
+        self.wire.ask(self.inner.unsubscribe(queue)).await
+    }
+
+    async fn set_prefetch(&self, prefetch: Prefetch) -> Result<(), Error> {
+        self.wire.ask(self.inner.set_prefetch(prefetch)).await
+    }
+
+    async fn settle(&self, settlements: &[Settlement]) -> Result<(), Error> {
+        self.wire.ask(self.inner.settle(settlements)).await
+    }
+
+    async fn settle_within(&self, settlements: &[Settlement], limit: Prefetch) -> Result<(), Error> {
+        self.wire.ask(self.inner.settle_within(settlements, limit)).await
+    }
+
+    fn claim(&self) -> Option<Arc<Claim>> {
+        let claim = Arc::default();
+        tokio::spawn(self.wire.clone().renew_claim(Arc::downgrade(&claim)));
+        Some(claim)
+    }
+
+    fn find_vanished(&self, tags: Vec<u64>) -> Option<oneshot::Receiver<Vec<u64>>> {
+        let (answer, vanished) = oneshot::channel();
+        let has_forgotten = self.wire.link.broker.state().losses > self.wire.losses;
+        answer.send(if has_forgotten { tags } else { Vec::new() }).ok()?;
+        Some(vanished)
+    }
+
+    async fn close(&self) {
+        self.wire.link.travel().await;
+        self.inner.close().await;
+    }
+}

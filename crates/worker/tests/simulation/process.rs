@@ -1,0 +1,166 @@
+//! One life of a worker. What it has spawned outlasts a kill, but reaches neither the broker nor a store, and runs no task.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use async_trait::async_trait;
+use celeriac_broker::{PublisherConnection, Transport};
+use celeriac_protocol::codec::Serializer;
+use celeriac_protocol::{Map, State, TaskMeta, Value};
+use celeriac_results::{Error, MemoryStore, ReplyTo, ResultStore};
+use celeriac_worker::settings::ExtraConfig;
+use celeriac_worker::{
+    ArgumentError, NativeTask, Producer, ProducerSettings, Queues, RecoverySettings, Registry, Run, Settings,
+    Task, TaskError, TaskOptions, Worker,
+};
+use tokio::time::sleep;
+
+use super::journal::{Event, Stored, call_of, note};
+use super::network::Link;
+use super::plan::{Call, LOST_AFTER, Outcome, Plan};
+
+/// The folder of the store of limits.
+pub const LIMITS: &str = "limits";
+
+pub fn worker(plan: &Plan, slots: usize, link: &Link, results: Arc<MemoryStore>) -> Worker {
+    let mut config = ExtraConfig::default();
+    config.set("celeriac_delivery", if plan.is_adaptive { "adaptive" } else { "standard" }).unwrap();
+    config.celeriac_lost_after = Duration::from_millis(LOST_AFTER);
+    config.celeriac_recovery_backoff = Duration::from_secs(1);
+    let recovery = RecoverySettings::new("app", Some("simulated://results"), &config);
+    let producer = producer(link.clone()).for_workers(config, recovery);
+    let mut registry = Registry::default();
+    for (is_late, is_limited) in plan.calls.iter().map(|call| (call.is_late, call.is_limited)) {
+        registry.add(Sleeper { is_late, is_limited, calls: plan.calls.clone(), link: link.clone() });
+    }
+    // The crate `cluster` simulates what is off here.
+    let settings = Settings {
+        hostname: format!("process{}@simulation", link.process),
+        concurrency: slots,
+        gossip: false,
+        mingle: false,
+        heartbeat: false,
+        enable_remote_control: false,
+        ..Settings::default()
+    };
+    let limits = format!("sqlite:{LIMITS}/limits.db");
+    let results = Results { inner: results, link: link.clone() };
+    Worker::new(Arc::new(link.clone()), Arc::new(results), Arc::new(producer), registry, settings)
+        .prefetch_by_time(true)
+        .limits(plan.has_limits().then(|| celeriac_limits::Store::new(&limits).unwrap()))
+}
+
+pub fn producer(transport: impl Transport + 'static) -> Producer {
+    let settings = ProducerSettings {
+        queues: Queues::default(),
+        serializer: Serializer::Json,
+        compression: None,
+        origin: "gen1@simulation".to_owned(),
+        max_retries: 3,
+        priority: None,
+        sent_events: None,
+    };
+    Producer::new(Arc::new(PublisherConnection::new(Arc::new(transport))), settings)
+}
+
+pub fn task_name(is_late: bool, is_limited: bool) -> &'static str {
+    match (is_late, is_limited) {
+        (false, false) => "early",
+        (false, true) => "early_limited",
+        (true, false) => "late",
+        (true, true) => "late_limited",
+    }
+}
+
+/// A task that does what the plan says of each call.
+struct Sleeper {
+    is_late: bool,
+    is_limited: bool,
+    calls: Vec<Call>,
+    link: Link,
+}
+
+impl NativeTask for Sleeper {
+    fn name(&self) -> &str {
+        task_name(self.is_late, self.is_limited)
+    }
+
+    fn options(&self) -> TaskOptions {
+        TaskOptions { acks_late: Some(self.is_late), ..TaskOptions::default() }
+    }
+
+    fn limits(&self) -> celeriac_limits::Options {
+        let mut options = celeriac_limits::Options::default();
+        if self.is_limited {
+            options.values.insert("concurrency_limit", 1);
+        }
+        options
+    }
+
+    fn prepare(&self, task: &Task, _: Vec<Value>, _: Map) -> Result<Run, ArgumentError> {
+        let number = call_of(task.id()).unwrap();
+        Ok(Run::Async(Box::pin(run(task.clone(), number, self.calls[number], self.link.clone()))))
+    }
+}
+
+async fn run(task: Task, number: usize, call: Call, link: Link) -> Result<Value, TaskError> {
+    static RUNS: AtomicUsize = AtomicUsize::new(0);
+    let running = async {
+        let run = RUNS.fetch_add(1, Ordering::Relaxed);
+        note(Event::Started { process: link.process, call: number, retries: task.retries(), run });
+        sleep(Duration::from_millis(call.length)).await;
+        note(Event::Ended { run });
+    };
+    tokio::select! {
+        biased;
+        () = link.death() => return Err(TaskError::Ignore),
+        () = running => {}
+    }
+    match call.outcome {
+        Outcome::Fails => Err(TaskError::new("Planned", "it fails")),
+        Outcome::RetriesOnce if task.retries() == 0 => Err(task.retry_in(Duration::from_millis(300))),
+        _ => Ok(Value::Null),
+    }
+}
+
+struct Results {
+    inner: Arc<MemoryStore>,
+    link: Link,
+}
+
+#[async_trait]
+impl ResultStore for Results {
+    fn name(&self) -> &'static str {
+        "simulated"
+    }
+
+    async fn store(&self, meta: &TaskMeta, reply_to: Option<&ReplyTo>) -> Result<(), Error> {
+        sleep(Duration::from_millis(3)).await;
+        if self.link.is_dead() {
+            return Ok(());
+        }
+        let result = match meta.state {
+            State::Success => Some(Stored::Success),
+            State::Failure => Some(match &*meta.exception().unwrap().kind {
+                "Planned" => Stored::OwnFailure,
+                "SendError" => Stored::UnsentRetry,
+                "WorkerLostError" => Stored::WorkerLost,
+                _ => Stored::OtherFailure,
+            }),
+            _ => None,
+        };
+        if let Some((call, result)) = call_of(&meta.id).zip(result) {
+            note(Event::Stored { call, result });
+        }
+        self.inner.store(meta, reply_to).await
+    }
+
+    async fn fetch(&self, id: &str) -> Result<TaskMeta, Error> {
+        self.inner.fetch(id).await
+    }
+
+    async fn forget(&self, id: &str) -> Result<(), Error> {
+        self.inner.forget(id).await
+    }
+}
