@@ -81,6 +81,8 @@ pub use publish::{Router, canvas};
 pub use recovery::RecoverySettings;
 pub use request::revokes::{Revocation, Revokes};
 pub use request::{Origin, Policy, Progress, Request, RequestInfo, Stage, TaskEntry};
+#[doc(hidden)]
+pub use request::{Outcome, Settlement, Start};
 pub use settings::autoscale::Autoscale;
 pub use settings::{GossipMode, Settings};
 pub use task::{

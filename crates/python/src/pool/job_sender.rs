@@ -3,15 +3,14 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use celeriac_worker::ExecutorContext;
 use celeriac_worker::spool::OUTPUT;
+use celeriac_worker::{ExecutorContext, Start};
 use chrono::Utc;
 
 use super::job::{ChildId, Token};
 use super::main_settler::MainSettler;
 use super::settle;
 use super::state::State;
-use super::unfinished::Unfinished;
 use crate::host::{Child, HostError, Job};
 use crate::task_call::TaskCall;
 
@@ -84,19 +83,19 @@ impl JobSender {
             return None;
         };
         let info = held.request.info.clone();
-        if !held.request.may_start() {
-            state.requests.remove(token);
-            forget(state);
-            return None;
-        }
-        if let Some(revocation) = self.parts.revokes.check(&info, Utc::now()) {
-            let held = state.requests.remove(token);
-            forget(state);
-            if let Some(held) = held {
-                revocation.tell(&info, &self.parts.counters);
-                self.settler.settle_soon(held, Unfinished::Revoked(revocation));
+        match held.request.check_start(&self.parts.revokes, Utc::now()) {
+            Start::Allowed => {}
+            Start::Unclaimed => {
+                state.requests.remove(token);
+                forget(state);
+                return None;
             }
-            return None;
+            Start::Revoked(revocation) => {
+                let held = state.requests.remove(token);
+                forget(state);
+                self.settler.discard_soon(held?, revocation);
+                return None;
+            }
         }
         let settings = &self.parts.settings;
         let call = TaskCall::new(&info, &settings.hostname, &settings.accept);

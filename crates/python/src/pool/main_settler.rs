@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use celeriac_protocol::{Map, Value, repr};
-use celeriac_worker::{ExecutorContext, RequestInfo, TaskState};
+use celeriac_worker::{ExecutorContext, Outcome, RequestInfo, Revocation, TaskState};
 
 use super::fatal_delivery::FatalDelivery;
 use super::kind::Kind;
@@ -31,6 +31,12 @@ impl MainSettler {
     pub fn settle_soon(self: &Arc<Self>, held: HeldRequest, why: Unfinished) {
         let settler = self.clone();
         tokio::spawn(async move { settler.settle(held, why).await });
+    }
+
+    /// Counts and logs a revoked request, and settles it in the background.
+    pub fn discard_soon(self: &Arc<Self>, held: HeldRequest, revocation: Revocation) {
+        revocation.tell(&held.request.info, &self.parts.counters);
+        self.settle_soon(held, Unfinished::Revoked(revocation));
     }
 
     /// Rejects a request that Python cannot be given. Celery might have run one that is past a limit, so that one fails.
@@ -68,7 +74,7 @@ impl MainSettler {
                 Ok(call) => call,
                 Err(error) => {
                     tracing::error!("Cannot store the outcome of {}: {error}", request.info.label());
-                    return settle::reject(parts, request, false);
+                    return request.end(Outcome::Invalid, &parts.events);
                 }
             };
         let mut stored = self.store(&call, &why, is_last).await;
@@ -117,7 +123,7 @@ impl MainSettler {
                 // A message that Celery cannot handle would fail again. After any other error it comes again, if it can.
                 // So does a duplicate, whose caller would wait for ever. It runs if its holder has ended by then.
                 if is_refused && !matches!(why, Unfinished::Duplicate(_)) {
-                    settle::reject(parts, request, false);
+                    request.end(Outcome::Invalid, &parts.events);
                 } else if let Some(fatal) = fatal.filter(|_| self.kind == Some(Kind::Solo)) {
                     // The task has killed the main process, and would kill that of the next worker.
                     fatal.settle(parts, request, Vec::new()).await;

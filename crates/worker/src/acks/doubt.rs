@@ -1,4 +1,4 @@
-//! When a task runs again after a lost acknowledgement.
+//! Why a task runs again after a lost acknowledgement. `request/ending.rs` decides when.
 //!
 //! Celery always runs it again. That also repairs what the same fault has done to the first run, so a worker may skip the
 //! second one only if the first is beyond doubt. This is known at the end of the run, long after an early acknowledgement.

@@ -2,19 +2,17 @@
 
 use std::time::Duration;
 
-use celeriac_broker::{Error, Session};
+use celeriac_broker::Session;
 use celeriac_protocol::{Map, TaskHeaders, TaskMessage};
 
-use crate::error::SendError;
 use crate::observe::events::Dispatcher;
-use crate::publish::Producer;
-use crate::request::{Origin, Request, RequestInfo, with_deaths};
+use crate::publish::{Producer, Resend, resend};
+use crate::request::{Outcome, Request, RequestInfo, with_deaths};
 
 /// How long the broker may take for the copy of a task that is handed over.
 const COPY_TIMEOUT: Duration = Duration::from_secs(10);
 /// The same if its message has an expiry. Requeued as it came, the task could expire when it is half done.
 const EXPIRING_COPY_TIMEOUT: Duration = Duration::from_secs(600);
-const COPY_PAUSE: Duration = Duration::from_secs(1);
 
 impl Request {
     /// Lets a task that has stopped at a checkpoint continue on any worker.
@@ -29,17 +27,9 @@ impl Request {
             fields.insert("requeue", true);
             fields.insert("celeriac", Map::from_iter([("handover", true.into())]));
         });
-        if !info.progress.is_from_store() {
-            let limit = if info.headers.expires.is_some() { EXPIRING_COPY_TIMEOUT } else { COPY_TIMEOUT };
-            match tokio::time::timeout(limit, send_continuation(producer, &info)).await {
-                Ok(Ok(())) => return self.ack_now(),
-                Ok(Err(error)) => tracing::warn!("Requeueing {} as it came: {error}", info.label()),
-                Err(_) => {
-                    tracing::warn!("Requeueing {} as it came: the broker does not answer", info.label())
-                }
-            }
-        }
-        self.refuse(true);
+        let has_copy = !info.progress.is_from_store() && send_continuation(producer, &info).await;
+        let outcome = if has_copy { Outcome::HandedOver } else { Outcome::HandedOverWithoutCopy };
+        self.end(outcome, events);
     }
 
     /// Returns it to the end of its queue with this count of fatal deliveries. With a reason, it does not run
@@ -48,7 +38,8 @@ impl Request {
         self.give_back(producer, with_deaths(&self.info, deliveries, self.info.runs_alone(), reason)).await;
     }
 
-    /// Has its drop not mark the message as redelivered. Returns false if the broker cannot do that.
+    /// Asks the broker to requeue its message without the flag `redelivered` when the request is dropped. Returns false if
+    /// the broker cannot do that.
     pub(super) fn keep_fresh(&mut self, session: &dyn Session) -> bool {
         let is_fresh = self.ack.tag().is_some_and(|tag| session.keep_fresh(tag, self.info.mark()));
         if is_fresh {
@@ -61,11 +52,8 @@ impl Request {
     /// Replaces its message by a copy with these headers, at the end of its queue.
     pub(super) async fn give_back(&mut self, producer: &Producer, headers: TaskHeaders) {
         let info = self.info.clone();
-        // Its own exchange may route to other queues as well.
-        let (exchange, routing_key) = (String::new(), info.origin.queue.to_string());
-        let origin = Origin { exchange, routing_key, ..info.origin.clone() };
         let message = TaskMessage { headers, properties: info.properties.clone(), body: info.body.clone() };
-        match producer.forward(&origin, message).await {
+        match resend(producer, Resend::Counted(&info.origin, &message)).await {
             Ok(()) => self.ack_for_copy(),
             Err(error) => {
                 tracing::error!("Requeueing {} without its delivery count: {error}", info.label());
@@ -75,18 +63,14 @@ impl Request {
     }
 }
 
-/// Only a refusal is tried again, because any other failure may have left a copy.
-async fn send_continuation(producer: &Producer, info: &RequestInfo) -> Result<(), SendError> {
-    let mut has_warned = false;
-    loop {
-        match producer.copy_to(&info.origin.queue, info.continuation()).await {
-            Err(SendError::Broker(error @ Error::NotAccepted(_))) if info.headers.expires.is_some() => {
-                if !std::mem::replace(&mut has_warned, true) {
-                    tracing::warn!("Task {} waits for room in its queue: {error}", info.label());
-                }
-                tokio::time::sleep(COPY_PAUSE).await;
-            }
-            sent => return sent,
-        }
-    }
+/// Returns whether the broker has confirmed the copy in time.
+async fn send_continuation(producer: &Producer, info: &RequestInfo) -> bool {
+    let limit = if info.headers.expires.is_some() { EXPIRING_COPY_TIMEOUT } else { COPY_TIMEOUT };
+    let reason = match tokio::time::timeout(limit, resend(producer, Resend::Continuation(info))).await {
+        Ok(Ok(())) => return true,
+        Ok(Err(error)) => error.to_string(),
+        Err(_) => "the broker does not answer".to_owned(),
+    };
+    tracing::warn!("Requeueing {} as it came: {reason}", info.label());
+    false
 }

@@ -17,7 +17,7 @@ use crate::observe::counters::TaskState;
 use crate::observe::spans::OptionalSpan;
 use crate::publish::canvas::{after_success, in_place_of};
 use crate::publish::sends;
-use crate::request::{Policy, Request, RequestInfo};
+use crate::request::{Outcome, Policy, Request, RequestInfo, Settlement};
 use crate::task::{Checkpoints, Failure, Task, TaskOptions};
 
 /// A request whose arguments were passed to its task.
@@ -32,7 +32,7 @@ pub(super) struct Running {
     pub(super) sends: u32,
     /// Whether its result could not be stored or counted in its chord. Its message goes back to the queue
     /// then.
-    pub(super) undone: bool,
+    pub(super) is_unstored: bool,
 }
 
 /// A task has returned, and what follows it is sent.
@@ -40,15 +40,6 @@ pub(super) struct Success {
     pub(super) value: Value,
     children: Vec<Value>,
     pub(super) runtime: Duration,
-}
-
-/// Why a task has failed, which decides how its message is settled.
-#[derive(PartialEq)]
-pub(super) enum Cause {
-    Error,
-    TimeLimit,
-    /// It can never run here: it is rejected whatever its acknowledgement mode is, so that a dead-letter exchange gets it.
-    Unrunnable,
 }
 
 impl Running {
@@ -102,7 +93,7 @@ impl Running {
                 Some(Success { value, children, runtime })
             }
             Err(error) => {
-                self.fail(tracer, Failure::from_error(&error), Cause::Error).await;
+                self.fail(tracer, Failure::from_error(&error), Outcome::Failed).await;
                 None
             }
         }
@@ -117,7 +108,7 @@ impl Running {
             let mut meta = TaskMeta::success(self.task.id(), value);
             meta.children = children;
             match self.store(tracer, meta).await {
-                _ if self.undone => return self.reject(tracer, true),
+                _ if self.is_unstored => return self.request.end(Outcome::Unstored, &tracer.events),
                 // That store has told the caller by itself.
                 Some(error @ Error::Encode { .. }) if tracer.store.name() != "rpc" => {
                     return Box::pin(self.fail_to_encode(tracer, &error)).await;
@@ -129,19 +120,17 @@ impl Running {
         if let Some(meta) = part
             && !Box::pin(tracer.writer.end_part(ended(&self.info), self.embed.chord.take(), &meta)).await
         {
-            return self.reject(tracer, true);
+            return self.request.end(Outcome::Unstored, &tracer.events);
         }
         if let Some(shown) = shown {
             let runtime = runtime.as_secs_f64();
             tracing::info!("Task {} succeeded in {runtime:.6}s: {shown}", self.label());
-            tracer.events.task("task-succeeded", &self.info, |fields| {
+            self.request.report(Outcome::Succeeded, &tracer.events, |fields| {
                 fields.insert("result", shown);
                 fields.insert("runtime", runtime);
             });
         }
-        if self.policy().acks_late {
-            self.request.ack();
-        }
+        self.request.end(Outcome::Succeeded, &tracer.events);
         self.remove_checkpoints().await;
     }
 
@@ -150,7 +139,7 @@ impl Running {
         tracing::error!("Hard time limit ({}s) exceeded for {}", seconds(limit), self.label());
         let module = Some("billiard.exceptions".to_owned());
         let failure = Failure { module, ..Failure::new("TimeLimitExceeded", seconds(limit)) };
-        self.fail(tracer, failure, Cause::TimeLimit).await;
+        self.fail(tracer, failure, Outcome::TimedOut).await;
     }
 
     /// Handles a termination by remote control.
@@ -159,12 +148,12 @@ impl Running {
         self.span.record(|span| span.set_state(&State::Revoked));
         tracing::info!("Task {} terminated by remote control (signal {signal})", self.label());
         tracer.announce_revoked(&self.info, "terminated", Some(signal), false).await;
-        self.request.ack();
+        self.request.end(Outcome::Revoked, &tracer.events);
         self.remove_checkpoints().await;
     }
 
-    /// Handles a failure, and settles the message as its cause and its options say.
-    pub(super) async fn fail(&mut self, tracer: &Tracer, failure: Failure, cause: Cause) {
+    /// Handles a failure, and settles the message as its outcome demands.
+    pub(super) async fn fail(&mut self, tracer: &Tracer, failure: Failure, outcome: Outcome) {
         self.info.count(TaskState::Failed, &tracer.counters);
         self.span.record(|span| {
             span.set_state(&State::Failure);
@@ -179,43 +168,26 @@ impl Running {
         if self.policy().store_errors {
             self.store(tracer, meta.clone()).await;
         }
-        if self.undone {
-            return self.reject(tracer, true);
+        if self.is_unstored {
+            return self.request.end(Outcome::Unstored, &tracer.events);
         }
         let Embed { errbacks, chain, chord, .. } = std::mem::take(&mut self.embed);
         let ended = ended(&self.info);
-        self.undone = !(tracer.writer.end_part(ended, chord, &meta).await
+        self.is_unstored = !(tracer.writer.end_part(ended, chord, &meta).await
             && tracer.writer.abandon(ended, chain, &meta).await);
-        if self.undone {
-            return self.reject(tracer, true);
+        if self.is_unstored {
+            return self.request.end(Outcome::Unstored, &tracer.events);
         }
         tracer.call_errbacks(self.headers(), &self.info.origin, &self.info.body, &meta, errbacks).await;
-        let Policy { acks_late, acks_on_failure_or_timeout, .. } = *self.policy();
-        let is_refused = acks_late && !acks_on_failure_or_timeout;
-        if is_refused && cause == Cause::TimeLimit {
-            // It runs again: the failure is not reported to monitors (`celery/worker/request.py`,
-            // `on_failure`).
-            return self.reject(tracer, true);
+        let runs_again = self.request.ending(outcome).settlement == Some(Settlement::Requeue);
+        if !runs_again {
+            tracer.keep(&self.info, &shown, &traceback).await;
         }
-        tracer.keep(&self.info, &shown, &traceback).await;
-        if is_refused || cause == Cause::Unrunnable {
-            self.reject(tracer, false);
-        } else if acks_late {
-            self.request.ack();
-        }
-        tracer.events.task("task-failed", &self.info, |fields| {
+        self.request.end(outcome, &tracer.events);
+        self.request.report(outcome, &tracer.events, |fields| {
             fields.insert("exception", shown);
             fields.insert("traceback", traceback);
         });
-    }
-
-    /// Rejects the message, and reports that if it was not settled before.
-    pub(super) fn reject(&mut self, tracer: &Tracer, requeue: bool) {
-        if self.request.refuse(requeue) {
-            tracer.events.task("task-rejected", &self.info, |fields| {
-                fields.insert("requeue", requeue);
-            });
-        }
     }
 
     /// Handles `Ignore`: no state is stored.
@@ -223,7 +195,7 @@ impl Running {
         self.info.count(TaskState::Rejected, &tracer.counters);
         self.span.record(|span| span.set_state(&State::from_name("IGNORED")));
         tracing::info!("Task {} ignored", self.label());
-        self.request.ack();
+        self.request.end(Outcome::Ignored, &tracer.events);
         self.remove_checkpoints().await;
     }
 
@@ -236,11 +208,11 @@ impl Running {
         };
         match sent {
             Ok(_) => self.ignore(tracer).await,
-            Err(error) => self.fail(tracer, Failure::from_error(&error), Cause::Error).await,
+            Err(error) => self.fail(tracer, Failure::from_error(&error), Outcome::Failed).await,
         }
     }
 
-    /// Stores a state. Afterwards it is `undone` if the task must run again because that failed.
+    /// Stores a state. Afterwards it `is_unstored` if the task must run again because that failed.
     pub(super) async fn store(&mut self, tracer: &Tracer, mut meta: TaskMeta) -> Option<Error> {
         let status = &self.task.request().status;
         meta.extended = status.extended.as_deref().cloned();
@@ -248,7 +220,7 @@ impl Running {
         let mut report = Report::new(self.headers(), &reply_to, settled);
         report.first_run = status.first_run;
         let error = tracer.store(meta, report).await;
-        self.undone = !settled && error.as_ref().is_some_and(Error::is_recoverable);
+        self.is_unstored = !settled && error.as_ref().is_some_and(Error::is_recoverable);
         error
     }
 
@@ -257,7 +229,7 @@ impl Running {
         self.embed.chain.clear();
         let module = Some("kombu.exceptions".to_owned());
         let failure = Failure { module, ..Failure::new("EncodeError", error.to_string()) };
-        self.fail(tracer, failure, Cause::Error).await;
+        self.fail(tracer, failure, Outcome::Failed).await;
     }
 }
 

@@ -6,11 +6,12 @@ use celeriac_protocol::result::Exception;
 use celeriac_protocol::{State, TaskMeta};
 use chrono::{DateTime, Utc};
 
-use super::outcome::{Cause, Running, traceback};
+use super::outcome::{Running, traceback};
 use super::time_limits::seconds;
 use super::tracer::Tracer;
 use crate::observe::counters::TaskState;
-use crate::publish::{expiration, retry_until_sent};
+use crate::publish::{Resend, expiration, resend};
+use crate::request::Outcome;
 use crate::task::{Failure, RetryOptions};
 
 impl Running {
@@ -20,7 +21,7 @@ impl Running {
         let is_retried =
             self.options().autoretry || tracer.environment.python.retries(self.task.name(), &failure);
         if countdown.is_none() || !is_retried {
-            return self.fail(tracer, failure, Cause::Error).await;
+            return self.fail(tracer, failure, Outcome::Failed).await;
         }
         self.retry(tracer, RetryOptions { countdown, cause: Some(failure), ..RetryOptions::default() }).await;
     }
@@ -30,7 +31,7 @@ impl Running {
         let limit = options.max_retries.or(self.options().max_retries);
         if limit.is_some_and(|limit| self.task.retries() >= limit) {
             let failure = options.cause.unwrap_or_else(|| self.retries_exceeded());
-            return self.fail(tracer, failure, Cause::Error).await;
+            return self.fail(tracer, failure, Outcome::Failed).await;
         }
         let countdown = options.countdown.unwrap_or(self.options().default_retry_delay);
         let now = tracer.producer.now();
@@ -45,11 +46,10 @@ impl Running {
         // The expiration is relative: it is the remaining time from now on.
         let left = message.headers.expires.map(|expires| (expires - now).to_std().unwrap_or_default());
         message.properties.expiration = left.and_then(expiration);
-        let origin = &self.info.origin;
-        let sent = retry_until_sent(|| tracer.producer.forward(origin, message.clone())).await;
+        let sent = resend(&tracer.producer, Resend::Retry(&self.info.origin, &message)).await;
         if let Err(error) = sent {
             // As in Celery, a task whose retry cannot be sent is rejected (`celery/app/task.py`, `retry`).
-            return self.fail(tracer, Failure::from_error(&error), Cause::Unrunnable).await;
+            return self.fail(tracer, Failure::from_error(&error), Outcome::Unrunnable).await;
         }
         self.info.count(TaskState::Retried, &tracer.counters);
 
@@ -71,10 +71,8 @@ impl Running {
             Some(traceback) => tracing::info!("Task {} retry: {reason}\n{traceback}", self.label()),
             None => tracing::info!("Task {} retry: {reason}", self.label()),
         }
-        if self.policy().acks_late {
-            self.request.ack();
-        }
-        tracer.events.task("task-retried", &self.info, |fields| {
+        self.request.end(Outcome::Retried, &tracer.events);
+        self.request.report(Outcome::Retried, &tracer.events, |fields| {
             fields.insert("exception", cause.unwrap_or_else(|| "None".to_owned()));
             fields.insert("traceback", traceback.unwrap_or_default());
         });

@@ -13,20 +13,19 @@ use tokio::time::Instant;
 
 use super::backend::Backend;
 use super::finisher::Finisher;
-use super::outcome::{Cause, Running};
+use super::outcome::Running;
 use super::overruns::ThreadEnd;
-use super::time_limits::{self, Outcome};
+use super::time_limits::{self, Exit};
 use super::tracer::Tracer;
 use super::{repeats, unreadable};
 use crate::base::offload::{decode, may_be_large};
 use crate::base::spool::{IS_TASK_THREAD, OUTPUT};
-use crate::base::wall::now;
 use crate::error::SendError;
 use crate::observe::counters::TaskState;
 use crate::observe::spans::OptionalSpan;
 use crate::publish::sends;
 use crate::request::revokes::Revocation;
-use crate::request::{Request, RequestInfo};
+use crate::request::{Outcome, Request, RequestInfo};
 use crate::task::{
     ArgumentError, Checkpoints, Context, Failure, Run, RunMessage, SoftLimit, Status, Stop, Task, TaskError,
     Warnings,
@@ -43,14 +42,15 @@ pub(super) struct Aftermath {
     pub(super) thread: Option<ThreadEnd>,
 }
 
-/// Runs a request and settles it.
+/// Runs a request and settles it. With a revocation, it is discarded instead.
 pub(super) async fn run(
     tracer: &Tracer,
     finisher: &Finisher,
     request: Box<Request>,
+    revocation: Option<Revocation>,
     aftermath: &mut Aftermath,
 ) {
-    if let Some(revocation) = tracer.revokes.check(&request.info, tracer.producer.now()) {
+    if let Some(revocation) = revocation {
         return tracer.discard(request, revocation).await;
     }
     if repeats::is_revoked(tracer, &request.info).await {
@@ -80,12 +80,12 @@ async fn run_steps(
         Ok(code) => running.add_middleware(code, aftermath),
         Err(error) => {
             return running
-                .fail(tracer, Failure::new("TypeError", error.to_string()), Cause::Unrunnable)
+                .fail(tracer, Failure::new("TypeError", error.to_string()), Outcome::Unrunnable)
                 .await;
         }
     };
     if running.may_be_repeated() && repeats::has_succeeded(tracer, &running.request, &running.embed).await {
-        return running.skip();
+        return running.skip(tracer);
     }
     if let Some(checkpoints) = running.checkpoints()
         && let Some(stop) = Box::pin(checkpoints.load()).await
@@ -104,7 +104,7 @@ async fn run_steps(
     let Some(mut code) = time_limits::start(code, held, &running.info.termination).await else {
         return tracer.discard(running.request, Revocation::Id).await;
     };
-    running.ack_early();
+    running.request.ack_early(!running.info.task.task.pace.is_short());
     running.report_started(tracer);
     if awaits_ack {
         let since = std::time::Instant::now();
@@ -117,38 +117,38 @@ async fn run_steps(
         running.store_started(tracer).await;
     }
     running.started = code.since();
-    let outcome = {
+    let exit = {
         let run = pin!(time_limits::run(&running.task, code, blocks, &running.info, soft_limit));
-        running.task.request().status.during(run, |outcome| matches!(outcome, Outcome::Returned(_))).await
+        running.task.request().status.during(run, |exit| matches!(exit, Exit::Returned(_))).await
     };
     if let Some(checkpoints) = running.checkpoints()
         && let Some(stop) = Box::pin(checkpoints.end()).await
-        && matches!(&outcome, Outcome::Returned(returned) if returned.is_ok() || !running.task.has_middleware())
+        && matches!(&exit, Exit::Returned(returned) if returned.is_ok() || !running.task.has_middleware())
     {
         return Box::pin(running.stop(tracer, stop)).await;
     }
-    if let Some(steps) = running.replacement(&outcome) {
+    if let Some(steps) = running.replacement(&exit) {
         running.on_return();
         return Box::pin(running.replace(tracer, steps)).await;
     }
-    match outcome {
-        Outcome::Returned(Ok(value)) => {
+    match exit {
+        Exit::Returned(Ok(value)) => {
             running.on_return();
             if let Some(success) = running.succeed(tracer, value).await {
                 finisher.finish(tracer, running, success).await;
             }
         }
-        Outcome::Returned(Err(TaskError::Failure(failure))) => running.fail_or_retry(tracer, failure).await,
-        Outcome::Returned(Err(TaskError::Retry(options))) => running.retry(tracer, *options).await,
-        Outcome::Returned(Err(TaskError::Reject { requeue, reason })) => {
+        Exit::Returned(Err(TaskError::Failure(failure))) => running.fail_or_retry(tracer, failure).await,
+        Exit::Returned(Err(TaskError::Retry(options))) => running.retry(tracer, *options).await,
+        Exit::Returned(Err(TaskError::Reject { requeue, reason })) => {
             running.decline(tracer, requeue, &reason).await;
         }
-        Outcome::Returned(Err(TaskError::Ignore)) => {
+        Exit::Returned(Err(TaskError::Ignore)) => {
             running.on_return();
             running.ignore(tracer).await;
         }
-        Outcome::TimedOut(limit) => running.time_out(tracer, limit).await,
-        Outcome::Terminated(signal) => running.terminate(tracer, signal).await,
+        Exit::TimedOut(limit) => running.time_out(tracer, limit).await,
+        Exit::Terminated(signal) => running.terminate(tracer, signal).await,
     }
 }
 
@@ -195,7 +195,7 @@ fn match_arguments(
         span,
         started: Instant::now(),
         sends: sends::count(),
-        undone: false,
+        is_unstored: false,
     };
     (running, code, notify)
 }
@@ -236,24 +236,14 @@ impl Running {
     }
 
     /// Acknowledges a step of a chain that has succeeded before.
-    fn skip(&mut self) {
+    fn skip(&mut self, tracer: &Tracer) {
         tracing::info!("Task {} has succeeded before, so it does not run again", self.label());
-        self.request.ack();
-    }
-
-    /// Acknowledges the message unless the task has `acks_late`. Only a short task lets that wait for a batch.
-    fn ack_early(&mut self) {
-        if !self.info.policy.acks_late {
-            let is_short = self.info.task.task.pace.is_short();
-            if is_short { self.request.ack() } else { self.request.ack_now() }
-        }
+        self.request.end(Outcome::Superseded, &tracer.events);
     }
 
     /// Counts the start, and reports it to monitors.
     fn report_started(&self, tracer: &Tracer) {
-        self.info.progress.start(now(), tracer.pid);
-        self.info.task.count_run();
-        self.info.count(TaskState::Started, &tracer.counters);
+        self.request.count_start(tracer.pid, &tracer.counters);
         tracer.events.task("task-started", &self.info, |_| {});
     }
 
@@ -263,8 +253,8 @@ impl Running {
     }
 
     /// The steps that the task has put in its place, if any.
-    fn replacement(&self, outcome: &Outcome) -> Option<Result<Vec<Signature>, SendError>> {
-        let Outcome::Returned(returned) = outcome else { return None };
+    fn replacement(&self, exit: &Exit) -> Option<Result<Vec<Signature>, SendError>> {
+        let Exit::Returned(returned) = exit else { return None };
         self.task.take_replacement(returned.is_ok())
     }
 
@@ -287,7 +277,7 @@ impl Running {
                     "Task {} stops here, because a later message of it runs elsewhere",
                     self.label()
                 );
-                self.request.ack();
+                self.request.end(Outcome::Superseded, &tracer.events);
             }
         }
     }
@@ -300,6 +290,6 @@ impl Running {
         self.info.count(TaskState::Rejected, &tracer.counters);
         self.span.record(|span| span.set_state(&State::Rejected));
         tracing::info!("Task {} rejected: {reason}", self.label());
-        self.reject(tracer, requeue);
+        self.request.end(Outcome::Rejected { requeue }, &tracer.events);
     }
 }

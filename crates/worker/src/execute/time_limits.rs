@@ -19,7 +19,7 @@ use crate::request::{RequestInfo, Termination};
 use crate::task::{BlockingCode, Caught, Failure, Run, Task, TaskError};
 
 /// How a run ended.
-pub(super) enum Outcome {
+pub(super) enum Exit {
     /// The code returned, panicked or was dropped at the soft time limit.
     Returned(Result<Value, TaskError>),
     /// It exceeded this hard time limit.
@@ -84,7 +84,7 @@ pub(super) async fn run(
     blocks: bool,
     info: &RequestInfo,
     soft_limit: Option<watch::Sender<bool>>,
-) -> Outcome {
+) -> Exit {
     let policy = &info.policy;
     match code {
         StartedCode::Async(future) => {
@@ -92,8 +92,8 @@ pub(super) async fn run(
             if policy.time_limit.is_none() && policy.soft_time_limit.is_none() {
                 return tokio::select! {
                     biased;
-                    caught = guarded => Outcome::Returned(caught.unwrap_or_else(TaskError::of_panic)),
-                    signal = info.termination.requested() => Outcome::Terminated(signal),
+                    caught = guarded => Exit::Returned(caught.unwrap_or_else(TaskError::of_panic)),
+                    signal = info.termination.requested() => Exit::Terminated(signal),
                 };
             }
             within_limits(task, info, soft_limit, !blocks, Instant::now(), guarded).await
@@ -111,7 +111,7 @@ async fn within_limits(
     can_be_dropped: bool,
     start: Instant,
     run: impl Future<Output = Caught>,
-) -> Outcome {
+) -> Exit {
     let policy = &info.policy;
     let at = |limit: Option<Duration>| async move {
         match limit.and_then(|limit| start.checked_add(limit)) {
@@ -126,10 +126,10 @@ async fn within_limits(
         tokio::select! {
             biased;
             caught = &mut run => {
-                return Outcome::Returned(caught.unwrap_or_else(TaskError::of_panic));
+                return Exit::Returned(caught.unwrap_or_else(TaskError::of_panic));
             }
-            signal = info.termination.requested() => return Outcome::Terminated(signal),
-            () = &mut hard => return Outcome::TimedOut(policy.time_limit.unwrap_or_default()),
+            signal = info.termination.requested() => return Exit::Terminated(signal),
+            () = &mut hard => return Exit::TimedOut(policy.time_limit.unwrap_or_default()),
             () = &mut soft, if !is_notified => {
                 is_notified = true;
                 let seconds = seconds(policy.soft_time_limit.unwrap_or_default());
@@ -140,7 +140,7 @@ async fn within_limits(
                 let is_handled = task.request().soft_limit.as_ref().is_some_and(|limit| limit.is_handled());
                 if can_be_dropped && !is_handled {
                     let failure = Failure::celery("SoftTimeLimitExceeded", seconds);
-                    return Outcome::Returned(Err(TaskError::Failure(failure)));
+                    return Exit::Returned(Err(TaskError::Failure(failure)));
                 }
             }
         }

@@ -21,7 +21,7 @@ use crate::observe::events::Dispatcher;
 use crate::publish::Producer;
 use crate::publish::canvas::{Chords, Ended, Received, after_failure, describe_failure, stamped_headers};
 use crate::request::revokes::{Revocation, Revokes};
-use crate::request::{Handovers, Origin, Request, RequestInfo, log_unregistered, reply_to};
+use crate::request::{Handovers, Origin, Outcome, Request, RequestInfo, log_unregistered, reply_to};
 use crate::task::Environment;
 
 /// The services that native tasks need around their code (`celery/app/trace.py`, `build_tracer`).
@@ -192,7 +192,7 @@ impl Backend for Tracer {
         if info.headers.other.get(celeriac_limits::CANCELLED).is_some() {
             self.call_errbacks_of(&info, &TaskMeta::revoked(&info.headers.id, revocation.state())).await;
         }
-        request.ack();
+        request.end(Outcome::Revoked, &self.events);
     }
 
     async fn dismiss(&self, mut request: Box<Request>, why: Dismissal) {
@@ -207,7 +207,7 @@ impl Backend for Tracer {
         if let Dismissal::Duplicate(_) = why {
             self.announce_revoked(&info, &text, None, false).await;
             self.call_errbacks_of(&info, &TaskMeta::revoked(&headers.id, &text)).await;
-            return request.ack();
+            return request.end(Outcome::Revoked, &self.events);
         }
         let exception = Exception::new("TypeError", "builtins", text);
         let (shown, meta) = (exception.repr(), TaskMeta::failure(&headers.id, exception, None));
@@ -218,7 +218,7 @@ impl Backend for Tracer {
         self.call_errbacks_of(&info, &meta).await;
         self.events.task("task-failed", &info, |fields| drop(fields.insert("exception", shown.as_str())));
         self.keep(&info, &shown, "").await;
-        request.refuse(false);
+        request.end(Outcome::Unreadable, &self.events);
     }
 
     /// `celery/worker/consumer/consumer.py`, `on_unknown_task`.

@@ -6,8 +6,8 @@ use celeriac_protocol::result::Exception;
 use celeriac_results::Report;
 
 use super::tracer::Tracer;
-use crate::publish::retry_until_sent;
-use crate::request::{Request, RequestInfo};
+use crate::publish::{Resend, resend};
+use crate::request::{Outcome, Request, RequestInfo};
 
 /// Marks a message that was passed on, so that it does not go round.
 const PASSED_ON: &str = "celeriac_passed_on";
@@ -16,7 +16,7 @@ pub(super) async fn settle(tracer: &Tracer, mut request: Box<Request>, reason: &
     let info = request.info.clone();
     if let Some(queue) = Box::pin(pass_on(tracer, &info)).await {
         tracing::warn!("Task {} goes to the Python workers of the queue {queue}: {reason}", info.label());
-        return request.ack();
+        return request.end(Outcome::Superseded, &tracer.events);
     }
     tracer.counters.invalid.count();
     tracing::error!("Received invalid task message: {}: {reason}", info.label());
@@ -25,17 +25,17 @@ pub(super) async fn settle(tracer: &Tracer, mut request: Box<Request>, reason: &
         let meta = TaskMeta::failure(&info.headers.id, exception, None);
         tracer.store(meta, Report::new(&info.headers, &info.reply_to(), true)).await;
     }
-    request.refuse(false);
+    request.end(Outcome::Unreadable, &tracer.events);
 }
 
-/// Sends the call of a moved task to its twin. Returns the queue.
+/// Sends the call of a moved task to its Python version. Returns the queue.
 async fn pass_on<'a>(tracer: &'a Tracer, info: &RequestInfo) -> Option<&'a str> {
     let queue = tracer.environment.python.queue_for(&info.headers.task)?;
     let mut message = info.message();
     if message.headers.other.insert(PASSED_ON, true).is_some() {
         return None;
     }
-    let sent = retry_until_sent(|| tracer.producer.move_to(queue, message.clone())).await;
+    let sent = resend(&tracer.producer, Resend::ToPython(queue, &message)).await;
     sent.inspect_err(|error| tracing::error!("Cannot send {} to {queue}: {error}", info.label()))
         .ok()
         .map(|()| queue)

@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::limiter::{Answer, Limiter, Round, View};
 use super::permits::{Permit, Rejected};
-use super::reruns::resend;
+use super::reruns::return_to_queue;
 use super::{brokers, others, reruns};
 use crate::acks::Receipt;
 use crate::base::backoff::Backoff;
@@ -283,5 +283,5 @@ impl Keeper<'_> {
 async fn dead_letter(consumer: &Consumer, rejected: &Rejected) {
     let Ok(Envelope { mut message, .. }) = Envelope::decode(rejected.message.clone()) else { return };
     condemn(&mut message.headers, "it was rejected after it had waited for its limits");
-    resend(consumer, &rejected.queue, message).await;
+    return_to_queue(consumer, &rejected.queue, message).await;
 }

@@ -8,13 +8,15 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use celeriac_broker::{Address, Error};
+use celeriac_broker::Error;
 use celeriac_protocol::Message;
 use tokio::time::{Instant, sleep, timeout};
 use uuid::Uuid;
 
 use super::limiter::Limiter;
 use super::permits::MAX_ENDED;
+use crate::error::SendError;
+use crate::publish::{Resend, resend};
 use crate::request::RequestInfo;
 use crate::worker::consumer::Consumer;
 
@@ -27,12 +29,21 @@ const KEPT: Duration = Duration::from_secs(20);
 const MAX_BYTES: usize = 16 << 20;
 const TIMEOUT: Duration = Duration::from_secs(10);
 
+/// A task that a stamp has counted, and whose messages the broker may still forget.
+struct Counted {
+    at: Instant,
+    number: u64,
+    info: Arc<RequestInfo>,
+}
+
 pub(super) async fn watch(consumer: &Consumer, limiter: &Limiter) -> Infallible {
-    let (name, history) = (Uuid::new_v4().simple().to_string(), &consumer.requests.acknowledged);
-    // The tasks that the last stamps have counted, each with its time.
-    let (mut count, mut kept) = (0_u64, VecDeque::<(Instant, u64, Arc<RequestInfo>)>::new());
+    let name = Uuid::new_v4().simple().to_string();
+    let history = &consumer.requests.acknowledged;
+    let mut count = 0_u64;
+    let mut kept = VecDeque::<Counted>::new();
     loop {
-        let (ended, connection) = (limiter.permits.take_ended(), history.connection());
+        let ended = limiter.permits.take_ended();
+        let connection = history.connection();
         let doubtful = ended.iter().find(|info| info.progress.is_doubtful());
         let mut has_failed = false;
         let before = loop {
@@ -44,16 +55,15 @@ pub(super) async fn watch(consumer: &Consumer, limiter: &Limiter) -> Infallible 
         };
         let was_lost =
             has_failed && (history.connection() != connection || !consumer.lifecycle.state().consumes());
-        let forgotten = kept
-            .split_off(kept.partition_point(|(_, number, _)| before.is_none_or(|before| *number <= before)));
-        let (is_rolled_back, mut spoiled) =
-            (!forgotten.is_empty(), Vec::from_iter(forgotten.into_iter().map(|one| one.2)));
+        let mut spoiled = take_forgotten(&mut kept, before);
+        let is_rolled_back = !spoiled.is_empty();
         for info in ended {
             count += 1;
-            if is_rolled_back || was_lost && info.progress.is_doubtful() {
+            let may_have_lost_messages = was_lost && info.progress.is_doubtful();
+            if is_rolled_back || may_have_lost_messages {
                 spoiled.push(info);
             } else if before.is_some() {
-                kept.push_back((Instant::now(), count, info));
+                kept.push_back(Counted { at: Instant::now(), number: count, info });
             }
         }
         if was_lost {
@@ -63,16 +73,28 @@ pub(super) async fn watch(consumer: &Consumer, limiter: &Limiter) -> Infallible 
         for info in spoiled {
             send_again(consumer, &info).await;
         }
-        let mut bytes = 0;
-        let recent = kept.iter().rev().take(MAX_ENDED).take_while(|(at, _, info)| {
-            bytes += info.body.data.len();
-            at.elapsed() < KEPT && bytes <= MAX_BYTES
-        });
-        kept.drain(..kept.len() - recent.count());
+        drop_old(&mut kept);
         sleep(PAUSE).await;
-        let _ =
-            timeout(if kept.is_empty() { IDLE } else { CHECK }, limiter.permits.has_ended.notified()).await;
+        let longest_wait = if kept.is_empty() { IDLE } else { CHECK };
+        let _ = timeout(longest_wait, limiter.permits.has_ended.notified()).await;
     }
+}
+
+/// Removes the tasks that have ended after the last stamp which the broker still has.
+fn take_forgotten(kept: &mut VecDeque<Counted>, last_stamp: Option<u64>) -> Vec<Arc<RequestInfo>> {
+    let Some(last_stamp) = last_stamp else { return Vec::new() };
+    let remembered = kept.partition_point(|task| task.number <= last_stamp);
+    kept.drain(remembered..).map(|task| task.info).collect()
+}
+
+fn drop_old(kept: &mut VecDeque<Counted>) {
+    let mut bytes = 0;
+    let recent = kept.iter().rev().take(MAX_ENDED).take_while(|task| {
+        bytes += task.info.body.data.len();
+        task.at.elapsed() < KEPT && bytes <= MAX_BYTES
+    });
+    let old = kept.len() - recent.count();
+    kept.drain(..old);
 }
 
 /// A broker without stamps has to answer too, if a task is in doubt.
@@ -85,7 +107,7 @@ async fn stamp(
     let publisher = consumer.producer.publisher();
     let connection = publisher.connection().await?;
     let outcome = match (connection.stamp(name, number).await, doubtful) {
-        (Ok(None), Some(info)) if publisher.transport().name() == "amqp" => {
+        (Ok(None), Some(info)) if publisher.transport().quirks().may_lack_stamps => {
             connection.queue_len(&info.origin.queue).await.map(|_| None)
         }
         (outcome, _) => outcome,
@@ -99,17 +121,14 @@ async fn send_again(consumer: &Consumer, info: &RequestInfo) {
     let mut message = info.message().into_message();
     // The store would take it for one that has run.
     message.headers.insert("celeriac_rerun", Uuid::new_v4().simple().to_string());
-    resend(consumer, &info.origin.queue, message).await;
+    return_to_queue(consumer, &info.origin.queue, message).await;
 }
 
 /// Sends a message of the store to its queue, and outlasts an outage of the broker.
-pub(super) async fn resend(consumer: &Consumer, queue: &str, message: Message) {
-    while let Err(error) =
-        consumer.producer.publisher().publish(&Address::queue(queue), message.clone()).await
+pub(super) async fn return_to_queue(consumer: &Consumer, queue: &str, message: Message) {
+    if let Err(SendError::Broker(error)) =
+        resend(&consumer.producer, Resend::FromStore(queue, &message)).await
     {
-        if !error.is_recoverable() {
-            return tracing::error!("Cannot send a task from the store of limits to {queue}: {error}");
-        }
-        sleep(CHECK).await;
+        tracing::error!("Cannot send a task from the store of limits to {queue}: {error}");
     }
 }

@@ -7,11 +7,12 @@ use std::sync::{Arc, Mutex, OnceLock};
 
 use tokio::sync::mpsc;
 
+use super::ending::{ConnectionState, FirstRun, Redelivery, redelivery};
 use super::ends::Ends;
 use super::info::RequestInfo;
 use super::progress::{End, Stage};
 use super::returned::ReturnedTasks;
-use crate::acks::{AckHandle, AckHistory, Acknowledgement, Doubt, MessageKey};
+use crate::acks::{AckHandle, AckHistory, Acknowledgement, MessageKey};
 use crate::base::lock::lock;
 
 /// What a delivered message is to this worker.
@@ -161,10 +162,13 @@ impl Listing {
         self.info.key.inspect(|key| self.requests.acknowledged.returned(*key));
     }
 
-    /// Decides on further deliveries of its message: the one that has arrived, and those that may follow.
+    /// Carries out the decision on further deliveries of its message: the one that has arrived, and those that may follow.
     fn conclude(&self, acknowledgement: Acknowledgement) {
-        let doubt = self.doubt(&acknowledgement);
-        if doubt.is_none() {
+        let Redelivery { doubt, enters_history, is_recorded_as_finished } = self.redelivery(&acknowledgement);
+        if is_recorded_as_finished {
+            self.info.progress.lose_ack();
+        }
+        if enters_history {
             self.remember(&acknowledgement);
         }
         acknowledgement.conclude(doubt);
@@ -177,33 +181,26 @@ impl Listing {
         }
     }
 
-    fn doubt(&self, acknowledgement: &Acknowledgement) -> Option<Doubt> {
+    fn redelivery(&self, acknowledgement: &Acknowledgement) -> Redelivery {
         let progress = &self.info.progress;
-        // The timeout destroys no message, and would end every further run in the same way.
-        let has_timed_out =
-            self.info.policy.acks_late && self.timeouts != self.requests.acknowledged.timeouts();
-        // `limits/reruns.rs` repeats the tasks from the store of limits.
-        if has_timed_out || progress.is_from_store() {
-            return None;
-        }
-        if progress.is_doubtful() || progress.is_cut_short() {
-            return Some(Doubt::Outcome);
-        }
-        // A result that follows the fault cannot be undone by it.
-        let has_written_before = progress.may_have_sent() || !acknowledgement.may_be_lost();
-        (acknowledgement.may_roll_back() && has_written_before).then_some(Doubt::Rollback)
+        let run = FirstRun {
+            may_be_spoiled: progress.is_doubtful() || progress.is_cut_short(),
+            may_have_sent: progress.may_have_sent(),
+            is_recognizable: self.info.key.is_some(),
+            is_from_store: progress.is_from_store(),
+        };
+        let connection = ConnectionState {
+            is_lost: acknowledgement.may_be_lost(),
+            was_lost_before_ack: acknowledgement.was_void,
+            has_timed_out: self.timeouts != self.requests.acknowledged.timeouts(),
+            may_roll_back: acknowledgement.may_roll_back(),
+        };
+        redelivery(run, self.info.policy.ack_mode(), connection)
     }
 
     /// Adds its message to the history of acknowledgements.
     fn remember(&self, acknowledgement: &Acknowledgement) {
         let Some(key) = self.info.key else { return };
-        if acknowledgement.was_void && self.info.policy.acks_late {
-            self.info.progress.lose_ack();
-        }
-        // The store knows its message when the broker delivers that again. The history would take it for a twin.
-        if self.info.progress.is_from_store() {
-            return;
-        }
         let newest = self.requests.find(&self.info.headers.id);
         // A twin may have arrived before all that the history remembers.
         if newest.is_some_and(|newest| !Arc::ptr_eq(&newest, &self.info) && newest.key == Some(key)) {
@@ -220,15 +217,15 @@ impl Drop for Listing {
             self.conclude(acknowledgement);
         }
         let progress = &self.info.progress;
-        match self.info.is_settled() {
-            true if self.is_moved => {}
-            true => self.requests.ended.add(progress.duration()),
-            false => self.returned(),
+        if !self.info.is_settled() {
+            self.returned();
+        } else if !self.is_moved {
+            self.requests.ended.add(progress.duration());
         }
         progress.dropped();
-        if (progress.is_recorded() || progress.end() != Some(End::Orderly) || self.info.is_first_return())
-            && let Some(ends) = self.requests.ends.get()
-        {
+        let concerns_other_workers =
+            progress.is_recorded() || progress.end() != Some(End::Orderly) || self.info.is_first_return();
+        if concerns_other_workers && let Some(ends) = self.requests.ends.get() {
             let _ = ends.send(self.info.clone()); // the worker has ended
         }
         // Other parts may keep the details for longer, but must not keep the second delivery.

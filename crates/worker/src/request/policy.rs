@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use celeriac_protocol::TaskHeaders;
 
+use super::ending::AckMode;
 use super::task_entry::TaskEntry;
 use crate::settings::Settings;
 use crate::task::TaskOptions;
@@ -57,11 +58,22 @@ impl Policy {
         limits.into_iter().flatten().filter(|limit| !limit.is_zero()).min()
     }
 
+    pub(super) fn ack_mode(&self) -> AckMode {
+        match self {
+            Policy { acks_late: false, .. } => AckMode::Early,
+            Policy { is_ack_postponed: true, .. } => AckMode::Postponed,
+            Policy { acks_on_failure_or_timeout: true, .. } => AckMode::Late,
+            Policy { acks_on_failure_or_timeout: false, .. } => AckMode::LateUnlessFailed,
+        }
+    }
+
     /// Celery's event loop sends an early acknowledgement, which a task in that loop delays until its end
     /// (`celery/worker/consumer/consumer.py`, `call_soon`). So the task outlasts the death of its worker.
     pub(crate) fn postpone_ack(&mut self) {
         if !self.acks_late {
-            (self.acks_late, self.acks_on_failure_or_timeout, self.is_ack_postponed) = (true, true, true);
+            self.acks_late = true;
+            self.acks_on_failure_or_timeout = true;
+            self.is_ack_postponed = true;
         }
     }
 }

@@ -1,0 +1,130 @@
+//! Answers the calls by which Celery's request reports the start, the settlement and the end of a task.
+
+use std::sync::Arc;
+
+use celeriac_protocol::{Map, Value};
+use celeriac_worker::{Outcome, Revocation, Settlement, Stage, TaskState};
+
+use super::{CeleryPool, State};
+use crate::pool::{Token, Unfinished};
+
+/// What one of Python's calls does with a request.
+type Change = fn(&CeleryPool, &mut State, Token, &Map);
+
+impl CeleryPool {
+    pub(super) fn answer_calls(self: &Arc<Self>) {
+        let calls: [(_, Change); 5] = [
+            ("task_started", Self::started),
+            ("task_ack", Self::acknowledged),
+            ("task_reject", Self::rejected),
+            ("task_stopped", Self::stopped),
+            ("task_finished", Self::finished),
+        ];
+        for (name, change) in calls {
+            let pool = Arc::downgrade(self);
+            self.main.on_call(name, move |arguments| {
+                pool.upgrade().ok_or("the worker has ended")?.call(change, arguments)
+            });
+        }
+        let weak = Arc::downgrade(self);
+        self.main.on_call("own_strategy", move |arguments| {
+            let task = arguments.get("task").and_then(Value::to_name);
+            weak.upgrade().ok_or("the worker has ended")?.lock().own_strategies.extend(task);
+            Ok(Value::Null)
+        });
+    }
+
+    fn call(&self, change: Change, arguments: &Map) -> Result<Value, String> {
+        let token = arguments.get("token").and_then(Value::as_i64).and_then(|token| token.try_into().ok());
+        let mut state = self.lock();
+        change(self, &mut state, token.ok_or("the token is missing")?, arguments);
+        self.fill_slots(&mut state);
+        Ok(Value::Null)
+    }
+
+    fn started(&self, state: &mut State, token: Token, arguments: &Map) {
+        let Some(held) = state.requests.get(token) else { return };
+        let pid = arguments.get("pid").and_then(Value::as_i64).and_then(|pid| pid.try_into().ok());
+        held.request.count_start(pid.unwrap_or(self.main.pid()), &self.parts.counters);
+        state.slots.insert(token);
+    }
+
+    fn acknowledged(&self, state: &mut State, token: Token, _: &Map) {
+        let info = state.requests.info(token);
+        if info.is_some_and(|info| info.policy.is_ack_postponed && info.progress.stage() == Stage::Active) {
+            state.postponed.insert(token);
+        } else {
+            self.settle(state, token, Settlement::AckNow);
+        }
+    }
+
+    fn rejected(&self, state: &mut State, token: Token, arguments: &Map) {
+        let requeue = arguments.get("requeue").is_some_and(Value::is_true);
+        self.settle(state, token, Settlement::refusal(requeue));
+        if requeue && state.requests.get(token).is_some() {
+            state.requeued.insert(token);
+        }
+    }
+
+    fn finished(&self, state: &mut State, token: Token, arguments: &Map) {
+        state.slots.remove(&token);
+        if state.postponed.remove(&token) {
+            self.settle(state, token, Settlement::AckNow);
+        }
+        let is_final = !state.requeued.remove(&token);
+        let Some(held) = state.requests.remove(token) else { return };
+        if held.request.info.progress.stage() != Stage::Active {
+            return; // it goes back to its queue
+        }
+        let counted_as = match arguments.get("outcome").and_then(Value::as_str) {
+            Some("succeeded") => TaskState::Succeeded,
+            Some("retried") => TaskState::Retried,
+            Some("rejected") => TaskState::Rejected,
+            Some("revoked") => TaskState::Revoked,
+            _ => TaskState::Failed,
+        };
+        // Celery rejects a task whose retry it cannot send.
+        if matches!(counted_as, TaskState::Rejected) {
+            held.request.info.progress.doubt();
+        }
+        held.request.info.count(counted_as, &self.parts.counters);
+        if matches!(counted_as, TaskState::Failed) && is_final && self.parts.producer.keeps_failed() {
+            let exception = arguments.get("exception").and_then(Value::as_str).unwrap_or_default().to_owned();
+            let (parts, info) = (self.parts.clone(), held.request.info.clone());
+            self.before_idle(async move { parts.keep_failed(&info, &exception, "").await });
+        }
+    }
+
+    /// A resumable task has stopped at a checkpoint.
+    fn stopped(&self, state: &mut State, token: Token, arguments: &Map) {
+        state.slots.remove(&token);
+        state.postponed.remove(&token);
+        let Some(held) = state.requests.remove(token) else { return };
+        let settler = self.settler.clone();
+        if arguments.get("stop").and_then(Value::as_str) == Some("handover") {
+            return self.before_idle(settler.hand_over_soon(held));
+        }
+        Revocation::Id.tell(&held.request.info, &self.parts.counters);
+        self.before_idle(async move { settler.settle(held, Unfinished::Revoked(Revocation::Id)).await });
+    }
+
+    /// A request that is settled before it has started never runs, or runs as a part of a strategy's own call.
+    fn settle(&self, state: &mut State, token: Token, settlement: Settlement) {
+        let Some(held) = state.requests.get_mut(token) else { return };
+        held.request.end(Outcome::DecidedByCelery(settlement), &self.parts.events);
+        if held.request.info.progress.stage() != Stage::Active {
+            state.requests.remove(token);
+            state.slots.remove(&token);
+        }
+    }
+
+    /// Does this work in the background. The pool is not idle until it is done.
+    fn before_idle(&self, work: impl Future + Send + 'static) {
+        let settling = self.settling.clone();
+        settling.send_modify(|count| *count += 1);
+        tokio::spawn(async move {
+            work.await;
+            settling.send_modify(|count| *count -= 1);
+        });
+    }
+}

@@ -1,0 +1,88 @@
+//! Sends the message of a received task again.
+//!
+//! An attempt that fails without an answer may still have left a copy, so each further attempt risks a second run. Giving
+//! up risks a loss, unless the worker still holds the delivery and can requeue that.
+//!
+//! | message | further attempts | after a failure, the caller |
+//! |---|---|---|
+//! | [`Resend::Retry`] | until the broker is back | fails the task |
+//! | [`Resend::ToPython`] | until the broker is back | rejects the delivery |
+//! | [`Resend::FromStore`] | until the broker is back | logs the loss |
+//! | [`Resend::Counted`] | as many as for any call | requeues the delivery |
+//! | [`Resend::Continuation`] | only after a refusal, and if the task can expire | requeues the delivery |
+//!
+//! Only a continuation is mandatory, so that a missing queue is an error.
+
+use std::time::Duration;
+
+use celeriac_broker::{Address, Error};
+use celeriac_protocol::{Message, TaskMessage};
+use tokio::time::sleep;
+
+use super::producer::Producer;
+use super::retry::retry_until_sent;
+use crate::error::SendError;
+use crate::request::{Origin, RequestInfo};
+
+/// The time between two attempts for a continuation, or for a message from the store.
+const PAUSE: Duration = Duration::from_secs(1);
+
+/// What is sent again, and where to.
+pub(crate) enum Resend<'a> {
+    /// The next try of a task, by the route on which it came.
+    Retry(&'a Origin, &'a TaskMessage),
+    /// A call that Rust cannot decode, to this queue of the Python workers.
+    ToPython(&'a str, &'a TaskMessage),
+    /// A message from the store of limits, to this queue. It is not announced as a new call.
+    FromStore(&'a str, &'a Message),
+    /// A copy that counts the deaths of its task, to the end of its queue.
+    Counted(&'a Origin, &'a TaskMessage),
+    /// A copy that continues a task from its checkpoint, to the end of its queue.
+    Continuation(&'a RequestInfo),
+}
+
+/// Sends a message with the attempts that its kind allows. After an error, the broker may or may not have it.
+pub(crate) async fn resend(producer: &Producer, what: Resend<'_>) -> Result<(), SendError> {
+    match what {
+        Resend::Retry(origin, message) => {
+            retry_until_sent(|| producer.forward(origin, message.clone())).await
+        }
+        Resend::ToPython(queue, message) => {
+            retry_until_sent(|| producer.move_to(queue, message.clone())).await
+        }
+        Resend::FromStore(queue, message) => send_from_store(producer, queue, message).await,
+        Resend::Counted(origin, message) => {
+            // Its own exchange may route to other queues as well.
+            let direct =
+                Origin { exchange: String::new(), routing_key: origin.queue.to_string(), ..origin.clone() };
+            producer.forward(&direct, message.clone()).await
+        }
+        Resend::Continuation(info) => send_continuation(producer, info).await,
+    }
+}
+
+async fn send_from_store(producer: &Producer, queue: &str, message: &Message) -> Result<(), SendError> {
+    loop {
+        match producer.publisher().publish(&Address::queue(queue), message.clone()).await {
+            Ok(_) => return Ok(()),
+            Err(error) if error.is_recoverable() => sleep(PAUSE).await,
+            Err(error) => return Err(SendError::Broker(error)),
+        }
+    }
+}
+
+/// Only a refusal is tried again, because any other failure may have left a copy.
+async fn send_continuation(producer: &Producer, info: &RequestInfo) -> Result<(), SendError> {
+    let mut has_warned = false;
+    loop {
+        match producer.copy_to(&info.origin.queue, info.continuation()).await {
+            Err(SendError::Broker(error @ Error::NotAccepted(_))) if info.headers.expires.is_some() => {
+                if !std::mem::replace(&mut has_warned, true) {
+                    tracing::warn!("Task {} waits for room in its queue: {error}", info.label());
+                }
+                sleep(PAUSE).await;
+            }
+            sent => return sent,
+        }
+    }
+}

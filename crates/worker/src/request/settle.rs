@@ -1,0 +1,94 @@
+//! Settles the delivery of a request, as `ending.rs` decides. Only the first settlement counts.
+
+use std::sync::atomic::Ordering;
+
+use celeriac_protocol::Map;
+
+use super::Request;
+use super::ending::{Ending, Outcome, Settlement, ending};
+use crate::observe::events::Dispatcher;
+
+impl Request {
+    /// Settles its delivery as this outcome demands. Store the outcome first: a crash in between then loses nothing.
+    #[doc(hidden)]
+    pub fn end(&mut self, outcome: Outcome, events: &Dispatcher) {
+        let ending = self.ending(outcome);
+        let Some(settlement) = ending.settlement else { return };
+        let is_first = self.settle(settlement);
+        if is_first && ending.reports_rejection {
+            events.task("task-rejected", &self.info, |fields| {
+                fields.insert("requeue", settlement == Settlement::Requeue);
+            });
+        }
+    }
+
+    /// Sends the event of this outcome, if it has one. `fill` adds the result or the exception.
+    #[doc(hidden)]
+    pub fn report(&self, outcome: Outcome, events: &Dispatcher, fill: impl FnOnce(&mut Map)) {
+        if let Some(kind) = self.ending(outcome).event {
+            events.task(kind, &self.info, fill);
+        }
+    }
+
+    /// Acknowledges its delivery.
+    pub fn ack(&mut self) {
+        self.settle(Settlement::Ack);
+    }
+
+    /// Acknowledges its delivery, and sends that at once.
+    pub fn ack_now(&mut self) {
+        self.settle(Settlement::AckNow);
+    }
+
+    /// Returns its delivery to the queue, or rejects it, which sends it to a dead-letter exchange if there is
+    /// one. Returns false if it was settled before.
+    pub fn refuse(&mut self, requeue: bool) -> bool {
+        self.settle(Settlement::refusal(requeue))
+    }
+
+    /// Says that its message comes again like a new one. That is neither an end nor a sign of a death.
+    pub(crate) fn forget(&mut self) {
+        self.info.progress.acknowledged.store(true, Ordering::Relaxed);
+        self.listing.is_moved = true;
+    }
+
+    /// Acknowledges its delivery after a copy of the message was sent. Its task has not run to its end, so this
+    /// acknowledgement is not added to the history.
+    pub(crate) fn ack_for_copy(&mut self) {
+        self.info.progress.acknowledged.store(true, Ordering::Relaxed);
+        self.listing.is_moved = self.info.progress.started().is_none();
+        self.ack();
+        if let Some(mut second) = self.info.redelivered.settle() {
+            second.ack();
+        }
+    }
+
+    pub(crate) fn ending(&self, outcome: Outcome) -> Ending {
+        ending(outcome, self.info.policy.ack_mode())
+    }
+
+    /// Returns false if it was settled before.
+    fn settle(&mut self, settlement: Settlement) -> bool {
+        let is_first = !self.info.progress.acknowledged.swap(true, Ordering::Relaxed);
+        match settlement {
+            Settlement::Ack | Settlement::AckNow => {
+                // A second delivery of its message is decided when the listing is dropped.
+                if is_first {
+                    self.listing.acknowledgement = Some(self.ack.leave_in_doubt());
+                }
+                if settlement == Settlement::AckNow { self.ack.ack_now() } else { self.ack.ack() }
+            }
+            Settlement::Requeue | Settlement::Reject => {
+                let requeue = settlement == Settlement::Requeue;
+                if is_first && requeue {
+                    self.listing.returned();
+                }
+                self.ack.refuse(requeue);
+                if is_first && let Some(mut second) = self.info.redelivered.settle() {
+                    second.refuse(requeue);
+                }
+            }
+        }
+        is_first
+    }
+}

@@ -1,0 +1,58 @@
+//! What every executor does at the start of a task.
+
+use chrono::{DateTime, Utc};
+
+use super::Request;
+use super::revokes::{Revocation, Revokes};
+use crate::base::wall;
+use crate::observe::counters::{Counters, TaskState};
+
+/// Whether a request that has got a slot may start.
+#[derive(Debug)]
+pub enum Start {
+    /// It runs.
+    Allowed,
+    /// Another worker may have its message by now. The executor drops it, and the broker delivers it again.
+    Unclaimed,
+    /// It was revoked or has expired while it waited. The executor discards it.
+    Revoked(Revocation),
+}
+
+impl Request {
+    /// The last check before its start.
+    #[doc(hidden)]
+    pub fn check_start(&self, revokes: &Revokes, now: DateTime<Utc>) -> Start {
+        if !self.may_start() {
+            return Start::Unclaimed;
+        }
+        revokes.check(&self.info, now).map_or(Start::Allowed, Start::Revoked)
+    }
+
+    /// Whether no other worker can have its message.
+    #[doc(hidden)]
+    pub fn may_start(&self) -> bool {
+        self.ack.is_claimed()
+    }
+
+    /// Acknowledges an early task. Without `at_once`, that may wait for a batch.
+    #[doc(hidden)]
+    pub fn ack_early(&mut self, at_once: bool) {
+        if !self.info.policy.acks_late {
+            if at_once { self.ack_now() } else { self.ack() }
+        }
+    }
+
+    /// Waits until its acknowledgement has left for the broker, or for a second.
+    #[doc(hidden)]
+    pub fn until_ack_is_sent(&self) -> impl Future<Output = ()> + use<> {
+        self.ack.until_sent()
+    }
+
+    /// Notes and counts that this process has started it.
+    #[doc(hidden)]
+    pub fn count_start(&self, pid: u32, counters: &Counters) {
+        self.info.progress.start(wall::now(), pid);
+        self.info.task.count_run();
+        self.info.count(TaskState::Started, counters);
+    }
+}
