@@ -22,8 +22,7 @@ use super::run_queue::RunQueue;
 use super::threads::Threads;
 use super::tracer::Tracer;
 use crate::base::lock::lock;
-use crate::request::revokes::Revocation;
-use crate::request::{Request, RequestInfo, Start};
+use crate::request::{Request, RequestInfo};
 
 /// Runners that take requests from one queue. A busy runner takes none, so no request waits behind a long one
 /// while another runner is free. Tasks that were measured as short share a runner, because waking another
@@ -176,26 +175,19 @@ impl Shared {
 async fn runner(shared: Arc<Shared>, tracer: Arc<Tracer>, mut cancelled: watch::Receiver<()>) {
     let queue = &shared.queue;
     while let Some((request, counted)) = queue.pop(|| shared.is_surplus()).await {
-        let revocation = match request.check_start(&tracer.revokes, tracer.producer.now()) {
-            Start::Allowed => None,
-            Start::Revoked(revocation) => Some(revocation),
-            Start::Unclaimed => {
-                // Its message must be back before the executor counts as idle.
-                drop(request);
-                continue;
-            }
-        };
         let info = request.info.clone();
         let pace = &info.task.task.pace;
         if !pace.is_short() {
             queue.wake();
         }
         let (begun, mut aftermath) = (Instant::now(), Aftermath::default());
-        let running = run_or_cancel(&shared, &tracer, request, revocation, &mut cancelled, &mut aftermath);
+        let running = run_or_cancel(&shared, &tracer, request, &mut cancelled, &mut aftermath);
         if !running.await {
             tracer.announce_cancelled(&info).await;
         }
-        pace.note(begun.elapsed().saturating_sub(aftermath.waited));
+        if !aftermath.was_unclaimed {
+            pace.note(begun.elapsed().saturating_sub(aftermath.waited));
+        }
         drop(counted);
         if let Some(thread) = aftermath.thread {
             shared.overruns.make_room(thread, || info.label()).await;
@@ -210,13 +202,12 @@ async fn run_or_cancel(
     shared: &Shared,
     tracer: &Tracer,
     request: Box<Request>,
-    revocation: Option<Revocation>,
     cancelled: &mut watch::Receiver<()>,
     aftermath: &mut Aftermath,
 ) -> bool {
     let needs_broker = request.needs_broker();
     // A panic in this crate must not end the runner. Dropping the request returns its delivery.
-    let running = run::run(tracer, &shared.finisher, request, revocation, aftermath);
+    let running = run::run(tracer, &shared.finisher, request, aftermath);
     let mut running = pin!(AssertUnwindSafe(running).catch_unwind().map(|caught| {
         if caught.is_err() {
             tracing::error!("a runner panicked");

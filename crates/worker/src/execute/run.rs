@@ -25,7 +25,7 @@ use crate::observe::counters::TaskState;
 use crate::observe::spans::OptionalSpan;
 use crate::publish::sends;
 use crate::request::revokes::Revocation;
-use crate::request::{Outcome, Request, RequestInfo};
+use crate::request::{Outcome, Request, RequestInfo, Start};
 use crate::task::{
     ArgumentError, Checkpoints, Context, Failure, Run, RunMessage, SoftLimit, Status, Stop, Task, TaskError,
     Warnings,
@@ -39,19 +39,25 @@ const AWAITS_ACK: Duration = Duration::from_millis(2);
 pub(super) struct Aftermath {
     /// The time for which its acknowledgement has delayed it.
     pub(super) waited: Duration,
+    /// It was dropped before its start, so its time says nothing about its task.
+    pub(super) was_unclaimed: bool,
     pub(super) thread: Option<ThreadEnd>,
 }
 
-/// Runs a request and settles it. With a revocation, it is discarded instead.
+/// Runs a request and settles it.
 pub(super) async fn run(
     tracer: &Tracer,
     finisher: &Finisher,
     request: Box<Request>,
-    revocation: Option<Revocation>,
     aftermath: &mut Aftermath,
 ) {
-    if let Some(revocation) = revocation {
-        return tracer.discard(request, revocation).await;
+    match request.check_start(&tracer.revokes, tracer.producer.now()) {
+        Start::Allowed => {}
+        Start::Revoked(revocation) => return tracer.discard(request, revocation).await,
+        Start::Unclaimed => {
+            aftermath.was_unclaimed = true;
+            return;
+        }
     }
     if repeats::is_revoked(tracer, &request.info).await {
         return tracer.discard(request, Revocation::Id).await;

@@ -126,9 +126,10 @@ async fn send_again(consumer: &Consumer, info: &RequestInfo) {
 
 /// Sends a message of the store to its queue, and outlasts an outage of the broker.
 pub(super) async fn return_to_queue(consumer: &Consumer, queue: &str, message: Message) {
-    if let Err(SendError::Broker(error)) =
-        resend(&consumer.producer, Resend::FromStore(queue, &message)).await
-    {
-        tracing::error!("Cannot send a task from the store of limits to {queue}: {error}");
-    }
+    let reason = match resend(&consumer.producer, Resend::FromStore(queue, &message)).await {
+        Ok(()) => return,
+        Err(SendError::Broker(error)) => error.to_string(),
+        Err(error) => error.to_string(),
+    };
+    tracing::error!("Cannot send a task from the store of limits to {queue}: {reason}");
 }

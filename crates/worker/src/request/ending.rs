@@ -4,7 +4,8 @@
 //!
 //! 1. **Its message returns to the queue.** [`ending`] says when, unless a crash, a cold shutdown or a cancellation ends
 //!    the run first: a message that nobody settles returns too. An early task is acknowledged at its start, and only the
-//!    first settlement counts, so this happens only to late tasks.
+//!    first settlement counts, so this happens only to late and [postponed](AckMode::Postponed) tasks.
+//!    `celeriac_max_deliveries` limits how often a task returns that kills its process.
 //! 2. **The broker loses its acknowledgement**, early or late, and delivers the message again. Celery then always runs it.
 //!    [`redelivery`] says when this worker skips that run.
 //! 3. **Its message was sent twice**, because the sender got no confirmation. `resend.rs` says when a worker risks that.
@@ -60,7 +61,7 @@ pub enum Outcome {
     HandedOverWithoutCopy,
     /// Rust cannot read its body, or the keys of its limits.
     Unreadable,
-    /// Python cannot be given its message.
+    /// Python cannot be given its message, or Celery raises an error when it stores the outcome.
     Invalid,
     /// Celery's own `Request` has chosen the settlement, and the events with it. It does so for an app's own classes, and
     /// for a Python task that its process has not finished. It requeues a late task whose process has died if that has
@@ -91,7 +92,7 @@ impl Settlement {
 /// What follows from an outcome.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Ending {
-    /// `None` if the start has settled the message.
+    /// It has no effect on an early task that has started, because its start has acknowledged the message.
     pub settlement: Option<Settlement>,
     /// Whether monitors get `task-rejected`, provided that this settlement is the first.
     pub reports_rejection: bool,
@@ -116,7 +117,7 @@ pub(crate) fn ending(outcome: Outcome, mode: AckMode) -> Ending {
         (Outcome::Failed | Outcome::TimedOut, _) => finished("task-failed"),
         (Outcome::Unrunnable, _) => refused(Reject, Some("task-failed")),
         (Outcome::Unstored, _) => refused(Requeue, None),
-        // To Celery it is acknowledged already.
+        // Celery ignores `Reject` from an early task, even while the acknowledgement waits to be sent.
         (Outcome::Rejected { .. }, AckMode::Postponed) => silent(Ack),
         (Outcome::Rejected { requeue }, _) => refused(Settlement::refusal(requeue), None),
         (Outcome::Ignored | Outcome::Revoked | Outcome::Superseded, _) => silent(Ack),

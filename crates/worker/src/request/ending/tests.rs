@@ -9,6 +9,7 @@ use super::*;
 fn what_an_outcome_does_to_the_message() {
     let any = &[Early, Postponed, Late, LateUnlessFailed][..];
     let at_end = &[Postponed, Late, LateUnlessFailed][..];
+    let late = &[Late, LateUnlessFailed][..];
     let not_postponed = &[Early, Late, LateUnlessFailed][..];
     #[rustfmt::skip]
     let table = [
@@ -33,12 +34,14 @@ fn what_an_outcome_does_to_the_message() {
         (Unreadable,                  any,                 Some(Reject),  ""),
         (Invalid,                     any,                 Some(Reject),  "task-rejected"),
         (DecidedByCelery(Ack),        any,                 Some(Ack),     ""),
-        // These run again, unless their start has acknowledged them.
+        // An early task that has started is acknowledged already: nothing is requeued or reported, and it runs once.
+        (Rejected { requeue: true },  &[Early],            Some(Requeue), "task-rejected"),
+        // These run again.
         (TimedOut,                    &[LateUnlessFailed], Some(Requeue), "task-rejected"),
-        (Unstored,                    any,                 Some(Requeue), "task-rejected"),
-        (Rejected { requeue: true },  not_postponed,       Some(Requeue), "task-rejected"),
-        (HandedOverWithoutCopy,       any,                 Some(Requeue), ""),
-        (DecidedByCelery(Requeue),    any,                 Some(Requeue), ""),
+        (Unstored,                    at_end,              Some(Requeue), "task-rejected"),
+        (Rejected { requeue: true },  late,                Some(Requeue), "task-rejected"),
+        (HandedOverWithoutCopy,       at_end,              Some(Requeue), ""),
+        (DecidedByCelery(Requeue),    at_end,              Some(Requeue), ""),
     ];
     for (outcome, modes, settlement, events) in table {
         for mode in modes {
