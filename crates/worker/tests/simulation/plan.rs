@@ -101,6 +101,11 @@ impl Plan {
         for burst in 0..2 + dice.below(2) {
             plan.add_burst(&mut dice, has_limits && burst != 1);
         }
+        if seed % 16 == 4 {
+            // The judge spares its own tasks, so a false verdict needs a long early task on another worker.
+            let (length, outcome) = (LOST_AFTER + 8 * SECOND, Outcome::Succeeds);
+            plan.calls.extend([Call { length, outcome, is_late: false, ..plan.calls[0] }; 2]);
+        }
         for _ in 0..dice.pick(&[0, 1, 1, 1, 1, 2, 2, 3]) {
             plan.add_fault(&mut dice);
         }
