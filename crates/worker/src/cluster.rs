@@ -1,5 +1,5 @@
 //! The steps by which workers know of each other: heartbeats, mingle and gossip. `celeriac_cluster` decides,
-//! without I/O; the steps carry that out. `traffic.rs` counts their messages.
+//! without I/O; the steps carry that out. `metrics/traffic.rs` counts their messages.
 
 mod exchange;
 mod gossip;
@@ -7,7 +7,6 @@ mod heart;
 mod load;
 mod mingle;
 mod question;
-pub(crate) mod traffic;
 
 pub(crate) use self::gossip::{Gossip, Handlers};
 pub(crate) use self::heart::{Heart, send as send_heartbeat};

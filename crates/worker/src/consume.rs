@@ -11,7 +11,7 @@
 //!
 //! # Why does a worker not get messages?
 //! `inspect reserved` says what each task waits for, and `inspect stats` has the counts as `celeriac.prefetch`.
-//! `worker/lifecycle.rs` says what a worker does that is not consuming.
+//! `shared/lifecycle.rs` says what a worker does that is not consuming.
 //! - `watchdog.rs` notices queues that have messages while none are delivered. It logs each observation, and
 //!   reconnects once.
 //! - `subscribe.rs` ends the consumption of queues that the broker refuses or remote control cancels.

@@ -26,7 +26,7 @@ mod state;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use self::fate::{Fate, Recovery};
+pub(crate) use self::fate::{Answer, Fate, Recovery};
 pub(crate) use self::interface::{Action, Broker, Facts, Input, Prefetching, QueueRules, Rules, Task};
 pub(crate) use self::machine::Machine;
 pub(crate) use self::state::{NO_QUEUE, QueueId, Report, State, Ticket};

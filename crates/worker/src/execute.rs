@@ -11,13 +11,14 @@
 //!
 //! `run_steps` in `run.rs` names the steps. Their order is the one of `celery/app/trace.py`: callbacks are sent before
 //! the result is stored, and a late acknowledgement comes last. A worker that dies in between repeats a step instead of
-//! losing it.
+//! losing it. All executors end a task by `end.rs`.
 //!
 //! What happens at a time limit of a native task is in `time_limits.rs`. Python tasks have an executor of
 //! their own in the crate `celeriac-python`, which implements [`Executor`] and [`Backend`].
 
 mod autoscaler;
 mod backend;
+mod end;
 mod executor;
 mod finisher;
 mod load;
@@ -44,6 +45,4 @@ pub(crate) use self::native::NativeExecutor;
 pub(crate) use self::pool::Pool;
 pub(crate) use self::threads::Threads;
 pub(crate) use self::tracer::Tracer;
-#[cfg(test)]
-pub(crate) use self::tracer::mark_revoked;
 pub(crate) use self::writer::Writer;

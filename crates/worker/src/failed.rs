@@ -20,5 +20,5 @@ mod turn;
 pub(crate) use self::keeper::{Failed, Keeper};
 pub use self::reader::Reader;
 pub use self::store::FailedStore;
-pub use self::task::{FailedTask, QUEUE, RETRY_OF, true_exception};
-pub(crate) use self::task::{HANDOVERS, forget_deliveries, is_original};
+pub use self::task::{FailedTask, QUEUE, true_exception};
+pub use crate::request::RETRY_OF;

@@ -1,33 +1,43 @@
 //! The worker: it receives task messages from a broker, runs the tasks, and stores their results.
 //!
-//! A task passes these folders in order. `run_steps` in `execute/run.rs` shows the run of a native task as named steps.
+//! `docs/internals/architecture.md` follows one task through the files. A folder uses only those that are listed below
+//! it. `cargo xtask lint` reads that order from these tables, and also rejects import cycles between files.
 //!
-//! | folder | what happens to the task |
+//! | the whole worker | |
 //! |---|---|
-//! | `broker` | its queue is declared, and a connection delivers its message |
-//! | `consume` | its message is read |
-//! | `dispatch` | it waits for its ETA, its rate limit and a slot, or is left to another worker |
+//! | `old_names` | deprecated names of public types |
+//! | `worker` | [`Worker`] assembles the parts, connects, runs the steps and keeps the state file |
+//! | `control` | remote control |
+//! | `health` | the answers to health checks and scrapes |
+//!
+//! | before a task starts | |
+//! |---|---|
+//! | `consume` | its message is read, and it waits for its ETA, its rate limit and a slot |
 //! | `limits` | if it has limits, it waits in their store, and a worker with a free slot takes it |
-//! | `request` | the worker holds it as a [`Request`], which may be revoked |
+//! | `recovery` | if it is redelivered, another worker may have run it; also ends the tasks of dead workers |
+//! | `cluster` | questions to other workers; heartbeats, mingle and gossip |
+//! | `shared` | what all of the above need: the [`Consumer`] with its state, and the trait [`Step`] |
+//!
+//! | from its start to its end | |
+//! |---|---|
 //! | `execute` | it runs within its time limits, and its outcome is stored or it is retried |
 //! | `publish` | what follows it is sent: callbacks, the rest of its chain, the body of its chord |
 //! | `failed` | if it has failed for good, its message may be kept for a retry |
+//! | `observe` | events and spans report it |
+//! | `request` | the [`Request`], as which the worker has held it, ends |
 //! | `acks` | its message is settled; with early acknowledgement, before it runs |
+//! | `dispatch` | its slot goes to the next task. This state machine has no I/O, and `consume` drives it. |
 //!
-//! The other folders serve all tasks.
-//!
-//! | folder | contains |
+//! | foundations | |
 //! |---|---|
-//! | `worker` | [`Worker`], its steps and the [`Consumer`] that they share, its states, shutdown, the state file |
-//! | `control` | remote control |
-//! | `cluster` | heartbeats, mingle and gossip |
-//! | `recovery` | ends or recovers the tasks of workers that have died |
-//! | `observe` | events, counters, metrics, health checks, spans |
-//! | `task`, `settings` | what a program defines: native tasks with their options, and the settings |
-//! | `base` | the wall clock, the process id, locks, backoff, log targets, threads for writes and large messages |
+//! | `metrics` | counters and histograms |
+//! | `settings` | the settings, as written and as resolved |
+//! | `task` | native tasks with their options |
+//! | `broker` | the connection that consumes, and the exchanges and queues |
+//! | `error` | the errors that programs get |
+//! | `base` | the wall clock, shutdown requests, locks, backoff, log targets, threads for writes and large messages |
 //!
-//! `worker/lifecycle.rs` says where to look when a worker does not consume. `cargo xtask lint` rejects import cycles
-//! between files.
+//! `shared/lifecycle.rs` says where to look when a worker does not consume.
 //!
 //! This crate uses brokers and result stores by their traits only. It traps no signals and prints nothing: a
 //! program passes a transport, and ends the worker by its [`ShutdownHandle`].
@@ -43,48 +53,54 @@ mod error;
 mod execute;
 #[doc(hidden)]
 pub mod failed;
+mod health;
 mod limits;
+mod metrics;
 mod observe;
 mod old_names;
 mod publish;
 mod recovery;
 mod request;
 pub mod settings;
+mod shared;
 pub mod task;
 mod worker;
 
 pub use base::backoff::{Backoff, Reconnect};
+pub use base::shutdown::{Shutdown, ShutdownHandle};
 pub use base::wall;
 #[doc(hidden)]
 pub use base::{main_pid, offload, spool};
 pub use broker::topology::{ClusterExchange, ControlSettings, EventSettings, Queues, TaskQueue};
 #[doc(hidden)]
 pub use cluster::members_with_load;
-pub use cluster::traffic::ClusterTraffic;
 pub use error::{GraphError, SendError, WorkerError};
 pub use execute::{Backend, Blocking, Executor, ExecutorContext, HostedExecutor, PoolStats};
 #[doc(hidden)]
 pub use execute::{Dismissal, Loss};
+pub use health::{ChildProcesses, Health, Monitor, NotHealthy, Probe};
 #[doc(hidden)]
 pub use limits::disobeying;
-pub use observe::counters::{Counters, TaskState};
-pub use observe::events::{Dispatcher, Observer};
-pub use observe::health::{ChildProcesses, Health, Monitor, NotHealthy, Probe};
+pub use metrics::counters::{Counters, TaskState};
+pub use metrics::traffic::ClusterTraffic;
 #[doc(hidden)]
-pub use observe::metrics::{Exposition, send_time};
+pub use metrics::{Exposition, send_time};
+pub use observe::events::{Dispatcher, Observer};
 pub use observe::spans;
 pub use old_names::*;
-pub use publish::{Call, CallOptions, Expires, Producer, ProducerSettings};
+pub use publish::{Call, CallOptions, Expires, Producer};
 #[doc(hidden)]
 pub use publish::{Router, canvas};
-#[doc(hidden)]
-pub use recovery::RecoverySettings;
 pub use request::revokes::{Revocation, Revokes};
 pub use request::{Origin, Policy, Progress, Request, RequestInfo, Stage, TaskEntry};
 #[doc(hidden)]
 pub use request::{Outcome, Settlement, Start};
 pub use settings::autoscale::Autoscale;
+pub use settings::producer::ProducerSettings;
+#[doc(hidden)]
+pub use settings::recovery::RecoverySettings;
 pub use settings::{GossipMode, Settings};
+pub use shared::{Cluster, Consumer, Include, Step};
 pub use task::{
     ArgumentError, CheckpointError, Each, Failure, LoopItem, LoopState, NativeTask, Next, Pages, Rate,
     RateError, Registry, Replaced, RetryOptions, Run, Task, TaskError, TaskOptions,
@@ -92,6 +108,3 @@ pub use task::{
 #[doc(hidden)]
 pub use task::{Period, Replacement, StateType, Twin};
 pub use worker::Worker;
-pub use worker::consumer::{Cluster, Consumer};
-pub use worker::shutdown::{Shutdown, ShutdownHandle};
-pub use worker::step::{Include, Step};

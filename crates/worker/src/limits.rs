@@ -8,8 +8,7 @@
 //!
 //! | file | job |
 //! |---|---|
-//! | `limiter` | what the other parts share |
-//! | `permits` | the permits that the worker holds |
+//! | `shared/limiter` | what these files share with the delivery loop, and the permits that the worker holds |
 //! | `keeper` | talks to the store for the worker's whole life, whatever the broker does |
 //! | `offer` | makes the keys of a request, and its form in the store |
 //! | `others` | warns of workers and tasks that do not obey limits |
@@ -18,14 +17,11 @@
 
 mod brokers;
 mod keeper;
-mod limiter;
 mod offer;
 mod others;
-mod permits;
 mod reruns;
 
 pub(crate) use self::keeper::keep_during;
-pub(crate) use self::limiter::{Answer, Limiter, Round};
 pub(crate) use self::offer::{NoOffer, is_limited, offer, rank, rule};
 pub use self::others::disobeying;
 pub(crate) use self::others::warn_of_bypass;

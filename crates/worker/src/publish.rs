@@ -11,7 +11,6 @@ mod route;
 mod router;
 pub(crate) mod sends;
 mod sent_event;
-mod settings;
 mod testing;
 
 pub use self::call::{Call, CallOptions, Expires};
@@ -20,4 +19,3 @@ pub(crate) use self::producer::expiration;
 pub(crate) use self::resend::{Resend, resend};
 pub(crate) use self::retry::retry_until_sent;
 pub use self::router::Router;
-pub use self::settings::ProducerSettings;

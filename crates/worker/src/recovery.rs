@@ -38,11 +38,8 @@
 //!
 //! | file | job |
 //! |---|---|
-//! | `entry` | what is written to the log |
-//! | `describe` | what a record says about a request |
-//! | `log` | the queue, and this worker's access to it |
-//! | `records` | which of this worker's tasks the log knows |
-//! | `reporter` | writes them to the log |
+//! | `shared/recovery_log` | the queue, its entries, and this worker's access to it |
+//! | `reporter` | writes this worker's records to the log |
 //! | `lag` | the queue of a worker that cannot write them |
 //! | `unrecorded` | the file of a worker that could not write its last entries |
 //! | `withdrawal` | removes the records of such a worker |
@@ -54,26 +51,18 @@
 //! | `referrals` | takes the verdicts that the judge of another service cannot pass |
 
 mod asker;
-mod describe;
-mod entry;
 mod judge;
 mod lag;
-mod log;
 mod other_runs;
 mod reader;
-mod records;
 mod referrals;
 mod reporter;
-mod settings;
 mod unrecorded;
 mod verdict;
 mod withdrawal;
 
 pub(crate) use self::asker::Asker;
-pub(crate) use self::entry::Answer;
-pub(crate) use self::log::RecoveryLog;
 pub(crate) use self::reader::judge_when_needed;
 pub(crate) use self::referrals::take_referrals;
 pub(crate) use self::reporter::report_during;
-pub use self::settings::RecoverySettings;
 pub(crate) use self::verdict::fail_lost;

@@ -36,6 +36,8 @@ mod host;
 #[cfg(test)]
 mod page;
 mod preset;
+pub(crate) mod producer;
+pub(crate) mod recovery;
 mod resolve;
 mod route;
 pub mod text;

@@ -1,22 +1,17 @@
-//! The worker: its configuration by a program, and its life from the start to the end.
+//! The worker: its configuration by a program, and its life from the start to the end. No other folder uses this one.
 //!
-//! `run.rs` runs the steps of `builtin_steps.rs` in the order of `blueprint.rs`. `step.rs` is their interface,
-//! and `consumer.rs` the state that they share. `lifecycle.rs` describes the states, and `statedb.rs` what outlasts a
-//! restart.
+//! `assemble.rs` builds the parts that the steps share. `run.rs` runs the steps of `builtin_steps.rs` in the order of
+//! `blueprint.rs`, through the states of `shared/lifecycle.rs`. `statedb.rs` keeps what outlasts a restart.
 
 mod assemble;
 mod blueprint;
 mod builtin_steps;
 mod connect;
-pub(crate) mod consumer;
-pub(crate) mod lifecycle;
 mod ready;
 mod run;
 mod second_broker;
 mod send_events;
-pub(crate) mod shutdown;
 mod statedb;
-pub(crate) mod step;
 
 use std::pin::pin;
 use std::sync::{Arc, OnceLock};
@@ -28,22 +23,21 @@ use celeriac_results::ResultStore;
 
 use self::assemble::Assembly;
 use self::blueprint::Blueprint;
-use self::consumer::Consumer;
-use self::shutdown::{Shutdown, ShutdownHandle};
 use self::statedb::StateDb;
-use self::step::Step;
+use crate::base::shutdown::{Shutdown, ShutdownHandle};
 use crate::broker::topology::Codec;
 use crate::cluster::Handlers;
 use crate::control::{Commands, Handler};
 use crate::error::{GraphError, WorkerError};
 use crate::execute::{ExecutorContext, HostedExecutor};
+use crate::health::{Health, Monitor};
 use crate::limits::keep_during;
-use crate::observe::counters::Counters;
+use crate::metrics::counters::Counters;
 use crate::observe::events::Observer;
-use crate::observe::health::{Health, Monitor};
 use crate::publish::Producer;
 use crate::recovery::{judge_when_needed, report_during, take_referrals};
 use crate::settings::Settings;
+use crate::shared::{Consumer, Step};
 use crate::task::Registry;
 
 /// A worker that runs the tasks of a program.

@@ -4,7 +4,7 @@ use celeriac_broker::{Address, Error, Published};
 use celeriac_cluster::membership::message::{Key, Message};
 use celeriac_protocol::Message as Encoded;
 
-use crate::worker::consumer::Consumer;
+use crate::shared::Consumer;
 
 /// Whether the broker refuses something, so that a retry does not help.
 pub(super) fn is_refused(error: &Error) -> bool {

@@ -20,11 +20,10 @@ use tokio::task::JoinHandle;
 
 pub(crate) use self::handlers::Handlers;
 use super::exchange::is_refused;
+use crate::base::shutdown::Shutdown;
 use crate::broker::connection::Mailbox;
 use crate::settings::GossipMode;
-use crate::worker::consumer::{Consumer, ELECTIONS, Election};
-use crate::worker::shutdown::Shutdown;
-use crate::worker::step::{Include, Step};
+use crate::shared::{Consumer, ELECTIONS, Election, Include, Step};
 
 /// How long the running actions of won elections may take at the end.
 const ACTIONS_TIMEOUT: Duration = Duration::from_secs(5);

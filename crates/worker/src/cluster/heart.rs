@@ -12,8 +12,7 @@ use futures_util::{StreamExt, stream};
 use tokio::task::JoinHandle;
 
 use crate::request::Stage;
-use crate::worker::consumer::Consumer;
-use crate::worker::step::{Include, Step};
+use crate::shared::{Consumer, Include, Step};
 
 /// How long it may take to send the last message.
 const PATIENCE: Duration = Duration::from_secs(2);

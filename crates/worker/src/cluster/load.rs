@@ -17,7 +17,7 @@ use tokio::time::timeout;
 
 use super::exchange::publish_encoded;
 use crate::base::wall::now;
-use crate::worker::consumer::Consumer;
+use crate::shared::Consumer;
 
 pub(super) const QUESTION: &str = "ask-load";
 pub(super) const ANSWER: &str = "load";

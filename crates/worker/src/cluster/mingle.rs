@@ -20,8 +20,7 @@ use self::hello::{NOT_ACCEPTED, TIMEOUT, log_errors, send_hello};
 pub(crate) use self::hello::{is_for_all, monotonic, watched};
 use self::watchers::Found;
 use crate::settings::GossipMode;
-use crate::worker::consumer::Consumer;
-use crate::worker::step::{Include, Step};
+use crate::shared::{Consumer, Include, Step};
 
 /// How long the other workers have to answer after the broker was unavailable. Tasks have waited long enough,
 /// and few tasks were revoked in the meantime. Late answers are used as well.

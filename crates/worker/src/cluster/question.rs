@@ -8,7 +8,7 @@ use uuid::Uuid;
 
 use crate::broker::connection::Mailbox;
 use crate::broker::topology::encode;
-use crate::worker::consumer::Consumer;
+use crate::shared::Consumer;
 
 /// The address and the ticket of the answers.
 pub(crate) struct Question {

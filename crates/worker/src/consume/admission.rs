@@ -29,9 +29,10 @@ use crate::base::backoff::Backoff;
 use crate::base::wall;
 use crate::dispatch::{Input, Machine, State};
 use crate::execute::Dismissal;
-use crate::limits::{Answer, Limiter, NoOffer, Round, offer};
+use crate::limits::{NoOffer, offer};
 use crate::request::Request;
-use crate::worker::consumer::Consumer;
+use crate::shared::Consumer;
+use crate::shared::limiter::{Answer, Limiter, Round};
 
 /// After this time without an answer, the store counts as unavailable.
 const SLOW: Duration = Duration::from_millis(500);

@@ -9,11 +9,10 @@ use chrono::{DateTime, Utc};
 
 use crate::acks::MessageKey;
 use crate::base::lock::lock;
-use crate::failed::RETRY_OF;
-use crate::observe::counters::TaskState;
-use crate::observe::metrics::send_time;
-use crate::request::{Announced, RequestInfo, SendEvent};
-use crate::worker::consumer::Consumer;
+use crate::metrics::counters::TaskState;
+use crate::metrics::send_time;
+use crate::request::{Announced, RETRY_OF, RequestInfo, SendEvent};
+use crate::shared::Consumer;
 
 /// The most returned tasks that are remembered. Those that other workers get never come back.
 const MAX_RETURNED: usize = 16_384;

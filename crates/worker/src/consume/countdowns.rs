@@ -24,7 +24,7 @@ use self::survival::{Marker, is_durable, may_hold};
 use crate::acks::AckHandle;
 use crate::dispatch::Task;
 use crate::request::Request;
-use crate::worker::consumer::Consumer;
+use crate::shared::Consumer;
 
 /// For so long after a reconnect, a countdown that is due waits for its proof.
 const GRACE: Duration = Duration::from_secs(2);

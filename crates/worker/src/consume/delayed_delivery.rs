@@ -7,8 +7,7 @@ use async_trait::async_trait;
 use celeriac_broker::{Connection, Error, QueueKind, Topology};
 
 use crate::broker::topology::TaskQueue;
-use crate::worker::consumer::Consumer;
-use crate::worker::step::{Include, Step};
+use crate::shared::{Consumer, Include, Step};
 
 /// The step that declares Celery's native delayed delivery and binds the task queues to it.
 pub(crate) struct DelayedDelivery;

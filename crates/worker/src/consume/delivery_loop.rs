@@ -24,12 +24,12 @@ use super::subscribe::Subscriber;
 use super::suspects::Suspects;
 use super::watchdog::{self, Watchdog};
 use crate::acks::{SessionAcks, is_consumer_timeout};
+use crate::base::shutdown::Shutdown;
 use crate::base::spool::OUTPUT;
 use crate::broker::connection::DisconnectReporter;
 use crate::dispatch::{Input, QueueId};
 use crate::request::{self, Request};
-use crate::worker::consumer::{Change, Consumer};
-use crate::worker::shutdown::Shutdown;
+use crate::shared::{Change, Consumer};
 
 /// The most events that are taken from the inbox at once.
 const BATCH: usize = 256;

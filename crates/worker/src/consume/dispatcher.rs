@@ -17,8 +17,8 @@ use crate::dispatch::{Broker, Facts, Input, Machine, NO_QUEUE, QueueId, Rules, S
 use crate::execute::Blocking;
 use crate::limits::rank;
 use crate::request::{Request, RequestInfo};
+use crate::shared::Consumer;
 use crate::task::Rate;
-use crate::worker::consumer::Consumer;
 
 /// With a larger body, a task keeps the prefetch count at the usual one.
 const MAX_LIGHT_BODY: usize = 64 << 10;

@@ -6,7 +6,7 @@ use celeriac_broker::{Connection, Error, QueueKind, SharedPrefetch};
 
 use crate::broker::topology::TaskQueue;
 use crate::dispatch::{Broker, QueueRules, Rules};
-use crate::worker::consumer::Consumer;
+use crate::shared::Consumer;
 
 /// The types of the queues, which their declarations do not always tell.
 pub(super) struct QueueTypes {

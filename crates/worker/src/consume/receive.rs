@@ -13,16 +13,16 @@ use super::announce::Announcer;
 use crate::acks::{AckHandle, MessageKey};
 use crate::base::offload;
 use crate::broker::topology::accepts_json;
-use crate::execute::Blocking;
-use crate::execute::Dismissal;
-use crate::failed::{Failed, is_original};
+use crate::execute::{Blocking, Dismissal};
+use crate::failed::Failed;
 use crate::limits::{is_limited, warn_of_bypass};
 use crate::observe::events::Observer;
 use crate::request::revokes::Revocation;
 use crate::request::{
-    self, Announced, Origin, Recognized, Request, RequestInfo, dead_letter_reason, label, log_invalid,
+    self, Announced, Origin, Recognized, Request, RequestInfo, dead_letter_reason, is_original, label,
+    log_invalid,
 };
-use crate::worker::consumer::Consumer;
+use crate::shared::Consumer;
 
 /// How long the result store may take at the end.
 const PATIENCE: Duration = Duration::from_secs(5);

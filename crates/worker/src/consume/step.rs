@@ -17,8 +17,7 @@ use super::subscribe::Subscriber;
 use super::suspects::Suspects;
 use super::watchdog::Watchdog;
 use crate::acks::SessionAcks;
-use crate::worker::consumer::Consumer;
-use crate::worker::step::Step;
+use crate::shared::{Consumer, Step};
 
 /// Declares the task queues, and runs the delivery loop. Its fields outlive connections.
 #[derive(Default)]

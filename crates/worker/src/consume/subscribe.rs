@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 use super::delayed_delivery;
 use crate::broker::topology::TaskQueue;
-use crate::worker::consumer::Consumer;
+use crate::shared::Consumer;
 
 /// How long the broker may take to answer while the worker ends.
 const PATIENCE: Duration = Duration::from_secs(5);

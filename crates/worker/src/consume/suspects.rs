@@ -7,11 +7,12 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::base::backoff::random;
-use crate::dispatch::{Fate, Recovery};
+use crate::dispatch::{Answer, Fate, Recovery};
 use crate::execute::Loss;
-use crate::recovery::{Answer, Asker, RecoveryLog, fail_lost};
+use crate::recovery::{Asker, fail_lost};
 use crate::request::{Request, RequestInfo, with_deaths};
-use crate::worker::consumer::Consumer;
+use crate::shared::Consumer;
+use crate::shared::recovery_log::RecoveryLog;
 
 /// How long the queue for answers outlasts the last question.
 const LINGER: Duration = Duration::from_secs(10);

@@ -3,7 +3,7 @@
 //!
 //! The delivery loop calls [`Watchdog::check`] after each minute without an event, unless the worker holds tasks
 //! that can run. Every check that finds waiting messages is logged, and the worker is in the state Stalled
-//! meanwhile (`worker/lifecycle.rs`).
+//! meanwhile (`shared/lifecycle.rs`).
 //!
 //! When two checks in a row find waiting messages, the worker connects again, unless it holds tasks that wait for
 //! their ETA. If that does not help, it does not repeat it: another consumer may have the queue to itself.
@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use celeriac_broker::Error;
 
-use crate::worker::lifecycle::Lifecycle;
+use crate::shared::lifecycle::Lifecycle;
 
 /// The time without an event after which the queues are checked.
 pub(super) const INTERVAL: Duration = Duration::from_secs(60);

@@ -16,7 +16,7 @@ use super::arguments::{Arguments, cut};
 use super::error::{CommandError, ok};
 use super::memory::MemorySamples;
 use super::{cluster, conf, events, inspect, memory, pool, queues, revoke, stacks, stats, tasks};
-use crate::worker::consumer::Consumer;
+use crate::shared::Consumer;
 
 /// A built-in command.
 pub(super) struct Builtin {

@@ -7,7 +7,7 @@ use celeriac_protocol::{Map, Value};
 use super::arguments::Arguments;
 use super::error::CommandError;
 use crate::settings::GossipMode;
-use crate::worker::consumer::Consumer;
+use crate::shared::Consumer;
 
 /// Shows the leader, the watchers and the number of members. Only the answer of the leader has the names of
 /// all members, because the answers of all workers of a large cluster would be too large. In classic gossip,

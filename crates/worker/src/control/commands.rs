@@ -14,7 +14,7 @@ use super::builtin::{self, Call};
 use super::error::{CommandError, other};
 use super::memory::MemorySamples;
 use crate::base::offload;
-use crate::worker::consumer::Consumer;
+use crate::shared::Consumer;
 
 /// The longest time that a command may take: the next one waits for it.
 const TIMEOUT: Duration = Duration::from_secs(10);

@@ -7,7 +7,7 @@ use celeriac_protocol::{Map, Value, repr};
 
 use super::arguments::Arguments;
 use super::error::{CommandError, ok};
-use crate::worker::consumer::Consumer;
+use crate::shared::Consumer;
 
 /// Replaces a secret.
 const MASK: &str = "********";

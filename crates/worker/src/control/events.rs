@@ -9,7 +9,7 @@ use celeriac_protocol::{Value, repr};
 use super::arguments::Arguments;
 use super::error::{CommandError, ok};
 use crate::cluster::send_heartbeat;
-use crate::worker::consumer::Consumer;
+use crate::shared::Consumer;
 
 /// How long it may take to send a heartbeat.
 const PATIENCE: Duration = Duration::from_secs(2);

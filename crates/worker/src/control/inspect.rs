@@ -14,7 +14,7 @@ use crate::base::offload::may_be_large;
 use crate::base::wall::now;
 use crate::cluster::{monotonic, watched};
 use crate::request::{RequestInfo, Stage};
-use crate::worker::consumer::Consumer;
+use crate::shared::Consumer;
 
 /// The most bytes of bodies that are shown in one answer. For further ones, it shows the arguments as
 /// their callers formatted them.

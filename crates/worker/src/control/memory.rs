@@ -10,7 +10,7 @@ use super::arguments::Arguments;
 use super::error::CommandError;
 use crate::base::lock::lock;
 use crate::base::main_pid;
-use crate::worker::consumer::Consumer;
+use crate::shared::Consumer;
 
 /// The most samples that are kept.
 const KEPT: usize = 1000;

@@ -15,7 +15,7 @@ use celeriac_protocol::{Map, Value};
 use super::commands::Commands;
 use super::error::CommandError;
 use super::revoke;
-use crate::worker::consumer::Consumer;
+use crate::shared::Consumer;
 
 /// No reply waits for a store that has taken no revoke for so long. Clients wait a second for a reply.
 const STALLED: Duration = Duration::from_millis(500);

@@ -6,8 +6,8 @@ use celeriac_protocol::{Value, repr};
 
 use super::arguments::{Arguments, cut};
 use super::error::{CommandError, nok, ok};
-use crate::worker::consumer::{Change, Consumer};
-use crate::worker::shutdown::Shutdown;
+use crate::base::shutdown::Shutdown;
+use crate::shared::{Change, Consumer};
 
 /// The largest size of the pool.
 const LARGEST: usize = 10_000;

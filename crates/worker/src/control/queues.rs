@@ -11,7 +11,7 @@ use celeriac_protocol::{Map, Value};
 use super::arguments::{Arguments, cut};
 use super::error::{CommandError, ok};
 use crate::broker::topology::TaskQueue;
-use crate::worker::consumer::{Change, Consumer};
+use crate::shared::{Change, Consumer};
 
 /// The most queues that a worker consumes.
 const LIMIT: usize = 1000;

@@ -11,7 +11,7 @@ use super::signal::signum;
 use crate::base::wall::now;
 use crate::request::revokes::items;
 use crate::request::{RequestInfo, Stage};
-use crate::worker::consumer::Consumer;
+use crate::shared::Consumer;
 
 /// The most stamps that one request may revoke.
 const STAMPS: usize = 1000;

@@ -10,9 +10,9 @@ use tokio::time::{Instant, sleep};
 use super::arguments::{Arguments, maybe_list};
 use super::error::CommandError;
 use crate::base::wall::now;
-use crate::observe::health::ProcessStat;
+use crate::health::ProcessStat;
 use crate::request::Stage;
-use crate::worker::consumer::Consumer;
+use crate::shared::Consumer;
 
 /// The time over which the use of the CPU is measured. The kernel counts in steps of 10 ms.
 const SAMPLE: Duration = Duration::from_millis(200);

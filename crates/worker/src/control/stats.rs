@@ -13,7 +13,7 @@ use super::memory::processes;
 use super::tasks::seconds;
 use crate::consume::usual_count;
 use crate::dispatch::Prefetching;
-use crate::worker::consumer::Consumer;
+use crate::shared::Consumer;
 
 /// The size of a disk block in the system's statistics.
 const BLOCK: u64 = 512;

@@ -21,8 +21,7 @@ use crate::broker::connection::Mailbox;
 use crate::broker::topology::{decode, encode};
 use crate::cluster::{is_for_all, watched};
 use crate::settings::GossipMode;
-use crate::worker::consumer::Consumer;
-use crate::worker::step::{Include, Step};
+use crate::shared::{Consumer, Include, Step};
 
 /// How long it may take to send an answer.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(5);

@@ -8,8 +8,8 @@ use celeriac_protocol::{Value, repr};
 use super::arguments::{Arguments, cut, maybe_list, wrong};
 use super::error::{CommandError, nok, ok};
 use crate::request::TaskEntry;
+use crate::shared::{Change, Consumer};
 use crate::task::Rate;
-use crate::worker::consumer::{Change, Consumer};
 
 /// The attributes that are shown by default (`DEFAULT_TASK_INFO_ITEMS`).
 const INFO_ITEMS: [&str; 3] = ["exchange", "routing_key", "rate_limit"];

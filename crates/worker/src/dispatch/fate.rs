@@ -2,12 +2,24 @@
 
 use std::time::Duration;
 
-use crate::recovery::Answer;
+use serde::{Deserialize, Serialize};
 
 /// The longest delay of a recovery, as a multiple of the first.
 const MAX_BACKOFF: f64 = 60.0;
 /// With a limit of deliveries, a task runs alone after so many deaths, so that those beside a culprit get through.
 const ALONE_AFTER: u32 = 3;
+
+/// What other workers have done with a redelivered task. The recovery log carries it between releases.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Answer {
+    /// So many have died with it, as far as the log knows.
+    Deaths(u32),
+    /// One may still run it.
+    Running,
+    /// One has run it to its end.
+    Finished,
+}
 
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(crate) enum Fate {

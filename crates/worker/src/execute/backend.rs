@@ -4,7 +4,7 @@ use async_trait::async_trait;
 use celeriac_protocol::TaskMessage;
 
 use crate::base::log_target::REVOKED_RESULTS;
-use crate::observe::counters::{Counters, TaskState};
+use crate::metrics::counters::{Counters, TaskState};
 use crate::request::revokes::Revocation;
 use crate::request::{Origin, Request, RequestInfo};
 

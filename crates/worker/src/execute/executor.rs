@@ -10,7 +10,7 @@ use tokio::sync::watch;
 
 use super::backend::Backend;
 use crate::failed::Failed;
-use crate::observe::counters::Counters;
+use crate::metrics::counters::Counters;
 use crate::observe::events::Dispatcher;
 use crate::publish::Producer;
 use crate::request::revokes::Revokes;

@@ -13,7 +13,7 @@ use super::repeats;
 use super::time_limits::seconds;
 use super::tracer::{Tracer, ended};
 use crate::error::SendError;
-use crate::observe::counters::TaskState;
+use crate::metrics::counters::TaskState;
 use crate::observe::spans::OptionalSpan;
 use crate::publish::canvas::{after_success, in_place_of};
 use crate::publish::sends;

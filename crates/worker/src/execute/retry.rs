@@ -9,7 +9,7 @@ use chrono::{DateTime, Utc};
 use super::outcome::{Running, traceback};
 use super::time_limits::seconds;
 use super::tracer::Tracer;
-use crate::observe::counters::TaskState;
+use crate::metrics::counters::TaskState;
 use crate::publish::{Resend, expiration, resend};
 use crate::request::Outcome;
 use crate::task::{Failure, RetryOptions};

@@ -21,7 +21,7 @@ use super::{repeats, unreadable};
 use crate::base::offload::{decode, may_be_large};
 use crate::base::spool::{IS_TASK_THREAD, OUTPUT};
 use crate::error::SendError;
-use crate::observe::counters::TaskState;
+use crate::metrics::counters::TaskState;
 use crate::observe::spans::OptionalSpan;
 use crate::publish::sends;
 use crate::request::revokes::Revocation;

@@ -16,7 +16,7 @@ use super::unreadable;
 use super::writer::Writer;
 use crate::base::offload;
 use crate::failed::Failed;
-use crate::observe::counters::Counters;
+use crate::metrics::counters::Counters;
 use crate::observe::events::Dispatcher;
 use crate::publish::Producer;
 use crate::publish::canvas::{Chords, Ended, Received, after_failure, describe_failure, stamped_headers};
@@ -299,7 +299,7 @@ pub(super) fn ended(info: &RequestInfo) -> Ended<'_> {
 
 /// Stores a task as revoked, unless it has ended or runs: its own worker reports that (Celery 5.7; 5.6
 /// overwrites the result).
-pub(crate) async fn mark_revoked(store: &Arc<dyn ResultStore>, id: &str) -> Result<(), Error> {
+async fn mark_revoked(store: &Arc<dyn ResultStore>, id: &str) -> Result<(), Error> {
     let state = store.fetch(id).await?.state;
     if !matches!(state, State::Pending | State::Received | State::Retry | State::Rejected) {
         return Ok(());
@@ -308,3 +308,6 @@ pub(crate) async fn mark_revoked(store: &Arc<dyn ResultStore>, id: &str) -> Resu
     meta.date_done = Some(time::iso(Utc::now()));
     store.store(&meta, None).await
 }
+
+#[cfg(test)]
+mod tests;

@@ -1,27 +1,14 @@
 use celeriac_protocol::codec::Accept;
-use celeriac_protocol::{Map, Message, Properties, TaskHeaders, TaskMessage, Value};
+use celeriac_protocol::{Map, Message, Properties, TaskMessage, Value};
+
+use crate::request::{HANDOVERS, RETRY_OF, forget_deliveries};
 
 /// The queue of the kept tasks.
 pub const QUEUE: &str = "celeriac.failed";
 /// The header that says where and why a task has failed. The rest of the message is the original.
 const HEADER: &str = "celeriac_failure";
-/// The header of a retry with the id of the task that has failed.
-pub const RETRY_OF: &str = "celeriac_retry_of";
-/// The header that counts the handovers of a resumable task.
-pub(crate) const HANDOVERS: &str = "celeriac_handovers";
 /// The most bytes of an exception and of a traceback. All headers have to fit into one frame of AMQP.
 const MAX_TEXT: usize = 8192;
-/// Headers with these beginnings count the deliveries of a message.
-const DELIVERY_COUNTS: [&str; 8] = [
-    "x-death",
-    "x-first-death-",
-    "x-last-death-",
-    "x-delivery-count",
-    "x-acquired-count",
-    "celeriac_alone",
-    "celeriac_deliveries",
-    "celeriac_dead_letter_reason",
-];
 
 /// A task that has failed for good.
 #[derive(Debug, Clone, PartialEq)]
@@ -121,24 +108,6 @@ impl FailedTask {
     }
 }
 
-/// Whether no retry and no handover has come before this message.
-pub(crate) fn is_original(headers: &TaskHeaders) -> bool {
-    headers.retries == 0 && [HANDOVERS, RETRY_OF].iter().all(|name| headers.other.get(name).is_none())
-}
-
-/// Makes a received message fit to be sent anew, without a delay or an expiry.
-pub(crate) fn forget_deliveries(TaskMessage { headers, properties, .. }: &mut TaskMessage) {
-    let is_old = |name: &str| {
-        DELIVERY_COUNTS.iter().any(|start| name.starts_with(start))
-            || ["redelivered", "timestamp_in_ms"].contains(&name)
-    };
-    headers.other =
-        std::mem::take(&mut headers.other).into_iter().filter(|(name, _)| !is_old(name)).collect();
-    (headers.eta, headers.expires) = (None, None);
-    // RabbitMQ refuses the name of another user.
-    (properties.expiration, properties.timestamp, properties.user_id) = (None, None, None);
-}
-
 /// The exception of the event `task-failed`. For a lost process and a hard time limit, Celery's is only a wrapper without
 /// text, and the last line of the traceback has the true one.
 pub fn true_exception<'a>(exception: &'a str, traceback: &'a str) -> &'a str {
@@ -148,8 +117,8 @@ pub fn true_exception<'a>(exception: &'a str, traceback: &'a str) -> &'a str {
 
 #[cfg(test)]
 mod tests {
-    use celeriac_protocol::Body;
     use celeriac_protocol::codec::Serializer;
+    use celeriac_protocol::{Body, TaskHeaders};
 
     use super::*;
 

@@ -8,9 +8,9 @@ use std::time::Duration;
 use celeriac_broker::Error;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::limiter::Limiter;
 use crate::base::lock::lock;
-use crate::worker::consumer::Consumer;
+use crate::shared::Consumer;
+use crate::shared::limiter::Limiter;
 
 /// The pause after a failure of the broker, and how long that may take.
 const AGAIN: Duration = Duration::from_millis(500);

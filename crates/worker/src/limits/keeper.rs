@@ -11,15 +11,15 @@ use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-use super::limiter::{Answer, Limiter, Round, View};
-use super::permits::{Permit, Rejected};
 use super::reruns::return_to_queue;
 use super::{brokers, others, reruns};
 use crate::acks::Receipt;
 use crate::base::backoff::Backoff;
 use crate::base::lock::lock;
 use crate::request::condemn;
-use crate::worker::consumer::Consumer;
+use crate::shared::Consumer;
+use crate::shared::limiter::permits::{Permit, Rejected};
+use crate::shared::limiter::{Answer, Limiter, Round, View};
 
 /// The longest time between two exchanges. It is below `celeriac_limits::MAX_STEP`.
 const PULSE: Duration = Duration::from_secs(2);

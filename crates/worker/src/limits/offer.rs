@@ -11,7 +11,7 @@ use crate::base::offload;
 use crate::broker::topology::is_needed;
 use crate::request::{RequestInfo, TaskEntry};
 use crate::settings::Settings;
-use crate::worker::consumer::Consumer;
+use crate::shared::Consumer;
 
 /// Why a request cannot be offered.
 pub(crate) enum NoOffer {

@@ -11,13 +11,13 @@ use celeriac_protocol::control::Request;
 use celeriac_protocol::outline::Part;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use super::limiter::Limiter;
 use super::offer::with_arguments;
 use crate::base::lock::lock;
 use crate::broker::topology::decode;
 use crate::cluster::Question;
 use crate::request::RequestInfo;
-use crate::worker::consumer::Consumer;
+use crate::shared::Consumer;
+use crate::shared::limiter::Limiter;
 
 /// The time between two looks at the known members, which cost no message.
 const INTERVAL: Duration = Duration::from_secs(5);

@@ -13,12 +13,12 @@ use celeriac_protocol::Message;
 use tokio::time::{Instant, sleep, timeout};
 use uuid::Uuid;
 
-use super::limiter::Limiter;
-use super::permits::MAX_ENDED;
 use crate::error::SendError;
 use crate::publish::{Resend, resend};
 use crate::request::RequestInfo;
-use crate::worker::consumer::Consumer;
+use crate::shared::Consumer;
+use crate::shared::limiter::Limiter;
+use crate::shared::limiter::permits::MAX_ENDED;
 
 /// The least time between two stamps, and the most: while tasks are kept, and otherwise.
 const PAUSE: Duration = Duration::from_millis(50);

@@ -15,16 +15,16 @@ use super::delay::Delays;
 use super::route::{Route, Routes};
 use super::router::Router;
 use super::sent_event;
-use super::settings::ProducerSettings;
 use super::testing::Testing;
 use crate::base::backoff::Backoff;
 use crate::broker::topology::TaskQueue;
 use crate::error::SendError;
 use crate::failed::{FailedStore, Keeper};
 use crate::observe::spans::OptionalSpan;
-use crate::recovery::RecoverySettings;
 use crate::request::Origin;
 use crate::settings::ExtraConfig;
+use crate::settings::producer::ProducerSettings;
+use crate::settings::recovery::RecoverySettings;
 use crate::task::Failure;
 
 /// Sends calls.

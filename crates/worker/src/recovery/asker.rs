@@ -8,10 +8,11 @@ use celeriac_broker::{Error, Event, Inbox, Prefetch, Session, Subscription};
 use tokio::time::{Instant, timeout};
 use uuid::Uuid;
 
-use super::entry::{Answer, Entry, MISSED, State};
-use super::log::RecoveryLog;
-use super::settings::RecoverySettings;
+use crate::dispatch::Answer;
 use crate::request::RequestInfo;
+use crate::settings::recovery::RecoverySettings;
+use crate::shared::recovery_log::RecoveryLog;
+use crate::shared::recovery_log::entry::{Entry, MISSED, State};
 
 /// How long a task waits for an answer if the app has set `celeriac_lost_after`, and how long if it has run elsewhere.
 const TIMEOUT: Duration = Duration::from_secs(10);

@@ -11,7 +11,8 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::entry::{Answer, Early, Heartbeat, Late, Record, State, Task, pulse};
+use crate::dispatch::Answer;
+use crate::shared::recovery_log::entry::{Early, Heartbeat, Late, Record, State, Task, pulse};
 
 /// The silence after which a redelivered task starts if `celeriac_lost_after` is off.
 const PATIENCE: Duration = Duration::from_secs(60);

@@ -10,10 +10,10 @@ use std::time::Duration;
 use celeriac_broker::{Connection, Error, Queue, Topology};
 use tokio::time::{Instant, sleep};
 
-use super::entry::pulse;
-use super::log::RecoveryLog;
-use super::settings::declaration;
 use crate::base::lock::lock;
+use crate::settings::recovery::declaration;
+use crate::shared::recovery_log::RecoveryLog;
+use crate::shared::recovery_log::entry::pulse;
 
 /// How long the queue outlasts the silence of its worker, and the time between two declarations.
 const KEPT: Duration = Duration::from_secs(86_400);

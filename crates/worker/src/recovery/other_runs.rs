@@ -14,7 +14,7 @@ use uuid::{Uuid, Version};
 use crate::broker::connection::Mailbox;
 use crate::broker::topology::decode;
 use crate::cluster::Question;
-use crate::worker::consumer::Consumer;
+use crate::shared::Consumer;
 
 /// How long workers have to answer, and how long the whole search may take.
 const REPLIES: Duration = Duration::from_secs(2);

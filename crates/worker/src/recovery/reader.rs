@@ -14,16 +14,15 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 use uuid::Uuid;
 
-use super::entry::Entry;
 use super::judge::{Decision, Evidence, Judge, RecordId};
-use super::log::{ALERT, RecoveryLog};
 use super::{lag, unrecorded, verdict};
 use crate::base::backoff::random;
 use crate::base::lock::lock;
-use crate::base::offload;
-use crate::base::wall;
-use crate::worker::consumer::Consumer;
-use crate::worker::shutdown::Shutdown;
+use crate::base::shutdown::Shutdown;
+use crate::base::{offload, wall};
+use crate::shared::Consumer;
+use crate::shared::recovery_log::entry::Entry;
+use crate::shared::recovery_log::{ALERT, RecoveryLog};
 
 /// The longest pause between two looks at the log without gossip, and the longest one during an alert.
 const IDLE_PAUSE: Duration = Duration::from_secs(60);

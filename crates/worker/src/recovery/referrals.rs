@@ -8,12 +8,12 @@ use std::time::Duration;
 use celeriac_broker::{Error, Event, Prefetch, Settlement, Subscription};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::entry::Entry;
-use super::log::RecoveryLog;
 use super::verdict::{Outcome, carry_out};
 use crate::base::lock::lock;
-use crate::worker::consumer::Consumer;
-use crate::worker::shutdown::Shutdown;
+use crate::base::shutdown::Shutdown;
+use crate::shared::Consumer;
+use crate::shared::recovery_log::RecoveryLog;
+use crate::shared::recovery_log::entry::Entry;
 
 /// The time between two looks while no worker is lost.
 const IDLE_PAUSE: Duration = Duration::from_secs(180);

@@ -12,18 +12,18 @@ use futures_util::{StreamExt, stream};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::describe::call;
-use super::entry::{Entry, Heartbeat, pulse};
 use super::judge::REMEMBERED;
 use super::lag::Lag;
-use super::log::RecoveryLog;
-use super::records::{RENEWAL, is_leftover};
 use super::unrecorded;
 use super::withdrawal::withdraw_records;
+use crate::base::shutdown::Shutdown;
 use crate::base::{offload, wall};
 use crate::request::{End, RequestInfo, Stage};
-use crate::worker::consumer::Consumer;
-use crate::worker::shutdown::Shutdown;
+use crate::shared::Consumer;
+use crate::shared::recovery_log::RecoveryLog;
+use crate::shared::recovery_log::describe::call;
+use crate::shared::recovery_log::entry::{Entry, Heartbeat, pulse};
+use crate::shared::recovery_log::records::{RENEWAL, is_leftover};
 
 /// The seconds after which a task gets a record, and the pause between two looks. Together they stay below a second.
 const MIN_AGE: f64 = 0.6;

@@ -6,7 +6,7 @@ use std::{env, io};
 
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::settings::UNUSED;
+use crate::settings::recovery::UNUSED;
 
 const PREFIX: &str = "celeriac-unrecorded-";
 

@@ -4,16 +4,15 @@ use celeriac_broker::{Connection, Envelope};
 use celeriac_protocol::codec::Foreign;
 use celeriac_protocol::{TaskHeaders, TaskMessage, repr};
 
-use super::entry::{Case, Early, Entry};
 use super::judge::Evidence;
-use super::log::RecoveryLog;
 use super::other_runs::{self, OtherRun};
-use crate::base::offload;
-use crate::base::wall;
+use crate::base::{offload, wall};
 use crate::execute::Loss;
 use crate::failed::{Failed, Keeper};
 use crate::request::{Origin, Policy, label};
-use crate::worker::consumer::Consumer;
+use crate::shared::Consumer;
+use crate::shared::recovery_log::RecoveryLog;
+use crate::shared::recovery_log::entry::{Case, Early, Entry};
 
 /// For how many seconds a case waits for a worker of its own service.
 const REFERRED: u64 = 86_400;

@@ -7,8 +7,8 @@ use std::time::Duration;
 use celeriac_broker::{Connection, Error, Event, Prefetch, Settlement, Subscription};
 use tokio::time::timeout;
 
-use super::entry::Entry;
-use super::log::RecoveryLog;
+use crate::shared::recovery_log::RecoveryLog;
+use crate::shared::recovery_log::entry::Entry;
 
 /// The silence that ends the log, and how long its reading may take.
 const QUIET: Duration = Duration::from_secs(1);

@@ -8,16 +8,16 @@ use celeriac_broker::{QueueKind, Transport};
 use celeriac_protocol::TaskMessage;
 use chrono::DateTime;
 
+use super::headers::{HANDOVERS, RETRY_OF, forget_deliveries};
 use super::info::RequestInfo;
 use super::policy::Policy;
 use super::revokes::Revokes;
 use super::task_entry::TaskEntry;
 use crate::base::lock::lock;
+use crate::base::shutdown::{Shutdown, ShutdownHandle};
 use crate::broker::topology::Queues;
-use crate::failed::{HANDOVERS, RETRY_OF, forget_deliveries};
 use crate::settings::Settings;
 use crate::task::{Past, Stop};
-use crate::worker::shutdown::{Shutdown, ShutdownHandle};
 
 /// Decides whether a task stops at a checkpoint.
 pub(crate) struct Handovers {

@@ -15,8 +15,8 @@ use super::progress::{Progress, Termination};
 use super::task_entry::TaskEntry;
 use crate::acks::{MessageKey, Redelivered, acknowledgement_line};
 use crate::base::lock::lock;
-use crate::observe::counters::{Counters, TaskState};
-use crate::observe::metrics::{Measurement, TaskMetrics};
+use crate::metrics::counters::{Counters, TaskState};
+use crate::metrics::{Measurement, TaskMetrics};
 use crate::settings::Settings;
 
 /// The details of a request, shared by all parts that deal with it.

@@ -8,7 +8,7 @@ use tokio::sync::Notify;
 
 use crate::base::lock::lock;
 use crate::dispatch::State;
-use crate::observe::counters::TaskState;
+use crate::metrics::counters::TaskState;
 
 /// The stage of a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -13,9 +13,8 @@ use chrono::{DateTime, Utc};
 
 pub(crate) use self::results::RevokedResults;
 use crate::base::lock::lock;
-use crate::base::log_target;
-use crate::base::wall;
-use crate::observe::counters::{Counters, TaskState};
+use crate::base::{log_target, wall};
+use crate::metrics::counters::{Counters, TaskState};
 use crate::request::RequestInfo;
 
 /// The most revoked values of stamps.

@@ -2,34 +2,10 @@
 
 use std::sync::atomic::Ordering;
 
-use celeriac_protocol::Map;
-
 use super::Request;
 use super::ending::{Ending, Outcome, Settlement, ending};
-use crate::observe::events::Dispatcher;
 
 impl Request {
-    /// Settles its delivery as this outcome demands. Store the outcome first: a crash in between then loses nothing.
-    #[doc(hidden)]
-    pub fn end(&mut self, outcome: Outcome, events: &Dispatcher) {
-        let ending = self.ending(outcome);
-        let Some(settlement) = ending.settlement else { return };
-        let is_first = self.settle(settlement);
-        if is_first && ending.reports_rejection {
-            events.task("task-rejected", &self.info, |fields| {
-                fields.insert("requeue", settlement == Settlement::Requeue);
-            });
-        }
-    }
-
-    /// Sends the event of this outcome, if it has one. `fill` adds the result or the exception.
-    #[doc(hidden)]
-    pub fn report(&self, outcome: Outcome, events: &Dispatcher, fill: impl FnOnce(&mut Map)) {
-        if let Some(kind) = self.ending(outcome).event {
-            events.task(kind, &self.info, fill);
-        }
-    }
-
     /// Acknowledges its delivery.
     pub fn ack(&mut self) {
         self.settle(Settlement::Ack);
@@ -68,7 +44,7 @@ impl Request {
     }
 
     /// Returns false if it was settled before.
-    fn settle(&mut self, settlement: Settlement) -> bool {
+    pub(crate) fn settle(&mut self, settlement: Settlement) -> bool {
         let is_first = !self.info.progress.acknowledged.swap(true, Ordering::Relaxed);
         match settlement {
             Settlement::Ack | Settlement::AckNow => {

@@ -5,7 +5,7 @@ use chrono::{DateTime, Utc};
 use super::Request;
 use super::revokes::{Revocation, Revokes};
 use crate::base::wall;
-use crate::observe::counters::{Counters, TaskState};
+use crate::metrics::counters::{Counters, TaskState};
 
 /// Whether a request that has got a slot may start.
 #[derive(Debug)]

@@ -12,9 +12,9 @@ use celeriac_results::Retry;
 use super::config::Config;
 use super::error::ConfigError;
 use super::host::{host, origin};
+use super::producer::ProducerSettings;
 use super::worker::Settings;
 use crate::broker::topology::{ControlSettings, EventSettings, Queues, TaskQueue};
-use crate::publish::ProducerSettings;
 use crate::task::{Rate, RateError};
 
 /// How many workers may listen to the heartbeats of all.

@@ -8,26 +8,26 @@ use celeriac_protocol::codec::Foreign;
 use celeriac_results::ResultStore;
 use chrono::Utc;
 
-use super::consumer::{Cluster, ConsumedQueues, Consumer};
-use super::lifecycle::Lifecycle;
-use super::shutdown::ShutdownHandle;
 use crate::acks::AckHistory;
+use crate::base::shutdown::ShutdownHandle;
 use crate::broker::connection::BrokerConnection;
 use crate::broker::topology::{ClusterExchange, Codec, ControlSettings};
-use crate::cluster::traffic::ClusterTraffic;
 use crate::execute::{
     Autoscaler, ExecutorContext, ExecutorFactory, HostedExecutor, NativeExecutor, Pool, Threads, Tracer,
     Writer,
 };
-use crate::limits::Limiter;
-use crate::observe::counters::Counters;
+use crate::metrics::counters::Counters;
+use crate::metrics::traffic::ClusterTraffic;
 use crate::observe::events::{Dispatcher, EventFormat, Observer};
 use crate::publish::Producer;
 use crate::publish::canvas::{Accumulate, Chords, Unlock};
-use crate::recovery::RecoveryLog;
 use crate::request::revokes::{RevokedResults, Revokes};
 use crate::request::{Handovers, HeldRequests, TaskEntries};
 use crate::settings::{GossipMode, Settings};
+use crate::shared::lifecycle::Lifecycle;
+use crate::shared::limiter::Limiter;
+use crate::shared::recovery_log::RecoveryLog;
+use crate::shared::{Cluster, ConsumedQueues, Consumer};
 use crate::task::{NativeTask, Registry};
 
 /// What a program provides for its worker.

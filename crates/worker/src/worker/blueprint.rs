@@ -6,10 +6,9 @@ use std::sync::Arc;
 use celeriac_broker::Error;
 
 use super::connect::Connect;
-use super::consumer::Consumer;
-use super::lifecycle::State;
-use super::step::{Include, Step};
 use crate::error::GraphError;
+use crate::shared::lifecycle::State;
+use crate::shared::{Consumer, Include, Step};
 
 /// Steps in the order in which they start.
 pub(super) struct Blueprint(Vec<Box<dyn Step>>);

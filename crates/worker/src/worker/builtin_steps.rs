@@ -3,10 +3,10 @@
 use super::connect::Connect;
 use super::ready::Ready;
 use super::send_events::SendEvents;
-use super::step::Step;
 use crate::cluster::{Gossip, Handlers, Heart, Mingle};
 use crate::consume::{ConsumeTasks, DelayedDelivery};
 use crate::control::{Commands, Control};
+use crate::shared::Step;
 
 /// All steps. The program's own ones come before the last.
 pub(super) fn all(own: Vec<Box<dyn Step>>, commands: Commands, handlers: Handlers) -> Vec<Box<dyn Step>> {

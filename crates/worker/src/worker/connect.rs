@@ -7,10 +7,9 @@ use async_trait::async_trait;
 use celeriac_broker::{Connection, Error};
 use tokio::task::JoinHandle;
 
-use super::consumer::Consumer;
-use super::step::Step;
 use crate::broker::connection::BrokerConnection;
 use crate::settings::ExtraConfig;
+use crate::shared::{Consumer, Step};
 
 /// Opens a connection, by default to the broker of the tasks, and reports its loss.
 #[derive(Default)]

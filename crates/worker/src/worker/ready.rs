@@ -6,8 +6,7 @@ use async_trait::async_trait;
 use celeriac_broker::Error;
 use tokio::task::JoinHandle;
 
-use super::consumer::Consumer;
-use super::step::Step;
+use crate::shared::{Consumer, Step};
 
 /// Reports that the worker is ready, and logs the cluster traffic from then on. Celery's last step is called
 /// `Evloop`.

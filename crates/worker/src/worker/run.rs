@@ -1,5 +1,5 @@
 //! Runs the steps of a worker: starts them, starts them again after each loss of the connection, and stops
-//! them (`celery/worker/consumer/consumer.py`). `lifecycle.rs` has the diagram of the states.
+//! them (`celery/worker/consumer/consumer.py`). `shared/lifecycle.rs` has the diagram of the states.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -10,14 +10,14 @@ use futures_util::FutureExt;
 use tokio::time::Instant;
 
 use super::blueprint::Blueprint;
-use super::consumer::Consumer;
-use super::lifecycle::State;
-use super::shutdown::Shutdown;
 use crate::base::backoff::{self, Reconnect};
 use crate::base::offload;
+use crate::base::shutdown::Shutdown;
 use crate::error::WorkerError;
 use crate::execute::Executor;
 use crate::request::Stage;
+use crate::shared::Consumer;
+use crate::shared::lifecycle::State;
 
 /// How long the result store may take to store the last revoked or lost tasks.
 const STORE_TIMEOUT: Duration = Duration::from_secs(2);

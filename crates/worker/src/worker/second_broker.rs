@@ -11,9 +11,8 @@ use tokio::task::JoinHandle;
 
 use super::blueprint::Blueprint;
 use super::connect::Connect;
-use super::consumer::Consumer;
-use super::step::Step;
 use crate::base::backoff::{self, Reconnect};
+use crate::shared::{Consumer, Step};
 
 /// The steps that use the second broker.
 const STEPS: &[&str] = &["Events", "Mingle", "Control", "Gossip", "Heart"];

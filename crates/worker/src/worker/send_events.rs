@@ -6,9 +6,8 @@ use async_trait::async_trait;
 use celeriac_broker::Error;
 use tokio::task::JoinHandle;
 
-use super::consumer::Consumer;
-use super::step::{Include, Step};
 use crate::observe::events::Dispatcher;
+use crate::shared::{Consumer, Include, Step};
 
 /// Runs the event dispatcher.
 #[derive(Default)]

@@ -11,7 +11,7 @@ use uuid::Uuid;
 use super::handlers::{self, Handlers};
 use crate::base::wall::now;
 use crate::broker::connection::Mailbox;
-use crate::worker::consumer::{Consumer, Election, Membership};
+use crate::shared::{Consumer, Election, Membership};
 
 /// How long it may take to send an event.
 const TIMEOUT: Duration = Duration::from_secs(5);

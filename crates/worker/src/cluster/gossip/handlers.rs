@@ -11,7 +11,7 @@ use celeriac_protocol::{Event, Signature, Value};
 use uuid::Uuid;
 
 use crate::publish::Call;
-use crate::worker::consumer::Consumer;
+use crate::shared::Consumer;
 
 /// After so many invalid events, ever fewer of those that cannot be decoded are logged.
 const LOGGED_EVENTS: u64 = 32;

@@ -14,7 +14,7 @@ use super::subscriptions::{Received, Subscriptions};
 use crate::base::wall::now;
 use crate::broker::connection::Mailbox;
 use crate::cluster::exchange::{is_refused, publish};
-use crate::worker::consumer::{ClusterMailbox, Consumer, Membership, random_node};
+use crate::shared::{ClusterMailbox, Consumer, Membership, random_node};
 
 /// How long the broker may take to accept the first message.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);

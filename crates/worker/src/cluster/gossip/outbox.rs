@@ -22,7 +22,7 @@ use tokio::time::Instant;
 use super::refusal::Refusal;
 use crate::cluster::exchange::{is_refused, publish_encoded};
 use crate::cluster::{heart, load};
-use crate::worker::consumer::Consumer;
+use crate::shared::Consumer;
 
 /// The most messages that wait for the broker. Further ones are dropped.
 const WAITING: usize = 4096;

@@ -1,6 +1,6 @@
 //! The cluster exchange cannot be used.
 
-use crate::worker::consumer::Consumer;
+use crate::shared::Consumer;
 
 /// The broker refuses the cluster exchange, or its messages cannot be read: this worker uses classic gossip instead.
 pub(super) struct Refusal {

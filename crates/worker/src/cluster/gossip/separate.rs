@@ -7,7 +7,7 @@ use celeriac_cluster::heart::IDENT;
 use celeriac_protocol::{Event, Map, Value};
 
 use super::outbox::Outgoing;
-use crate::worker::consumer::Consumer;
+use crate::shared::Consumer;
 
 /// The clock of these candidacies. Real ones stay below 2^62, so any candidate of Celery's beats it.
 const CLOCK: u64 = 5 << 60;

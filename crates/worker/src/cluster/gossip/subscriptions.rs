@@ -13,7 +13,7 @@ use uuid::Uuid;
 
 use crate::broker::connection::Mailbox;
 use crate::cluster::exchange::is_refused;
-use crate::worker::consumer::Consumer;
+use crate::shared::Consumer;
 
 /// The most received messages that wait to be handled.
 const WAITING: usize = 64;

@@ -22,7 +22,7 @@ use crate::base::wall::now;
 use crate::broker::topology::roster_of;
 use crate::cluster::load::{self, Loads};
 use crate::cluster::mingle::greet;
-use crate::worker::consumer::{Consumer, Election, Membership};
+use crate::shared::{Consumer, Election, Membership};
 
 /// The shortest wait in seconds.
 const SHORTEST: f64 = 0.01;

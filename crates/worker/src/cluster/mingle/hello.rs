@@ -14,7 +14,7 @@ use crate::base::wall::now;
 use crate::broker::connection::Mailbox;
 use crate::broker::topology::decode;
 use crate::cluster::question::Question;
-use crate::worker::consumer::Consumer;
+use crate::shared::Consumer;
 
 /// How long the other workers have to answer.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(1);

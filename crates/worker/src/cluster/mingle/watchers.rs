@@ -13,7 +13,7 @@ use super::hello::TIMEOUT;
 use crate::base::wall::now;
 use crate::broker::connection::Mailbox;
 use crate::cluster::exchange::{is_refused, publish};
-use crate::worker::consumer::{BUSY, ClusterMailbox, Consumer};
+use crate::shared::{BUSY, ClusterMailbox, Consumer};
 
 /// How long the leader has for the first page of its answer before all watchers are asked.
 const SILENCE: Duration = Duration::from_millis(200);

@@ -10,7 +10,7 @@ use super::turns::Turns;
 use crate::dispatch::Machine;
 use crate::limits::rule;
 use crate::request::Request;
-use crate::worker::consumer::Consumer;
+use crate::shared::Consumer;
 
 /// Later times are learned from later answers.
 const HORIZON: f64 = 3_600.0;

@@ -11,7 +11,7 @@ use tokio::sync::oneshot::{self, error::TryRecvError};
 use tokio::time::{Instant, timeout};
 
 use super::offers::Pending;
-use crate::worker::consumer::Consumer;
+use crate::shared::Consumer;
 
 /// Without an answer of the result store in this time, a call waits for the holder's end, and runs.
 const ANSWER: Duration = Duration::from_secs(20);

@@ -13,7 +13,7 @@ use crate::consume::dispatcher::Dispatcher;
 use crate::consume::{delayed_delivery, sessions};
 use crate::dispatch::Input;
 use crate::request::{RequestInfo, Stage};
-use crate::worker::consumer::Change;
+use crate::shared::Change;
 
 impl DeliveryLoop {
     /// Subscribes to all queues.

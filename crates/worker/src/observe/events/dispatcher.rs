@@ -20,8 +20,8 @@ use crate::base::backoff::Backoff;
 use crate::base::log_target;
 use crate::base::wall::now;
 use crate::broker::topology::EventSettings;
-use crate::cluster::traffic::ClusterTraffic;
-use crate::observe::counters::Counters;
+use crate::metrics::counters::Counters;
+use crate::metrics::traffic::ClusterTraffic;
 use crate::request::RequestInfo;
 use crate::settings::Settings;
 

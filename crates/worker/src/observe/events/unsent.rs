@@ -7,7 +7,7 @@ use celeriac_protocol::event::Event;
 
 use crate::base::lock::lock;
 use crate::base::log_target;
-use crate::observe::counters::Counters;
+use crate::metrics::counters::Counters;
 
 /// The group of events that are sent together.
 pub(super) const TASKS: &str = "task";

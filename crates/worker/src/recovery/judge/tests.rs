@@ -1,5 +1,5 @@
 use super::*;
-use crate::recovery::entry::Needs;
+use crate::shared::recovery_log::entry::Needs;
 
 const SECOND: Duration = Duration::from_secs(1);
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use crate::acks::AckHistory;
 use crate::error::WorkerError;
-use crate::worker::consumer::Consumer;
+use crate::shared::Consumer;
 
 /// Never exists.
 pub(crate) enum File {}

@@ -11,7 +11,7 @@ use rusqlite::{Connection, ErrorCode, OpenFlags, Transaction, TransactionBehavio
 
 use super::foreign;
 use crate::request::revokes::Revokes;
-use crate::worker::consumer::Consumer;
+use crate::shared::Consumer;
 
 /// The application id of the database: `celr`.
 const APPLICATION: i32 = 0x6365_6c72;

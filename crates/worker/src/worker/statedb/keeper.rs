@@ -14,7 +14,7 @@ use crate::acks::AckHistory;
 use crate::base::log_target;
 use crate::base::wall::now;
 use crate::error::WorkerError;
-use crate::worker::consumer::Consumer;
+use crate::shared::Consumer;
 
 /// The time between two saves.
 const INTERVAL: Duration = Duration::from_secs(1);

@@ -1,13 +1,9 @@
 use std::sync::Mutex;
 
-use celeriac_protocol::result::Exception;
-use celeriac_protocol::{State, TaskMeta, Value};
-use celeriac_results::{MemoryStore, ResultStore, Settings};
 use futures_util::FutureExt;
 use tokio::time::Instant;
 
 use super::*;
-use crate::execute::mark_revoked;
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -31,24 +27,4 @@ async fn all_revokes_outlast_an_outage_in_order_and_a_slow_store_gets_its_time()
     assert!(stored.lock().unwrap().len() >= CAPACITY);
     assert_eq!(marks.settled(2 * SECOND).await, 0);
     assert!(*stored.lock().unwrap() == ids);
-}
-
-#[tokio::test]
-async fn a_revoke_keeps_the_results_of_tasks_that_ended_or_run() {
-    let store: Arc<dyn ResultStore> = Arc::new(MemoryStore::new(Settings::default()));
-    let failure = Exception::new("ValueError", "builtins", "it broke");
-    let known = [
-        TaskMeta::success("done", Value::Int(1)),
-        TaskMeta::failure("failed", failure, None),
-        TaskMeta::started("runs", 1, "w1@test"),
-    ];
-    for meta in &known {
-        store.store(meta, None).await.unwrap();
-    }
-    let mut states = Vec::new();
-    for id in ["done", "failed", "runs", "unknown"] {
-        mark_revoked(&store, id).await.unwrap();
-        states.push(store.fetch(id).await.unwrap().state);
-    }
-    assert_eq!(states, [State::Success, State::Failure, State::Started, State::Revoked]);
 }

@@ -29,9 +29,9 @@ pub use self::pool_check::ChildProcesses;
 use self::pool_check::PoolCheck;
 pub(crate) use self::procfs::ProcessStat;
 use self::queue_lengths::QueueLengths;
-use super::metrics::Exposition;
-use crate::worker::consumer::Consumer;
-use crate::worker::shutdown::Shutdown;
+use crate::base::shutdown::Shutdown;
+use crate::metrics::Exposition;
+use crate::shared::Consumer;
 
 /// A question about the health of a worker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

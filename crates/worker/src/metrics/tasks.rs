@@ -6,11 +6,11 @@ use std::sync::{Arc, Mutex};
 
 use celeriac_protocol::{Properties, TaskHeaders, TaskMessage, Value};
 
+use super::counters::{Counter, TaskState};
 use super::exposition::Exposition;
 use super::histogram::Histogram;
 use crate::base::lock::lock;
 use crate::base::wall;
-use crate::observe::counters::{Counter, TaskState};
 
 /// The most task names with series of their own. Further tasks share the name [`OTHER`].
 const MAX_NAMES: usize = 200;

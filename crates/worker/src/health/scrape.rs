@@ -1,9 +1,9 @@
 //! The metrics that a scrape reads from the state of the worker. `docs/reference/metrics.md` lists all metrics.
 
 use super::procfs::ProcessStat;
-use crate::observe::metrics::Exposition;
+use crate::metrics::Exposition;
 use crate::request::Stage;
-use crate::worker::consumer::Consumer;
+use crate::shared::Consumer;
 
 pub(super) fn write(out: &mut Exposition, consumer: &Consumer) {
     out.gauge("celeriac_worker_info", "The name and the version of the worker.")

@@ -15,7 +15,7 @@ use super::procfs::ProcessStat;
 use crate::base::lock::lock;
 use crate::base::log_target;
 use crate::request::Stage;
-use crate::worker::consumer::Consumer;
+use crate::shared::Consumer;
 
 /// The pause between two checks, and the time after which an unanswered ping is a fault.
 const INTERVAL: Duration = Duration::from_secs(1);

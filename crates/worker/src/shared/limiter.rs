@@ -1,4 +1,6 @@
-//! What the delivery loop, the keeper and the metrics share.
+//! What the delivery loop, `limits/keeper.rs` and the metrics share. `limits.rs` explains its use.
+
+pub(crate) mod permits;
 
 use std::collections::HashSet;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -10,9 +12,9 @@ use chrono::{DateTime, Utc};
 use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 
-use super::permits::{Permit, Permits};
+use self::permits::{Permit, Permits};
 use crate::base::lock::lock;
-use crate::observe::metrics::Exposition;
+use crate::metrics::Exposition;
 use crate::request::RequestInfo;
 
 /// The most retries that wait to be reported. The locks of further ones end after [`RETRY_GAP`].
@@ -20,25 +22,25 @@ const MAX_RETRIES: usize = 50_000;
 
 /// A worker's access to the store of limits.
 pub(crate) struct Limiter {
-    pub(super) store: Store,
-    pub(super) broker: Broker,
+    pub(crate) store: Store,
+    pub(crate) broker: Broker,
     /// Whether the store may learn the broker's name: others look for its label as soon as they see it.
-    pub(super) is_labelled: AtomicBool,
-    pub(super) knows_broker: AtomicBool,
+    pub(crate) is_labelled: AtomicBool,
+    pub(crate) knows_broker: AtomicBool,
     /// Tells of an answer that names brokers.
-    pub(super) answered: Notify,
+    pub(crate) answered: Notify,
     /// The tasks that are known to be called without their limits.
-    pub(super) bypassed: Mutex<HashSet<String>>,
+    pub(crate) bypassed: Mutex<HashSet<String>>,
     pub(crate) permits: Arc<Permits>,
-    pub(super) outbox: Mutex<Outbox>,
+    pub(crate) outbox: Mutex<Outbox>,
     /// Has the keeper send a round at once.
-    pub(super) asked: Notify,
-    pub(super) view: Mutex<Option<Arc<View>>>,
+    pub(crate) asked: Notify,
+    pub(crate) view: Mutex<Option<Arc<View>>>,
 }
 
 /// What the next exchange takes along.
 #[derive(Default)]
-pub(super) struct Outbox {
+pub(crate) struct Outbox {
     pub round: Option<(Round, oneshot::Sender<Answer>)>,
     pub retries: Vec<(String, f64)>,
     pub term: u64,
@@ -66,11 +68,11 @@ pub(crate) struct View {
     pub backlogs: Vec<Backlog>,
     pub clients: u32,
     /// The names of all brokers, and of those with tasks that are not known to be this worker's.
-    pub(super) brokers: Vec<String>,
-    pub(super) strangers: Vec<String>,
+    pub(crate) brokers: Vec<String>,
+    pub(crate) strangers: Vec<String>,
     /// Whether the store has the name of this worker's broker, so that `brokers` has all older ones.
-    pub(super) is_registered: bool,
-    pub(super) lost_at: Option<f64>,
+    pub(crate) is_registered: bool,
+    pub(crate) lost_at: Option<f64>,
 }
 
 impl Limiter {
@@ -101,7 +103,7 @@ impl Limiter {
         self.knows_broker.load(Ordering::Relaxed) && self.view().is_some()
     }
 
-    pub(super) fn is_registered(&self) -> bool {
+    pub(crate) fn is_registered(&self) -> bool {
         lock(&self.view).as_ref().is_some_and(|view| view.is_registered)
     }
 

@@ -11,24 +11,25 @@ use tokio::time::Instant;
 
 use crate::acks::Receipt;
 use crate::base::lock::lock;
+use crate::base::log_target;
 use crate::request::RequestInfo;
 
 /// Shorter tasks in a row do not wait for their acknowledgements, which would double the exchanges.
 const SHORT: Duration = Duration::from_millis(30);
 
 /// The most late tasks that are kept after their ends.
-pub(super) const MAX_ENDED: usize = 4_096;
+pub(crate) const MAX_ENDED: usize = 4_096;
 
 /// The permits of a worker.
 #[derive(Default)]
 pub(crate) struct Permits {
     table: Mutex<Table>,
     /// Wakes the keeper.
-    pub(super) changed: Notify,
+    pub(crate) changed: Notify,
     /// Wakes the delivery loop: a permit has ended, or the store has answered.
     pub(crate) news: Notify,
     /// Tells of a late task that has run.
-    pub(super) has_ended: Notify,
+    pub(crate) has_ended: Notify,
 }
 
 #[derive(Default)]
@@ -57,7 +58,7 @@ struct Held {
 }
 
 /// A message that has to go through its queue, because only the broker can dead-letter it.
-pub(super) struct Rejected {
+pub(crate) struct Rejected {
     pub permit: String,
     pub queue: Arc<str>,
     pub message: Bytes,
@@ -65,7 +66,7 @@ pub(super) struct Rejected {
 
 impl Permits {
     /// Adds a permit. Its message is needed if the broker has dead letters.
-    pub(super) fn add(self: &Arc<Self>, hold: Hold, message: Option<(Arc<str>, Bytes)>) -> Permit {
+    pub(crate) fn add(self: &Arc<Self>, hold: Hold, message: Option<(Arc<str>, Bytes)>) -> Permit {
         let (id, mut table) = (hold.permit.clone(), lock(&self.table));
         table.by_id.insert(id.clone(), Held { hold, is_lost: false, request: None });
         table.in_use += 1;
@@ -96,12 +97,12 @@ impl Permits {
     }
 
     /// Whether a task waits for the next exchange.
-    pub(super) fn is_urgent(&self) -> bool {
+    pub(crate) fn is_urgent(&self) -> bool {
         !lock(&self.table).starts.is_empty()
     }
 
     /// What the next exchange reports: all permits, or those that have changed. Also the tasks that wait for that.
-    pub(super) fn report(&self, is_complete: bool) -> (Vec<Hold>, Vec<oneshot::Sender<()>>) {
+    pub(crate) fn report(&self, is_complete: bool) -> (Vec<Hold>, Vec<oneshot::Sender<()>>) {
         let table = &mut *lock(&self.table);
         let changed = table.unreported.drain().filter_map(|id| table.by_id.get(&id));
         let hold = |held: &Held| held.hold.clone();
@@ -111,7 +112,7 @@ impl Permits {
     }
 
     /// The store has taken note of these ends, and has given the entries of the `lost` permits to others.
-    pub(super) fn confirm(&self, sent: Instant, ended: &[String], lost: &[String]) {
+    pub(crate) fn confirm(&self, sent: Instant, ended: &[String], lost: &[String]) {
         let mut table = lock(&self.table);
         (table.is_away, table.renewed) = (false, Some(sent));
         ended.iter().for_each(|id| drop(table.by_id.remove(id)));
@@ -120,6 +121,7 @@ impl Permits {
                 held.is_lost = true;
                 let label = held.request.as_ref().map_or_else(|| held.hold.lane.clone(), |info| info.label());
                 tracing::warn!(
+                    target: log_target::PERMITS,
                     "The permit of {label} has expired while this worker was silent: it may run twice"
                 );
             }
@@ -127,24 +129,24 @@ impl Permits {
     }
 
     /// An exchange has failed.
-    pub(super) fn doubt(&self) {
+    pub(crate) fn doubt(&self) {
         lock(&self.table).is_away = true;
     }
 
-    pub(super) fn is_store_away(&self) -> bool {
+    pub(crate) fn is_store_away(&self) -> bool {
         lock(&self.table).is_away
     }
 
     /// The late tasks that have run since the last call.
-    pub(super) fn take_ended(&self) -> Vec<Arc<RequestInfo>> {
+    pub(crate) fn take_ended(&self) -> Vec<Arc<RequestInfo>> {
         std::mem::take(&mut lock(&self.table).ended)
     }
 
-    pub(super) fn take_rejected(&self) -> Vec<Rejected> {
+    pub(crate) fn take_rejected(&self) -> Vec<Rejected> {
         std::mem::take(&mut lock(&self.table).rejected)
     }
 
-    pub(super) fn set(&self, id: &str, state: HoldState) {
+    pub(crate) fn set(&self, id: &str, state: HoldState) {
         let mut table = lock(&self.table);
         let Some(held) = table.by_id.get_mut(id) else { return };
         held.hold.state = state;

@@ -10,7 +10,7 @@ use crate::broker::topology::{harmless, own_queue};
 use crate::settings::{Chosen, ExtraConfig};
 
 /// How long the broker keeps the log of an app without workers.
-pub(super) const UNUSED: Duration = Duration::from_secs(14 * 86_400);
+pub(crate) const UNUSED: Duration = Duration::from_secs(14 * 86_400);
 /// The schemes of `result_backend` with which no other worker sees a result.
 const UNSHARED: [&str; 5] = ["", "disabled", "rpc", "memory", "cache+memory"];
 
@@ -27,8 +27,8 @@ pub struct RecoverySettings {
     /// A hash of the result store's URL, without its password.
     pub(crate) store: String,
     /// Whether a worker can read the results that another has stored.
-    pub(super) shares_results: bool,
-    pub(super) chosen: Chosen,
+    pub(crate) shares_results: bool,
+    pub(crate) chosen: Chosen,
     /// `celeriac_recovery`.
     is_on: bool,
 }
@@ -72,7 +72,7 @@ impl RecoverySettings {
         Topology { queues: queues.into(), ..Topology::default() }
     }
 
-    pub(super) fn referrals(&self) -> String {
+    pub(crate) fn referrals(&self) -> String {
         format!("{}.referred", self.queue)
     }
 
@@ -82,7 +82,7 @@ impl RecoverySettings {
     }
 }
 
-pub(super) fn declaration(name: &str, transport: &dyn Transport) -> Queue {
+pub(crate) fn declaration(name: &str, transport: &dyn Transport) -> Queue {
     let mut queue = harmless(Queue { expires: Some(UNUSED), ..Queue::new(name) });
     if transport.capabilities().quorum_queues {
         // A quorum queue has no exclusive consumers, and keeps transient messages.

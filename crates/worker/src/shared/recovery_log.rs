@@ -1,4 +1,14 @@
-//! The app's log, and this worker's access to it.
+//! The app's log of running tasks, and this worker's access to it. `recovery.rs` explains its use.
+//!
+//! | file | job |
+//! |---|---|
+//! | `entry` | what is written to the log |
+//! | `describe` | what a record says about a request |
+//! | `records` | which of this worker's tasks the log knows |
+
+pub(crate) mod describe;
+pub(crate) mod entry;
+pub(crate) mod records;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
@@ -13,16 +23,16 @@ use tokio::time::Instant;
 use uuid::Uuid;
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::describe::{early, late, needs};
-use super::entry::{Entry, MISSED, Record, State, Task};
-use super::records::Records;
-use super::settings::{RecoverySettings, declaration};
+use self::describe::{early, late, needs};
+use self::entry::{Entry, MISSED, Record, State, Task};
+use self::records::Records;
 use crate::base::lock::lock;
-use crate::base::wall;
+use crate::base::{log_target, wall};
 use crate::broker::connection::BrokerConnection;
 use crate::broker::topology::ClusterExchange;
 use crate::request::{RequestInfo, TaskEntries};
 use crate::settings::Settings;
+use crate::settings::recovery::{RecoverySettings, declaration};
 
 /// For how long an entry without an answer may still arrive, through a proxy or by TCP's retransmissions.
 const STRAGGLING: Duration = Duration::from_secs(900);
@@ -33,20 +43,20 @@ const DENIED_PAUSE: Duration = Duration::from_secs(3600);
 /// The same after it has written to the log: its silence would fail its tasks.
 const REFUSED_PAUSE: Duration = Duration::from_secs(5);
 /// For how long after a worker's death the broker may still take it for the judge, and then some.
-pub(super) const ALERT: Duration = Duration::from_secs(15);
+pub(crate) const ALERT: Duration = Duration::from_secs(15);
 
 /// This worker's access to the log.
 pub(crate) struct RecoveryLog {
     pub(crate) settings: RecoverySettings,
     /// This worker in the log.
-    pub(super) worker: String,
-    pub(super) broker: Arc<BrokerConnection>,
-    pub(super) place: Option<String>,
+    pub(crate) worker: String,
+    pub(crate) broker: Arc<BrokerConnection>,
+    pub(crate) place: Option<String>,
     /// Notified when the log needs a judge now.
-    pub(super) wanted: Notify,
+    pub(crate) wanted: Notify,
     /// Notified when the judge may have gone. Until `alert_until`, the worker checks that often.
-    pub(super) alerted: Notify,
-    pub(super) alert_until: Mutex<Instant>,
+    pub(crate) alerted: Notify,
+    pub(crate) alert_until: Mutex<Instant>,
     /// Shared while this worker may pass verdicts.
     pub(crate) judging: tokio::sync::RwLock<()>,
     publisher: Arc<PublisherConnection>,
@@ -104,7 +114,7 @@ impl RecoveryLog {
         }
     }
 
-    pub(super) fn records(&self) -> MutexGuard<'_, Records> {
+    pub(crate) fn records(&self) -> MutexGuard<'_, Records> {
         lock(&self.records)
     }
 
@@ -133,31 +143,31 @@ impl RecoveryLog {
         self.alerted.notify_one();
     }
 
-    pub(super) fn is_denied(&self) -> bool {
+    pub(crate) fn is_denied(&self) -> bool {
         let pause = if self.has_written() { REFUSED_PAUSE } else { DENIED_PAUSE };
         lock(&self.denied).is_some_and(|at| at.elapsed() < pause)
     }
 
-    pub(super) fn has_written(&self) -> bool {
+    pub(crate) fn has_written(&self) -> bool {
         self.has_written.load(Ordering::Relaxed)
     }
 
     /// Pauses all use of the log if another attempt would not help.
-    pub(super) fn notice(&self, error: &Error) {
-        tracing::debug!("cannot use {}: {error}", self.settings.queue);
+    pub(crate) fn notice(&self, error: &Error) {
+        tracing::debug!(target: log_target::RECOVERY_LOG, "cannot use {}: {error}", self.settings.queue);
         if !error.is_recoverable() && !matches!(error, Error::NotFound(_) | Error::TooLarge { .. }) {
             *lock(&self.denied) = Some(Instant::now());
         }
     }
 
     /// Whether the worker of a record has ended; `None` if that cannot be seen from here.
-    pub(super) fn is_gone(&self, record: &Record) -> Option<bool> {
+    pub(crate) fn is_gone(&self, record: &Record) -> Option<bool> {
         (record.place.is_some() && record.place == self.place)
             .then(|| Presence::claim(&record.worker).is_some())
     }
 
     /// The record of a task. `None` if JSON cannot represent its headers.
-    pub(super) fn record(
+    pub(crate) fn record(
         &self,
         serial: u64,
         state: State,
@@ -177,7 +187,7 @@ impl RecoveryLog {
     }
 
     /// The record of calls that have gone back to their queues.
-    pub(super) fn returned(&self, calls: Vec<String>) -> Entry {
+    pub(crate) fn returned(&self, calls: Vec<String>) -> Entry {
         let serial = self.records().serial();
         self.entry(serial, State::Finished, Task::Returned(calls))
     }
@@ -209,7 +219,7 @@ impl RecoveryLog {
     }
 
     /// Appends an entry, and returns when the broker has it.
-    pub(super) async fn write(&self, entry: &Entry) -> Result<(), Error> {
+    pub(crate) async fn write(&self, entry: &Entry) -> Result<(), Error> {
         if let Entry::Case(_) = entry {
             return self.in_time(self.publish(&self.settings.referrals(), entry)).await;
         }
@@ -221,7 +231,7 @@ impl RecoveryLog {
     }
 
     /// See [`Connection::mark`](celeriac_broker::Connection::mark).
-    pub(super) async fn mark(&self) -> Result<Option<String>, Error> {
+    pub(crate) async fn mark(&self) -> Result<Option<String>, Error> {
         let mark = || async {
             let connection = self.publisher.connection().await?;
             let mark = connection.mark().await;
@@ -232,16 +242,16 @@ impl RecoveryLog {
     }
 
     /// Whether a replaced connection may still deliver a record that has been closed since.
-    pub(super) fn may_have_stragglers(&self) -> bool {
+    pub(crate) fn may_have_stragglers(&self) -> bool {
         lock(&self.unanswered).is_some_and(|at| at.elapsed() < STRAGGLING)
     }
 
-    pub(super) fn topology(&self, queue: &str) -> Topology {
+    pub(crate) fn topology(&self, queue: &str) -> Topology {
         Topology { queues: vec![declaration(queue, &*self.broker.transport)], ..Topology::default() }
     }
 
     /// Whether a queue is declared before any question about it.
-    pub(super) fn must_declare(&self) -> bool {
+    pub(crate) fn must_declare(&self) -> bool {
         self.broker.transport.quirks().logs_missing_queues
     }
 
@@ -270,7 +280,7 @@ impl RecoveryLog {
     }
 
     /// Sends an answer. Its worker asks again, or starts the task, if that fails.
-    pub(super) async fn reply(&self, queue: &str, entry: &Entry) {
+    pub(crate) async fn reply(&self, queue: &str, entry: &Entry) {
         if let Ok(message) = self.encode(entry).await {
             let address = Address::queue(queue);
             let publish = || self.publisher.publish(&address, message.clone());
@@ -284,7 +294,7 @@ impl RecoveryLog {
     }
 
     /// Reads an entry, if `accept_content` allows it and its signature is valid.
-    pub(super) async fn read(&self, message: &Message) -> Result<Entry, String> {
+    pub(crate) async fn read(&self, message: &Message) -> Result<Entry, String> {
         from_value(self.format.decode_value(message).await?).map_err(|error| error.to_string())
     }
 }

@@ -10,18 +10,18 @@ use super::entry::{Heartbeat, State};
 use crate::request::{End, RequestInfo};
 
 /// How often a record is written again. The judge holds it unacknowledged, which RabbitMQ allows for 30 minutes.
-pub(super) const RENEWAL: Duration = Duration::from_secs(300);
+pub(crate) const RENEWAL: Duration = Duration::from_secs(300);
 
 /// The records that are open, or whose last state is not written yet.
 #[derive(Default)]
-pub(super) struct Records {
+pub(crate) struct Records {
     by_serial: BTreeMap<u64, Own>,
     newest: u64,
     heartbeats: u64,
     /// Grows whenever the log may have a record that is closed here.
-    pub(super) closings: u64,
+    pub(crate) closings: u64,
     /// The same for late tasks that have succeeded. Their records fail nothing, so they wait for the next pulse.
-    pub(super) has_leftovers: bool,
+    pub(crate) has_leftovers: bool,
 }
 
 struct Own {
@@ -33,13 +33,13 @@ struct Own {
 }
 
 /// Whether this is a late task that has succeeded and is acknowledged.
-pub(super) fn is_leftover(info: &RequestInfo) -> bool {
+pub(crate) fn is_leftover(info: &RequestInfo) -> bool {
     info.policy.acks_late && info.progress.has_succeeded() && info.progress.end() == Some(End::Orderly)
 }
 
 impl Records {
     /// Opens a record, and returns its serial number. `is_written` says that the caller writes it.
-    pub(super) fn open(&mut self, info: Arc<RequestInfo>, is_written: bool) -> u64 {
+    pub(crate) fn open(&mut self, info: Arc<RequestInfo>, is_written: bool) -> u64 {
         info.progress.set_recorded(true);
         self.newest += 1;
         let written = is_written.then(|| (State::Open, Instant::now() + RENEWAL));
@@ -48,12 +48,12 @@ impl Records {
     }
 
     /// The serial number of a record that is never open.
-    pub(super) fn serial(&mut self) -> u64 {
+    pub(crate) fn serial(&mut self) -> u64 {
         self.newest += 1;
         self.newest
     }
 
-    pub(super) fn close(&mut self, serial: u64) {
+    pub(crate) fn close(&mut self, serial: u64) {
         if let Some(own) = self.by_serial.remove(&serial) {
             own.info.progress.set_recorded(false);
             self.closings += 1;
@@ -61,12 +61,12 @@ impl Records {
     }
 
     /// Whether the log needs no further pulse.
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.by_serial.is_empty() && !self.has_leftovers
     }
 
     /// Closes the records of which the log needs no more, and returns those that have to be written.
-    pub(super) fn update(&mut self) -> Vec<(u64, State, Arc<RequestInfo>)> {
+    pub(crate) fn update(&mut self) -> Vec<(u64, State, Arc<RequestInfo>)> {
         let (mut due, before) = (Vec::new(), self.by_serial.len());
         let (mut acknowledged, now) = (0, Instant::now());
         self.by_serial.retain(|serial, Own { info, written, has_advanced }| {
@@ -91,19 +91,19 @@ impl Records {
         due
     }
 
-    pub(super) fn written(&mut self, serial: u64, state: State) {
+    pub(crate) fn written(&mut self, serial: u64, state: State) {
         if let Some(own) = self.by_serial.get_mut(&serial) {
             own.written = Some((state, Instant::now() + RENEWAL));
         }
     }
 
     /// Has everything written again: a broker that restarts may lose both entries and their acknowledgements.
-    pub(super) fn doubt(&mut self) {
+    pub(crate) fn doubt(&mut self) {
         self.by_serial.values_mut().for_each(|own| own.written = None);
         self.closings += u64::from(self.newest > 0);
     }
 
-    pub(super) fn heartbeat(&mut self, worker: &str) -> Heartbeat {
+    pub(crate) fn heartbeat(&mut self, worker: &str) -> Heartbeat {
         self.heartbeats += 1;
         self.closings += u64::from(std::mem::take(&mut self.has_leftovers));
         let open = self.by_serial.keys().copied().collect();

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use tokio::sync::Mutex;
 
-use crate::observe::metrics::Exposition;
-use crate::worker::consumer::Consumer;
+use crate::metrics::Exposition;
+use crate::shared::Consumer;
 
 /// The most queues that are reported: remote control can add any number.
 const MAX_QUEUES: usize = 100;

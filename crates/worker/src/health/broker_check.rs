@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::base::lock::lock;
 use crate::base::log_target;
-use crate::worker::consumer::Consumer;
+use crate::shared::Consumer;
 
 /// The pause between two questions.
 const INTERVAL: Duration = Duration::from_secs(2);

@@ -18,7 +18,7 @@ const MAX_DECOMPRESSED: usize = 64 << 20;
 /// The most bytes of the calls that follow a task in its record.
 const MAX_EMBED: usize = 2 << 20;
 
-pub(super) fn call(info: &RequestInfo) -> String {
+pub(crate) fn call(info: &RequestInfo) -> String {
     let mut call = Xxh3::new();
     for part in [info.headers.id.as_bytes(), &info.headers.retries.to_le_bytes(), &info.body.data] {
         call.update(part);

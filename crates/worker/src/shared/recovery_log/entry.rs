@@ -4,15 +4,17 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::dispatch::Answer;
+
 /// The longest time between two heartbeats of a worker with open records.
 const PULSE: Duration = Duration::from_secs(2);
 /// The silence of a worker that has missed three heartbeats.
-pub(super) const MISSED: Duration = Duration::from_secs(7);
+pub(crate) const MISSED: Duration = Duration::from_secs(7);
 
 /// A message of the log, or an answer to one.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum Entry {
+pub(crate) enum Entry {
     Record(Box<Record>),
     Heartbeat(Heartbeat),
     /// The judge sends it to itself. When it returns, the judge has read all that was written before.
@@ -27,7 +29,7 @@ pub(super) enum Entry {
 
 /// A task that a worker has started, or is about to. It replaces an earlier record with the same serial number.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub(super) struct Record {
+pub(crate) struct Record {
     /// Random for each start of a worker, because two workers may have one name.
     pub worker: String,
     pub serial: u64,
@@ -47,7 +49,7 @@ pub(super) struct Record {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum State {
+pub(crate) enum State {
     /// It runs for as long as the worker's heartbeats list it.
     Open,
     /// The worker knows that it gets no outcome.
@@ -58,7 +60,7 @@ pub(super) enum State {
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum Task {
+pub(crate) enum Task {
     Early(Early),
     Late(Late),
     /// The [calls](Late::call) that a worker has returned to their queues. Their next delivery is no sign of a death.
@@ -67,7 +69,7 @@ pub(super) enum Task {
 
 /// A task that was acknowledged early, so only this record can end it.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub(super) struct Early {
+pub(crate) struct Early {
     pub queue: String,
     /// Its message in kombu's JSON.
     pub envelope: String,
@@ -80,7 +82,7 @@ pub(super) struct Early {
 
 /// What a worker must have to fail a task.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-pub(super) struct Needs {
+pub(crate) struct Needs {
     /// A hash of the result store's URL.
     pub store: String,
     /// The names of the errbacks whose code the task's own worker has.
@@ -89,7 +91,7 @@ pub(super) struct Needs {
 
 /// An early task whose worker the judge has found dead.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub(super) struct Case {
+pub(crate) struct Case {
     pub hostname: String,
     pub task: Early,
     /// False if its end may have gone unrecorded.
@@ -100,7 +102,7 @@ pub(super) struct Case {
 
 /// A task whose message the broker delivers again.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub(super) struct Late {
+pub(crate) struct Late {
     /// A hash of its id, retries, handovers and body.
     pub call: String,
     /// The hash of its whole message, if its id is random.
@@ -120,7 +122,7 @@ pub(super) struct Late {
 ///
 /// The last one also shows that the broker has not restarted since: RabbitMQ would have erased it, and Redis its mark.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-pub(super) struct Heartbeat {
+pub(crate) struct Heartbeat {
     pub worker: String,
     /// Counts up, because a reconnect may change the order.
     pub number: u64,
@@ -134,18 +136,6 @@ pub(super) struct Heartbeat {
     pub is_draining: bool,
 }
 
-/// What other workers have done with a redelivered task.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub(crate) enum Answer {
-    /// So many have died with it, as far as the log knows.
-    Deaths(u32),
-    /// One may still run it.
-    Running,
-    /// One has run it to its end.
-    Finished,
-}
-
 impl Entry {
     /// Whether it has to survive a restart of the broker. Of the heartbeats, only a worker's last one does.
     pub(super) fn is_persistent(&self) -> bool {
@@ -154,7 +144,7 @@ impl Entry {
 }
 
 impl Heartbeat {
-    pub(super) fn closes(&self, record: &Record) -> bool {
+    pub(crate) fn closes(&self, record: &Record) -> bool {
         record.state == State::Open
             && record.serial <= self.newest
             && self.open.binary_search(&record.serial).is_err()
@@ -162,6 +152,6 @@ impl Heartbeat {
 }
 
 /// The time between two heartbeats of a worker that counts as dead after this silence.
-pub(super) fn pulse(lost_after: Option<Duration>) -> Duration {
+pub(crate) fn pulse(lost_after: Option<Duration>) -> Duration {
     lost_after.map_or(PULSE, |silence| PULSE.min(silence / 5))
 }

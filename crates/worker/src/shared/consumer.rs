@@ -2,30 +2,26 @@
 //!
 //! [`Consumer`] has no behaviour of its own: each component owns its state and the methods that change it.
 
-mod cluster;
-mod queues;
-
 use std::sync::Arc;
 
 use celeriac_broker::{Connection, Error};
 use celeriac_protocol::LamportClock;
 use celeriac_results::ResultStore;
 
-pub use self::cluster::Cluster;
-pub(crate) use self::cluster::{BUSY, ClusterMailbox, ELECTIONS, Election, Membership, random_node};
-pub(crate) use self::queues::{Change, ConsumedQueues};
+use super::cluster::Cluster;
 use super::lifecycle::Lifecycle;
-use super::shutdown::ShutdownHandle;
+use super::limiter::Limiter;
+use super::queues::{Change, ConsumedQueues};
+use super::recovery_log::RecoveryLog;
+use crate::base::shutdown::ShutdownHandle;
 use crate::broker::connection::BrokerConnection;
 use crate::broker::topology::Codec;
-use crate::cluster::traffic::ClusterTraffic;
 use crate::execute::Pool;
-use crate::limits::Limiter;
-use crate::observe::counters::Counters;
+use crate::metrics::TaskMetrics;
+use crate::metrics::counters::Counters;
+use crate::metrics::traffic::ClusterTraffic;
 use crate::observe::events::{Dispatcher, Observer};
-use crate::observe::metrics::TaskMetrics;
 use crate::publish::Producer;
-use crate::recovery::RecoveryLog;
 use crate::request::revokes::{RevokedResults, Revokes};
 use crate::request::{Handovers, HeldRequests, TaskEntries};
 use crate::settings::Settings;
