@@ -5,6 +5,7 @@ mod clippy;
 mod cycles;
 mod features;
 mod graph;
+mod layers;
 mod length;
 mod tiers;
 
@@ -13,8 +14,8 @@ use celeriac_testkit::workspace_root;
 
 use graph::Graph;
 
-/// Checks the dependencies between crates, import cycles between files, the purity of the cores, the length of files,
-/// and that every test has a tier.
+/// Checks the dependencies between crates and between the worker's folders, import cycles between files, the purity of
+/// the cores, the length of files, and that every test has a tier.
 ///
 /// # Errors
 /// Lists everything that is wrong; warnings are only printed.
@@ -24,6 +25,7 @@ pub fn lint() -> Result<()> {
     wrong.extend(features::check()?);
     wrong.extend(clippy::check(workspace_root()));
     wrong.extend(cycles::check(workspace_root())?);
+    wrong.extend(layers::check(workspace_root())?);
     wrong.extend(tiers::check(workspace_root(), graph.members().flat_map(|package| &package.targets))?);
     let lengths = length::check(workspace_root())?;
     wrong.extend(lengths.wrong);
@@ -34,6 +36,6 @@ pub fn lint() -> Result<()> {
         eprintln!("lint: error: {error}");
     }
     ensure!(wrong.is_empty(), "{} rules are broken", wrong.len());
-    eprintln!("lint: the arrows, the imports, the cores, the tiers and the lengths hold");
+    eprintln!("lint: the arrows, the layers, the imports, the cores, the tiers and the lengths hold");
     Ok(())
 }

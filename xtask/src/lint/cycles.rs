@@ -12,7 +12,7 @@ use std::path::Path;
 use std::process::Command;
 use std::{fs, io};
 
-use modules::{Imports, Modules};
+pub use modules::{Imports, Modules};
 
 /// A line for each group of files that import each other.
 pub fn check(root: &Path) -> io::Result<Vec<String>> {
