@@ -19,6 +19,8 @@ pub fn spawn(command: &str, dir: &Path, arguments: &[&str]) -> Result<Child> {
     // Celery warns about running as root, because others may send harmful tasks. Nobody else can send tasks
     // here.
     worker.env("C_FORCE_ROOT", "1");
+    // A Python worker caches bytecode there, and the demo leaves nothing behind.
+    worker.env("TMPDIR", dir);
     worker.stdin(Stdio::piped()).stdout(Stdio::piped()).process_group(0).kill_on_drop(true);
     worker.spawn().context("cannot start a worker")
 }
