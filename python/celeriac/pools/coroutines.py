@@ -46,7 +46,7 @@ class OwnThread:
 
 
 class RunningJob:
-    __slots__ = ("call", "id", "name", "outcome", "overdue", "tracer", "unfinished")
+    __slots__ = ("call", "id", "is_closing", "name", "outcome", "overdue", "tracer", "unfinished")
     tracer: Caller | OwnThread
 
     def __init__(self, job: Job) -> None:
@@ -59,6 +59,8 @@ class RunningJob:
         self.outcome: Exception | None = None
         #: The calls that were unfinished at the hard limit. They fail even if they catch their cancellation.
         self.overdue: tuple[Call, ...] = ()
+        #: While the loop closes, thousands of tracers would use up the time that their coroutines have for cleaning up.
+        self.is_closing = False
 
     def start(self, call: Call, loop: Any) -> None:
         """In the loop's thread. A cancelled task must not begin again. Its errbacks, which have no id, still run."""
@@ -71,7 +73,8 @@ class RunningJob:
         if self.call is call:
             self.call = None
         self.unfinished.remove(call)
-        self.tracer.resume()
+        if not self.is_closing:
+            self.tracer.resume()
 
     def interrupt(self, error: Exception) -> None:
         if self.call:
@@ -195,7 +198,12 @@ class Coroutines(Threads):
         self.in_loop(self.loop.stop)
         self.loop_thread.join(STOP_TIMEOUT)
         if not self.loop_thread.is_alive():
+            waiting = [job for job in list(self.running.values()) if job.unfinished]
+            for job in waiting:
+                job.is_closing = True
             loops.close(self.loop)
+            for job in waiting:
+                job.tracer.resume()
 
     def has_abandoned_tasks(self) -> bool:
         return bool(self.running)
