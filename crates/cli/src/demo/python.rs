@@ -49,6 +49,7 @@ pub async fn count(dir: &Path, files: &[PathBuf]) -> Result<Option<WordCount>> {
 /// The version of Celery in an interpreter; `None` without Celery, or without SQLAlchemy for its SQLite broker.
 async fn celery(python: &Path) -> Option<String> {
     let mut command = Command::from(python_with_package(python, BOOTSTRAP).ok()?);
+    command.env("PYTHONDONTWRITEBYTECODE", "1"); // the cache would outlast the demo
     command.arg("start.demo").stdin(Stdio::null()).kill_on_drop(true);
     let output = command.output().await.ok().filter(|output| output.status.success())?;
     Some(String::from_utf8_lossy(&output.stdout).trim().to_owned())
