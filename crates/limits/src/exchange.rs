@@ -147,7 +147,7 @@ pub struct Offer {
     pub delivery: String,
     /// The same for each delivery of the message, if that can be recognized.
     pub id: String,
-    /// Whether an earlier delivery may have been stored.
+    /// Whether another delivery may have been stored.
     pub is_redelivered: bool,
     /// The id of the task.
     pub task_id: String,

@@ -98,12 +98,8 @@ fn the_guarantees_hold_for_100_more() {
 }
 
 mod long {
-    /// A worker moves a limited task to the store even if its claim has lapsed. If the redelivered message has got there
-    /// first, the task runs twice.
-    const OPEN_DEFECT: u64 = 712;
-
     #[test]
     fn the_guarantees_hold_for_800_more() {
-        super::check((200..1_000).filter(|seed| *seed != OPEN_DEFECT));
+        super::check(200..1_000);
     }
 }

@@ -150,10 +150,20 @@ impl<'a> Play<'a> {
     fn fails_wrongly(&self, call: usize) -> bool {
         self.results(call).any(|(at, result)| match result {
             Stored::Success | Stored::OwnFailure => false,
-            Stored::WorkerLost => self.plan.calls[call].is_late || !self.runs_of(call).any(|run| self.counts_as_dead(run.process, at)),
-// As in Celery, a task fails if the broker does not take its retry.
-Stored::UnsentRetry => !self.plan.faults.iter().any(|(start, fault)| matches!(fault, Fault::BrokerRestarts(length) if (*start..start + length + self.in_flight).contains(&at))),
-Stored::OtherFailure => true,
+            Stored::WorkerLost => {
+                self.plan.calls[call].is_late
+                    || !self.runs_of(call).any(|run| self.counts_as_dead(run.process, at))
+            }
+            // As in Celery, a task fails if the broker does not take its retry.
+            Stored::UnsentRetry => !self.is_broker_down(at),
+            Stored::OtherFailure => true,
+        })
+    }
+
+    fn is_broker_down(&self, now: Time) -> bool {
+        self.plan.faults.iter().any(|&(start, fault)| match fault {
+            Fault::BrokerRestarts(length) => (start..start + length + self.in_flight).contains(&now),
+            _ => false,
         })
     }
 

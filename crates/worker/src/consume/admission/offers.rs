@@ -18,6 +18,19 @@ pub(super) struct Pending {
     pub since: Instant,
 }
 
+impl Pending {
+    fn current_offer(&self) -> Offer {
+        let age = self.since.elapsed().as_secs_f64();
+        Offer {
+            age,
+            expires_in: self.offer.expires_in.map(|seconds| seconds - age),
+            // Once the claim has lapsed, another worker may have stored a later delivery of this message.
+            is_redelivered: self.offer.is_redelivered || !self.request.ack.is_claimed(),
+            ..self.offer.clone()
+        }
+    }
+}
+
 /// Their messages stay with the broker meanwhile.
 #[derive(Default)]
 pub(super) struct Offers {
@@ -43,11 +56,7 @@ impl Offers {
             bytes += one.offer.message.len();
             is_first || bytes <= MAX_BYTES
         };
-        let aged = |one: &Pending| {
-            let age = one.since.elapsed().as_secs_f64();
-            Offer { age, expires_in: one.offer.expires_in.map(|seconds| seconds - age), ..one.offer.clone() }
-        };
-        self.pending.iter().take(MAX_COUNT).take_while(fits).map(aged).collect()
+        self.pending.iter().take(MAX_COUNT).take_while(fits).map(Pending::current_offer).collect()
     }
 
     pub(super) fn pop(&mut self, machine: &mut Machine<Box<Request>>) -> Option<Pending> {
