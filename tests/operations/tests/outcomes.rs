@@ -13,6 +13,28 @@ fn worker(project: &Project) -> Process {
 }
 
 #[test]
+fn a_late_task_whose_process_dies_after_its_end_runs_again_only_as_with_celery() {
+    for program in [Program::Celery, Program::Celeriac] {
+        for (rejects, runs) in [(false, 1), (true, 2)] {
+            let settings = format!(r#"{{"task_reject_on_worker_lost": {rejects}}}"#);
+            let project = Project::on_redis(APP).with("SETTINGS", settings);
+            let worker =
+                project.worker(program, &["-c", "1", "--prefetch-multiplier", "1", "--without-mingle"]);
+            project.in_app("dies_after_its_end.delay()");
+            project.wait_for_notes("runs", 1);
+            // Celery gives a task to another process if it dies before the worker has seen its start.
+            project.in_app("app.control.ping(limit=1, timeout=100)");
+            project.release("gate");
+            worker.wait_for_line("exitcode 3", DEADLINE);
+            project.wait_for_notes("runs", runs);
+            project.in_app("echo.delay(1).get(100)");
+            stop(&worker);
+            assert_eq!(project.notes("runs").len(), runs, "{}", worker.log());
+        }
+    }
+}
+
+#[test]
 fn no_command_undoes_a_later_one() {
     let mut project = Project::on_rabbitmq(APP);
     // A batch of revokes then takes longer than a reply waits for it.

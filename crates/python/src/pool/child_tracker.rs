@@ -90,7 +90,7 @@ impl ChildTracker {
         let running: Vec<Token> =
             state.processes.running(id).into_iter().map(|running| running.token).collect();
         let begun = child.begun().unwrap_or_default();
-        let Ended { lost, unreported } = state.scheduler.ended(id, &running, begun, Instant::now());
+        let Ended { mut lost, unreported } = state.scheduler.ended(id, &running, begun, Instant::now());
         for token in lost.iter().chain(&unreported) {
             state.started(id, *token, false);
         }
@@ -113,10 +113,23 @@ impl ChildTracker {
                 "Process '{name}' has ended before the result store is back: the results that it held are lost"
             );
         }
+        for token in unreported {
+            let Some(held) = state.requests.get(token) else { continue };
+            let info = &held.request.info;
+            tracing::warn!(
+                "{} has finished, but its child process died before reporting the outcome",
+                info.label()
+            );
+            // Celery settles it as lost. An early task needs no settlement, so it keeps the outcome that it has stored.
+            if info.policy.acks_late {
+                lost.push(token);
+            } else {
+                state.requests.remove(token);
+            }
+        }
         if !state.is_closed {
             self.lost(state, lost, status);
         }
-        self.unreported(state, unreported);
     }
 
     fn answered(&self, state: &mut State, id: ChildId, reply: Reply) {
@@ -151,6 +164,8 @@ impl ChildTracker {
         match sends {
             Sends::Unconfirmed => held.request.info.progress.doubt(),
             Sends::Confirmed => {}
+            // The last part of a chord sends the body only after its result is confirmed.
+            Sends::Nothing if stage == Stage::ResultSent && held.request.info.headers.group.is_some() => {}
             Sends::Nothing => held.request.info.progress.sent_nothing(),
         }
         match stage {
@@ -184,26 +199,12 @@ impl ChildTracker {
         }
     }
 
-    /// These jobs ran when their child died.
+    /// These jobs have died with their child.
     fn lost(&self, state: &mut State, tokens: Vec<Token>, status: i32) {
         for token in tokens {
             if let Some(held) = state.requests.remove(token) {
                 let text = exit_status::worker_lost(status, token);
                 self.settler.settle_soon(held, Unfinished::Lost(text));
-            }
-        }
-    }
-
-    /// These jobs had ended before their child died, but nobody knows how. Those that are acknowledged late run again.
-    fn unreported(&self, state: &mut State, tokens: Vec<Token>) {
-        for token in tokens {
-            let Some(held) = state.requests.remove(token) else { continue };
-            tracing::warn!(
-                "{} has finished, but its child process died before reporting the outcome",
-                held.request.info.label()
-            );
-            if held.request.info.policy.acks_late {
-                state.submit(held);
             }
         }
     }

@@ -30,6 +30,32 @@ def gated(size):
     return "x" * size
 
 
+class FatalToReportError(Exception):
+    """Ends the process when its ended task is reported: Celery pickles the error then, and celeriac shows it."""
+
+    def exit_outside_tracer(self):
+        if not app.current_task:
+            wait_for("gate")
+            os._exit(3)
+
+    def __reduce__(self):
+        self.exit_outside_tracer()
+        return super().__reduce__()
+
+    def __repr__(self):
+        self.exit_outside_tracer()
+        return super().__repr__()
+
+
+@app.task(acks_late=True)
+def dies_after_its_end():
+    is_first = not os.path.exists("runs.notes")
+    with open("runs.notes", "a") as notes:
+        notes.write("began\n")
+    if is_first:
+        raise FatalToReportError
+
+
 @control.control_command()
 def unrevoke(_, task_id, gate="."):
     wait_for(gate)
