@@ -17,7 +17,7 @@ use anyhow::{Error, Result, bail};
 use celeriac_testkit::{Process, workspace_root};
 
 use super::options::Options;
-use super::programs::{build_as_pip, build_release};
+use super::programs::{build_as_pip, build_chatter};
 use faults::{crash, elect, kill_watchers};
 use plan::Plan;
 use plan::System;
@@ -35,8 +35,8 @@ const CANDIDATES: usize = 40;
 /// When a program does not build, or some cluster did not do what it must.
 pub fn chatter(options: &Options) -> Result<()> {
     let plan = &Plan::new(options)?;
-    // Only the clusters need the programs of `benches`, whose build takes much longer.
-    let celeriac = if plan.clusters().next().is_some() { build_release() } else { build_as_pip() }?;
+    let celeriac = build_as_pip()?;
+    build_chatter()?;
     if plan.redis_seconds > 0 {
         idle_redis::measure(&celeriac, SETTLE, Duration::from_secs(plan.redis_seconds))?;
     }

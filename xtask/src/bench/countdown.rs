@@ -11,7 +11,7 @@ use chrono::{DateTime, SecondsFormat, TimeDelta, Utc};
 
 use super::driver::{Figures, Row, run};
 use super::options::Options;
-use super::programs::{Worker, build_release};
+use super::programs::{Worker, build_as_pip};
 use super::sender::Sender;
 use super::table::quantile;
 use super::{cpu, fill::QUEUE};
@@ -32,12 +32,12 @@ const PATIENCE: Duration = Duration::from_secs(30);
 pub fn countdown(options: &Options) -> Result<()> {
     let (many, few): (u32, u32) = (options.get("--count")?, options.get("--celery")?);
     let (seconds, size) = (options.get("--seconds")?, options.get("--size")?);
-    build_release()?;
+    let celeriac = Worker::Python(Some(build_as_pip()?));
     let rows = Broker::NAMES.map(|broker| {
         let all = [
             ("Celery", Worker::CELERY, few),
-            ("celeriac", Worker::python(), few),
-            ("celeriac", Worker::python(), many),
+            ("celeriac", celeriac.clone(), few),
+            ("celeriac", celeriac.clone(), many),
         ];
         let contenders = all.into_iter().filter(|(.., count)| *count > 0);
         let contenders =

@@ -98,7 +98,7 @@ pub fn start_until_ready(worker: &Command) -> Result<(Process, f64)> {
 /// apart, they would select different features, and each would compile the dependencies again. Returns the command.
 pub fn build_release() -> Result<PathBuf> {
     setup()?;
-    let packages = ["celeriac", "celeriac-cli", "celeriac-chatter", "celeriac-load", "celeriac-state-load"];
+    let packages = ["celeriac", "celeriac-cli", "celeriac-load", "celeriac-state-load"];
     let mut build = cargo(["build", "--release", FEATURES, "--bins", "--example", "hello"]);
     run(build.args(packages.map(|name| format!("--package={name}"))))?;
     Ok(target("release/celeriac"))
@@ -118,6 +118,12 @@ pub fn build_as_pip() -> Result<PathBuf> {
     std::fs::create_dir_all(target("pip/stripped"))?;
     run(Command::new("strip").arg("-o").arg(&celeriac).arg(target("pip/celeriac")))?;
     Ok(celeriac)
+}
+
+/// Builds the worker of the idle clusters with the command's features, so that they share their dependencies.
+pub fn build_chatter() -> Result<()> {
+    let packages = ["--package=celeriac-cli", "--package=celeriac-chatter"];
+    run(cargo(["build", "--profile", "pip", "--bin", "celeriac-chatter"]).args(packages))
 }
 
 /// The build that `--program` names, or else that of [`build_as_pip`].

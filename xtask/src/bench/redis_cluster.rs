@@ -11,6 +11,7 @@ use serde_json::Value;
 use crate::bench::chatter::swarm::program;
 use crate::bench::cpu;
 use crate::bench::driver::Figures;
+use crate::bench::programs::build_chatter;
 use crate::bench::table::median;
 use crate::cargo::output;
 
@@ -32,6 +33,7 @@ struct Count {
 
 /// Starts so many workers at once, and counts while they have nothing to do.
 pub fn chatter(size: usize) -> Result<Figures> {
+    build_chatter()?;
     let server = Redis::start();
     let begun = Instant::now();
     let workers: Vec<Process> =

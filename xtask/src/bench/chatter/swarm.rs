@@ -253,7 +253,7 @@ impl Drop for Swarm {
 
 /// The bench's own program.
 pub fn program() -> Command {
-    Command::new(workspace_root().join("target/release/celeriac-chatter"))
+    Command::new(workspace_root().join("target/pip/celeriac-chatter"))
 }
 
 /// A worker with its defaults, apart from the one task at a time.
@@ -265,7 +265,7 @@ fn command(system: System, url: &str, name: &str, log: &Path) -> Command {
         command.env("BROKER", url).env("C_FORCE_ROOT", "1");
         command
     } else if system == System::Signed {
-        let mut command = Command::new(workspace_root().join("target/release/celeriac"));
+        let mut command = Command::new(workspace_root().join("target/pip/stripped/celeriac"));
         command.arg("--python").arg(Python::find().command().get_program());
         command.args(["-A", "signedapp"]).args(options).args(["-P", "solo"]);
         command.current_dir(workspace_root().join("benches/chatter"));
