@@ -36,7 +36,7 @@ const CELERY: Runner = Python(python::celery::run);
 const COMMANDS: &[(&str, Runner, &str)] = &[
     ("worker", Python(python::worker::run), "Run the tasks of a Python Celery app"),
     ("check", Python(check::run), "Report whether the worker would work with an app; consumes no task"),
-    ("beat", Python(python::beat::run), "Send the periodic tasks of an app; any number of instances may run"),
+    ("beat", Python(python::beat::run), "Send the periodic tasks of an app; instances elect one sender if the broker allows it"),
     ("multi", Python(python::multi::run), "Start and stop several workers in the background"),
     ("schedule", AppOrBroker(python::beat::schedule), "List, pause, resume or run periodic tasks"),
     ("monitor", Python(monitor::run), "Show the cluster in a browser, and retry failed tasks"),

@@ -70,7 +70,7 @@ pub fn command() -> clap::Command {
 pub(super) enum Command {
     /// Start a worker.
     Worker(Worker),
-    /// Send the periodic tasks; any number of instances may run.
+    /// Send the periodic tasks; instances elect one sender if the broker allows it.
     Beat(beat::Options),
     /// List, pause, resume or run periodic tasks.
     Schedule(schedule::Options),

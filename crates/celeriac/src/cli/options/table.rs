@@ -77,7 +77,7 @@ pub const GROUPS: &[Group] = &[
             .help("Scale the pool with the load, between a maximum and a minimum, for example 10,3."),
     ] },
     Group { title: "Embedded Beat Options", global: false, environment: WORKER, options: &[
-        option("beat").short('B').help("Also send the app's periodic tasks; any number of workers may do so."),
+        option("beat").short('B').help("Also send the app's periodic tasks; workers elect one sender if the broker allows it."),
         option("schedule-filename").alias("schedule").short('s').takes(Text, "SCHEDULE").hidden()
             .help("The file in which Celery keeps the last run times."),
         option("scheduler").takes(Text, "SCHEDULER").hidden().help("The scheduler's class."),
