@@ -25,6 +25,7 @@ use crate::subscriber::{Subscriber, Subscribers};
 
 pub static IO: IoRuntime = IoRuntime::new("celeriac-pubsub", None);
 
+/// How long a shutdown waits for a pull. The messages of a slower one return at their deadline.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The service's limit for the value of an attribute, in bytes.
 const MAX_ATTRIBUTE: usize = 1024;

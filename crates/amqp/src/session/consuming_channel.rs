@@ -20,6 +20,7 @@ use crate::lock::lock;
 use crate::wire::frame::check_short_string;
 use crate::wire::method::{self, Method};
 
+/// How long the broker may take to close the channel. The program then continues.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The channel of a session, with its consumers.

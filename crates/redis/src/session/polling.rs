@@ -8,7 +8,8 @@ use tokio::time::{Instant, sleep_until};
 use super::held::ConsumedQueue;
 use crate::client::RedisClient;
 
-/// The time between two polls doubles from the first to the second while nothing happens.
+/// The time between two polls doubles from the first to the second while nothing happens. An idle session polls even
+/// with notifications, in case one is lost.
 const MIN_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_INTERVAL: Duration = Duration::from_secs(10);
 /// How many times as often the lists are polled when that is the only way to find a message.
