@@ -6,24 +6,24 @@
 
 mod acknowledgement;
 mod change_log;
-mod doubt;
 mod handle;
 mod history;
 mod journal;
 mod message_key;
 mod redelivered;
 mod reports;
+mod rerun;
 mod session;
 mod tags;
 mod timeout;
 
 pub(crate) use self::acknowledgement::Acknowledgement;
-pub(crate) use self::doubt::Doubt;
 pub(crate) use self::handle::{AckHandle, Receipt};
 pub(crate) use self::history::AckHistory;
 pub(crate) use self::journal::acknowledgement_line;
 pub(crate) use self::message_key::MessageKey;
 pub(crate) use self::redelivered::Redelivered;
 pub(crate) use self::reports::Reports;
+pub(crate) use self::rerun::RerunReason;
 pub(crate) use self::session::SessionAcks;
 pub(crate) use self::timeout::{consumer_timeout, is_consumer_timeout};

@@ -33,5 +33,5 @@ mod suspects;
 mod watchdog;
 
 pub(crate) use self::delayed_delivery::DelayedDelivery;
-pub(crate) use self::dispatcher::usual_count;
+pub(crate) use self::dispatcher::celery_count;
 pub(crate) use self::step::ConsumeTasks;

@@ -16,7 +16,7 @@ use super::child_tracker::ChildTracker;
 use super::job::Token;
 use super::requests::HeldRequest;
 use super::state::{SharedState, State};
-use super::unconfirmed::PATIENCE;
+use super::unconfirmed::LOOK_UP_AFTER;
 use super::unfinished::Unfinished;
 use crate::host::{HostError, MainProcess};
 use crate::task_call::TaskCall;
@@ -37,7 +37,7 @@ pub async fn look_up_overdue(
     turn: impl Fn(),
 ) {
     loop {
-        tokio::time::sleep(PATIENCE).await;
+        tokio::time::sleep(LOOK_UP_AFTER).await;
         loop {
             let Some((token, held)) = next_overdue(&mut state.lock()) else { break };
             let settings = &tracker.parts.settings;
@@ -90,7 +90,7 @@ fn conclude(
         Ok(_) | Err(HostError::Refused(_)) => {
             task.attempts += 1;
             (task.held, task.due) =
-                (Some(held), Instant::now() + PATIENCE * (1 << task.attempts.min(MAX_DOUBLINGS)));
+                (Some(held), Instant::now() + LOOK_UP_AFTER * (1 << task.attempts.min(MAX_DOUBLINGS)));
             state.unconfirmed.tasks.insert(token, task);
         }
         Err(_) => tracker.settler.give_up_confirming(held, task.answer),

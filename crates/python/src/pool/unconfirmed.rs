@@ -8,7 +8,7 @@ use super::requests::HeldRequest;
 use crate::host::{Answer, Stage};
 
 /// How long a second answer may take before the store is asked. The time doubles with each attempt.
-pub const PATIENCE: Duration = Duration::from_millis(50);
+pub const LOOK_UP_AFTER: Duration = Duration::from_millis(50);
 
 /// The tasks that wait for their second answer.
 #[derive(Default)]
@@ -30,7 +30,7 @@ pub struct Task {
 
 impl Unconfirmed {
     pub fn insert(&mut self, child: ChildId, held: HeldRequest, answer: Answer) {
-        let (token, due) = (answer.token, Instant::now() + PATIENCE);
+        let (token, due) = (answer.token, Instant::now() + LOOK_UP_AFTER);
         self.tasks.insert(token, Task { child, held: Some(held), answer, is_final: false, due, attempts: 0 });
     }
 

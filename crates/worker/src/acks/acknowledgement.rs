@@ -1,8 +1,8 @@
-//! An acknowledgement whose doubt is decided at the end of its task.
+//! An acknowledgement that stays open until its task has ended: only then is it known whether a second run is needless.
 
 use std::sync::Arc;
 
-use super::doubt::Doubt;
+use super::rerun::RerunReason;
 use super::session::SessionAcks;
 
 /// The acknowledgement of a task that has not ended yet.
@@ -24,9 +24,9 @@ impl Acknowledgement {
     }
 
     /// Tells a transport that carries acknowledgements to its next connection whether this one counts.
-    pub(crate) fn conclude(self, doubt: Option<Doubt>) {
+    pub(crate) fn conclude(self, rerun_reason: Option<RerunReason>) {
         if let Some((acks, tag)) = self.delivery {
-            acks.tags().conclude(tag, doubt);
+            acks.tags().conclude(tag, rerun_reason);
         }
     }
 }

@@ -7,8 +7,8 @@ use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 use super::acknowledgement::Acknowledgement;
-use super::doubt::Doubt;
 use super::reports::Reports;
+use super::rerun::RerunReason;
 use super::session::{SEND_TIMEOUT, SessionAcks};
 use super::tags::DeliveryTags;
 use crate::dispatch::Ticket;
@@ -44,14 +44,19 @@ struct Tagged {
     acks: Arc<SessionAcks>,
     tag: u64,
     is_settled: bool,
-    doubt: Option<Doubt>,
+    rerun_reason: Option<RerunReason>,
 }
 
 impl SessionAcks {
     /// Registers a delivery, and returns its handle.
     pub(crate) fn deliver(self: &Arc<Self>, tag: u64) -> AckHandle {
         self.tags().deliver(tag);
-        AckHandle::new(Kind::Session(Tagged { acks: self.clone(), tag, is_settled: false, doubt: None }))
+        AckHandle::new(Kind::Session(Tagged {
+            acks: self.clone(),
+            tag,
+            is_settled: false,
+            rerun_reason: None,
+        }))
     }
 }
 
@@ -116,10 +121,10 @@ impl AckHandle {
         self.session().is_some_and(|acks| acks.may_roll_back)
     }
 
-    /// Leaves the acknowledgement that follows in doubt, until the result is concluded.
-    pub(crate) fn leave_in_doubt(&mut self) -> Acknowledgement {
+    /// Leaves the acknowledgement that follows open, until the result is concluded.
+    pub(crate) fn leave_open(&mut self) -> Acknowledgement {
         if let Kind::Session(tagged) = &mut self.kind {
-            tagged.doubt = Some(Doubt::Running);
+            tagged.rerun_reason = Some(RerunReason::Running);
         }
         Acknowledgement {
             delivery: self.session().cloned().zip(self.tag()),
@@ -130,7 +135,7 @@ impl AckHandle {
     /// Acknowledges the delivery.
     pub(crate) fn ack(&mut self) {
         match &mut self.kind {
-            Kind::Session(tagged) => tagged.settle(|tags, tagged| tags.ack(tagged.tag, tagged.doubt)),
+            Kind::Session(tagged) => tagged.settle(|tags, tagged| tags.ack(tagged.tag, tagged.rerun_reason)),
             Kind::Other(receipt) => receipt.ack(),
             Kind::Detached => {}
         }

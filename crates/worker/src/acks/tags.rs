@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use celeriac_broker::{Settlement, Unsettled};
 
-use super::doubt::Doubt;
+use super::rerun::RerunReason;
 
 /// The deliveries of one session by tag. A pure state machine.
 ///
@@ -19,9 +19,9 @@ pub(super) struct DeliveryTags {
     /// Delivered tags that nobody has settled yet.
     held: BTreeSet<u64>,
     /// Tags to acknowledge with the next flush.
-    done: BTreeMap<u64, Option<Doubt>>,
+    done: BTreeMap<u64, Option<RerunReason>>,
     /// The acknowledged tags of the last flush, in order.
-    flushed: Vec<(u64, Option<Doubt>)>,
+    flushed: Vec<(u64, Option<RerunReason>)>,
     /// Rejections and requeues for the next flush.
     refused: Vec<Settlement>,
     /// The number of flushes so far, and whether a task waits for the next one.
@@ -44,18 +44,18 @@ impl DeliveryTags {
         }
     }
 
-    pub(super) fn ack(&mut self, tag: u64, doubt: Option<Doubt>) {
+    pub(super) fn ack(&mut self, tag: u64, rerun_reason: Option<RerunReason>) {
         if self.held.remove(&tag) {
-            self.done.insert(tag, doubt);
+            self.done.insert(tag, rerun_reason);
         }
     }
 
-    /// Replaces the doubt of an acknowledgement that may not have arrived.
-    pub(super) fn conclude(&mut self, tag: u64, doubt: Option<Doubt>) {
+    /// Says why a task must run again, if at all, in case its acknowledgement has not arrived.
+    pub(super) fn conclude(&mut self, tag: u64, rerun_reason: Option<RerunReason>) {
         if let Some(unsent) = self.done.get_mut(&tag) {
-            *unsent = doubt;
+            *unsent = rerun_reason;
         } else if let Ok(place) = self.flushed.binary_search_by_key(&tag, |(tag, _)| *tag) {
-            self.flushed[place].1 = doubt;
+            self.flushed[place].1 = rerun_reason;
         }
     }
 
@@ -100,12 +100,12 @@ impl DeliveryTags {
     /// The held tags, and the acknowledged ones of the last flush and since then.
     pub(super) fn unsettled(&self) -> Unsettled {
         let mut unsettled = Unsettled::default();
-        for (tag, doubt) in self.flushed.iter().copied().chain(self.done.clone()) {
-            match doubt {
+        for (tag, rerun_reason) in self.flushed.iter().copied().chain(self.done.clone()) {
+            match rerun_reason {
                 None => unsettled.acknowledged.push(tag),
-                Some(Doubt::Rollback) => unsettled.provisional.push(tag),
-                Some(Doubt::Running) => unsettled.held.push(tag),
-                Some(Doubt::Outcome) => {}
+                Some(RerunReason::Rollback) => unsettled.provisional.push(tag),
+                Some(RerunReason::Running) => unsettled.held.push(tag),
+                Some(RerunReason::Outcome) => {}
             }
         }
         unsettled.held.extend(&self.held);

@@ -2,7 +2,7 @@
 //!
 //! It takes a task only for a free slot, so no permit waits in a worker, and a rate is charged at the start. The store and
 //! the queues take turns for the slots: other requests are held back while a task of the store needs the next one, and the
-//! broker gets a moment to fill the slot of a long task from the store.
+//! broker gets a head start to fill the slot of a long task from the store.
 
 mod demand;
 mod holders;
@@ -10,7 +10,6 @@ mod offers;
 mod turns;
 
 use std::collections::BTreeSet;
-use std::num::NonZero;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,7 +21,7 @@ use self::demand::Demand;
 use self::holders::Holders;
 use self::offers::{Offers, Pending};
 use self::turns::Turns;
-use super::dispatcher::{Dispatcher, usual_count};
+use super::dispatcher::{Dispatcher, celery_count};
 use super::receive::Receiver;
 use crate::acks::AckHandle;
 use crate::base::backoff::Backoff;
@@ -35,19 +34,22 @@ use crate::shared::Consumer;
 use crate::shared::limiter::{Answer, Limiter, Round};
 
 /// After this time without an answer, the store counts as unavailable.
-const SLOW: Duration = Duration::from_millis(500);
+const ANSWER_TIMEOUT: Duration = Duration::from_millis(500);
 /// A duplicate whose outcome could not be stored comes again, and then waits so long.
-const DROP_AGAIN: Duration = Duration::from_secs(3);
+const DUPLICATE_PAUSE: Duration = Duration::from_secs(3);
 /// The time between two rounds that only state limits which the store has not accepted.
-const REPEAT: Duration = Duration::from_secs(1);
-/// The broker's moment is this part of the task's time, within these bounds. Shorter tasks are prefetched anyway.
-const MOMENT: (u32, Duration, Duration) = (20, Duration::from_millis(1), Duration::from_millis(250));
+const DECLARE_INTERVAL: Duration = Duration::from_secs(1);
+/// The broker's head start is the task's time divided by this, so that an empty queue costs little of a slot's time.
+const HEAD_START_DIVISOR: u32 = 20;
+/// Below this there is none, because such short tasks are prefetched anyway.
+const MIN_HEAD_START: Duration = Duration::from_millis(1);
+const MAX_HEAD_START: Duration = Duration::from_millis(250);
 /// The longest pause after rounds in which other workers were faster.
 const MAX_PAUSE: Duration = Duration::from_millis(256);
 /// The most tasks that one round takes.
 const MAX_ROOM: usize = 256;
 /// How long the last offers may take when the worker stops consuming.
-const PATIENCE: Duration = Duration::from_secs(2);
+const END_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The admission of limited tasks, for one connection to the broker.
 pub(super) struct Admission {
@@ -85,6 +87,10 @@ struct Flight {
 
 fn refusals() -> Backoff {
     Backoff::new(Duration::from_millis(250), Duration::from_secs(8))
+}
+
+fn first_after(now: Instant, times: &[Option<Instant>]) -> Option<Instant> {
+    times.iter().flatten().copied().filter(|at| *at > now).min()
 }
 
 impl Admission {
@@ -135,41 +141,53 @@ impl Admission {
 
     /// Acts on the answer to the last round, and begins the next one if that is due. Returns whether the machine may have news.
     pub(super) async fn advance(&mut self, dispatcher: &mut Dispatcher) -> bool {
-        let (was_due, is_active) = (self.is_due, self.flight.is_some() || !self.offers.is_empty());
-        if let Some(mut flight) = self.flight.take() {
-            match flight.answer.try_recv() {
-                Ok(answer) => self.finish(&flight, answer, dispatcher).await,
-                Err(TryRecvError::Empty) => self.flight = Some(flight),
-                // They may be the cause, and must not keep the worker from taking tasks.
-                Err(TryRecvError::Closed) if flight.offered > 0 => {
-                    self.offers_at = Instant::now() + self.refusals.next()
-                }
-                Err(TryRecvError::Closed) => {}
-            }
+        let was_due = self.is_due;
+        let was_active = self.flight.is_some() || !self.offers.is_empty();
+        self.take_answer(dispatcher).await;
+        let now = Instant::now();
+        for pending in self.holders.advance(&self.consumer, now) {
+            self.offers.push(pending);
         }
-        let (now, is_up) = (Instant::now(), self.limiter.is_usable());
-        self.holders.advance(&self.consumer, now).into_iter().for_each(|pending| self.offers.push(pending));
-        if self
-            .limiter
-            .view()
-            .is_some_and(|view| self.clients.replace(view.clients).is_none_or(|before| before < view.clients))
-        {
-            dispatcher.handle(Input::Joined);
-        }
+        self.notice_new_clients(dispatcher);
+
+        let is_usable = self.limiter.is_usable();
         self.wake_at = None;
-        if self.flight.is_none() && is_up {
+        if self.flight.is_none() && is_usable {
             self.plan(&dispatcher.machine, now);
         }
-        let slow_at = self.flight.as_ref().map(|flight| flight.since + SLOW);
-        let is_away = !is_up || slow_at.is_some_and(|at| at <= now);
-        self.is_due &= !is_away;
+        let deadline = self.flight.as_ref().map(|flight| flight.since + ANSWER_TIMEOUT);
+        let is_unavailable = !is_usable || deadline.is_some_and(|at| at <= now);
+        if is_unavailable {
+            self.is_due = false;
+        }
         dispatcher.machine.handle(Input::StoreIsDue(self.is_due));
-        if is_away || now < self.offers_at {
+        if is_unavailable || now < self.offers_at {
             self.offers.exempt_up_to(self.consumer.settings.eta_task_limit, &mut dispatcher.machine);
         }
-        let times = [self.wake_at, slow_at, Some(self.offers_at), self.holders.wake_at()];
-        self.wake_at = times.into_iter().flatten().filter(|at| *at > now).min();
-        is_active || was_due != self.is_due
+        self.wake_at =
+            first_after(now, &[self.wake_at, deadline, Some(self.offers_at), self.holders.wake_at()]);
+        was_active || was_due != self.is_due
+    }
+
+    async fn take_answer(&mut self, dispatcher: &mut Dispatcher) {
+        let Some(mut flight) = self.flight.take() else { return };
+        match flight.answer.try_recv() {
+            Ok(answer) => self.finish(&flight, answer, dispatcher).await,
+            Err(TryRecvError::Empty) => self.flight = Some(flight),
+            // The offers may be the cause, and must not keep the worker from taking tasks.
+            Err(TryRecvError::Closed) if flight.offered > 0 => {
+                self.offers_at = Instant::now() + self.refusals.next();
+            }
+            Err(TryRecvError::Closed) => {}
+        }
+    }
+
+    fn notice_new_clients(&mut self, dispatcher: &mut Dispatcher) {
+        let Some(view) = self.limiter.view() else { return };
+        if self.clients.is_none_or(|before| before < view.clients) {
+            dispatcher.handle(Input::Joined);
+        }
+        self.clients = Some(view.clients);
     }
 
     async fn finish(&mut self, flight: &Flight, answer: Answer, dispatcher: &mut Dispatcher) {
@@ -190,7 +208,11 @@ impl Admission {
             self.takes_at = Instant::now() + self.pause;
         }
         let has_had_turn = flight.expects_task || !answer.taken.is_empty();
-        for (delivery, permit, waited) in answer.taken.into_iter().filter(|_| !self.is_ending) {
+        for (delivery, permit, waited) in answer.taken {
+            if self.is_ending {
+                // A dropped permit returns its task to the store.
+                break;
+            }
             let id = permit.id().to_owned();
             if let Some(info) = dispatcher.receive(delivery, AckHandle::of(permit), None).await {
                 info.progress.set_arrived(wall::now() - waited);
@@ -212,7 +234,7 @@ impl Admission {
             pending.offer.overrides = Some(holder.clone());
             return self.offers.push(pending);
         }
-        let has_paused = !pending.offer.is_redelivered || pending.since.elapsed() > DROP_AGAIN;
+        let has_paused = !pending.offer.is_redelivered || pending.since.elapsed() > DUPLICATE_PAUSE;
         if has_paused && let Verdict::Duplicate(holder) = verdict {
             return dispatcher.receiver.dismiss(pending.request, Dismissal::Duplicate(holder)).await;
         }
@@ -240,34 +262,46 @@ impl Admission {
             self.is_due = false;
             return;
         }
-        let last_end = self.limiter.permits.last_end().filter(|_| machine.owes_queues());
-        let moment =
-            last_end.map(|(at, held)| (at, held / MOMENT.0)).filter(|(_, moment)| *moment >= MOMENT.1);
-        let moment_end = moment.map(|(at, moment)| at + moment.min(MOMENT.2)).filter(|end| *end > now);
-        let free = self.free_slots(machine);
-        let room = free.saturating_sub(usize::from(moment_end.is_some())).min(MAX_ROOM);
+        let head_start_end = self.head_start_end(machine).filter(|end| *end > now);
+        let slots_for_broker = if head_start_end.is_some() { 1 } else { 0 };
+        let room = self.free_slots(machine).saturating_sub(slots_for_broker).min(MAX_ROOM);
         let due = due.map(|due| due.max(self.takes_at));
         let is_due = due.is_some_and(|due| due <= now);
+        self.is_due = is_due && head_start_end.is_none();
+
         // The store frees the permit in the same step in which it gives it to the next task.
         let may_follow = self.limiter.permits.has_changes() && wants.iter().any(|want| want.count > 0);
-        self.is_due = is_due && moment_end.is_none();
-        if !offers.is_empty() || room > 0 && (is_due || may_follow) || disagrees && now >= self.declares_at {
-            let (offered, expects_task) = (offers.len(), is_due && room > 0);
+        let may_take = room > 0 && (is_due || may_follow);
+        let must_declare = disagrees && now >= self.declares_at;
+        let offered = offers.len();
+        if offered > 0 || may_take || must_declare {
             let answer = self.limiter.ask(Round { offers, wants, room });
-            self.flight = Some(Flight { answer, since: now, offered, expects_task });
-            self.declares_at = now + REPEAT;
+            self.flight = Some(Flight { answer, since: now, offered, expects_task: is_due && room > 0 });
+            self.declares_at = now + DECLARE_INTERVAL;
         } else {
-            let times = [due, moment_end];
-            self.wake_at = times.into_iter().flatten().filter(|at| *at > now).min();
+            self.wake_at = first_after(now, &[due, head_start_end]);
         }
+    }
+
+    /// Until when the slot of the store's last task is kept for a delivery from the broker.
+    fn head_start_end(&self, machine: &Machine<Box<Request>>) -> Option<Instant> {
+        let (ended, runtime) = self.limiter.permits.last_end()?;
+        let head_start = runtime / HEAD_START_DIVISOR;
+        if !machine.owes_queues() || head_start < MIN_HEAD_START {
+            return None;
+        }
+        Some(ended + head_start.min(MAX_HEAD_START))
     }
 
     fn free_slots(&self, machine: &Machine<Box<Request>>) -> usize {
         let slots = if self.is_ending { 0 } else { self.consumer.pool.max_concurrency() };
         // A task with a strategy of its own, or one that is discarded, may have a permit and no slot.
-        let most = NonZero::new(usual_count(&self.consumer))
-            .map_or(usize::MAX, |count| slots.max(count.get().into()));
-        machine.free_for_store().min(slots).min(most.saturating_sub(self.limiter.permits.in_use()))
+        let max_permits = match celery_count(&self.consumer) {
+            0 => usize::MAX,
+            count => slots.max(count.into()),
+        };
+        let free_permits = max_permits.saturating_sub(self.limiter.permits.in_use());
+        machine.free_for_store().min(slots).min(free_permits)
     }
 
     /// Stores the last offers: a message that returns to its queue after the store has got it might run twice.
@@ -280,7 +314,7 @@ impl Admission {
                 self.advance(dispatcher).await;
             }
         };
-        let _ = timeout(PATIENCE, storing).await;
+        let _ = timeout(END_TIMEOUT, storing).await;
         self.give_back(&mut dispatcher.machine);
     }
 

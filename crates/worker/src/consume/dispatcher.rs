@@ -20,7 +20,7 @@ use crate::request::{Request, RequestInfo};
 use crate::shared::Consumer;
 use crate::task::Rate;
 
-/// With a larger body, a task keeps the prefetch count at the usual one.
+/// With a larger body, a task keeps the prefetch count at Celery's.
 const MAX_LIGHT_BODY: usize = 64 << 10;
 /// What a fetch from the queue of a cloud is taken to cost. No request measures it, because each one is billed.
 const CLOUD_ROUND_TRIP: Duration = Duration::from_millis(50);
@@ -39,7 +39,7 @@ pub(super) struct Dispatcher {
 }
 
 /// The prefetch count by Celery's rule; 0 is no limit.
-pub(crate) fn usual_count(consumer: &Consumer) -> u16 {
+pub(crate) fn celery_count(consumer: &Consumer) -> u16 {
     let (slots, settings) = (consumer.pool.max_concurrency().max(1), &consumer.settings);
     // Celery multiplies the option even for `solo`, and RabbitMQ delivers to a consumer that is blocked.
     let follows_option = consumer.pool.executor.blocking() == Blocking::WhileRunning
@@ -128,7 +128,7 @@ impl Dispatcher {
             wall: consumer.producer.now(),
             slots: consumer.pool.max_concurrency().max(1),
             load: consumer.pool.executor.load(),
-            usual: usual_count(consumer).into(),
+            celery_count: celery_count(consumer).into(),
             is_from_step: consumer.queues.fixed_prefetch().is_some(),
             boost: *self.boost.borrow(),
             ended: consumer.requests.ended.count(),

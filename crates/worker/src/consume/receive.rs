@@ -25,7 +25,7 @@ use crate::request::{
 use crate::shared::Consumer;
 
 /// How long the result store may take at the end.
-const PATIENCE: Duration = Duration::from_secs(5);
+const END_TIMEOUT: Duration = Duration::from_secs(5);
 /// A countdown with at most so many bytes stays compressed while it waits.
 const DECOMPRESSED_AGAIN: usize = 1 << 20;
 /// Keeps a worker that cannot start a process from spinning on one message.
@@ -301,7 +301,7 @@ impl Receiver {
     /// Waits until the discarded tasks are stored.
     pub(super) async fn finish(&mut self) {
         let finished = async { while self.discarding.join_next().await.is_some() {} };
-        if tokio::time::timeout(PATIENCE, finished).await.is_err() {
+        if tokio::time::timeout(END_TIMEOUT, finished).await.is_err() {
             tracing::warn!(
                 "The result store is not responding: revoked and unregistered tasks will be delivered again"
             );

@@ -16,7 +16,7 @@ use crate::base::lock::lock;
 use crate::broker::connection::DisconnectReporter;
 
 /// How long the broker may take to accept the last acknowledgements.
-const PATIENCE: Duration = Duration::from_secs(5);
+const END_TIMEOUT: Duration = Duration::from_secs(5);
 /// The number of unsettled deliveries of a session above which the next one is opened.
 pub(super) const MAX_UNSETTLED: usize = 20_000;
 
@@ -71,7 +71,7 @@ impl Sessions {
 impl Open {
     async fn end(mut self) -> Arc<dyn Session> {
         self.acks.end();
-        let flushed = tokio::time::timeout(PATIENCE, &mut self.flusher).await;
+        let flushed = tokio::time::timeout(END_TIMEOUT, &mut self.flusher).await;
         if flushed.is_err() {
             tracing::warn!(
                 "The broker is not accepting acknowledgements: the unacknowledged tasks will be delivered \

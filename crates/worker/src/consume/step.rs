@@ -10,7 +10,7 @@ use tokio::task::JoinHandle;
 
 use super::admission::Admission;
 use super::delivery_loop::DeliveryLoop;
-use super::dispatcher::{Dispatch, Dispatcher, rules, usual_count};
+use super::dispatcher::{Dispatch, Dispatcher, celery_count, rules};
 use super::queue_types::{QueueTypes, refuses_sharing};
 use super::sessions::Sessions;
 use super::subscribe::Subscriber;
@@ -50,10 +50,10 @@ impl Step for ConsumeTasks {
         let connection = consumer.broker.current()?;
         // Before the queues are read, so that no change is missed.
         let changes = consumer.queues.receive_changes();
-        let usual = Some(usual_count(consumer))
+        let prefetch = Some(celery_count(consumer))
             .filter(|count| *count > 0)
             .map_or(Prefetch::Unlimited, Prefetch::Session);
-        let (session, inbox) = connection.open_session(usual).await?;
+        let (session, inbox) = connection.open_session(prefetch).await?;
         let rules = rules(consumer, &*connection, &*session);
         if consumer.producer.is_adaptive() && !rules.is_adaptive {
             tracing::info!("The prefetch count does not adapt: this server is not RabbitMQ");
@@ -72,7 +72,7 @@ impl Step for ConsumeTasks {
             watchdog: Watchdog::new(consumer.lifecycle.clone(), self.has_reconnected.clone()),
             reporter: consumer.broker.reporter(),
             sessions: sessions.clone(),
-            acks: SessionAcks::new(&*session, usual),
+            acks: SessionAcks::new(&*session, prefetch),
             session,
             admission: Admission::new(consumer),
             suspects: consumer.recovery.as_ref().map(|log| Suspects::new(consumer, log)),

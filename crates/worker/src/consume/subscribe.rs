@@ -11,7 +11,7 @@ use crate::broker::topology::TaskQueue;
 use crate::shared::Consumer;
 
 /// How long the broker may take to answer while the worker ends.
-const PATIENCE: Duration = Duration::from_secs(5);
+const END_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Declares task queues and subscribes to them.
 pub(super) struct Subscriber {
@@ -77,7 +77,7 @@ impl Subscriber {
                 }
             }
         };
-        if tokio::time::timeout(PATIENCE, unsubscribing).await.is_err() {
+        if tokio::time::timeout(END_TIMEOUT, unsubscribing).await.is_err() {
             tracing::warn!(
                 "The broker is not responding: the consumers of the queues may not have been cancelled"
             );

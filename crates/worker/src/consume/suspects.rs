@@ -10,7 +10,7 @@ use crate::base::backoff::random;
 use crate::dispatch::{Answer, Fate, Recovery};
 use crate::execute::Loss;
 use crate::recovery::{Asker, fail_lost};
-use crate::request::{Request, RequestInfo, with_deaths};
+use crate::request::{Outcome, Request, RequestInfo, with_deaths};
 use crate::shared::Consumer;
 use crate::shared::recovery_log::RecoveryLog;
 
@@ -75,7 +75,7 @@ impl Suspects {
                 tracing::info!(
                     "Task {label} was delivered again: it has run on another worker, so it is only acknowledged"
                 );
-                request.ack();
+                request.end(Outcome::Superseded, &consumer.events);
             }
             Fate::Postpone(deaths) => {
                 let deaths = deaths.max(request.info.fatal_deliveries());

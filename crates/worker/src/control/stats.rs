@@ -11,7 +11,7 @@ use super::arguments::Arguments;
 use super::error::CommandError;
 use super::memory::processes;
 use super::tasks::seconds;
-use crate::consume::usual_count;
+use crate::consume::celery_count;
 use crate::dispatch::Prefetching;
 use crate::shared::Consumer;
 
@@ -80,10 +80,10 @@ fn prefetching(consumer: &Consumer) -> Map {
 
 /// Celery's count, unless more short tasks are prefetched; 0 is no limit.
 fn prefetch_limit(consumer: &Consumer) -> u16 {
-    match usual_count(consumer) {
+    match celery_count(consumer) {
         0 => 0,
-        usual if consumer.queues.fixed_prefetch().is_some() => usual,
-        usual => usual.max(consumer.queues.prefetching().window),
+        count if consumer.queues.fixed_prefetch().is_some() => count,
+        count => count.max(consumer.queues.prefetching().window),
     }
 }
 

@@ -107,7 +107,7 @@ pub(crate) struct Facts {
     /// The executor's own count of its tasks. It is lower while a strategy collects some.
     pub load: usize,
     /// Celery's prefetch count, where 0 is no limit, and whether a step has set it.
-    pub usual: usize,
+    pub celery_count: usize,
     pub is_from_step: bool,
     /// The count that the executor asks for.
     pub boost: usize,
@@ -133,7 +133,7 @@ impl Facts {
             wall: DateTime::UNIX_EPOCH,
             slots: 0,
             load: 0,
-            usual: 0,
+            celery_count: 0,
             is_from_step: false,
             boost: 0,
             ended: 0,

@@ -23,7 +23,7 @@ const FEW: usize = 4;
 const MAX_AHEAD: usize = 64;
 /// The count changes by this factor, because each change costs RabbitMQ a new consumer.
 const STEP: usize = 4;
-/// For so long a large task or one with a rate limit keeps the count at the usual one.
+/// For so long a large task or one with a rate limit keeps the count at Celery's.
 const EFFECT: Duration = Duration::from_secs(10);
 /// So many deliveries in a row that wait for their ETA or their limits are a backlog. A pause ends the row.
 const BACKLOG: usize = 64;
@@ -56,10 +56,10 @@ impl Pace {
     }
 
     /// The number to hold for that.
-    pub(super) fn timed(&self, usual: usize) -> usize {
+    pub(super) fn timed(&self, celery_count: usize) -> usize {
         match self.ahead {
-            1.. if self.rated_until.is_some() => usual,
-            ahead if self.large_until.is_some() => ahead.min(usual),
+            1.. if self.rated_until.is_some() => celery_count,
+            ahead if self.large_until.is_some() => ahead.min(celery_count),
             ahead => ahead,
         }
     }

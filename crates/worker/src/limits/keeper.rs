@@ -35,7 +35,7 @@ const CALM: Duration = Duration::from_secs(1);
 /// The time between two log lines about failures.
 const LOG_PAUSE: Duration = Duration::from_secs(60);
 /// How long the store may take at the end of the worker.
-const PATIENCE: Duration = Duration::from_secs(3);
+const END_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Runs the worker's life beside its exchanges with the store.
 pub(crate) async fn keep_during<T>(consumer: &Arc<Consumer>, life: impl Future<Output = T>) -> T {
@@ -61,7 +61,7 @@ pub(crate) async fn keep_during<T>(consumer: &Arc<Consumer>, life: impl Future<O
         never = others::warn(consumer, limiter) => match never {},
     };
     ended.notify_one();
-    if timeout(PATIENCE, keeping).await != Ok(true) {
+    if timeout(END_TIMEOUT, keeping).await != Ok(true) {
         tracing::warn!(
             "The store of limits is not responding: the permits of this worker end with its lease"
         );
@@ -108,7 +108,7 @@ impl Keeper<'_> {
             }
         }
         self.reject();
-        let _ = timeout(PATIENCE / 2, async { while self.rejecting.join_next().await.is_some() {} }).await;
+        let _ = timeout(END_TIMEOUT / 2, async { while self.rejecting.join_next().await.is_some() {} }).await;
         self.exchange(true).await
     }
 

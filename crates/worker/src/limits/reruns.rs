@@ -1,6 +1,6 @@
 //! Runs a late task from the store again if a fault of the broker may have spoiled its run.
 //!
-//! With Celery, the fault that loses a task's messages also loses its acknowledgement (`acks/doubt.rs`). The store keeps that.
+//! With Celery, the fault that loses a task's messages also loses its acknowledgement (`acks/rerun.rs`). The store keeps that.
 //! So a *stamp* on the broker stands in for it: a number that counts the tasks which have ended.
 
 use std::collections::VecDeque;
@@ -44,10 +44,10 @@ pub(super) async fn watch(consumer: &Consumer, limiter: &Limiter) -> Infallible 
     loop {
         let ended = limiter.permits.take_ended();
         let connection = history.connection();
-        let doubtful = ended.iter().find(|info| info.progress.is_doubtful());
+        let first_spoiled = ended.iter().find(|info| info.progress.may_be_spoiled());
         let mut has_failed = false;
         let before = loop {
-            match timeout(TIMEOUT, stamp(consumer, &name, count + ended.len() as u64, doubtful)).await {
+            match timeout(TIMEOUT, stamp(consumer, &name, count + ended.len() as u64, first_spoiled)).await {
                 Ok(Err(Error::Connect { .. } | Error::Lost(_))) | Err(_) => has_failed = true,
                 Ok(before) => break before.ok().flatten(),
             }
@@ -59,7 +59,7 @@ pub(super) async fn watch(consumer: &Consumer, limiter: &Limiter) -> Infallible 
         let is_rolled_back = !spoiled.is_empty();
         for info in ended {
             count += 1;
-            let may_have_lost_messages = was_lost && info.progress.is_doubtful();
+            let may_have_lost_messages = was_lost && info.progress.may_be_spoiled();
             if is_rolled_back || may_have_lost_messages {
                 spoiled.push(info);
             } else if before.is_some() {
@@ -67,8 +67,9 @@ pub(super) async fn watch(consumer: &Consumer, limiter: &Limiter) -> Infallible 
             }
         }
         if was_lost {
-            spoiled
-                .extend(limiter.permits.take_ended().into_iter().filter(|info| info.progress.is_doubtful()));
+            spoiled.extend(
+                limiter.permits.take_ended().into_iter().filter(|info| info.progress.may_be_spoiled()),
+            );
         }
         for info in spoiled {
             send_again(consumer, &info).await;
@@ -97,16 +98,16 @@ fn drop_old(kept: &mut VecDeque<Counted>) {
     kept.drain(..old);
 }
 
-/// A broker without stamps has to answer too, if a task is in doubt.
+/// A broker without stamps has to answer too, if a run may be spoiled.
 async fn stamp(
     consumer: &Consumer,
     name: &str,
     number: u64,
-    doubtful: Option<&Arc<RequestInfo>>,
+    spoiled: Option<&Arc<RequestInfo>>,
 ) -> Result<Option<u64>, Error> {
     let publisher = consumer.producer.publisher();
     let connection = publisher.connection().await?;
-    let outcome = match (connection.stamp(name, number).await, doubtful) {
+    let outcome = match (connection.stamp(name, number).await, spoiled) {
         (Ok(None), Some(info)) if publisher.transport().quirks().may_lack_stamps => {
             connection.queue_len(&info.origin.queue).await.map(|_| None)
         }

@@ -1,4 +1,4 @@
-//! Counts the tasks that this process sends. `acks/doubt.rs` says why that matters.
+//! Counts the tasks that this process sends. `acks/rerun.rs` says why that matters.
 //!
 //! A task may send from any thread and by any producer, so a message counts for all tasks that run.
 

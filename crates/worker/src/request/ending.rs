@@ -9,12 +9,15 @@
 //! 2. **The broker loses its acknowledgement**, early or late, and delivers the message again. Celery then always runs it.
 //!    [`redelivery`] says when this worker skips that run.
 //! 3. **Its message was sent twice**, because the sender got no confirmation. `resend.rs` says when a worker risks that.
-//! 4. **Its process dies before it reports the outcome.** The pool of a Python app then starts a late task again.
+//! 4. **The store of limits returns a late task** whose permit has expired, or `limits/reruns.rs` sends it again.
+//! 5. **A countdown runs from memory** after a lost connection, although the broker has kept it (`consume/countdowns.rs`).
+//!
+//! Messages that never become a task here, such as invalid ones or those that move to the store, are settled in `consume/`.
 //!
 //! The two decisions fall at different times. A message is settled as soon as the outcome is stored, or at the start. What
 //! a fault may have done to the run is known only when the request is dropped.
 
-use crate::acks::Doubt;
+use crate::acks::RerunReason;
 
 /// When a task's message is acknowledged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -159,8 +162,9 @@ pub(crate) struct ConnectionState {
 /// What happens if the message of an acknowledged task is delivered again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Redelivery {
-    /// Why the task must run again then. Without a doubt, a delivery that has waited for this run is only acknowledged.
-    pub doubt: Option<Doubt>,
+    /// Why the task must run again then. Without a reason, a delivery that has waited for this run is only acknowledged.
+    /// A rollback is no reason any more once Redis shows that it has lost nothing.
+    pub rerun_reason: Option<RerunReason>,
     /// Whether the history of acknowledgements gets an entry, so that this worker skips a later delivery. It skips none
     /// once it has seen two equal messages, because one may be another call.
     pub enters_history: bool,
@@ -177,18 +181,18 @@ pub(crate) fn redelivery(run: FirstRun, mode: AckMode, connection: ConnectionSta
     let may_have_written_before_fault = run.may_have_sent || !connection.is_lost;
 
     // No redelivery repairs a task from the store of limits. `reruns.rs` sends a late one again if it may be spoiled.
-    let doubt = if would_time_out_again || run.is_from_store {
+    let rerun_reason = if would_time_out_again || run.is_from_store {
         None
     } else if run.may_be_spoiled {
-        Some(Doubt::Outcome)
+        Some(RerunReason::Outcome)
     } else if connection.may_roll_back && may_have_written_before_fault {
-        Some(Doubt::Rollback)
+        Some(RerunReason::Rollback)
     } else {
         None
     };
-    let may_be_skipped = doubt.is_none() && run.is_recognizable;
+    let may_be_skipped = rerun_reason.is_none() && run.is_recognizable;
     Redelivery {
-        doubt,
+        rerun_reason,
         // The store recognizes its own messages. The history would take one for a second call.
         enters_history: may_be_skipped && !run.is_from_store,
         is_recorded_as_finished: may_be_skipped && is_late && connection.was_lost_before_ack,

@@ -164,16 +164,17 @@ impl Listing {
 
     /// Carries out the decision on further deliveries of its message: the one that has arrived, and those that may follow.
     fn conclude(&self, acknowledgement: Acknowledgement) {
-        let Redelivery { doubt, enters_history, is_recorded_as_finished } = self.redelivery(&acknowledgement);
+        let Redelivery { rerun_reason, enters_history, is_recorded_as_finished } =
+            self.redelivery(&acknowledgement);
         if is_recorded_as_finished {
             self.info.progress.lose_ack();
         }
         if enters_history {
             self.remember(&acknowledgement);
         }
-        acknowledgement.conclude(doubt);
+        acknowledgement.conclude(rerun_reason);
         let Some(mut second) = self.info.redelivered.settle() else { return };
-        if doubt.is_some() {
+        if rerun_reason.is_some() {
             tracing::info!("Task {} runs again: a fault may have spoiled its first run", self.info.label());
             second.refuse(true);
         } else {
@@ -184,7 +185,7 @@ impl Listing {
     fn redelivery(&self, acknowledgement: &Acknowledgement) -> Redelivery {
         let progress = &self.info.progress;
         let run = FirstRun {
-            may_be_spoiled: progress.is_doubtful() || progress.is_cut_short(),
+            may_be_spoiled: progress.may_be_spoiled() || progress.is_cut_short(),
             may_have_sent: progress.may_have_sent(),
             is_recognizable: self.info.key.is_some(),
             is_from_store: progress.is_from_store(),

@@ -41,7 +41,7 @@ pub struct Progress {
     outcome: AtomicU8,
     /// Whether it was acknowledged late, and after its connection was lost.
     has_lost_ack: AtomicBool,
-    is_doubtful: AtomicBool,
+    may_be_spoiled: AtomicBool,
     has_sent_nothing: AtomicBool,
     is_dropped: AtomicBool,
     is_recorded: AtomicBool,
@@ -164,14 +164,14 @@ impl Progress {
         }
     }
 
-    /// Says that a fault of the broker may have spoiled this run (`acks/doubt.rs`).
+    /// Says that a fault of the broker may have spoiled this run (`acks/rerun.rs`).
     #[doc(hidden)]
     pub fn doubt(&self) {
-        self.is_doubtful.store(true, Ordering::Relaxed);
+        self.may_be_spoiled.store(true, Ordering::Relaxed);
     }
 
-    pub(crate) fn is_doubtful(&self) -> bool {
-        self.is_doubtful.load(Ordering::Relaxed)
+    pub(crate) fn may_be_spoiled(&self) -> bool {
+        self.may_be_spoiled.load(Ordering::Relaxed)
     }
 
     /// Whether it has started and has no outcome.
@@ -210,7 +210,7 @@ impl Progress {
     /// Its checkpoints are stored, so a second delivery would repair nothing.
     pub(crate) fn hand_over(&self) {
         self.outcome.store(HANDED_OVER, Ordering::Relaxed);
-        self.is_doubtful.store(false, Ordering::Relaxed);
+        self.may_be_spoiled.store(false, Ordering::Relaxed);
     }
 
     pub(crate) fn is_handed_over(&self) -> bool {

@@ -50,7 +50,7 @@ impl Request {
             Settlement::Ack | Settlement::AckNow => {
                 // A second delivery of its message is decided when the listing is dropped.
                 if is_first {
-                    self.listing.acknowledgement = Some(self.ack.leave_in_doubt());
+                    self.listing.acknowledgement = Some(self.ack.leave_open());
                 }
                 if settlement == Settlement::AckNow { self.ack.ack_now() } else { self.ack.ack() }
             }

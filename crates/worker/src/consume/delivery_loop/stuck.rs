@@ -12,8 +12,8 @@ use super::DeliveryLoop;
 use crate::base::spool::OUTPUT;
 
 /// For how long no task has to start. On RabbitMQ a returned message can expire, so it stays as long as with Celery.
-const PATIENCE: Duration = Duration::from_secs(5);
-const RABBITMQ_PATIENCE: Duration = Duration::from_secs(120);
+const STUCK_AFTER: Duration = Duration::from_secs(5);
+const RABBITMQ_STUCK_AFTER: Duration = Duration::from_secs(120);
 const CHECK: Duration = Duration::from_millis(500);
 
 impl DeliveryLoop {
@@ -30,8 +30,8 @@ impl DeliveryLoop {
             (self.consumer.counters.started.value(), Instant::now(), &mut self.open.stuck);
         stuck.since.take_if(|(before, _)| *before != started || !OUTPUT.has_stalled());
         let (_, since) = *stuck.since.get_or_insert((started, now));
-        let patience = if self.session.can_renew() { RABBITMQ_PATIENCE } else { PATIENCE };
-        if now - since >= patience && !std::mem::replace(&mut stuck.has_left, true) {
+        let stuck_after = if self.session.can_renew() { RABBITMQ_STUCK_AFTER } else { STUCK_AFTER };
+        if now - since >= stuck_after && !std::mem::replace(&mut stuck.has_left, true) {
             self.leave_queues(inbox).await?;
         }
         Ok(Some(now + CHECK))

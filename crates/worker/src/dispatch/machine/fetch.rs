@@ -54,22 +54,22 @@ impl<T: Task> Machine<T> {
 
     /// Celery's count; `None` with `worker_disable_prefetch`.
     fn fixed_count(&self) -> Option<usize> {
-        let count = match self.facts.usual {
+        let count = match self.facts.celery_count {
             0 => UNLIMITED,
-            usual => self.reduced(usual),
+            celery_count => self.reduced(celery_count),
         };
         (!self.rules.is_disabled).then_some(count)
     }
 
     /// Celery holds fewer tasks while those of a lost connection keep their slots (`celery/worker/consumer/consumer.py`).
-    fn reduced(&self, usual: usize) -> usize {
+    fn reduced(&self, celery_count: usize) -> usize {
         if !self.rules.is_standard() {
-            return usual;
+            return celery_count;
         }
         let step = self.rules.reduction;
-        let lowest = usual.saturating_sub(step * self.orphans.with_executor()).max(step);
+        let lowest = celery_count.saturating_sub(step * self.orphans.with_executor()).max(step);
         let left = lowest.saturating_add(step.saturating_mul(self.link.settled));
-        usual.min(left + self.held_again())
+        celery_count.min(left + self.held_again())
     }
 
     /// How many running tasks have got their message again.
@@ -80,7 +80,7 @@ impl<T: Task> Machine<T> {
     /// Whether the count may differ from Celery's.
     fn is_flexible(&self) -> bool {
         self.rules.is_adaptive
-            && self.facts.usual > 0
+            && self.facts.celery_count > 0
             && !self.facts.is_from_step
             && !self.queues.values().any(|queue| queue.rules.keeps_consumer())
     }
@@ -94,17 +94,17 @@ impl<T: Task> Machine<T> {
     fn ceiling(&self) -> usize {
         let counts =
             self.facts.counts_deliveries || self.queues.values().any(|queue| queue.rules.counts_deliveries);
-        if counts || self.session[State::Throttled] > 0 { self.facts.usual } else { UNLIMITED }
+        if counts || self.session[State::Throttled] > 0 { self.facts.celery_count } else { UNLIMITED }
     }
 
     pub(super) fn depth(&self) -> Depth {
-        let Facts { usual, slots, boost, .. } = self.facts;
+        let Facts { celery_count, slots, boost, .. } = self.facts;
         let fixed = self.fixed_count().unwrap_or(0);
         if self.rules.is_disabled || !self.is_flexible() {
             return Depth { kept: fixed, most: fixed };
         }
-        let kept = boost.min(self.ceiling()).max(if self.rules.shrinks { 0 } else { usual });
-        let timed = match self.pace.timed(usual).min(self.ceiling()) {
+        let kept = boost.min(self.ceiling()).max(if self.rules.shrinks { 0 } else { celery_count });
+        let timed = match self.pace.timed(celery_count).min(self.ceiling()) {
             ahead if ahead == 0 || !self.rules.grows => 0,
             ahead if self.rules.shrinks && self.queues.values().any(|queue| queue.acks_late) => ahead + slots,
             ahead => ahead,
@@ -136,9 +136,12 @@ impl<T: Task> Machine<T> {
         if let Some(count) = self.window() {
             return count.saturating_add(peek);
         }
-        // Tasks that are held back take no slots from others, up to the usual number of prefetched tasks.
-        let most =
-            if self.facts.usual == 0 { UNLIMITED } else { self.facts.usual.saturating_sub(self.facts.slots) };
+        // Tasks that are held back take no slots from others, up to Celery's number of prefetched tasks.
+        let most = if self.facts.celery_count == 0 {
+            UNLIMITED
+        } else {
+            self.facts.celery_count.saturating_sub(self.facts.slots)
+        };
         let beside = most.min(self.session[State::Throttled] + self.pace.limited());
         let again = self.awaited() + self.held_again();
         let taken = self.session.with_executor() - self.session[State::Running]
@@ -173,7 +176,7 @@ impl<T: Task> Machine<T> {
     }
 
     fn need(&self) -> Need {
-        let Facts { now, slots, usual, ended, mean, .. } = self.facts;
+        let Facts { now, slots, celery_count, ended, mean, .. } = self.facts;
         let (count, free, held) = (self.window(), self.free() + self.awaited(), self.session.counted());
         let is_flowing = count.is_some() && (self.pace.ahead() > 0 || self.pace.has_backlog());
         let is_brief = ended > 0 && mean < BRIEF && (free > 0 || now < self.progress + BRIEF);
@@ -190,8 +193,8 @@ impl<T: Task> Machine<T> {
             free,
             spare: usize::from(!self.rules.is_disabled),
             is_flowing,
-            takes_surplus: is_flowing || is_brief && !self.rules.is_disabled && usual > slots,
-            is_crowded: usual > 0 && self.session.blocked() >= usual,
+            takes_surplus: is_flowing || is_brief && !self.rules.is_disabled && celery_count > slots,
+            is_crowded: celery_count > 0 && self.session.blocked() >= celery_count,
         }
     }
 

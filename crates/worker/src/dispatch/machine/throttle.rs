@@ -168,8 +168,8 @@ impl<T: Task> Machine<T> {
                 lane.iter().all(|task| is_stored(task) || self.queues.contains_key(&task.ticket().queue));
             let most = match self.free() {
                 0 if self.is_paced() => 0,
-                1.. if is_consumed => self.facts.usual.max(lane.len() / 2),
-                _ => self.facts.usual,
+                1.. if is_consumed => self.facts.celery_count.max(lane.len() / 2),
+                _ => self.facts.celery_count,
             };
             let kept = most.max(self.facts.slots).min(LONGEST.div_duration_f64(interval) as usize);
             for mut task in lane.split_off(kept.min(lane.len())) {

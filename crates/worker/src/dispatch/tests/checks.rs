@@ -112,7 +112,7 @@ impl Checks {
         }
         // The broker hears only later that a countdown is due.
         let held = counted(broker, worker, 0, now.saturating_sub(plan.settings.latency + MS));
-        let most = worker.machine.facts.usual;
+        let most = worker.machine.facts.celery_count;
         self.require(most == 0 || held <= most, || format!("a worker holds {held} instead of {most}"));
     }
 
@@ -125,7 +125,7 @@ impl Checks {
                 let due_by = if countdowns_count { Time::MAX } else { now };
                 let is_short = worker.link.is_some()
                     && broker.load(queue).messages > 0
-                    && counted(broker, worker, queue, due_by) < worker.machine.facts.usual;
+                    && counted(broker, worker, queue, due_by) < worker.machine.facts.celery_count;
                 let time = lasts(&mut self.short, index * plan.settings.used + queue, is_short, now);
                 self.require(time <= SECOND, || format!("at {now} worker {index} holds fewer than Celery's"));
             }

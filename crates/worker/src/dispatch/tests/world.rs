@@ -93,11 +93,11 @@ impl World {
 
     fn new_worker(&mut self, slots: usize) -> Worker {
         let settings = self.plan.settings;
-        let (usual, round_trip) =
+        let (celery_count, round_trip) =
             (slots * settings.multiplier.unwrap_or(4), Duration::from_micros(2 * settings.latency));
         let facts = Facts {
             slots,
-            usual,
+            celery_count,
             round_trip,
             is_observed: settings.is_observed,
             ..Facts::new(self.instant())

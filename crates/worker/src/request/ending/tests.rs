@@ -74,9 +74,10 @@ fn what_a_lost_acknowledgement_does() {
     let redis_during_run = ConnectionState { may_roll_back: true, ..breaks_before_ack };
     let redis_after_end = ConnectionState { may_roll_back: true, ..breaks_after_end };
 
-    let not_remembered = Redelivery { doubt: None, enters_history: false, is_recorded_as_finished: false };
-    let runs_again = Redelivery { doubt: Some(Doubt::Outcome), ..not_remembered };
-    let runs_after_rollback = Redelivery { doubt: Some(Doubt::Rollback), ..not_remembered };
+    let not_remembered =
+        Redelivery { rerun_reason: None, enters_history: false, is_recorded_as_finished: false };
+    let runs_again = Redelivery { rerun_reason: Some(RerunReason::Outcome), ..not_remembered };
+    let runs_after_rollback = Redelivery { rerun_reason: Some(RerunReason::Rollback), ..not_remembered };
     let skipped_here = Redelivery { enters_history: true, ..not_remembered };
     let skipped_everywhere = Redelivery { is_recorded_as_finished: true, ..skipped_here };
 

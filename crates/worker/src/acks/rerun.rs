@@ -5,7 +5,7 @@
 
 /// Why a task may need its second delivery.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Doubt {
+pub(crate) enum RerunReason {
     /// It has not ended yet.
     Running,
     /// It has failed, or a message or its result is not confirmed.
