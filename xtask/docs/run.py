@@ -15,7 +15,13 @@ from .commands import CELERIAC, HELLO
 from .pages import DOCS, README, Snippet, pages, snippets
 from .tutorial import TUTORIAL
 
-MOVE_A_TASK = DOCS / "guides/move-a-task.md"
+#: These need a project or a database, which their own tests provide.
+TESTED_ELSEWHERE = (
+    TUTORIAL,  # cargo xtask tutorial
+    DOCS / "guides/move-a-task.md",  # tests/operations/tests/moved_task.rs
+    DOCS / "guides/async.md",  # tests/operations/tests/async_caller.rs
+    DOCS / "guides/resumable-tasks.md",  # python/tests/test_resumable_guide.py
+)
 #: How long a worker may take to start, and any other line to end, in seconds.
 PATIENCE = 60
 #: What installs or builds: that is done already.
@@ -89,8 +95,7 @@ class Runner:
 def run(programs: Path) -> Iterator[str]:
     """Runs the snippets of all pages that need nothing of the reader."""
     for page in pages():
-        if page in (TUTORIAL, MOVE_A_TASK):
-            # `cargo xtask tutorial` follows the first. The second needs a database, so the tests `moved_task` do.
+        if page in TESTED_ELSEWHERE:
             continue
         chosen = [snippet for snippet in snippets(page) if snippet.language in ("sh", "python") and snippet.runs]
         with tempfile.TemporaryDirectory(prefix="celeriac-docs-") as folder:
