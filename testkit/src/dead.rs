@@ -1,9 +1,8 @@
 //! Sockets that answer no packet, like those of a machine without power.
 
-use std::net::{IpAddr, TcpListener};
-use std::os::fd::AsFd;
-
-use socket2::{SockFilter, SockRef};
+use std::io;
+use std::net::{Ipv4Addr, TcpListener};
+use std::os::fd::{AsFd, AsRawFd};
 
 /// Until this is dropped, an attempt to connect to its address is neither accepted nor refused.
 #[derive(Debug)]
@@ -17,7 +16,7 @@ impl DeadAddress {
     /// # Panics
     /// For any other address, and when the port is in use.
     pub fn bind(address: &str, port: u16) -> Self {
-        let ip = address.parse().ok().filter(IpAddr::is_loopback).expect("a loopback address");
+        let ip = address.parse().ok().filter(Ipv4Addr::is_loopback).expect("a loopback address");
         let listener =
             TcpListener::bind((ip, port)).unwrap_or_else(|error| panic!("{address}:{port}: {error}"));
         drop_packets(&listener);
@@ -30,15 +29,23 @@ impl DeadAddress {
     }
 }
 
-/// Makes the kernel discard all that arrives for this socket, before TCP can acknowledge it.
-pub(crate) fn drop_packets(socket: &impl AsFd) {
-    /// `BPF_RET | BPF_K`: keep as many bytes of the packet as the constant says.
-    const KEEP: u16 = 0x06;
-    SockRef::from(socket).attach_filter(&[SockFilter::new(KEEP, 0, 0, 0)]).expect("a socket filter");
+/// Makes the kernel discard all that arrives for this IPv4 socket, before TCP can acknowledge it.
+///
+/// No packet has the highest TTL. A socket filter would do too, but newer kernels allow one only to root.
+pub fn drop_packets(socket: &impl AsFd) {
+    set_min_ttl(socket, 255);
 }
 
 /// Undoes [`drop_packets`].
 pub(crate) fn accept_packets(socket: &impl AsFd) {
-    // It fails if there is no filter.
-    let _ = SockRef::from(socket).detach_filter();
+    set_min_ttl(socket, 0);
+}
+
+#[allow(unsafe_code, reason = "socket2 0.6.5 lacks IP_MINTTL")]
+fn set_min_ttl(socket: &impl AsFd, ttl: libc::c_int) {
+    let (fd, size) = (socket.as_fd().as_raw_fd(), size_of_val(&ttl) as libc::socklen_t);
+    // SAFETY: the descriptor is open, and the kernel reads `size` bytes of `ttl`.
+    let status =
+        unsafe { libc::setsockopt(fd, libc::IPPROTO_IP, libc::IP_MINTTL, (&raw const ttl).cast(), size) };
+    assert_eq!(status, 0, "IP_MINTTL: {}", io::Error::last_os_error());
 }

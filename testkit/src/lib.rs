@@ -37,7 +37,7 @@ pub use artifact::{
     BUILT, FEATURES, WITH_CLOUDS, WITHOUT_CLOUDS, as_cargo, cargo, cargo_bin, example_bin, workspace_root,
 };
 pub use celery::CeleryWorker;
-pub use dead::DeadAddress;
+pub use dead::{DeadAddress, drop_packets};
 pub use flower::Flower;
 pub use management::Vhost;
 pub use marked::Marked;

@@ -104,7 +104,8 @@ impl AsyncWrite for Socket {
 
 #[cfg(all(test, target_os = "linux"))]
 mod tests {
-    use socket2::{SockFilter, SockRef};
+    use celeriac_testkit::drop_packets;
+    use socket2::SockRef;
     use tokio::net::TcpListener;
 
     use super::*;
@@ -114,8 +115,7 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
         let (server, _) = listener.accept().await.unwrap();
-        let keep_no_byte = SockFilter::new((libc::BPF_RET | libc::BPF_K) as u16, 0, 0, 0);
-        SockRef::from(&server).attach_filter(&[keep_no_byte]).unwrap();
+        drop_packets(&server);
         SockRef::from(&client).send(b"lost").unwrap();
         while tcp_info(&client).tcpi_backoff == 0 {
             tokio::time::sleep(Duration::from_millis(10)).await;
