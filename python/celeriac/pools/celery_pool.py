@@ -10,7 +10,7 @@ import os
 import signal
 from collections.abc import Callable
 from contextlib import suppress
-from functools import partial
+from functools import partial, wraps
 from typing import Any
 
 from celery import signals
@@ -48,6 +48,8 @@ class CeleryPool(Runner):
 
             share_event_loop(worker.hub, "eventlet" if "eventlet" in str(worker.pool_cls.__mro__) else "gevent")
         self.pool = components.Pool(worker, autoscale=worker.autoscale).create(worker)
+        if worker.pool_cls.is_green or "celery.concurrency.thread." in str(worker.pool_cls.__mro__):
+            self.pool.apply_async = partial(self.apply_watched, self.pool.apply_async)
         self.strategies: dict[str, Callable[..., Any]] = {}
         #: The requests that have not finished, by their tokens.
         self.requests: dict[int, Any] = {}
@@ -122,6 +124,21 @@ class CeleryPool(Runner):
         request.on_success = ending(request.on_success, outcome_of_return)
         request.on_failure = ending(request.on_failure, outcome_of_error)
         request.on_timeout = ending(request.on_timeout, lambda soft, timeout: None if soft else "failed")
+
+    def apply_watched(self, apply_async: Callable[..., Any], target: Any, *args: Any, **options: Any) -> Any:
+        """Threads and greenlets call no callback if the tracer raises, as it does for an error in `Task.on_failure`."""
+
+        @wraps(target)
+        def watched(*call: Any, **keywords: Any) -> Any:
+            try:
+                return target(*call, **keywords)
+            except Exception as error:
+                for request in list(self.requests.values()):
+                    if any(part is request.request_dict for part in call):
+                        request.message.actions.tracer_failed(error)
+                raise
+
+        return apply_async(watched, *args, **options)
 
     def on_terminate(self, token: int, signal: int) -> None:
         """A task that its strategy still holds is not known here."""
@@ -226,6 +243,10 @@ class Delivery:
     def finish(self, outcome: str, exception: str = "") -> None:
         self.on_dropped()
         self.call("task_finished", outcome=outcome, exception=exception)
+
+    def tracer_failed(self, error: Exception) -> None:
+        self.on_dropped()
+        self.call("tracer_failed", exception=answers.cut(safe_repr(error)))
 
     def call(self, method: str, **arguments: Any) -> None:
         if messenger.is_connected() and not self.is_abandoned:

@@ -2,7 +2,7 @@
 
 use celeriac_testkit::{Process, Signal};
 
-use crate::project::{DEADLINE, Program, Project};
+use crate::project::{DEADLINE, Program, Project, stop};
 
 const APP: &str = include_str!("apps/own_classes.py");
 const WORDS: [&str; 8] = ["-A", "proj", "worker", "-l", "info", "-c", "2", "--without-mingle"];
@@ -35,6 +35,21 @@ fn a_pool_class_runs_the_tasks_and_a_warm_shutdown_waits_for_them() {
     worker.signal(Signal::TERM);
     assert!(worker.wait(DEADLINE).success(), "{}", worker.log());
     assert_eq!(project.python("from proj import *; print(app.AsyncResult('one').result)"), "returns");
+}
+
+#[test]
+fn an_error_in_a_hook_frees_the_slot_of_a_thread_or_greenlet_as_in_celery() {
+    for (program, pool) in
+        [(Program::Celeriac, "threads"), (Program::Celeriac, "gevent"), (Program::Celery, "threads")]
+    {
+        let project = Project::on_redis(APP).with("WITH", "request");
+        let worker = project.worker(program, &["-P", pool, "-c", "1", "--without-mingle"]);
+        let calls = "fails_early.delay(); fails_late.delay(); print(job.delay('returns').get(100), notes(2))";
+        assert_eq!(project.in_app(calls), "returns ['early', 'late']");
+        stop(&worker);
+        assert_eq!(project.in_app("print(app.backend.client.llen('notes'))"), "0");
+        assert_eq!(project.python(WAITING), "1", "{program:?}, {pool}: {}", worker.log());
+    }
 }
 
 #[test]

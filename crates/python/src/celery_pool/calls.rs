@@ -13,12 +13,13 @@ type Change = fn(&CeleryPool, &mut State, Token, &Map);
 
 impl CeleryPool {
     pub(super) fn answer_calls(self: &Arc<Self>) {
-        let calls: [(_, Change); 5] = [
+        let calls: [(_, Change); 6] = [
             ("task_started", Self::started),
             ("task_ack", Self::acknowledged),
             ("task_reject", Self::rejected),
             ("task_stopped", Self::stopped),
             ("task_finished", Self::finished),
+            ("tracer_failed", Self::tracer_failed),
         ];
         for (name, change) in calls {
             let pool = Arc::downgrade(self);
@@ -92,6 +93,17 @@ impl CeleryPool {
             let exception = arguments.get("exception").and_then(Value::as_str).unwrap_or_default().to_owned();
             let (parts, info) = (self.parts.clone(), held.request.info.clone());
             self.before_idle(async move { parts.keep_failed(&info, &exception, "").await });
+        }
+    }
+
+    /// Celery frees the slot then, and holds the message of a late task until the worker ends.
+    fn tracer_failed(&self, state: &mut State, token: Token, arguments: &Map) {
+        if state.requests.get(token).is_some_and(|held| held.request.needs_broker()) {
+            state.slots.remove(&token);
+        } else {
+            // The store of limits would return an unsettled task at once, again and again.
+            self.settle(state, token, Settlement::Ack);
+            self.finished(state, token, arguments);
         }
     }
 

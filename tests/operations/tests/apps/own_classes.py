@@ -50,6 +50,22 @@ def job(way):
     return way
 
 
+def broken_hook(*_):
+    raise RuntimeError("of the hook")
+
+
+@app.task(on_failure=broken_hook)
+def fails_early():
+    note("early")
+    raise ValueError
+
+
+@app.task(on_failure=broken_hook, acks_late=True)
+def fails_late():
+    note("late")
+    raise ValueError
+
+
 def three_at_a_time(task, app, consumer):
     """Collects messages, and acknowledges them when it has three."""
     held = []
