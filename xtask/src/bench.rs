@@ -69,7 +69,7 @@ const BENCHMARKS: [Benchmark; 23] = [
     ("startup", "--rounds 3", noop::startup,
         "tasks in Rust: from the start to the line `ready.`, and idle memory"),
     ("earlier", "--folder . --count 40000 --rounds 5", noop::earlier,
-        "this build beside the programs `celeriac` and `hello` in a folder"),
+        "this build beside the release builds `celeriac` and `hello` in a folder; without `hello`, both are builds of pip"),
     ("green", "--rounds 3", green::green,
         "1,000 tasks that each sleep 1 s, in the pools gevent and eventlet"),
     ("coroutines", "--count 5000 --rounds 3 --program -", coroutines::coroutines,

@@ -7,7 +7,7 @@ use anyhow::{Result, ensure};
 use super::drain::Backlog;
 use super::driver::{Row, run};
 use super::options::Options;
-use super::programs::{Worker, build_peers, build_release};
+use super::programs::{Worker, build_as_pip, build_peers, build_release};
 use super::{idle, latency, redis_cluster};
 use crate::broker::Broker;
 
@@ -89,17 +89,24 @@ pub fn startup(options: &Options) -> Result<()> {
 pub fn earlier(options: &Options) -> Result<()> {
     let folder = options.get::<PathBuf>("--folder")?.canonicalize()?;
     let [celeriac, hello] = ["celeriac", "hello"].map(|name| folder.join(name));
-    ensure!(celeriac.is_file() && hello.is_file(), "{} lacks `celeriac` or `hello`", folder.display());
-    let python = [("earlier", Worker::Python(Some(celeriac))), ("this build", Worker::python())];
+    ensure!(celeriac.is_file(), "{} lacks `celeriac`", folder.display());
+    let (count, has_rust) = (options.get("--count")?, hello.is_file());
+    let this_build = if has_rust { build_release() } else { build_as_pip() }?;
+    let python =
+        [("earlier", Worker::Python(Some(celeriac))), ("this build", Worker::Python(Some(this_build)))];
     let rust = [("earlier", Worker::Rust(hello)), ("this build", Worker::rust())];
-    let (first, mut rows) = (backlog("rabbitmq", options)?, Vec::new());
-    for (language, workers) in [("python", &python), ("rust", &rust)] {
+    let mut rows = Vec::new();
+    let mut add_rows = |language: &str, workers: [(&str, Worker); 2]| {
         for broker in Broker::NAMES {
-            let drain = move |worker: &Worker| Backlog { broker, ..first }.drain(worker, &[]);
+            let drain = move |worker: &Worker| Backlog { broker, count, size: 0 }.drain(worker, &[]);
             rows.push(Row::new(format!("{language}-{broker}"), workers.clone(), drain));
         }
-        rows.push(Row::new(format!("{language}-start"), workers.clone(), idle::start));
+        rows.push(Row::new(format!("{language}-start"), workers, idle::start));
+    };
+    add_rows("python", python);
+    if has_rust {
+        add_rows("rust", rust.clone());
+        rows.push(Row::new("cluster", rust, |worker| Ok(idle::cluster(worker, 100))).once());
     }
-    rows.push(Row::new("cluster", rust, |worker| Ok(idle::cluster(worker, 100))).once());
     run(options, rows)
 }
