@@ -1,6 +1,7 @@
 //! Runs whole workers through seeded faults in virtual time, with recovery and limits, and checks their guarantees.
 //!
 //! `SEED=17 cargo xtask test simulation::one_seed --no-capture` prints the plan, the journal and the log of a seed.
+//! Larger fleets go through storms, and keep to a budget.
 //!
 //! | file | job |
 //! |---|---|
@@ -10,13 +11,20 @@
 //! | `broker`, `network` | the broker in memory, and connections to it that delay, stall and break |
 //! | `journal`, `rules` | what has happened, and what must not |
 //! | `system` | clocks, random numbers and threads that repeat |
+//! | `budgets` | what a worker may cost in each storm |
+//! | `storms`, `fleet` | what happens to a fleet, and its workers |
+//! | `meter` | the capacity of its broker, and the counts |
 
 mod broker;
+mod budgets;
+mod fleet;
 mod journal;
+mod meter;
 mod network;
 mod plan;
 mod process;
 mod rules;
+mod storms;
 mod system;
 mod world;
 
@@ -29,13 +37,17 @@ use crate::log::Log;
 /// Set for the process that plays a seed.
 const PLAYS: &str = "CELERIAC_TEST_PLAYS_SEED";
 
-/// Each seed needs a new process: tokio seeds `select!` from a counter of the process, and the clocks are the process's too.
 fn play(seed: u64) -> Output {
+    play_apart(PLAYS, &seed.to_string())
+}
+
+/// Each play needs a new process: tokio seeds `select!` from a counter of the process, and the clocks are the process's too.
+fn play_apart(variable: &str, value: &str) -> Output {
     let folder = env::temp_dir().join(format!("celeriac-simulation-{}", uuid::Uuid::new_v4()));
     fs::create_dir(&folder).unwrap();
     let output = Command::new(env::current_exe().unwrap())
         .args(["--exact", "simulation::one_seed_repeats_exactly", "--nocapture", "--test-threads=1"])
-        .env(PLAYS, seed.to_string())
+        .env(variable, value)
         .env("TMPDIR", &folder)
         .env("TZ", "UTC")
         .current_dir(&folder)
@@ -44,12 +56,20 @@ fn play(seed: u64) -> Output {
     output.unwrap()
 }
 
-fn play_here(seed: u64) -> ! {
-    // tokio would catch the panic of a spawned task.
+/// tokio would catch the panic of a spawned task.
+fn exit_on_panic() {
     std::panic::set_hook(Box::new(|panic| {
         eprintln!("{panic}");
         std::process::exit(1);
     }));
+}
+
+fn number_in(variable: &str) -> Option<u64> {
+    env::var(variable).ok().map(|number| number.parse().unwrap())
+}
+
+fn play_here(seed: u64) -> ! {
+    exit_on_panic();
     let plan = Plan::draw(seed);
     println!("\n{plan}");
     system::run(seed, plan.is_one_machine, async || {
@@ -75,11 +95,11 @@ fn check(seeds: impl Iterator<Item = u64>) {
 
 #[test]
 fn one_seed_repeats_exactly() {
-    let seed_in = |name| env::var(name).ok().map(|seed| seed.parse::<u64>().unwrap());
-    if let Some(seed) = seed_in(PLAYS) {
+    budgets::play_if_asked();
+    if let Some(seed) = number_in(PLAYS) {
         play_here(seed);
     }
-    for seed in seed_in("SEED").map_or(0..10, |seed| seed..seed + 1) {
+    for seed in number_in("SEED").map_or(0..10, |seed| seed..seed + 1) {
         let first = play(seed);
         let journal = String::from_utf8_lossy(&first.stdout);
         println!("{journal}{}", String::from_utf8_lossy(&first.stderr));

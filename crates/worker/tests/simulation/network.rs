@@ -1,9 +1,12 @@
 //! The way from one process to the broker. A request and its answer each take time, and a fault may lose either.
+//!
+//! In a fleet, a meter counts what passes and says how long it takes, and the broker behaves more like RabbitMQ.
 
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use celeriac_broker::description::Quirks;
 use celeriac_broker::{
     self as broker, Address, Binding, Capabilities, Claim, Connection, Error, Inbox, Prefetch, Published,
     Session, Settlement, Subscription, Topology, Transport,
@@ -11,10 +14,11 @@ use celeriac_broker::{
 use celeriac_protocol::Message;
 use futures_util::FutureExt;
 use tokio::sync::{mpsc, oneshot, watch};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, sleep_until};
 
 use super::broker::Broker;
 use super::journal::{Event, call_in, note};
+use super::meter::{Meter, Request, label};
 
 /// The silence after which the broker closes a connection. A session's claim ends before that.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -28,12 +32,30 @@ pub struct Link {
     stalls: watch::Sender<u32>,
     is_dead: watch::Sender<bool>,
     connections: Arc<Mutex<Vec<Weak<dyn Connection>>>>,
+    meter: Option<Arc<Meter>>,
 }
 
 impl Link {
     pub fn new(process: usize, broker: Arc<Broker>, latency: Duration) -> Self {
         let (stalls, is_dead) = (watch::Sender::new(0), watch::Sender::new(false));
-        Link { process, broker, latency, stalls, is_dead, connections: Arc::default() }
+        Link { process, broker, latency, stalls, is_dead, connections: Arc::default(), meter: None }
+    }
+
+    pub fn metered(process: usize, broker: Arc<Broker>, meter: Arc<Meter>) -> Self {
+        Link { meter: Some(meter), ..Link::new(process, broker, Duration::ZERO) }
+    }
+
+    pub fn hostname(&self) -> String {
+        format!("process{}@simulation", self.process)
+    }
+
+    /// Notes that the process is awake.
+    pub fn wake(&self) {
+        match &self.meter {
+            Some(meter) if self.is_dead() => meter.explain_step(),
+            Some(meter) => meter.wake(self.process),
+            None => {}
+        }
     }
 
     pub async fn cut(&self) {
@@ -76,7 +98,27 @@ impl Link {
         *self.stalls.borrow() > 0
     }
 
+    /// Counts a request, and returns when the broker will have served it.
+    fn count(&self, request: Request<'_>) -> Option<Instant> {
+        self.wake();
+        self.meter.as_ref().filter(|_| !self.is_dead()).map(|meter| meter.request(request))
+    }
+
+    /// Takes a request to the broker.
+    async fn reach(&self, request: Request<'_>) {
+        match self.count(request) {
+            Some(served) => sleep_until(served).await,
+            // What a dead worker has spawned would try again and again.
+            None if self.meter.is_some() => std::future::pending().await,
+            None => self.travel().await,
+        }
+        self.wake();
+    }
+
     async fn travel(&self) {
+        if self.meter.is_some() {
+            return;
+        }
         sleep(self.latency).await;
         if self.is_stalled() {
             drop(self.stalls.subscribe().wait_for(|stalls| *stalls == 0).await);
@@ -102,13 +144,19 @@ impl Transport for Link {
         Capabilities { durable: true, ..self.broker.state().memory.capabilities() }
     }
 
+    fn quirks(&self) -> Quirks {
+        let mut quirks = Quirks::default();
+        quirks.logs_missing_queues = self.meter.is_some();
+        quirks
+    }
+
     /// Recovery takes this as the sign of exclusive consumers.
     fn has_ledgers(&self) -> bool {
         true
     }
 
     async fn connect(&self) -> Result<Arc<dyn Connection>, Error> {
-        self.travel().await;
+        self.reach(Request::Connect).await;
         if self.is_dead() {
             return Err(reset());
         }
@@ -133,11 +181,49 @@ impl Wire {
         tokio::task::unconstrained(self.inner.closed()).now_or_never().is_none()
     }
 
-    async fn ask<T>(&self, request: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
-        self.link.travel().await;
-        let answer = request.await;
+    async fn ask<T>(
+        &self,
+        request: Request<'_>,
+        answer: impl Future<Output = Result<T, Error>>,
+    ) -> Result<T, Error> {
+        self.check()?;
+        self.link.reach(request).await;
+        let answer = answer.await;
         self.link.travel().await;
         if self.is_open() { answer } else { Err(reset()) }
+    }
+
+    /// In a fleet, a settlement waits for no answer.
+    async fn tell(&self, settling: impl Future<Output = Result<(), Error>>) -> Result<(), Error> {
+        if self.link.meter.is_none() {
+            return self.ask(Request::Other("settle"), settling).await;
+        }
+        self.check()?;
+        self.link.count(Request::Other("settle"));
+        settling.await
+    }
+
+    /// A closed connection costs a metered broker nothing.
+    fn check(&self) -> Result<(), Error> {
+        if self.link.meter.is_none() || self.is_open() { Ok(()) } else { Err(reset()) }
+    }
+
+    async fn send(&self, address: &Address, message: Message) -> Result<Published, Error> {
+        let publishing = async {
+            let published = self.inner.publish(address, message.clone()).await?;
+            if let Some(call) = call_in(&message) {
+                note(Event::Published { process: self.link.process, call });
+            }
+            Ok(published)
+        };
+        self.ask(Request::Publish(&message), publishing).await
+    }
+
+    async fn close_with(&self, closing: impl Future<Output = ()>) {
+        if self.check().is_ok() {
+            self.link.reach(Request::Other("close")).await;
+        }
+        closing.await;
     }
 
     async fn forward(self, mut from: Inbox, to: mpsc::UnboundedSender<broker::Event>) {
@@ -153,6 +239,8 @@ impl Wire {
                     broker::Event::Lost(_) => break,
                     broker::Event::Cancelled { .. } => {}
                     broker::Event::Delivery(delivery) => {
+                        self.link.wake();
+                        self.link.meter.iter().for_each(|meter| meter.deliver(&delivery.message));
                         if let Some(call) = call_in(&delivery.message) {
                             note(Event::Delivered { process: self.link.process, call });
                         }
@@ -182,46 +270,49 @@ impl Wire {
 #[async_trait]
 impl Connection for Wire {
     async fn declare(&self, topology: &Topology) -> Result<(), Error> {
-        self.ask(self.inner.declare(topology)).await
+        self.ask(Request::Declare(topology), self.inner.declare(topology)).await
     }
 
-    async fn publish(&self, address: &Address, message: Message) -> Result<Published, Error> {
-        let publishing = async {
-            let call = call_in(&message);
-            let published = self.inner.publish(address, message).await?;
-            if let Some(call) = call {
-                note(Event::Published { process: self.link.process, call });
-            }
-            Ok(published)
-        };
-        self.ask(publishing).await
+    async fn publish(&self, address: &Address, mut message: Message) -> Result<Published, Error> {
+        if self.link.meter.is_none() {
+            return self.send(address, message).await;
+        }
+        label(address, &mut message);
+        // The broker also reads a message whose sender has given up.
+        let (wire, address) = (self.clone(), address.clone());
+        tokio::spawn(async move { wire.send(&address, message).await }).await.unwrap()
     }
 
     async fn open_session(&self, prefetch: Prefetch) -> Result<(Arc<dyn Session>, Inbox), Error> {
-        let (inner, events) = self.ask(self.inner.open_session(prefetch)).await?;
+        let (inner, events) =
+            self.ask(Request::Other("open_session"), self.inner.open_session(prefetch)).await?;
         let (sender, inbox) = mpsc::unbounded_channel();
         tokio::spawn(self.clone().forward(events, sender));
         Ok((Arc::new(Channel { wire: self.clone(), inner }), inbox))
     }
 
     async fn queue_len(&self, queue: &str) -> Result<u64, Error> {
-        self.ask(self.inner.queue_len(queue)).await
+        self.ask(Request::Other("queue_len"), self.inner.queue_len(queue)).await
     }
 
     async fn purge(&self, queue: &str) -> Result<u64, Error> {
-        self.ask(self.inner.purge(queue)).await
+        self.ask(Request::Other("purge"), self.inner.purge(queue)).await
     }
 
     async fn delete_queue(&self, queue: &str) -> Result<(), Error> {
-        self.ask(self.inner.delete_queue(queue)).await
+        self.ask(Request::Other("delete_queue"), self.inner.delete_queue(queue)).await
     }
 
     async fn bindings(&self) -> Result<Vec<Binding>, Error> {
-        self.ask(self.inner.bindings()).await
+        self.ask(Request::Other("bindings"), self.inner.bindings()).await
     }
 
     async fn mark(&self) -> Result<Option<String>, Error> {
-        self.ask(async { Ok(Some(self.link.broker.state().restarts.to_string())) }).await
+        if self.link.meter.is_some() {
+            return Ok(None);
+        }
+        self.ask(Request::Other("mark"), async { Ok(Some(self.link.broker.state().restarts.to_string())) })
+            .await
     }
 
     async fn has_mark(&self, mark: &str) -> Result<bool, Error> {
@@ -235,8 +326,7 @@ impl Connection for Wire {
     }
 
     async fn close(&self) {
-        self.link.travel().await;
-        self.inner.close().await;
+        self.close_with(self.inner.close()).await;
     }
 }
 
@@ -248,26 +338,29 @@ struct Channel {
 #[async_trait]
 impl Session for Channel {
     async fn subscribe(&self, subscription: &Subscription) -> Result<(), Error> {
-        self.wire.ask(self.inner.subscribe(subscription)).await
+        self.wire.ask(Request::Other("subscribe"), self.inner.subscribe(subscription)).await
     }
 
     async fn unsubscribe(&self, queue: &str) -> Result<(), Error> {
-        self.wire.ask(self.inner.unsubscribe(queue)).await
+        self.wire.ask(Request::Other("unsubscribe"), self.inner.unsubscribe(queue)).await
     }
 
     async fn set_prefetch(&self, prefetch: Prefetch) -> Result<(), Error> {
-        self.wire.ask(self.inner.set_prefetch(prefetch)).await
+        self.wire.ask(Request::Other("set_prefetch"), self.inner.set_prefetch(prefetch)).await
     }
 
     async fn settle(&self, settlements: &[Settlement]) -> Result<(), Error> {
-        self.wire.ask(self.inner.settle(settlements)).await
+        self.wire.tell(self.inner.settle(settlements)).await
     }
 
     async fn settle_within(&self, settlements: &[Settlement], limit: Prefetch) -> Result<(), Error> {
-        self.wire.ask(self.inner.settle_within(settlements, limit)).await
+        self.wire.tell(self.inner.settle_within(settlements, limit)).await
     }
 
     fn claim(&self) -> Option<Arc<Claim>> {
+        if self.wire.link.meter.is_some() {
+            return None;
+        }
         let claim = Arc::default();
         tokio::spawn(self.wire.clone().renew_claim(Arc::downgrade(&claim)));
         Some(claim)
@@ -281,7 +374,6 @@ impl Session for Channel {
     }
 
     async fn close(&self) {
-        self.wire.link.travel().await;
-        self.inner.close().await;
+        self.wire.close_with(self.inner.close()).await;
     }
 }

@@ -1,5 +1,6 @@
 //! One life of a worker. What it has spawned outlasts a kill, but reaches neither the broker nor a store, and runs no task.
 
+use std::future::poll_fn;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -14,6 +15,7 @@ use celeriac_worker::{
     ArgumentError, NativeTask, Producer, ProducerSettings, Queues, RecoverySettings, Registry, Run, Settings,
     Task, TaskError, TaskOptions, Worker,
 };
+use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
 use super::journal::{Event, Stored, call_of, note};
@@ -28,15 +30,8 @@ pub fn worker(plan: &Plan, slots: usize, link: &Link, results: Arc<MemoryStore>)
     config.set("celeriac_delivery", if plan.is_adaptive { "adaptive" } else { "standard" }).unwrap();
     config.celeriac_lost_after = Duration::from_millis(LOST_AFTER);
     config.celeriac_recovery_backoff = Duration::from_secs(1);
-    let recovery = RecoverySettings::new("app", Some("simulated://results"), &config);
-    let producer = producer(link.clone()).for_workers(config, recovery);
-    let mut registry = Registry::default();
-    for (is_late, is_limited) in plan.calls.iter().map(|call| (call.is_late, call.is_limited)) {
-        registry.add(Sleeper { is_late, is_limited, calls: plan.calls.clone(), link: link.clone() });
-    }
-    // The crate `cluster` simulates what is off here.
+    // The storms play what is off here.
     let settings = Settings {
-        hostname: format!("process{}@simulation", link.process),
         concurrency: slots,
         gossip: false,
         mingle: false,
@@ -45,10 +40,45 @@ pub fn worker(plan: &Plan, slots: usize, link: &Link, results: Arc<MemoryStore>)
         ..Settings::default()
     };
     let limits = format!("sqlite:{LIMITS}/limits.db");
+    assemble(config, settings, &plan.calls.as_slice().into(), link, results)
+        .limits(plan.has_limits().then(|| celeriac_limits::Store::new(&limits).unwrap()))
+}
+
+pub fn assemble(
+    config: ExtraConfig,
+    settings: Settings,
+    calls: &Arc<[Call]>,
+    link: &Link,
+    results: Arc<MemoryStore>,
+) -> Worker {
+    let recovery = RecoverySettings::new("app", Some("simulated://results"), &config);
+    let producer = producer(link.clone()).for_workers(config, recovery);
+    let mut registry = Registry::default();
+    for call in calls.chunk_by(|a, b| (a.is_late, a.is_limited) == (b.is_late, b.is_limited)) {
+        let Call { is_late, is_limited, .. } = call[0];
+        registry.add(Sleeper { is_late, is_limited, calls: calls.clone(), link: link.clone() });
+    }
+    let settings = Settings { hostname: link.hostname(), ..settings };
     let results = Results { inner: results, link: link.clone() };
     Worker::new(Arc::new(link.clone()), Arc::new(results), Arc::new(producer), registry, settings)
         .prefetch_by_time(true)
-        .limits(plan.has_limits().then(|| celeriac_limits::Store::new(&limits).unwrap()))
+}
+
+/// Runs a worker until it exits or is killed.
+pub fn spawn(worker: Worker, link: Link) -> JoinHandle<()> {
+    tokio::spawn(async move {
+        let (mut running, polled) = (Box::pin(worker.run()), link.clone());
+        let running = poll_fn(move |context| {
+            polled.wake();
+            running.as_mut().poll(context)
+        });
+        tokio::select! {
+            biased;
+            () = link.death() => {}
+            outcome = running => outcome.unwrap(),
+        }
+        link.kill().await;
+    })
 }
 
 pub fn producer(transport: impl Transport + 'static) -> Producer {
@@ -77,7 +107,7 @@ pub fn task_name(is_late: bool, is_limited: bool) -> &'static str {
 struct Sleeper {
     is_late: bool,
     is_limited: bool,
-    calls: Vec<Call>,
+    calls: Arc<[Call]>,
     link: Link,
 }
 

@@ -20,6 +20,7 @@ const EPOCH: Duration = Duration::from_secs(1_800_000_000);
 static SEED: OnceLock<u64> = OnceLock::new();
 static DRAWS: AtomicU64 = AtomicU64::new(0);
 static MILLISECONDS: AtomicU64 = AtomicU64::new(0);
+static STEPS: AtomicU64 = AtomicU64::new(0);
 static IS_ONE_MACHINE: AtomicBool = AtomicBool::new(false);
 
 thread_local! {
@@ -46,13 +47,24 @@ pub fn now() -> u64 {
     MILLISECONDS.load(SeqCst)
 }
 
+/// How often a timer has advanced the clock.
+pub fn steps() -> u64 {
+    STEPS.load(SeqCst)
+}
+
+fn advance(to: u64) {
+    // At multiples of 64 ms, tokio also wakes to sort its timers.
+    let is_step = MILLISECONDS.swap(to, SeqCst) != to && !to.is_multiple_of(64);
+    STEPS.fetch_add(is_step.into(), SeqCst);
+}
+
 /// The thread for blocking work, such as SQLite's, runs only while all tasks wait.
 fn runtime() -> tokio::runtime::Runtime {
     let start = Instant::now();
     tokio::runtime::Builder::new_current_thread()
         .enable_time()
         .start_paused(true)
-        .on_thread_unpark(move || MILLISECONDS.store(start.elapsed().as_millis() as u64, SeqCst))
+        .on_thread_unpark(move || advance(start.elapsed().as_millis() as u64))
         .max_blocking_threads(1)
         .thread_keep_alive(Duration::ZERO)
         // No other callback tells the runtime's thread that it starts another.

@@ -91,15 +91,7 @@ impl World<'_> {
         }
         let running = process::worker(self.plan, slots, &link, self.results.clone());
         let shutdown = running.shutdown_handle();
-        let exiting = link.clone();
-        let life = tokio::spawn(async move {
-            tokio::select! {
-                biased;
-                () = exiting.death() => {}
-                outcome = Box::pin(running.run()) => outcome.unwrap(),
-            }
-            exiting.kill().await;
-        });
+        let life = process::spawn(running, link.clone());
         self.processes.borrow_mut().push(Process { worker, link, shutdown, life: Some(life) });
     }
 
