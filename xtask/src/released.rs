@@ -10,6 +10,7 @@ mod deployment;
 mod files;
 mod schedulers;
 mod stored;
+mod version;
 
 use std::env;
 use std::path::PathBuf;
@@ -35,7 +36,7 @@ FOLDER is the target/debug of that commit, with its examples; without it, they a
 /// Runs one of the checks.
 ///
 /// # Errors
-/// At the first thing that no longer works.
+/// When the workspace has the version of a release, and at the first thing that no longer works.
 pub fn released(args: &[&str]) -> Result<ExitCode> {
     let programs = |commit: &str, folder: &[&str]| match folder {
         _ if !COMMITS.contains(&commit) => bail!("{USAGE}\nCOMMIT is one of {}.", COMMITS.join(", ")),
@@ -54,6 +55,9 @@ pub fn released(args: &[&str]) -> Result<ExitCode> {
         }
         cluster::check(&released.join(HELLO), &current.join(HELLO), &python)
     };
+    if !matches!(args, ["--help"] | ["--files", ..]) {
+        version::check(env!("CARGO_PKG_VERSION"))?;
+    }
     match args {
         [] => short_form()?,
         ["--api"] => api::check()?,

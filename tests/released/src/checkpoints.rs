@@ -1,4 +1,4 @@
-//! Passes the checkpoints of one call between the Python package of 0.4.0, today's, and a task in Rust.
+//! Passes the checkpoints of one call between the Python packages of 0.4.0 and 0.4.1, today's, and a task in Rust.
 
 use std::future::ready;
 use std::path::Path;
@@ -12,8 +12,8 @@ use celeriac::{App, Task, TaskError, TaskMeta, Value};
 use celeriac_protocol::codec::{Accept, Serializer, decode, encode};
 use celeriac_testkit::{Python, TempDir, skip, workspace_root};
 
-/// 0.4.0, the first release with checkpoints.
-const COMMIT: &str = "2d779294";
+/// The first releases with checkpoints of version 1, and of version 2.
+const RELEASES: [(&str, &str); 2] = [("0.4.0", "2d779294"), ("0.4.1", "42498b9b")];
 
 /// Who runs which form of the task from the last record, and the work that it has to do.
 const FLAT: &[(&str, &str, &str)] = &[
@@ -22,6 +22,8 @@ const FLAT: &[(&str, &str, &str)] = &[
     ("0.4.0", "flat", "4 5"),
     ("Rust", "flat", "6 7"),
     ("0.4.0", "flat", "8 9"),
+    ("0.4.1", "flat", "10 11"),
+    ("Python", "flat", "12 13"),
 ];
 const NESTED: &[(&str, &str, &str)] = &[
     ("Python", "nested", "open 1.1=1"),
@@ -30,26 +32,35 @@ const NESTED: &[(&str, &str, &str)] = &[
     ("Rust", "nested", "2.2=6 2.3=7"),
     ("0.4.0", "flat", "open 1"),
 ];
+const NESTED_WITH_RELEASE: &[(&str, &str, &str)] = &[
+    ("0.4.1", "nested", "open 1.1=1"),
+    ("Python", "nested", "1.2=2 1.3=3"),
+    ("0.4.1", "nested", "1.4=4 2.1=5"),
+    ("Rust", "nested", "2.2=6 2.3=7"),
+    ("0.4.1", "nested", "2.4=8 3.1=9"),
+];
 const FROM_RUST: &[(&str, &str, &str)] =
     &[("Rust", "nested", "open 1.1=1"), ("Python", "nested", "1.2=2 1.3=3"), ("0.4.0", "flat", "open 1")];
 
 pub async fn check() -> Result<()> {
     let (old, root) = (TempDir::new(), workspace_root());
     let archive = old.path().join("python.tar");
-    let mut git = Command::new("git");
-    git.args(["archive", COMMIT, "python/celeriac", "--output"]).arg(&archive).current_dir(root);
-    if !git.status().is_ok_and(|status| status.success()) {
-        skip("the checkpoints of 0.4.0 need the history in git");
-        return Ok(());
+    for (release, commit) in RELEASES {
+        let mut git = Command::new("git");
+        git.args(["archive", &format!("--prefix={release}/"), commit, "python/celeriac", "--output"]);
+        if !git.arg(&archive).current_dir(root).status().is_ok_and(|status| status.success()) {
+            skip("the checkpoints of the releases need the history in git");
+            return Ok(());
+        }
+        ensure!(Command::new("tar").arg("-xf").arg(&archive).current_dir(old.path()).status()?.success());
     }
-    ensure!(Command::new("tar").arg("-xf").arg(&archive).current_dir(old.path()).status()?.success());
-    for runs in [FLAT, NESTED, FROM_RUST] {
+    for runs in [FLAT, NESTED, NESTED_WITH_RELEASE, FROM_RUST] {
         let mut record = "null".to_owned();
         for &(who, form, expected) in runs {
             let (work, next) = match who {
                 "Rust" => in_rust(form, &record).await?,
                 "Python" => in_python(root, form, &record)?,
-                _ => in_python(old.path(), form, &record)?,
+                release => in_python(&old.path().join(release), form, &record)?,
             };
             ensure!(work == expected, "{who} does {work:?} instead of {expected:?} after {record}");
             record = next;

@@ -10,9 +10,9 @@ use celeriac_testkit::workspace_root;
 use crate::cargo::{cargo, run};
 
 /// The last commit that counts as released.
-pub const LATEST: &str = "2d779294";
+pub const LATEST: &str = "42498b9b";
 /// All commits that count as released, oldest first.
-pub const COMMITS: [&str; 5] = ["65e53c0", "e0cd147", "961b953", "57bf8830", LATEST];
+pub const COMMITS: [&str; 6] = ["65e53c0", "e0cd147", "961b953", "57bf8830", "2d779294", LATEST];
 /// Those whose data is in `tests/released/stored`.
 pub const STORED: [&str; 2] = ["961b953", "57bf8830"];
 
