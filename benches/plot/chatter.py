@@ -13,12 +13,12 @@ matplotlib.rcParams.update({'font.size': 11, 'svg.fonttype': 'none', 'svg.hashsa
 
 from matplotlib import pyplot  # noqa: E402
 
-# gossip, its label, colour, mark, the mark's size: what lies on another line is a ring around its marks
+# the contender, its label, colour, mark, the mark's size: what lies on another line is a ring around its marks
 LINES = [
     ('celery', 'Celery', '#555555', 'o', 10),
     ('classic', 'celeriac --gossip classic', '#d1782b', 's', 5),
     ('stream', 'celeriac --gossip stream', '#2a8a57', 'D', 10),
-    ('watch', 'celeriac', '#1f5fb4', 'o', 5),
+    ('this', 'celeriac', '#1f5fb4', 'o', 5),
 ]
 
 
@@ -27,8 +27,8 @@ def main(data, *pictures):
     with open(data, newline='') as file:
         for row in csv.DictReader(file):
             if row['delivered/s']:
-                points.setdefault(row['gossip'], []).append((int(row['N']), float(row['delivered/s'])))
-    everything = [point for line in points.values() for point in line]
+                points.setdefault(row['contender'], []).append((int(row['N']), float(row['delivered/s'])))
+    everything = [point for contender, *_ in LINES for point in points.get(contender, [])]
     largest = max(size for size, _ in everything)
     figure, axes = pyplot.subplots(figsize=(7.6, 4.8), layout='constrained')
     measured = max((size for size, _ in points.get('celery', [])), default=1)
@@ -36,16 +36,16 @@ def main(data, *pictures):
         due = [size for size in (measured, largest) if size]
         axes.plot(due, [size * size / 2 for size in due], color='#555555', linestyle='--', linewidth=1.2)
         note(axes, largest, largest * largest / 2, 'Celery, N²/2', '#555555')
-    for gossip, label, colour, mark, width in LINES:
-        line = sorted(points.get(gossip, []))
+    for contender, label, colour, mark, width in LINES:
+        line = sorted(points.get(contender, []))
         if line:
             sizes, delivered = zip(*line)
             ring = {'markerfacecolor': 'none', 'markeredgewidth': 1.4, 'zorder': 3} if width > 5 else {}
             axes.plot(
                 sizes, delivered, color=colour, marker=mark, markersize=width, linewidth=1.6, label=label, **ring
             )
-    if 'watch' in points:
-        size, delivered = max(points['watch'])
+    if 'this' in points:
+        size, delivered = max(points['this'])
         note(axes, size, delivered, f'{delivered:,.0f}  ({delivered / size:.2g} N)', '#1f5fb4')
     axes.set_xscale('log')
     axes.set_yscale('log')

@@ -35,10 +35,20 @@ impl Process {
     /// # Panics
     /// When the program does not exist.
     pub fn start(command: &Command) -> Self {
+        Self::launch(command, false)
+    }
+
+    /// Like [`start`](Self::start), and optionally in a session of its own. With `sched_autogroup`, Linux shares the CPU
+    /// time between sessions, however many processes each has.
+    pub(crate) fn launch(command: &Command, has_session: bool) -> Self {
         let dir = TempDir::new();
         let file = |name: &str| File::create(dir.path().join(name)).expect("a file in a fresh folder");
-        let mut wrapped = tied(command);
-        wrapped.stdin(Stdio::null()).stdout(file("stdout")).stderr(file("stderr")).process_group(0);
+        let mut wrapped = tied(command, has_session);
+        wrapped.stdin(Stdio::null()).stdout(file("stdout")).stderr(file("stderr"));
+        // `setsid` makes a group too, and would fork if it led one already.
+        if !has_session {
+            wrapped.process_group(0);
+        }
         let name = command.get_program().to_string_lossy().into_owned();
         let child =
             spawn(wrapped).unwrap_or_else(|error| panic!("setpriv (of util-linux) for {name}: {error}"));
@@ -171,10 +181,11 @@ fn pid(id: u32) -> Option<Pid> {
 }
 
 /// The command, run so that the kernel kills it when the thread that started it ends.
-fn tied(command: &Command) -> Command {
+fn tied(command: &Command, has_session: bool) -> Command {
     let mut wrapped = Command::new("setpriv");
     wrapped
         .args(["--pdeathsig", "KILL", "--"].map(OsStr::new))
+        .args(has_session.then_some("setsid"))
         .arg(command.get_program())
         .args(command.get_args());
     // The developer's own settings would lead a client to a real account or a metadata address.

@@ -21,6 +21,7 @@ use crate::{Process, Signal, TempDir, Tls, Totals, Vhost, eventually, free_port}
 
 /// A start takes minutes beside several compilers. A server that ends is noticed at once.
 const START_DEADLINE: Duration = Duration::from_secs(600);
+const SCHEDULERS: &str = "+S 2:2";
 
 /// A server of our own, or the address of one that `cargo xtask test` started.
 #[derive(Debug)]
@@ -58,6 +59,7 @@ struct Identity {
     port: u16,
     /// The flags of its VM.
     flags: &'static str,
+    has_session: bool,
     epmd_port: u16,
     // In the foreground and of this node alone: the VM would leave a daemon behind.
     _epmd: Process,
@@ -79,7 +81,15 @@ impl Identity {
             );
             TcpStream::connect((Ipv4Addr::LOCALHOST, epmd_port)).ok()
         });
-        Self { name: name.to_owned(), port, flags, epmd_port, _epmd: epmd, dir: TempDir::new() }
+        Self {
+            name: name.to_owned(),
+            port,
+            flags,
+            has_session: false,
+            epmd_port,
+            _epmd: epmd,
+            dir: TempDir::new(),
+        }
     }
 }
 
@@ -107,6 +117,13 @@ impl RabbitMq {
     /// [`totals`](Self::totals) is all there is to ask; there is no virtual host but the default one.
     pub fn start_counted() -> Self {
         Self::launch(None, Plugin::Counters, "")
+    }
+
+    /// Like [`start_counted`](Self::start_counted), with these lines in its `rabbitmq.conf`. It has a session of its own
+    /// until a restart, so that many clients cannot starve it of CPU time.
+    pub fn start_in_session(lines: &str) -> Self {
+        let identity = Identity { has_session: true, ..Identity::new("celeriac", free_port(), SCHEDULERS) };
+        Self::launch_as(identity, None, Plugin::Counters, lines)
     }
 
     /// Like [`start`](Self::start), with a TLS listener beside the plain one. Who shows a certificate of its authority
@@ -171,9 +188,17 @@ impl RabbitMq {
     /// # Panics
     /// On a server that was not made by [`start_counted`](Self::start_counted).
     pub fn totals(&self) -> Totals {
+        self.try_totals().unwrap_or_else(|answer| panic!("GET /metrics: {answer}"))
+    }
+
+    /// The same of a server that may be overloaded.
+    ///
+    /// # Errors
+    /// When it does not answer in time.
+    pub fn try_totals(&self) -> Result<Totals, String> {
         match http(self.management, "GET", "metrics", None) {
-            Ok((200, text)) => Totals::read(&text),
-            other => panic!("GET /metrics: {other:?}"),
+            Ok((200, text)) => Ok(Totals::read(&text)),
+            other => Err(format!("{other:?}")),
         }
     }
 
@@ -233,7 +258,7 @@ impl RabbitMq {
     }
 
     fn launch(tls: Option<(u16, Tls)>, plugin: Plugin, lines: &str) -> Self {
-        Self::launch_as(Identity::new("celeriac", free_port(), "+S 2:2"), tls, plugin, lines)
+        Self::launch_as(Identity::new("celeriac", free_port(), SCHEDULERS), tls, plugin, lines)
     }
 
     fn launch_as(identity: Identity, tls: Option<(u16, Tls)>, plugin: Plugin, lines: &str) -> Self {
@@ -246,7 +271,7 @@ impl RabbitMq {
         dir.write("plugins", format!("[{name}{login}]."));
         dir.write("rabbitmq.conf", configuration(management, plugin, tls.as_ref()) + lines);
         let command = command(port, &identity);
-        let server = Mutex::new(Process::start(&command));
+        let server = Mutex::new(Process::launch(&command, identity.has_session));
         let node = Some(Node { server, command, _identity: identity });
         let started = Self { port, management, plugin, tls, node };
         started.wait_until_ready();

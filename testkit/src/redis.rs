@@ -56,10 +56,22 @@ impl Redis {
     /// # Panics
     /// As [`start`](Self::start).
     pub fn start_with(options: &[&str]) -> Self {
+        Self::launch(options, false)
+    }
+
+    /// The same in a session of its own until a restart, so that many clients cannot starve it of CPU time.
+    ///
+    /// # Panics
+    /// As [`start`](Self::start).
+    pub fn start_in_session(options: &[&str]) -> Self {
+        Self::launch(options, true)
+    }
+
+    fn launch(options: &[&str], has_session: bool) -> Self {
         refuse_in_quick_tier("Redis");
         let (port, dir) = (free_port(), TempDir::new());
         let extra: Vec<_> = options.iter().map(|option| (*option).to_owned()).collect();
-        let server = Mutex::new(Process::start(&command(port, &dir, &extra)));
+        let server = Mutex::new(Process::launch(&command(port, &dir, &extra), has_session));
         let started = Self { port, node: Some(Node { server, dir, extra }) };
         started.wait_until_ready();
         started

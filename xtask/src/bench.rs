@@ -86,10 +86,12 @@ const BENCHMARKS: [Benchmark; 23] = [
         "the events of so many tasks on 5,000 workers, fed to the cluster's state"),
     ("monitor", "--count 1000000 --rounds 3", monitor::monitor,
         "the same events for Flower and for the monitor, which keeps so many tasks"),
-    ("chatter", "--sizes 10,40,100,300,1000 --stream 10,100 --classic 10,40,100,300 --python 10,20,40 --signed 100 \
-                 --seconds 30 --redis-seconds 240 --minutes-loaded 0 --out docs/reference", chatter::chatter,
-        "idle clusters of these sizes, and deaths in them; it writes data and a plot. `--only redis`: one idle worker; \
-         `--only recovery`: its messages and connections"),
+    ("chatter", "--brokers rabbitmq,redis --sizes 1000 --contenders this,released \
+                 --storms rest,long,freeze,cut,deploy,kill,revokes --limit 90 --calm 10 --seconds 10 --backlog 0 \
+                 --points this:10,this:100,released:100,celery:10,celery:40 --redis-seconds 240 \
+                 --this - --released - --logs - --out docs/reference", chatter::chatter,
+        "fleets in storms, beside the last release. `--only` chooses among storms, plot, requests, bytes, redis and \
+         recovery; benches/README.md describes them"),
 ];
 
 /// All benchmarks, with the defaults of their options.

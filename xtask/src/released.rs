@@ -20,7 +20,7 @@ use anyhow::{Context, Result, bail};
 use celeriac_testkit::{BUILT, workspace_root};
 
 use self::build::{COMMITS, HELLO, STORED, has_ledgers};
-pub use self::build::{LATEST, command_of};
+pub use self::build::{LATEST, command_of, optimized};
 use self::deployment::in_parallel;
 use crate::cargo::run;
 use crate::setup::setup;

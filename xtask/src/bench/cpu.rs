@@ -39,7 +39,17 @@ pub fn resident(pid: u32) -> Option<f64> {
     mebibytes(messaging(pid), "status", "VmRSS:")
 }
 
-/// The most that it has ever had.
+/// Resident memory of this very process, in MiB. It needs no search through all processes.
+pub fn resident_alone(pid: u32) -> Option<f64> {
+    mebibytes(pid, "status", "VmRSS:")
+}
+
+/// The MiB that the machine can still give out.
+pub fn available_memory() -> Option<f64> {
+    mebibytes_in("/proc/meminfo", "MemAvailable:")
+}
+
+/// The most that the [`messaging`] process has ever had.
 pub fn resident_at_most(pid: u32) -> Option<f64> {
     mebibytes(messaging(pid), "status", "VmHWM:")
 }
@@ -59,6 +69,18 @@ pub fn threads(pid: u32) -> usize {
     tree(pid).iter().flat_map(|stat| fs::read_dir(format!("/proc/{}/task", stat.pid))).flatten().count()
 }
 
+/// The id of each thread of a process, with its CPU seconds and how often it has gone to sleep. Ticks would be too coarse
+/// for an idle process.
+pub fn of_threads(pid: u32) -> impl Iterator<Item = (u32, [f64; 2])> {
+    fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten().filter_map(|thread| {
+        let read = |file| fs::read_to_string(thread.path().join(file)).ok();
+        let nanoseconds: f64 = read("schedstat")?.split(' ').next()?.parse().ok()?;
+        let status = read("status")?;
+        let sleeps = status.lines().rev().find_map(|line| line.strip_prefix("voluntary_ctxt_switches:"))?;
+        Some((thread.file_name().to_str()?.parse().ok()?, [nanoseconds / 1e9, sleeps.trim().parse().ok()?]))
+    })
+}
+
 fn tree(pid: u32) -> Vec<Stat> {
     let mut others: Vec<Stat> =
         fs::read_dir("/proc").into_iter().flatten().flatten().filter_map(stat).collect();
@@ -72,7 +94,11 @@ fn tree(pid: u32) -> Vec<Stat> {
 }
 
 fn mebibytes(pid: u32, file: &str, name: &str) -> Option<f64> {
-    let text = fs::read_to_string(format!("/proc/{pid}/{file}")).ok()?;
+    mebibytes_in(&format!("/proc/{pid}/{file}"), name)
+}
+
+fn mebibytes_in(path: &str, name: &str) -> Option<f64> {
+    let text = fs::read_to_string(path).ok()?;
     let line = text.lines().find_map(|line| line.strip_prefix(name))?;
     Some(line.trim().strip_suffix(" kB")?.parse::<f64>().ok()? / 1024.0)
 }

@@ -8,10 +8,9 @@ use anyhow::{Context, Result, ensure};
 use celeriac_testkit::{Process, Redis};
 use serde_json::Value;
 
-use crate::bench::chatter::swarm::program;
 use crate::bench::cpu;
 use crate::bench::driver::Figures;
-use crate::bench::programs::build_chatter;
+use crate::bench::programs::{build_chatter, target};
 use crate::bench::table::median;
 use crate::cargo::output;
 
@@ -60,6 +59,10 @@ pub fn chatter(size: usize) -> Result<Figures> {
         ("Redis CPU %", (last.redis - first.redis) / seconds * 100.0),
         ("MiB each", resident),
     ])
+}
+
+fn program() -> Command {
+    Command::new(target("pip/celeriac-chatter"))
 }
 
 fn worker(url: &str, number: usize) -> Command {

@@ -1,6 +1,7 @@
 //! The source and the programs of the released versions, from git.
 
 use std::fs;
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -85,10 +86,44 @@ pub fn programs(commit: &str) -> Result<PathBuf> {
         names.extend([PERIODIC, CELERIAC]);
     }
     run(build.arg("--target-dir").arg(&target).current_dir(&source))?;
+    keep(&target.join("debug"), &names, folder)
+}
+
+/// The folder with `celeriac` and `celeriac-chatter` of a released version, as pip would optimize them. The second has
+/// today's source on the libraries of that version, so that both sides of a benchmark have the same tasks.
+///
+/// # Errors
+/// When they do not compile.
+pub fn optimized(commit: &str) -> Result<PathBuf> {
+    const SOURCES: [&str; 2] = ["benches/chatter/src/main.rs", "benches/chatter/src/witness.rs"];
+    let (root, mut hasher) = (workspace_root(), DefaultHasher::new());
+    for file in SOURCES {
+        fs::read(root.join(file))?.hash(&mut hasher);
+    }
+    let folder = root.join(format!("target/released/optimized/{commit}-{:x}", hasher.finish()));
+    if folder.exists() {
+        return Ok(folder);
+    }
+    let (source, target) = (checkout(commit)?, root.join("target/released/build"));
+    for file in SOURCES {
+        fs::copy(root.join(file), source.join(file))?;
+    }
+    let names = [CELERIAC, "celeriac-chatter"];
+    let mut build = cargo(["build", "--profile=pip", "--package=celeriac-cli", "--package=celeriac-chatter"]);
+    run(build
+        .args(names.map(|name| format!("--bin={name}")))
+        .arg("--target-dir")
+        .arg(&target)
+        .current_dir(&source))?;
+    keep(&target.join("pip"), &names, folder)
+}
+
+/// Copies programs into a folder, which exists only once it has all.
+fn keep(built: &Path, names: &[&str], folder: PathBuf) -> Result<PathBuf> {
     let incomplete = folder.with_extension("new");
     fs::create_dir_all(incomplete.join("examples"))?;
     for name in names {
-        fs::copy(target.join("debug").join(name), incomplete.join(name))?;
+        fs::copy(built.join(name), incomplete.join(name))?;
     }
     fs::rename(incomplete, &folder)?;
     Ok(folder)

@@ -1,97 +1,112 @@
-//! What is measured.
+//! What the command line asks for.
+
+use std::path::PathBuf;
+use std::time::Duration;
 
 use anyhow::{Context, Result};
 
+use super::contender::{Contender, Programs};
 use crate::bench::options::Options;
+use crate::broker::Broker;
 
-/// Whose cluster.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum System {
-    /// celeriac's, with its default gossip.
-    Watch,
-    /// celeriac's, heartbeats in a stream.
-    Stream,
-    /// celeriac's, with Celery's gossip.
-    Classic,
-    /// celeriac's, with its default gossip, of a Python app that signs its messages.
-    Signed,
-    /// Python's.
-    Celery,
+const PARTS: [&str; 6] = ["storms", "plot", "requests", "bytes", "redis", "recovery"];
+const STORMS: [&str; 10] =
+    ["start", "rest", "long", "freeze", "cut", "deploy", "crash", "kill", "elect", "revokes"];
+
+/// Workers that start together on a broker of their own, and what then happens to them.
+#[derive(Clone, Debug)]
+pub struct Fleet {
+    pub contender: Contender,
+    pub broker: &'static str,
+    pub size: usize,
+    pub storms: Vec<&'static str>,
 }
 
-impl System {
-    /// Its name in tables and in the plot.
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Watch => "watch",
-            Self::Stream => "stream",
-            Self::Classic => "classic",
-            Self::Signed => "signed",
-            Self::Celery => "celery",
-        }
-    }
-
-    /// Whether it has a lead and watchers.
-    pub fn leads(self) -> bool {
-        matches!(self, Self::Watch | Self::Stream)
-    }
-}
-
-/// What the command line asks for.
 #[derive(Debug)]
 pub struct Plan {
-    sizes: [(System, Vec<usize>); 5],
-    /// How long a cluster at rest is counted.
-    pub seconds: u64,
-    /// How long idle workers on Redis are counted; 0 leaves them out.
-    pub redis_seconds: u64,
-    /// Whether the messages and connections of recovery are counted.
-    pub has_recovery: bool,
-    /// How long the largest watch cluster runs with all cores busy.
-    pub minutes_loaded: u64,
-    /// Where the plot and its data go, from the workspace's root.
-    pub out: String,
+    parts: Vec<&'static str>,
+    pub contenders: Vec<Contender>,
+    pub fleets: Vec<Fleet>,
+    pub programs: Programs,
+    /// How long a fleet at rest is counted.
+    pub rest: Duration,
+    /// How long a fleet may take to settle.
+    pub limit: Duration,
+    /// How long it must then stay settled.
+    pub calm: Duration,
+    /// How many connections may wait for the broker; 0 leaves its default.
+    pub backlog: usize,
+    /// Where the workers' logs are kept.
+    pub logs: Option<PathBuf>,
 }
 
 impl Plan {
+    /// Reads the options, and builds the programs.
     pub fn new(options: &Options) -> Result<Self> {
-        let parts = options.select(vec!["clusters", "redis", "recovery"], |part| part)?;
-        let of = |name| match parts.contains(&"clusters") {
-            true => sizes(&options.get::<String>(name)?),
-            false => Ok(Vec::new()),
-        };
+        let parts = options.select(PARTS.to_vec(), |part| part)?;
+        let contenders = list(options, "--contenders", Contender::parse)?;
+        let mut fleets = Vec::new();
+        if parts.contains(&"plot") {
+            fleets.extend(list(options, "--points", point)?);
+        }
+        if parts.contains(&"storms") {
+            let storms = list(options, "--storms", |name| one_of(&STORMS, name))?;
+            for broker in list(options, "--brokers", |name| one_of(&Broker::NAMES, name))? {
+                for size in list(options, "--sizes", size)? {
+                    let fleet = |&contender| Fleet { contender, broker, size, storms: storms.clone() };
+                    fleets.extend(contenders.iter().map(fleet));
+                }
+            }
+        }
+        let mut needed: Vec<_> = fleets.iter().map(|fleet| fleet.contender).collect();
+        if parts.contains(&"requests") || parts.contains(&"bytes") {
+            needed.extend(&contenders);
+        }
+        if parts.contains(&"redis") || parts.contains(&"recovery") {
+            needed.push(Contender::This);
+        }
+        let seconds = |option| options.get(option).map(Duration::from_secs);
         Ok(Self {
-            sizes: [
-                (System::Watch, of("--sizes")?),
-                (System::Stream, of("--stream")?),
-                (System::Classic, of("--classic")?),
-                (System::Celery, of("--python")?),
-                (System::Signed, of("--signed")?),
-            ],
-            seconds: options.get("--seconds")?,
-            redis_seconds: if parts.contains(&"redis") { options.get("--redis-seconds")? } else { 0 },
-            has_recovery: parts.contains(&"recovery"),
-            minutes_loaded: options.get("--minutes-loaded")?,
-            out: options.get("--out")?,
+            rest: seconds("--seconds")?,
+            limit: seconds("--limit")?,
+            calm: seconds("--calm")?,
+            backlog: options.get("--backlog")?,
+            logs: Some(options.get::<String>("--logs")?)
+                .filter(|logs| logs != "-")
+                .map(std::path::absolute)
+                .transpose()?,
+            programs: Programs::new(options, &needed)?,
+            parts,
+            contenders,
+            fleets,
         })
     }
 
-    /// All clusters, in their order.
-    pub fn clusters(&self) -> impl Iterator<Item = (System, usize)> {
-        self.sizes.iter().flat_map(|(system, sizes)| sizes.iter().map(|size| (*system, *size)))
-    }
-
-    /// Whether this is the cluster that is to run with all cores busy.
-    pub fn is_loaded(&self, system: System, size: usize) -> bool {
-        let largest =
-            self.clusters().filter(|(other, _)| *other == System::Watch).map(|(_, size)| size).max();
-        self.minutes_loaded > 0 && system == System::Watch && largest == Some(size)
+    pub fn has(&self, part: &str) -> bool {
+        self.parts.contains(&part)
     }
 }
 
-/// `10,100`; `0` for none.
-fn sizes(text: &str) -> Result<Vec<usize>> {
-    let sizes: Result<Vec<usize>, _> = text.split(',').map(str::parse).collect();
-    let sizes = sizes.with_context(|| format!("sizes must be numbers with commas between, not {text}"))?;
-    Ok(sizes.into_iter().filter(|size| *size > 0).collect())
+fn list<T>(options: &Options, option: &str, parse: impl Fn(&str) -> Result<T>) -> Result<Vec<T>> {
+    options.get::<String>(option)?.split(',').map(|item| parse(item).context(option.to_owned())).collect()
+}
+
+fn one_of(names: &[&'static str], name: &str) -> Result<&'static str> {
+    let found = names.iter().copied().find(|known| *known == name);
+    found.with_context(|| format!("{name} is not one of {}", names.join(", ")))
+}
+
+fn size(text: &str) -> Result<usize> {
+    text.parse().ok().filter(|size| *size >= 4).with_context(|| format!("{text} is not a size of 4 or more"))
+}
+
+/// A fleet that only rests, for one point of the plot: `celery:40`.
+fn point(text: &str) -> Result<Fleet> {
+    let (name, number) = text.split_once(':').with_context(|| format!("{text} is not CONTENDER:SIZE"))?;
+    Ok(Fleet {
+        contender: Contender::parse(name)?,
+        broker: "rabbitmq",
+        size: size(number)?,
+        storms: vec!["rest"],
+    })
 }

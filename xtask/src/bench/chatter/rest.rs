@@ -1,62 +1,76 @@
-//! A cluster that has nothing to do.
+//! A fleet that has nothing to do.
 
+use std::collections::HashMap;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use anyhow::Result;
+
+use super::log::now;
+use super::meter::Meter;
 use super::report::Row;
 use super::swarm::Swarm;
 use crate::bench::cpu;
 use crate::bench::table::median;
+use crate::broker::Broker;
 
+/// Released workers look at the recovery log for 15 s after their start, which is no part of their rest.
+pub const AFTER_START: Duration = Duration::from_secs(17);
 /// How many workers are asked for their share of common pages: that walks through all of their memory.
 const SAMPLE: usize = 20;
 
-/// What it costs.
-#[derive(Debug)]
-pub struct Rest {
-    /// Messages a second.
-    pub published: f64,
-    /// Copies a second.
-    pub delivered: f64,
-    figures: Vec<(&'static str, f64)>,
-}
-
-/// Counts for a time.
-pub fn measure(swarm: &Swarm, time: Duration) -> Rest {
+/// Counts for the time of the plan.
+pub fn measure(swarm: &mut Swarm<'_>, meter: &mut Meter, row: &mut Row) -> Result<()> {
+    let age = Duration::from_secs_f64((now() - swarm.ready_at().unwrap_or(0.0)).max(0.0));
+    swarm.watch(AFTER_START.saturating_sub(age))?;
     let pids: Vec<u32> = swarm.alive().map(|worker| worker.process.id()).collect();
-    let broker = swarm.server.id();
-    let used = || (cpu::own(broker), pids.iter().map(|pid| cpu::own(*pid)).sum::<f64>());
-    let (before, (broker_before, workers_before), begun) = (swarm.server.totals(), used(), Instant::now());
-    // The time is the measurement.
-    thread::sleep(time);
-    let (after, (broker_after, workers_after)) = (swarm.server.totals(), used());
-    let seconds = begun.elapsed().as_secs_f64();
-    let rate = |before: u64, after: u64| after.saturating_sub(before) as f64 / seconds;
-    let resident: Vec<f64> = pids.iter().filter_map(|pid| cpu::resident(*pid)).collect();
-    let largest = resident.iter().copied().fold(f64::NAN, f64::max);
-    let share = pids.iter().rev().take(SAMPLE).filter_map(|pid| cpu::proportional(*pid)).collect();
-    Rest {
-        published: rate(before.published, after.published),
-        delivered: rate(before.delivered, after.delivered),
-        figures: vec![
-            ("connections", after.connections as f64),
-            ("channels", after.channels as f64),
-            ("queues", after.queues as f64),
-            ("broker CPU %", (broker_after - broker_before) / seconds * 1e2),
-            ("broker MiB", cpu::resident(broker).unwrap_or(f64::NAN)),
-            ("workers CPU %", (workers_after - workers_before) / seconds * 1e2),
-            ("MiB each", median(resident)),
-            ("MiB max", largest),
-            ("PSS each", median(share)),
-        ],
+    let threads = || pids.iter().flat_map(|pid| cpu::of_threads(*pid)).collect::<HashMap<_, _>>();
+    let broker = swarm.server.0.id();
+
+    // Questions to the broker are outside the time in which its CPU time counts.
+    let (asked, before) = (Instant::now(), traffic(swarm));
+    let (begun, earlier, broker_before) = (Instant::now(), threads(), cpu::own(broker));
+    thread::sleep(swarm.plan.rest);
+    let broker_share = (cpu::own(broker) - broker_before) / begun.elapsed().as_secs_f64();
+    let (seconds, later) = (begun.elapsed().as_secs_f64(), threads());
+    let (span, after) = (asked.elapsed().as_secs_f64(), traffic(swarm));
+
+    for ((name, before), (_, after)) in before.into_iter().zip(after) {
+        row.put(name, if name.ends_with("/s") { (after - before) / span } else { after });
     }
+    let each = |at: usize| {
+        let since = later.iter().map(|(id, used)| used[at] - earlier.get(id).map_or(0.0, |used| used[at]));
+        since.sum::<f64>() / seconds / pids.len() as f64
+    };
+    row.put("wake-ups/s each", each(1));
+    row.put("CPU ms/s each", each(0) * 1e3);
+    row.put("threads each", later.len() as f64 / pids.len() as f64);
+    row.put("MiB each", median(pids.iter().filter_map(|pid| cpu::resident_alone(*pid)).collect()));
+    row.put(
+        "PSS each",
+        median(pids.iter().rev().take(SAMPLE).filter_map(|pid| cpu::proportional(*pid)).collect()),
+    );
+    row.put("broker CPU %", broker_share * 1e2);
+    row.put("broker MiB", cpu::resident_alone(broker).unwrap_or(f64::NAN));
+    meter.stop(swarm, now());
+    swarm.read()
 }
 
-impl Rest {
-    /// Adds the figures to a row.
-    pub fn put(&self, row: &mut Row) {
-        row.put("published/s", self.published);
-        row.put("delivered/s", self.delivered);
-        self.figures.iter().for_each(|(name, figure)| row.put(name, *figure));
+/// The broker's own figures. Those whose names end in `/s` are totals so far.
+fn traffic(swarm: &Swarm<'_>) -> Vec<(&'static str, f64)> {
+    if let Broker::RabbitMq(server) = &swarm.server.0 {
+        let Ok(totals) = server.try_totals() else { return Vec::new() };
+        let names = ["published/s", "delivered/s", "connections", "channels", "queues"];
+        let figures =
+            [totals.published, totals.delivered, totals.connections, totals.channels, totals.queues];
+        return names.into_iter().zip(figures.map(|figure| figure as f64)).collect();
     }
+    let info = swarm.server.ask_redis("INFO");
+    let field =
+        |name| info.lines().find_map(|line| line.strip_prefix(name)?.parse().ok()).unwrap_or(f64::NAN);
+    vec![
+        ("commands/s", field("total_commands_processed:")),
+        ("kB/s", (field("total_net_input_bytes:") + field("total_net_output_bytes:")) / 1e3),
+        ("connections", field("connected_clients:") - 1.0),
+    ]
 }

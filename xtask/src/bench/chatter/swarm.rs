@@ -1,291 +1,251 @@
-//! A cluster of real processes on a broker of its own.
+//! Real workers on a broker of their own, and what they have logged.
 
-use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
-use std::thread;
 use std::time::{Duration, Instant};
+use std::{fs, thread};
 
 use anyhow::{Context, Result, bail, ensure};
-use celeriac_testkit::{Process, Python, RabbitMq, Signal, TempDir, workspace_root};
-use serde_json::Value;
+use celeriac_testkit::{Process, Python, Signal, TempDir, workspace_root};
+use rustix::process::{Pid, setpriority_pgrp};
 
-use super::log::{self, Line, lines};
-use super::plan::System;
-use crate::cargo::output;
+use super::contender::Contender;
+use super::log::{self, Entry, Log};
+use super::plan::{Fleet, Plan};
+use super::server::Server;
+use crate::bench::cpu;
+use crate::cargo::succeeds;
 
-const READY: Duration = Duration::from_secs(300);
-const EQUAL: Duration = Duration::from_secs(120);
-const POLL: Duration = Duration::from_millis(250);
-/// Each question wakes all, each look reads all their logs: that must not become the load.
-const PAUSE: Duration = Duration::from_secs(1);
-/// What a worker logs of the cluster when it is asked begins so.
-const KNOWS: &str = "knows of ";
-/// How many of their different answers are shown.
-const SHOWN: usize = 5;
-/// What a worker logs of one that is lost, before its name.
-pub const LOST: &str = "missed heartbeat from ";
+/// The workers' nice value. The benchmark and its client go first, and so does the broker where sessions have no shares.
+const NICE: i32 = 19;
+/// A fleet is given up when the machine has fewer MiB left.
+const SPARE_MEMORY: f64 = 1000.0;
 
 /// Processes that are killed when this is dropped.
-pub struct Swarm {
-    pub system: System,
+pub struct Swarm<'a> {
+    pub plan: &'a Plan,
+    pub fleet: &'a Fleet,
+    /// All that were ever started, by their numbers.
     pub workers: Vec<Worker>,
-    killed: Vec<Death>,
-    begun: f64,
-    _logs: TempDir,
-    // Last, so that the broker outlives its workers.
-    pub server: RabbitMq,
+    pub counts: Counts,
+    /// Where new workers find the broker.
+    pub url: String,
+    pub server: Server,
+    logs: PathBuf,
+    keys: TempDir,
 }
 
-/// A worker that was killed.
-#[derive(Debug)]
-pub struct Death {
-    pub name: String,
-    /// In seconds since 1970.
-    pub at: f64,
+/// The lines of all logs.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Counts {
+    pub takeovers: usize,
+    pub disconnects: usize,
+    /// Reports of workers that were killed or stopped.
+    pub losses: usize,
+    /// The time of the latest.
+    pub last_loss: f64,
+    /// Lines that a settled fleet does not log.
+    pub unrest: usize,
+    pub succeeded: usize,
+    pub discarded: usize,
+    pub decided: usize,
+    pub winners: usize,
 }
 
-/// One process.
 pub struct Worker {
-    pub name: String,
     pub process: Process,
-    log: PathBuf,
+    log: Log,
+    /// It was neither killed nor stopped.
+    pub is_alive: bool,
+    pub ready_at: Option<f64>,
+    /// The term of its leader, and whether that is the worker itself.
+    pub term: Option<(String, bool)>,
+    /// Its witness's last answer.
+    pub knows: Option<String>,
+    /// How often another has reported it lost while it was alive.
+    pub false_reports: usize,
+    pub succeeded: usize,
+    cpu: f64,
 }
 
-impl Worker {
-    /// What it has logged so far: to a file, so that nobody wakes for each line.
-    pub fn log(&self) -> String {
-        fs::read_to_string(&self.log).unwrap_or_default()
-    }
-
-    /// The last lines of all that it has said.
-    fn end_of_log(&self) -> String {
-        let log = self.log() + &self.process.log();
-        let lines: Vec<&str> = log.lines().rev().take(20).collect();
-        lines.into_iter().rev().collect::<Vec<_>>().join("\n")
-    }
-}
-
-/// What one worker knows of the cluster.
-#[derive(Debug)]
-pub struct Answer {
-    pub lead: String,
-    pub watchers: Vec<String>,
-}
-
-impl Swarm {
-    /// Starts a broker, and then all workers at once.
-    pub fn start(system: System, size: usize) -> Self {
-        let server = RabbitMq::start_counted();
-        let logs = TempDir::new();
-        if system == System::Signed {
+impl<'a> Swarm<'a> {
+    /// Starts the broker. `label` names the folder of logs that are kept.
+    pub fn new(plan: &'a Plan, fleet: &'a Fleet, label: &str) -> Result<Self> {
+        let keys = TempDir::new();
+        let name = format!("{}-{}-{}-{label}", fleet.contender.name(), fleet.broker, fleet.size);
+        let logs = plan.logs.as_deref().unwrap_or(keys.path()).join(name);
+        fs::create_dir_all(&logs)?;
+        if fleet.contender == Contender::Signed {
             let mut openssl = Command::new("openssl");
             openssl.args(["req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", "/CN=app"]);
-            // Without a key the workers end, and say why.
-            let _ = openssl.args(["-keyout", "app.key", "-out", "app.pem"]).current_dir(logs.path()).output();
+            openssl.args(["-keyout", "app.key", "-out", "app.pem"]).current_dir(keys.path());
+            ensure!(succeeds(&mut openssl), "openssl makes no key");
         }
-        let begun = log::now();
-        let start = |number| {
-            let name = format!("w{number}@bench");
-            let log = logs.path().join(format!("w{number}.log"));
-            Worker { process: Process::start(&command(system, &server.url(), &name, &log)), name, log }
-        };
-        let workers = (1..=size).map(start).collect();
-        Self { system, workers, killed: Vec::new(), begun, _logs: logs, server }
+        let server = Server::start(fleet.broker, fleet.size, plan.backlog);
+        Ok(Self {
+            plan,
+            fleet,
+            workers: Vec::new(),
+            counts: Counts::default(),
+            url: server.url(),
+            server,
+            logs,
+            keys,
+        })
     }
 
-    /// When the first was started, in seconds since 1970.
-    pub fn begun(&self) -> f64 {
-        self.begun
+    /// Starts more workers at once.
+    pub fn add(&mut self, count: usize) -> Result<()> {
+        (0..count).try_for_each(|_| self.add_with(&[]))
     }
 
-    /// Those that were not killed.
-    pub fn alive(&self) -> impl Iterator<Item = &Worker> {
-        self.workers.iter().filter(|worker| !self.killed.iter().any(|death| death.name == worker.name))
-    }
-
-    /// Fails when a worker has ended that was not killed.
-    pub fn check(&self) -> Result<()> {
-        match self.alive().find(|worker| worker.process.exit_status().is_some()) {
-            Some(worker) => bail!("{} ended:\n{}", worker.name, worker.end_of_log()),
-            None => Ok(()),
-        }
-    }
-
-    /// Waits for the line `ready.` of each; seconds from the start of the first to the last of these lines.
-    pub fn wait_until_ready(&self) -> Result<f64> {
-        let ready = |line: &Line<'_>| line.text.ends_with(" ready.");
-        let (last, missing) = self.wait_for(READY, ready)?;
-        let Some(last) = last.filter(|_| missing.is_empty()) else {
-            let worker = self.workers.iter().find(|worker| missing.contains(&worker.name));
-            let log = worker.map(|worker| worker.end_of_log()).unwrap_or_default();
-            bail!("{} of {} are not ready, as {log}", missing.len(), self.workers.len());
-        };
-        Ok(last - self.begun)
-    }
-
-    /// Waits until each alive worker knows all of them, and the same of them; seconds from the start until the last
-    /// of them said so. Those of Python apps cannot tell.
-    pub fn wait_until_equal(&self) -> Result<f64> {
-        if matches!(self.system, System::Celery | System::Signed) {
-            return Ok(f64::NAN);
-        }
-        let begun = Instant::now();
-        loop {
-            let known = self.look()?;
-            let alive = format!("knows of {} members,", self.alive().count());
-            if let [(of, at)] = known.as_slice()
-                && of.starts_with(&alive)
-            {
-                return Ok(at - self.begun);
-            }
-            if begun.elapsed() > EQUAL {
-                let known: Vec<&str> = known.iter().map(|(of, _)| of.as_str()).take(SHOWN).collect();
-                bail!("rosters differ after {EQUAL:?}: {known:?}");
-            }
-            self.check()?;
-            thread::sleep(PAUSE);
-        }
-    }
-
-    /// The different things that the alive workers know when they are asked now, and when the last of them said so.
-    fn look(&self) -> Result<Vec<(String, f64)>> {
-        let asked = log::now();
-        self.alive().for_each(|worker| worker.process.signal(Signal::USR2));
-        let says = |line: &Line<'_>| line.at >= asked && line.text.starts_with(KNOWS);
-        let mut known: Vec<(String, f64)> = Vec::new();
-        let (_, missing) = self.wait_for_log(EQUAL, |log| {
-            let (at, text) = lines(log).find(says).map(|line| (line.at, line.text))?;
-            match known.iter_mut().find(|(of, _)| of == text) {
-                Some((_, last)) => *last = last.max(at),
-                None => known.push((text.to_owned(), at)),
-            }
-            Some(at)
-        })?;
-        ensure!(missing.is_empty(), "{} say nothing of the cluster: {missing:?}", missing.len());
-        Ok(known)
-    }
-
-    /// What each worker knows of the cluster; those that do not answer within 3 s are missing.
-    pub fn ask(&self) -> Result<Vec<Answer>> {
-        let most = self.alive().count().to_string();
-        let answers = output(program().args(["ask", &self.server.url(), &most]))?;
-        answers.lines().map(|line| answer(line).with_context(|| format!("an answer: {line}"))).collect()
-    }
-
-    /// Fails unless each alive worker answers, with the same digest, size and version. Only where there is a lead.
-    pub fn check_versions(&self) -> Result<()> {
-        let question = ["-b", &self.server.url(), "inspect", "--json", "--timeout", "3", "cluster"];
-        let answers: Value = serde_json::from_str(&output(program().args(question))?)?;
-        let answers: Vec<&Value> = answers.as_object().context("no answers by name")?.values().collect();
-        let mut known: Vec<String> = answers.iter().map(|answer| standing(answer)).collect();
-        known.sort_unstable();
-        known.dedup();
-        let alive = self.alive().count();
-        ensure!(answers.len() == alive, "{} of {alive} answer", answers.len());
-        ensure!(known.len() == 1, "they know of different clusters: {known:?}");
-        let members = answers.first().and_then(|answer| answer["members"].as_u64());
-        ensure!(members == Some(alive as u64), "{alive} are alive, and they know of {known:?}");
+    /// Starts one with further options.
+    pub fn add_with(&mut self, options: &[&str]) -> Result<()> {
+        let number = self.workers.len();
+        let path = self.logs.join(format!("w{number}.log"));
+        fs::write(&path, "")?;
+        let mut command = self.plan.programs.worker(self.fleet.contender, &self.url, self.keys.path())?;
+        let process =
+            Process::start(command.args(["-n", &format!("w{number}@bench"), "-f"]).arg(&path).args(options));
+        // By its group, which has all threads that it may have started meanwhile.
+        setpriority_pgrp(Some(Pid::from_raw(process.id().try_into()?).context("a process id")?), NICE)?;
+        self.workers.push(Worker {
+            process,
+            log: Log::new(path),
+            is_alive: true,
+            ready_at: None,
+            term: None,
+            knows: None,
+            false_reports: 0,
+            succeeded: 0,
+            cpu: 0.0,
+        });
         Ok(())
     }
 
-    /// Waits until each alive worker has logged such a line: the time of the latest first one, and who has none.
-    pub fn wait_for(
-        &self,
-        deadline: Duration,
-        wanted: impl Fn(&Line<'_>) -> bool,
-    ) -> Result<(Option<f64>, Vec<String>)> {
-        self.wait_for_log(deadline, |log| lines(log).find(|line| wanted(line)).map(|line| line.at))
+    /// Ends so many of the live workers with a signal, in the order of their start, and skips the first ones.
+    pub fn remove(&mut self, skipped: usize, count: usize, signal: Signal) -> Result<()> {
+        // Reports up to now are false ones.
+        self.read()?;
+        for worker in self.workers.iter_mut().filter(|worker| worker.is_alive).skip(skipped).take(count) {
+            (worker.is_alive, worker.cpu) = (false, cpu::own(worker.process.id()));
+            worker.process.signal(signal);
+        }
+        Ok(())
     }
 
-    /// Waits until the log of each alive worker has a time that is wanted: the latest, and who has none.
-    pub fn wait_for_log(
-        &self,
-        deadline: Duration,
-        mut wanted: impl FnMut(&str) -> Option<f64>,
-    ) -> Result<(Option<f64>, Vec<String>)> {
+    pub fn alive(&self) -> impl Iterator<Item = &Worker> {
+        self.workers.iter().filter(|worker| worker.is_alive)
+    }
+
+    pub fn ready(&self) -> usize {
+        self.alive().filter(|worker| worker.ready_at.is_some()).count()
+    }
+
+    /// When the last of the live workers was ready, if all are.
+    pub fn ready_at(&self) -> Option<f64> {
+        self.alive().try_fold(0.0, |last: f64, worker| Some(last.max(worker.ready_at?)))
+    }
+
+    /// The CPU seconds of all workers so far.
+    pub fn cpu(&self) -> f64 {
+        self.workers.iter().map(|one| if one.is_alive { cpu::own(one.process.id()) } else { one.cpu }).sum()
+    }
+
+    /// Starts Celery's client, `benches/chatter/client.py`, with these words.
+    pub fn client(&self, words: &str) -> Process {
+        let mut python = Python::find().command();
+        python.arg(workspace_root().join("benches/chatter/client.py")).arg(self.server.url());
+        Process::start(python.args(words.split(' ')))
+    }
+
+    /// Reads the logs until something is true. Returns whether that was in time.
+    pub fn wait(&mut self, limit: Duration, mut is_done: impl FnMut(&Self) -> bool) -> Result<bool> {
         let begun = Instant::now();
-        let mut missing: Vec<&Worker> = self.alive().collect();
-        let mut last: Option<f64> = None;
         loop {
-            missing.retain(|worker| {
-                let Some(at) = wanted(&worker.log()) else { return true };
-                last = Some(last.map_or(at, |last| last.max(at)));
-                false
-            });
-            if missing.is_empty() || begun.elapsed() > deadline {
-                return Ok((last, missing.into_iter().map(|worker| worker.name.clone()).collect()));
+            self.read()?;
+            if is_done(self) {
+                return Ok(true);
             }
-            self.check()?;
-            thread::sleep(POLL);
+            let Some(left) = limit.checked_sub(begun.elapsed()) else { return Ok(false) };
+            // Each reading visits all workers, which must not become the load.
+            thread::sleep(left.min(Duration::from_millis(100 + self.fleet.size as u64 / 3)));
         }
     }
 
-    /// SIGKILLs them at once; the time of it.
-    pub fn kill(&mut self, names: &[String]) -> Result<f64> {
-        let at = log::now();
-        for name in names {
-            let worker = self.workers.iter().find(|worker| worker.name == *name);
-            worker.with_context(|| format!("no worker {name}"))?.process.signal(Signal::KILL);
-        }
-        self.killed.extend(names.iter().map(|name| Death { name: name.clone(), at }));
-        Ok(at)
+    /// Reads the logs for a time.
+    pub fn watch(&mut self, time: Duration) -> Result<()> {
+        self.wait(time, |_| false).map(drop)
     }
 
-    /// How often a worker was called lost that was not killed, or not yet.
-    pub fn wrongly_lost(&self) -> usize {
-        let wrong = |line: &Line<'_>| {
-            let lost = line.text.strip_prefix(LOST);
-            lost.is_some_and(|name| {
-                !self.killed.iter().any(|death| death.name == name && line.at >= death.at)
-            })
-        };
-        self.workers.iter().map(|worker| lines(&worker.log()).filter(wrong).count()).sum()
-    }
-}
-
-impl Drop for Swarm {
-    fn drop(&mut self) {
-        // All first, so that none sees the others go one by one.
+    /// Kills all workers at once, so that none sees the others go.
+    pub fn kill_all(&self) {
         self.workers.iter().for_each(|worker| worker.process.signal(Signal::KILL));
     }
+
+    /// Reads what is new in the logs. Fails when a live worker has ended, or memory runs out.
+    pub fn read(&mut self) -> Result<()> {
+        for number in 0..self.workers.len() {
+            let text = self.workers[number].log.read();
+            let mut last_loss = None;
+            for (line, entry) in text.lines().filter_map(|line| Some((line, log::entry(line)?))) {
+                if matches!(entry, Entry::Lost(lost) if self.workers.get(lost).is_some_and(|one| !one.is_alive))
+                {
+                    last_loss = Some(line);
+                }
+                self.count(number, line, &entry);
+            }
+            self.counts.last_loss = self.counts.last_loss.max(last_loss.and_then(log::time).unwrap_or(0.0));
+            let worker = &self.workers[number];
+            if let Some(status) = worker.process.exit_status().filter(|_| worker.is_alive) {
+                let log = worker.process.log() + &fs::read_to_string(&worker.log.path)?;
+                let lines: Vec<&str> = log.lines().collect();
+                bail!(
+                    "w{number} ended with {status}:\n{}",
+                    lines[lines.len().saturating_sub(20)..].join("\n")
+                );
+            }
+        }
+        ensure!(cpu::available_memory().is_none_or(|left| left > SPARE_MEMORY), "the memory is nearly full");
+        Ok(())
+    }
+
+    fn count(&mut self, number: usize, line: &str, entry: &Entry<'_>) {
+        let (counts, worker) = (&mut self.counts, &mut self.workers[number]);
+        let is_calm =
+            matches!(entry, Entry::Knows(_) | Entry::Succeeded | Entry::Discarded | Entry::Elected(_));
+        counts.unrest += usize::from(worker.is_alive && !is_calm);
+        match *entry {
+            Entry::Ready => worker.ready_at = log::time(line),
+            Entry::Lost(lost) => match self.workers.get_mut(lost) {
+                Some(lost) if lost.is_alive => lost.false_reports += 1,
+                _ => counts.losses += 1,
+            },
+            Entry::Leads(term) => {
+                counts.takeovers += 1;
+                worker.term = Some((term.to_owned(), true));
+            }
+            Entry::Follows(term) => worker.term = Some((term.to_owned(), false)),
+            Entry::Disconnected => counts.disconnects += 1,
+            Entry::Joins => {}
+            Entry::Knows(known) => worker.knows = Some(known.to_owned()),
+            Entry::Succeeded => {
+                counts.succeeded += 1;
+                worker.succeeded += 1;
+            }
+            Entry::Discarded => counts.discarded += 1,
+            Entry::Elected(has_won) => {
+                counts.decided += 1;
+                counts.winners += usize::from(has_won);
+            }
+        }
+    }
 }
 
-/// The bench's own program.
-pub fn program() -> Command {
-    Command::new(workspace_root().join("target/pip/celeriac-chatter"))
-}
-
-/// A worker with its defaults, apart from the one task at a time.
-fn command(system: System, url: &str, name: &str, log: &Path) -> Command {
-    let options = ["worker", "-n", name, "-l", "info"];
-    let mut command = if system == System::Celery {
-        let mut command = Python::find().command();
-        command.args(["-m", "celery", "-A", "pyapp"]).args(options).args(["-P", "solo"]);
-        command.env("BROKER", url).env("C_FORCE_ROOT", "1");
-        command
-    } else if system == System::Signed {
-        let mut command = Command::new(workspace_root().join("target/pip/stripped/celeriac"));
-        command.arg("--python").arg(Python::find().command().get_program());
-        command.args(["-A", "signedapp"]).args(options).args(["-P", "solo"]);
-        command.current_dir(workspace_root().join("benches/chatter"));
-        command.env("BROKER", url).env("KEYS", log.with_file_name("")).env("C_FORCE_ROOT", "1");
-        command
-    } else {
-        let mut command = program();
-        command.args(["-b", url]).args(options).args(["-c", "1", "--gossip", system.name()]);
-        command
-    };
-    command.arg("-f").arg(log).env("TZ", "UTC");
-    command
-}
-
-fn standing(answer: &Value) -> String {
-    format!("digest {} members {} version {}", answer["digest"], answer["members"], answer["version"])
-}
-
-fn answer(line: &str) -> Option<Answer> {
-    let fields: Vec<&str> = line.split('\t').collect();
-    let &[.., lead, watchers] = fields.as_slice() else { return None };
-    Some(Answer { lead: lead.to_owned(), watchers: watchers.split(',').map(str::to_owned).collect() })
+impl Drop for Swarm<'_> {
+    fn drop(&mut self) {
+        self.kill_all();
+        // It would close their connections for minutes, and take the CPU time that they need to end.
+        self.server.0.kill();
+    }
 }

@@ -1,0 +1,123 @@
+//! Whose workers compete, and how they are started.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context, Result, ensure};
+
+use celeriac_testkit::workspace_root;
+
+use crate::bench::options::Options;
+use crate::bench::programs::{build_as_pip, build_chatter, celery, target};
+use crate::released::{LATEST, optimized};
+
+const WORKER: &str = "celeriac-chatter";
+const COMMAND: &str = "celeriac";
+
+/// Whose fleet.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Contender {
+    /// This build with its defaults.
+    This,
+    /// The last release with its defaults.
+    Released,
+    /// This build, with heartbeats in a stream.
+    Stream,
+    /// This build, with Celery's gossip.
+    Classic,
+    /// This build, with a Python app that signs its messages.
+    Signed,
+    Celery,
+}
+
+impl Contender {
+    pub fn parse(name: &str) -> Result<Self> {
+        let all = [Self::This, Self::Released, Self::Stream, Self::Classic, Self::Signed, Self::Celery];
+        let found = all.into_iter().find(|one| one.name() == name);
+        found
+            .or((name == "released").then_some(Self::Released))
+            .with_context(|| format!("{name} is not one of {}", all.map(Self::name).join(", ")))
+    }
+
+    /// Its name in tables and in the data.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::This => "this",
+            Self::Released => LATEST,
+            Self::Stream => "stream",
+            Self::Classic => "classic",
+            Self::Signed => "signed",
+            Self::Celery => "celery",
+        }
+    }
+
+    pub fn has_leader(self) -> bool {
+        matches!(self, Self::This | Self::Released | Self::Stream)
+    }
+
+    /// Whether its workers log what they know when they get SIGUSR2.
+    pub fn has_witness(self) -> bool {
+        !matches!(self, Self::Signed | Self::Celery)
+    }
+
+    /// Whether its failure fails the benchmark. The others are only there for comparison.
+    pub fn is_judged(self) -> bool {
+        !matches!(self, Self::Released | Self::Celery)
+    }
+}
+
+/// The folders with the programs `celeriac` and `celeriac-chatter`.
+#[derive(Debug)]
+pub struct Programs {
+    this: PathBuf,
+    released: PathBuf,
+}
+
+impl Programs {
+    /// Builds what these contenders need, unless an option names its folder.
+    pub fn new(options: &Options, contenders: &[Contender]) -> Result<Self> {
+        let folder = |option, is_needed: bool, build: fn() -> Result<PathBuf>| match options
+            .get::<String>(option)?
+            .as_str()
+        {
+            _ if !is_needed => Ok(PathBuf::new()),
+            "-" => build(),
+            given => fs::canonicalize(given).with_context(|| format!("{option} {given}")),
+        };
+        let build = || build_as_pip().and_then(|_| build_chatter()).map(|()| target("pip"));
+        Ok(Self {
+            this: folder("--this", contenders.iter().any(|one| one.is_judged()), build)?,
+            released: folder("--released", contenders.contains(&Contender::Released), || optimized(LATEST))?,
+        })
+    }
+
+    /// The command `celeriac`, which runs Python apps.
+    pub fn command(&self, contender: Contender) -> Result<PathBuf> {
+        self.find(contender, COMMAND)
+    }
+
+    /// A worker that runs one task at a time, and otherwise has its defaults. `keys` is the folder of the signing key.
+    pub fn worker(&self, contender: Contender, url: &str, keys: &Path) -> Result<Command> {
+        let (mut command, options) = match contender {
+            Contender::Celery => (celery(None), vec!["-A", "pyapp", "worker", "-P", "solo"]),
+            Contender::Signed => {
+                (celery(Some(&self.command(contender)?)), vec!["-A", "signedapp", "worker", "-P", "solo"])
+            }
+            _ => (Command::new(self.find(contender, WORKER)?), vec!["-b", url, "worker", "-c", "1"]),
+        };
+        command.args(options).args(["-l", "info"]);
+        if matches!(contender, Contender::Stream | Contender::Classic) {
+            command.args(["--gossip", contender.name()]);
+        }
+        command.env("BROKER", url).env("KEYS", keys).env("TZ", "UTC");
+        command.current_dir(workspace_root().join("benches/chatter"));
+        Ok(command)
+    }
+
+    fn find(&self, contender: Contender, name: &str) -> Result<PathBuf> {
+        let program = if contender == Contender::Released { &self.released } else { &self.this }.join(name);
+        ensure!(program.exists(), "{} does not exist", program.display());
+        Ok(program)
+    }
+}
