@@ -13,6 +13,7 @@ mod failover;
 mod faults;
 mod hostile;
 mod joint;
+mod lag;
 mod large;
 mod life;
 mod mixed;

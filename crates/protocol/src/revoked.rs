@@ -20,6 +20,7 @@ pub struct Revoked {
     expires: f64,
     stamps: HashMap<Arc<str>, Stamp>,
     by_age: BTreeSet<(Stamp, Arc<str>)>,
+    changes: u64,
 }
 
 /// A time in seconds. The bits of floats that are finite and not negative have the same order as the floats.
@@ -47,7 +48,7 @@ impl Default for Revoked {
 impl Revoked {
     /// An empty set that keeps at most `limit` ids, for `expires` seconds each.
     pub fn new(limit: usize, expires: f64) -> Self {
-        Revoked { limit, expires, stamps: HashMap::new(), by_age: BTreeSet::new() }
+        Revoked { limit, expires, stamps: HashMap::new(), by_age: BTreeSet::new(), changes: 0 }
     }
 
     /// Adds an id that is revoked now, in seconds since 1970. Returns whether it was added.
@@ -75,6 +76,7 @@ impl Revoked {
     pub fn remove(&mut self, id: &str) {
         if let Some((id, stamp)) = self.stamps.remove_entry(id) {
             self.by_age.remove(&(stamp, id));
+            self.changes += 1;
         }
     }
 
@@ -96,6 +98,12 @@ impl Revoked {
     /// The number of ids.
     pub fn len(&self) -> usize {
         self.stamps.len()
+    }
+
+    /// How often an id was added or removed.
+    #[doc(hidden)]
+    pub fn changes(&self) -> u64 {
+        self.changes
     }
 
     /// Whether there are no ids.
@@ -127,6 +135,7 @@ impl Revoked {
         }
         self.stamps.insert(entry.1.clone(), stamp);
         self.by_age.insert(entry);
+        self.changes += 1;
         if self.len() > self.limit {
             self.pop();
         }
@@ -136,6 +145,7 @@ impl Revoked {
     fn pop(&mut self) {
         if let Some((_, id)) = self.by_age.pop_first() {
             self.stamps.remove(&id);
+            self.changes += 1;
         }
     }
 }

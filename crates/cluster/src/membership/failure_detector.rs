@@ -8,8 +8,8 @@
 //! A worker that replaces all watchers has no such records. It goes by its roll call ([`Attendance`]).
 //!
 //! Nobody concludes from a silence that it may have caused itself:
-//! - A watcher judges others only while its own heartbeat comes back through the same queue in time
-//!   ([`EchoMonitor`]).
+//! - A watcher judges others only while its own heartbeat comes back through the same queue ([`EchoMonitor`]).
+//!   If that is late, so are its verdicts.
 //! - After a stall, or when its own heartbeat was missing, all deadlines start again
 //!   ([`FailureDetector::restart`]).
 //! - For 15 s after its reconnect it declares nobody lost, and until the others had time to reconnect only
@@ -123,6 +123,7 @@ impl FailureDetector {
     /// Starts all deadlines again: nobody has been silent for longer than since now.
     pub(super) fn restart(&mut self, now: f64) {
         self.silent_since = now;
+        self.echo.restart(now);
         self.attendance.end();
     }
 
@@ -133,15 +134,18 @@ impl FailureDetector {
 
     /// The members to declare lost now.
     pub(super) fn lost_members(&mut self, roster: &Roster, cx: &Context<'_>) -> Vec<Arc<Member>> {
-        let now = cx.now.steady;
-        if !self.can_judge(cx) || self.reconnect_grace.is_recent(now) {
+        let (now, is_timely) = (cx.now.steady, self.can_judge(cx));
+        if self.reconnect_grace.is_recent(now) {
             return Vec::new();
         }
         let may_be_reconnecting =
             |member: &Member| self.reconnect_grace.is_running(now) && !self.has_heard(&member.hostname);
+        let is_overdue = |member: &Member| {
+            self.is_silent(member, now) || self.attendance.is_absent(member, &self.echo, now)
+        };
         let is_lost = |member: &&Arc<Member>| {
             member.hostname != cx.local.hostname
-                && (self.is_silent(member, now) || self.attendance.is_absent(member, &self.echo, now))
+                && (is_timely && is_overdue(member) || self.is_silent_despite_lag(member))
                 && !may_be_reconnecting(member)
         };
         roster.iter().filter(is_lost).cloned().collect()
@@ -149,9 +153,20 @@ impl FailureDetector {
 
     /// Whether a member's silence exceeds the suspicion timeout.
     fn is_silent(&self, member: &Member, now: f64) -> bool {
-        let heartbeats = self.members.get(&member.hostname).copied().unwrap_or_default();
-        let last = heartbeats.last.unwrap_or(self.claimed).max(self.silent_since);
-        now - last > SUSPICION_TIMEOUT * heartbeats.interval.unwrap_or(member.freq)
+        let (last, timeout) = self.deadline(member);
+        now - last.max(self.silent_since) > timeout
+    }
+
+    fn is_silent_despite_lag(&self, member: &Member) -> bool {
+        let (last, timeout) = self.deadline(member);
+        self.echo.certain_silence(last) > timeout
+    }
+
+    /// When a member was heard last, and its suspicion timeout.
+    fn deadline(&self, member: &Member) -> (f64, f64) {
+        let Heartbeats { last, interval, .. } =
+            self.members.get(&member.hostname).copied().unwrap_or_default();
+        (last.unwrap_or(self.claimed), SUSPICION_TIMEOUT * interval.unwrap_or(member.freq))
     }
 
     /// Whether a watcher has heard neither heartbeats nor beats of its leader for the suspicion timeout. A
@@ -198,7 +213,7 @@ impl FailureDetector {
             }
             return false;
         }
-        if self.echo.on_echo(event.timestamp, cx.now) {
+        if self.echo.on_echo(event.timestamp, cx.local.heartbeat_interval(), cx.now) {
             // Everything before the first echo may have been a replay.
             self.silent_since = cx.now.steady;
         }
@@ -214,6 +229,7 @@ impl FailureDetector {
         is_leader: bool,
         cx: &mut Context<'_>,
     ) -> Observation {
+        self.echo.on_other(cx.now.steady);
         let Some(sender) = Member::from_event(event) else { return Observation::Unchanged };
         if self.offline.is_before(event, sender.incarnation) {
             return Observation::Unchanged;
@@ -333,8 +349,8 @@ impl FailureDetector {
     }
 
     /// Whether this worker receives its own heartbeats well enough to lead.
-    pub(super) fn hears_itself(&self, cx: &Context<'_>) -> bool {
-        self.echo.can_lead(cx.local.heartbeat_interval(), cx.now.steady)
+    pub(super) fn hears_itself(&self, roster: &Roster, cx: &Context<'_>) -> bool {
+        self.echo.can_lead(cx.local.heartbeat_interval(), roster.len(), cx.now.steady)
     }
 
     /// Whether a member can become a watcher.

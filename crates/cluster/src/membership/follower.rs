@@ -2,9 +2,11 @@
 //!
 //! A follower compares its roster with each beat and asks for a snapshot when it missed a change. When the
 //! beats stop, it looks for the leader and takes its place if there is none (see `takeover.rs`). Shortly
-//! before, one follower begins to find out who is alive (see `roll_call.rs`).
+//! before, one follower begins to find out who is alive (see `roll_call.rs`). On a slow broker all of that
+//! takes longer (see `lag.rs`).
 
 mod call_state;
+mod lag;
 mod roll_call;
 mod search;
 mod takeover;
@@ -22,6 +24,7 @@ use super::roster::Roster;
 use super::terms::Terms;
 use crate::node_id::NodeId;
 use call_state::RollCall;
+use lag::Lag;
 use search::{Search, Step};
 
 /// A leader is silent after this many of its beat intervals without a beat.
@@ -32,8 +35,9 @@ const EPSILON: f64 = 0.1;
 const MAX_SNAPSHOT_DELAY: f64 = 2.0;
 /// The same for a worker that starts: it is not one of many that missed something.
 const MAX_FIRST_SNAPSHOT_DELAY: f64 = MAX_SNAPSHOT_DELAY / 10.0;
-/// Seconds until a follower repeats a request for a snapshot, at least.
+/// Seconds until a follower repeats a request for a snapshot. They double up to the second number.
 const SNAPSHOT_RETRY: f64 = 2.0;
+const MAX_SNAPSHOT_RETRY: f64 = 32.0;
 
 /// The state of a follower.
 #[derive(Debug)]
@@ -45,8 +49,10 @@ pub(super) struct Follower {
     interval: f64,
     search: Search,
     roll_call: RollCall,
-    /// When to ask for a snapshot.
+    lag: Lag,
+    /// When to ask for a snapshot, and the seconds until that is repeated.
     snapshot_due: Option<f64>,
+    snapshot_retry: f64,
     /// Until then the leader is new: members that its roster lacks are not reported as gone.
     hold: f64,
     /// Whether any leader has known who is alive. The rosters of leaders that start together lack each other.
@@ -74,7 +80,9 @@ impl Follower {
             interval,
             search: Search::new(now),
             roll_call: RollCall::default(),
+            lag: Lag::default(),
             snapshot_due: None,
+            snapshot_retry: SNAPSHOT_RETRY,
             hold: 0.0,
             had_certain_leader: false,
             check_due: None,
@@ -87,10 +95,23 @@ impl Follower {
         self.search.set(if is_first { Step::Waiting(now) } else { Step::Idle });
     }
 
+    /// Goes on after a stall.
+    pub(super) fn resume(&mut self, now: f64, is_first: bool) {
+        self.lag.on_stall();
+        self.restart(now, is_first);
+    }
+
     /// The broker accepts messages again: beats may have waited. A probe that is under way has its own
-    /// deadline.
+    /// deadline. On a slow broker this follows every message, and must not put off the search for good.
     pub(super) fn on_unblocked(&mut self, now: f64) {
-        self.expect_beat(now);
+        if !self.lag.is_allowed_for() {
+            self.expect_beat(now);
+            self.forget_turn();
+        }
+    }
+
+    /// The silence of the leader has to be judged again.
+    fn forget_turn(&mut self) {
         if matches!(self.search.step(), Step::Waiting(_)) && self.leader.is_some() {
             self.search.set(Step::Idle);
         }
@@ -111,17 +132,20 @@ impl Follower {
 
     fn search_timeout(&self) -> f64 {
         match self.search.step() {
-            Step::Idle => self.last_beat + self.interval * LEADER_TIMEOUT,
-            Step::Waiting(until)
-            | Step::Probing(until)
-            | Step::Backoff(until)
-            | Step::ProbingAgain(until) => until,
+            Step::Idle => self.last_beat + self.leader_timeout(),
+            Step::Probing(until) => until + self.lag.extension(),
+            Step::Waiting(until) | Step::Backoff(until) | Step::ProbingAgain(until) => until,
         }
+    }
+
+    /// The seconds without a beat after which the leader is silent.
+    fn leader_timeout(&self) -> f64 {
+        self.interval * LEADER_TIMEOUT + self.lag.extension()
     }
 
     /// Whether there is a leader that is not silent.
     pub(super) fn has_leader(&self, now: f64) -> bool {
-        self.leader.is_some() && now - self.last_beat < self.interval * LEADER_TIMEOUT
+        self.leader.is_some() && now - self.last_beat < self.leader_timeout()
     }
 
     /// Whether, moreover, that leader knows who is alive.
@@ -192,11 +216,15 @@ impl Follower {
             watchers: beat.watchers.clone(),
         });
         self.expect_beat(now);
+        self.lag.on_beat(now);
         self.interval = beat.interval;
         self.had_certain_leader |= beat.sure;
         self.search.set(Step::Idle);
         if is_new_leader {
             self.hold = now + ABSENCE_GRACE;
+            self.snapshot_retry = SNAPSHOT_RETRY;
+            // The new leader has not been asked.
+            self.snapshot_due = self.snapshot_due.filter(|due| *due <= now + MAX_SNAPSHOT_DELAY);
         }
     }
 
@@ -211,7 +239,7 @@ impl Follower {
         let max = if roster.is_empty() { MAX_FIRST_SNAPSHOT_DELAY } else { MAX_SNAPSHOT_DELAY };
         let delay = random.below(max);
         if is_up_to_date {
-            self.snapshot_due = None;
+            (self.snapshot_due, self.snapshot_retry) = (None, SNAPSHOT_RETRY);
         } else {
             self.snapshot_due.get_or_insert(now + delay);
         }
@@ -255,7 +283,7 @@ impl Follower {
         }
         if members.roster.hostname(change.node).is_none() {
             // The leader has announced that it stops: nobody needs to wait for its silence.
-            self.last_beat = now - self.interval * LEADER_TIMEOUT - EPSILON;
+            self.last_beat = now - self.leader_timeout() - EPSILON;
             self.roll_call.skip();
             self.snapshot_due = None;
         }
@@ -289,7 +317,7 @@ impl Follower {
             return Err(MembershipError::Stale("snapshot"));
         }
         let is_uncertain = cx.now.steady < self.hold || !self.has_certain_leader(cx.now.steady);
-        self.snapshot_due = None;
+        (self.snapshot_due, self.snapshot_retry) = (None, SNAPSHOT_RETRY);
         members.replace(snapshot, is_uncertain.then_some(self.hold), cx);
         Ok(())
     }
@@ -298,7 +326,9 @@ impl Follower {
     pub(super) fn ask_for_snapshot(&mut self, random: &mut Random, cx: &mut Context<'_>) {
         let now = cx.now.steady;
         if self.snapshot_due.is_some_and(|due| due <= now) {
-            self.snapshot_due = Some(now + SNAPSHOT_RETRY + random.below(MAX_SNAPSHOT_DELAY));
+            let pause = self.snapshot_retry + self.lag.extension() + random.below(MAX_SNAPSHOT_DELAY);
+            self.snapshot_due = Some(now + pause);
+            self.snapshot_retry = MAX_SNAPSHOT_RETRY.min(2.0 * self.snapshot_retry);
             cx.send(self.leader_key(), Message::Ask { node: cx.local.id() });
         }
     }

@@ -6,7 +6,7 @@
 //! - adds workers that it hears and removes members that left or are lost,
 //! - sends a beat every 5 s, and the changes in batches ([`ChangeBatch`]),
 //! - names the watchers that replace it when it stops ([`Watchers`]),
-//! - answers requests for the roster and for revocations ([`Requests`]).
+//! - answers requests for the roster ([`Requests`]).
 
 mod changes;
 mod contest;
@@ -24,8 +24,8 @@ use super::error::MembershipError;
 use super::failure_detector::CHECK_INTERVAL;
 use super::member::{Departure, Member, MemberChange, Reason};
 use super::members::Members;
-use super::message::{Beat, Compare, Key, Message, Snapshot};
-use super::revocation_sync::{self, RevocationSync};
+use super::message::{Beat, Key, Message, Snapshot};
+use super::revocation_sync::RevocationSync;
 use super::roster::Roster;
 use super::terms::Terms;
 use crate::node_id::NodeId;
@@ -90,6 +90,11 @@ impl Leader {
     /// Returns whether this leader becomes established now: then it has to listen to the heartbeats of all.
     pub(super) fn settle(&mut self, now: Time) -> bool {
         self.tenure.settle(now.steady)
+    }
+
+    /// A message of the cluster has arrived.
+    pub(super) fn on_message(&mut self, now: f64) {
+        self.tenure.on_message(now);
     }
 
     /// Returns whether this leader has to give up, because it does not hear itself.
@@ -275,26 +280,17 @@ impl Leader {
         }
     }
 
-    /// Answers a comparison of revocations, at once or with others.
-    pub(super) fn on_compare(&mut self, compare: &Compare, members: &Members, cx: &mut Context<'_>) {
-        self.requests.on_compare(compare, members.roster.has_classic_members(), cx);
-    }
-
     /// Answers the requests that had to wait: all workers at once when that is less.
     fn answer_requests(&mut self, members: &Members, terms: &Terms, cx: &mut Context<'_>) {
-        let Some(due) = self.requests.take_due(&members.roster, cx.now.steady) else { return };
-        if !due.snapshots.is_empty() {
-            if due.is_for_all && self.changes.is_pending() {
-                // Workers that only lack these changes then need not read the roster.
-                self.changes.send(&members.roster, terms.current(), cx);
-            }
-            let snapshot = members.roster.to_snapshot(cx.local.id(), terms.current());
-            let message = Arc::new(Message::Snapshot(snapshot));
-            for key in due.snapshots {
-                cx.act(Action::Send { key, message: message.clone(), mandatory: false });
-            }
+        let Some(keys) = self.requests.take_due(&members.roster, cx.now.steady) else { return };
+        if keys == [Key::Change] && self.changes.is_pending() {
+            // Workers that only lack these changes then need not read the roster.
+            self.changes.send(&members.roster, terms.current(), cx);
         }
-        revocation_sync::send_buckets(&due.buckets, members.roster.has_classic_members(), cx);
+        let message = Arc::new(Message::Snapshot(members.roster.to_snapshot(cx.local.id(), terms.current())));
+        for key in keys {
+            cx.act(Action::Send { key, message: message.clone(), mandatory: false });
+        }
     }
 
     /// Takes over the roster of a leader that has yielded to us, as far as we may not hear its members in
@@ -350,7 +346,7 @@ impl Leader {
     /// Goes on after a stall.
     pub(super) fn resume(&mut self, now: f64) {
         self.check_due = now + CHECK_INTERVAL;
-        self.tenure.resume(now);
+        self.tenure.resume();
         self.beat_due = self.beat_due.max(now);
     }
 

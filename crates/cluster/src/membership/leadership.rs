@@ -11,11 +11,10 @@ use super::context::{Context, LocalNode};
 use super::error::MembershipError;
 use super::follower::Follower;
 use super::leader::{Leader, Verdict};
-use super::limits::BUCKETS;
 use super::members::Members;
-use super::message::{Beat, Change, Compare, Key, Message, Snapshot};
+use super::message::{Beat, Change, Key, Message, Snapshot};
 use super::random::Random;
-use super::revocation_sync::{self, RevocationSync};
+use super::revocation_sync::RevocationSync;
 use super::role::Role;
 use super::terms::Terms;
 use crate::node_id::NodeId;
@@ -230,7 +229,7 @@ impl Leadership {
     }
 
     fn tick_leader(&mut self, members: &mut Members, revocations: &mut RevocationSync, cx: &mut Context<'_>) {
-        let hears_itself = members.detector.hears_itself(cx);
+        let hears_itself = members.hears_itself(cx);
         if let Role::Leader(leader) = &mut self.role
             && leader.settle(cx.now)
         {
@@ -256,7 +255,7 @@ impl Leadership {
     /// Starts all deadlines again after a stall.
     pub(super) fn resume(&mut self, now: Time) {
         match &mut self.role {
-            Role::Follower(follower) => follower.restart(now.steady, self.terms.is_first()),
+            Role::Follower(follower) => follower.resume(now.steady, self.terms.is_first()),
             Role::Leader(leader) => leader.resume(now.steady),
         }
     }
@@ -351,23 +350,10 @@ impl Leadership {
     ) {
         match &mut self.role {
             Role::Follower(follower) => follower.on_probe(node, members, &mut self.random, cx),
-            Role::Leader(leader) if members.detector.hears_itself(cx) => {
+            Role::Leader(leader) if members.hears_itself(cx) => {
                 leader.beat(Key::Node(node), members, &mut self.terms, revocations, cx);
             }
             Role::Leader(_) => {}
-        }
-    }
-
-    /// Another worker's comparison of revocations, which the leader and all watchers answer.
-    pub(super) fn on_compare(&mut self, compare: &Compare, members: &Members, cx: &mut Context<'_>) {
-        cx.local.clock.adjust(compare.clock);
-        match &mut self.role {
-            _ if compare.node == cx.local.id() || compare.buckets.len() != BUCKETS => {}
-            Role::Leader(leader) => leader.on_compare(compare, members, cx),
-            Role::Follower(_) if self.subscriptions.watchers => {
-                revocation_sync::answer(compare, members.roster.has_classic_members(), cx);
-            }
-            Role::Follower(_) => {}
         }
     }
 

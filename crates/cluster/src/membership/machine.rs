@@ -14,7 +14,7 @@ use super::leadership::Leadership;
 use super::member::Reason;
 use super::members::Members;
 use super::message::{Beat, Elected, Message};
-use super::revocation_sync::RevocationSync;
+use super::revocation_sync::{self, RevocationSync};
 use super::roster::Roster;
 use super::status::Status;
 use crate::node_id::NodeId;
@@ -201,6 +201,9 @@ impl Membership {
     }
 
     fn on_message(&mut self, message: &Message, cx: &mut Context<'_>) {
+        if let Some(leader) = self.leadership.leader_mut() {
+            leader.on_message(cx.now.steady);
+        }
         let (members, revocations) = (&mut self.members, &mut self.revocations);
         let mut result = Ok(());
         match message {
@@ -211,7 +214,7 @@ impl Membership {
             // Nobody must follow a leader that has stalled.
             Message::Probe { .. } if self.catching_up_until.is_some() => {}
             Message::Probe { node } => self.leadership.on_probe(*node, members, revocations, cx),
-            Message::Compare(compare) => self.leadership.on_compare(compare, members, cx),
+            Message::Compare(compare) => revocation_sync::answer(compare, &members.roster, cx),
             Message::Revokes(page) => revocations.on_page(page, self.leadership.role().leader_key(), cx),
             Message::Delta { ids } => revocations.on_delta(ids, self.leadership.role().is_leader(), cx),
             Message::Stand(stand) => {

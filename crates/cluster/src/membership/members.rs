@@ -212,6 +212,11 @@ impl Members {
         cx.local.config.heartbeat.is_some() && !self.is_leaving
     }
 
+    /// Whether this worker receives its own heartbeats well enough to lead.
+    pub(super) fn hears_itself(&self, cx: &Context<'_>) -> bool {
+        self.detector.hears_itself(&self.roster, cx)
+    }
+
     /// Whether this worker, as the leader, knows who is alive.
     pub(super) fn is_certain(&self, cx: &Context<'_>) -> bool {
         self.detector.knows_members(&self.roster, cx)

@@ -12,8 +12,9 @@
 //! | `ask` | `node.<id>` | any → leader | request for a snapshot |
 //! | `probe` | `lead`, mandatory | any → leader | question whether there is a leader; the answer is a beat |
 //! | `probe` | `node.<id>`, then `all.change` | follower → itself, then all | roll call when a beat is overdue; followers answer with `ask` |
-//! | `compare` | `node.<id>`; `lead`, `watchers` at the start | any → leader or watcher | digests of the sender's revocations, by bucket |
-//! | `revokes` | `node.<id>`; `all.change` when many ask | leader or watcher → the worker that asked | the revocations of buckets that differ, in pages |
+//! | `probe` | `all.change` | starting worker → all | it sends Celery's `hello` on a busy broker, so that others need not |
+//! | `compare` | `node.<id>`; `lead`, `watchers` at the start | any → leader, a watcher, or else any member | digests of the sender's revocations, by bucket |
+//! | `revokes` | `node.<id>` | any → the worker that asked | the revocations of buckets that differ, in pages |
 //! | `delta` | `node.<id>`, `lead`; `all.change` | any → leader; leader → all | revocations that the receiver did not know |
 //! | `stand` | `lead` | candidate → leader | a candidacy |
 //! | `elected` | `all.change`; `node.<id>` as an answer | leader → all | the winner of an election |

@@ -3,13 +3,14 @@
 //! A beat carries one digest of all revocations of the leader. A follower whose own digest differs in several
 //! beats in a row starts a comparison (see `revocations.rs`).
 
-use celeriac_protocol::revoked::Revoked;
+use std::ops::Range;
 
-use super::config::Time;
 use super::context::Context;
+use super::limits::BUCKETS;
 use super::message::{Beat, Compare, Key, Message, Revokes};
 use super::random::Random;
 use super::revocations::{self, Reconciliation};
+use super::roster::Roster;
 
 /// A follower compares after this many beats with another digest: recent revocations may still be on their
 /// way.
@@ -32,14 +33,23 @@ pub(super) struct RevocationSync {
     /// When the next comparison starts.
     due: Option<f64>,
     running: Option<Reconciliation>,
-    /// Our digest, and when it was computed.
-    digest: Option<(f64, u64)>,
+    digest: Option<Digest>,
+}
+
+/// Our digest, as it was last computed.
+#[derive(Debug)]
+struct Digest {
+    value: u64,
+    computed: f64,
+    /// It holds for this count of changes, and for these times of the wall clock.
+    changes: u64,
+    wall: Range<f64>,
 }
 
 impl RevocationSync {
     /// Schedules a comparison when the leader's digest has differed from ours for long enough.
     pub(super) fn on_beat(&mut self, beat: &Beat, random: &mut Random, cx: &Context<'_>) {
-        let ours = compute_digest(cx.revoked, cx.now);
+        let ours = self.digest(cx);
         if beat.revoked == ours {
             self.differing = 0;
             self.due = None;
@@ -70,7 +80,7 @@ impl RevocationSync {
         cx.send(leader, question);
     }
 
-    /// A page of revocations: the answer to our comparison, or one that the leader sends to all.
+    /// A page of revocations: the answer to our comparison, or one that a leader of 0.4.1 or earlier sends to all.
     pub(super) fn on_page(&mut self, page: &Revokes, leader: Key, cx: &mut Context<'_>) {
         cx.local.clock.adjust(page.clock);
         let Some(comparison) = &mut self.running else {
@@ -93,11 +103,18 @@ impl RevocationSync {
 
     /// The digest of our revocations, at most a second old.
     pub(super) fn digest(&mut self, cx: &Context<'_>) -> u64 {
-        let now = cx.now.steady;
-        let known = self.digest.filter(|(computed, _)| now - computed < DIGEST_VALIDITY);
-        let (_, digest) =
-            *self.digest.insert(known.unwrap_or_else(|| (now, compute_digest(cx.revoked, cx.now))));
-        digest
+        let (now, changes) = (cx.now, cx.revoked.changes());
+        let is_valid = |known: &Digest| {
+            now.steady - known.computed < DIGEST_VALIDITY
+                || known.changes == changes && known.wall.contains(&now.wall)
+        };
+        let digest = self.digest.take().filter(is_valid).unwrap_or_else(|| Digest {
+            value: revocations::digest(&revocations::buckets(cx.revoked, now.wall)),
+            computed: now.steady,
+            changes,
+            wall: now.wall..revocations::next_expiry(cx.revoked, now.wall),
+        });
+        self.digest.insert(digest).value
     }
 
     /// The connection was lost: a running comparison gets no answer.
@@ -117,30 +134,13 @@ impl RevocationSync {
     }
 }
 
-/// Answers another worker's comparison. `classic` states whether the cluster has members that do not listen
-/// to its exchange.
-pub(super) fn answer(compare: &Compare, classic: bool, cx: &mut Context<'_>) {
-    let clock = cx.local.clock.forward();
-    let pages = revocations::answer(compare, cx.revoked, classic, clock, cx.now.wall);
-    pages.into_iter().for_each(|page| cx.send(Key::Node(compare.node), page));
-}
-
-/// Sends the revocations of some buckets to all workers.
-pub(super) fn send_buckets(buckets: &[usize], classic: bool, cx: &mut Context<'_>) {
-    if buckets.is_empty() {
+/// Answers another worker's comparison.
+pub(super) fn answer(compare: &Compare, roster: &Roster, cx: &mut Context<'_>) {
+    cx.local.clock.adjust(compare.clock);
+    if compare.node == cx.local.id() || compare.buckets.len() != BUCKETS {
         return;
     }
-    // This is the answer to a worker that has other digests in exactly these buckets.
-    let mut theirs = revocations::buckets(cx.revoked, cx.now.wall);
-    for bucket in buckets {
-        theirs.get_mut(*bucket).into_iter().for_each(|digest| *digest = !*digest);
-    }
-    let compare = Compare { node: cx.local.id(), starts: false, buckets: theirs, clock: 0 };
     let clock = cx.local.clock.forward();
-    let pages = revocations::answer(&compare, cx.revoked, classic, clock, cx.now.wall);
-    pages.into_iter().for_each(|page| cx.send(Key::Change, page));
-}
-
-fn compute_digest(revoked: &Revoked, now: Time) -> u64 {
-    revocations::digest(&revocations::buckets(revoked, now.wall))
+    let pages = revocations::answer(compare, cx.revoked, roster.has_classic_members(), clock, cx.now.wall);
+    pages.into_iter().for_each(|page| cx.send(Key::Node(compare.node), page));
 }

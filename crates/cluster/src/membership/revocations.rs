@@ -15,7 +15,7 @@ use celeriac_protocol::revoked::{REVOKES_MAX, Revoked};
 
 use super::hash;
 use super::limits::{BUCKETS, PAGE};
-use super::message::{Compare, Message, Revokes};
+use super::message::{Beat, Compare, Message, Revokes};
 use crate::node_id::NodeId;
 
 /// Seconds before its expiry from which on an id is neither compared nor sent.
@@ -36,8 +36,14 @@ pub(crate) fn digest(buckets: &[u64]) -> u64 {
     buckets.iter().fold(0, |sum, digest| sum.wrapping_add(*digest))
 }
 
+/// When the next id leaves the digests.
+pub(super) fn next_expiry(revoked: &Revoked, now: f64) -> f64 {
+    let mut ends = revoked.iter().map(|(_, stamp)| stamp + revoked.expires() - EXPIRY_MARGIN);
+    ends.find(|end| *end > now).unwrap_or(f64::MAX)
+}
+
 /// The buckets in which two workers differ.
-pub(super) fn differing<'a>(ours: &'a [u64], theirs: &'a [u64]) -> impl Iterator<Item = usize> + 'a {
+fn differing<'a>(ours: &'a [u64], theirs: &'a [u64]) -> impl Iterator<Item = usize> + 'a {
     (0..BUCKETS).filter(move |bucket| ours.get(*bucket) != theirs.get(*bucket))
 }
 
@@ -51,7 +57,7 @@ pub(crate) fn answer(
     now: f64,
 ) -> Vec<Message> {
     let buckets: Vec<usize> = differing(&buckets(revoked, now), &compare.buckets).collect();
-    let ids = current(revoked, now).filter(|(id, _)| buckets.contains(&bucket(hash(id))));
+    let ids = current(revoked, now).filter(|(id, _)| buckets.binary_search(&bucket(hash(id))).is_ok());
     let mut pages = pages(ids);
     if pages.is_empty() {
         pages.push(Vec::new());
@@ -86,6 +92,12 @@ impl Reconciliation {
         let compare = Compare { node, starts, buckets: buckets(revoked, now), clock };
         let comparison = Reconciliation { buckets: HashSet::new(), unconfirmed: HashSet::new() };
         (comparison, Message::Compare(compare))
+    }
+
+    /// Whether a leader's beat shows other revocations than those of a question.
+    #[doc(hidden)]
+    pub fn differs(question: &Compare, beat: &Beat) -> bool {
+        digest(&question.buckets) != beat.revoked
     }
 
     /// Adds a page's ids to ours. The last page ends the comparison: then this returns the messages with the

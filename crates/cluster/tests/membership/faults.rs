@@ -13,6 +13,8 @@ pub struct Faults {
     pub reordered: f64,
     /// Seconds on the way to or from the broker, in the mean.
     pub delay: f64,
+    /// Seconds that each of these ways takes besides.
+    pub latency: f64,
     /// The chance of each heartbeat that the process stands still for 2.2 s before it.
     pub stalls: f64,
     /// Seconds until the broker says that it has taken a message, at most.
@@ -27,6 +29,7 @@ impl Faults {
         duplicates: 0.0,
         reordered: 0.0,
         delay: 0.002,
+        latency: 0.0,
         stalls: 0.0,
         taken: 0.0,
     };
@@ -50,7 +53,7 @@ impl Faults {
 
     /// Seconds on the way to or from the broker.
     pub fn delay(&self, random: &mut Random) -> f64 {
-        0.0002 - self.delay * (1.0 - random.unit()).ln()
+        0.0002 + self.latency - self.delay * (1.0 - random.unit()).ln()
     }
 }
 

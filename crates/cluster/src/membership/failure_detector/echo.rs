@@ -5,8 +5,10 @@ use crate::membership::config::Time;
 
 /// Seconds by which the own heartbeat may be late while a watcher declares others lost.
 const JUDGE_MAX_DELAY: f64 = 0.5;
-/// Seconds by which it may be late while a worker leads.
+/// Seconds by which the pause between two arrivals may exceed the interval while a worker leads.
 const LEAD_MAX_DELAY: f64 = 1.0;
+/// The own heartbeat is missing, and not merely late, after this many events for each member.
+const MAX_ROUNDS: usize = 2;
 /// A gap of at most this many seconds may come from a late check of ours, and does not restart the deadlines.
 const SHORT_GAP: f64 = 0.75;
 /// Seconds of lag from which on an event may be older than its sender's end.
@@ -26,6 +28,11 @@ pub(super) struct EchoMonitor {
     lag: f64,
     /// When a heartbeat was first found missing.
     missing_since: Option<f64>,
+    /// When the last one came back, and since when they have done so without a gap.
+    arrived: f64,
+    steady_since: f64,
+    /// The number of other workers' events since then, and when the last of them arrived.
+    others: (usize, f64),
 }
 
 /// How well a watcher hears.
@@ -39,7 +46,8 @@ pub(super) enum Health {
 
 impl EchoMonitor {
     pub(super) fn start(now: Time) -> Self {
-        EchoMonitor { since: Some(now), sent: None, lag: 0.0, missing_since: Some(now.steady) }
+        let (since, missing_since) = (Some(now), Some(now.steady));
+        EchoMonitor { since, missing_since, arrived: now.steady, ..EchoMonitor::default() }
     }
 
     pub(super) fn stop(&mut self) {
@@ -49,14 +57,34 @@ impl EchoMonitor {
 
     /// One of our own events came back. Returns whether it is the first one that was sent since we listen;
     /// those before are replayed.
-    pub(super) fn on_echo(&mut self, timestamp: f64, now: Time) -> bool {
+    pub(super) fn on_echo(&mut self, timestamp: f64, interval: f64, now: Time) -> bool {
         let is_first = self.sent.is_none();
         if is_first && self.since.is_none_or(|since| timestamp < since.wall) {
             return false;
         }
         self.lag = (now.wall - timestamp).max(0.0);
         self.sent = Some(now.steady - self.lag);
+        if is_first || now.steady - self.arrived > interval + LEAD_MAX_DELAY {
+            self.restart(now.steady);
+        }
+        (self.arrived, self.others) = (now.steady, (0, now.steady));
         is_first
+    }
+
+    /// An event of another worker has arrived.
+    pub(super) fn on_other(&mut self, now: f64) {
+        self.others = (self.others.0 + 1, now);
+    }
+
+    /// Events may have been missed until now.
+    pub(super) fn restart(&mut self, now: f64) {
+        self.steady_since = now;
+    }
+
+    /// The seconds since `heard` in which a member has certainly sent nothing, however far the queue lags. Its way to the
+    /// broker may be as much slower as ours.
+    pub(super) fn certain_silence(&self, heard: f64) -> f64 {
+        self.sent.map_or(0.0, |sent| sent - self.lag - heard.max(self.steady_since))
     }
 
     /// Checks whether the own heartbeats, one every `interval` seconds, come back.
@@ -71,9 +99,12 @@ impl EchoMonitor {
         }
     }
 
-    /// Whether the own heartbeats come back in time for a leader. Before it listens nothing can come back.
-    pub(super) fn can_lead(&self, interval: f64, now: f64) -> bool {
-        self.silence(now) <= interval + LEAD_MAX_DELAY
+    /// Whether the own heartbeats arrive, however late, or may be among the arriving events of `size` members. Before a
+    /// leader listens nothing can come back.
+    pub(super) fn can_lead(&self, interval: f64, size: usize, now: f64) -> bool {
+        let (count, last) = self.others;
+        let arrived = if count < MAX_ROUNDS * size { last.max(self.arrived) } else { self.arrived };
+        !self.is_listening() || now - arrived <= interval + LEAD_MAX_DELAY
     }
 
     /// Whether an own heartbeat should have come back by now, and has not.

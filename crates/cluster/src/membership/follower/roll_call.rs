@@ -43,6 +43,7 @@ impl Follower {
             self.roll_call.skip();
         } else if self.roll_call.step == Step::Idle {
             self.roll_call.step = Step::Testing(now);
+            self.lag.on_probe_sent(now);
             cx.send(Key::Node(node), Message::Probe { node });
         } else if members.detector.begin_roll_call(&members.roster, cx) {
             self.roll_call.step = Step::Calling;
@@ -71,6 +72,8 @@ impl Follower {
                 let longest = if is_watching { 0.0 } else { MAX_DELAY.max(ROUND_TRIPS * (now - sent)) };
                 call.step = Step::Waiting(now + longest * late_share(members.roster.len(), random));
             }
+            self.lag.on_probe_returned(now);
+            self.forget_turn();
         } else if call.answers < MAX_ANSWERS && members.roster.hostname(node).is_some() {
             call.answers += 1;
             call.callers_ahead += usize::from(call.is_ours() && node < cx.local.id());
@@ -84,7 +87,9 @@ impl Follower {
     /// When [`Follower::call_roll`] is due.
     pub(super) fn roll_call_timeout(&self) -> f64 {
         match self.roll_call.step {
-            Step::Idle if self.leader.is_some() => self.last_beat + self.interval * OVERDUE,
+            Step::Idle if self.leader.is_some() => {
+                self.last_beat + self.interval * OVERDUE + self.lag.extension()
+            }
             Step::Waiting(until) => until,
             _ => f64::MAX,
         }

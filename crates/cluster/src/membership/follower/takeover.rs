@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use super::Follower;
 use super::search::Step;
-use super::{Follower, LEADER_TIMEOUT};
 use crate::membership::context::Context;
 use crate::membership::failure_detector::CHECK_INTERVAL;
 use crate::membership::members::Members;
@@ -17,6 +17,8 @@ const MAX_BACKOFF: f64 = 3.0;
 const RANK_DELAY: f64 = 0.3;
 /// The longest additional delay of a worker that no roster lists yet, in seconds.
 const MAX_UNLISTED_DELAY: f64 = 3.0;
+/// The turns are this many times as far apart while the broker has not returned a follower's own probe.
+const UNANSWERED: f64 = 8.0;
 
 impl Follower {
     /// Asks whether there is a leader, without waiting.
@@ -93,13 +95,14 @@ impl Follower {
             return false;
         }
         match self.search.step() {
-            Step::Idle if now - self.last_beat >= self.interval * LEADER_TIMEOUT => {
-                let delay = self.search_delay(members, random, cx);
+            Step::Idle => {
+                let factor = if self.lag.is_probing() { UNANSWERED } else { 1.0 };
+                let delay = factor * self.search_delay(members, random, cx);
                 self.search.set(Step::Waiting(now + delay));
                 return self.look_for_leader(members, terms, random, cx);
             }
-            Step::Waiting(until) | Step::Backoff(until) if until <= now => self.search.probe(cx),
-            Step::Probing(until) if until <= now => {
+            Step::Waiting(_) | Step::Backoff(_) => self.search.probe(cx),
+            Step::Probing(_) => {
                 // There is a leader that does not answer. Workers that know its term replace it before we do.
                 let can_claim = !terms.is_first() && members.can_watch(cx) && self.search.is_delivered();
                 if !can_claim {
@@ -107,8 +110,7 @@ impl Follower {
                 }
                 return can_claim;
             }
-            Step::ProbingAgain(until) if until <= now => self.restart(now, false),
-            _ => {}
+            Step::ProbingAgain(_) => self.restart(now, false),
         }
         false
     }

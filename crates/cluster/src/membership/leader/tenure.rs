@@ -1,8 +1,11 @@
 //! How far a leader has come, and when it has to give up.
 //!
-//! 1. It sends its first beat. If the beat does not come back within 15 s, it gives up.
+//! 1. It sends its first beat, and waits until that comes back.
 //! 2. It waits half a second for an objection; on an idle broker a few round trips.
-//! 3. It is established, and listens to the members. If it does not hear itself for 15 s, it gives up.
+//! 3. It is established, and listens to the members.
+//!
+//! It gives up when it has not heard itself for 15 s although other messages arrive. If none does, the broker stands still
+//! for a successor too.
 //!
 //! On a slow broker a hundred workers may begin to lead at the same moment. That is why none of them opens a
 //! queue before its first beat came back, by which time the others have received it, too.
@@ -12,8 +15,6 @@
 const SETTLE: f64 = 0.5;
 /// On an idle broker, the wait is this many times as long as the first beat took to come back.
 const ROUND_TRIPS: f64 = 5.0;
-/// Seconds in which the first beat has to come back.
-const FIRST_ECHO_TIMEOUT: f64 = 15.0;
 /// Seconds for which a leader may not hear itself. Nobody else can lead before it lets go of the key `lead`.
 const DEAF_TIMEOUT: f64 = 15.0;
 
@@ -25,8 +26,8 @@ pub(super) struct Tenure {
     settles: Option<f64>,
     is_established: bool,
     settles_early: bool,
-    /// When it last heard itself well enough.
-    heard_itself: f64,
+    /// When the first message arrived since it last heard itself well enough.
+    deaf_since: Option<f64>,
 }
 
 impl Tenure {
@@ -37,7 +38,7 @@ impl Tenure {
             settles: None,
             is_established: is_watching,
             settles_early: false,
-            heard_itself: now,
+            deaf_since: None,
         }
     }
 
@@ -67,14 +68,17 @@ impl Tenure {
         settles
     }
 
+    /// A message of the cluster has arrived.
+    pub(super) fn on_message(&mut self, now: f64) {
+        self.deaf_since.get_or_insert(now);
+    }
+
     /// Returns whether the leader has to give up.
     pub(super) fn must_end(&mut self, hears_itself: bool, now: f64) -> bool {
-        let is_unheard =
-            self.settles.is_none() && !self.is_established && self.since + FIRST_ECHO_TIMEOUT <= now;
-        if hears_itself && !is_unheard {
-            self.heard_itself = now;
+        if hears_itself && (self.is_established || self.settles.is_some()) {
+            self.deaf_since = None;
         }
-        is_unheard || now - self.heard_itself > DEAF_TIMEOUT
+        self.deaf_since.is_some_and(|since| now - since > DEAF_TIMEOUT)
     }
 
     /// The time that this worker has stood still says nothing about the broker's speed.
@@ -84,11 +88,11 @@ impl Tenure {
     }
 
     /// Goes on after a stall.
-    pub(super) fn resume(&mut self, now: f64) {
-        self.heard_itself = now;
+    pub(super) fn resume(&mut self) {
+        self.deaf_since = None;
     }
 
     pub(super) fn next_timeout(&self) -> f64 {
-        if self.is_established { f64::MAX } else { self.settles.unwrap_or(self.since + FIRST_ECHO_TIMEOUT) }
+        self.settles.filter(|_| !self.is_established).unwrap_or(f64::MAX)
     }
 }

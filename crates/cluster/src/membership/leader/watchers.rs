@@ -29,8 +29,8 @@ impl Watchers {
         self.ready = settles + OBSERVATION;
     }
 
-    /// Fills up the watchers with the members of the lowest numbers that were heard lately. Those that watch
-    /// already go on. Returns whether there are new ones.
+    /// Fills up the watchers with members of medium age that were heard lately: a deploy stops the oldest first, and a
+    /// scale-down the newest. Those that watch already go on. Returns whether there are new ones.
     pub(super) fn choose(&mut self, members: &Members, now: f64) -> bool {
         if now < self.ready || self.nodes.len() >= self.limit {
             return false;
@@ -38,9 +38,9 @@ impl Watchers {
         let alive = members.roster.iter().filter(|member| members.detector.was_heard_lately(member, now));
         let free = alive.filter_map(|member| member.node);
         let free = free.filter(|node| *node != self.leader && !self.nodes.contains(node));
-        let chosen: Vec<_> = free.take(self.limit - self.nodes.len()).collect();
-        self.nodes.extend(&chosen);
-        !chosen.is_empty()
+        let (free, missing) = (free.collect::<Vec<_>>(), self.limit - self.nodes.len());
+        self.nodes.extend(free.iter().skip(free.len().saturating_sub(missing) / 2).take(missing));
+        !free.is_empty()
     }
 
     /// Removes those that are no members any more. Returns whether there were any.
