@@ -125,6 +125,12 @@ impl Connection for AmqpConnection {
             .await
     }
 
+    async fn declare_and_count(&self, queue: &Queue) -> Result<QueueLoad, Error> {
+        let (inner, queue) = (self.0.clone(), queue.clone());
+        io::run(async move { declare::declare_and_count(&inner.channels, &inner.declared, queue).await })
+            .await
+    }
+
     async fn purge(&self, queue: &str) -> Result<u64, Error> {
         let queue = queue.to_owned();
         let inner = self.0.clone();
@@ -200,6 +206,11 @@ impl Connection for AmqpConnection {
 
     fn silence(&self) -> Duration {
         self.0.client.silence()
+    }
+
+    /// A queue may never confirm a message while the broker takes all others, so silence does not show that.
+    fn is_stalled(&self) -> bool {
+        self.0.publishers.is_holding_back()
     }
 
     async fn closed(&self) -> Error {

@@ -13,13 +13,14 @@ mod stall_watch;
 mod unconfirmed;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use celeriac_broker::{Address, Error, Published};
 use celeriac_protocol::Message;
 use tokio::sync::{Mutex, Semaphore};
 
 use self::publisher::Publisher;
+use self::stall_watch::Stalls;
 use self::unconfirmed::PublishError;
 use crate::io;
 use crate::link::Link;
@@ -37,8 +38,7 @@ pub(crate) struct Publishers {
     shared: Mutex<Option<Arc<Publisher>>>,
     /// Limits the messages with a channel of their own.
     own_channels: Semaphore,
-    /// Whether the log says that the broker confirms nothing.
-    is_stalled: Arc<AtomicBool>,
+    stalls: Arc<Stalls>,
 }
 
 impl Publishers {
@@ -48,8 +48,13 @@ impl Publishers {
             max_message_size,
             shared: Mutex::default(),
             own_channels: Semaphore::new(OWN_CHANNELS),
-            is_stalled: Arc::default(),
+            stalls: Arc::default(),
         }
+    }
+
+    /// Whether messages wait outside the socket until the broker answers.
+    pub fn is_holding_back(&self) -> bool {
+        self.stalls.is_holding_back()
     }
 
     /// The channel that messages share, opened if there is none.
@@ -66,7 +71,7 @@ impl Publishers {
     async fn open(&self) -> Result<Arc<Publisher>, Error> {
         let publisher = Arc::new(Publisher::open(self.link.clone()).await?);
         let (watched, link) = (Arc::downgrade(&publisher), self.link.clone());
-        let stalls = stall_watch::run(watched.clone(), link.clone(), self.is_stalled.clone());
+        let stalls = stall_watch::run(watched.clone(), link.clone(), self.stalls.clone());
         io::spawn(async move {
             tokio::select! {
                 biased;

@@ -9,6 +9,9 @@ use celeriac_protocol::Message;
 use crate::ledger::{Ledger, Purpose, Rows};
 use crate::{Address, Binding, Error, Inbox, Prefetch, Published, QueueKind, Session, Topology};
 
+/// The silence from which on a connection is stalled. Until then, heartbeats keep their interval.
+const STALL: Duration = Duration::from_millis(3900);
+
 /// What a connection knows about itself.
 #[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -91,13 +94,23 @@ pub trait Connection: Send + Sync {
     /// [`StandardFeature::QueueLengths`](crate::StandardFeature::QueueLengths).
     async fn queue_len(&self, queue: &str) -> Result<u64, Error>;
 
-    /// The same with the number of its consumers, where sessions [can renew](Session::can_renew).
+    /// The same with the number of its consumers. By default, that is zero.
     ///
     /// # Errors
     /// Those of [`queue_len`](Self::queue_len).
     #[doc(hidden)]
     async fn queue_load(&self, queue: &str) -> Result<crate::QueueLoad, Error> {
         Ok(crate::QueueLoad { messages: self.queue_len(queue).await?, consumers: 0 })
+    }
+
+    /// Declares a queue, and returns its load.
+    ///
+    /// # Errors
+    /// Those of [`declare`](Self::declare).
+    #[doc(hidden)]
+    async fn declare_and_count(&self, queue: &crate::Queue) -> Result<crate::QueueLoad, Error> {
+        self.declare(&Topology { queues: vec![queue.clone()], ..Topology::default() }).await?;
+        self.queue_load(&queue.name).await
     }
 
     /// What becomes of a limit that [`Session::keep_consumers`] shares.
@@ -236,6 +249,12 @@ pub trait Connection: Send + Sync {
     #[doc(hidden)]
     fn silence(&self) -> Duration {
         Duration::ZERO
+    }
+
+    /// Whether the broker has long left a request unanswered, so that a periodic one would only wait behind it.
+    #[doc(hidden)]
+    fn is_stalled(&self) -> bool {
+        self.silence() >= STALL
     }
 
     /// Ends a connection whose [`close`](Self::close) would wait for a silent broker.

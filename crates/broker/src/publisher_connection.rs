@@ -47,6 +47,12 @@ impl PublisherConnection {
         self.slot.state()
     }
 
+    /// See [`Connection::is_stalled`]. Like any call, this may begin to replace a silent connection.
+    #[doc(hidden)]
+    pub async fn is_stalled(&self) -> bool {
+        self.state() != ConnectionState::Dead && self.connection().await.is_ok_and(|open| open.is_stalled())
+    }
+
     /// Shortens the silence after which the connection is replaced, if the broker answers a new one.
     #[doc(hidden)]
     pub fn limit_silence(&self, limit: Duration) {

@@ -3,8 +3,8 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use celeriac_broker::ledger::{Ledger, Purpose, Rows, polled};
 use celeriac_broker::{
-    Address, Binding, Connection, Envelope, Error, Exchange, Inbox, Prefetch, Published, Session, Settlement,
-    Subscription, Topology,
+    Address, Binding, Connection, Envelope, Error, Exchange, Inbox, Prefetch, Published, QueueLoad, Session,
+    Settlement, Subscription, Topology,
 };
 use celeriac_protocol::Message;
 use tokio::sync::mpsc;
@@ -55,6 +55,11 @@ impl Connection for SqliteConnection {
     async fn queue_len(&self, queue: &str) -> Result<u64, Error> {
         let queue = queue.to_owned();
         self.engine.run(move |tx| tx.queue_len(&queue)).await
+    }
+
+    async fn queue_load(&self, queue: &str) -> Result<QueueLoad, Error> {
+        let queue = queue.to_owned();
+        self.engine.run(move |tx| tx.queue_load(&queue)).await
     }
 
     async fn browse(&self, queue: &str, limit: usize) -> Result<Vec<Message>, Error> {

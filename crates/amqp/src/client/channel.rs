@@ -81,7 +81,12 @@ impl Channel {
 
     /// The messages that wait in an existing queue, and its active consumers.
     pub async fn count(&self, queue: &str) -> Result<QueueLoad, Error> {
-        let answer = self.call(method::find_queue(queue)?).await?;
+        self.declare(method::find_queue(queue)?).await
+    }
+
+    /// The same for the queue of any declaration.
+    pub async fn declare(&self, declaration: Method) -> Result<QueueLoad, Error> {
+        let answer = self.call(declaration).await?;
         let mut answer = Reader(&answer);
         let (messages, consumers) = answer.short().and(answer.u32()).zip(answer.u32()).ok_or_else(invalid)?;
         Ok(QueueLoad { messages: messages.into(), consumers: consumers as usize })

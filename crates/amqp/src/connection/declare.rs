@@ -1,6 +1,6 @@
 //! Declares exchanges, queues and bindings.
 
-use celeriac_broker::{Error, Queue, QueueKind, Topology};
+use celeriac_broker::{Error, Queue, QueueKind, QueueLoad, Topology};
 
 use super::channel_pool::ChannelPool;
 use crate::declared_queues::DeclaredQueues;
@@ -37,6 +37,22 @@ pub(super) async fn declare(
     }
     channels.keep(channel);
     Ok(())
+}
+
+/// The answer to a declaration has the counts, so this usually takes one request.
+pub(super) async fn declare_and_count(
+    channels: &ChannelPool,
+    declared: &DeclaredQueues,
+    queue: Queue,
+) -> Result<QueueLoad, Error> {
+    match channels.with(async |channel| channel.declare_and_count(&queue).await).await {
+        Err(Error::Precondition(_)) => {
+            let name = queue.name.clone();
+            declare(channels, declared, &Topology { queues: vec![queue], ..Topology::default() }).await?;
+            channels.with(async |channel| channel.count(&name).await).await
+        }
+        load => load.inspect(|_| declared.add(&queue)),
+    }
 }
 
 /// Such a queue may need a type that kombu leaves out: quorum queues refuse priorities where they are the default, and

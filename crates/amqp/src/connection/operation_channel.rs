@@ -44,6 +44,10 @@ impl OperationChannel {
         self.link.ask("queue.declare", self.channel.count(queue)).await
     }
 
+    pub async fn declare_and_count(&self, queue: &Queue) -> Result<QueueLoad, Error> {
+        self.link.ask("queue.declare", self.channel.declare(method::declare_queue(queue, false)?)).await
+    }
+
     /// Deletes the messages that wait in a queue, and returns their number.
     pub async fn purge(&self, queue: &str) -> Result<u64, Error> {
         self.delete(method::purge(queue)?).await

@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex};
 
 use celeriac_broker::{Address, Error, Published};
 use celeriac_protocol::Message;
-use tokio::sync::oneshot;
+use tokio::sync::{Notify, oneshot};
 
 use super::unconfirmed::{Outcome, Unconfirmed, UnconfirmedMessage};
 use crate::client::{Channel, Notice};
@@ -40,6 +40,11 @@ impl Publisher {
     pub fn is_usable(&self) -> bool {
         let unconfirmed = lock(&self.unconfirmed);
         unconfirmed.closed.is_none() && !unconfirmed.has_given_up && self.channel.is_open()
+    }
+
+    /// Notified when the first message is unconfirmed, when none is any more, and when this is dropped.
+    pub fn changed(&self) -> Arc<Notify> {
+        lock(&self.unconfirmed).changed.clone()
     }
 
     /// The sequence number of the last message.
@@ -84,6 +89,12 @@ impl Publisher {
             }
         }
         receiver.await.unwrap_or_else(|_| Err(Error::Lost("the channel was closed".to_owned()).into()))
+    }
+}
+
+impl Drop for Publisher {
+    fn drop(&mut self) {
+        self.changed().notify_one();
     }
 }
 

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use tokio::sync::RwLock;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::publisher::Publisher;
@@ -15,19 +16,45 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 /// How often late messages are checked.
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// Watches the messages of a publisher, and ends with it. All publishers of a connection share `is_stalled`, so that
-/// each change is logged once.
-pub(super) async fn run(publisher: Weak<Publisher>, link: Link, is_stalled: Arc<AtomicBool>) {
-    while let Some((last, order)) = publisher.upgrade().map(|open| (open.last_number(), open.order.clone())) {
+/// What all publishers of a connection share.
+#[derive(Default)]
+pub(super) struct Stalls {
+    /// Whether the log says that the broker confirms nothing.
+    is_logged: AtomicBool,
+    /// Shared by the publishers that wait for a sign of the broker.
+    waiting: RwLock<()>,
+}
+
+impl Stalls {
+    pub fn is_holding_back(&self) -> bool {
+        self.waiting.try_write().is_err()
+    }
+}
+
+/// Watches the messages of a publisher, and ends with it.
+pub(super) async fn run(publisher: Weak<Publisher>, link: Link, stalls: Arc<Stalls>) {
+    let Some((order, changed)) = publisher.upgrade().map(|open| (open.order.clone(), open.changed())) else {
+        return;
+    };
+    let is_stalled = &stalls.is_logged;
+    while let Some(last) = publisher.upgrade().map(|open| open.last_number()) {
         let waits = || publisher.upgrade().is_some_and(|open| open.waits_through(last));
-        sleep(GRACE).await;
         if !waits() {
+            changed.notified().await;
+            continue;
+        }
+        let confirmed = async {
+            while waits() {
+                changed.notified().await;
+            }
+        };
+        if timeout(GRACE, confirmed).await.is_ok() || !waits() {
             continue;
         }
         // Further messages wait outside the socket, where their callers can still withdraw them. Old heartbeats would
         // arrive after the stall otherwise.
         let mut reading = pin!(async {
-            let _order = order.lock().await;
+            let _held = (stalls.waiting.read().await, order.lock().await);
             link.round_trip().await;
         });
         let responds = timeout(ANSWER_TIMEOUT, &mut reading).await.is_ok();

@@ -1,10 +1,11 @@
 //! The messages that the broker has not confirmed yet.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use celeriac_broker::{Error, Published};
-use tokio::sync::oneshot;
+use tokio::sync::{Notify, oneshot};
 
 pub(super) type Outcome = Result<Published, PublishError>;
 
@@ -36,6 +37,8 @@ pub(super) struct Unconfirmed {
     pub has_given_up: bool,
     /// Why the channel can publish no more.
     pub closed: Option<PublishError>,
+    /// Notified when there is a first message, or no more.
+    pub changed: Arc<Notify>,
 }
 
 pub(super) struct UnconfirmedMessage {
@@ -53,6 +56,9 @@ impl Unconfirmed {
     pub fn add(&mut self, message: UnconfirmedMessage) -> Result<u64, PublishError> {
         if let Some(error) = &self.closed {
             return Err(error.clone());
+        }
+        if self.messages.is_empty() {
+            self.changed.notify_one();
         }
         self.last += 1;
         self.messages.insert(self.last, message);
@@ -87,6 +93,9 @@ impl Unconfirmed {
             completed = std::mem::replace(&mut self.messages, later);
         } else if let Some(message) = self.messages.remove(&number) {
             completed.insert(number, message);
+        }
+        if self.messages.is_empty() {
+            self.changed.notify_one();
         }
         for (_, message) in completed {
             let outcome = match outcome() {

@@ -32,7 +32,7 @@ pub(super) async fn keep(claim: Weak<Claim>, link: Link) {
             }
             claim.extend(now + term(&link));
             drop(claim);
-            sleep(Duration::from_secs(5).min(term(&link) / 6)).await;
+            sleep(term(&link) / 6).await;
         }
     };
     tokio::select! {

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
-use tokio::time::{Interval, MissedTickBehavior, interval};
+use tokio::time::{Instant, Sleep, sleep};
 
 use super::options::TcpOptions;
 
@@ -17,12 +17,12 @@ use super::options::TcpOptions;
 const CHECKS: u32 = 3;
 const MIN_PAUSE: Duration = Duration::from_millis(100);
 
-/// A connected socket. It checks the window while somebody waits to read or write.
+/// A connected socket. It checks the window while it has data to send, and somebody waits to read or write.
 #[derive(Debug)]
 pub struct Socket {
     stream: TcpStream,
     user_timeout: Duration,
-    checks: Interval,
+    check: Option<Pin<Box<Sleep>>>,
 }
 
 impl Socket {
@@ -30,16 +30,28 @@ impl Socket {
         options.apply(&stream)?;
         let user_timeout = options.user_timeout;
         time_out_unless_blocked(&stream, user_timeout);
-        let mut checks = interval(MIN_PAUSE.max(user_timeout / CHECKS));
-        checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        Ok(Socket { stream, user_timeout, checks })
+        Ok(Socket { stream, user_timeout, check: None })
     }
 
-    fn checked<T>(&mut self, context: &mut Context<'_>, poll: Poll<T>) -> Poll<T> {
-        while poll.is_pending() && !self.user_timeout.is_zero() && self.checks.poll_tick(context).is_ready() {
+    fn pause(&self) -> Duration {
+        MIN_PAUSE.max(self.user_timeout / CHECKS)
+    }
+
+    /// Checks the window if that is due, and has the task woken for the next check.
+    fn watch(&mut self, context: &mut Context<'_>) {
+        while self.check.as_mut().is_some_and(|check| check.as_mut().poll(context).is_ready()) {
             time_out_unless_blocked(&self.stream, self.user_timeout);
+            self.check = has_unsent(&self.stream).then(|| Box::pin(sleep(self.pause())));
         }
-        poll
+    }
+
+    /// A check that is nearly due takes place now, so that it does not wake a program that sends heartbeats.
+    fn before_write(&mut self) {
+        let pause = self.pause();
+        if self.check.as_ref().is_none_or(|check| check.deadline() < Instant::now() + pause / 2) {
+            time_out_unless_blocked(&self.stream, self.user_timeout);
+            self.check = Some(Box::pin(sleep(pause)));
+        }
     }
 }
 
@@ -55,6 +67,22 @@ fn time_out_unless_blocked(stream: &TcpStream, timeout: Duration) {
 
 #[cfg(not(target_os = "linux"))]
 fn time_out_unless_blocked(_: &TcpStream, _: Duration) {}
+
+/// Whether the server's host has not acknowledged all that was written.
+#[cfg(target_os = "linux")]
+#[allow(unsafe_code, reason = "neither socket2 nor rustix has SIOCOUTQ")]
+fn has_unsent(stream: &TcpStream) -> bool {
+    use std::os::fd::AsRawFd;
+
+    let mut bytes: libc::c_int = 0;
+    // SAFETY: the kernel writes one integer.
+    unsafe { libc::ioctl(stream.as_raw_fd(), libc::TIOCOUTQ, &raw mut bytes) != 0 || bytes > 0 }
+}
+
+#[cfg(not(target_os = "linux"))]
+fn has_unsent(_: &TcpStream) -> bool {
+    false
+}
 
 /// Fields that the kernel does not report are zero.
 #[cfg(target_os = "linux")]
@@ -79,7 +107,10 @@ impl AsyncRead for Socket {
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let poll = Pin::new(&mut self.stream).poll_read(context, buffer);
-        self.checked(context, poll)
+        if poll.is_pending() {
+            self.watch(context);
+        }
+        poll
     }
 }
 
@@ -89,8 +120,11 @@ impl AsyncWrite for Socket {
         context: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        let poll = Pin::new(&mut self.stream).poll_write(context, bytes);
-        self.checked(context, poll)
+        if !self.user_timeout.is_zero() {
+            self.before_write();
+            self.watch(context);
+        }
+        Pin::new(&mut self.stream).poll_write(context, bytes)
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {

@@ -10,8 +10,8 @@ use super::session_state::{SessionState, session_closed};
 use super::state::State;
 use crate::ledger::{Ledger, Purpose, Rows, polled};
 use crate::{
-    Address, Binding, Connection, Error, Inbox, Prefetch, Published, Session, Settlement, Subscription,
-    Topology,
+    Address, Binding, Connection, Error, Inbox, Prefetch, Published, QueueLoad, Session, Settlement,
+    Subscription, Topology,
 };
 
 /// A connection; dropping it closes it.
@@ -74,8 +74,12 @@ impl Connection for MemoryConnection {
     }
 
     async fn queue_len(&self, queue: &str) -> Result<u64, Error> {
+        Ok(self.queue_load(queue).await?.messages)
+    }
+
+    async fn queue_load(&self, queue: &str) -> Result<QueueLoad, Error> {
         self.with(|state| match state.queues.get(queue) {
-            Some(found) => Ok(found.len() as u64),
+            Some(found) => Ok(QueueLoad { messages: found.len() as u64, consumers: found.consumers.len() }),
             None => Err(Error::NotFound(format!("queue {queue}"))),
         })
     }

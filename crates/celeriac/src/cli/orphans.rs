@@ -3,25 +3,36 @@
 //! The kernel gives orphans to the main thread, while a process that a task starts belongs to the task's thread.
 //! The main thread waits for its own children only, so tasks still get their exit codes.
 
-use std::thread;
+use std::thread::{self, Thread};
 use std::time::Duration;
 
 use rustix::process::{WaitId, WaitIdOptions, waitid};
+use tokio::signal::unix::{SignalKind, signal};
 
-const INTERVAL: Duration = Duration::from_millis(100);
+/// A task may have replaced the handler of SIGCHLD.
+const LONGEST_PAUSE: Duration = Duration::from_secs(10);
 /// `__WNOTHREAD` of wait(2), for which rustix has no name.
 const THIS_THREAD: WaitIdOptions = WaitIdOptions::from_bits_retain(0x2000_0000);
+const ENDED: WaitIdOptions = WaitIdOptions::EXITED.union(WaitIdOptions::NOHANG).union(THIS_THREAD);
 
-/// Reaps the children of this thread until `is_done`. Returns at once unless this is process 1.
-pub(super) fn reap_until(is_done: impl Fn() -> bool) {
-    let ended = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | THIS_THREAD;
+/// Whether this thread has to reap.
+pub(super) fn are_ours() -> bool {
     // A program that has started processes before its worker may still want their exit codes.
-    let has_children = || waitid(WaitId::All, ended | WaitIdOptions::NOWAIT).is_ok();
-    if std::process::id() != 1 || has_children() {
-        return;
+    std::process::id() == 1 && waitid(WaitId::All, ENDED | WaitIdOptions::NOWAIT).is_err()
+}
+
+/// Wakes the thread that reaps whenever a child has ended.
+pub(super) async fn report_to(reaper: Thread) {
+    let Ok(mut ends) = signal(SignalKind::child()) else { return };
+    while ends.recv().await.is_some() {
+        reaper.unpark();
     }
+}
+
+/// Reaps the children of this thread whenever it is unparked, until `is_done`.
+pub(super) fn reap_until(is_done: impl Fn() -> bool) {
     while !is_done() {
-        while let Ok(Some(_)) = waitid(WaitId::All, ended) {}
-        thread::sleep(INTERVAL);
+        while let Ok(Some(_)) = waitid(WaitId::All, ENDED) {}
+        thread::park_timeout(LONGEST_PAUSE);
     }
 }

@@ -1,6 +1,7 @@
 //! The async runtimes.
 
 use std::future::Future;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::{panic, thread};
 
 use celeriac_worker::spool::OUTPUT;
@@ -14,13 +15,18 @@ use super::{Error, orphans};
 /// # Errors
 /// When the runtime cannot be started.
 pub fn on_one_thread<T: Send, F: Future<Output = T>>(work: impl FnOnce() -> F + Send) -> Result<T, Error> {
+    let (main, reaps, is_done) = (thread::current(), orphans::are_ours(), AtomicBool::new(false));
     let run = || {
+        let _done = Done(&is_done, &main);
         let runtime = Builder::new_current_thread().enable_all().build().map_err(started)?;
         let done = runtime.block_on(async {
             #[cfg(feature = "amqp")]
             celeriac_amqp::serve_here();
             #[cfg(feature = "redis")]
             celeriac_redis::serve_here();
+            if reaps {
+                tokio::spawn(orphans::report_to(main.clone()));
+            }
             work().await
         });
         runtime.shutdown_background();
@@ -31,11 +37,23 @@ pub fn on_one_thread<T: Send, F: Future<Output = T>>(work: impl FnOnce() -> F + 
         #[cfg(feature = "amqp")]
         let named = named.stack_size(celeriac_amqp::STACK);
         let running = named.spawn_scoped(scope, run).map_err(started)?;
-        orphans::reap_until(|| running.is_finished());
+        if reaps {
+            orphans::reap_until(|| is_done.load(Ordering::Acquire));
+        }
         let ended = running.join();
         OUTPUT.flush();
         ended.unwrap_or_else(|panicked| panic::resume_unwind(panicked))
     })
+}
+
+/// Tells a parked thread that the worker has ended, also by a panic.
+struct Done<'a>(&'a AtomicBool, &'a thread::Thread);
+
+impl Drop for Done<'_> {
+    fn drop(&mut self) {
+        self.0.store(true, Ordering::Release);
+        self.1.unpark();
+    }
 }
 
 /// A runtime for a single command.

@@ -1,6 +1,6 @@
 //! Subscriptions, the length of queues, and deleting them.
 
-use celeriac_broker::{Error, Prefetch, Subscription};
+use celeriac_broker::{Error, Prefetch, QueueLoad, Subscription};
 use rusqlite::params;
 
 use super::{Effect, Transaction};
@@ -28,6 +28,14 @@ impl Transaction<'_> {
         let sql = "SELECT count(*) FROM kombu_message WHERE queue_id = ?1 AND visible = 1";
         let count: i64 = self.row(sql, [id], |row| row.get(0))?.unwrap_or(0);
         Ok(count.unsigned_abs())
+    }
+
+    /// Consumers of dead processes do not count.
+    pub fn queue_load(&mut self, name: &str) -> Result<QueueLoad, TransactionError> {
+        self.reap()?;
+        let sql = "SELECT count(*) FROM celeriac_consumer WHERE queue_id = ?1";
+        let consumers: u32 = self.row(sql, [self.queue_id(name)?], |row| row.get(0))?.unwrap_or(0);
+        Ok(QueueLoad { messages: self.queue_len(name)?, consumers: consumers as usize })
     }
 
     pub fn purge(&mut self, name: &str) -> Result<u64, TransactionError> {

@@ -6,8 +6,9 @@ use std::time::Duration;
 use celeriac_broker::Transport;
 use tokio::time::Instant;
 
-/// The longest time between two checks whether a broker is reachable.
+/// The first and the longest time between two checks whether a broker is reachable.
 const CHECK: Duration = Duration::from_millis(250);
+const LONGEST_CHECK: Duration = Duration::from_secs(2);
 /// Workers that lost the same broker reconnect at random moments within this time.
 const SPREAD: Duration = Duration::from_millis(500);
 
@@ -48,6 +49,7 @@ impl Backoff {
 pub struct Reconnect {
     transport: Arc<dyn Transport>,
     pauses: Backoff,
+    checks: Backoff,
     was_away: bool,
 }
 
@@ -55,7 +57,7 @@ impl Reconnect {
     /// Before the first attempt.
     pub fn new(transport: Arc<dyn Transport>) -> Self {
         let pauses = Backoff::new(Duration::from_millis(500), Duration::from_secs(30));
-        Reconnect { transport, pauses, was_away: false }
+        Reconnect { transport, pauses, checks: Backoff::new(CHECK, LONGEST_CHECK), was_away: false }
     }
 
     /// The longest time until the next attempt, for [`wait`](Self::wait).
@@ -85,13 +87,14 @@ impl Reconnect {
             if left.is_zero() {
                 return false;
             }
-            tokio::time::sleep(left.min(CHECK.mul_f64(0.5 + 0.5 * random()))).await;
+            tokio::time::sleep(left.min(self.checks.next())).await;
         }
     }
 
     /// Starts over after a successful attempt.
     pub fn reset(&mut self) {
         self.pauses.reset();
+        self.checks.reset();
         self.was_away = false;
     }
 }
@@ -99,6 +102,13 @@ impl Reconnect {
 /// Waits for a random time, so that workers which lost the same broker do not all log in at once.
 pub(crate) async fn spread() {
     tokio::time::sleep(SPREAD.mul_f64(random())).await;
+}
+
+/// A random number in `0..1` whose density grows exponentially. Of up to `crowd` workers that each wait for this share of a
+/// time, only a few come close to the first.
+pub(crate) fn late_share(crowd: usize) -> f64 {
+    let crowd = crowd.max(2) as f64;
+    (1.0 + random() * (crowd - 1.0)).log(crowd)
 }
 
 /// A random number in `0..1`.

@@ -63,8 +63,14 @@ impl Step for Heart {
     }
 }
 
-/// Sends heartbeats forever. None waits for the one before it: the broker may never confirm that one.
+/// Sends heartbeats forever. None waits for the one before it, which the broker may never confirm. They are skipped while
+/// it answers nothing at all, or has not declared their exchange.
 async fn run(consumer: &Consumer, is_unheard_logged: &AtomicBool) {
+    let preparing = &tokio::sync::Mutex::new(());
+    let may_send = || async move {
+        let Ok(_preparing) = preparing.try_lock() else { return false };
+        consumer.events().prepare().await
+    };
     let beats = stream::unfold(Input::Start, async |input| {
         if input == Input::Tick {
             let due = consumer.cluster.heart().next_timeout().unwrap_or(f64::MAX);
@@ -75,6 +81,7 @@ async fn run(consumer: &Consumer, is_unheard_logged: &AtomicBool) {
     });
     let send = |(input, beat)| async move {
         if let Some(beat) = beat
+            && (may_send().await || input == Input::Start)
             && publish(consumer, beat).await == Some(Published::Returned)
             && input == Input::Tick
         {

@@ -95,11 +95,11 @@ impl Subscriber {
         lengths
     }
 
-    /// The time of a request to the broker. The first one may have to open a channel or load a script.
-    pub(super) async fn round_trip(&self) -> Duration {
+    /// The shortest time of some requests to the broker. The first one may have to open a channel or load a script.
+    pub(super) async fn round_trip(&self, samples: usize) -> Duration {
         let Some(queue) = self.consumer.queues.all().pop() else { return Duration::ZERO };
         let mut shortest = Duration::MAX;
-        for _ in 0..3 {
+        for _ in 0..samples {
             let begun = Instant::now();
             let _ = self.connection.queue_len(queue.name()).await;
             shortest = shortest.min(begun.elapsed());

@@ -16,6 +16,7 @@ use super::arguments::cut;
 use super::commands::Commands;
 use super::error::CommandError;
 use super::{inspect, order};
+use crate::base::backoff::Backoff;
 use crate::base::wall::now;
 use crate::broker::connection::Mailbox;
 use crate::broker::topology::{decode, encode};
@@ -25,8 +26,9 @@ use crate::shared::{Consumer, Include, Step};
 
 /// How long it may take to send an answer.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
-/// The time between two attempts to open a mailbox that is in use.
+/// The first and the longest time between two attempts to open a mailbox that is in use.
 const MAILBOX_RETRY: Duration = Duration::from_millis(500);
+const LONGEST_MAILBOX_RETRY: Duration = Duration::from_secs(8);
 /// The longest ticket that an answer repeats, in bytes: a header that is too large would close the
 /// connection.
 const TICKET: usize = 1024;
@@ -107,8 +109,9 @@ fn is_taken(error: &Error) -> bool {
 
 /// Tries to open the mailbox again and again, while tasks already run.
 async fn wait_and_answer(consumer: &Arc<Consumer>, commands: &Arc<Commands>) {
+    let mut pauses = Backoff::new(MAILBOX_RETRY, LONGEST_MAILBOX_RETRY);
     loop {
-        tokio::time::sleep(MAILBOX_RETRY).await;
+        tokio::time::sleep(pauses.next()).await;
         match open(consumer).await {
             Ok(mailbox) => {
                 tracing::info!("the process mailbox is free again");

@@ -3,13 +3,14 @@
 use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant};
 
+use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 
 use super::executor::Executor;
 use crate::base::lock::lock;
 use crate::settings::autoscale::Autoscale;
 
-/// The time between two checks of an idle pool.
+/// The time between two checks of a pool that has tasks, or may shrink.
 const TICK: Duration = Duration::from_secs(1);
 
 /// Resizes an executor by its load. Remote control can change the bounds.
@@ -17,6 +18,7 @@ pub(crate) struct Autoscaler {
     clock: JoinHandle<()>,
     executor: Arc<dyn Executor>,
     scale: Mutex<Scale>,
+    needs_check: Arc<Notify>,
 }
 
 /// Decides when to resize and to which size. A pure state machine.
@@ -44,14 +46,16 @@ impl Autoscaler {
     pub(crate) fn new(executor: Arc<dyn Executor>, bounds: Autoscale) -> Arc<Self> {
         let scale = Mutex::new(Scale { bounds, needed: Instant::now() });
         Arc::new_cyclic(|autoscaler: &Weak<Self>| {
-            let watched = autoscaler.clone();
+            let (watched, needs_check) = (autoscaler.clone(), Arc::<Notify>::default());
+            let needed = needs_check.clone();
             let clock = tokio::spawn(async move {
                 loop {
+                    needed.notified().await;
                     tokio::time::sleep(TICK).await;
                     watched.upgrade().inspect(|autoscaler| autoscaler.turn());
                 }
             });
-            Autoscaler { clock, executor, scale }
+            Autoscaler { clock, executor, scale, needs_check }
         })
     }
 
@@ -77,8 +81,11 @@ impl Autoscaler {
     /// Resizes the executor if its load calls for that.
     pub(super) fn turn(&self) {
         let mut scale = lock(&self.scale);
-        let current = self.executor.concurrency();
-        let Some(wanted) = scale.turn(current, self.executor.load(), Instant::now()) else { return };
+        let (current, load) = (self.executor.concurrency(), self.executor.load());
+        if load > 0 || current != scale.bounds.min {
+            self.needs_check.notify_one();
+        }
+        let Some(wanted) = scale.turn(current, load, Instant::now()) else { return };
         self.executor.resize(wanted);
         // Some pools cannot have every size.
         match self.executor.concurrency() {

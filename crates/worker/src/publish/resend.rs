@@ -21,11 +21,13 @@ use tokio::time::sleep;
 
 use super::producer::Producer;
 use super::retry::retry_until_sent;
+use crate::base::backoff::Backoff;
 use crate::error::SendError;
 use crate::request::{Origin, RequestInfo};
 
-/// The time between two attempts for a continuation, or for a message from the store.
+/// The first and the longest time between two attempts for a continuation, or for a message from the store.
 const PAUSE: Duration = Duration::from_secs(1);
+const LONGEST_PAUSE: Duration = Duration::from_secs(8);
 
 /// What is sent again, and where to.
 pub(crate) enum Resend<'a> {
@@ -62,10 +64,11 @@ pub(crate) async fn resend(producer: &Producer, what: Resend<'_>) -> Result<(), 
 }
 
 async fn send_from_store(producer: &Producer, queue: &str, message: &Message) -> Result<(), SendError> {
+    let mut pauses = Backoff::new(PAUSE, LONGEST_PAUSE);
     loop {
         match producer.publisher().publish(&Address::queue(queue), message.clone()).await {
             Ok(_) => return Ok(()),
-            Err(error) if error.is_recoverable() => sleep(PAUSE).await,
+            Err(error) if error.is_recoverable() => sleep(pauses.next()).await,
             Err(error) => return Err(SendError::Broker(error)),
         }
     }
@@ -73,14 +76,14 @@ async fn send_from_store(producer: &Producer, queue: &str, message: &Message) ->
 
 /// Only a refusal is tried again, because any other failure may have left a copy.
 async fn send_continuation(producer: &Producer, info: &RequestInfo) -> Result<(), SendError> {
-    let mut has_warned = false;
+    let (mut has_warned, mut pauses) = (false, Backoff::new(PAUSE, LONGEST_PAUSE));
     loop {
         match producer.copy_to(&info.origin.queue, info.continuation()).await {
             Err(SendError::Broker(error @ Error::NotAccepted(_))) if info.headers.expires.is_some() => {
                 if !std::mem::replace(&mut has_warned, true) {
                     tracing::warn!("Task {} waits for room in its queue: {error}", info.label());
                 }
-                sleep(PAUSE).await;
+                sleep(pauses.next()).await;
             }
             sent => return sent,
         }

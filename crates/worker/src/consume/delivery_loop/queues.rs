@@ -33,7 +33,9 @@ impl DeliveryLoop {
             }
         }
         if measures || self.session.can_renew() {
-            self.dispatcher.machine.facts.round_trip = self.subscriber.round_trip().await;
+            // Only a prefetch count that follows this time needs it exactly.
+            let samples = if measures { 2 } else { 1 };
+            self.dispatcher.machine.facts.round_trip = self.subscriber.round_trip(samples).await;
         }
         self.dispatcher.countdowns.await_proofs();
         self.consumer.queues.set_prefetching(self.dispatcher.machine.prefetching());

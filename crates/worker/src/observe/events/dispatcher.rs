@@ -195,6 +195,12 @@ impl Dispatcher {
         self.transmit(&self.hostname, &routing_key, event.into_value(), mandatory).await
     }
 
+    /// Declares the exchange, once for each connection. Returns whether an event would not wait behind an unanswered request.
+    pub(crate) async fn prepare(&self) -> bool {
+        !self.sends("worker")
+            || !self.publisher.is_stalled().await && self.publisher.declare(&self.exchange).await.is_ok()
+    }
+
     /// An event of this worker. Without `clock`, the logical clock advances.
     fn event(&self, kind: Cow<'static, str>, clock: Option<u64>, fields: Map) -> Event {
         Event {

@@ -10,12 +10,15 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
+use crate::base::backoff::Backoff;
+
 /// With more ids that wait, remote control takes no further command.
 const CAPACITY: usize = 500_000;
 /// The most ids that the store gets at once.
 const BATCH: usize = 500;
-/// The pause after a batch of which nothing was stored.
+/// The first and the longest pause after a batch of which nothing was stored.
 const PAUSE: Duration = Duration::from_millis(200);
+const LONGEST_PAUSE: Duration = Duration::from_secs(2);
 
 /// The revoked tasks that wait for the result store.
 #[derive(Default)]
@@ -43,6 +46,7 @@ impl RevokedResults {
         });
         tokio::spawn(async move {
             let (mut batch, mut is_late) = (Vec::new(), false);
+            let mut pauses = Backoff::new(PAUSE, LONGEST_PAUSE);
             while goes_on {
                 if batch.is_empty() {
                     shared.send_modify(|queue| batch.extend(queue.ids.drain(..BATCH.min(queue.ids.len()))));
@@ -54,8 +58,10 @@ impl RevokedResults {
                     goes_on = queue.stored < queue.added;
                 });
                 if batch.len() >= count {
-                    sleep(PAUSE).await;
+                    sleep(pauses.next()).await;
                     is_late = true;
+                } else {
+                    pauses.reset();
                 }
             }
         });
