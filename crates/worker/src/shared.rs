@@ -19,7 +19,7 @@ pub(crate) mod recovery_log;
 mod step;
 
 pub use self::cluster::Cluster;
-pub(crate) use self::cluster::{BUSY, ClusterMailbox, ELECTIONS, Election, Membership, random_node};
+pub(crate) use self::cluster::{ClusterMailbox, ELECTIONS, Election, Membership, random_node};
 pub use self::consumer::Consumer;
 pub(crate) use self::queues::{Change, ConsumedQueues};
 pub use self::step::{Include, Step};

@@ -1,7 +1,9 @@
 //! Classic gossip.
 
+mod hand;
 mod mingle;
 mod party;
+mod scale_up;
 mod watch;
 
 use std::sync::Arc;

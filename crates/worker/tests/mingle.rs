@@ -334,6 +334,31 @@ async fn invalid_replies_are_ignored() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_worker_waits_while_answers_arrive_but_not_for_good() {
+    for (count, seconds, warnings) in [(5, 4..6, 0), (100, 30..32, 1)] {
+        let (log, rig, began) = (Log::record(), mingling(), Instant::now());
+        let mut neighbour = Neighbour::open(&rig, "w2@test").await;
+        let (worker, mut ready) = start(&rig);
+        let hello = neighbour.hello().await;
+        let answers = async {
+            for index in 0..count {
+                tokio::time::sleep(PATIENCE * 7 / 10).await;
+                neighbour.answer_as(&format!("n{index}@test"), &hello, &hello.ticket, "{}").await;
+            }
+            std::future::pending().await
+        };
+        tokio::select! {
+            () = async { tokio::time::sleep(PATIENCE * seconds.start).await; ready.wait().await; } => {}
+            () = answers => {}
+        }
+        assert!(began.elapsed() > PATIENCE * seconds.start, "{log}");
+        assert!(began.elapsed() < PATIENCE * seconds.end, "{log}");
+        assert_eq!(log.count("WARN mingle: answers are still arriving"), warnings, "{log}");
+        worker.end(Shutdown::Warm).await.unwrap();
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn many_fast_replies_do_not_extend_the_wait() {
     let rig = mingling();
     let mut neighbour = Neighbour::open(&rig, "w2@test").await;

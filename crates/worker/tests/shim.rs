@@ -125,6 +125,11 @@ impl Shim {
     /// Cuts off the worker that uses it, like a SIGKILL.
     pub async fn kill(&self) {
         self.faults.dead.store(true, Ordering::Relaxed);
+        self.cut().await;
+    }
+
+    /// Closes its connections.
+    pub async fn cut(&self) {
         let connections = std::mem::take(&mut *self.faults.connections.lock().unwrap());
         for connection in connections {
             connection.close().await;

@@ -1,6 +1,7 @@
 //! The step that receives messages of the other workers (`celery/worker/consumer/gossip.py`): by watchers, or
 //! like Celery's workers. `celeriac_cluster` decides what follows from them.
 
+mod answers;
 mod classic;
 mod handlers;
 mod open;

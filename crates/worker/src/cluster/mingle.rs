@@ -5,31 +5,32 @@
 //! that the watchers do not know.
 
 mod hello;
+mod patience;
+mod talk;
 mod watchers;
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use async_trait::async_trait;
 use celeriac_broker::Error;
 use celeriac_cluster::mingle::Synced;
+use celeriac_protocol::Revoked;
 use tokio::task::JoinSet;
 
 pub(super) use self::hello::greet;
-use self::hello::{NOT_ACCEPTED, TIMEOUT, log_errors, send_hello};
+use self::hello::{Greeting, NOT_ACCEPTED, log_errors, send_hello};
 pub(crate) use self::hello::{is_for_all, monotonic, watched};
+use self::patience::{Occasion, TIMEOUT};
+use self::talk::Answer;
 use self::watchers::Found;
 use crate::settings::GossipMode;
 use crate::shared::{Consumer, Include, Step};
-
-/// How long the other workers have to answer after the broker was unavailable. Tasks have waited long enough,
-/// and few tasks were revoked in the meantime. Late answers are used as well.
-const TIMEOUT_AFTER_LOSS: Duration = Duration::from_millis(200);
 
 /// Asks other workers for their clocks and revoked ids.
 #[derive(Default)]
 pub(crate) struct Mingle {
     started: Option<Arc<Consumer>>,
+    has_started: bool,
     /// Whether the workers were asked on the previous connection.
     was_synced: bool,
     /// Reads late answers.
@@ -55,14 +56,19 @@ impl Step for Mingle {
         tracing::info!("mingle: searching for neighbors");
         // A slow name server must not use up the time for questions. These report a failure.
         let _ = consumer.producer.control_publisher().connection().await;
-        let again = std::mem::take(&mut self.was_synced) && consumer.control_broker().broker_was_down();
-        let synced = match sync(consumer, again, &mut self.late).await {
+        let broker = consumer.control_broker();
+        let occasion = match std::mem::take(&mut self.was_synced) {
+            true if broker.broker_was_down() => Occasion::Outage,
+            _ if self.has_started => Occasion::Reconnect,
+            _ => Occasion::Start,
+        };
+        let synced = match sync(consumer, occasion, &mut self.late).await {
             // The publishing connection was lost together with the consuming one, which only shows when it is
             // used.
-            Err(Error::Lost(_)) => sync(consumer, again, &mut self.late).await?,
+            Err(Error::Lost(_)) => sync(consumer, occasion, &mut self.late).await?,
             synced => synced?,
         };
-        self.was_synced = synced.is_some();
+        (self.has_started, self.was_synced) = (true, synced.is_some());
         let Some(synced) = synced else { return Ok(()) };
         log_errors(&synced);
         if synced.replied == 0 {
@@ -82,37 +88,44 @@ impl Step for Mingle {
     }
 }
 
-/// Asks the watchers or all workers. `None` when the broker does not accept the message, or when gossip
-/// synchronizes later.
+/// Asks the watchers or all workers. `None` when it has given up, which it logs.
 async fn sync(
     consumer: &Arc<Consumer>,
-    again: bool,
+    occasion: Occasion,
     late: &mut JoinSet<()>,
 ) -> Result<Option<Synced>, Error> {
-    let settings = &consumer.settings;
-    let timeout = if again { TIMEOUT_AFTER_LOSS } else { TIMEOUT };
+    let (settings, begun) = (&consumer.settings, tokio::time::Instant::now());
+    let mut greet =
+        async |watched, news| send_hello(consumer, Greeting { watched, news }, occasion, late).await;
     if !settings.gossip || settings.gossip_mode == GossipMode::Classic {
-        return send_hello(consumer, None, timeout, late).await;
+        return greet(None, None).await;
     }
-    Ok(match watchers::ask(consumer, again).await? {
-        Found::Refused => send_hello(consumer, None, timeout, late).await?,
-        Found::Nobody => send_hello(consumer, Some(false), timeout, late).await?,
-        Found::Watchers { strangers } => {
-            let others = if strangers {
-                send_hello(consumer, Some(true), timeout, late).await?
-            } else {
-                Some(Synced::default())
+    let knows_strangers =
+        consumer.cluster.with_watch(|watch| watch.roster().has_classic_members()) == Some(true);
+    Ok(match watchers::ask(consumer, occasion).await? {
+        Found::Refused => greet(None, None).await?,
+        Found::Nobody => greet(Some(false), None).await?,
+        Found::Answer(Answer { strangers, news, .. }) => {
+            let others = match strangers || knows_strangers {
+                true => greet(Some(true), Some(news)).await?,
+                false => Some(Synced::default()),
             };
             others.map(|others| Synced { replied: others.replied + 1, nodes: others.nodes + 1, ..others })
         }
+        Found::Silence => match greet(Some(false), Some(Revoked::default())).await? {
+            Some(Synced { replied: 0, .. }) => {
+                tracing::warn!(
+                    "mingle: no complete answer in {:.0?}; starting without other workers' revoked tasks",
+                    begun.elapsed()
+                );
+                None
+            }
+            synced => synced,
+        },
+        Found::NoPeer if knows_strangers => greet(Some(true), Some(Revoked::default())).await?,
+        Found::NoPeer => Some(Synced::default()),
         Found::Blocked => {
             tracing::warn!("{NOT_ACCEPTED}");
-            None
-        }
-        Found::Silent => {
-            tracing::info!(
-                "mingle: the broker is busy; the state of other workers will arrive through gossip"
-            );
             None
         }
     })

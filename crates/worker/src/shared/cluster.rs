@@ -23,7 +23,7 @@ use crate::broker::connection::{BrokerConnection, Mailbox};
 use crate::broker::topology::ClusterExchange;
 
 /// If the broker takes longer to create a mailbox, it is busy with many workers that start.
-pub(crate) const BUSY: Duration = Duration::from_millis(300);
+const BUSY: Duration = Duration::from_millis(300);
 /// The most elections that wait.
 pub(crate) const ELECTIONS: usize = 100;
 
@@ -124,6 +124,14 @@ impl Cluster {
     pub(crate) fn roster(&self) -> Vec<Arc<str>> {
         self.with_watch(|watch| watch.roster().iter().map(|member| member.hostname.clone()).collect())
             .unwrap_or_default()
+    }
+
+    /// The other members that gossip by watchers.
+    pub(crate) fn peers(&self) -> Vec<NodeId> {
+        let nodes = |watch: &membership::Membership| {
+            watch.roster().iter().filter_map(|member| member.node).filter(|node| *node != self.node).collect()
+        };
+        self.with_watch(nodes).unwrap_or_default()
     }
 
     /// Takes part in an election: one of the candidates with the same id carries out the action. Returns

@@ -1,73 +1,19 @@
 //! Mingle with watchers.
 
-use std::sync::Arc;
-
-use celeriac_broker::{
-    Address, Connection, Event, Inbox, Prefetch, Session, Settlement, Subscription, Transport,
-};
+use celeriac_broker::{Address, Transport};
 use celeriac_cluster::NodeId;
 use celeriac_cluster::membership::limits::BUCKETS;
-use celeriac_cluster::membership::message::{Beat, Compare, Key, Message as Word, Revokes};
-use celeriac_protocol::codec::Accept;
+use celeriac_cluster::membership::message::{Compare, Key, Message as Word, Revokes};
 use celeriac_protocol::control::{ReplyTo, Request};
 use celeriac_protocol::{Map, Value};
-use celeriac_worker::{ControlSettings, EventSettings, GossipMode, Settings};
-use tokio::time::{Duration, Instant, timeout};
+use celeriac_worker::{ControlSettings, GossipMode, Settings};
+use tokio::time::{Duration, Instant};
 
+use super::hand::{Hand, beat};
 use super::party::{Guest, Party};
 use crate::log::Log;
 use crate::shim::Shim;
 use crate::support::DEADLINE;
-
-/// A handmade client of the cluster exchange or of remote control.
-struct Hand {
-    connection: Arc<dyn Connection>,
-    session: Arc<dyn Session>,
-    inbox: Inbox,
-}
-
-impl Hand {
-    async fn open(party: &Party, topology: celeriac_broker::Topology) -> Self {
-        let connection = party.transport.connect().await.unwrap();
-        connection.declare(&topology).await.unwrap();
-        let (session, inbox) = connection.open_session(Prefetch::Unlimited).await.unwrap();
-        session.subscribe(&Subscription::new(&topology.queues[0].name)).await.unwrap();
-        Hand { connection, session, inbox }
-    }
-
-    /// With a queue for these routing keys on the cluster exchange.
-    async fn on_cluster(party: &Party, keys: &[Key]) -> Self {
-        Hand::open(party, EventSettings::default().cluster_box("hand", keys)).await
-    }
-
-    /// With the mailbox of a node, which receives every `hello`.
-    async fn node(party: &Party) -> Self {
-        Hand::open(party, ControlSettings::default().mailbox("python@test")).await
-    }
-
-    /// The next message; `None` if there is none within five seconds.
-    async fn next(&mut self) -> Option<Value> {
-        let event = timeout(Duration::from_secs(5), self.inbox.recv()).await.ok()?;
-        let Some(Event::Delivery(delivery)) = event else { panic!("the session ended") };
-        self.session.settle(&[Settlement::Ack(delivery.tag)]).await.unwrap();
-        Some(delivery.message.decode(&Accept::default()).unwrap())
-    }
-
-    async fn word(&mut self) -> Word {
-        Word::read(&self.next().await.expect("a word")).unwrap()
-    }
-
-    /// The next request that is addressed to all.
-    async fn hello(&mut self) -> Option<Map> {
-        Some(Request::read(self.next().await?).unwrap().arguments)
-    }
-
-    async fn say(&self, key: Key, word: &Word) {
-        let settings = EventSettings::default();
-        let address = Address::exchange(&settings.cluster().exchanges[0].name, key.to_string());
-        self.connection.publish(&address, settings.cluster_message(word).unwrap()).await.unwrap();
-    }
-}
 
 fn mingles(settings: &mut Settings) {
     settings.mingle = true;
@@ -94,6 +40,7 @@ async fn revokes(party: &Party) -> Vec<(String, f64)> {
     let mut hand = Hand::on_cluster(party, &[Key::Node(node)]).await;
     let compare = Compare { node, starts: true, buckets: vec![0; BUCKETS], clock: 1 };
     hand.say(Key::Lead, &Word::Compare(compare)).await;
+    assert!(matches!(hand.word().await, Word::Beat(_)));
     let Word::Revokes(page) = hand.word().await else { panic!("no page") };
     assert!(page.last);
     page.ids
@@ -231,49 +178,6 @@ async fn on_a_busy_broker_a_new_leader_is_asked_instead_of_all_workers() {
     assert!(matches!(lead.word().await, Word::Ask { .. }));
     assert_eq!(node.hello().await, None);
     drop(a);
-}
-
-#[tokio::test(start_paused = true)]
-async fn on_a_busy_broker_the_new_leader_greets_workers_without_digests() {
-    let log = Log::record();
-    let party = Party::new();
-    let classic =
-        party.join_with("classic@test", |settings| settings.gossip_mode = GossipMode::Classic).await;
-    revoke(&party, &classic, "r1").await;
-    let a = party.join_by("a@test", Shim::busy(party.transport.clone()), mingles).await;
-    assert_eq!(
-        log.count("INFO mingle: the broker is busy; the state of other workers will arrive through gossip"),
-        1,
-        "{log}"
-    );
-    assert_eq!(known(&party, "a@test").await, Vec::<String>::new());
-    a.sees(2).await;
-    timeout(DEADLINE, async {
-        while known(&party, "a@test").await != ["r1"] {
-            tokio::time::sleep(Duration::from_millis(100)).await;
-        }
-    })
-    .await
-    .expect("asks for what is revoked");
-    drop((a, classic));
-}
-
-/// The beat of a new leader.
-fn beat() -> Beat {
-    Beat {
-        node: NodeId(7),
-        hostname: "lead@test".into(),
-        term: 1,
-        seq: 1,
-        interval: 5.0,
-        version: 1,
-        size: 1,
-        digest: 1,
-        watchers: vec![NodeId(7)],
-        sure: true,
-        revoked: 0,
-        clock: 1,
-    }
 }
 
 /// The workers that answer a `hello`.

@@ -24,6 +24,8 @@ pub struct Guest {
     pub shim: Arc<Shim>,
     pub consumer: Arc<Consumer>,
     pub running: Running,
+    /// How many revoked ids it knew when it began to consume.
+    pub revokes_at_start: usize,
     told: mpsc::UnboundedReceiver<String>,
 }
 
@@ -42,6 +44,27 @@ impl Step for Inside {
 
     async fn start(&mut self, consumer: &Arc<Consumer>) -> Result<(), Error> {
         let _ = self.0.send(consumer.clone());
+        Ok(())
+    }
+
+    async fn stop(&mut self) {}
+}
+
+/// Passes on the number of revoked ids.
+struct BeforeTasks(std::sync::mpsc::Sender<usize>);
+
+#[async_trait]
+impl Step for BeforeTasks {
+    fn label(&self) -> &'static str {
+        "BeforeTasks"
+    }
+
+    fn precedes(&self) -> Option<&'static str> {
+        Some("Tasks")
+    }
+
+    async fn start(&mut self, consumer: &Arc<Consumer>) -> Result<(), Error> {
+        let _ = self.0.send(consumer.revokes().all().len());
         Ok(())
     }
 
@@ -75,14 +98,18 @@ impl Party {
             let tell = tell.clone();
             move |member: &Member| drop(tell.send(format!("{what} {}", member.hostname)))
         };
+        let (known, counts) = std::sync::mpsc::channel();
         let (joined, left, lost) = (say("joined"), say("left"), say("lost"));
         let running = rig.start_as(shim.clone(), |worker| {
             let worker = worker.on_node_join(joined).on_node_leave(left).on_node_lost(lost);
             let won = tell.clone();
-            worker.step(Inside(inside)).on_elected("mine", move |_, _| drop(won.send("won".to_owned())))
+            worker
+                .step(BeforeTasks(known))
+                .step(Inside(inside))
+                .on_elected("mine", move |_, _| drop(won.send("won".to_owned())))
         });
         let consumer = tokio::time::timeout(DEADLINE, consumers.recv()).await.expect("a start").unwrap();
-        Guest { shim, consumer, running, told }
+        Guest { shim, consumer, running, revokes_at_start: counts.try_recv().unwrap(), told }
     }
 
     /// A connection to the same broker.

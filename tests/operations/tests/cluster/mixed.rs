@@ -41,9 +41,9 @@ with app.connection_for_write() as connection:
 
 const FAR: u64 = 1_000_000;
 
-/// Starts a worker that has mingled. If the broker is slow, workers start without that, so this tries again.
+/// Starts a worker that has mingled. A busy Celery may need more than its second to answer, so this tries again.
 fn unhurried(vhost: &Vhost, name: &str) -> Process {
-    eventually(DEADLINE, "a broker that is not busy", || {
+    eventually(DEADLINE, "an answer in time", || {
         let worker = ours(vhost, name, &[]);
         worker.log().contains("mingle: sync complete").then_some(worker)
     })
@@ -69,11 +69,8 @@ fn ours_comes_second() {
 
 #[test]
 fn ours_comes_first() {
-    let (vhost, rs) = eventually(DEADLINE, "a start while the broker is not busy", || {
-        let vhost = rabbitmq().vhost();
-        let rs = ours(&vhost, "rs", &[]);
-        (!rs.log().contains("mingle: the broker is busy")).then_some((vhost, rs))
-    });
+    let vhost = rabbitmq().vhost();
+    let rs = ours(&vhost, "rs", &[]);
     assert!(rs.log().contains("mingle: all alone"), "{}", rs.log());
     python(&vhost, REVOKE);
     set_clock(&vhost, "rs");

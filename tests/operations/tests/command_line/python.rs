@@ -16,7 +16,7 @@ mod unfit;
 
 use std::process::Command;
 
-use celeriac_testkit::{Process, Python, Signal, Vhost, eventually, rabbitmq, redis};
+use celeriac_testkit::{Process, Python, Signal, Vhost, rabbitmq, redis};
 
 use crate::project::{DEADLINE, Ended, Program, Project, end};
 
@@ -266,13 +266,8 @@ fn the_command_of_the_article_works_as_printed() {
     project.dir.write("python_celery.py", "from proj import add, app\n");
     let line = "-A python_celery worker --concurrency=1 -n worker1@localhost --loglevel=debug";
     let mut command = project.command(Program::Celeriac, &line.split(' ').collect::<Vec<_>>());
-    // A worker that finds its broker slow greets nobody, so it cannot know that it is alone.
-    let (_vhost, worker) = eventually(5 * DEADLINE, "a start while the broker is not busy", || {
-        let vhost = Vhost::new(rabbitmq());
-        let worker = Process::start(command.env("BROKER", vhost.url()));
-        worker.wait_for_line(" ready.", DEADLINE);
-        (!worker.log().contains("mingle: the broker is busy")).then_some((vhost, worker))
-    });
+    let vhost = Vhost::new(rabbitmq());
+    let worker = Process::start(command.env("BROKER", vhost.url()));
     for told in ["| Consumer: Starting Mingle", "mingle: all alone", "worker1@localhost ready."] {
         worker.wait_for_line(told, DEADLINE);
     }

@@ -6,12 +6,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use celeriac_broker::Delivery;
-use celeriac_cluster::membership::message::Message;
+use celeriac_cluster::membership::message::{Compare, Key, Message};
 use celeriac_cluster::membership::{Action, Input, MembershipError};
 use celeriac_protocol::Event;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 
+use super::answers::Answers;
 use super::handlers::{self, Handlers};
 use super::open::{Open, time};
 use super::outbox::{Outbox, Outgoing};
@@ -50,6 +51,7 @@ pub(super) async fn run(
         handlers: handlers.clone(),
         subscriptions,
         outbox,
+        answers: Answers::default(),
         warned: HashMap::new(),
         greeting: JoinSet::new(),
         loads: Loads::default(),
@@ -93,6 +95,7 @@ pub(super) async fn run(
                 }
                 driver.handle(Input::Election { id, topic, action });
             }
+            compare = driver.answers.next() => driver.handle(Input::Message(&Message::Compare(compare))),
             () = tokio::time::sleep(Duration::from_secs_f64(wait)) => driver.handle(Input::Tick),
         }
     };
@@ -109,6 +112,7 @@ struct Driver {
     handlers: Arc<Handlers>,
     subscriptions: Subscriptions,
     outbox: Outbox,
+    answers: Answers,
     /// The time of the last warning about ignored messages, by kind.
     warned: HashMap<Option<Discriminant<MembershipError>>, f64>,
     greeting: JoinSet<()>,
@@ -193,10 +197,21 @@ impl Driver {
         match Message::read(&body) {
             Ok(message) => {
                 consumer.traffic.received(message.kind());
-                self.handle(Input::Message(&message));
+                match message {
+                    Message::Compare(compare) => self.on_compare(compare),
+                    message => self.handle(Input::Message(&message)),
+                }
             }
             Err(error) => self.ignored(None, &error.to_string()),
         }
+    }
+
+    /// A starting worker gets a beat at once. It then knows that its turn will come, and who leads.
+    fn on_compare(&mut self, compare: Compare) {
+        if compare.starts && self.consumer.cluster.standing().is_some_and(|status| status.leads) {
+            self.handle(Input::Message(&Message::Probe { node: compare.node }));
+        }
+        self.answers.add(compare);
     }
 
     /// Handles an input, and carries out the resulting actions in order.
@@ -255,9 +270,12 @@ impl Driver {
                     self.greeting.spawn(greet(consumer.clone()));
                 }
             }
-            Action::Send { key, message, mandatory } => {
-                self.outbox.send(Outgoing::Message { key, message, mandatory });
-            }
+            Action::Send { key, message, mandatory } => match (key, &*message) {
+                (Key::Node(asker), Message::Revokes(page)) => {
+                    self.answers.send(consumer, asker, message.clone(), page.last);
+                }
+                _ => self.outbox.send(Outgoing::Message { key, message, mandatory }),
+            },
             Action::Publish { hostname, pid, clock, kind, fields } => {
                 self.outbox.send(Outgoing::Event { hostname, pid, clock, kind, fields });
             }

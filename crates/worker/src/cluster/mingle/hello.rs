@@ -6,18 +6,19 @@ use std::time::Duration;
 use celeriac_broker::{Error, Published};
 use celeriac_cluster::mingle::{self, Synced};
 use celeriac_protocol::control::Request;
-use celeriac_protocol::{Map, Message, Value};
+use celeriac_protocol::{Map, Message, Revoked, Value};
 use tokio::task::JoinSet;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, timeout_at};
 
+use super::patience::{Occasion, Patience, TIMEOUT};
 use crate::base::wall::now;
 use crate::broker::connection::Mailbox;
 use crate::broker::topology::decode;
 use crate::cluster::question::Question;
 use crate::shared::Consumer;
 
-/// How long the other workers have to answer.
-pub(super) const TIMEOUT: Duration = Duration::from_secs(1);
+/// How long answers that keep arriving may delay the start.
+const LIMIT: Duration = Duration::from_secs(30);
 /// How much longer late answers are used, by a worker that has started by then.
 const LATE: Duration = Duration::from_secs(10);
 
@@ -27,11 +28,20 @@ pub(super) const NOT_ACCEPTED: &str =
 const OWN: &str = "celeriac";
 const WATCHED: &str = "watched";
 
+/// What a `hello` says.
+pub(super) struct Greeting {
+    /// Whether the watchers have answered, if they were asked.
+    pub(super) watched: Option<bool>,
+    /// The revoked ids that the others may lack; `None` for all that this worker knows.
+    pub(super) news: Option<Revoked>,
+}
+
 /// Greets the workers that do not compare their revoked ids with a leader, now that this worker leads. The
 /// others compare theirs with this worker.
 pub(in crate::cluster) async fn greet(consumer: Arc<Consumer>) {
     let mut late = JoinSet::new();
-    match send_hello(&consumer, Some(true), TIMEOUT, &mut late).await {
+    let greeting = Greeting { watched: Some(true), news: Some(Revoked::default()) };
+    match send_hello(&consumer, greeting, Occasion::Start, &mut late).await {
         Ok(synced) => log_errors(&synced.unwrap_or_default()),
         Err(error) => tracing::debug!("mingle: nobody could be asked: {error}"),
     }
@@ -46,22 +56,21 @@ pub(super) fn log_errors(synced: &Synced) {
 }
 
 /// Sends a `hello`, and uses the answers. If no worker can answer, it does not wait. `None` when the broker
-/// does not accept the message. `watched` says whether the watchers have answered, if they were asked.
+/// does not accept the message.
 pub(super) async fn send_hello(
     consumer: &Arc<Consumer>,
-    watched: Option<bool>,
-    patience: Duration,
+    greeting: Greeting,
+    occasion: Occasion,
     late: &mut JoinSet<()>,
 ) -> Result<Option<Synced>, Error> {
-    let question = Question::new();
+    let (question, begun) = (Question::new(), Instant::now());
     let mut mailbox = question.listen(consumer).await?;
-    // A broker that is short of memory blocks or refuses publishers. This must not prevent the worker from
-    // consuming.
-    let published = timeout(TIMEOUT, publish_hello(consumer, &question, watched)).await;
+    let patience = Patience { occasion, lag: begun.elapsed() };
+    let published = patience.confirmation(consumer, publish_hello(consumer, &question, greeting)).await;
     let ticket = question.ticket;
     let synced = match published {
-        Ok(Ok(Published::Accepted)) => {
-            let synced = gather(consumer, &mut mailbox, &ticket, patience).await;
+        Ok(Published::Accepted) => {
+            let synced = gather(consumer, &mut mailbox, &ticket, patience.for_answer()).await;
             let consumer = consumer.clone();
             // Celery's workers may be busy. Their revoked ids are useful later, too.
             late.spawn(async move {
@@ -70,12 +79,12 @@ pub(super) async fn send_hello(
             });
             return Ok(Some(synced));
         }
-        Ok(Ok(Published::Returned)) => Ok(Some(Synced::default())),
-        Ok(Err(error)) if !matches!(error, Error::NotAccepted(_)) => Err(error),
-        Ok(Err(_)) | Err(_) => {
+        Ok(Published::Returned) => Ok(Some(Synced::default())),
+        Err(Error::NotAccepted(_)) => {
             tracing::warn!("{NOT_ACCEPTED}");
             Ok(None)
         }
+        Err(error) => Err(error),
     };
     mailbox.close().await;
     synced
@@ -84,11 +93,11 @@ pub(super) async fn send_hello(
 async fn publish_hello(
     consumer: &Consumer,
     question: &Question,
-    watched: Option<bool>,
+    Greeting { watched, news }: Greeting,
 ) -> Result<Published, Error> {
     let mut arguments = consumer.revokes.look_at_ids(false, |revoked| {
         revoked.purge(now());
-        mingle::hello(consumer.hostname(), revoked, monotonic())
+        mingle::hello(consumer.hostname(), news.as_ref().unwrap_or(revoked), monotonic())
     });
     if let Some(watched) = watched {
         // Celery's workers ignore unknown arguments.
@@ -114,20 +123,23 @@ pub(crate) fn is_for_all(arguments: &Map) -> bool {
     arguments.get(OWN).and_then(|own| own.as_map()?.get("all")).is_some_and(Value::is_true)
 }
 
-/// Uses the answers that arrive in time, one by one: all together may be large.
-async fn gather(consumer: &Consumer, mailbox: &mut Mailbox, ticket: &str, time: Duration) -> Synced {
+/// Uses the answers one by one, since all together may be large. Like kombu, it waits until a silence (`kombu/pidbox.py`,
+/// `_collect`).
+async fn gather(consumer: &Consumer, mailbox: &mut Mailbox, ticket: &str, silence: Duration) -> Synced {
     let mut synced = Synced::default();
-    let end = Instant::now() + time;
-    // The end is checked as well, because answers may arrive faster than they are read.
-    while Instant::now() < end
-        && let Ok(Some(delivery)) = timeout_at(end, mailbox.recv()).await
-    {
+    let (mut deadline, end) = (Instant::now() + silence, Instant::now() + LIMIT.max(silence));
+    while let Ok(Some(delivery)) = timeout_at(deadline, mailbox.recv()).await {
         let headers = &delivery.message.headers;
         if headers.get("ticket").is_none_or(|of| of.as_str() == Some(ticket)) {
             consumer.traffic.received("reply");
             on_reply(consumer, &delivery.message, &mut synced).await;
+            deadline = Instant::now() + silence;
         }
-        if mailbox.done(delivery.tag).await.is_err() {
+        if mailbox.done_soon(delivery.tag).await.is_err() {
+            break;
+        }
+        if Instant::now() >= end {
+            tracing::warn!("mingle: answers are still arriving after {LIMIT:?}; not waiting for the rest");
             break;
         }
     }

@@ -1,190 +1,133 @@
-//! Asks the watchers of the cluster for the revoked ids that a starting worker does not know.
+//! Finds a worker that tells a starting one the revoked ids, without greeting all workers.
+//!
+//! | asked | when |
+//! |---|---|
+//! | the leader | first |
+//! | all watchers | if there is no leader, or it is silent |
+//! | a few known members | after a reconnect, if there are no watchers |
+//! | a new leader | whenever its beat arrives |
+//!
+//! If nobody answers, the worker greets all. On a busy broker many are starting, so one goes first. It then leads with
+//! what it has learned, and the others ask it.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use celeriac_broker::{Error, Published};
+use celeriac_broker::Error;
 use celeriac_cluster::NodeId;
-use celeriac_cluster::membership::message::{Beat, Key, Message, Revokes};
-use celeriac_cluster::membership::revocations::Reconciliation;
-use tokio::time::{Instant, timeout, timeout_at};
+use celeriac_cluster::membership::message::Key;
+use tokio::time::{Instant, sleep};
 
-use super::hello::TIMEOUT;
-use crate::base::wall::now;
-use crate::broker::connection::Mailbox;
-use crate::cluster::exchange::{is_refused, publish};
-use crate::shared::{BUSY, ClusterMailbox, Consumer};
+use super::patience::{Occasion, Patience};
+use super::talk::{Answer, Obstacle, SILENCE, Talk};
+use crate::base::backoff::{Backoff, late_share};
+use crate::cluster::exchange::is_refused;
+use crate::shared::Consumer;
 
-/// How long the leader has for the first page of its answer before all watchers are asked.
-const SILENCE: Duration = Duration::from_millis(200);
-/// How long the watchers have to answer. Greeting all workers instead would be worse: while a thousand
-/// workers start, it would slow down the leader even more.
-const PATIENCE: Duration = Duration::from_secs(5);
+/// The most members that are tried after a reconnect.
+const PEERS: usize = 3;
+/// The pause before a greeting on a busy broker is up to this multiple of its lag, and at most this long.
+const LAGS: u32 = 4;
+const MAX_PAUSE: Duration = Duration::from_secs(10);
+/// The number of starting workers for which that pause is made.
+const CROWD: usize = 1000;
 
-/// The outcome of asking the watchers.
+/// The outcome of the search.
 pub(super) enum Found {
-    /// They have answered. `strangers` says whether there are workers that do not share their revoked ids
-    /// with them.
-    Watchers { strangers: bool },
-    /// There are none.
+    Answer(Answer),
+    /// Nobody has received the question.
     Nobody,
+    /// Somebody has, and has not answered.
+    Silence,
+    /// No known member has answered after a reconnect. All may be reconnecting, and gossip compares their revokes later.
+    NoPeer,
     /// The broker refuses the cluster exchange.
     Refused,
     /// The broker accepts no messages.
     Blocked,
-    /// They do not answer, or there are none yet on a busy broker.
-    Silent,
 }
 
-/// The exchange of messages by the mailbox of this worker.
-struct Talk<'a> {
-    consumer: &'a Consumer,
-    mailbox: Mailbox,
-    /// The last beat of a leader that was received.
-    beat: Option<Beat>,
-}
-
-/// Asks the leader, or else all watchers, and adds the revoked ids from the answer.
+/// Asks for the revoked ids, and adds those of the answer.
 ///
-/// Gossip uses the same mailbox later, because another one is expensive for a broker on which many workers
-/// start at once. With `again`, after the broker was unavailable, it does not wait for late answers.
-pub(super) async fn ask(consumer: &Arc<Consumer>, again: bool) -> Result<Found, Error> {
+/// Gossip uses the same mailbox later, because another one is expensive for a broker on which many workers start at once.
+pub(super) async fn ask(consumer: &Arc<Consumer>, occasion: Occasion) -> Result<Found, Error> {
+    let begun = Instant::now();
     let mailbox = match consumer.cluster.open_mailbox(consumer.control_broker()).await {
         Err(error) if is_refused(&error) => return Ok(Found::Refused),
         opened => opened?,
     };
-    // If all workers that start on a busy broker greeted each other, it would break down. So they wait for a leader.
-    let is_busy = consumer.cluster.is_broker_busy();
-    let (exchange, question) = {
-        let revoked = consumer.revokes.ids();
-        Reconciliation::begin(consumer.cluster.node, true, &revoked, consumer.clock().forward(), now())
+    let patience = Patience { occasion, lag: begun.elapsed() };
+    let mut talk = Talk::new(consumer, mailbox, patience);
+    let found = match search(consumer, &mut talk, patience).await {
+        Ok(found) => Ok(found),
+        Err(Obstacle::Blocked) => Ok(Found::Blocked),
+        Err(Obstacle::Refused) => Ok(Found::Refused),
+        Err(Obstacle::Failed(error)) => Err(error),
     };
-    let mut talk = Talk { consumer, mailbox, beat: None };
-    let found = talk.converse(exchange, &question, is_busy, again).await;
-    if matches!(found, Ok(Found::Refused) | Err(_)) {
-        talk.mailbox.close().await;
-    } else {
-        consumer.cluster.keep_mailbox(Some(ClusterMailbox { mailbox: talk.mailbox, beat: talk.beat }));
+    match (&found, talk.into_mailbox()) {
+        (Ok(Found::Refused) | Err(_), unused) => unused.mailbox.close().await,
+        (Ok(_), mailbox) => consumer.cluster.keep_mailbox(Some(mailbox)),
     }
     found
 }
 
-impl Talk<'_> {
-    async fn converse(
-        &mut self,
-        mut exchange: Reconciliation,
-        question: &Message,
-        is_busy: bool,
-        again: bool,
-    ) -> Result<Found, Error> {
-        let until = Instant::now() + if again { 2 * SILENCE } else { PATIENCE };
-        let mut is_asked = false;
-        for key in [Key::Lead, Key::Watchers] {
-            is_asked |= match self.ask(key, question).await? {
-                Ok(published) => published == Published::Accepted,
-                Err(found) => return Ok(found),
-            };
-            let until = match key {
-                _ if !is_asked => continue,
-                Key::Lead => Instant::now() + SILENCE,
-                _ => until,
-            };
-            if let Ok(Some(first)) = timeout_at(until, self.page()).await {
-                return Ok(self.take_over(&mut exchange, first).await);
-            }
-        }
-        match (is_busy, is_asked) {
-            (false, _) => return Ok(Found::Nobody),
-            (true, is_asked) if is_asked || again => return Ok(Found::Silent),
-            (true, _) => {}
-        }
-        // Some of the starting workers continue soon, and one of them leads. Its beat comes before its
-        // routing key works.
-        let share = f64::from(self.consumer.cluster.node.0 as u32) / f64::from(u32::MAX);
-        let pause = BUSY + (PATIENCE - BUSY).mul_f64(share);
-        let Ok(Some(lead)) = timeout(pause, self.hear_beat()).await else { return Ok(Found::Silent) };
-        match self.ask(Key::Node(lead), question).await? {
-            Ok(Published::Accepted) => {}
-            Ok(Published::Returned) => return Ok(Found::Silent),
-            Err(found) => return Ok(found),
-        }
-        match timeout(PATIENCE, self.page()).await {
-            Ok(Some(first)) => Ok(self.take_over(&mut exchange, first).await),
-            _ => Ok(Found::Silent),
+async fn search(consumer: &Consumer, talk: &mut Talk<'_>, patience: Patience) -> Result<Found, Obstacle> {
+    let short = patience.for_answer();
+    let long = if patience.occasion == Occasion::Outage {
+        short
+    } else {
+        patience.stretch(SILENCE - super::TIMEOUT)
+    };
+    for (key, silence) in [(Key::Lead, short), (Key::Watchers, long)] {
+        talk.ask(key).await?;
+        if talk.is_asked()
+            && let Some(answer) = checked_answer(talk, silence, short).await?
+        {
+            return Ok(Found::Answer(answer));
         }
     }
+    let peers = peers(consumer);
+    for peer in &peers {
+        if talk.ask(Key::Node(*peer)).await? {
+            return Ok(talk.answer(short).await?.map_or(Found::NoPeer, Found::Answer));
+        }
+    }
+    if !peers.is_empty() {
+        return Ok(Found::NoPeer);
+    }
+    if consumer.cluster.is_broker_busy() && patience.occasion != Occasion::Outage {
+        let pause = MAX_PAUSE.min(LAGS * patience.lag).mul_f64(late_share(CROWD));
+        if let Some(answer) = checked_answer(talk, pause, short).await? {
+            return Ok(Found::Answer(answer));
+        }
+        // A worker without heartbeats never leads.
+        if consumer.settings.heartbeat && !talk.is_asked() {
+            talk.announce_greeting().await?;
+        }
+    }
+    Ok(if talk.is_asked() { Found::Silence } else { Found::Nobody })
+}
 
-    /// Sends a question. The inner error says why it cannot be sent.
-    async fn ask(&self, key: Key, question: &Message) -> Result<Result<Published, Found>, Error> {
-        Ok(match timeout(TIMEOUT, publish(self.consumer, key, question, true)).await {
-            Ok(Ok(published)) => Ok(published),
-            Ok(Err(error)) if is_refused(&error) => Err(Found::Refused),
-            // A full broker still delivers tasks.
-            Ok(Err(Error::NotAccepted(_))) | Err(_) => Err(Found::Blocked),
-            Ok(Err(error)) => return Err(error),
-        })
+/// A leader of 0.4.1 or earlier gives all but eight workers of a second an empty answer, so these have to ask again.
+async fn checked_answer(
+    talk: &mut Talk<'_>,
+    silence: Duration,
+    short: Duration,
+) -> Result<Option<Answer>, Obstacle> {
+    let (mut answer, mut pauses) = (talk.answer(silence).await?, Backoff::new(short, 4 * short));
+    while answer.as_ref().is_some_and(|answer| answer.is_doubtful) && talk.leader_differs(short).await? {
+        sleep(pauses.next()).await;
+        talk.ask(Key::Lead).await?;
+        answer = talk.answer(SILENCE + short).await?;
     }
+    Ok(answer)
+}
 
-    /// Adds the revoked ids page by page, and sends the leader the ones that it does not know.
-    async fn take_over(&mut self, exchange: &mut Reconciliation, first: Revokes) -> Found {
-        let consumer = self.consumer;
-        let until = Instant::now() + TIMEOUT;
-        let lead = self.beat.as_ref().map_or(Key::Lead, |beat| Key::Node(beat.node));
-        let mut next = first;
-        loop {
-            consumer.clock().adjust(next.clock);
-            let unknown = consumer.revokes.change_ids(|revoked| exchange.on_page(&next, revoked, now()));
-            if let Some(deltas) = unknown {
-                for delta in &deltas {
-                    let published = publish(consumer, lead, delta, false);
-                    match timeout_at(until, published).await {
-                        Ok(Ok(_)) => {}
-                        // The leader notices the difference by the digests of later comparisons.
-                        Ok(Err(error)) => tracing::debug!("mingle: our revokes could not be told: {error}"),
-                        Err(_) => tracing::debug!("mingle: our revokes could not be told in time"),
-                    }
-                }
-                return Found::Watchers { strangers: next.strangers };
-            }
-            match timeout_at(until, self.page()).await {
-                Ok(Some(page)) => next = page,
-                _ => return Found::Watchers { strangers: next.strangers },
-            }
-        }
-    }
-
-    /// The next page of an answer; `None` when the session is lost.
-    async fn page(&mut self) -> Option<Revokes> {
-        loop {
-            if let Message::Revokes(page) = self.message().await? {
-                return Some(page);
-            }
-        }
-    }
-
-    /// Waits for the beat of a leader; `None` when the session is lost.
-    async fn hear_beat(&mut self) -> Option<NodeId> {
-        loop {
-            if let Message::Beat(beat) = self.message().await? {
-                return Some(beat.node);
-            }
-        }
-    }
-
-    /// The next message; `None` when the session is lost. Only answers matter here; the roster follows later.
-    async fn message(&mut self) -> Option<Message> {
-        loop {
-            let delivery = self.mailbox.recv().await?;
-            self.mailbox.done(delivery.tag).await.ok()?;
-            let Ok(message) = self.consumer.cluster.exchange.decode(&delivery.message).await else {
-                self.consumer.counters.ignored_cluster.count();
-                continue;
-            };
-            self.consumer.traffic.received(message.kind());
-            if let Message::Beat(beat) = &message {
-                self.beat = Some(beat.clone());
-            }
-            return Some(message);
-        }
-    }
+/// A few of the members that this worker knows from before its reconnect. Each worker has others.
+fn peers(consumer: &Consumer) -> Vec<NodeId> {
+    let own = consumer.cluster.node;
+    let mut peers = consumer.cluster.peers();
+    peers.sort_unstable_by_key(|peer| peer.0.wrapping_sub(own.0));
+    peers.truncate(PEERS);
+    peers
 }

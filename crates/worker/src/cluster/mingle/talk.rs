@@ -1,0 +1,228 @@
+//! A starting worker's questions about revokes, and its wait for the pages of an answer.
+
+use std::collections::HashSet;
+use std::time::Duration;
+
+use celeriac_broker::{Error, Published};
+use celeriac_cluster::NodeId;
+use celeriac_cluster::membership::limits::MAX_WATCHERS;
+use celeriac_cluster::membership::message::{Beat, Key, Message, Revokes};
+use celeriac_cluster::membership::revocations::Reconciliation;
+use celeriac_protocol::Revoked;
+use tokio::time::{Instant, timeout_at};
+
+use super::patience::Patience;
+use crate::base::backoff::Backoff;
+use crate::base::wall::now;
+use crate::broker::connection::Mailbox;
+use crate::broker::topology::roster_of;
+use crate::cluster::exchange::{is_refused, publish};
+use crate::shared::{ClusterMailbox, Consumer};
+
+/// The silence after which a worker that has begun to answer counts as gone, or a leader that has missed its beat.
+pub(super) const SILENCE: Duration = Duration::from_secs(5);
+/// How long a worker that greets all others may take to become the leader.
+const GREETER: Duration = Duration::from_secs(30);
+/// The first pause before a live leader is asked again. Its answer may have been lost.
+const REPEAT: Duration = Duration::from_secs(30);
+/// How long all of this may take, whatever arrives.
+const LIMIT: Duration = Duration::from_secs(180);
+
+/// Why nobody can be asked.
+pub(super) enum Obstacle {
+    /// The broker refuses the cluster exchange.
+    Refused,
+    /// The broker accepts no messages.
+    Blocked,
+    Failed(Error),
+}
+
+/// A complete answer.
+pub(super) struct Answer {
+    /// Whether there are workers that do not share their revoked ids with its sender.
+    pub(super) strangers: bool,
+    /// The ids that its sender has lacked.
+    pub(super) news: Revoked,
+    /// Whether it is empty, and may come from a leader that gives such an answer when it is busy.
+    pub(super) is_doubtful: bool,
+}
+
+pub(super) struct Talk<'a> {
+    consumer: &'a Consumer,
+    mailbox: Mailbox,
+    patience: Patience,
+    reconciliation: Reconciliation,
+    /// The last beat that has arrived.
+    beat: Option<Beat>,
+    /// Whether any question had a receiver, and the leaders that were asked by their own keys.
+    is_asked: bool,
+    asked: HashSet<NodeId>,
+    /// The leader that has confirmed the question with a beat.
+    confirmed: Option<NodeId>,
+    /// When the sender of the last beat is asked.
+    ask_at: Option<Instant>,
+    repeats: Backoff,
+    end: Instant,
+}
+
+impl<'a> Talk<'a> {
+    pub(super) fn new(consumer: &'a Consumer, mailbox: Mailbox, patience: Patience) -> Self {
+        Talk {
+            consumer,
+            mailbox,
+            patience,
+            reconciliation: begin(consumer).0,
+            beat: None,
+            is_asked: false,
+            asked: HashSet::new(),
+            confirmed: None,
+            ask_at: None,
+            repeats: Backoff::new(REPEAT, LIMIT),
+            end: Instant::now() + LIMIT,
+        }
+    }
+
+    pub(super) fn into_mailbox(self) -> ClusterMailbox {
+        ClusterMailbox { mailbox: self.mailbox, beat: self.beat }
+    }
+
+    /// Whether any question had a receiver.
+    pub(super) fn is_asked(&self) -> bool {
+        self.is_asked
+    }
+
+    /// Asks for the revokes that this worker lacks. Returns whether the question has a receiver.
+    pub(super) async fn ask(&mut self, key: Key) -> Result<bool, Obstacle> {
+        let has_receiver = self.send(key, &begin(self.consumer).1).await?;
+        self.is_asked |= has_receiver;
+        Ok(has_receiver)
+    }
+
+    /// Tells the other starting workers that this one greets all workers, and will then lead.
+    pub(super) async fn announce_greeting(&mut self) -> Result<(), Obstacle> {
+        self.send(Key::Change, &Message::Probe { node: self.consumer.cluster.node }).await.map(drop)
+    }
+
+    /// Waits for an answer until this silence, or longer while it is in sight. It asks each leader that appears meanwhile.
+    pub(super) async fn answer(&mut self, silence: Duration) -> Result<Option<Answer>, Obstacle> {
+        let mut deadline = Instant::now() + silence;
+        loop {
+            let ask_at = self.ask_at.filter(|at| self.confirmed.is_none() || *at < deadline);
+            let sign = match (self.next(ask_at.unwrap_or(deadline)).await?, self.beat.as_ref()) {
+                (Some((Message::Revokes(page), true)), _) => match self.on_page(&page).await {
+                    Some(answer) => return Ok(Some(answer)),
+                    None => SILENCE,
+                },
+                (Some((Message::Beat(beat), is_direct)), _) => self.on_beat(beat, is_direct),
+                (Some((Message::Probe { .. }, _)), _) if !self.is_asked => GREETER,
+                (Some(_), _) => Duration::ZERO,
+                (None, Some(Beat { node, .. })) if ask_at.is_some() && Instant::now() < self.end => {
+                    let leader = *node;
+                    self.asked.insert(leader);
+                    self.ask_at = None;
+                    if self.ask(Key::Node(leader)).await? { SILENCE } else { Duration::ZERO }
+                }
+                (None, _) => return Ok(None),
+            };
+            if !sign.is_zero() {
+                deadline = deadline.max(Instant::now() + self.patience.stretch(sign));
+            }
+        }
+    }
+
+    /// Whether the leader's digest shows that it has other revokes than this worker.
+    pub(super) async fn leader_differs(&mut self, silence: Duration) -> Result<bool, Obstacle> {
+        let Message::Compare(ours) = begin(self.consumer).1 else { return Ok(false) };
+        let is_equal = self.beat.as_ref().is_some_and(|beat| !Reconciliation::differs(&ours, beat));
+        if is_equal || !self.send(Key::Lead, &Message::Probe { node: ours.node }).await? {
+            return Ok(false);
+        }
+        let deadline = Instant::now() + silence;
+        while let Some(received) = self.next(deadline).await? {
+            if let (Message::Beat(beat), true) = received {
+                return Ok(Reconciliation::differs(&ours, self.beat.insert(beat)));
+            }
+        }
+        Ok(false)
+    }
+
+    /// Returns the silence that is now allowed.
+    fn on_beat(&mut self, beat: Beat, is_direct: bool) -> Duration {
+        let (leader, interval) = (beat.node, Duration::try_from_secs_f64(beat.interval).unwrap_or_default());
+        self.beat = Some(beat);
+        if is_direct {
+            self.asked.insert(leader);
+            (self.confirmed, self.ask_at) = (Some(leader), Some(Instant::now() + self.repeats.next()));
+        }
+        if self.confirmed == Some(leader) {
+            return interval + SILENCE;
+        }
+        if !self.asked.contains(&leader) && self.asked.len() < MAX_WATCHERS {
+            // An earlier question may have reached it.
+            let pause = if self.is_asked { self.patience.for_answer() } else { Duration::ZERO };
+            self.confirmed = None;
+            self.ask_at = self.ask_at.into_iter().chain([Instant::now() + pause]).min();
+        }
+        Duration::ZERO
+    }
+
+    /// Adds the ids of a page. After the last one, it sends the leader those that it lacks.
+    async fn on_page(&mut self, page: &Revokes) -> Option<Answer> {
+        let consumer = self.consumer;
+        self.ask_at = self.confirmed.map(|_| Instant::now() + REPEAT);
+        consumer.clock().adjust(page.clock);
+        let deltas = consumer.revokes.change_ids(|ids| self.reconciliation.on_page(page, ids, now()))?;
+        let leader = self.beat.as_ref().map_or(Key::Lead, |beat| Key::Node(beat.node));
+        let (mut news, mut is_taken) = (Revoked::default(), true);
+        for delta in &deltas {
+            if let Message::Delta { ids } = delta {
+                ids.iter().for_each(|(id, _)| _ = news.add(id, now()));
+            }
+            // Otherwise the leader notices the difference by the digests of later comparisons.
+            is_taken = is_taken && self.send(leader, delta).await.is_ok();
+        }
+        let is_doubtful = page.buckets.is_empty() && self.confirmed.is_none();
+        Some(Answer { strangers: page.strangers, news, is_doubtful })
+    }
+
+    /// Returns whether the message has a receiver.
+    async fn send(&self, key: Key, message: &Message) -> Result<bool, Obstacle> {
+        let publishing = publish(self.consumer, key, message, true);
+        match self.patience.confirmation(self.consumer, publishing).await {
+            Ok(published) => Ok(published == Published::Accepted),
+            Err(error) if is_refused(&error) => Err(Obstacle::Refused),
+            // A full broker still delivers tasks.
+            Err(Error::NotAccepted(_)) => Err(Obstacle::Blocked),
+            Err(error) => Err(Obstacle::Failed(error)),
+        }
+    }
+
+    /// The next message before a deadline, and whether it is for this worker alone. The roster follows later.
+    async fn next(&mut self, deadline: Instant) -> Result<Option<(Message, bool)>, Obstacle> {
+        let (consumer, deadline) = (self.consumer, deadline.min(self.end));
+        let lost = || Obstacle::Failed(Error::Lost("the queue for answers is gone".to_owned()));
+        // What has arrived goes before the deadline, but not before the end.
+        while Instant::now() < self.end
+            && let Ok(delivery) = timeout_at(deadline, self.mailbox.recv()).await
+        {
+            let delivery = delivery.ok_or_else(lost)?;
+            self.mailbox.done_soon(delivery.tag).await.map_err(Obstacle::Failed)?;
+            if roster_of(&delivery.message.headers).is_some() {
+                continue;
+            }
+            let Ok(message) = consumer.cluster.exchange.decode(&delivery.message).await else {
+                consumer.counters.ignored_cluster.count();
+                continue;
+            };
+            consumer.traffic.received(message.kind());
+            let is_direct = *delivery.routing_key == Key::Node(consumer.cluster.node).to_string();
+            return Ok(Some((message, is_direct)));
+        }
+        Ok(None)
+    }
+}
+
+fn begin(consumer: &Consumer) -> (Reconciliation, Message) {
+    let (node, clock) = (consumer.cluster.node, consumer.clock().forward());
+    Reconciliation::begin(node, true, &consumer.revokes.ids(), clock, now())
+}

@@ -1,0 +1,192 @@
+//! A starting worker takes no task before it has the cluster's revokes, and that costs the cluster little.
+
+use celeriac_cluster::NodeId;
+use celeriac_cluster::membership::limits::BUCKETS;
+use celeriac_cluster::membership::message::{Beat, Key, Message as Word, Revokes};
+use celeriac_protocol::Value;
+use celeriac_worker::{GossipMode, Settings};
+use futures_util::future::join_all;
+use tokio::time::{Duration, Instant, sleep};
+
+use super::hand::{Hand, beat};
+use super::party::{Guest, Party};
+use crate::log::Log;
+use crate::shim::Shim;
+use crate::support::eventually;
+
+const SECOND: Duration = Duration::from_secs(1);
+const GIVES_UP: &str = "WARN mingle: no complete answer";
+
+fn mingles(settings: &mut Settings) {
+    settings.mingle = true;
+}
+
+fn classic(settings: &mut Settings) {
+    settings.gossip_mode = GossipMode::Classic;
+}
+
+fn revoke(guest: &Guest, count: usize) {
+    guest.consumer.revokes().take_over(&(0..count).map(|number| format!("r{number}")).collect::<Vec<_>>());
+}
+
+fn known(guest: &Guest) -> usize {
+    guest.consumer.revokes().all().len()
+}
+
+/// Starts workers at once, and returns each with the number of ids that it knew when it began to consume.
+async fn start_together(party: &Party, count: usize, shim: impl Fn() -> Shim) -> Vec<(usize, Guest)> {
+    let shim = &shim;
+    let start = |number| async move {
+        let guest = party.join_by(&format!("new{number}@test"), shim(), mingles).await;
+        (guest.revokes_at_start, guest)
+    };
+    join_all((0..count).map(start)).await
+}
+
+fn page(id: &str, last: bool) -> Word {
+    let (buckets, ids) = ((0..BUCKETS).collect(), vec![(id.to_owned(), 1.0)]);
+    Word::Revokes(Revokes { buckets, ids, last, strangers: false, clock: 1 })
+}
+
+async fn asker(leader: &mut Hand) -> Key {
+    match leader.word().await {
+        Word::Compare(compare) => Key::Node(compare.node),
+        other => panic!("{other:?}"),
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_of_many_workers_gets_all_revokes() {
+    let party = Party::new();
+    let old = party.join("old@test").await;
+    old.sees(1).await;
+    revoke(&old, 2_500);
+    let started = start_together(&party, 20, || Shim::sound(party.transport.clone())).await;
+    assert_eq!(started.iter().map(|(known, _)| *known).collect::<Vec<_>>(), [2_500; 20]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn on_a_busy_broker_few_workers_greet_and_all_learn_what_only_celery_knows() {
+    let party = Party::new();
+    let old = party.join_with("old@test", classic).await;
+    revoke(&old, 3);
+    let mut node = Hand::node(&party).await;
+    let started = start_together(&party, 30, || Shim::busy(party.transport.clone())).await;
+    assert_eq!(started.iter().map(|(known, _)| *known).collect::<Vec<_>>(), [3; 30]);
+    let mut unwatched = 0;
+    while let Some(hello) = node.hello().await {
+        let watched = hello.get("celeriac").and_then(|own| own.as_map()?.get("watched"));
+        unwatched += usize::from(watched == Some(&Value::from(false)));
+    }
+    assert!((1..=3).contains(&unwatched), "{unwatched}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_worker_waits_for_its_turn_and_for_slow_pages_without_asking_again() {
+    let party = Party::new();
+    let mut leader = Hand::on_cluster(&party, &[Key::Lead, Key::Watchers, Key::Node(beat().node)]).await;
+    let answers = async {
+        let asker = asker(&mut leader).await;
+        leader.say(asker, &Word::Beat(beat())).await;
+        for _ in 0..2 {
+            sleep(5 * SECOND).await;
+            leader.say(Key::Beat, &Word::Beat(beat())).await;
+        }
+        // Such a page of an earlier release is no answer to this worker.
+        leader.say(Key::Change, &page("for all", true)).await;
+        for number in 1..=4 {
+            sleep(3 * SECOND).await;
+            assert!(leader.is_quiet());
+            leader.say(asker, &page(&format!("r{number}"), number == 4)).await;
+        }
+    };
+    let (guest, ()) = tokio::join!(party.join_with("new@test", mingles), answers);
+    assert_eq!(guest.revokes_at_start, 4);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_worker_says_so_if_the_answer_breaks_off() {
+    let (log, party, began) = (Log::record(), Party::new(), Instant::now());
+    let mut leader = Hand::on_cluster(&party, &[Key::Lead]).await;
+    let answers = async {
+        let asker = asker(&mut leader).await;
+        leader.say(asker, &page("r1", false)).await;
+    };
+    let (_guest, ()) = tokio::join!(party.join_with("new@test", mingles), answers);
+    assert_eq!((log.count(GIVES_UP), log.count("sync complete")), (1, 0), "{log}");
+    assert!(began.elapsed() < 12 * SECOND, "{:?}", began.elapsed());
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_successor_is_asked_if_the_leader_goes_before_it_answers() {
+    let party = Party::new();
+    let mut first = Hand::on_cluster(&party, &[Key::Lead]).await;
+    let next = Beat { node: NodeId(8), term: 2, watchers: vec![NodeId(8)], ..beat() };
+    let mut second = Hand::named("second", &party, &[Key::Node(next.node)]).await;
+    let answers = async {
+        let node = asker(&mut first).await;
+        first.say(node, &Word::Beat(beat())).await;
+        second.say(Key::Beat, &Word::Beat(next)).await;
+        let asker = asker(&mut second).await;
+        second.say(asker, &page("r1", true)).await;
+    };
+    let (guest, ()) = tokio::join!(party.join_with("new@test", mingles), answers);
+    assert_eq!(guest.revokes_at_start, 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_empty_answer_of_a_busy_earlier_release_is_not_believed() {
+    let party = Party::new();
+    let mut leader = Hand::on_cluster(&party, &[Key::Lead]).await;
+    let answers = async {
+        let node = asker(&mut leader).await;
+        let empty = Revokes { buckets: Vec::new(), ids: Vec::new(), last: true, strangers: false, clock: 1 };
+        leader.say(node, &Word::Revokes(empty)).await;
+        assert!(matches!(leader.word().await, Word::Probe { .. }));
+        leader.say(node, &Word::Beat(Beat { revoked: 77, ..beat() })).await;
+        assert_eq!(asker(&mut leader).await, node);
+        leader.say(node, &page("r1", true)).await;
+    };
+    let (guest, ()) = tokio::join!(party.join_with("new@test", mingles), answers);
+    assert_eq!(guest.revokes_at_start, 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_greeting_has_only_the_revokes_that_the_leader_lacked() {
+    let party = Party::new();
+    let leader = party.join("leader@test").await;
+    let _celery = party.join_with("celery@test", classic).await;
+    leader.sees(2).await;
+    sleep(15 * SECOND).await;
+    let new = party.join_with("new@test", mingles).await;
+    new.sees(3).await;
+    revoke(&leader, 100);
+    new.consumer.revokes().take_over(&["news".to_owned()]);
+    let mut node = Hand::node(&party).await;
+    new.shim.cut().await;
+    let hello = node.hello().await.unwrap();
+    let told = hello.get("revoked").and_then(Value::as_map).unwrap();
+    assert_eq!((told.iter().map(|(id, _)| id).collect::<Vec<_>>(), known(&new)), (vec!["news"], 101));
+}
+
+#[tokio::test(start_paused = true)]
+async fn without_watchers_a_reconnecting_worker_asks_a_member_and_greets_nobody() {
+    let party = Party::new();
+    let mut guests = Vec::new();
+    for number in 0..4 {
+        guests.push(party.join_with(&format!("w{number}@test"), mingles).await);
+    }
+    eventually("two watchers", || async { (guests[3].standing().watchers.len() == 2).then_some(()) }).await;
+    let watchers = guests[3].sees(4).await.watchers;
+    let (watching, others): (Vec<_>, Vec<_>) =
+        guests.iter().partition(|guest| watchers.iter().any(|name| **name == *guest.consumer.hostname()));
+    let mut node = Hand::node(&party).await;
+    for watcher in watching {
+        watcher.shim.kill().await;
+    }
+    revoke(others[0], 1);
+    others[1].shim.cut().await;
+    sleep(2 * SECOND).await;
+    assert_eq!(known(others[1]), 1);
+    assert_eq!(node.hello().await, None);
+}
