@@ -12,6 +12,7 @@
 //! |---|---|
 //! | record | when a task has run for 0.6 s, and again every 5 minutes and after a reconnect. That of an early task has its message. |
 //! | heartbeat | every 2 s while a worker has records, and when a task ends, unless it is late and succeeds. It closes the records that it does not list. |
+//! | blank | instead of the heartbeat for a task's end, beside many other records. It replaces that task's record. |
 //! | question | before a redelivered late task starts. It is that task's record too. |
 //! | return | when late tasks go back to their queues. Their redelivery is then no death. |
 //! | tick | by the judge to itself, while a worker is overdue or a question is open |
@@ -44,15 +45,17 @@
 //! | `unrecorded` | the file of a worker that could not write its last entries |
 //! | `withdrawal` | removes the records of such a worker |
 //! | `asker` | asks about a redelivered task, for `consume/suspects.rs` |
-//! | `reader` | takes the role of the judge when the log has none |
+//! | `lookout` | takes the role of the judge when the log has none |
+//! | `reader` | reads the log as the judge |
 //! | `judge` | decides, without I/O |
 //! | `verdict` | fails a task, or reports that its outcome is unknown |
-//! | `other_runs` | looks for another call with that task's id |
+//! | `other_runs` | looks for other calls with the ids of lost tasks |
 //! | `referrals` | takes the verdicts that the judge of another service cannot pass |
 
 mod asker;
 mod judge;
 mod lag;
+mod lookout;
 mod other_runs;
 mod reader;
 mod referrals;
@@ -62,7 +65,7 @@ mod verdict;
 mod withdrawal;
 
 pub(crate) use self::asker::Asker;
-pub(crate) use self::reader::judge_when_needed;
+pub(crate) use self::lookout::judge_when_needed;
 pub(crate) use self::referrals::take_referrals;
 pub(crate) use self::reporter::report_during;
 pub(crate) use self::verdict::fail_lost;

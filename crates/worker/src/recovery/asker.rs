@@ -66,6 +66,7 @@ impl Asker {
         }
         let limit = limit.min(if self.log.settings.chosen.lost_after { TIMEOUT } else { MISSED });
         let (serial, asked) = (self.log.records().open(info.clone(), true), Instant::now());
+        self.log.has_tasks.notify_one();
         let answer = match timeout(limit, self.exchange(serial, info)).await {
             Ok(Ok(answer)) => answer,
             Ok(Err(error)) => {

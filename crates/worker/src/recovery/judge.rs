@@ -110,6 +110,17 @@ impl Judge {
         !self.questions.is_empty()
     }
 
+    /// The early tasks that have to fail, and whose verdicts are not carried out yet.
+    pub(super) fn lost_tasks(&self) -> impl Iterator<Item = &Early> {
+        let records = self.workers.values().flat_map(|worker| {
+            worker.records.values().map(|held| &held.record).filter(|record| worker.has_lost(record))
+        });
+        records.filter_map(|record| match &record.task {
+            Task::Early(task) => Some(task),
+            Task::Late(_) | Task::Returned(_) => None,
+        })
+    }
+
     /// Takes a record. Returns false if there is no room for it.
     pub(super) fn record(&mut self, tag: u64, record: Record, now: Instant) -> bool {
         let (id, has_room) = ((record.worker.clone(), record.serial), self.has_room());

@@ -8,6 +8,7 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use celeriac_broker::{Connection, Error, Queue, Topology};
+use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 
 use crate::base::lock::lock;
@@ -18,17 +19,24 @@ use crate::shared::recovery_log::entry::pulse;
 /// How long the queue outlasts the silence of its worker, and the time between two declarations.
 const KEPT: Duration = Duration::from_secs(86_400);
 const RENEWAL: Duration = Duration::from_secs(30);
+/// The lag that is not shown grows by so many round trips of the consuming connection, up to this time.
+const ROUND_TRIPS: u32 = 8;
+const MAX_TOLERANCE: Duration = Duration::from_secs(30);
 
-/// Since when the reporter has tried to bring the log up to date.
 #[derive(Default)]
-pub(super) struct Lag(Mutex<Option<Instant>>);
+pub(super) struct Lag {
+    /// Since when the reporter has tried to bring the log up to date.
+    since: Mutex<Option<Instant>>,
+    has_begun: Notify,
+}
 
 impl Lag {
     /// Runs an attempt, which returns whether it has succeeded.
     pub(super) async fn measure(&self, write: impl Future<Output = bool>) -> bool {
-        lock(&self.0).get_or_insert_with(Instant::now);
+        lock(&self.since).get_or_insert_with(Instant::now);
+        self.has_begun.notify_one();
         let is_written = write.await;
-        lock(&self.0).take_if(|_| is_written);
+        lock(&self.since).take_if(|_| is_written);
         is_written
     }
 
@@ -40,18 +48,27 @@ impl Lag {
         let topology = Topology { queues: vec![queue], ..Topology::default() };
         // It is set while the queue may exist.
         let mut declare_at = None;
+        // A broker that is as slow for the consuming connection would get a new queue with each heartbeat.
+        let mut tolerance = Duration::ZERO;
         loop {
+            if declare_at.is_none() && lock(&self.since).is_none() {
+                self.has_begun.notified().await;
+            }
             sleep(pulse(lost_after) / 2).await;
             let Ok(connection) = log.broker.current() else { continue };
-            let is_behind =
-                log.has_written() && lock(&self.0).is_some_and(|since| since.elapsed() >= pulse(lost_after));
-            if is_behind && *declare_at.get_or_insert_with(Instant::now) <= Instant::now() {
+            let (now, lag) = (Instant::now(), lock(&self.since).map(|since| since.elapsed()));
+            let is_behind = log.has_written() && lag.is_some_and(|lag| lag >= pulse(lost_after) + tolerance);
+            if lag.is_none() {
+                tolerance /= 2;
+            }
+            if is_behind && *declare_at.get_or_insert(now) <= now {
                 if is_final(connection.declare(&topology).await) {
                     tracing::debug!("the queue {name} shows that the log is behind");
                     declare_at = Some(Instant::now() + RENEWAL);
                 }
             } else if !is_behind && declare_at.is_some() {
                 declare_at = (!is_final(connection.delete_queue(&name).await)).then(Instant::now);
+                tolerance = MAX_TOLERANCE.min(ROUND_TRIPS * now.elapsed());
             }
         }
     }

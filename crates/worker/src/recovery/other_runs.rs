@@ -2,23 +2,34 @@
 //!
 //! Remote control finds those that Celery's workers hold too. Nobody can look into a queue, so an id that the app has
 //! chosen counts as unused only while its queue is empty.
+//!
+//! Every worker answers every question, so all tasks that are lost at the time share one.
 
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use celeriac_broker::Error;
 use celeriac_protocol::control::Request;
 use celeriac_protocol::{Map, Value};
-use tokio::time::timeout;
+use tokio::sync::OnceCell;
+use tokio::time::{Instant, timeout};
 use uuid::{Uuid, Version};
 
 use crate::broker::connection::Mailbox;
 use crate::broker::topology::decode;
 use crate::cluster::Question;
 use crate::shared::Consumer;
+use crate::shared::recovery_log::RecoveryLog;
+use crate::shared::recovery_log::entry::Early;
 
-/// How long workers have to answer, and how long the whole search may take.
+/// The silence that ends the workers' answers, and how long the whole search may take.
 const REPLIES: Duration = Duration::from_secs(2);
-const TIMEOUT: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(30);
+/// For how long further verdicts can rest on the answers.
+const VALIDITY: Duration = Duration::from_secs(5);
+/// The most tasks of one search.
+const MAX_TASKS: usize = 10_000;
 
 /// Whether an id has another run.
 pub(super) enum OtherRun {
@@ -31,33 +42,110 @@ pub(super) enum OtherRun {
     Unknown,
 }
 
-/// After an error, a later search may succeed.
-pub(super) async fn find(consumer: &Consumer, id: &str, queue: Option<&str>) -> Result<OtherRun, Error> {
-    let found = timeout(TIMEOUT, search(consumer, id, queue)).await;
-    found.unwrap_or_else(|_| Err(Error::Lost(format!("no answer in {TIMEOUT:?}"))))
+/// The last search, and how many verdicts on each of its ids have not used it yet. One that is tried again needs a new one.
+#[derive(Default)]
+pub(super) struct Searches(Option<(Arc<Search>, HashMap<String, usize>)>);
+
+impl Searches {
+    /// The search for a task. If that has to be a new one, it also covers the `lost` tasks, which include this one.
+    pub(super) fn of<'a>(
+        &mut self,
+        consumer: &Consumer,
+        log: &RecoveryLog,
+        task: &Early,
+        lost: impl Iterator<Item = &'a Early>,
+    ) -> Arc<Search> {
+        let id_of = |task: &Early| Some(task.read(&consumer.settings.accept).ok()?.0.headers.id);
+        // An app that asks for verdicts gets them also if its queue is never empty.
+        let mut search = Search { minds_queues: !log.settings.chosen.recovery, ..Search::default() };
+        let Some(id) = id_of(task) else { return Arc::new(search) };
+        if let Some((search, unused)) = self.0.as_mut().filter(|(search, _)| search.is_valid())
+            && let Some(count @ 1..) = unused.get_mut(&id)
+        {
+            *count -= 1;
+            return search.clone();
+        }
+        let mut unused = HashMap::<String, usize>::new();
+        for (id, task) in lost.take(MAX_TASKS).filter_map(|task| Some((id_of(task)?, task))) {
+            *unused.entry(id.clone()).or_default() += 1;
+            search.add(id, &task.queue);
+        }
+        unused.entry(id.clone()).and_modify(|count| *count -= 1);
+        search.add(id, &task.queue);
+        self.0.insert((Arc::new(search), unused)).0.clone()
+    }
 }
 
-async fn search(consumer: &Consumer, id: &str, queue: Option<&str>) -> Result<OtherRun, Error> {
-    let version = Uuid::try_parse(id).ok().and_then(|id| id.get_version());
-    let is_chosen = !matches!(version, Some(Version::Random | Version::SortRand));
-    // A message may leave the queue for a worker that has answered already, or arrive meanwhile.
-    let was_waiting = is_chosen && may_have_messages(consumer, queue).await?;
-    let is_held = match consumer.settings.enable_remote_control {
-        true => unless_refused(ask_workers(consumer, id, is_chosen && !was_waiting).await)?,
-        false => None,
-    };
-    let may_wait = was_waiting || is_chosen && may_have_messages(consumer, queue).await?;
-    Ok(match is_held {
-        _ if consumer.requests.find(id).is_some() => OtherRun::Held,
-        Some(true) => OtherRun::Held,
-        None if is_chosen => OtherRun::Unknown,
-        _ if may_wait => OtherRun::MayWait,
-        _ => OtherRun::None,
-    })
+/// One question about many tasks. It is sent when the first verdict needs its answers.
+#[derive(Default)]
+pub(super) struct Search {
+    ids: HashSet<String>,
+    /// The queues of those whose ids the app has chosen.
+    queues: HashSet<String>,
+    minds_queues: bool,
+    findings: OnceCell<(Result<Findings, Error>, Instant)>,
 }
 
-async fn may_have_messages(consumer: &Consumer, queue: Option<&str>) -> Result<bool, Error> {
-    let Some(queue) = queue else { return Ok(false) };
+struct Findings {
+    /// The ids that workers hold; `None` if they cannot be asked.
+    held: Option<HashSet<String>>,
+    /// The queues that had messages before the question.
+    busy: HashSet<String>,
+}
+
+impl Search {
+    fn add(&mut self, id: String, queue: &str) {
+        self.queues.extend(is_chosen(&id).then(|| queue.to_owned()));
+        self.ids.insert(id);
+    }
+
+    fn is_valid(&self) -> bool {
+        self.findings.get().is_none_or(|(_, at)| at.elapsed() < VALIDITY)
+    }
+
+    /// After an error, a later search may succeed.
+    pub(super) async fn find(&self, consumer: &Consumer, id: &str, queue: &str) -> Result<OtherRun, Error> {
+        let searching = || async { (in_time(self.run(consumer)).await, Instant::now()) };
+        let Findings { held, busy } =
+            self.findings.get_or_init(searching).await.0.as_ref().map_err(Error::clone)?;
+        // A message may leave the queue for a worker that has answered already, or arrive meanwhile.
+        let may_wait = is_chosen(id)
+            && self.minds_queues
+            && (busy.contains(queue) || in_time(may_have_messages(consumer, queue)).await?);
+        Ok(match held {
+            _ if consumer.requests.find(id).is_some() => OtherRun::Held,
+            Some(held) if held.contains(id) => OtherRun::Held,
+            None if is_chosen(id) => OtherRun::Unknown,
+            _ if may_wait => OtherRun::MayWait,
+            _ => OtherRun::None,
+        })
+    }
+
+    async fn run(&self, consumer: &Consumer) -> Result<Findings, Error> {
+        let mut busy = HashSet::new();
+        for queue in self.queues.iter().filter(|_| self.minds_queues) {
+            busy.extend(may_have_messages(consumer, queue).await?.then(|| queue.clone()));
+        }
+        let held = match consumer.settings.enable_remote_control {
+            true => unless_refused(ask_workers(consumer, &self.ids, busy.len() < self.queues.len()).await)?,
+            false => None,
+        };
+        Ok(Findings { held, busy })
+    }
+}
+
+fn is_chosen(id: &str) -> bool {
+    !matches!(
+        Uuid::try_parse(id).ok().and_then(|id| id.get_version()),
+        Some(Version::Random | Version::SortRand)
+    )
+}
+
+async fn in_time<T>(asking: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
+    timeout(TIMEOUT, asking).await.unwrap_or_else(|_| Err(Error::Lost(format!("no answer in {TIMEOUT:?}"))))
+}
+
+async fn may_have_messages(consumer: &Consumer, queue: &str) -> Result<bool, Error> {
     match consumer.connection()?.queue_len(queue).await {
         Err(Error::NotFound(_)) => Ok(false),
         length => Ok(unless_refused(length)? != Some(0)),
@@ -69,9 +157,15 @@ fn unless_refused<T>(outcome: Result<T, Error>) -> Result<Option<T>, Error> {
 }
 
 /// Before Celery 5.7, `query_task` misses countdowns. Their list may be long, so it is asked for only `with_countdowns`.
-async fn ask_workers(consumer: &Consumer, id: &str, with_countdowns: bool) -> Result<bool, Error> {
-    let question = Question::new();
+async fn ask_workers(
+    consumer: &Consumer,
+    ids: &HashSet<String>,
+    with_countdowns: bool,
+) -> Result<HashSet<String>, Error> {
+    let (question, begun) = (Question::new(), Instant::now());
     let mut mailbox = question.listen(consumer).await?;
+    // A broker that is slow to open the queue is slow to deliver the answers.
+    let silence = REPLIES + begun.elapsed();
     let send = |method: &str, arguments| {
         question.send(
             consumer,
@@ -79,38 +173,47 @@ async fn ask_workers(consumer: &Consumer, id: &str, with_countdowns: bool) -> Re
             REPLIES,
         )
     };
-    let is_held = async {
-        send("query_task", Map::from_iter([("ids", Value::List(vec![id.into()]))])).await?;
+    let asking = async {
+        let listed = ids.iter().map(|id| id.as_str().into()).collect();
+        send("query_task", Map::from_iter([("ids", Value::List(listed))])).await?;
         if with_countdowns {
             send("scheduled", Map::default()).await?;
         }
-        Ok(timeout(REPLIES, until_named(consumer, &mut mailbox, id)).await.ok().transpose()?.is_some())
+        read_held(consumer, &mut mailbox, ids, silence).await
     };
-    let is_held = is_held.await;
+    let held = asking.await;
     mailbox.close().await;
-    is_held
+    held
 }
 
-/// Reads replies until one names the id.
-async fn until_named(consumer: &Consumer, mailbox: &mut Mailbox, id: &str) -> Result<(), Error> {
-    while let Some(delivery) = mailbox.recv().await {
+/// Reads replies until a silence, or until they have named all ids.
+async fn read_held(
+    consumer: &Consumer,
+    mailbox: &mut Mailbox,
+    ids: &HashSet<String>,
+    silence: Duration,
+) -> Result<HashSet<String>, Error> {
+    let mut held = HashSet::new();
+    while held.len() < ids.len()
+        && let Ok(delivery) = timeout(silence, mailbox.recv()).await
+    {
+        let delivery = delivery.ok_or_else(|| Error::Lost("the queue for replies is gone".to_owned()))?;
         let body =
             decode(consumer.codec.as_deref(), &delivery.message, &consumer.settings.control.accept).await;
-        let _ = mailbox.done(delivery.tag).await; // a lost mailbox ends
+        let _ = mailbox.done_soon(delivery.tag).await; // a lost mailbox ends
         let by_worker = body.as_ref().ok().and_then(|(body, _)| body.as_map());
-        if by_worker.is_some_and(|replies| replies.iter().any(|(_, reply)| names(reply, id))) {
-            return Ok(());
-        }
+        let named = by_worker.into_iter().flat_map(Map::iter).flat_map(|(_, reply)| named(reply));
+        held.extend(named.filter_map(|id| ids.get(id).cloned()));
     }
-    Err(Error::Lost("the queue for replies is gone".to_owned()))
+    Ok(held)
 }
 
-fn names(reply: &Value, id: &str) -> bool {
+fn named(reply: &Value) -> Vec<&str> {
     match reply {
         Value::List(countdowns) => countdowns
             .iter()
             .filter_map(|countdown| countdown.as_map()?.get("request")?.as_map()?.get("id")?.as_str())
-            .any(|other| other == id),
-        tasks => tasks.as_map().is_some_and(|tasks| tasks.get(id).is_some()),
+            .collect(),
+        tasks => tasks.as_map().into_iter().flat_map(Map::iter).map(|(id, _)| id).collect(),
     }
 }

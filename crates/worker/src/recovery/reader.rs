@@ -1,9 +1,8 @@
-//! Takes the role of the judge when the log has entries that nobody reads, and gives it up when there are none.
+//! Reads the log as its judge, and gives that role up when no entries are left.
 //!
 //! The judge is the log's exclusive consumer, and acknowledges a record only when it is done with it. So the broker hands
 //! all that is open to the next judge.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,93 +10,30 @@ use celeriac_broker::{
     Connection, Delivery, Error, Event, Inbox, Prefetch, Session, Settlement, Subscription,
 };
 use tokio::task::JoinSet;
-use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
+use tokio::time::{Instant, MissedTickBehavior, interval};
 use uuid::Uuid;
 
 use super::judge::{Decision, Evidence, Judge, RecordId};
+use super::other_runs::Searches;
 use super::{lag, unrecorded, verdict};
-use crate::base::backoff::random;
-use crate::base::lock::lock;
 use crate::base::shutdown::Shutdown;
 use crate::base::{offload, wall};
 use crate::shared::Consumer;
+use crate::shared::recovery_log::RecoveryLog;
 use crate::shared::recovery_log::entry::Entry;
-use crate::shared::recovery_log::{ALERT, RecoveryLog};
 
-/// The longest pause between two looks at the log without gossip, and the longest one during an alert.
-const IDLE_PAUSE: Duration = Duration::from_secs(60);
-const ALERT_PAUSE: Duration = Duration::from_secs(2);
 /// How often the judge looks at the time.
 const STEP: Duration = Duration::from_millis(200);
 /// How long the judge waits for a tick before it sends another, and stays after the last entry.
 const TICK_TIMEOUT: Duration = Duration::from_secs(5);
 const LINGER: Duration = Duration::from_secs(10);
 
-/// Looks at the log from time to time, and whenever its judge may have gone. Never returns.
-pub(crate) async fn judge_when_needed(consumer: &Arc<Consumer>, log: &Arc<RecoveryLog>) -> Infallible {
-    // Gossip says when to look, so the timer may be slower.
-    let idle = log.settings.lost_after.unwrap_or(IDLE_PAUSE).min(IDLE_PAUSE)
-        * if consumer.settings.gossip { 3 } else { 1 };
-    let mut declared = None;
-    while log.broker.current().is_err() {
-        sleep(STEP).await;
-    }
-    *lock(&log.alert_until) = Instant::now() + ALERT;
-    while consumer.shutdown.current() == Shutdown::No {
-        let outcome = if log.is_denied() { Ok(()) } else { look(consumer, log, &mut declared).await };
-        let is_lost =
-            outcome.inspect_err(|error| log.notice(error)).is_err_and(|error| error.is_recoverable());
-        // A thousand workers get the same alert, and the first one is enough.
-        let spread = ALERT_PAUSE.min(idle).mul_f64(0.5 + random() / 2.0);
-        let is_alert = is_lost || Instant::now() < *lock(&log.alert_until);
-        let pause = async {
-            if !is_alert {
-                let _ = tokio::time::timeout(idle, log.alerted.notified()).await;
-            }
-            sleep(spread).await;
-        };
-        tokio::select! {
-            () = pause => {}
-            () = log.wanted.notified() => {}
-        }
-    }
-    std::future::pending().await
-}
-
-/// Judges if entries wait. `declared` is the connection that has declared the log.
-async fn look(
-    consumer: &Arc<Consumer>,
-    log: &Arc<RecoveryLog>,
-    declared: &mut Option<u64>,
-) -> Result<(), Error> {
-    let (number, connection) = (log.broker.reconnects(), log.broker.current()?);
-    if log.must_declare() && *declared != Some(number) {
-        connection.declare(&log.topology(&log.settings.queue)).await?;
-        *declared = Some(number);
-    }
-    match connection.queue_len(&log.settings.queue).await {
-        Ok(0) => Ok(()),
-        Ok(_) => {
-            let _judging = log.judging.read().await;
-            // The usual connection would keep the records for a minute or more when the judge is frozen or cut off.
-            let connection = log.broker.transport.connect_for_ledgers().await?;
-            let outcome = take_turn(consumer, log, &connection).await;
-            connection.close().await;
-            outcome
-        }
-        Err(Error::NotFound(_)) => {
-            *declared = None;
-            Ok(())
-        }
-        Err(error) => Err(error),
-    }
-}
-
-async fn take_turn(
+/// Judges until the log is empty. Returns false if it has a judge.
+pub(super) async fn take_turn(
     consumer: &Arc<Consumer>,
     log: &Arc<RecoveryLog>,
     connection: &Arc<dyn Connection>,
-) -> Result<(), Error> {
+) -> Result<bool, Error> {
     let (session, inbox) = connection.open_session(Prefetch::Unlimited).await?;
     let subscription = Subscription { exclusive: true, ..Subscription::new(&log.settings.queue) };
     let outcome = match session.subscribe(&subscription).await {
@@ -115,11 +51,13 @@ async fn take_turn(
                 complaints,
                 verdicts,
                 sending,
+                searches: Searches::default(),
             }
             .run(inbox)
             .await
+            .map(|()| true)
         }
-        Err(Error::AccessRefused { reason, .. }) if reason.contains("exclusive use") => Ok(()),
+        Err(Error::AccessRefused { reason, .. }) if reason.contains("exclusive use") => Ok(false),
         Err(error) => Err(error),
     };
     session.close().await;
@@ -140,6 +78,7 @@ struct Turn<'a> {
     verdicts: JoinSet<(RecordId, bool)>,
     /// Ticks and answers. Each returns its id and its error if it is a tick that the broker cannot take at the moment.
     sending: JoinSet<Option<(String, Error)>>,
+    searches: Searches,
 }
 
 impl Turn<'_> {
@@ -164,7 +103,13 @@ impl Turn<'_> {
                         self.send_tick();
                     }
                 }
-                Some(Ok((id, is_done))) = self.verdicts.join_next() => self.judge.judged(&id, is_done, Instant::now()),
+                Some(Ok((id, is_done))) = self.verdicts.join_next() => {
+                    self.judge.judged(&id, is_done, Instant::now());
+                    // Further verdicts may wait for its place, and the search that they share gets old.
+                    if self.verdicts.is_empty() {
+                        self.send_tick();
+                    }
+                }
                 _ = steps.tick() => {
                     self.judge.expire(Instant::now(), wall::now() as u64);
                     self.forget_refused_tick();
@@ -236,6 +181,7 @@ impl Turn<'_> {
         match decision {
             Decision::Fail { id, hostname, task, evidence, may_postpone } => {
                 let (connection, worker) = (self.connection.clone(), id.0.clone());
+                let search = self.searches.of(&consumer, &log, &task, self.judge.lost_tasks());
                 self.verdicts.spawn(async move {
                     let Ok(is_behind) = lag::is_shown(&*connection, &worker).await else {
                         return (id, false);
@@ -243,7 +189,7 @@ impl Turn<'_> {
                     let is_incomplete =
                         is_behind || offload::blocking(move || unrecorded::exists(&worker)).await;
                     let case = (hostname, task, if is_incomplete { Evidence::Incomplete } else { evidence });
-                    (id, verdict::pass(&consumer, &log, &*connection, case, may_postpone).await)
+                    (id, verdict::pass(&consumer, &log, &*connection, case, &search, may_postpone).await)
                 });
             }
             Decision::Answer { queue, serial, answer } => {

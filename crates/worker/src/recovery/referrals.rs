@@ -6,10 +6,11 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use celeriac_broker::{Error, Event, Prefetch, Settlement, Subscription};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep_until, timeout};
 
+use super::other_runs::Searches;
 use super::verdict::{Outcome, carry_out};
-use crate::base::lock::lock;
+use crate::base::backoff::random;
 use crate::base::shutdown::Shutdown;
 use crate::shared::Consumer;
 use crate::shared::recovery_log::RecoveryLog;
@@ -17,58 +18,67 @@ use crate::shared::recovery_log::entry::Entry;
 
 /// The time between two looks while no worker is lost.
 const IDLE_PAUSE: Duration = Duration::from_secs(180);
-/// How often the time is checked, and how long a delivery may take before it is presumed to be with another worker.
+/// How long a delivery may take before it is presumed to be with another worker.
 const STEP: Duration = Duration::from_secs(2);
-/// What a judge may take beyond the silence that it waits for.
-const MARGIN: Duration = Duration::from_secs(5);
+/// What the next judge may take beyond the silence that it waits for.
+const MARGIN: Duration = Duration::from_secs(20);
 /// The most cases of one look.
 const MAX_CASES: u16 = 1000;
 
 /// Looks at the start, when the verdicts on a lost worker are due, and seldom otherwise. Never returns.
 pub(crate) async fn take_referrals(consumer: &Consumer, log: &RecoveryLog) -> Infallible {
-    let mut looked = None;
+    let mut losses = log.loss.subscribe();
     loop {
-        sleep(STEP).await;
-        let (now, if_gone) = (Instant::now(), *lock(&log.alert_until) + MARGIN);
-        let if_silent = if_gone + log.settings.lost_after.unwrap_or_default();
-        let is_due = looked.is_none_or(|last: Instant| {
-            [if_gone, if_silent, last + IDLE_PAUSE].iter().any(|at| (last..now).contains(at))
-        });
-        if is_due && consumer.lifecycle.state().consumes() && !log.is_denied() {
-            looked = Some(now);
-            if let Err(error) = look(consumer, log).await {
-                tracing::debug!("cannot read {}: {error}", log.settings.referrals());
+        consumer.lifecycle.consuming().await;
+        let looked = Instant::now();
+        if !log.is_denied()
+            && let Err(error) = look(consumer, log).await
+        {
+            tracing::debug!("cannot read {}: {error}", log.settings.referrals());
+        }
+        // All workers hear of a loss at once.
+        let spread = STEP.mul_f64(random());
+        loop {
+            let if_gone = losses.borrow_and_update().map(|lost| lost + MARGIN);
+            let if_silent = if_gone.map(|at| at + log.settings.lost_after.unwrap_or_default());
+            let times = [if_gone, if_silent].into_iter().flatten().filter(|at| *at > looked);
+            tokio::select! {
+                () = sleep_until(times.fold(looked + IDLE_PAUSE, Instant::min) + spread) => break,
+                _ = losses.changed() => {}
             }
         }
     }
 }
 
 async fn look(consumer: &Consumer, log: &RecoveryLog) -> Result<(), Error> {
-    let (connection, queue) = (log.broker.current()?, log.settings.referrals());
-    if log.must_declare() {
-        connection.declare(&log.topology(&queue)).await?;
+    let queue = log.settings.referrals();
+    let count = log.load(&queue).await?.messages.min(MAX_CASES.into());
+    if count == 0 {
+        return Ok(());
     }
-    let count = match connection.queue_len(&queue).await {
-        Ok(0) | Err(Error::NotFound(_)) => return Ok(()),
-        count => count?,
-    };
     let _judging = log.judging.read().await;
-    let (session, mut inbox) = connection.open_session(Prefetch::Session(MAX_CASES)).await?;
+    let (session, mut inbox) = log.broker.current()?.open_session(Prefetch::Session(MAX_CASES)).await?;
     session.subscribe(&Subscription::new(&queue)).await?;
-    for _ in (0..count).take_while(|_| consumer.shutdown.current() == Shutdown::No) {
+    let (mut cases, mut searches) = (Vec::new(), Searches::default());
+    for _ in 0..count {
         let Ok(Some(Event::Delivery(delivery))) = timeout(STEP, inbox.recv()).await else { break };
-        let outcome = match log.read(&delivery.message).await {
-            Ok(Entry::Case(case)) => carry_out(consumer, log, &case, true).await,
+        match log.read(&delivery.message).await {
+            Ok(Entry::Case(case)) => cases.push((delivery.tag, case)),
             other => {
-                tracing::error!(
-                    "Ignoring a message in {queue}: {}",
-                    other.err().as_deref().unwrap_or("it is no case")
-                );
-                Outcome::Closed
+                let reason = other.err().unwrap_or_else(|| "it is no case".to_owned());
+                tracing::error!("Ignoring a message in {queue}: {reason}");
+                session.settle(&[Settlement::Ack(delivery.tag)]).await?;
             }
-        };
-        if outcome == Outcome::Closed {
-            session.settle(&[Settlement::Ack(delivery.tag)]).await?;
+        }
+    }
+    for (done, (tag, case)) in cases.iter().enumerate() {
+        if consumer.shutdown.current() != Shutdown::No {
+            break;
+        }
+        let search =
+            searches.of(consumer, log, &case.task, cases.iter().skip(done).map(|(_, case)| &case.task));
+        if carry_out(consumer, log, case, &search, true).await == Outcome::Closed {
+            session.settle(&[Settlement::Ack(*tag)]).await?;
         }
     }
     session.close().await;

@@ -1,6 +1,6 @@
 //! Writes this worker's records and heartbeats to the log.
 //!
-//! It looks for tasks that have run for a while, so that short tasks cost nothing, and an idle worker writes nothing. It
+//! It looks for tasks that have run for a while, so that short tasks cost nothing, and it sleeps while the worker is idle. It
 //! uses the publishing connection, and goes on while the worker reconnects or drains.
 
 use std::pin::pin;
@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use celeriac_broker::Error;
+use futures_util::future::try_join_all;
 use futures_util::{StreamExt, stream};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout};
@@ -16,6 +17,7 @@ use super::judge::REMEMBERED;
 use super::lag::Lag;
 use super::unrecorded;
 use super::withdrawal::withdraw_records;
+use crate::base::backoff::Backoff;
 use crate::base::shutdown::Shutdown;
 use crate::base::{offload, wall};
 use crate::request::{End, RequestInfo, Stage};
@@ -28,6 +30,8 @@ use crate::shared::recovery_log::records::{RENEWAL, is_leftover};
 /// The seconds after which a task gets a record, and the pause between two looks. Together they stay below a second.
 const MIN_AGE: f64 = 0.6;
 const PAUSE: Duration = Duration::from_millis(200);
+/// The first pause after a failure. The later ones stay below the silence after which others start a late task.
+const RETRY: Duration = Duration::from_secs(1);
 /// How many records wait for the broker at once.
 const IN_FLIGHT: usize = 64;
 /// The most returned tasks that an entry names.
@@ -55,6 +59,7 @@ pub(crate) async fn report_during<T>(
         marked_at: None,
         returns: Vec::new(),
         are_returns_due: false,
+        retries: Backoff::new(RETRY, RETRY.max(2 * pulse(log.settings.lost_after))),
     };
     let lag = Lag::default();
     let (mut life, mut showing) = (pin!(life), pin!(lag.show(log)));
@@ -100,6 +105,7 @@ struct Reporter<'a> {
     returns: Vec<String>,
     are_returns_due: bool,
     has_told_denial: bool,
+    retries: Backoff,
 }
 
 impl Reporter<'_> {
@@ -110,7 +116,12 @@ impl Reporter<'_> {
         let next = Instant::now() + PAUSE.max(Duration::from_micros(2 * self.consumer.requests.len() as u64));
         loop {
             if !lag.measure(self.write()).await {
-                return sleep(PAUSE * 5).await;
+                let _ = timeout(self.retries.next(), self.log.broker.reached(self.reconnects + 1)).await;
+                return;
+            }
+            self.retries.reset();
+            if Instant::now() >= next {
+                return self.sleep_while_idle().await;
             }
             let heartbeat_at = self.heartbeat_at.filter(|_| !self.log.records().is_empty());
             let wake = heartbeat_at.map_or(next, |at| next.min(at + pulse(self.log.settings.lost_after)));
@@ -118,9 +129,26 @@ impl Reporter<'_> {
                 Some(info) = self.next_urgent_end() => self.note_end(info),
                 () = tokio::time::sleep_until(wake) => {}
             }
-            if Instant::now() >= next {
+            if Instant::now() >= next && !self.is_idle() {
                 return;
             }
+        }
+    }
+
+    fn is_idle(&self) -> bool {
+        self.consumer.pool.executor.load() == 0 && self.log.records().is_empty()
+    }
+
+    async fn sleep_while_idle(&mut self) {
+        if !self.is_idle() {
+            return;
+        }
+        let log = self.log;
+        tokio::select! {
+            () = log.has_tasks.notified() => {}
+            () = log.broker.reached(self.reconnects + 1) => {}
+            Some(info) = self.ended.recv() => self.note_end(info),
+            () = sleep(pulse(log.settings.lost_after)), if log.may_have_stragglers() => {}
         }
     }
 
@@ -172,6 +200,7 @@ impl Reporter<'_> {
             return false;
         }
         let due = log.records().update();
+        self.write_blanks().await;
         // It comes first, because the judge takes a record without a heartbeat for a sign of a restart.
         if !self.write_heartbeat().await {
             return false;
@@ -217,6 +246,24 @@ impl Reporter<'_> {
             are_written = written.buffer_unordered(IN_FLIGHT).boxed().all(std::future::ready) => are_written,
             // A large body takes seconds to decode.
             never = beating, if has_large => never,
+        }
+    }
+
+    /// Closes a few of many records, for which a heartbeat would list all others. After a failure it does.
+    async fn write_blanks(&mut self) {
+        let log = self.log;
+        let is_pulse_due = self.heartbeat_at.is_none_or(|at| at.elapsed() >= pulse(log.settings.lost_after));
+        if is_pulse_due || !log.has_written() {
+            return;
+        }
+        let (closed, closings) = {
+            let records = log.records();
+            (records.closed_since(self.closings), records.closings)
+        };
+        let Some(closed) = closed else { return };
+        let blanks: Vec<_> = closed.into_iter().map(|serial| log.blank(serial)).collect();
+        if try_join_all(blanks.iter().map(|blank| log.write(blank))).await.is_ok() {
+            self.closings = closings;
         }
     }
 

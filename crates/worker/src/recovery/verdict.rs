@@ -1,15 +1,15 @@
 //! Fails a task whose worker has died, as if only its process had, or reports that its outcome is unknown.
 
-use celeriac_broker::{Connection, Envelope};
+use celeriac_broker::Connection;
 use celeriac_protocol::codec::Foreign;
 use celeriac_protocol::{TaskHeaders, TaskMessage, repr};
 
 use super::judge::Evidence;
-use super::other_runs::{self, OtherRun};
+use super::other_runs::{OtherRun, Search};
 use crate::base::{offload, wall};
 use crate::execute::Loss;
 use crate::failed::{Failed, Keeper};
-use crate::request::{Origin, Policy, label};
+use crate::request::{Policy, label};
 use crate::shared::Consumer;
 use crate::shared::recovery_log::RecoveryLog;
 use crate::shared::recovery_log::entry::{Case, Early, Entry};
@@ -33,6 +33,7 @@ pub(super) async fn pass(
     log: &RecoveryLog,
     connection: &dyn Connection,
     (hostname, task, evidence): (String, Early, Evidence),
+    search: &Search,
     may_postpone: bool,
 ) -> bool {
     let is_unfinished = match evidence {
@@ -42,7 +43,7 @@ pub(super) async fn pass(
     };
     let Ok(is_unfinished) = is_unfinished else { return false };
     let case = Case { hostname, task, is_unfinished, decided: wall::now() as u64 };
-    match carry_out(consumer, log, &case, may_postpone).await {
+    match carry_out(consumer, log, &case, search, may_postpone).await {
         Outcome::NotCompetent => {
             let Case { hostname, task: Early { queue, .. }, .. } = &case;
             tracing::warn!("{hostname} is gone: a worker of the queue {queue} has to end its task");
@@ -56,11 +57,12 @@ pub(super) async fn carry_out(
     consumer: &Consumer,
     log: &RecoveryLog,
     case: &Case,
+    search: &Search,
     may_postpone: bool,
 ) -> Outcome {
     let Case { hostname, task, .. } = case;
     let is_overdue = (wall::now() as u64).saturating_sub(case.decided) > REFERRED;
-    let read = read(consumer, task);
+    let read = task.read(&consumer.settings.accept);
     let name = read.as_ref().ok().map(|(message, _)| &*message.headers.task);
     let has_needs = is_competent(consumer, log, task, name);
     // A Rust worker may share the log of a Python app, and would miss the workflow in a pickle.
@@ -93,9 +95,7 @@ pub(super) async fn carry_out(
     } else if !may_fail(consumer, log, headers) {
         "the task stores no result that would show its end"
     } else {
-        // An app that asks for verdicts gets them also if its queue is never empty.
-        let queue = Some(task.queue.as_str()).filter(|_| !log.settings.chosen.recovery);
-        match other_runs::find(consumer, &headers.id, queue).await {
+        match search.find(consumer, &headers.id, &task.queue).await {
             Ok(OtherRun::None) => {
                 let reason = &format!("Worker exited prematurely: {hostname} is gone.");
                 let loss = Loss { origin: &origin, worker: hostname, reason };
@@ -188,12 +188,4 @@ fn is_competent(consumer: &Consumer, log: &RecoveryLog, task: &Early, name: Opti
     let has_store = consumer.queues.lock().iter().any(|queue| queue.name() == task.queue)
         || name.is_some_and(has) && needs.is_none_or(|needs| needs.store == log.settings.store);
     has_store && needs.is_none_or(|needs| needs.tasks.iter().all(|name| has(name)))
-}
-
-fn read(consumer: &Consumer, task: &Early) -> Result<(TaskMessage, Origin), String> {
-    let envelope = Envelope::decode(task.envelope.clone().into()).map_err(|error| error.to_string())?;
-    let Envelope { message, exchange, routing_key, .. } = envelope;
-    let origin = Origin { exchange, routing_key, queue: task.queue.as_str().into(), redelivered: false };
-    let message = TaskMessage::decode(message, &consumer.settings.accept);
-    Ok((message.map_err(|error| error.to_string())?, origin))
 }

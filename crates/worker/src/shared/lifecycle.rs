@@ -122,6 +122,12 @@ impl Lifecycle {
         self.current.borrow().state
     }
 
+    /// Waits until the worker is subscribed to its queues.
+    pub(crate) async fn consuming(&self) {
+        // This cannot fail: `self` holds the sender.
+        drop(self.current.subscribe().wait_for(|current| current.state.consumes()).await);
+    }
+
     /// Enters a state. If it is the current one, its duration continues.
     pub(crate) fn enter(&self, state: State) {
         self.change(|_| true, state);

@@ -15,16 +15,16 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
 use celeriac_broker::presence::{self, Presence};
-use celeriac_broker::{Address, ConnectionState, Error, Published, PublisherConnection, Topology};
+use celeriac_broker::{Address, ConnectionState, Error, Published, PublisherConnection, QueueLoad, Topology};
 use celeriac_protocol::outline::Outline;
 use celeriac_protocol::{Message, from_value, to_value};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 use uuid::Uuid;
 use xxhash_rust::xxh3::xxh3_64;
 
 use self::describe::{early, late, needs};
-use self::entry::{Entry, MISSED, Record, State, Task};
+use self::entry::{Entry, Late, MISSED, Record, State, Task};
 use self::records::Records;
 use crate::base::lock::lock;
 use crate::base::{log_target, wall};
@@ -38,12 +38,12 @@ use crate::settings::recovery::{RecoverySettings, declaration};
 const STRAGGLING: Duration = Duration::from_secs(900);
 /// How long an entry may take. A later one may still arrive, and must not wait behind it.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
+/// The largest message whose record is compressed, which halves it. A larger one would keep the worker's thread busy.
+const COMPRESSED: usize = 16 << 10;
 /// How long a worker does without the log after the broker has denied it. The broker logs each attempt.
 const DENIED_PAUSE: Duration = Duration::from_secs(3600);
 /// The same after it has written to the log: its silence would fail its tasks.
 const REFUSED_PAUSE: Duration = Duration::from_secs(5);
-/// For how long after a worker's death the broker may still take it for the judge, and then some.
-pub(crate) const ALERT: Duration = Duration::from_secs(15);
 
 /// This worker's access to the log.
 pub(crate) struct RecoveryLog {
@@ -54,9 +54,12 @@ pub(crate) struct RecoveryLog {
     pub(crate) place: Option<String>,
     /// Notified when the log needs a judge now.
     pub(crate) wanted: Notify,
-    /// Notified when the judge may have gone. Until `alert_until`, the worker checks that often.
-    pub(crate) alerted: Notify,
-    pub(crate) alert_until: Mutex<Instant>,
+    /// Notified when a task is about to start here.
+    pub(crate) has_tasks: Notify,
+    /// Notified when another worker has left. It may have been the judge.
+    pub(crate) has_left: Notify,
+    /// When a worker was last lost.
+    pub(crate) loss: watch::Sender<Option<Instant>>,
     /// Shared while this worker may pass verdicts.
     pub(crate) judging: tokio::sync::RwLock<()>,
     publisher: Arc<PublisherConnection>,
@@ -99,8 +102,9 @@ impl RecoveryLog {
             broker,
             place: presence::place(),
             wanted: Notify::new(),
-            alerted: Notify::new(),
-            alert_until: Mutex::new(Instant::now()),
+            has_tasks: Notify::new(),
+            has_left: Notify::new(),
+            loss: watch::Sender::new(None),
             judging: tokio::sync::RwLock::new(()),
             unanswered: Mutex::default(),
             tasks,
@@ -135,12 +139,9 @@ impl RecoveryLog {
             || self.settings.chosen.backoff && !self.settings.backoff.is_zero()
     }
 
-    /// Another worker has left, or is lost. It may have been the judge.
-    pub(crate) fn alert(&self, is_lost: bool) {
-        if is_lost {
-            *lock(&self.alert_until) = Instant::now() + ALERT;
-        }
-        self.alerted.notify_one();
+    /// Another worker is lost. It may have been the judge.
+    pub(crate) fn note_loss(&self) {
+        self.loss.send_replace(Some(Instant::now()));
     }
 
     pub(crate) fn is_denied(&self) -> bool {
@@ -190,6 +191,12 @@ impl RecoveryLog {
     pub(crate) fn returned(&self, calls: Vec<String>) -> Entry {
         let serial = self.records().serial();
         self.entry(serial, State::Finished, Task::Returned(calls))
+    }
+
+    /// Replaces the record of a task that has ended by one that fails nothing and matches no call. The judges of all
+    /// releases accept that, and the next heartbeat closes it.
+    pub(crate) fn blank(&self, serial: u64) -> Entry {
+        self.entry(serial, State::Open, Task::Late(Late::default()))
     }
 
     /// Whether others wait for a late task until this worker counts as dead. Only then can they count a further death in time.
@@ -250,9 +257,16 @@ impl RecoveryLog {
         Topology { queues: vec![declaration(queue, &*self.broker.transport)], ..Topology::default() }
     }
 
-    /// Whether a queue is declared before any question about it.
-    pub(crate) fn must_declare(&self) -> bool {
-        self.broker.transport.quirks().logs_missing_queues
+    /// The entries that wait in the log or the queue of referrals, and their readers.
+    pub(crate) async fn load(&self, queue: &str) -> Result<QueueLoad, Error> {
+        let (connection, transport) = (self.broker.current()?, &*self.broker.transport);
+        if transport.quirks().logs_missing_queues {
+            return connection.declare_and_count(&declaration(queue, transport)).await;
+        }
+        match connection.queue_load(queue).await {
+            Err(Error::NotFound(_)) => Ok(QueueLoad::default()),
+            load => load,
+        }
     }
 
     async fn publish(&self, queue: &str, entry: &Entry) -> Result<(), Error> {
@@ -273,6 +287,9 @@ impl RecoveryLog {
         if self.publisher.state() == ConnectionState::Blocked {
             return Err(Error::NotAccepted("it blocks publishing".to_owned()));
         }
+        if self.publisher.is_stalled().await {
+            return Err(Error::NotAccepted("it has not answered an earlier request".to_owned()));
+        }
         self.publisher.within(WRITE_TIMEOUT, call).await.unwrap_or_else(|| {
             *lock(&self.unanswered) = Some(Instant::now());
             Err(Error::NotAccepted(format!("no answer in {WRITE_TIMEOUT:?}")))
@@ -290,7 +307,16 @@ impl RecoveryLog {
 
     async fn encode(&self, entry: &Entry) -> Result<Message, Error> {
         let value = to_value(entry).map_err(|error| Error::NotAccepted(error.to_string()))?;
-        self.format.encode_value(&value, false).await.map_err(Error::NotAccepted)
+        let is_compressed = match entry {
+            Entry::Record(record) => {
+                matches!(&record.task, Task::Early(task) if task.envelope.len() <= COMPRESSED)
+            }
+            _ => false,
+        };
+        self.format
+            .encode_value(&value, is_compressed && !self.format.is_separate())
+            .await
+            .map_err(Error::NotAccepted)
     }
 
     /// Reads an entry, if `accept_content` allows it and its signature is valid.

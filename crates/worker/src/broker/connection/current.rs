@@ -1,10 +1,10 @@
 //! The current connection.
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
 use celeriac_broker::{Connection, Error, Offset, Subscription, Topology, Transport};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 
 use super::disconnects::DisconnectReporter;
 use super::mailboxes::{Mailbox, Mailboxes};
@@ -15,7 +15,7 @@ pub(crate) struct BrokerConnection {
     pub(crate) transport: Arc<dyn Transport>,
     current: Mutex<Option<Arc<dyn Connection>>>,
     /// The number of connections so far.
-    generation: AtomicU64,
+    generation: watch::Sender<u64>,
     reports: mpsc::UnboundedSender<(u64, Error)>,
     disconnects: tokio::sync::Mutex<mpsc::UnboundedReceiver<(u64, Error)>>,
     mailboxes: tokio::sync::Mutex<Option<Mailboxes>>,
@@ -30,7 +30,7 @@ impl BrokerConnection {
         BrokerConnection {
             transport,
             current: Mutex::default(),
-            generation: AtomicU64::new(0),
+            generation: watch::Sender::new(0),
             reports,
             disconnects: disconnects.into(),
             mailboxes: tokio::sync::Mutex::default(),
@@ -49,28 +49,32 @@ impl BrokerConnection {
 
     /// Replaces the connection. Reports about earlier ones are ignored from now on.
     pub(crate) fn replace(&self, connection: Arc<dyn Connection>) {
-        self.generation.fetch_add(1, Ordering::AcqRel);
-        *lock(&self.current) = Some(connection);
+        let mut current = lock(&self.current);
+        self.generation.send_modify(|generation| *generation += 1);
+        *current = Some(connection);
     }
 
     /// The number of connections after the first.
     pub(crate) fn reconnects(&self) -> u64 {
-        self.generation.load(Ordering::Acquire).saturating_sub(1)
+        self.generation.borrow().saturating_sub(1)
+    }
+
+    /// Waits until there has been a connection, and so many after it.
+    pub(crate) async fn reached(&self, reconnects: u64) {
+        // This cannot fail: `self` holds the sender.
+        drop(self.generation.subscribe().wait_for(|generation| *generation > reconnects).await);
     }
 
     /// Reports the loss of the current connection.
     pub(crate) fn reporter(&self) -> DisconnectReporter {
-        DisconnectReporter {
-            generation: self.generation.load(Ordering::Acquire),
-            reports: self.reports.clone(),
-        }
+        DisconnectReporter { generation: *self.generation.borrow(), reports: self.reports.clone() }
     }
 
     /// Waits until the current connection is lost, and returns the reason.
     pub(crate) async fn lost(&self) -> Error {
         let mut disconnects = self.disconnects.lock().await;
         while let Some((generation, error)) = disconnects.recv().await {
-            if generation == self.generation.load(Ordering::Acquire) {
+            if generation == *self.generation.borrow() {
                 return error;
             }
         }

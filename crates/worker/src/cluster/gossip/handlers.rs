@@ -41,13 +41,13 @@ impl Handlers {
 
     pub(super) fn left(&self, consumer: &Consumer, hostname: &str, member: impl FnOnce() -> Member) {
         tracing::debug!("{hostname} left");
-        consumer.recovery.iter().for_each(|log| log.alert(false));
+        consumer.recovery.iter().for_each(|log| log.has_left.notify_one());
         call(&self.node_leave, hostname, member);
     }
 
     pub(super) fn lost(&self, consumer: &Consumer, hostname: &str, member: impl FnOnce() -> Member) {
         tracing::info!("missed heartbeat from {hostname}");
-        consumer.recovery.iter().for_each(|log| log.alert(true));
+        consumer.recovery.iter().for_each(|log| log.note_loss());
         call(&self.node_lost, hostname, member);
     }
 }

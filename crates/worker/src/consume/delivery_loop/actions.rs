@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use celeriac_broker::Error;
+use celeriac_broker::{Error, QueueLoad};
 use futures_util::FutureExt;
 use tokio::time::Instant;
 
@@ -49,6 +49,7 @@ impl DeliveryLoop {
                 Action::Start { task, is_ahead } => {
                     self.dispatcher.receiver.announcer.announce(&task.info, is_ahead).await;
                     self.consumer.pool.executor.submit(task);
+                    self.consumer.recovery.iter().for_each(|log| log.has_tasks.notify_one());
                 }
                 Action::Recall => {
                     self.dispatcher.handle(Input::Recalled(self.consumer.pool.executor.take_waiting()));
@@ -98,8 +99,18 @@ impl DeliveryLoop {
                 Action::Poll(queue) => {
                     let (connection, name) =
                         (self.subscriber.connection.clone(), self.name_of(queue).to_owned());
-                    let counting =
-                        async move { Ok(Input::Polled(queue, connection.queue_load(&name).await.ok())) };
+                    // The machine counts its own consumers only where it renews them.
+                    let minds_consumers = self.session.can_renew();
+                    let counting = async move {
+                        let load = match minds_consumers {
+                            true => connection.queue_load(&name).await,
+                            false => connection
+                                .queue_len(&name)
+                                .await
+                                .map(|messages| QueueLoad { messages, consumers: 0 }),
+                        };
+                        Ok(Input::Polled(queue, load.ok()))
+                    };
                     self.open.questions.push(counting.boxed());
                 }
             }

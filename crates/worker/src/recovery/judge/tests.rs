@@ -358,3 +358,17 @@ fn deaths_before_a_checkpoint_do_not_count() {
         assert_eq!(court.ask(1), Answer::Deaths(deaths));
     }
 }
+
+#[test]
+fn a_blank_ends_one_task_and_leaves_the_others_open() {
+    let mut court = Court::new();
+    court.heartbeat("a", 1, 2, &[1, 2]);
+    let ended = court.record(early("a", 1));
+    court.record(early("a", 2));
+    court.record(Record { task: Task::Late(Late::default()), ..early("a", 1) });
+    assert_eq!(court.judge.settled, [ended]);
+    court.gone.push("a");
+    court.now += 4 * SECOND;
+    assert!(matches!(&court.tick()[..], [Decision::Fail { id: (_, 2), .. }]));
+    assert_eq!((court.judge.lost_tasks().count(), court.ask(1)), (1, Answer::Deaths(0)));
+}

@@ -2,9 +2,13 @@
 
 use std::time::Duration;
 
+use celeriac_broker::Envelope;
+use celeriac_protocol::TaskMessage;
+use celeriac_protocol::codec::Accept;
 use serde::{Deserialize, Serialize};
 
 use crate::dispatch::Answer;
+use crate::request::Origin;
 
 /// The longest time between two heartbeats of a worker with open records.
 const PULSE: Duration = Duration::from_secs(2);
@@ -101,7 +105,7 @@ pub(crate) struct Case {
 }
 
 /// A task whose message the broker delivers again.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Late {
     /// A hash of its id, retries, handovers and body.
     pub call: String,
@@ -140,6 +144,15 @@ impl Entry {
     /// Whether it has to survive a restart of the broker. Of the heartbeats, only a worker's last one does.
     pub(super) fn is_persistent(&self) -> bool {
         !matches!(self, Entry::Heartbeat(heartbeat) if !(heartbeat.is_draining && heartbeat.open.is_empty()))
+    }
+}
+
+impl Early {
+    pub(crate) fn read(&self, accept: &Accept) -> Result<(TaskMessage, Origin), String> {
+        let envelope = Envelope::decode(self.envelope.clone().into()).map_err(|error| error.to_string())?;
+        let Envelope { message, exchange, routing_key, .. } = envelope;
+        let origin = Origin { exchange, routing_key, queue: self.queue.as_str().into(), redelivered: false };
+        Ok((TaskMessage::decode(message, accept).map_err(|error| error.to_string())?, origin))
     }
 }
 

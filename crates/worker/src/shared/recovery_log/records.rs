@@ -1,6 +1,6 @@
 //! Which of this worker's tasks the log knows.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,6 +11,11 @@ use crate::request::{End, RequestInfo};
 
 /// How often a record is written again. The judge holds it unacknowledged, which RabbitMQ allows for 30 minutes.
 pub(crate) const RENEWAL: Duration = Duration::from_secs(300);
+/// A blank record has as many bytes as so many serial numbers of a heartbeat, and an empty heartbeat as the second number.
+const BLANK: usize = 100;
+const EMPTY_HEARTBEAT: usize = 64;
+/// The most closings that are told one by one.
+const MAX_BLANKS: usize = 128;
 
 /// The records that are open, or whose last state is not written yet.
 #[derive(Default)]
@@ -20,6 +25,8 @@ pub(crate) struct Records {
     heartbeats: u64,
     /// Grows whenever the log may have a record that is closed here.
     pub(crate) closings: u64,
+    /// The records of the last closings, as far as each was that of one record.
+    closed: VecDeque<u64>,
     /// The same for late tasks that have succeeded. Their records fail nothing, so they wait for the next pulse.
     pub(crate) has_leftovers: bool,
 }
@@ -56,8 +63,28 @@ impl Records {
     pub(crate) fn close(&mut self, serial: u64) {
         if let Some(own) = self.by_serial.remove(&serial) {
             own.info.progress.set_recorded(false);
-            self.closings += 1;
+            self.note_closed(serial);
         }
+    }
+
+    fn note_closed(&mut self, serial: u64) {
+        self.closings += 1;
+        self.closed.push_back(serial);
+        self.closed.drain(..self.closed.len().saturating_sub(MAX_BLANKS));
+    }
+
+    /// Only a heartbeat can tell the log what is closed now.
+    fn require_heartbeat(&mut self) {
+        self.closings += 1;
+        self.closed.clear();
+    }
+
+    /// The records that were closed since this count of closings, if blanks for them are shorter than a heartbeat.
+    pub(crate) fn closed_since(&self, closings: u64) -> Option<Vec<u64>> {
+        let count = usize::try_from(self.closings - closings).ok()?;
+        let first = self.closed.len().checked_sub(count)?;
+        (count * BLANK <= self.by_serial.len() + EMPTY_HEARTBEAT)
+            .then(|| self.closed.range(first..).copied().collect())
     }
 
     /// Whether the log needs no further pulse.
@@ -67,8 +94,7 @@ impl Records {
 
     /// Closes the records of which the log needs no more, and returns those that have to be written.
     pub(crate) fn update(&mut self) -> Vec<(u64, State, Arc<RequestInfo>)> {
-        let (mut due, before) = (Vec::new(), self.by_serial.len());
-        let (mut acknowledged, now) = (0, Instant::now());
+        let (mut due, mut closed, now) = (Vec::new(), Vec::new(), Instant::now());
         self.by_serial.retain(|serial, Own { info, written, has_advanced }| {
             if info.progress.has_advanced() && !std::mem::replace(has_advanced, true) {
                 *written = None;
@@ -76,7 +102,8 @@ impl Records {
             let state = match info.progress.end() {
                 None => State::Open,
                 Some(End::Orderly) => {
-                    acknowledged += usize::from(is_leftover(info));
+                    self.has_leftovers |= is_leftover(info);
+                    closed.extend((!is_leftover(info)).then_some(*serial));
                     return false;
                 }
                 Some(End::Abandoned) => State::Abandoned,
@@ -84,10 +111,11 @@ impl Records {
             };
             let is_known = written.is_some_and(|(known, at)| known == state && now < at);
             due.extend((!is_known).then(|| (*serial, state, info.clone())));
-            state == State::Open || !is_known
+            let stays = state == State::Open || !is_known;
+            closed.extend((!stays).then_some(*serial));
+            stays
         });
-        self.closings += u64::from(self.by_serial.len() + acknowledged < before);
-        self.has_leftovers |= acknowledged > 0;
+        closed.into_iter().for_each(|serial| self.note_closed(serial));
         due
     }
 
@@ -100,12 +128,16 @@ impl Records {
     /// Has everything written again: a broker that restarts may lose both entries and their acknowledgements.
     pub(crate) fn doubt(&mut self) {
         self.by_serial.values_mut().for_each(|own| own.written = None);
-        self.closings += u64::from(self.newest > 0);
+        if self.newest > 0 {
+            self.require_heartbeat();
+        }
     }
 
     pub(crate) fn heartbeat(&mut self, worker: &str) -> Heartbeat {
         self.heartbeats += 1;
-        self.closings += u64::from(std::mem::take(&mut self.has_leftovers));
+        if std::mem::take(&mut self.has_leftovers) {
+            self.require_heartbeat();
+        }
         let open = self.by_serial.keys().copied().collect();
         Heartbeat {
             worker: worker.to_owned(),
