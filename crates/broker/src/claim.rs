@@ -28,6 +28,12 @@ impl Claim {
         self.until.fetch_max(self.millis(until), Ordering::Release);
     }
 
+    /// Lets it hold at most up to this time.
+    #[doc(hidden)]
+    pub fn shorten(&self, until: Instant) {
+        self.until.fetch_min(self.millis(until), Ordering::Release);
+    }
+
     /// Whether it holds now.
     pub fn holds(&self) -> bool {
         self.millis(Instant::now()) < self.until.load(Ordering::Acquire)

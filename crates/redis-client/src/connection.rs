@@ -5,6 +5,7 @@ use std::time::Duration;
 use redis::aio::MultiplexedConnection;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
+use tokio::time::Instant;
 
 use crate::traffic::Traffic;
 
@@ -45,6 +46,12 @@ impl Connection {
     #[doc(hidden)]
     pub fn silence(&self) -> Duration {
         self.socket.traffic.record().asked.map_or(Duration::ZERO, |at| at.elapsed())
+    }
+
+    /// Whether anything has arrived since then.
+    #[doc(hidden)]
+    pub fn has_heard_since(&self, time: Instant) -> bool {
+        self.socket.traffic.record().heard > time
     }
 
     /// Closes the socket, which ends the calls of all clones.

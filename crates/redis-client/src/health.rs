@@ -14,6 +14,7 @@ use redis::aio::{MultiplexedConnection, PubSubSink};
 use redis::{AsyncConnectionConfig, Msg, RedisResult};
 use tokio::time::{Instant, sleep, sleep_until};
 
+use crate::backoff::Backoff;
 use crate::connection::Connection;
 use crate::server::Server;
 use crate::target::Target;
@@ -23,6 +24,8 @@ use crate::traffic::Traffic;
 const SUSPICION: Duration = Duration::from_secs(1);
 /// How long it waits after that. A server that wakes up serves its connections in any order.
 const GRACE: Duration = Duration::from_secs(4);
+/// The first and the longest pause after a new connection that waits too. Redis has to accept them all when it wakes up.
+const PAUSES: (Duration, Duration) = (Duration::from_secs(8), Duration::from_secs(30));
 const PING_BYTES: usize = b"*1\r\n$4\r\nPING\r\n".len();
 const DEAD: &str = "the connection is silent, although Redis does not keep a new one waiting";
 
@@ -100,8 +103,8 @@ impl HealthCheck {
             };
             let due = heard.max(idle_at) + self.interval;
             if answered == Some(written) && !is_subscriber {
+                traffic.until_written_beyond(written).await;
                 idle_at = Instant::now();
-                sleep(self.interval.min(GRACE)).await;
             } else if Instant::now() < due {
                 sleep_until(due).await;
             } else {
@@ -119,6 +122,7 @@ impl HealthCheck {
     }
 
     async fn until_passed_over(&self, traffic: &Traffic) {
+        let mut pauses = Backoff::new(PAUSES.0, PAUSES.1);
         loop {
             let heard = traffic.record().heard;
             let is_silent = || traffic.record().heard == heard;
@@ -132,7 +136,7 @@ impl HealthCheck {
             if !std::mem::replace(&mut traffic.record().is_blocked, is_blocked) && is_blocked {
                 tracing::warn!("{} answers no connection; waiting for it", self.target.display_url());
             }
-            sleep(GRACE).await;
+            sleep(if is_stalled { pauses.pause() } else { GRACE }).await;
             if !is_stalled && is_silent() {
                 return;
             }

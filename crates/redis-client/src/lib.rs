@@ -7,6 +7,7 @@
 
 mod access;
 mod attempt;
+mod backoff;
 mod cluster;
 mod connection;
 mod credentials;
@@ -28,6 +29,8 @@ mod urls;
 
 #[doc(hidden)]
 pub use attempt::Attempt;
+#[doc(hidden)]
+pub use backoff::Backoff;
 pub use connection::Connection;
 pub use credentials::Credentials;
 pub use dialect::Dialect;

@@ -61,8 +61,18 @@ impl Sentinels {
 
     /// The master: the first server that a sentinel names and that confirms its role.
     pub async fn master(&self, access: &Access, patience: Duration) -> RedisResult<Server> {
+        self.master_besides(None, access, patience).await
+    }
+
+    /// The same, unless it is the known one. That is slow already, and gets no further connection.
+    async fn master_besides(
+        &self,
+        known: Option<&Server>,
+        access: &Access,
+        patience: Duration,
+    ) -> RedisResult<Server> {
         let failure = (ErrorKind::MasterNameNotFoundBySentinel, "no sentinel reports a usable master");
-        ask_all(&self.hosts, failure, |host, port| self.ask(host, port, access, patience)).await
+        ask_all(&self.hosts, failure, |host, port| self.ask((host, port), known, access, patience)).await
     }
 
     /// The same, with connections that end when it is silent and replaced.
@@ -71,14 +81,20 @@ impl Sentinels {
         let known = master.clone();
         let question = Question(Arc::new(move |patience| {
             let (sentinels, known) = (self.clone(), known.clone());
-            Box::pin(async move {
-                sentinels.master(&known.access, patience).await.is_ok_and(|now| now.address != known.address)
-            })
+            Box::pin(
+                async move { sentinels.master_besides(Some(&known), &known.access, patience).await.is_ok() },
+            )
         }));
         Ok(Server { sentinels: Some(question), ..master })
     }
 
-    async fn ask(&self, host: &str, port: u16, access: &Access, patience: Duration) -> RedisResult<Server> {
+    async fn ask(
+        &self,
+        (host, port): (&str, u16),
+        known: Option<&Server>,
+        access: &Access,
+        patience: Duration,
+    ) -> RedisResult<Server> {
         let mut sentinel = Server::at(host, port, &self.own).connect(patience).await?;
         let mut masters = Cmd::new();
         let masters: Vec<HashMap<String, String>> =
@@ -86,6 +102,9 @@ impl Sentinels {
         let none = |reason| RedisError::from((ErrorKind::MasterNameNotFoundBySentinel, "no master", reason));
         let (host, port) = self.pick(&masters).map_err(none)?;
         let server = Server::at(&host, port, access);
+        if known.is_some_and(|known| known.address == server.address) {
+            return Err(none(format!("{host}:{port} is still the master")));
+        }
         let mut master = server.connect(patience).await.map_err(|error| at(&host, port, error))?;
         let mut role = Cmd::new();
         match role.arg("ROLE").query_async::<Value>(&mut *master).await {

@@ -47,6 +47,13 @@ impl Server {
         self
     }
 
+    /// The same server, for connections that block. They would ask the sentinels all the time why it is silent.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn unwatched(self) -> Self {
+        Server { sentinels: None, ..self }
+    }
+
     /// Connects. Each address, the login and each answer may take as long as `timeout`; the look-up of a name has no limit.
     ///
     /// # Errors

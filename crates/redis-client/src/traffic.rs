@@ -3,7 +3,7 @@
 use std::io;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, Waker};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::Instant;
@@ -24,17 +24,35 @@ pub(crate) struct Record {
     pub is_blocked: bool,
     /// Why the socket has failed. The redis crate tells only the oldest request.
     pub failure: Option<String>,
+    /// Waits for the next request.
+    idler: Option<Waker>,
 }
 
 impl Traffic {
     pub fn new() -> Self {
-        let record =
-            Record { heard: Instant::now(), asked: None, bytes_written: 0, is_blocked: false, failure: None };
+        let record = Record {
+            heard: Instant::now(),
+            asked: None,
+            bytes_written: 0,
+            is_blocked: false,
+            failure: None,
+            idler: None,
+        };
         Traffic(Arc::new(Mutex::new(record)))
     }
 
     pub fn record(&self) -> MutexGuard<'_, Record> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Waits until more than so many bytes are written.
+    pub async fn until_written_beyond(&self, bytes: usize) {
+        let is_written = |cx: &mut Context<'_>| {
+            let mut record = self.record();
+            record.idler = (record.bytes_written == bytes).then(|| cx.waker().clone());
+            if record.idler.is_some() { Poll::Pending } else { Poll::Ready(()) }
+        };
+        std::future::poll_fn(is_written).await;
     }
 
     pub fn observe(&self, stream: Box<dyn Stream>) -> impl Stream + use<> {
@@ -79,6 +97,9 @@ impl AsyncWrite for Observed {
             let mut record = self.traffic.record();
             record.asked.get_or_insert_with(Instant::now);
             record.bytes_written = record.bytes_written.wrapping_add(count);
+            if let Some(idler) = record.idler.take() {
+                idler.wake();
+            }
         }
         written
     }

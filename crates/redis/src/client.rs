@@ -95,7 +95,8 @@ impl RedisClient {
     pub async fn open_blocking(&self) -> RedisResult<Connection> {
         let options = &self.keys.options;
         let config = AsyncConnectionConfig::new().set_response_timeout(None);
-        let mut socket = self.server.connect_with(options.socket_connect_timeout, config).await?;
+        let mut socket =
+            self.server.clone().unwatched().connect_with(options.socket_connect_timeout, config).await?;
         if let Some(name) = &options.client_name {
             within(
                 options.socket_timeout,

@@ -14,8 +14,8 @@ use std::time::Duration;
 use async_trait::async_trait;
 use celeriac_broker::ledger::{Ledger, Purpose, Rows, polled};
 use celeriac_broker::{
-    Address, Binding, Connection, ConnectionState as Health, Error, Inbox, Prefetch, Published, Session,
-    Topology,
+    Address, Binding, Connection, ConnectionState as Health, Error, Inbox, Prefetch, Published, QueueLoad,
+    Session, Topology,
 };
 use celeriac_protocol::Message;
 
@@ -96,11 +96,25 @@ impl Connection for RedisConnection {
     }
 
     async fn queue_len(&self, queue: &str) -> Result<u64, Error> {
-        if self.is_idle(queue).await? {
+        // A queue without consumers would cost two requests, which matters more to a worker that dozes.
+        if self.state.pulse.doze.is_none() && self.is_idle(queue).await? {
             return Ok(0);
         }
         let len = self.queue("len", queue).await?;
         len.ok_or_else(|| Error::NotFound(format!("queue {queue}")))
+    }
+
+    async fn queue_load(&self, queue: &str) -> Result<QueueLoad, Error> {
+        if self.state.pulse.doze.is_none() && self.is_idle(queue).await? {
+            return Ok(QueueLoad { messages: 0, consumers: 1 });
+        }
+        self.state.check()?;
+        let client = &self.state.client;
+        let mut keys: Vec<_> = client.keys.lists(queue).chain([client.keys.consumers(queue)]).collect();
+        let answer =
+            client.call_with(&client.scripts.queue, &mut keys, |call| call.arg("load").arg(queue)).await?;
+        let counts = redis::from_redis_value(answer).map_err(|_| Error::NotFound(format!("queue {queue}")));
+        counts.map(|(messages, consumers)| QueueLoad { messages, consumers })
     }
 
     async fn browse(&self, queue: &str, limit: usize) -> Result<Vec<Message>, Error> {

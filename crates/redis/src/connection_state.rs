@@ -42,11 +42,13 @@ use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 use crate::client::RedisClient;
-use crate::endpoint::{Endpoint, LostSession};
+use crate::endpoint::{Endpoint, LostOwner, LostSession};
 use crate::lock::lock;
 use crate::owner_name;
+use crate::pulse::Pulse;
 use crate::session_registry::SessionRegistry;
 use crate::signals::EndReason;
+use crate::taken::TakenLeases;
 
 /// For how long after a request that Redis has answered a worker may start tasks. No version reaps an owner that soon.
 pub(crate) const CLAIM: Duration = Duration::from_secs(5);
@@ -56,6 +58,10 @@ pub(crate) struct ConnectionState {
     pub client: RedisClient,
     /// The name under which this connection holds leases.
     pub owner: String,
+    /// That of this process (`owner_name.rs`).
+    pub place: Option<String>,
+    pub pulse: Arc<Pulse>,
+    pub taken: Arc<TakenLeases>,
     pub sessions: SessionRegistry,
     /// The leases that are about to be requeued without counting as delivered, each with the header that it gets.
     pub fresh: Mutex<HashMap<String, Option<(&'static str, u32)>>>,
@@ -64,7 +70,7 @@ pub(crate) struct ConnectionState {
     /// What the tasks of this connection run on.
     pub runtime: &'static Handle,
     /// Shared by all connections of the transport.
-    pub lost_owners: watch::Sender<Vec<String>>,
+    pub lost_owners: watch::Sender<Vec<LostOwner>>,
     pub lost_sessions: Arc<Mutex<Vec<LostSession>>>,
     /// Held while this connection settles some of them.
     pub carrying: tokio::sync::Mutex<()>,
@@ -113,6 +119,9 @@ impl ConnectionState {
         ConnectionState {
             fresh: Mutex::default(),
             owner: owner_name::create(client.keys.namespace.owner_prefix, endpoint.lost_after),
+            place: owner_name::place(),
+            pulse: Arc::new(Pulse::new(endpoint.doze())),
+            taken: Arc::default(),
             client,
             sessions: SessionRegistry::default(),
             holder_changed: Notify::new(),
@@ -233,8 +242,10 @@ impl ConnectionState {
 
     /// Removes this owner, and the queues that go with it.
     async fn leave(&self) {
-        let client = &self.client;
-        if let Err(error) = client.call(&client.scripts.leave, |call| call.arg(&self.owner)).await {
+        let (client, mut keys) = (&self.client, vec![self.client.keys.owned(&self.owner)]);
+        if let Err(error) =
+            client.call_with(&client.scripts.leave, &mut keys, |call| call.arg(&self.owner)).await
+        {
             tracing::debug!("could not take leave of Redis: others will notice: {error}");
             self.note_lost();
         }
@@ -244,7 +255,9 @@ impl ConnectionState {
         for session in lock(&self.lost_sessions).iter_mut() {
             session.carrier.take_if(|carrier| *carrier == self.owner);
         }
-        self.lost_owners.send_modify(|lost| lost.push(self.owner.clone()));
+        let owner =
+            LostOwner { name: self.owner.clone(), taken: self.taken.clone(), mark: self.mark.clone() };
+        self.lost_owners.send_modify(|lost| lost.push(owner));
     }
 
     /// Moves on from Open or Registered, and returns which of them it was; `None` when the connection has ended

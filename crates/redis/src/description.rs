@@ -20,12 +20,13 @@ pub static DESCRIPTION: Description = Description::new("Redis", SCHEMES)
     .check(Check::RedisAcl);
 
 /// `broker_transport_options` that the transport takes as they are ([`Options`](crate::Options)).
-pub(crate) const TAKEN: [&str; 17] = [
+pub(crate) const TAKEN: [&str; 18] = [
     "client_name",
     "fanout_patterns",
     "fanout_prefix",
     "global_keyprefix",
     "health_check_interval",
+    "polling_interval",
     "priority_steps",
     "queue_order_strategy",
     "sep",
@@ -51,7 +52,10 @@ fn read_settings(app: &dyn AppSettings, parameters: &mut Parameters) -> Result<(
     let has_sentinels = parameters.scheme == "sentinel";
     parameters.keeps_own = true;
     for (name, value) in Parameters::entries(app.options()) {
-        if TAKEN.contains(&name) || has_sentinels && SENTINEL.contains(&name) {
+        if name == "polling_interval" {
+            // A worker ignores a value that it cannot use.
+            let _ = parameters.add_value("", name, value);
+        } else if TAKEN.contains(&name) || has_sentinels && SENTINEL.contains(&name) {
             parameters.add_value("", name, value)?;
         } else if name == "sentinel_kwargs" && has_sentinels {
             sentinel_kwargs(value, parameters)?;

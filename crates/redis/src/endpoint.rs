@@ -9,6 +9,7 @@ use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
 
 use crate::keys::Keys;
+use crate::taken::TakenLeases;
 
 /// What the connections of one transport share.
 #[derive(Debug, Clone)]
@@ -16,12 +17,28 @@ pub(crate) struct Endpoint {
     pub target: Target,
     pub keys: Arc<Keys>,
     pub logged: Arc<Logged>,
-    /// The owner names of connections that could not take leave. Any other one requeues what they held.
-    pub lost_owners: watch::Sender<Vec<String>>,
+    /// The connections that could not take leave. Any other one requeues what they held.
+    pub lost_owners: watch::Sender<Vec<LostOwner>>,
     /// It takes over the leases of these before that (`owner/carried.rs`).
     pub lost_sessions: Arc<Mutex<Vec<LostSession>>>,
     /// Set for the connection of a worker.
     pub lost_after: Option<Duration>,
+    pub polling_interval: Option<Duration>,
+}
+
+impl Endpoint {
+    /// For how long a connection may doze (`pulse.rs`). Only a worker's does: others hold locks by being alive.
+    pub fn doze(&self) -> Option<Duration> {
+        self.lost_after.and(self.polling_interval)
+    }
+}
+
+#[derive(Debug, Clone)]
+pub(crate) struct LostOwner {
+    pub name: String,
+    pub taken: Arc<TakenLeases>,
+    /// The server's mark when it connected.
+    pub mark: Option<String>,
 }
 
 /// What the log has said about this server.

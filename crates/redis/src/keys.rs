@@ -62,6 +62,11 @@ impl Keys {
         self.own(&format!("consumers.{queue}"))
     }
 
+    /// The set of the queues that an owner consumes, or that go with it.
+    pub fn owned(&self, owner: &str) -> String {
+        self.own(&format!("owner.{owner}"))
+    }
+
     /// The list through which a message passes on its way to a session that waits in line.
     pub fn handover(&self, queue: &str) -> String {
         self.own(&format!("handover.{queue}"))

@@ -5,7 +5,10 @@
 pub(crate) mod format;
 pub(crate) mod large;
 
+use std::collections::HashMap;
+
 use celeriac_broker::Error;
+use futures_util::future::try_join_all;
 use redis::{Cmd, Value};
 
 use self::format::{Mark, RequeuedMessage};
@@ -181,17 +184,51 @@ fn take_mark(connection: &ConnectionState, tag: &str) -> Mark {
 
 /// The tags of an owner's leases, oldest first.
 pub(crate) async fn leases_of(client: &RedisClient, owner: &str) -> Result<Vec<String>, Error> {
-    let mut tags = Vec::new();
-    scan(client, &format!("{owner}.*"), |tag, _| tags.push(tag)).await?;
+    Ok(leases_of_all(client, &[owner.to_owned()]).await?.remove(owner).unwrap_or_default())
+}
+
+/// The same for several owners, with one scan.
+pub(crate) async fn leases_of_all(
+    client: &RedisClient,
+    owners: &[String],
+) -> Result<HashMap<String, Vec<String>>, Error> {
+    let mut leases: HashMap<_, _> = owners.iter().map(|owner| (owner.clone(), Vec::new())).collect();
+    let glob = match owners {
+        [] => return Ok(leases),
+        [owner] => format!("{owner}.*"),
+        _ => "celeriac*".to_owned(),
+    };
+    let visit = |tag: String, _| {
+        if let Some(tags) = tag.split_once('.').and_then(|(owner, _)| leases.get_mut(owner)) {
+            tags.push(tag);
+        }
+    };
+    scan(client, &glob, visit).await?;
     let order = |tag: &String| -> (u64, u64) {
         let mut numbers = tag.rsplit('.').map(|number| number.parse().unwrap_or(0));
         let number = numbers.next().unwrap_or(0);
         (numbers.next().unwrap_or(0), number)
     };
-    // A scan may return a tag twice.
-    tags.sort_unstable_by_key(order);
-    tags.dedup();
-    Ok(tags)
+    for tags in leases.values_mut() {
+        // A scan may return a tag twice.
+        tags.sort_unstable_by_key(order);
+        tags.dedup();
+    }
+    Ok(leases)
+}
+
+/// Those of these tags that have a lease.
+pub(crate) async fn existing(client: &RedisClient, tags: Vec<String>) -> Result<Vec<String>, Error> {
+    let (index, mut found) = (client.keys.unacked_index(), Vec::new());
+    for batch in tags.chunks(BATCH) {
+        let commands: Vec<_> =
+            batch.iter().map(|tag| redis::cmd("ZSCORE").arg(&index).arg(tag).clone()).collect();
+        let times = try_join_all(commands.iter().map(|command| client.query(command))).await?;
+        found.extend(
+            batch.iter().zip(times).filter(|(_, time)| *time != Value::Nil).map(|(tag, _)| tag.clone()),
+        );
+    }
+    Ok(found)
 }
 
 /// Visits the leases whose tags match a glob, each at least once and with its time. Returns how many calls that took.

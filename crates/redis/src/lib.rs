@@ -32,11 +32,13 @@ mod namespace;
 mod options;
 mod owner;
 mod owner_name;
+mod pulse;
 mod reply;
 mod scripts;
 mod session;
 mod session_registry;
 mod signals;
+mod taken;
 mod transport;
 
 pub use celeriac_redis_client::Credentials;

@@ -1,6 +1,6 @@
 //! Owners: connections that hold leases.
 //!
-//! An owner sends regular heartbeats ([`heartbeat`]). Every other owner sees when heartbeats stop; one of them
+//! An owner sends regular heartbeats ([`heartbeat`]). Others see when they stop ([`verdict`]); one of them
 //! reaps the dead owner ([`reaper`]): its messages are requeued, and the queues that go with it are deleted. Python
 //! workers send no heartbeats; their messages are requeued after the visibility timeout ([`sweeper`]). Owners of
 //! another namespace are judged by their leases ([`foreign`]). A worker that connects again keeps the leases of its
@@ -14,6 +14,7 @@ mod redis_lock;
 pub(crate) mod shared_queues;
 mod sweeper;
 mod vanished;
+mod verdict;
 
 use std::sync::Arc;
 
@@ -22,6 +23,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
+use self::heartbeat::Request;
 use crate::connection_state::{CLAIM, ConnectionState};
 
 /// Makes a connection an owner, unless it is one.
@@ -37,7 +39,7 @@ pub(crate) async fn confirm_fetch(connection: &ConnectionState, asked: Instant) 
     connection.confirm_claim(asked);
     if asked.elapsed() > CLAIM / 2 {
         let asked = Instant::now();
-        match heartbeat::send(connection, false).await {
+        match heartbeat::send(connection, Request::default()).await {
             Ok(_) => connection.confirm_claim_again(asked),
             Err(error @ Error::Lost(_)) => return Err(error),
             // The fetched messages are leased, and return to their queues without a claim.
@@ -49,7 +51,7 @@ pub(crate) async fn confirm_fetch(connection: &ConnectionState, asked: Instant) 
 
 /// Sends the first heartbeat, and starts the tasks of an owner.
 async fn start(connection: &Arc<ConnectionState>) -> Result<Vec<JoinHandle<()>>, Error> {
-    heartbeat::send(connection, true).await?;
+    heartbeat::send(connection, Request { is_first: true, ..Request::default() }).await?;
     // One report waits while the reaper works. Owners that do not fit are reported with the next heartbeat.
     let (reports, receiver) = mpsc::channel(1);
     let heartbeat = heartbeat::run(Arc::downgrade(connection), reports);

@@ -39,7 +39,12 @@ pub(crate) fn is_worker(owner: &str) -> bool {
 
 /// The silence that an owner may keep beyond the usual one: none, unless it is a worker that may be alive.
 pub(crate) fn allowed_silence(owner: &str) -> Duration {
-    let is_gone = |at: &str, process| place().as_deref() == Some(at) && Presence::claim(process).is_some();
+    allowed_silence_at(place().as_deref(), owner)
+}
+
+/// The same for a caller that knows its [`place`], which takes three files to find out.
+pub(crate) fn allowed_silence_at(place: Option<&str>, owner: &str) -> Duration {
+    let is_gone = |at: &str, process| place == Some(at) && Presence::claim(process).is_some();
     parse(owner)
         .filter(|(at, process, _)| !is_gone(at, process))
         .map_or(Duration::ZERO, |(.., silence)| silence)
@@ -50,7 +55,7 @@ fn parse(owner: &str) -> Option<(&str, &str, Duration)> {
     Some((place, process, Duration::from_secs(seconds.parse().ok()?)))
 }
 
-fn place() -> Option<String> {
+pub(crate) fn place() -> Option<String> {
     Some(presence::place()?.get(..DIGITS)?.to_owned())
 }
 

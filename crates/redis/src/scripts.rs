@@ -4,15 +4,24 @@
 //! Scripts have no shebang, get at least one key, and use only the keys that they get: Dragonfly and ElastiCache
 //! Serverless refuse others. `common.lua` says how a script asks for keys that follow from stored data.
 
+use std::sync::OnceLock;
+
 use crate::keys::Keys;
 
 /// A script, and the hash by which Redis knows it after the first call.
 #[derive(Debug)]
 pub(crate) struct Script {
     pub code: String,
-    pub hash: String,
+    hash: OnceLock<String>,
     /// The keys that every call declares, before those of the call.
     pub keys: Vec<String>,
+}
+
+impl Script {
+    /// A connection uses few of the scripts, so it computes no hash in advance.
+    pub fn hash(&self) -> &str {
+        self.hash.get_or_init(|| redis::Script::new(&self.code).get_hash().to_owned())
+    }
 }
 
 /// All scripts, for the keys of one connection.
@@ -63,9 +72,8 @@ impl Scripts {
         let deadlines = keys.has_deadlines.then(|| keys.prefixed("_kombu.binding_deadlines"));
         // A full Redis refuses it if its first write adds something.
         let plain = |code: &str, keys: &[&String]| {
-            let code = format!("{head}{code}");
-            let hash = redis::Script::new(&code).get_hash().to_owned();
-            Script { code, hash, keys: keys.iter().copied().cloned().collect() }
+            let (code, keys) = (format!("{head}{code}"), keys.iter().copied().cloned().collect());
+            Script { code, hash: OnceLock::new(), keys }
         };
         // Frees memory or moves messages between keys. It also gets the key of the owners.
         let always = |code: &str, keys: &[&String]| {

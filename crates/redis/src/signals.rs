@@ -60,12 +60,14 @@ impl Signals {
         let mut pending = self.pending();
         let watched: Vec<_> = keys.into_iter().flatten().filter(|key| pending.lists.contains(*key)).collect();
         if keys.is_none() || !watched.is_empty() {
-            pending.changed_lists.get_or_insert_default().extend(watched.into_iter().cloned());
+            let names = watched.into_iter().cloned().chain(keys.is_none().then(Vec::new));
+            pending.changed_lists.get_or_insert_default().extend(names);
             self.notify.notify_one();
         }
     }
 
-    /// `None` unless a list has changed since the last call. The set has those that Redis has named.
+    /// `None` unless a list has changed since the last call. The set has those that Redis has named, and an empty
+    /// name if any other may have changed.
     pub fn take_changed_lists(&self) -> Option<HashSet<Vec<u8>>> {
         self.pending().changed_lists.take()
     }
@@ -114,7 +116,7 @@ mod tests {
         assert_eq!(signals.take_changed_lists(), Some(keys("q3").into()));
         assert_eq!(signals.take_changed_lists(), None);
         signals.lists_changed(None);
-        assert_eq!(signals.take_changed_lists(), Some(HashSet::new()));
+        assert_eq!(signals.take_changed_lists(), Some(keys("").into()));
     }
 
     #[test]

@@ -14,6 +14,7 @@ use crate::endpoint::Endpoint;
 use crate::io::IO;
 use crate::keys::Keys;
 use crate::options::Options;
+use crate::pulse::polling_interval;
 
 /// How long connecting, and then the answer, may take in a check whether the server is back.
 const READY_TIMEOUT: Duration = Duration::from_secs(1);
@@ -43,7 +44,9 @@ impl RedisTransport {
         let keys = Arc::new(Keys::new(options, target.database(), target.is_sentinel()));
         let (logged, lost_owners) = (Arc::default(), tokio::sync::watch::Sender::default());
         let (lost_sessions, lost_after) = (Arc::default(), None);
-        let endpoint = Endpoint { target, keys, logged, lost_owners, lost_sessions, lost_after };
+        let polling_interval = polling_interval(&urls.first);
+        let endpoint =
+            Endpoint { target, keys, logged, lost_owners, lost_sessions, lost_after, polling_interval };
         Ok(RedisTransport { endpoint })
     }
 

@@ -87,6 +87,46 @@ async fn a_session_that_has_missed_a_message_gets_one_turn() {
 }
 
 #[tokio::test]
+async fn in_a_crowd_a_message_for_another_consumer_causes_no_fetch() {
+    let (server, sender) = server().await;
+    let crowd = "for number = 1, 500 do redis.call('SADD', 'celeriac.consumers.q', 'other.' .. number) end";
+    server.cli(&["EVAL", crowd, "0"]);
+    let connection = connect(&server.url(0)).await;
+    let (_session, mut inbox) = consume(&connection, Prefetch::Session(9), &["q"]).await;
+    send(&sender, "q", "alone").await;
+    next(&mut inbox).await;
+    let _rivals: Vec<_> = (0..40).map(|_| rival(&server, "q")).collect();
+    eventually(DEADLINE, "all rivals are blocked", || (blocked(&server, "brpop").len() == 40).then_some(()));
+    // Only a fetch reads the declaration of a queue.
+    let fetches = || {
+        let statistics = server.cli(&["INFO", "commandstats"]);
+        statistics
+            .split("cmdstat_hget:calls=")
+            .nth(1)
+            .unwrap()
+            .split(',')
+            .next()
+            .unwrap()
+            .parse::<u32>()
+            .unwrap()
+    };
+    let before = fetches();
+    for _ in 0..40 {
+        let known = fetches();
+        server.cli(&["LPUSH", "q", "theirs"]);
+        eventually(DEADLINE, "a miss, or a place in line", || {
+            (fetches() > known || !blocked(&server, "brpoplpush").is_empty()).then_some(())
+        });
+    }
+    assert!(fetches() - before < 20, "{} fetches", fetches() - before);
+    for (list, text) in [("q", "first"), ("q\x06\x169", "of another list"), ("q", "second")] {
+        until_in_line(&server, 1);
+        server.cli(&["LPUSH", list, text]);
+        assert_eq!(body(&next(&mut inbox).await), text);
+    }
+}
+
+#[tokio::test]
 async fn quiet_lists_give_their_few_sockets_to_a_busy_one() {
     let (server, sender) = server().await;
     let (connection, queues) = (connect(&server.url(0)).await, ["a", "b", "c", "d", "e", "q"]);

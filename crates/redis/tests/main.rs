@@ -5,6 +5,7 @@
 
 mod conformance;
 mod faults;
+mod fleet;
 mod leases;
 mod ledgers;
 mod line;

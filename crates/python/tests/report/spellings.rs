@@ -77,12 +77,13 @@ fn options_of_redis_are_read_as_kombu_reads_them() {
 fn options_of_redis_s_sockets_are_obeyed_or_named() {
     let report = with(
         "broker_url='redis://one', broker_transport_options={'socket_keepalive': 1, 'health_check_interval': 4, \
-         'socket_keepalive_options': {4: 7, 2: 1200}, 'polling_interval': 9}",
+         'socket_keepalive_options': {4: 7, 2: 1200}, 'polling_interval': 9, 'region': 'x'}",
     );
     let (url, unsupported) = (report.read.url, report.read.unsupported);
-    assert!(url.ends_with("?socket_keepalive=true&health_check_interval=4&tcp_keepidle=7"), "{url}");
+    let query = "?socket_keepalive=true&health_check_interval=4&tcp_keepidle=7&polling_interval=9";
+    assert!(url.ends_with(query), "{url}");
     let note = |name| format!("broker_transport_options: {name} has no effect on Redis");
-    assert_eq!(unsupported, ["2 in socket_keepalive_options", "polling_interval"].map(note));
+    assert_eq!(unsupported, ["2 in socket_keepalive_options", "region"].map(note));
 }
 
 #[test]

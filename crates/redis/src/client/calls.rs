@@ -80,7 +80,7 @@ impl RedisClient {
             arguments(&mut call);
             call
         };
-        match self.send(&call("EVALSHA", &script.hash)).await {
+        match self.send(&call("EVALSHA", script.hash())).await {
             Err(error) if error.code() == Some("NOSCRIPT") => self.send(&call("EVAL", &script.code)).await,
             answer => answer,
         }

@@ -48,13 +48,15 @@ pub(super) async fn declare(
     topology: &Topology,
 ) -> Result<(), Error> {
     let entries = entries(&lock(declarations), topology)?;
+    let (client, mut keys) = (&connection.client, Vec::new());
     if entries.iter().any(|[kind, _, _, flags, _]| kind == "q" && !flags.is_empty()) {
         // Exclusive and auto-delete queues go with their owner.
         owner::register(connection).await?;
+        keys.push(client.keys.owned(&connection.owner));
     }
-    let client = &connection.client;
-    let call =
-        client.call(&client.scripts.declare, |call| call.arg(&connection.owner).arg(entries.as_flattened()));
+    let call = client.call_with(&client.scripts.declare, &mut keys, |call| {
+        call.arg(&connection.owner).arg(entries.as_flattened())
+    });
     let answer: Vec<String> = redis::from_redis_value(call.await?)
         .map_err(|error| Error::NotAccepted(format!("unexpected reply from Redis: {error}")))?;
     let (status, rest) = answer.split_first().map_or(("", &[][..]), |(status, rest)| (status.as_str(), rest));

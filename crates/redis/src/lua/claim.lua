@@ -7,16 +7,17 @@ if not payload then
 end
 -- For a full Redis.
 redis.call('ZREM', owners, '')
-local all, is_consumer, now = redis.call('SMEMBERS', consumers), false, redis.call('TIME')[1] + 1
-for _, one in ipairs(all) do
-    is_consumer = is_consumer or one == me or one == me .. '!'
-end
-local is_alive = now - (redis.call('ZSCORE', owners, owner) or 0) / 1000 < 6
-if is_consumer and is_alive and is_claimed == 0 then
+local now, last_seen = redis.call('TIME')[1] + 1, (redis.call('ZSCORE', owners, owner) or 0) / 1000
+local is_consumer = redis.call('SISMEMBER', consumers, me) == 1 or redis.call('SISMEMBER', consumers, me .. '!') == 1
+if is_consumer and now - last_seen < 6 and is_claimed == 0 then
     redis.call('HSET', unacked, tag, '[' .. payload .. suffix)
     redis.call('ZADD', index, now, tag)
+    if last_seen > now then
+        redis.call('ZADD', owners, (now - 1) * 1000, owner)
+    end
 else
     redis.call('RPUSH', list, payload)
 end
 redis.call('LTRIM', handover, 0, -2)
-return { 1, #all }
+local count = redis.pcall('SCARD', consumers)
+return { 1, type(count) == 'number' and count or #redis.call('SMEMBERS', consumers) }

@@ -1,8 +1,10 @@
 -- Precedes every script. Before it stand PREFIX, OWN, SEP, STEPS, UNACKED, INDEX and HAS_DEADLINES (`keys.rs`).
 local BINDING, PERMANENT = PREFIX .. '_kombu.binding.', PREFIX .. '_kombu.binding_permanent.'
 local DEADLINES = PREFIX .. '_kombu.binding_deadlines'
--- OWNERS: a sorted set of all owners with the time of their last heartbeat in ms, 0 when they are being reaped.
--- OWNED .. owner: the queues that the owner consumes or that go with it. CONSUMERS .. queue: the sessions that consume it.
+-- OWNERS: a sorted set of all owners with the time of their last heartbeat in ms, 0 when they are being reaped. The time
+-- of an owner that dozes is that of its next heartbeat. CONSUMERS .. queue: the sessions that consume the queue.
+-- OWNED .. owner: the queues that the owner consumes or that go with it, and 'CONSUMER QUEUE' for each of its subscriptions.
+-- Earlier releases record no subscriptions there, and take these entries for queues that do not exist.
 -- BOUND .. queue: its bindings.
 local OWNERS, OWNED, CONSUMERS, BOUND = OWN .. 'owners', OWN .. 'owner.', OWN .. 'consumers.', OWN .. 'bound.'
 -- Declarations: 'expires|flags|owner|arguments' for each queue, 'kind|owner|arguments' for each exchange.
@@ -56,9 +58,10 @@ local function is_alive(owner)
 end
 
 -- Whether an owner is registered. One that was reaped is not, even if it still runs: it may not have noticed yet.
+-- Also returns its time.
 local function is_registered(owner)
-    local last_seen = redis.call('ZSCORE', OWNERS, owner)
-    return last_seen and tonumber(last_seen) > 0
+    local last_seen = tonumber(redis.call('ZSCORE', OWNERS, owner) or 0)
+    return last_seen > 0, last_seen
 end
 
 local function need_lists(queue)

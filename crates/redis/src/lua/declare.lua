@@ -22,6 +22,11 @@ local function kind_of(exchange)
     end
 end
 
+-- An owner that dozes may have died long ago, and its successor needs the mailbox of the same name.
+local function keeps(row)
+    return is_alive(row.owner) and not (row.exclusive and row.fanout and select(2, is_registered(row.owner)) > millis())
+end
+
 for _, entry in ipairs(entries) do
     local letter, name = entry[1], entry[2]
     if letter == 'x' then
@@ -36,7 +41,7 @@ for _, entry in ipairs(entries) do
         kinds[name] = entry[3]
     elseif letter == 'q' then
         local row = queue_row(name)
-        if row and row.owner ~= me and is_alive(row.owner) then
+        if row and row.owner ~= me and keeps(row) then
             if row.exclusive then
                 return { 'refused', name }
             elseif row.declared ~= "" and row.declared ~= entry[5] then
@@ -84,7 +89,8 @@ for _, entry in ipairs(entries) do
         local row = queue_row(name)
         -- The first owner keeps the queue while it is alive.
         local owner = row and is_alive(row.owner) and row.owner or me
-        local flags = entry[4] .. (row and row.fanout and 'f' or '')
+        local is_sole = entry[4]:find('a') and (not row or row.sole and (row.owner == me or not is_registered(row.owner)))
+        local flags = entry[4] .. (row and row.fanout and 'f' or '') .. (is_sole and 's' or '')
         redis.call('HSET', QUEUES, name, entry[3] .. '|' .. flags .. '|' .. owner .. '|' .. entry[5])
         if entry[4] ~= '' then
             redis.call('SADD', OWNED .. me, name)

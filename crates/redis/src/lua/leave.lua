@@ -8,9 +8,11 @@ local function owns(other, queue)
         and redis.call('SADD', OWNED .. other, queue)
 end
 
-local function has_heir(queue)
-    others = others or redis.call('ZRANGE', OWNERS, 0, -1)
-    for _, other in ipairs(others) do
+local function has_heir(queue, row)
+    if not row.sole then
+        others = others or redis.call('ZRANGE', OWNERS, 0, -1)
+    end
+    for _, other in ipairs(row.sole and { row.owner } or others) do
         if other ~= owner and need(OWNED .. other) and owns(other, queue) and is_alive(other) then
             return true
         end
@@ -18,19 +20,23 @@ local function has_heir(queue)
     return false
 end
 
-local leaving, deletions = {}, {}
-for _, queue in ipairs(need(OWNED .. owner) and redis.call('SMEMBERS', OWNED .. owner) or {}) do
-    local is_consumed = not need(CONSUMERS .. queue)
-    for _, consumer in ipairs(is_consumed and {} or redis.call('SMEMBERS', CONSUMERS .. queue)) do
+-- Returns whether others consume the queue. Without `own`, the owner may be of a release that records no subscriptions.
+local function remove_consumers(queue, own)
+    for _, consumer in ipairs(own or redis.call('SMEMBERS', CONSUMERS .. queue)) do
         if consumer:sub(1, #owner + 1) == owner .. '.' then
-            leaving[#leaving + 1] = { CONSUMERS .. queue, consumer }
-        else
-            is_consumed = true
+            redis.call('SREM', CONSUMERS .. queue, consumer)
         end
     end
+    return redis.call('EXISTS', CONSUMERS .. queue) == 1
+end
+
+-- The consumers go even if keys are missing. The owner has ended, and stays listed until all is done.
+local deletions, subscriptions, queues = {}, owned_by(owner)
+for _, queue in ipairs(queues) do
+    local is_consumed = not need(CONSUMERS .. queue) or remove_consumers(queue, subscriptions[queue])
     local row = queue_row(queue)
     if row and (row.exclusive and row.owner == owner
-        or not is_consumed and is_auto_deleted(queue, row) and not has_heir(queue)) then
+        or not is_consumed and is_auto_deleted(queue, row) and not has_heir(queue, row)) then
         deletions[#deletions + 1] = plan_deletion(queue)
     end
 end
@@ -38,9 +44,6 @@ if is_incomplete then
     return needed
 end
 
-for _, consumer in ipairs(leaving) do
-    redis.call('SREM', unpack(consumer))
-end
 for _, delete in ipairs(deletions) do
     delete()
 end

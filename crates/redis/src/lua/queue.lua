@@ -13,29 +13,32 @@ local function delete()
     return 0
 end
 
+-- A queue with more consumers is not searched for dead ones, which leave when their owner is reaped. It has no exclusive
+-- consumer either, because that is always alone.
+local FEW = 8
+
 -- A consumer is 'owner.session', followed by '!' when it is exclusive.
 local function is_mine(other)
     return other == consumer or other == consumer .. '!'
 end
 
-local function consumers()
-    need(OWNED .. me)
-    return need(CONSUMERS .. queue) and redis.call('SMEMBERS', CONSUMERS .. queue) or {}
-end
-
 local function unsubscribe()
-    local row, is_consumed, is_consumed_by_me = queue_row(queue), false, false
-    for _, other in ipairs(consumers()) do
-        if not is_mine(other) then
-            is_consumed = true
-            is_consumed_by_me = is_consumed_by_me or other:sub(1, #me + 1) == me .. '.'
-        end
+    local row, subscriptions, is_consumed_by_me = queue_row(queue), owned_by(me), false
+    for _, other in ipairs(subscriptions[queue] or {}) do
+        is_consumed_by_me = is_consumed_by_me or not is_mine(other)
     end
-    local delete_queue = not is_incomplete and row and not is_consumed and is_auto_deleted(queue, row) and plan_deletion(queue)
+    need(CONSUMERS .. queue)
     if is_incomplete then
         return needed
     end
+    -- The consumer goes even if keys are missing. Its owner keeps the queue until all is done.
     redis.call('SREM', CONSUMERS .. queue, consumer, consumer .. '!')
+    local is_unused = row and redis.call('EXISTS', CONSUMERS .. queue) == 0
+    local delete_queue = is_unused and is_auto_deleted(queue, row) and plan_deletion(queue)
+    if is_incomplete then
+        return needed
+    end
+    redis.call('SREM', OWNED .. me, consumer .. ' ' .. queue, consumer .. '! ' .. queue)
     -- An owner keeps the queues that go with it, whether it consumes them or not.
     if delete_queue or not row or not is_consumed_by_me and not row.exclusive and not row.auto_delete then
         redis.call('SREM', OWNED .. me, queue)
@@ -53,13 +56,19 @@ local function subscribe()
     elseif not exists(queue) then
         return -1
     end
-    local row, others = queue_row(queue), consumers()
+    local row = queue_row(queue)
+    need(OWNED .. me)
+    need(CONSUMERS .. queue)
     if is_incomplete then
         return needed
     elseif row and row.exclusive and row.owner ~= me and is_alive(row.owner) then
         return -2
     end
-    for _, other in ipairs(others) do
+    -- Earlier releases needed no SCARD, so a user may lack it.
+    local count = redis.pcall('SCARD', CONSUMERS .. queue)
+    count = type(count) == 'number' and count or #redis.call('SMEMBERS', CONSUMERS .. queue)
+    local is_searched = count > 0 and (count <= FEW or exclusive == '1')
+    for _, other in ipairs(is_searched and redis.call('SMEMBERS', CONSUMERS .. queue) or {}) do
         local owner = other:match('^(.*)%.')
         if not owner or owner ~= me and not is_alive(owner) then
             redis.call('SREM', CONSUMERS .. queue, other)
@@ -70,9 +79,10 @@ local function subscribe()
     if not row then
         redis.call('HSET', QUEUES, queue, '||' .. me .. '|')
     end
-    redis.call('SADD', CONSUMERS .. queue, exclusive == '1' and consumer .. '!' or consumer)
-    redis.call('SADD', OWNED .. me, queue)
-    return #others + 1
+    local member = exclusive == '1' and consumer .. '!' or consumer
+    redis.call('SADD', CONSUMERS .. queue, member)
+    redis.call('SADD', OWNED .. me, queue, member .. ' ' .. queue)
+    return count + 1
 end
 
 local function count_or_purge()
@@ -92,6 +102,21 @@ local function count_or_purge()
     return count
 end
 
+-- Returns the messages, and the consumers that live. It is for queues with few consumers, and counts no more than those.
+local function load()
+    need(CONSUMERS .. queue)
+    local count, living = count_or_purge(), 0
+    if is_incomplete or count == -1 then
+        return is_incomplete and needed or count
+    end
+    for index, other in ipairs(redis.call('SMEMBERS', CONSUMERS .. queue)) do
+        if index <= FEW and is_alive(other:match('^(.*)%.') or '') then
+            living = living + 1
+        end
+    end
+    return { count, living }
+end
+
 local actions = { delete = delete, delete_fanout = delete, unsubscribe = unsubscribe, subscribe = subscribe,
-    len = count_or_purge, purge = count_or_purge }
+    len = count_or_purge, load = load, purge = count_or_purge }
 return actions[action]()

@@ -1,6 +1,7 @@
 -- Functions for the scripts that declare, bind and delete queues.
 
--- The flags are 'e' for exclusive, 'a' for auto-delete, and 'f' for a queue of a fan-out exchange, which has no lists.
+-- The flags are 'e' for exclusive, 'a' for auto-delete, 'f' for a queue of a fan-out exchange, which has no lists, and 's' for an
+-- auto-delete queue that no other registered owner has declared. A declaration of an earlier release removes the 's'.
 local function queue_row(queue)
     local row = redis.call('HGET', QUEUES, queue)
     if not row then
@@ -8,7 +9,22 @@ local function queue_row(queue)
     end
     local expires, flags, owner, declared = row:match('^(%d*)|(%a*)|([^|]*)|(.*)$')
     return { expires = tonumber(expires), exclusive = flags:find('e'), auto_delete = flags:find('a'), fanout = flags:find('f'),
-        owner = owner, declared = declared }
+        sole = flags:find('s'), owner = owner, declared = declared }
+end
+
+-- The subscriptions that OWNED records, as the consumers of each queue, and the queues that it names.
+local function owned_by(owner)
+    local subscriptions, queues = {}, {}
+    for _, entry in ipairs(need(OWNED .. owner) and redis.call('SMEMBERS', OWNED .. owner) or {}) do
+        if entry:sub(1, #owner + 1) == owner .. '.' then
+            local consumer, queue = entry:match('^(%S*) ?(.*)$')
+            subscriptions[queue] = subscriptions[queue] or {}
+            table.insert(subscriptions[queue], consumer)
+        else
+            queues[#queues + 1] = entry
+        end
+    end
+    return subscriptions, queues
 end
 
 local function need_table(exchange)

@@ -1,6 +1,6 @@
 -- Postpones the deadlines of the bindings of an owner's expiring queues. ARGV: the owner.
 local bindings = {}
-for _, queue in ipairs(need(OWNED .. ARGV[1]) and redis.call('SMEMBERS', OWNED .. ARGV[1]) or {}) do
+for _, queue in ipairs(select(2, owned_by(ARGV[1]))) do
     local row = queue_row(queue)
     for _, binding in ipairs(row and row.expires and bindings_of(queue) or {}) do
         bindings[#bindings + 1] = { queue, unpack(binding) }

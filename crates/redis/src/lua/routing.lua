@@ -34,7 +34,13 @@ end
 -- The queues that an exchange routes a key to, each once. A binding with a pattern belongs to a topic exchange; the pattern
 -- itself is the expression by which Python matches.
 local function route(exchange, key)
-    local queues, seen = {}, {}
+    -- Each client of remote control binds a queue that is named after its key (`kombu/pidbox.py`, `get_reply_queue`). The table
+    -- has thousands of these in a large fleet.
+    local queues, seen, reply_queue = {}, {}, exchange:match('^reply%..*%.pidbox$') and key .. '.' .. exchange
+    if reply_queue and need(BINDING .. exchange)
+        and redis.pcall('SISMEMBER', BINDING .. exchange, key .. SEP .. SEP .. reply_queue) == 1 then
+        return { reply_queue }
+    end
     for _, member in ipairs(need(BINDING .. exchange) and redis.call('SMEMBERS', BINDING .. exchange) or {}) do
         local one = member:find(SEP, 1, true)
         local two = one and member:find(SEP, one + #SEP, true)

@@ -41,7 +41,11 @@ for _ = 1, tonumber(ARGV[at]) do
     at = at + 4
 end
 
-if ARGV[at + 1] and not is_registered(prefix:match('^[^.]*')) then
+local owner, is_known, last_seen = prefix:match('^[^.]*'), true, 0
+if ARGV[at + 1] then
+    is_known, last_seen = is_registered(owner)
+end
+if not is_known then
     return false
 end
 local queues = {}
@@ -104,6 +108,11 @@ local function take(index, step, count)
             return
         end
         time = time or lease_time()
+        if last_seen > time * 1000 then
+            -- The owner dozes no longer, so that its death is noticed as soon as any other.
+            last_seen = millis()
+            redis.call('ZADD', OWNERS, last_seen, owner)
+        end
         local group, leases, scores, taken = { index, number }, {}, {}, 0
         for _, payload in ipairs(found) do
             local tag = prefix .. number

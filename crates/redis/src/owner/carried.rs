@@ -10,8 +10,8 @@ use tokio::time::Instant;
 use super::vanished;
 use crate::connection_state::ConnectionState;
 use crate::endpoint::LostSession;
-use crate::leases;
 use crate::lock::lock;
+use crate::{leases, taken};
 
 /// The time between two looks whether a carried task has ended.
 pub(super) const LOOK: Duration = Duration::from_millis(50);
@@ -89,6 +89,8 @@ async fn update(
     held: &[u64],
 ) -> Result<(), Error> {
     let (client, Some(own)) = (&connection.client, prefixes.last()) else { return Ok(()) };
+    let session = own.rsplit('.').nth(1).and_then(|id| id.parse().ok()).unwrap_or_default();
+    held.iter().for_each(|tag| connection.taken.add(session, taken::one(tag)));
     for prefix in prefixes {
         let ended: Vec<_> = acknowledged.iter().map(|tag| format!("{prefix}{tag}")).collect();
         leases::end(client, &ended).await?;
@@ -99,7 +101,9 @@ async fn update(
         }
     }
     let before = carried.iter().flat_map(|(tags, _)| tags);
-    let returned = before.filter(|tag| held.binary_search(tag).is_err()).map(|tag| format!("{own}{tag}"));
+    let returned = before.filter(|tag| held.binary_search(tag).is_err());
     // The acknowledged ones are gone by now.
-    leases::requeue(connection, returned.collect(), None).await.map(drop)
+    leases::requeue(connection, returned.clone().map(|tag| format!("{own}{tag}")).collect(), None).await?;
+    connection.taken.remove(session, returned.map(taken::one));
+    Ok(())
 }

@@ -1,128 +1,204 @@
 //! Sends the heartbeats of an owner, and detects owners whose heartbeats have stopped. This task does nothing else,
 //! so that nothing delays a heartbeat.
 //!
-//! Hosted servers bill by command, so an idle owner skips every second heartbeat. It skips none while it is busy, because
-//! its claim would then end after a shorter stall, or while another owner is late, whose messages would return later.
+//! A Redis that answers nothing gets no further heartbeat, and one that answers slowly is not asked for late owners.
 
-use std::collections::HashMap;
+use std::pin::pin;
 use std::sync::Weak;
 use std::time::Duration;
 
 use celeriac_broker::Error;
+use futures_util::stream::{FuturesUnordered, StreamExt};
 use redis::Value;
 use tokio::sync::mpsc;
-use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
+use tokio::time::{Instant, sleep, sleep_until};
 
+use super::verdict::{Silence, Verdict, Watch};
 use crate::connection_state::{CLAIM, ConnectionState};
 use crate::error::is_temporary;
-use crate::owner_name::allowed_silence;
+use crate::owner_name;
+use crate::pulse::{IDLE_INTERVAL, INTERVAL};
 
-/// Time between two heartbeats. With the 6 s of `common.lua`, a silent owner is found within 9 s.
-const INTERVAL: Duration = Duration::from_millis(1500);
-/// After a long outage of Redis, every worker has been silent for too long. Each gets this time to come back.
-const COMEBACK: Duration = Duration::from_secs(15);
-
-/// Owners whose heartbeats have stopped, each with the time of the last one, as Redis wrote it.
-pub(super) type SilentOwners = HashMap<String, String>;
-
-/// An owner, the time of its last heartbeat, and the milliseconds since then.
-type Silence = (String, String, u64);
-
-/// Since when this connection sees each owner with its last heartbeat.
-#[derive(Default)]
-struct Suspects(HashMap<(String, String), Instant>);
-
-impl Suspects {
-    /// Returns the dead ones. A second look tells them from a pause of Redis or of this machine.
-    fn update(&mut self, silent: Vec<Silence>, now: Instant) -> SilentOwners {
-        let (known, mut dead) = (std::mem::take(&mut self.0), SilentOwners::new());
-        for (owner, last_seen, millis) in silent {
-            let (allowed, suspect) = (allowed_silence(&owner), (owner, last_seen));
-            let since = known.get(&suspect).copied();
-            let is_watched = since.is_some_and(|since| now - since >= COMEBACK.min(allowed / 4));
-            if is_watched && Duration::from_millis(millis) >= allowed {
-                dead.extend([suspect.clone()]);
-            }
-            self.0.insert(suspect, since.unwrap_or(now));
-        }
-        dead
-    }
+/// What a heartbeat does besides renewing (`heartbeat.lua`).
+#[derive(Clone, Copy, Default)]
+pub(super) struct Request {
+    pub is_first: bool,
+    pub look: Look,
+    /// Where the last look has ended.
+    pub offset: u64,
+    pub doze: Option<Duration>,
 }
 
-/// Sends a heartbeat. Returns whether any owner is late, and the others that have sent none for 6 s.
+/// Which late owners a heartbeat returns, if there are more than a few.
+#[derive(Clone, Copy, Default, PartialEq)]
+pub(super) enum Look {
+    #[default]
+    None,
+    /// A sample.
+    Some,
+    /// A sample of more names, when it is likely that one is dead.
+    Many,
+    /// Only for the one owner that reaps.
+    All,
+}
+
+pub(super) struct Answer {
+    is_on_time: bool,
+    dozes: bool,
+    offset: u64,
+    has_more: bool,
+    pub late: Vec<Silence>,
+}
+
+/// What the reaper learns of each answered heartbeat.
+pub(super) struct Report {
+    pub verdict: Verdict,
+    /// Whether the verdict rests on a sample.
+    pub has_more: bool,
+    pub watch: Watch,
+    pub dozes: bool,
+}
+
+/// Sends a heartbeat.
 ///
 /// # Errors
 /// [`Error::Lost`] also when others have reaped this owner; only the first heartbeat registers one.
-pub(super) async fn send(
-    connection: &ConnectionState,
-    is_first: bool,
-) -> Result<(bool, Vec<Silence>), Error> {
+pub(super) async fn send(connection: &ConnectionState, request: Request) -> Result<Answer, Error> {
     let (client, asked) = (&connection.client, Instant::now());
-    let call =
-        client.call(&client.scripts.heartbeat, |call| call.arg(&connection.owner).arg(u8::from(is_first)));
+    let look = match request.look {
+        Look::None => "none",
+        Look::Some => "some",
+        Look::Many => "many",
+        Look::All => "all",
+    };
+    // A client's user may have no access to the leases.
+    let mut keys = request.doze.iter().map(|_| client.keys.unacked_index()).collect();
+    let call = client.call_with(&client.scripts.heartbeat, &mut keys, |call| {
+        call.arg(&connection.owner).arg(u8::from(request.is_first)).arg(look);
+        call.arg(connection.place.as_deref().unwrap_or_default()).arg(request.offset);
+        call.arg(request.doze.unwrap_or_default().as_millis().to_string())
+    });
     let answer = call.await?;
     if answer == Value::Nil {
         return Err(connection.reaped());
     }
     connection.confirm_claim(asked);
-    Ok(redis::from_redis_value(answer).unwrap_or_default())
+    let (is_on_time, dozes, offset, has_more, late) = redis::from_redis_value(answer).unwrap_or_default();
+    Ok(Answer { is_on_time, dozes, offset, has_more, late })
 }
 
-/// Runs for as long as the connection exists, and reports dead owners.
-pub(super) async fn run(connection: Weak<ConnectionState>, dead: mpsc::Sender<SilentOwners>) {
-    let mut ticks = interval(INTERVAL);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    ticks.tick().await;
-    let (mut suspects, mut skips_until) = (Suspects::default(), Instant::now());
-    loop {
-        ticks.tick().await;
+/// Runs for as long as the connection exists.
+pub(super) async fn run(connection: Weak<ConnectionState>, reports: mpsc::Sender<Report>) {
+    let mut heart = Heart::new();
+    while heart.rest(&connection).await.is_some() {
         let Some(connection) = connection.upgrade() else { return };
-        let now = Instant::now();
-        if now < skips_until && !connection.sessions.is_any_busy() {
-            continue;
-        }
-        // Behind a large message an answer may be late. Redis gets the next heartbeat all the same, and the late answer
-        // still confirms the claim.
-        let sender = connection.clone();
-        let sending = tokio::spawn(async move { timeout(CLAIM, send(&sender, false)).await });
-        let Ok(Ok(Ok(answer))) = timeout(INTERVAL, sending).await else { continue };
-        match answer {
-            Ok((is_any_late, silent)) => {
-                if !is_any_late {
-                    // By the clock, so that the first heartbeat after a stall is never skipped.
-                    skips_until = now + INTERVAL * 4 / 3;
-                }
-                let still_silent = suspects.update(silent, now);
-                if !still_silent.is_empty() {
-                    // A busy reaper gets them with the next heartbeat.
-                    let _ = dead.try_send(still_silent);
-                }
-            }
+        match heart.beat(&connection).await {
+            // A busy reaper gets the next report.
+            Ok(report) => drop(reports.try_send(report)),
             Err(error) if is_temporary(&error) => {
                 tracing::warn!("Cannot send a heartbeat to Redis, trying again: {error}");
+            }
+            // That is `socket_timeout`. The health check, or a call that somebody waits for, ends the connection.
+            Err(_) if heart.is_slow => {
+                while !connection.client.socket().has_heard_since(heart.asked) {
+                    sleep(INTERVAL).await;
+                }
             }
             Err(error) => return connection.lose(error),
         }
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+/// What an owner remembers of its last heartbeat.
+struct Heart {
+    asked: Instant,
+    is_slow: bool,
+    is_urgent: bool,
+    doze: Option<Duration>,
+    offset: u64,
+    watch: Watch,
+}
 
-    /// The seconds from the first look, at a silence of so many seconds, until the owner counts as dead.
-    fn seconds_to_death(owner: &str, silence: u64) -> Option<u64> {
-        let (mut suspects, start) = (Suspects::default(), Instant::now());
-        (0..100).find(|seconds| {
-            let silent = vec![(owner.to_owned(), "1".to_owned(), 1000 * (silence + seconds))];
-            !suspects.update(silent, start + Duration::from_secs(*seconds)).is_empty()
-        })
+impl Heart {
+    fn new() -> Self {
+        let (asked, watch) = (Instant::now(), Watch::default());
+        // The first look comes soon, since the predecessor of this process may have crashed.
+        Heart { asked, is_slow: false, is_urgent: true, doze: None, offset: 0, watch }
     }
 
-    #[test]
-    fn a_worker_elsewhere_keeps_its_messages_for_its_whole_time_and_after_an_outage() {
-        assert_eq!(seconds_to_death("celeriac-place-process-0-60", 6), Some(54));
-        assert_eq!(seconds_to_death("celeriac-place-process-0-60", 3600), Some(15));
-        assert_eq!(seconds_to_death("celeriac-client", 6), Some(1));
+    /// Waits until the next heartbeat is due. `None` when the connection is gone.
+    async fn rest(&mut self, connection: &Weak<ConnectionState>) -> Option<()> {
+        loop {
+            let (pulse, pause) = {
+                let connection = connection.upgrade()?;
+                if self.doze.take_if(|_| connection.pulse.is_stirred()).is_some() {
+                    connection.claim.shorten(Instant::now() + CLAIM);
+                }
+                let is_quick = self.is_urgent || connection.sessions.is_any_busy();
+                let pause = self.doze.unwrap_or(if is_quick { INTERVAL } else { IDLE_INTERVAL });
+                (connection.pulse.clone(), pause)
+            };
+            if self.asked.elapsed() >= pause {
+                return Some(());
+            }
+            tokio::select! {
+                () = sleep_until(self.asked + pause) => {}
+                () = pulse.quickened.notified(), if pause > INTERVAL => {}
+            }
+        }
+    }
+
+    async fn beat(&mut self, connection: &ConnectionState) -> Result<Report, Error> {
+        let look = match self.is_slow {
+            true => Look::None,
+            false if self.is_urgent => Look::Many,
+            false => Look::Some,
+        };
+        let doze = connection.pulse.begin_beat().filter(|_| look == Look::Some);
+        if self.doze.take().is_some() {
+            // Redis may have paused meanwhile.
+            self.watch = Watch::default();
+        }
+        self.asked = Instant::now();
+        let answer =
+            send_patiently(connection, Request { is_first: false, look, offset: self.offset, doze }).await;
+        let was_slow = std::mem::replace(&mut self.is_slow, self.asked.elapsed() >= INTERVAL);
+        let Answer { is_on_time, dozes, offset, has_more, late } = answer?;
+        if was_slow {
+            connection.confirm_claim_again(self.asked);
+        }
+        (self.offset, self.doze) = (offset, doze.filter(|_| dozes));
+        if let Some(doze) = self.doze {
+            connection.confirm_claim(self.asked + doze);
+        }
+        let verdict = if !is_on_time {
+            self.watch = Watch::default();
+            Verdict::default()
+        } else if look == Look::None || self.is_slow {
+            Verdict::default()
+        } else {
+            let place = late.first().and_then(|_| owner_name::place());
+            self.watch.judge(late, place.as_deref(), self.asked, Instant::now())
+        };
+        self.is_urgent = verdict.is_urgent;
+        Ok(Report { verdict, has_more, watch: self.watch, dozes })
+    }
+}
+
+/// An answer may be stuck behind a large message. Redis gets further heartbeats for as long as that keeps arriving.
+async fn send_patiently(connection: &ConnectionState, request: Request) -> Result<Answer, Error> {
+    let (mut first, mut sent) = (pin!(send(connection, request)), Instant::now());
+    let (mut further, mut is_alone) = (FuturesUnordered::new(), true);
+    loop {
+        tokio::select! {
+            biased;
+            // A further heartbeat ends a doze.
+            answer = &mut first => return answer.map(|answer| Answer { dozes: answer.dozes && is_alone, ..answer }),
+            Some(_) = further.next() => {}
+            () = sleep(INTERVAL) => if connection.client.socket().has_heard_since(sent) {
+                (sent, is_alone) = (Instant::now(), false);
+                further.push(send(connection, Request::default()));
+            },
+        }
     }
 }

@@ -8,18 +8,20 @@ use std::sync::Weak;
 use std::time::Duration;
 
 use celeriac_broker::Error;
+use celeriac_redis_client::Backoff;
 use redis::{Cmd, Value};
 use tokio::sync::mpsc;
-use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep};
+use tokio::time::{Instant, sleep};
 
-use super::heartbeat::SilentOwners;
+use super::heartbeat::{self, Look, Report, Request};
 use super::redis_lock::RedisLock;
-use super::sweeper::{self, Sweeper};
+use super::sweeper::Sweeper;
 use super::{carried, shared_queues, vanished};
 use crate::connection_state::ConnectionState;
+use crate::endpoint::LostOwner;
 use crate::error::is_temporary;
-use crate::leases::{leases_of, requeue};
-use crate::owner_name::is_worker;
+use crate::leases::{existing, leases_of, leases_of_all, requeue};
+use crate::owner_name::{self, is_worker};
 
 /// How long one owner may reap others alone.
 const REAP_LOCK_EXPIRES: Duration = Duration::from_secs(10);
@@ -28,38 +30,33 @@ const DENIED_PAUSE: Duration = Duration::from_secs(60);
 
 /// Runs for as long as the connection exists. It reaps lost connections of this process, and the owners that the
 /// heartbeat reports as dead.
-pub(super) async fn run(connection: Weak<ConnectionState>, mut reports: mpsc::Receiver<SilentOwners>) {
-    let mut sweeps = interval_at(Instant::now() + sweeper::DELAY, sweeper::INTERVAL);
-    sweeps.set_missed_tick_behavior(MissedTickBehavior::Delay);
+pub(super) async fn run(connection: Weak<ConnectionState>, mut reports: mpsc::Receiver<Report>) {
     let Some(mut lost) = connection.upgrade().map(|connection| connection.lost_owners.subscribe()) else {
         return;
     };
     lost.mark_changed();
     let (mut sweeper, mut denied) = (Sweeper::new(), HashMap::new());
+    let mut pauses = Backoff::new(Duration::from_secs(1), Duration::from_secs(4));
     loop {
         let carries = connection.upgrade().is_some_and(|connection| carried::carries(&connection));
-        let dead = tokio::select! {
+        let report = tokio::select! {
             report = reports.recv() => match report {
-                Some(dead) => dead,
+                Some(report) => Some(report),
                 None => return,
             },
-            Ok(()) = lost.changed() => {
-                let Some(connection) = connection.upgrade() else { return };
-                reap_lost_connections(&connection).await;
-                continue;
-            }
-            () = sleep(carried::LOOK), if carries => {
-                let Some(connection) = connection.upgrade() else { return };
-                reap_lost_connections(&connection).await;
-                continue;
-            }
-            _ = sweeps.tick() => SilentOwners::new(),
+            Ok(()) = lost.changed() => None,
+            () = sleep(carried::LOOK), if carries => None,
         };
         let Some(connection) = connection.upgrade() else { return };
-        let outcome = if dead.is_empty() {
-            sweeper.sweep(&connection).await
-        } else {
-            reap_all(&connection, &dead, &mut denied).await
+        let outcome = match report {
+            Some(report) => match reap_all(&connection, &report, &mut denied).await {
+                Err(error) if !can_wait(&error) => Err(error),
+                reaped => sweeper.sweep_if_due(&connection, &report).await.and(reaped),
+            },
+            None => {
+                reap_lost_connections(&connection, &mut pauses).await;
+                Ok(())
+            }
         };
         match outcome {
             Ok(()) => {}
@@ -79,15 +76,16 @@ fn warn_of_temporary(error: &Error) {
 }
 
 /// Reaps the lost connections of this process at once: other workers would wait for their heartbeats first.
-async fn reap_lost_connections(connection: &ConnectionState) {
+async fn reap_lost_connections(connection: &ConnectionState, pauses: &mut Backoff) {
     let mut lost = connection.lost_owners.borrow().clone();
     if !is_worker(&connection.owner) {
         // A worker hands over its last acknowledgements before it connects again.
-        lost.retain(|owner| !is_worker(owner));
+        lost.retain(|owner| !is_worker(&owner.name));
     } else if let Err(error) = carried::settle(connection).await {
         tracing::debug!("the leases of a lost connection are settled later: {error}");
-        return sleep(carried::LOOK * 20).await;
+        return sleep(pauses.pause()).await;
     }
+    pauses.reset();
     for owner in lost {
         if let Err(error) = reap_lost(connection, &owner).await {
             tracing::debug!("what a lost connection held comes back later: {error}");
@@ -97,43 +95,63 @@ async fn reap_lost_connections(connection: &ConnectionState) {
             }
         }
         connection.lost_owners.send_if_modified(|lost| {
-            lost.retain(|other| *other != owner);
+            lost.retain(|other| other.name != owner.name);
             false
         });
     }
 }
 
-async fn reap_lost(connection: &ConnectionState, owner: &str) -> Result<(), Error> {
+async fn reap_lost(connection: &ConnectionState, owner: &LostOwner) -> Result<(), Error> {
+    let LostOwner { name, taken, mark } = owner;
     let (client, mut score) = (&connection.client, Cmd::new());
-    score.arg("ZSCORE").arg(client.keys.own("owners")).arg(owner);
+    score.arg("ZSCORE").arg(client.keys.own("owners")).arg(name);
     let last_seen: Option<String> = redis::from_redis_value(client.query(&score).await?).unwrap_or_default();
-    if let Some(last_seen) = last_seen {
-        reap_without_lock(connection, owner, &last_seen).await?;
+    if let Some(last_seen) = last_seen
+        && mark_dead(connection, name, &last_seen).await?
+    {
+        // A restart or a failover may bring back leases that had ended.
+        let leases = match taken.tags(name).zip(mark.as_ref()) {
+            Some((tags, mark)) if client.has_mark(mark).await? => existing(client, tags).await?,
+            _ => leases_of(client, name).await?,
+        };
+        remove(connection, name, leases).await?;
     }
     Ok(())
 }
 
-/// Reaps several owners. After a failure of Redis the lock is kept until it expires, so that nobody tries again at once.
+/// Reaps the dead owners. After a failure of Redis the lock is kept until it expires, so that nobody tries again at once.
 /// A denial concerns only this user: `denied` has its time for each owner.
 async fn reap_all(
     connection: &ConnectionState,
-    dead: &SilentOwners,
+    report: &Report,
     denied: &mut HashMap<String, Instant>,
 ) -> Result<(), Error> {
     denied.retain(|_, at| at.elapsed() < DENIED_PAUSE);
-    let dead: Vec<_> = dead.iter().filter(|(owner, _)| !denied.contains_key(owner.as_str())).collect();
-    if dead.is_empty() {
+    if report.verdict.dead.keys().all(|owner| denied.contains_key(owner)) {
         return Ok(());
     }
     let Some(lock) = acquire_reap_lock(connection).await? else { return Ok(()) };
-    let mut is_done = true;
+    let (mut dead, mut marked) = (report.verdict.dead.clone(), Vec::new());
+    if report.has_more {
+        let (mut watch, asked) = (report.watch, Instant::now());
+        let late = heartbeat::send(connection, Request { look: Look::All, ..Request::default() }).await?.late;
+        dead.extend(watch.judge(late, owner_name::place().as_deref(), asked, Instant::now()).dead);
+    }
     for (owner, last_seen) in dead {
-        match reap_without_lock(connection, owner, last_seen).await {
+        if !denied.contains_key(&owner) && mark_dead(connection, &owner, &last_seen).await? {
+            marked.push(owner);
+        }
+    }
+    let mut is_done = true;
+    let leases = leases_of_all(&connection.client, &marked).await;
+    for owner in marked {
+        let leases = leases.as_ref().map(|leases| leases.get(&owner).cloned().unwrap_or_default());
+        match async { remove(connection, &owner, leases.map_err(Error::clone)?).await }.await {
             Err(error @ Error::AccessRefused { .. }) => {
                 tracing::warn!(
                     "Cannot requeue the messages of {owner}; leaving them to other workers: {error}"
                 );
-                denied.insert(owner.clone(), Instant::now());
+                denied.insert(owner, Instant::now());
             }
             Err(error) if can_wait(&error) => {
                 warn_of_temporary(&error);
@@ -154,7 +172,10 @@ pub(crate) async fn reap_owner(
     last_seen: &str,
 ) -> Result<Option<i64>, Error> {
     let Some(lock) = acquire_reap_lock(connection).await? else { return Ok(None) };
-    let count = reap_without_lock(connection, owner, last_seen).await?;
+    let count = match mark_dead(connection, owner, last_seen).await? {
+        true => Some(remove(connection, owner, leases_of(&connection.client, owner).await?).await?),
+        false => None,
+    };
     lock.release().await.map(|()| count)
 }
 
@@ -164,25 +185,25 @@ async fn acquire_reap_lock(connection: &ConnectionState) -> Result<Option<RedisL
     RedisLock::acquire(client, client.keys.own("burial"), REAP_LOCK_EXPIRES).await
 }
 
-async fn reap_without_lock(
-    connection: &ConnectionState,
-    owner: &str,
-    last_seen: &str,
-) -> Result<Option<i64>, Error> {
+/// Fails if the owner has sent a heartbeat since `last_seen`. A marked owner takes no more leases.
+async fn mark_dead(connection: &ConnectionState, owner: &str, last_seen: &str) -> Result<bool, Error> {
     let client = &connection.client;
-    let is_dead = client.call(&client.scripts.mark_dead, |call| call.arg(owner).arg(last_seen)).await?;
-    if is_dead != Value::Int(1) {
-        return Ok(None);
-    }
+    Ok(client.call(&client.scripts.mark_dead, |call| call.arg(owner).arg(last_seen)).await? == Value::Int(1))
+}
+
+/// Removes a marked owner that has these leases. Returns how many messages were requeued.
+async fn remove(connection: &ConnectionState, owner: &str, leases: Vec<String>) -> Result<i64, Error> {
+    let client = &connection.client;
     shared_queues::empty_handovers(connection, owner).await?;
-    let leases = leases_of(client, owner).await?;
     if !leases.is_empty() && is_worker(owner) {
         vanished::note_reaping(client, owner).await;
     }
     let count = requeue(connection, leases, None).await?;
-    client.call(&client.scripts.leave, |call| call.arg(owner)).await?;
+    client
+        .call_with(&client.scripts.leave, &mut vec![client.keys.owned(owner)], |call| call.arg(owner))
+        .await?;
     if count > 0 {
         tracing::warn!("{owner} is gone: {count} messages that it held are back in their queues");
     }
-    Ok(Some(count))
+    Ok(count)
 }

@@ -68,7 +68,9 @@ pub(crate) async fn empty_handover(connection: &ConnectionState, queue: &str) ->
 async fn queues_of(client: &RedisClient, owners: &[String]) -> Result<BTreeSet<String>, Error> {
     let mut queues = BTreeSet::new();
     for owners in owners.chunks(BATCH) {
-        queues.extend(names(client.call(&client.scripts.shared_queues, |call| call.arg(owners)).await?));
+        let mut keys = owners.iter().map(|owner| client.keys.owned(owner)).collect();
+        let call = client.call_with(&client.scripts.shared_queues, &mut keys, |call| call.arg(owners));
+        queues.extend(names(call.await?));
     }
     Ok(queues)
 }

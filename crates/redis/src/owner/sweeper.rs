@@ -8,15 +8,16 @@ use celeriac_broker::Error;
 use tokio::time::Instant;
 
 use super::foreign::LeaseSnapshot;
+use super::heartbeat::Report;
 use super::redis_lock::RedisLock;
 use super::shared_queues;
 use crate::connection_state::ConnectionState;
 use crate::leases::requeue;
 
 /// Time until the first sweep. A client that only waits for replies has left by then.
-pub(super) const DELAY: Duration = Duration::from_secs(3);
-/// Time between two sweeps.
-pub(super) const INTERVAL: Duration = Duration::from_secs(15);
+const DELAY: Duration = Duration::from_millis(2500);
+/// The least time between two sweeps. A sweep follows a heartbeat, so that makes 15 s.
+const INTERVAL: Duration = Duration::from_secs(14);
 /// For how long one owner sweeps the leases for all.
 const TURN: Duration = Duration::from_secs(10);
 /// The leases of a living owner are usually younger than this.
@@ -29,14 +30,26 @@ const OVERDUE_LIMIT: usize = 1000;
 pub(super) struct Sweeper {
     foreign: Option<LeaseSnapshot>,
     refreshed: Instant,
+    due: Instant,
 }
 
 impl Sweeper {
     pub fn new() -> Self {
-        Sweeper { foreign: None, refreshed: Instant::now() }
+        Sweeper { foreign: None, refreshed: Instant::now(), due: Instant::now() + DELAY }
     }
 
-    pub async fn sweep(&mut self, connection: &ConnectionState) -> Result<(), Error> {
+    pub async fn sweep_if_due(&mut self, connection: &ConnectionState, report: &Report) -> Result<(), Error> {
+        // What has delayed this owner may have kept foreign ones from renewing their leases.
+        self.foreign.take_if(|_| !report.watch.has_begun());
+        // No lease exists while an owner dozes.
+        if Instant::now() < self.due || report.dozes && self.refreshed.elapsed() < REFRESH_INTERVAL {
+            return Ok(());
+        }
+        self.due = Instant::now() + INTERVAL;
+        self.sweep(connection).await
+    }
+
+    async fn sweep(&mut self, connection: &ConnectionState) -> Result<(), Error> {
         let (client, snapshot) = (&connection.client, self.foreign.take());
         let scripts = &client.scripts;
         // Comes first, because a client's user may have no access to the leases.
@@ -58,7 +71,7 @@ impl Sweeper {
 
     async fn refresh_bindings(&mut self, connection: &ConnectionState) -> Result<(), Error> {
         let ConnectionState { client, owner, .. } = connection;
-        let mut owned = vec![client.keys.own(&format!("owner.{owner}"))];
+        let mut owned = vec![client.keys.owned(owner)];
         client.call_with(&client.scripts.refresh_bindings, &mut owned, |call| call.arg(owner)).await?;
         self.refreshed = Instant::now();
         Ok(())

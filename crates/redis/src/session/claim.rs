@@ -19,6 +19,7 @@ use redis::{RedisResult, Value};
 use crate::client::within;
 use crate::connection_state::ConnectionState;
 use crate::leases::format::json_string;
+use crate::taken;
 
 /// It is not called by its hash, since Redis may forget scripts while the socket is blocked.
 const SCRIPT: &str = include_str!("../lua/claim.lua");
@@ -37,6 +38,8 @@ pub(super) struct Claim {
     pub suffix: Vec<u8>,
     consumers: String,
     consumer: String,
+    /// The session, and the number of the lease.
+    lease: (u64, u64),
 }
 
 /// How a wait has ended.
@@ -60,6 +63,7 @@ impl Claim {
             suffix: [b", \"\", ", json_string(queue).as_slice(), b"]"].concat(),
             consumers: keys.consumers(queue),
             consumer,
+            lease: (session, FIRST_NUMBER + number),
         }
     }
 
@@ -72,6 +76,7 @@ impl Claim {
     ) -> RedisResult<Turn> {
         let ConnectionState { client, owner, .. } = connection;
         let keys = &client.keys;
+        connection.taken.add(self.lease.0, taken::one(&self.lease.1));
         let mut commands = redis::pipe();
         commands.cmd("BRPOPLPUSH").arg(&self.list).arg(&self.handover).arg(time.as_secs());
         commands.cmd("EVAL").arg(SCRIPT).arg(6).arg(&self.handover).arg(&self.list).arg(&self.consumers);

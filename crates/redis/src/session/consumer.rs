@@ -69,7 +69,7 @@ impl Consumer {
             held: HeldDeliveries::new(prefetch),
             leases: SessionLeases::new(connection.clone(), id),
             renewal: LeaseRenewal::new(connection.client.keys.options.visibility_timeout),
-            polling: Polling::new(),
+            polling: Polling::new(connection.pulse.clone()),
             line: Line::new(connection.clone(), id),
             large: LargeMessages::new(connection.clone()),
             pending: PendingSettlements::default(),
@@ -141,10 +141,8 @@ impl Consumer {
 
     /// Reads which lists have changed.
     pub fn read_notifications(&mut self) {
-        if let Some(lists) = self.signals.take_changed_lists() {
-            self.polling.is_due = true;
-            self.line.lists_changed(&lists);
-        }
+        let lists = self.signals.take_changed_lists().unwrap_or_default();
+        self.polling.is_due |= self.line.lists_changed(&lists);
     }
 
     pub async fn poll(&mut self) -> Result<(), Error> {
@@ -173,7 +171,9 @@ impl Consumer {
         let pending = std::mem::take(&mut self.pending);
         let replies = std::mem::take(&mut self.replies);
         let outcome = self.settle_and_fetch(pending).await;
-        self.signals.is_busy.store(self.held.is_busy(), Ordering::Relaxed);
+        if !self.signals.is_busy.swap(self.held.is_busy(), Ordering::Relaxed) && self.held.is_busy() {
+            self.connection.pulse.quickened.notify_one();
+        }
         for reply in replies {
             let _ = reply.send(outcome.clone());
         }
@@ -363,6 +363,8 @@ impl Consumer {
         if let Err(error) = self.requeue_all().await {
             tracing::debug!("a session could not give everything back: others will: {error}");
             self.connection.abandon_leases();
+        } else {
+            self.connection.taken.forget(self.id);
         }
         self.connection.sessions.remove(self.id);
     }

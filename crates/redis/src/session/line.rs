@@ -6,13 +6,16 @@
 //!
 //! So a session gets in line for one message when it has missed as many in a row as the queue has celeriac consumers.
 //! Without notifications it is always in line. Each wait takes a socket, because only one list can be popped safely.
+//!
+//! A notification makes every idle session fetch, and only one gets the message. So in a *crowd* a session gets in line
+//! after a few misses, stays there, and ignores the notifications of that list. A message then wakes one session.
 
 use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use celeriac_broker::Error;
-use celeriac_redis_client::Connection;
+use celeriac_redis_client::{Backoff, Connection};
 use redis::RedisResult;
 use tokio::task::{AbortHandle, Id, JoinError, JoinSet};
 use tokio::time::Instant;
@@ -25,16 +28,22 @@ use crate::error::is_denied;
 /// At how many lists a session waits at once, with notifications and without. Hosted servers limit the connections.
 const MAX_WAITS: usize = 3;
 const MAX_WAITS_EVERYWHERE: usize = 8;
-/// A wait for a list that has been quiet for this long gives way to another.
+/// The same with `polling_interval`, which asks for few commands.
+const MAX_WAITS_DOZING: usize = 32;
+/// So many consumers of a queue are a crowd.
+const CROWD: usize = 32;
+/// A wait for a list that has been quiet for this long gives way to another. In a crowd, a session hears of a busy list
+/// only once after each poll.
 const QUIET: Duration = Duration::from_secs(2);
+const QUIET_IN_CROWD: Duration = Duration::from_secs(30);
 /// How long Redis may take to notice that a socket is closed.
 const CLOSING_TIME: Duration = Duration::from_secs(30);
 /// A wait lasts this long for each of them, so that more lists cause no more requests.
 const TIME_PER_WAIT: Duration = Duration::from_secs(45);
 /// Gateways of clouds forget a socket after four idle minutes.
 const MAX_TIME: Duration = Duration::from_secs(230);
-/// The pause after a wait that has failed.
-const PAUSE: Duration = Duration::from_secs(5);
+/// The first and the longest pause after waits that have failed.
+const PAUSES: (Duration, Duration) = (Duration::from_secs(5), Duration::from_secs(60));
 /// How long a socket is kept for the next wait.
 const SPARE_TIME: Duration = Duration::from_secs(10);
 
@@ -62,6 +71,8 @@ struct Place {
     claim: Arc<Claim>,
     /// Redis has reported a change since the last fetch.
     is_changed: bool,
+    /// The session has ignored a notification, so Redis may send no other before the next fetch.
+    is_muted: bool,
     /// How many messages in a row others have taken.
     misses: usize,
     consumers: usize,
@@ -72,6 +83,18 @@ struct Place {
     cut_off: Option<Instant>,
     has_waited: bool,
     not_before: Instant,
+    pauses: Backoff,
+}
+
+impl Place {
+    fn is_crowded(&self) -> bool {
+        self.consumers >= CROWD
+    }
+
+    /// Whether the session has missed enough messages. Those of a crowd differ, so that they do not all connect at once.
+    fn is_starved(&self) -> bool {
+        self.misses >= if self.is_crowded() { 2 + self.consumers % 4 } else { self.consumers }
+    }
 }
 
 impl Line {
@@ -95,6 +118,7 @@ impl Line {
                     list,
                 )),
                 is_changed: false,
+                is_muted: false,
                 misses: 0,
                 consumers,
                 turn: None,
@@ -102,6 +126,7 @@ impl Line {
                 cut_off: None,
                 has_waited: false,
                 not_before: Instant::now(),
+                pauses: Backoff::new(PAUSES.0, PAUSES.1),
             });
         }
         self.places.sort_by_key(|place| place.step);
@@ -115,18 +140,27 @@ impl Line {
         }
     }
 
-    /// Records notifications of Redis.
-    pub fn lists_changed(&mut self, lists: &HashSet<Vec<u8>>) {
+    /// Records notifications of Redis. Returns whether the session has to fetch.
+    pub fn lists_changed(&mut self, lists: &HashSet<Vec<u8>>) -> bool {
+        let (mut ignored, mut is_deaf) = (0, false);
         for place in &mut self.places {
-            place.is_changed |= lists.contains(place.claim.list.as_bytes());
+            let is_changed = lists.contains(place.claim.list.as_bytes());
+            if is_changed && place.is_crowded() && place.wait.is_some() {
+                (place.is_muted, place.turn) = (true, place.turn.map(|_| Instant::now()));
+                ignored += 1;
+            } else {
+                place.is_changed |= is_changed;
+            }
+            is_deaf |= place.wait.is_none() && std::mem::take(&mut place.is_muted);
         }
+        is_deaf || ignored < lists.len()
     }
 
     /// Records that a fetch has taken messages of a queue.
     pub fn served(&mut self, queue: &ConsumedQueue) {
         for place in self.places.iter_mut().filter(|place| place.queue == *queue) {
             (place.is_changed, place.misses) = (false, 0);
-            place.turn = place.turn.filter(|_| place.wait.is_some());
+            place.turn = place.turn.filter(|_| place.wait.is_some() || place.is_crowded());
         }
     }
 
@@ -139,7 +173,7 @@ impl Line {
         let is_sweep = steps > 1 && changed.len() == steps;
         for place in changed {
             (place.is_changed, place.misses) = (false, place.misses + usize::from(!is_sweep));
-            if !is_sweep && place.misses >= place.consumers {
+            if !is_sweep && place.is_starved() {
                 place.turn = Some(Instant::now());
             }
         }
@@ -154,7 +188,8 @@ impl Line {
         let now = Instant::now();
         self.spare_sockets.retain(|(_, since)| now < *since + SPARE_TIME);
         self.limit_turns(now);
-        let (waits, limit) = (self.waits(), if everywhere { MAX_WAITS_EVERYWHERE } else { MAX_WAITS });
+        let most = if self.connection.pulse.doze.is_some() { MAX_WAITS_DOZING } else { MAX_WAITS_EVERYWHERE };
+        let (waits, limit) = (self.waits(), if everywhere { most } else { MAX_WAITS });
         let free = if self.is_denied { 0 } else { limit.saturating_sub(waits) };
         let is_due = |place: &&mut Place| {
             let is_starved = everywhere || place.turn.is_some();
@@ -184,7 +219,8 @@ impl Line {
         let mut turns: Vec<_> = self.places.iter_mut().filter(|place| place.turn.is_some()).collect();
         turns.sort_by_key(|place| place.turn);
         while turns.len() > MAX_WAITS {
-            let is_quiet = turns[0].turn.is_some_and(|since| since + QUIET <= now);
+            let quiet = if turns[0].is_crowded() { QUIET_IN_CROWD } else { QUIET };
+            let is_quiet = turns[0].turn.is_some_and(|since| since + quiet <= now);
             let place = turns.remove(if is_quiet { 0 } else { turns.len() - 1 });
             place.turn = None;
             if let Some(wait) = place.wait.take() {
@@ -215,7 +251,8 @@ impl Line {
         self.ended.extend(may_have_message.then(|| place.claim.clone()));
         match turn {
             Ok(Turn { socket, has_message, consumers }) => {
-                place.turn = place.turn.filter(|_| !has_message || place.misses >= place.consumers);
+                place.turn = place.turn.filter(|_| !has_message || place.is_starved() || place.is_crowded());
+                place.pauses.reset();
                 place.consumers = if consumers > 0 { consumers } else { place.consumers };
                 self.spare_sockets.extend(socket.map(|socket| (socket, Instant::now())));
             }
@@ -225,7 +262,7 @@ impl Line {
             Err(error) => {
                 tracing::debug!("cannot wait for messages of {}, trying again: {error}", place.queue.name);
                 place.cut_off = Some(Instant::now());
-                place.not_before = Instant::now() + PAUSE;
+                place.not_before = Instant::now() + place.pauses.pause();
             }
         }
         may_have_message

@@ -1,5 +1,6 @@
 //! Decides when a session reads the lists of its queues.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use celeriac_broker::Error;
@@ -7,11 +8,14 @@ use tokio::time::{Instant, sleep_until};
 
 use super::held::ConsumedQueue;
 use crate::client::RedisClient;
+use crate::pulse::{INTERVAL, Pulse};
 
 /// The time between two polls doubles from the first to the second while nothing happens. An idle session polls even
 /// with notifications, in case one is lost.
 const MIN_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_INTERVAL: Duration = Duration::from_secs(10);
+/// With `polling_interval`, the time between two polls of a session that is in line everywhere, and so misses no message.
+const IN_LINE_INTERVAL: Duration = Duration::from_secs(300);
 /// How many times as often the lists are polled when that is the only way to find a message.
 const UNWATCHED_FACTOR: u32 = 10;
 
@@ -24,6 +28,7 @@ pub(super) struct Polling {
     pub is_refused: bool,
     /// Whether Redis notifies of changes of all these lists.
     pub has_notifications: bool,
+    pulse: Arc<Pulse>,
     fetched: Instant,
     polled: Instant,
     /// Whether the last poll also looked for deleted queues.
@@ -31,13 +36,14 @@ pub(super) struct Polling {
 }
 
 impl Polling {
-    pub fn new() -> Self {
+    pub fn new(pulse: Arc<Pulse>) -> Self {
         let now = Instant::now();
         Polling {
             is_due: false,
             has_skipped: false,
             is_refused: false,
             has_notifications: true,
+            pulse,
             fetched: now,
             polled: now,
             counted_queues: false,
@@ -48,7 +54,18 @@ impl Polling {
     pub async fn interval_elapsed(&self, is_in_line: bool) {
         let interval = (self.polled - self.fetched).clamp(MIN_INTERVAL, MAX_INTERVAL);
         let factor = if self.has_notifications || is_in_line { 1 } else { UNWATCHED_FACTOR };
-        sleep_until(self.polled + interval / factor).await;
+        if factor > 1 || interval < MAX_INTERVAL {
+            return sleep_until(self.polled + interval / factor).await;
+        }
+        // An idle session has no timer of its own.
+        let interval =
+            self.pulse.doze.map_or(interval, |doze| if is_in_line { IN_LINE_INTERVAL } else { doze });
+        while self.polled.elapsed() < interval + INTERVAL {
+            self.pulse.beat.notified().await;
+            if self.polled.elapsed() + INTERVAL >= interval {
+                return;
+            }
+        }
     }
 
     /// Finds out with one command whether to fetch from these queues.

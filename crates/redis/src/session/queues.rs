@@ -137,7 +137,8 @@ impl ConsumedQueues {
     async fn call(&self, action: &str, queue: &str, exclusive: bool) -> Result<i64, Error> {
         let ConnectionState { client, owner, .. } = &*self.connection;
         let consumer = format!("{owner}.{}", self.session);
-        let answer = client.call(&client.scripts.queue, |call| {
+        let mut keys = vec![client.keys.owned(owner), client.keys.consumers(queue)];
+        let answer = client.call_with(&client.scripts.queue, &mut keys, |call| {
             call.arg(action).arg(queue).arg(owner).arg(&consumer).arg(u8::from(exclusive))
         });
         Ok(number(&answer.await?).unwrap_or(0))

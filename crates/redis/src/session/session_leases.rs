@@ -1,6 +1,7 @@
 //! The leases of one session, as the scripts see them.
 
 use std::collections::HashSet;
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -15,12 +16,13 @@ use crate::error::is_temporary;
 use crate::leases::format::json_string;
 use crate::leases::{self, MAX_ENDED};
 use crate::options::Order;
-use crate::owner;
 use crate::reply::{array, number};
+use crate::{owner, taken};
 
 /// Takes, renews and ends leases. A delivery's tag is the last part of its lease's tag.
 pub(super) struct SessionLeases {
     connection: Arc<ConnectionState>,
+    session: u64,
     /// `owner.session.`, which precedes the tags of deliveries.
     prefix: String,
 }
@@ -47,7 +49,7 @@ pub(super) enum Taken {
 impl SessionLeases {
     pub fn new(connection: Arc<ConnectionState>, session: u64) -> Self {
         let prefix = format!("{}.{session}.", connection.owner);
-        SessionLeases { connection, prefix }
+        SessionLeases { connection, session, prefix }
     }
 
     /// The name of a lease in Redis.
@@ -94,8 +96,14 @@ impl SessionLeases {
             }
             call
         });
+        let ConnectionState { pulse, taken, .. } = &*self.connection;
+        let possible =
+            held.next_tag()..held.next_tag() + queues.iter().map(|(_, room)| *room as u64).sum::<u64>();
+        taken.add(self.session, possible.clone());
+        pulse.stir();
         let asked = Instant::now();
         let answer = call.await?;
+        pulse.stir();
         if answer == Value::Nil {
             return Err(self.connection.reaped());
         }
@@ -103,13 +111,18 @@ impl SessionLeases {
         if !queues.is_empty() {
             owner::confirm_fetch(&self.connection, asked).await?;
         }
-        Batch::read(answer).ok_or_else(|| Error::Lost("unexpected reply from Redis".to_owned()))
+        let batch =
+            Batch::read(answer).ok_or_else(|| Error::Lost("unexpected reply from Redis".to_owned()))?;
+        taken.remove(self.session, finished.iter().map(taken::one).chain(batch.unleased(queues, possible)));
+        Ok(batch)
     }
 
     /// Puts messages back into their queues, so that the first one is served first.
     pub async fn requeue(&self, tags: &[u64]) -> Result<(), Error> {
         let names = tags.iter().map(|tag| self.name(*tag)).collect();
-        leases::requeue(&self.connection, names, None).await.map(drop)
+        leases::requeue(&self.connection, names, None).await?;
+        self.connection.taken.remove(self.session, tags.iter().map(taken::one));
+        Ok(())
     }
 
     pub async fn renew(&self, tags: &[u64]) -> Result<(), Error> {
@@ -135,6 +148,21 @@ impl SessionLeases {
 }
 
 impl Batch {
+    /// Those of the numbers that a fetch from these queues could have used for which it has written no lease.
+    fn unleased(&self, queues: &[(ConsumedQueue, usize)], mut numbers: Range<u64>) -> Vec<Range<u64>> {
+        let mut unleased = Vec::new();
+        for (queue, messages) in &self.groups {
+            let no_ack = queues.get(*queue).is_some_and(|(queue, _)| queue.no_ack);
+            for (message, number) in messages.iter().zip(&mut numbers) {
+                if no_ack && matches!(message, Taken::Message(_)) {
+                    unleased.push(taken::one(&number));
+                }
+            }
+        }
+        unleased.push(numbers);
+        unleased
+    }
+
     /// Reads the answer of `settle_and_fetch.lua`.
     fn read(answer: Value) -> Option<Self> {
         let Value::Array(answer) = answer else { return None };

@@ -1,0 +1,51 @@
+//! The leases that a connection may hold. When it is lost, the next one of its process looks them up.
+//!
+//! Only a scan of all leases finds those of a dead owner. After an outage every worker would need one.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Mutex;
+
+use roaring::RoaringTreemap;
+
+use crate::lock::lock;
+
+/// With more leases, a scan is likely to be cheaper.
+const MAX_LOOKED_UP: u64 = 5000;
+
+/// Their numbers, by session. A lease is added before Redis may write it, and removed after Redis has ended it.
+#[derive(Debug, Default)]
+pub(crate) struct TakenLeases(Mutex<BTreeMap<u64, RoaringTreemap>>);
+
+impl TakenLeases {
+    pub fn add(&self, session: u64, numbers: Range<u64>) {
+        lock(&self.0).entry(session).or_default().insert_range(numbers);
+    }
+
+    pub fn remove(&self, session: u64, numbers: impl IntoIterator<Item = Range<u64>>) {
+        if let Some(taken) = lock(&self.0).get_mut(&session) {
+            for range in numbers {
+                taken.remove_range(range);
+            }
+        }
+    }
+
+    /// For a session that has ended all its leases.
+    pub fn forget(&self, session: u64) {
+        lock(&self.0).remove(&session);
+    }
+
+    /// Their tags, oldest first; `None` when they are too many.
+    pub fn tags(&self, owner: &str) -> Option<Vec<String>> {
+        let sessions = lock(&self.0);
+        let tags = sessions.iter().flat_map(|(session, numbers)| {
+            numbers.iter().map(move |number| format!("{owner}.{session}.{number}"))
+        });
+        (sessions.values().map(RoaringTreemap::len).sum::<u64>() <= MAX_LOOKED_UP).then(|| tags.collect())
+    }
+}
+
+/// The range of one number.
+pub(crate) fn one(number: &u64) -> Range<u64> {
+    *number..number + 1
+}
