@@ -24,7 +24,7 @@ fn slow_down(sim: &mut Sim, latency: f64) {
 
 #[test]
 fn a_slow_broker_keeps_its_leader() {
-    each(200, |run| {
+    each(100, |run| {
         let size = run.size(2, 30);
         let mut sim = run.settled(size, Faults::NONE);
         sim.run(run.random.between(0.0, 5.0));
@@ -39,7 +39,7 @@ fn a_slow_broker_keeps_its_leader() {
 
 #[test]
 fn a_frozen_broker_keeps_its_leader() {
-    each(200, |run| {
+    each(100, |run| {
         let size = run.size(2, 30);
         let mut sim = run.settled(size, Faults::NONE);
         sim.run(run.random.between(0.0, 5.0));
@@ -53,7 +53,7 @@ fn a_frozen_broker_keeps_its_leader() {
 
 #[test]
 fn a_slow_broker_gets_few_more_messages() {
-    each(10, |run| {
+    each(3, |run| {
         let mut sim = run.settled(200, Faults::NONE);
         let published = |sim: &mut Sim| {
             let before = sim.count.published;

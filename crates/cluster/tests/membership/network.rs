@@ -91,7 +91,8 @@ impl Sim {
             delay += self.faults.delay(&mut self.random);
             self.later(delay, What::Confirm { to, session, returned: readers == 0 });
         }
-        if delay > LATE {
+        // The driver does not time the heartbeats.
+        if delay > LATE && matches!(parcel, Parcel::Message(..)) {
             self.later(delay, What::Unblock { to, session });
         }
     }
