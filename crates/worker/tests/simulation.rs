@@ -8,7 +8,7 @@
 //! | `plan` | draws workers, calls and faults |
 //! | `world` | plays them |
 //! | `process` | one worker, with its tasks and its result store |
-//! | `broker`, `network` | the broker in memory, and connections to it that delay, stall and break |
+//! | `broker`, `link`, `network` | the broker in memory, and connections to it that delay, stall and break |
 //! | `journal`, `rules` | what has happened, and what must not |
 //! | `system` | clocks, random numbers and threads that repeat |
 //! | `budgets` | what a worker may cost in each storm |
@@ -19,6 +19,7 @@ mod broker;
 mod budgets;
 mod fleet;
 mod journal;
+mod link;
 mod meter;
 mod network;
 mod plan;

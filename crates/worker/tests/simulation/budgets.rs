@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::env;
 
 use super::meter::Cost::{self, Connections, Deliveries, Kilobytes, News, Requests, WakeUps};
-use super::storms::{self, Report, Storm, total};
+use super::storms::{self, Report, Storm, part, total};
 use super::system;
 
 const COSTS: [Cost; 6] = [Requests, Deliveries, Kilobytes, News, Connections, WakeUps];
@@ -85,7 +85,10 @@ fn check(storm: Storm, sizes: [usize; 2]) {
         if small.max(large) > budget {
             broken.push(format!("{cost:?}: {:.2} exceed the budget of {budget}", small.max(large)));
         }
-        if large > small + budget * NOISE {
+        // Each worker must hear the changes of the roster. The leader sends few a second, however large the fleet is.
+        let changes = reports.each_ref().map(|report| part(&report.costs, Deliveries, "change"));
+        let news = if matches!(cost, Deliveries | WakeUps) { changes[1] - changes[0] } else { 0.0 };
+        if large > small + news + budget * NOISE {
             broken.push(format!("{cost:?} grow from {small:.2} to {large:.2}"));
         }
     }

@@ -13,8 +13,8 @@ use celeriac_worker::{Consumer, Settings, ShutdownHandle, Step, Worker};
 
 use super::broker::Broker;
 use super::journal::id_of;
+use super::link::Link;
 use super::meter::Meter;
-use super::network::Link;
 use super::plan::Call;
 use super::process;
 

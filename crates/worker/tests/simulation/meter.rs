@@ -168,6 +168,7 @@ pub fn label(address: &Address, message: &mut Message) {
         _ if address.routing_key.starts_with("worker.") => address.routing_key.clone(),
         _ if has("ticket") => "reply".to_owned(),
         _ if has("roster") => "snapshot".to_owned(),
+        _ if has("compression") && address.exchange.is_empty() => "log.record".to_owned(),
         _ if has("compression") => "change".to_owned(),
         ["type" | "method", kind, ..] => kind.to_owned(),
         [entry, ..] => format!("log.{entry}"),

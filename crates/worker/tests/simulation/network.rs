@@ -1,7 +1,6 @@
-//! The way from one process to the broker. A request and its answer each take time, and a fault may lose either.
-//!
-//! In a fleet, a meter counts what passes and says how long it takes, and the broker behaves more like RabbitMQ.
+//! Connections and sessions over a link. On a metered one they behave more like RabbitMQ's.
 
+use std::ops::Range;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
@@ -9,122 +8,19 @@ use async_trait::async_trait;
 use celeriac_broker::description::Quirks;
 use celeriac_broker::{
     self as broker, Address, Binding, Capabilities, Claim, Connection, Error, Inbox, Prefetch, Published,
-    Session, Settlement, Subscription, Topology, Transport,
+    Queue, QueueLoad, Session, Settlement, Subscription, Topology, Transport,
 };
 use celeriac_protocol::Message;
 use futures_util::FutureExt;
-use tokio::sync::{mpsc, oneshot, watch};
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::{Instant, sleep};
 
-use super::broker::Broker;
 use super::journal::{Event, call_in, note};
-use super::meter::{Meter, Request, label};
+use super::link::Link;
+use super::meter::{Request, label};
 
-/// The silence after which the broker closes a connection. A session's claim ends before that.
-const TIMEOUT: Duration = Duration::from_secs(5);
+/// It ends before the broker closes a silent connection.
 const CLAIM: Duration = Duration::from_secs(4);
-
-#[derive(Debug, Clone)]
-pub struct Link {
-    pub process: usize,
-    broker: Arc<Broker>,
-    latency: Duration,
-    stalls: watch::Sender<u32>,
-    is_dead: watch::Sender<bool>,
-    connections: Arc<Mutex<Vec<Weak<dyn Connection>>>>,
-    meter: Option<Arc<Meter>>,
-}
-
-impl Link {
-    pub fn new(process: usize, broker: Arc<Broker>, latency: Duration) -> Self {
-        let (stalls, is_dead) = (watch::Sender::new(0), watch::Sender::new(false));
-        Link { process, broker, latency, stalls, is_dead, connections: Arc::default(), meter: None }
-    }
-
-    pub fn metered(process: usize, broker: Arc<Broker>, meter: Arc<Meter>) -> Self {
-        Link { meter: Some(meter), ..Link::new(process, broker, Duration::ZERO) }
-    }
-
-    pub fn hostname(&self) -> String {
-        format!("process{}@simulation", self.process)
-    }
-
-    /// Notes that the process is awake.
-    pub fn wake(&self) {
-        match &self.meter {
-            Some(meter) if self.is_dead() => meter.explain_step(),
-            Some(meter) => meter.wake(self.process),
-            None => {}
-        }
-    }
-
-    pub async fn cut(&self) {
-        let connections = std::mem::take(&mut *self.connections.lock().unwrap());
-        for connection in connections.iter().filter_map(Weak::upgrade) {
-            connection.close().await;
-        }
-    }
-
-    /// A broker that stalls itself times out nobody.
-    pub async fn stall(&self, length: Duration, may_time_out: bool) {
-        self.stalls.send_modify(|stalls| *stalls += 1);
-        let end = sleep(length);
-        if may_time_out && length > TIMEOUT {
-            sleep(TIMEOUT).await;
-            note(Event::TimedOut { process: self.process });
-            self.cut().await;
-        }
-        end.await;
-        self.stalls.send_modify(|stalls| *stalls -= 1);
-        if !self.is_stalled() {
-            note(Event::Resumed { process: self.process });
-        }
-    }
-
-    pub async fn kill(&self) {
-        self.is_dead.send_replace(true);
-        self.cut().await;
-    }
-
-    pub fn is_dead(&self) -> bool {
-        *self.is_dead.borrow()
-    }
-
-    pub async fn death(&self) {
-        drop(self.is_dead.subscribe().wait_for(|is_dead| *is_dead).await);
-    }
-
-    fn is_stalled(&self) -> bool {
-        *self.stalls.borrow() > 0
-    }
-
-    /// Counts a request, and returns when the broker will have served it.
-    fn count(&self, request: Request<'_>) -> Option<Instant> {
-        self.wake();
-        self.meter.as_ref().filter(|_| !self.is_dead()).map(|meter| meter.request(request))
-    }
-
-    /// Takes a request to the broker.
-    async fn reach(&self, request: Request<'_>) {
-        match self.count(request) {
-            Some(served) => sleep_until(served).await,
-            // What a dead worker has spawned would try again and again.
-            None if self.meter.is_some() => std::future::pending().await,
-            None => self.travel().await,
-        }
-        self.wake();
-    }
-
-    async fn travel(&self) {
-        if self.meter.is_some() {
-            return;
-        }
-        sleep(self.latency).await;
-        if self.is_stalled() {
-            drop(self.stalls.subscribe().wait_for(|stalls| *stalls == 0).await);
-        }
-    }
-}
 
 fn reset() -> Error {
     Error::Lost("the connection was reset".to_owned())
@@ -156,14 +52,15 @@ impl Transport for Link {
     }
 
     async fn connect(&self) -> Result<Arc<dyn Connection>, Error> {
-        self.reach(Request::Connect).await;
+        self.reach(self.count(Request::Connect)).await;
         if self.is_dead() {
             return Err(reset());
         }
         let state = self.broker.state();
         let inner = state.memory.connect().await?;
         self.connections.lock().unwrap().push(Arc::downgrade(&inner));
-        Ok(Arc::new(Wire { link: self.clone(), inner, restarts: state.restarts, losses: state.losses }))
+        let (restarts, losses) = (state.restarts, state.losses);
+        Ok(Arc::new(Wire { link: self.clone(), inner, restarts, losses, silences: Arc::default() }))
     }
 }
 
@@ -174,6 +71,8 @@ struct Wire {
     /// The broker's counts when it opened.
     restarts: u32,
     losses: u32,
+    /// The times in which it waits for the next answer of a metered broker.
+    silences: Arc<Mutex<Vec<Range<Instant>>>>,
 }
 
 impl Wire {
@@ -187,10 +86,19 @@ impl Wire {
         answer: impl Future<Output = Result<T, Error>>,
     ) -> Result<T, Error> {
         self.check()?;
-        self.link.reach(request).await;
+        let served = self.link.count(request);
+        self.await_answer(served);
+        self.link.reach(served).await;
         let answer = answer.await;
         self.link.travel().await;
         if self.is_open() { answer } else { Err(reset()) }
+    }
+
+    fn await_answer(&self, served: Option<Instant>) {
+        let (mut silences, now) = (self.silences.lock().unwrap(), Instant::now());
+        silences.retain(|silence| silence.end > now);
+        let start = silences.last().map_or(now, |silence| silence.end);
+        silences.extend(served.map(|end| start..end));
     }
 
     /// In a fleet, a settlement waits for no answer.
@@ -221,7 +129,7 @@ impl Wire {
 
     async fn close_with(&self, closing: impl Future<Output = ()>) {
         if self.check().is_ok() {
-            self.link.reach(Request::Other("close")).await;
+            self.link.reach(self.link.count(Request::Other("close"))).await;
         }
         closing.await;
     }
@@ -295,6 +203,14 @@ impl Connection for Wire {
         self.ask(Request::Other("queue_len"), self.inner.queue_len(queue)).await
     }
 
+    async fn queue_load(&self, queue: &str) -> Result<QueueLoad, Error> {
+        self.ask(Request::Other("queue_len"), self.inner.queue_load(queue)).await
+    }
+
+    async fn declare_and_count(&self, queue: &Queue) -> Result<QueueLoad, Error> {
+        self.ask(Request::Other("queue_len"), self.inner.declare_and_count(queue)).await
+    }
+
     async fn purge(&self, queue: &str) -> Result<u64, Error> {
         self.ask(Request::Other("purge"), self.inner.purge(queue)).await
     }
@@ -317,6 +233,12 @@ impl Connection for Wire {
 
     async fn has_mark(&self, mark: &str) -> Result<bool, Error> {
         Ok(self.mark().await?.as_deref() == Some(mark))
+    }
+
+    fn silence(&self) -> Duration {
+        let silences = self.silences.lock().unwrap();
+        let current = silences.iter().find(|silence| silence.contains(&Instant::now()));
+        current.map_or(Duration::ZERO, |silence| silence.start.elapsed())
     }
 
     async fn closed(&self) -> Error {

@@ -19,7 +19,7 @@ use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
 use super::journal::{Event, Stored, call_of, note};
-use super::network::Link;
+use super::link::Link;
 use super::plan::{Call, LOST_AFTER, Outcome, Plan};
 
 /// The folder of the store of limits.

@@ -103,6 +103,9 @@ impl Play {
         self.fleet.meter.limit_for(self.size);
         self.fleet.start(self.size);
         self.finish().await;
+        let regular = ["worker.heartbeat", "beat", "settle"].map(|kind| self.cost(Cost::Requests, kind));
+        let requests = total(&self.report.costs, Cost::Requests) - regular.iter().sum::<f64>();
+        self.demand(requests <= 30.0, format!("a start costs {requests:.1} requests"));
     }
 
     /// A worker of another queue knows the revokes. The queue of the starters has revoked calls, and some valid ones.
@@ -144,6 +147,7 @@ impl Play {
 
     /// The leader and the second watcher are among the dead.
     async fn kill(&mut self) {
+        self.fleet.config.celeriac_lost_after = Duration::from_millis(LOST_AFTER);
         self.prepare_busy().await;
         let watchers = self.fleet.living().find_map(|member| member.standing()).unwrap().watchers;
         let mut links: Vec<_> = self.fleet.living().map(|member| member.link.clone()).collect();
@@ -196,9 +200,8 @@ impl Play {
         self.fleet.meter.take();
     }
 
-    /// Each slot gets a task that outlasts the play, and that fails soon after its worker counts as dead.
+    /// Each slot gets a task that outlasts the play.
     async fn prepare_busy(&mut self) {
-        self.fleet.config.celeriac_lost_after = Duration::from_millis(LOST_AFTER);
         self.fleet.settings.concurrency = SLOTS;
         self.fleet.calls = vec![call(3600 * SECOND); self.size * SLOTS].into();
         self.fleet.grow(self.size).await;
@@ -233,7 +236,7 @@ impl Play {
     }
 
     fn cost(&self, cost: Cost, kind: &str) -> f64 {
-        self.report.costs.get(&(cost, kind.to_owned())).copied().unwrap_or(0.0)
+        part(&self.report.costs, cost, kind)
     }
 
     fn expect(&mut self, what: &str, count: usize, expected: usize) {
@@ -247,6 +250,10 @@ impl Play {
 
 pub fn total(costs: &Costs, wanted: Cost) -> f64 {
     costs.iter().filter(|((cost, _), _)| *cost == wanted).fold(0.0, |total, (_, sum)| total + sum)
+}
+
+pub fn part(costs: &Costs, cost: Cost, kind: &str) -> f64 {
+    costs.get(&(cost, kind.to_owned())).copied().unwrap_or(0.0)
 }
 
 fn call(length: Time) -> Call {

@@ -14,7 +14,7 @@ use tokio::time::timeout;
 
 use super::broker::Broker;
 use super::journal::{self, Event, id_of, note};
-use super::network::Link;
+use super::link::Link;
 use super::plan::{Fault, Hit, Plan, SECOND, Time};
 use super::{process, rules, system};
 
