@@ -9,21 +9,20 @@ use super::system;
 
 const COSTS: [Cost; 6] = [Requests, Deliveries, Kilobytes, News, Connections, WakeUps];
 
-/// What a worker may cost on average in the minute of a storm. Each worker must hear of each other one that comes or goes,
-/// so the news are bytes for each worker of the fleet.
+/// What a worker may cost on average in the minute of a storm. The news are bytes for each worker of the fleet.
 #[rustfmt::skip]
 const BUDGETS: [(Storm, [f64; 6]); 10] = [
-    //                  requests  deliveries  kB      news   connections  wake-ups
-    (Storm::Rest,      [40.0,     80.0,       40.0,   0.0,   0.0,         240.0]),
-    (Storm::LongTasks, [400.0,    400.0,      400.0,  0.0,   0.0,         2400.0]),
-    (Storm::Crowd,     [400.0,    400.0,      400.0,  0.0,   1.0,         2400.0]),
-    (Storm::Start,     [400.0,    400.0,      400.0,  999.0, 2.0,         2400.0]),
-    (Storm::Revokes,   [400.0,    400.0,      6000.0, 999.0, 2.0,         2400.0]),
-    (Storm::Deploy,    [400.0,    400.0,      400.0,  999.0, 2.0,         2400.0]),
-    (Storm::Kill,      [400.0,    400.0,      400.0,  999.0, 2.0,         2400.0]),
-    (Storm::Cut,       [400.0,    400.0,      400.0,  999.0, 3.0,         2400.0]),
-    (Storm::Freeze,    [400.0,    400.0,      400.0,  0.0,   0.0,         2400.0]),
-    (Storm::Lag,       [400.0,    400.0,      400.0,  0.0,   0.0,         2400.0]),
+    //                  requests  deliveries  kB       news    connections  wake-ups
+    (Storm::Rest,      [40.0,     80.0,       35.0,    0.0,    0.0,         200.0]),
+    (Storm::LongTasks, [90.0,     95.0,       40.0,    0.0,    0.0,         620.0]),
+    (Storm::Crowd,     [7.0,      3.5,        2.1,     0.0,    0.05,        8.0]),
+    (Storm::Start,     [60.0,     65.0,       30.0,    300.0,  2.0,         170.0]),
+    (Storm::Revokes,   [115.0,    150.0,      6600.0,  480.0,  2.0,         330.0]),
+    (Storm::Deploy,    [95.0,     130.0,      42.0,    700.0,  2.0,         290.0]),
+    (Storm::Kill,      [70.0,     65.0,       23.0,    160.0,  0.3,         580.0]),
+    (Storm::Cut,       [95.0,     62.0,       32.0,    50.0,   2.4,         500.0]),
+    (Storm::Freeze,    [55.0,     60.0,       24.0,    0.0,    0.0,         650.0]),
+    (Storm::Lag,       [75.0,     88.0,       37.0,    0.0,    0.0,         620.0]),
 ];
 
 /// By chance, the larger fleet may exceed the cost of the smaller one by this share of the budget.
@@ -119,10 +118,11 @@ macro_rules! storms {
 }
 
 mod ci {
-    storms!([10, 40]);
-    storms!([100, 1000], a_task_beside_many_others: Crowd);
+    storms!([10, 30]);
+    storms!([50, 400], a_task_beside_many_others: Crowd);
 }
 
 mod long {
-    storms!([40, 1000]);
+    storms!([30, 1000]);
+    storms!([100, 1000], a_task_beside_many_others: Crowd);
 }

@@ -60,9 +60,10 @@ impl Fleet {
         (0..count).for_each(|_| self.start_one(|worker| worker));
     }
 
-    /// Starts them one by one, so that their timers take different steps of the clock.
-    pub async fn grow(&mut self, count: usize) {
-        for _ in 0..count {
+    /// Starts them one by one, so that their timers take different steps of the clock. They get the queues in turn.
+    pub async fn grow(&mut self, count: usize, queues: &[&str]) {
+        for queue in queues.iter().cycle().take(count) {
+            self.settings.consume_from = vec![(*queue).to_owned()];
             self.start(1);
             self.wait(gap(count)).await;
         }

@@ -28,7 +28,7 @@ pub enum Cost {
     Deliveries,
     /// Those of the bodies that are sent and delivered, without the news.
     Kilobytes,
-    /// The bytes of rosters and of their changes.
+    /// The bytes that tell each worker who has come or gone, and ask it about the tasks of the dead.
     News,
     Connections,
     WakeUps,
@@ -145,7 +145,7 @@ impl State {
         let (kind, bytes) = (message.properties.kind.as_deref().unwrap_or("task"), message.body.len());
         self.add(cost, kind, 1.0);
         match kind {
-            "snapshot" | "change" => self.add(Cost::News, kind, bytes as f64),
+            "snapshot" | "change" | "query_task" => self.add(Cost::News, kind, bytes as f64),
             _ => self.add(Cost::Kilobytes, kind, bytes as f64 / 1000.0),
         }
         // The machine's load changes the length of a heartbeat, and must not change the course of a play.

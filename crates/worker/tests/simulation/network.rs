@@ -7,8 +7,8 @@ use std::time::Duration;
 use async_trait::async_trait;
 use celeriac_broker::description::Quirks;
 use celeriac_broker::{
-    self as broker, Address, Binding, Capabilities, Claim, Connection, Error, Inbox, Prefetch, Published,
-    Queue, QueueLoad, Session, Settlement, Subscription, Topology, Transport,
+    self as broker, Address, Binding, Capabilities, Claim, Connection, ConnectionState, Error, Inbox,
+    Prefetch, Published, Queue, QueueLoad, Session, Settlement, Subscription, Topology, Transport,
 };
 use celeriac_protocol::Message;
 use futures_util::FutureExt;
@@ -233,6 +233,14 @@ impl Connection for Wire {
 
     async fn has_mark(&self, mark: &str) -> Result<bool, Error> {
         Ok(self.mark().await?.as_deref() == Some(mark))
+    }
+
+    fn state(&self) -> ConnectionState {
+        match self.link.meter {
+            None => ConnectionState::Unknown,
+            Some(_) if self.is_open() => ConnectionState::Open,
+            Some(_) => ConnectionState::Dead,
+        }
     }
 
     fn silence(&self) -> Duration {

@@ -16,8 +16,10 @@ use super::plan::{Call, LOST_AFTER, Outcome, SECOND, Time};
 const MINUTE: u32 = 60;
 /// After this time, a fleet on a broker without a limit has settled.
 const CALM: Duration = Duration::from_secs(10);
-/// The long tasks of each worker.
+/// The long tasks of a busy worker.
 const SLOTS: usize = 3;
+/// The requests of a start. In a small fleet, each worker's share of the leader's adds up to three.
+const START: f64 = 30.0 + 3.0;
 /// A deploy replaces the fleet in so many parts.
 const BATCHES: usize = 10;
 /// A thousand full lists would need 7 GB, so a large fleet shares this many ids.
@@ -87,14 +89,14 @@ impl Play {
         self.finish().await;
     }
 
-    /// Each slot runs three tasks that are long enough for a record, and that end at different times.
+    /// Each slot runs two tasks that are long enough for a record, and that end at different times.
     async fn crowd(&mut self) {
         let length = |number| 2 * SECOND + number as Time * 997 % (2 * SECOND);
-        self.fleet.calls = (0..3 * self.size).map(|number| call(length(number))).collect();
+        self.fleet.calls = (0..2 * self.size).map(|number| call(length(number))).collect();
         self.fleet.settings.concurrency = self.size;
         self.prepare(1).await;
         self.fleet.send().await;
-        self.pass(15).await;
+        self.pass(12).await;
         self.note_costs(self.fleet.calls.len());
         self.expect("tasks that succeed", stored(Stored::Success), self.fleet.calls.len());
     }
@@ -105,7 +107,7 @@ impl Play {
         self.finish().await;
         let regular = ["worker.heartbeat", "beat", "settle"].map(|kind| self.cost(Cost::Requests, kind));
         let requests = total(&self.report.costs, Cost::Requests) - regular.iter().sum::<f64>();
-        self.demand(requests <= 30.0, format!("a start costs {requests:.1} requests"));
+        self.demand(requests <= START, format!("a start costs {requests:.1} requests"));
     }
 
     /// A worker of another queue knows the revokes. The queue of the starters has revoked calls, and some valid ones.
@@ -159,8 +161,9 @@ impl Play {
         self.finish().await;
         let informed = self.fleet.living().filter(|member| member.losses() == dead).count();
         self.expect("workers that report each death once", informed, self.size - dead);
-        self.expect("tasks that fail", stored(Stored::WorkerLost), dead * SLOTS);
-        let questions = self.cost(Cost::Requests, "query_task") * self.size as f64 / dead as f64;
+        let busy = links[..dead].iter().filter(|link| link.process.is_multiple_of(2)).count();
+        self.expect("tasks that fail", stored(Stored::WorkerLost), busy * SLOTS);
+        let questions = self.cost(Cost::Requests, "query_task") * self.size as f64 / busy as f64;
         self.demand(questions < 1.001, format!("a death costs {questions:.1} questions"));
     }
 
@@ -193,18 +196,18 @@ impl Play {
 
     /// Starts workers before the measurement, and limits the broker after that.
     async fn prepare(&mut self, workers: usize) {
-        self.fleet.grow(workers).await;
+        self.fleet.grow(workers, &["celery"]).await;
         self.fleet.wait(CALM).await;
         assert_eq!(self.fleet.unrest(), None, "before the storm");
         self.fleet.meter.limit_for(self.size);
         self.fleet.meter.take();
     }
 
-    /// Each slot gets a task that outlasts the play.
+    /// Every second worker gets tasks that outlast the play.
     async fn prepare_busy(&mut self) {
         self.fleet.settings.concurrency = SLOTS;
-        self.fleet.calls = vec![call(3600 * SECOND); self.size * SLOTS].into();
-        self.fleet.grow(self.size).await;
+        self.fleet.calls = vec![call(3600 * SECOND); self.size.div_ceil(2) * SLOTS].into();
+        self.fleet.grow(self.size, &["celery", "other"]).await;
         self.fleet.wait(CALM / 2).await;
         self.fleet.send().await;
         self.prepare(0).await;
