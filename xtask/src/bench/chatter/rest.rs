@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 
+use super::contender::Contender;
 use super::log::now;
 use super::meter::Meter;
 use super::report::Row;
@@ -23,7 +24,8 @@ const SAMPLE: usize = 20;
 pub fn measure(swarm: &mut Swarm<'_>, meter: &mut Meter, row: &mut Row) -> Result<()> {
     let age = Duration::from_secs_f64((now() - swarm.ready_at().unwrap_or(0.0)).max(0.0));
     swarm.watch(AFTER_START.saturating_sub(age))?;
-    let pids: Vec<u32> = swarm.alive().map(|worker| worker.process.id()).collect();
+    let messaging = |pid| if swarm.fleet.contender == Contender::Signed { cpu::messaging(pid) } else { pid };
+    let pids: Vec<u32> = swarm.alive().map(|worker| messaging(worker.process.id())).collect();
     let threads = || pids.iter().flat_map(|pid| cpu::of_threads(*pid)).collect::<HashMap<_, _>>();
     let broker = swarm.server.0.id();
 

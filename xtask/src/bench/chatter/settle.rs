@@ -22,13 +22,18 @@ const PAUSE: Duration = Duration::from_millis(500);
 /// # Errors
 /// When the calm does not begin within the limit.
 pub fn settle(swarm: &mut Swarm<'_>, meter: &mut Meter) -> Result<()> {
+    settle_with_calm(swarm, meter, swarm.plan.calm)
+}
+
+/// The same with another length of the calm.
+pub fn settle_with_calm(swarm: &mut Swarm<'_>, meter: &mut Meter, calm: Duration) -> Result<()> {
     loop {
         swarm.read()?;
         let reason = match look(swarm) {
             Ok(asked) => {
                 meter.stop(swarm, asked);
                 let unrest = swarm.counts.unrest;
-                match swarm.wait(swarm.plan.calm, |swarm| swarm.counts.unrest > unrest)? {
+                match swarm.wait(calm, |swarm| swarm.counts.unrest > unrest)? {
                     true => anyhow!("it does not stay calm"),
                     false => match look(swarm) {
                         Ok(_) if swarm.counts.unrest == unrest => return Ok(()),
@@ -53,7 +58,7 @@ fn look(swarm: &mut Swarm<'_>) -> Result<f64> {
     if contender.has_leader() {
         let terms: HashSet<_> =
             swarm.alive().map(|worker| worker.term.as_ref().map(|(term, _)| term)).collect();
-        let leaders = swarm.alive().filter(|worker| matches!(worker.term, Some((_, true)))).count();
+        let leaders = swarm.alive().filter(|worker| worker.leads()).count();
         ensure!((terms.len(), leaders) == (1, 1), "there are {} terms and {leaders} leaders", terms.len());
     }
     if contender.has_witness() && size > SAMPLE {

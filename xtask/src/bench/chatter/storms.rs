@@ -1,5 +1,6 @@
 //! What happens to a fleet. Each storm ends when the fleet has settled, and fails if it does not.
 
+use std::cmp::Reverse;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
@@ -8,7 +9,7 @@ use celeriac_testkit::Signal;
 use super::log::now;
 use super::meter::Meter;
 use super::report::Row;
-use super::settle::settle;
+use super::settle::{settle, settle_with_calm};
 use super::swarm::Swarm;
 
 pub type Storm = fn(&mut Swarm<'_>, &mut Meter, &mut Row) -> Result<()>;
@@ -62,7 +63,8 @@ pub fn freeze(swarm: &mut Swarm<'_>, meter: &mut Meter, _: &mut Row) -> Result<(
     let watched = swarm.watch(FREEZE);
     swarm.server.signal(Signal::CONT)?;
     meter.begun = now();
-    watched.and_then(|()| settle(swarm, meter))
+    // Workers may hold their verdicts back for a while.
+    watched.and_then(|()| settle_with_calm(swarm, meter, 2 * swarm.plan.calm))
 }
 
 /// All connections break at once.
@@ -82,21 +84,21 @@ pub fn deploy(swarm: &mut Swarm<'_>, meter: &mut Meter, _: &mut Row) -> Result<(
         let left = limit.saturating_sub(Duration::from_secs_f64((now() - meter.begun).max(0.0)));
         let is_ready = swarm.wait(left, |swarm| swarm.ready_at().is_some())?;
         ensure!(is_ready, "{replaced} of {size} are replaced after {limit:?}");
-        swarm.remove(0, count, Signal::TERM)?;
+        swarm.remove(count, Signal::TERM, |number, _| number)?;
     }
     settle(swarm, meter)
 }
 
-/// The youngest hundredth of the workers is killed.
+/// The youngest hundredth of the workers is killed, but not the leader.
 pub fn crash(swarm: &mut Swarm<'_>, meter: &mut Meter, _: &mut Row) -> Result<()> {
     let count = swarm.fleet.size.div_ceil(100);
-    swarm.remove(swarm.fleet.size - count, count, Signal::KILL)?;
+    swarm.remove(count, Signal::KILL, |number, leads| (leads, Reverse(number)))?;
     settle(swarm, meter)
 }
 
-/// The older half is killed, which usually has the leader and all watchers.
+/// Half of the workers are killed: the leader and the oldest.
 pub fn kill(swarm: &mut Swarm<'_>, meter: &mut Meter, _: &mut Row) -> Result<()> {
-    swarm.remove(0, swarm.fleet.size / 2, Signal::KILL)?;
+    swarm.remove(swarm.fleet.size / 2, Signal::KILL, |number, leads| (!leads, number))?;
     settle(swarm, meter)
 }
 

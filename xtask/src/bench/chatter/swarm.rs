@@ -68,6 +68,12 @@ pub struct Worker {
     cpu: f64,
 }
 
+impl Worker {
+    pub fn leads(&self) -> bool {
+        matches!(self.term, Some((_, true)))
+    }
+}
+
 impl<'a> Swarm<'a> {
     /// Starts the broker. `label` names the folder of logs that are kept.
     pub fn new(plan: &'a Plan, fleet: &'a Fleet, label: &str) -> Result<Self> {
@@ -123,11 +129,13 @@ impl<'a> Swarm<'a> {
         Ok(())
     }
 
-    /// Ends so many of the live workers with a signal, in the order of their start, and skips the first ones.
-    pub fn remove(&mut self, skipped: usize, count: usize, signal: Signal) -> Result<()> {
+    /// Ends so many live workers with a signal: those whose number and leadership have the lowest rank.
+    pub fn remove<R: Ord>(&mut self, count: usize, signal: Signal, rank: fn(usize, bool) -> R) -> Result<()> {
         // Reports up to now are false ones.
         self.read()?;
-        for worker in self.workers.iter_mut().filter(|worker| worker.is_alive).skip(skipped).take(count) {
+        let mut alive: Vec<_> = self.workers.iter_mut().enumerate().filter(|(_, one)| one.is_alive).collect();
+        alive.sort_by_key(|(number, worker)| rank(*number, worker.leads()));
+        for (_, worker) in alive.into_iter().take(count) {
             (worker.is_alive, worker.cpu) = (false, cpu::own(worker.process.id()));
             worker.process.signal(signal);
         }
