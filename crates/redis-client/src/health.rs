@@ -36,6 +36,8 @@ pub struct HealthCheck {
     server: Server,
     patience: Duration,
     interval: Duration,
+    /// How much longer a connection may be silent while it awaits no answer.
+    idle: Duration,
 }
 
 impl HealthCheck {
@@ -43,6 +45,7 @@ impl HealthCheck {
     pub fn new(target: &Target, server: Server, patience: Duration) -> Self {
         HealthCheck {
             interval: target.sockets().health_check_interval,
+            idle: Duration::ZERO,
             target: target.clone(),
             server,
             patience,
@@ -53,6 +56,13 @@ impl HealthCheck {
     #[must_use]
     pub fn after(self, interval: Duration) -> Self {
         HealthCheck { interval, ..self }
+    }
+
+    /// Checks this much later while no answer is due.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn when_idle(self, idle: Duration) -> Self {
+        HealthCheck { idle, ..self }
     }
 
     /// Opens a connection whose calls all fail once it is dead.
@@ -97,16 +107,16 @@ impl HealthCheck {
     {
         let (mut answered, mut idle_at) = (None, Instant::now());
         loop {
-            let (heard, written) = {
+            let (heard, written, is_idle) = {
                 let record = traffic.record();
-                (record.heard, record.bytes_written)
+                (record.heard, record.bytes_written, record.asked.is_none())
             };
-            let due = heard.max(idle_at) + self.interval;
+            let due = heard.max(idle_at) + self.interval + if is_idle { self.idle } else { Duration::ZERO };
             if answered == Some(written) && !is_subscriber {
                 traffic.until_written_beyond(written).await;
                 idle_at = Instant::now();
             } else if Instant::now() < due {
-                sleep_until(due).await;
+                sleep_until(due.min(Instant::now() + self.interval)).await;
             } else {
                 tokio::select! {
                     biased;

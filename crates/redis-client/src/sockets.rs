@@ -31,6 +31,12 @@ pub struct SocketOptions {
 }
 
 impl SocketOptions {
+    /// Whether the kernel probes an idle socket.
+    #[doc(hidden)]
+    pub fn has_keepalive(&self) -> bool {
+        self.tcp.keepalive
+    }
+
     /// redis-py applies `socket_connect_timeout` only to TCP, so apps choose one that is too short for a login.
     pub(crate) fn handshake_timeout(&self) -> Duration {
         self.timeout.or(self.connect_timeout.and(Some(HANDSHAKE.0))).unwrap_or_default().min(HANDSHAKE.1)

@@ -189,6 +189,10 @@ impl RedisClient {
         self.is_lost.load(Ordering::Relaxed)
     }
 
+    pub fn has_keepalive(&self) -> bool {
+        self.target.sockets().has_keepalive()
+    }
+
     pub fn display_url(&self) -> &str {
         &self.display_url
     }

@@ -58,7 +58,7 @@ pub(crate) struct ConnectionState {
     pub client: RedisClient,
     /// The name under which this connection holds leases.
     pub owner: String,
-    /// That of this process (`owner_name.rs`).
+    /// The place of this process (`owner_name.rs`).
     pub place: Option<String>,
     pub pulse: Arc<Pulse>,
     pub taken: Arc<TakenLeases>,

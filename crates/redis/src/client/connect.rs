@@ -23,9 +23,9 @@ pub(super) async fn connect(
     pushes: mpsc::UnboundedSender<PushInfo>,
 ) -> RedisResult<Socket> {
     let (target, timeout) = (&endpoint.target, endpoint.keys.options.socket_connect_timeout);
-    // As in kombu. The silence of a worker that dozes would cost it a ping each time.
-    let silence = target.sockets().health_check_interval + endpoint.doze().unwrap_or_default();
-    let checked = |server: &Server| HealthCheck::new(target, server.clone(), timeout).after(silence);
+    // The silence of a worker that dozes would cost it a ping each time.
+    let doze = endpoint.doze().unwrap_or_default();
+    let checked = |server: &Server| HealthCheck::new(target, server.clone(), timeout).when_idle(doze);
     let config = || AsyncConnectionConfig::new().set_response_timeout(target.sockets().timeout);
     let server = target.server(timeout).await?.speaking(ProtocolVersion::RESP3);
     match checked(&server).connect(config().set_push_sender(pushes)).await {

@@ -8,7 +8,10 @@ end
 -- For a full Redis.
 redis.call('ZREM', owners, '')
 local now, last_seen = redis.call('TIME')[1] + 1, (redis.call('ZSCORE', owners, owner) or 0) / 1000
-local is_consumer = redis.call('SISMEMBER', consumers, me) == 1 or redis.call('SISMEMBER', consumers, me .. '!') == 1
+local is_consumer = redis.pcall('SISMEMBER', consumers, me) == 1
+for _, other in ipairs(is_consumer and {} or redis.call('SMEMBERS', consumers)) do
+    is_consumer = is_consumer or other == me or other == me .. '!'
+end
 if is_consumer and now - last_seen < 6 and is_claimed == 0 then
     redis.call('HSET', unacked, tag, '[' .. payload .. suffix)
     redis.call('ZADD', index, now, tag)

@@ -100,6 +100,7 @@ pub(super) async fn run(connection: Weak<ConnectionState>, reports: mpsc::Sender
             }
             // That is `socket_timeout`. The health check, or a call that somebody waits for, ends the connection.
             Err(_) if heart.is_slow => {
+                heart.watch = Watch::default();
                 while !connection.client.socket().has_heard_since(heart.asked) {
                     sleep(INTERVAL).await;
                 }
@@ -133,6 +134,7 @@ impl Heart {
                 let connection = connection.upgrade()?;
                 if self.doze.take_if(|_| connection.pulse.is_stirred()).is_some() {
                     connection.claim.shorten(Instant::now() + CLAIM);
+                    self.watch = Watch::default();
                 }
                 let is_quick = self.is_urgent || connection.sessions.is_any_busy();
                 let pause = self.doze.unwrap_or(if is_quick { INTERVAL } else { IDLE_INTERVAL });

@@ -135,6 +135,8 @@ async fn reap_all(
     if report.has_more {
         let (mut watch, asked) = (report.watch, Instant::now());
         let late = heartbeat::send(connection, Request { look: Look::All, ..Request::default() }).await?.late;
+        // That heartbeat has ended a doze.
+        connection.pulse.stir();
         dead.extend(watch.judge(late, owner_name::place().as_deref(), asked, Instant::now()).dead);
     }
     for (owner, last_seen) in dead {

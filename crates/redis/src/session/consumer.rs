@@ -149,6 +149,7 @@ impl Consumer {
         let queues: Vec<_> =
             self.queues.with_lists().filter(|queue| self.held.has_room(queue)).cloned().collect();
         self.polling.has_skipped |= queues.len() < self.queues.with_lists().count();
+        self.polling.is_due |= self.line.is_muted() && self.polling.is_last_fetch_old();
         self.polling.poll(&self.connection.client, &queues).await
     }
 

@@ -42,6 +42,8 @@ const CLOSING_TIME: Duration = Duration::from_secs(30);
 const TIME_PER_WAIT: Duration = Duration::from_secs(45);
 /// Gateways of clouds forget a socket after four idle minutes.
 const MAX_TIME: Duration = Duration::from_secs(230);
+/// With `polling_interval`, the session relies on TCP keepalive to prevent or notice that.
+const MAX_TIME_DOZING: Duration = Duration::from_secs(900);
 /// The first and the longest pause after waits that have failed.
 const PAUSES: (Duration, Duration) = (Duration::from_secs(5), Duration::from_secs(60));
 /// How long a socket is kept for the next wait.
@@ -156,6 +158,11 @@ impl Line {
         is_deaf || ignored < lists.len()
     }
 
+    /// Whether it has ignored a notification since the last fetch. A wait whose socket is dead may have claimed that message.
+    pub fn is_muted(&self) -> bool {
+        self.places.iter().any(|place| place.is_muted)
+    }
+
     /// Records that a fetch has taken messages of a queue.
     pub fn served(&mut self, queue: &ConsumedQueue) {
         for place in self.places.iter_mut().filter(|place| place.queue == *queue) {
@@ -188,7 +195,8 @@ impl Line {
         let now = Instant::now();
         self.spare_sockets.retain(|(_, since)| now < *since + SPARE_TIME);
         self.limit_turns(now);
-        let most = if self.connection.pulse.doze.is_some() { MAX_WAITS_DOZING } else { MAX_WAITS_EVERYWHERE };
+        let may_doze = self.connection.pulse.doze.is_some();
+        let most = if may_doze { MAX_WAITS_DOZING } else { MAX_WAITS_EVERYWHERE };
         let (waits, limit) = (self.waits(), if everywhere { most } else { MAX_WAITS });
         let free = if self.is_denied { 0 } else { limit.saturating_sub(waits) };
         let is_due = |place: &&mut Place| {
@@ -196,7 +204,9 @@ impl Line {
             is_starved && place.wait.is_none() && place.not_before <= now && has_room(&place.queue)
         };
         let due: Vec<_> = self.places.iter_mut().filter(is_due).take(free).collect();
-        let time = (TIME_PER_WAIT * (waits + due.len()) as u32).min(MAX_TIME);
+        let longest =
+            if may_doze && self.connection.client.has_keepalive() { MAX_TIME_DOZING } else { MAX_TIME };
+        let time = (TIME_PER_WAIT * (waits + due.len()) as u32).min(longest);
         for place in due {
             let (connection, claim) = (self.connection.clone(), place.claim.clone());
             let client = &connection.client;
@@ -283,6 +293,7 @@ impl Line {
     pub fn released(&mut self) {
         self.ended.clear();
         for place in &mut self.places {
+            place.is_muted = false;
             place.cut_off.take_if(|since| since.elapsed() > CLOSING_TIME);
         }
     }

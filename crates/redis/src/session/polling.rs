@@ -85,6 +85,10 @@ impl Polling {
         Ok(())
     }
 
+    pub fn is_last_fetch_old(&self) -> bool {
+        self.fetched.elapsed() >= 3 * MAX_INTERVAL
+    }
+
     pub fn restart_interval(&mut self) {
         self.fetched = Instant::now();
         self.polled = self.fetched;
