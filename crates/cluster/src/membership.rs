@@ -57,7 +57,8 @@
 //! - **the connection is lost**: roster, number and term remain. A worker that led waits for beats like the
 //!   others. For 15 s it declares nobody lost, because the others may still be reconnecting.
 //! - **this worker stalls**: it first handles the messages that arrived meanwhile, for 0.2 s, then starts all
-//!   deadlines again. A leader that does not hear its own heartbeats sends no beats, and gives up after 15 s.
+//!   deadlines again. A leader that does not hear its own heartbeats sends no beats, and gives up after 15 s
+//!   in which other messages arrive.
 //! - **the broker is slow or stands still**: verdicts come later, followers wait longer, and the leader stays.
 //! - **two leaders meet**: the higher term wins, then the larger roster, then the lower node id. The loser
 //!   sends its roster to the winner. Neither yields to a node that is not in its roster ([`leader`]).

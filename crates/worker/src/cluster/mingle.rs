@@ -20,7 +20,7 @@ use tokio::task::JoinSet;
 pub(super) use self::hello::greet;
 use self::hello::{Greeting, NOT_ACCEPTED, log_errors, send_hello};
 pub(crate) use self::hello::{is_for_all, monotonic, watched};
-use self::patience::{Occasion, TIMEOUT};
+use self::patience::Occasion;
 use self::talk::Answer;
 use self::watchers::Found;
 use crate::settings::GossipMode;
@@ -31,7 +31,7 @@ use crate::shared::{Consumer, Include, Step};
 pub(crate) struct Mingle {
     started: Option<Arc<Consumer>>,
     has_started: bool,
-    /// Whether the workers were asked on the previous connection.
+    /// Whether it knew the revokes of the others on the previous connection.
     was_synced: bool,
     /// Reads late answers.
     late: JoinSet<()>,
@@ -68,7 +68,8 @@ impl Step for Mingle {
             Err(Error::Lost(_)) => sync(consumer, occasion, &mut self.late).await?,
             synced => synced?,
         };
-        (self.has_started, self.was_synced) = (true, synced.is_some());
+        (self.has_started, self.was_synced) =
+            (true, synced.is_some() || !consumer.cluster.peers().is_empty());
         let Some(synced) = synced else { return Ok(()) };
         log_errors(&synced);
         if synced.replied == 0 {
@@ -112,18 +113,20 @@ async fn sync(
             };
             others.map(|others| Synced { replied: others.replied + 1, nodes: others.nodes + 1, ..others })
         }
-        Found::Silence => match greet(Some(false), Some(Revoked::default())).await? {
-            Some(Synced { replied: 0, .. }) => {
-                tracing::warn!(
-                    "mingle: no complete answer in {:.0?}; starting without other workers' revoked tasks",
-                    begun.elapsed()
-                );
-                None
+        Found::Silence => {
+            tracing::warn!("mingle: no complete answer from the watchers in {:.0?}", begun.elapsed());
+            let synced = greet(Some(false), Some(Revoked::default())).await?;
+            if synced.as_ref().is_some_and(|synced| synced.replied == 0) {
+                tracing::warn!("mingle: nobody has answered; starting without other workers' revoked tasks");
             }
-            synced => synced,
-        },
-        Found::NoPeer if knows_strangers => greet(Some(true), Some(Revoked::default())).await?,
-        Found::NoPeer => Some(Synced::default()),
+            synced.filter(|synced| synced.replied > 0)
+        }
+        Found::NoPeer => {
+            tracing::info!("mingle: no member has answered; tasks revoked meanwhile arrive through gossip");
+            let strangers =
+                if knows_strangers { greet(Some(true), Some(Revoked::default())).await? } else { None };
+            strangers.filter(|synced| synced.replied > 0)
+        }
         Found::Blocked => {
             tracing::warn!("{NOT_ACCEPTED}");
             None

@@ -19,9 +19,8 @@ use crate::shared::recovery_log::entry::pulse;
 /// How long the queue outlasts the silence of its worker, and the time between two declarations.
 const KEPT: Duration = Duration::from_secs(86_400);
 const RENEWAL: Duration = Duration::from_secs(30);
-/// The lag that is not shown grows by so many round trips of the consuming connection, up to this time.
-const ROUND_TRIPS: u32 = 8;
-const MAX_TOLERANCE: Duration = Duration::from_secs(30);
+/// The queue outlasts the lag by so many times as long as its declaration has taken.
+const ROUND_TRIPS: u32 = 4;
 
 #[derive(Default)]
 pub(super) struct Lag {
@@ -48,27 +47,24 @@ impl Lag {
         let topology = Topology { queues: vec![queue], ..Topology::default() };
         // It is set while the queue may exist.
         let mut declare_at = None;
-        // A broker that is as slow for the consuming connection would get a new queue with each heartbeat.
-        let mut tolerance = Duration::ZERO;
+        // A broker that is as slow for the consuming connection would otherwise get a new queue with each heartbeat.
+        let (mut linger, mut delete_at) = (Duration::ZERO, Instant::now());
         loop {
             if declare_at.is_none() && lock(&self.since).is_none() {
                 self.has_begun.notified().await;
             }
             sleep(pulse(lost_after) / 2).await;
             let Ok(connection) = log.broker.current() else { continue };
-            let (now, lag) = (Instant::now(), lock(&self.since).map(|since| since.elapsed()));
-            let is_behind = log.has_written() && lag.is_some_and(|lag| lag >= pulse(lost_after) + tolerance);
-            if lag.is_none() {
-                tolerance /= 2;
-            }
-            if is_behind && *declare_at.get_or_insert(now) <= now {
-                if is_final(connection.declare(&topology).await) {
+            let now = Instant::now();
+            if log.has_written() && lock(&self.since).is_some_and(|since| now - since >= pulse(lost_after)) {
+                if *declare_at.get_or_insert(now) <= now && is_final(connection.declare(&topology).await) {
                     tracing::debug!("the queue {name} shows that the log is behind");
                     declare_at = Some(Instant::now() + RENEWAL);
+                    linger = RENEWAL.min(ROUND_TRIPS * now.elapsed());
                 }
-            } else if !is_behind && declare_at.is_some() {
+                delete_at = Instant::now() + linger;
+            } else if declare_at.is_some() && delete_at <= now {
                 declare_at = (!is_final(connection.delete_queue(&name).await)).then(Instant::now);
-                tolerance = MAX_TOLERANCE.min(ROUND_TRIPS * now.elapsed());
             }
         }
     }

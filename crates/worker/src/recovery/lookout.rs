@@ -3,9 +3,12 @@
 //! | the next look comes | after |
 //! |---|---|
 //! | at once | this worker's start, heartbeat or question |
-//! | four times within 16 s | a loss, since the broker may still take the dead worker for the judge |
-//! | within a time that grows with the cluster | another worker's shutdown |
+//! | every few seconds, for 15 s | a loss, since the broker may still take the dead worker for the judge |
+//! | within seconds | another worker's shutdown |
 //! | within minutes | nothing |
+//!
+//! The first worker that looks is enough, so these seconds grow with the cluster. They have a bound, because its other
+//! members may belong to other apps.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -22,11 +25,12 @@ use crate::shared::recovery_log::RecoveryLog;
 
 /// The longest pause between two looks without gossip.
 const IDLE_PAUSE: Duration = Duration::from_secs(60);
-/// The longest pauses after a loss, as multiples of the first.
+/// For how long after a worker's death the broker may still take it for the judge, and then some.
+const ALERT: Duration = Duration::from_secs(15);
+/// The longest pause in that time. It grows by as much for so many members, up to a multiple.
 const ALERT_PAUSE: Duration = Duration::from_secs(2);
-const ALERT: [u32; 4] = [1, 1, 2, 4];
-/// After a shutdown, about so many workers look within one such pause. The first one is enough.
-const LOOKERS: usize = 4;
+const MEMBERS: usize = 4;
+const MAX_FACTOR: usize = 8;
 /// The first and the longest pause after a failure.
 const RETRY: Duration = Duration::from_millis(400);
 const LONGEST_RETRY: Duration = Duration::from_secs(30);
@@ -40,8 +44,12 @@ pub(crate) async fn judge_when_needed(consumer: &Arc<Consumer>, log: &Arc<Recove
     // Gossip says when to look, so the timer may be slower.
     let idle = log.settings.lost_after.unwrap_or(IDLE_PAUSE).min(IDLE_PAUSE)
         * if consumer.settings.gossip { 3 } else { 1 };
-    let pause = |factor: u32| (ALERT_PAUSE * factor).min(idle).mul_f64(0.5 + random() / 2.0);
-    let (mut losses, mut alert) = (log.loss.subscribe(), [].iter());
+    let pause = || ALERT_PAUSE.min(idle).mul_f64(0.5 + random() / 2.0);
+    let spread = || {
+        let further = (consumer.cluster.peers().len() / MEMBERS).min(MAX_FACTOR - 1);
+        pause() + ALERT_PAUSE.min(idle).mul_f64(random() * further as f64)
+    };
+    let mut losses = log.loss.subscribe();
     let (mut retries, mut is_first) = (Backoff::new(RETRY, LONGEST_RETRY.min(idle)), true);
     log.broker.reached(0).await;
     while consumer.shutdown.current() == Shutdown::No {
@@ -53,23 +61,20 @@ pub(crate) async fn judge_when_needed(consumer: &Arc<Consumer>, log: &Arc<Recove
                 }
                 continue;
             }
-            Ok(Look::Outrun) => sleep(pause(1)).await,
+            Ok(Look::Outrun) => sleep(pause()).await,
             Ok(Look::Done) | Err(_) => retries.reset(),
         }
-        let mut due = Instant::now() + alert.next().map_or_else(|| idle + pause(1), |factor| pause(*factor));
+        let is_alert = losses.borrow().is_some_and(|loss| loss.elapsed() < ALERT);
+        let mut due = Instant::now() + if is_alert { spread() } else { idle + pause() };
         let mut has_left = false;
         loop {
             let soon = tokio::select! {
                 () = sleep_until(due) => break,
                 () = log.wanted.notified() => break,
-                Ok(()) = losses.changed() => {
-                    alert = ALERT.iter();
-                    alert.next().map_or(idle, |factor| pause(*factor))
-                }
+                Ok(()) = losses.changed() => pause(),
                 () = log.has_left.notified(), if !has_left => {
                     has_left = true;
-                    let others = consumer.cluster.peers().len().saturating_sub(LOOKERS);
-                    pause(1) + ALERT_PAUSE.mul_f64(random() * others as f64 / LOOKERS as f64)
+                    spread()
                 }
             };
             due = due.min(Instant::now() + soon);

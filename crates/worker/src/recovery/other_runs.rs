@@ -28,6 +28,8 @@ const REPLIES: Duration = Duration::from_secs(2);
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// For how long further verdicts can rest on the answers.
 const VALIDITY: Duration = Duration::from_secs(5);
+/// The same for an id that the app has chosen, and may use again at any time.
+const VALIDITY_IF_CHOSEN: Duration = Duration::from_millis(500);
 /// The most tasks of one search.
 const MAX_TASKS: usize = 10_000;
 
@@ -59,7 +61,7 @@ impl Searches {
         // An app that asks for verdicts gets them also if its queue is never empty.
         let mut search = Search { minds_queues: !log.settings.chosen.recovery, ..Search::default() };
         let Some(id) = id_of(task) else { return Arc::new(search) };
-        if let Some((search, unused)) = self.0.as_mut().filter(|(search, _)| search.is_valid())
+        if let Some((search, unused)) = self.0.as_mut().filter(|(search, _)| search.is_valid(&id))
             && let Some(count @ 1..) = unused.get_mut(&id)
         {
             *count -= 1;
@@ -99,8 +101,9 @@ impl Search {
         self.ids.insert(id);
     }
 
-    fn is_valid(&self) -> bool {
-        self.findings.get().is_none_or(|(_, at)| at.elapsed() < VALIDITY)
+    fn is_valid(&self, id: &str) -> bool {
+        let validity = if is_chosen(id) { VALIDITY_IF_CHOSEN } else { VALIDITY };
+        self.findings.get().is_none_or(|(_, at)| at.elapsed() < validity)
     }
 
     /// After an error, a later search may succeed.

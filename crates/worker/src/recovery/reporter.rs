@@ -136,7 +136,8 @@ impl Reporter<'_> {
     }
 
     fn is_idle(&self) -> bool {
-        self.consumer.pool.executor.load() == 0 && self.log.records().is_empty()
+        let (load, records) = (self.consumer.pool.executor.load(), self.log.records());
+        load == 0 && records.is_empty() && records.closings == self.closings
     }
 
     async fn sleep_while_idle(&mut self) {
@@ -249,7 +250,7 @@ impl Reporter<'_> {
         }
     }
 
-    /// Closes a few of many records, for which a heartbeat would list all others. After a failure it does.
+    /// Closes a few of many records by blanks, since a heartbeat would list all others. If that fails, a heartbeat is still due.
     async fn write_blanks(&mut self) {
         let log = self.log;
         let is_pulse_due = self.heartbeat_at.is_none_or(|at| at.elapsed() >= pulse(log.settings.lost_after));

@@ -15,7 +15,7 @@ use crate::shim::Shim;
 use crate::support::eventually;
 
 const SECOND: Duration = Duration::from_secs(1);
-const GIVES_UP: &str = "WARN mingle: no complete answer";
+const GIVES_UP: &str = "WARN mingle: nobody has answered; starting without";
 
 fn mingles(settings: &mut Settings) {
     settings.mingle = true;
@@ -137,12 +137,13 @@ async fn the_successor_is_asked_if_the_leader_goes_before_it_answers() {
 #[tokio::test(start_paused = true)]
 async fn the_empty_answer_of_a_busy_earlier_release_is_not_believed() {
     let party = Party::new();
-    let mut leader = Hand::on_cluster(&party, &[Key::Lead]).await;
+    let mut leader = Hand::on_cluster(&party, &[Key::Lead, Key::Node(beat().node)]).await;
     let answers = async {
         let node = asker(&mut leader).await;
         let empty = Revokes { buckets: Vec::new(), ids: Vec::new(), last: true, strangers: false, clock: 1 };
         leader.say(node, &Word::Revokes(empty)).await;
         assert!(matches!(leader.word().await, Word::Probe { .. }));
+        sleep(2 * SECOND).await;
         leader.say(node, &Word::Beat(Beat { revoked: 77, ..beat() })).await;
         assert_eq!(asker(&mut leader).await, node);
         leader.say(node, &page("r1", true)).await;

@@ -5,6 +5,7 @@ import json
 import os
 import signal
 import time
+import zlib
 from pathlib import Path
 
 from celery import Celery, chain, chord
@@ -186,7 +187,8 @@ def kinds_in_recovery_log():
         client = connection.default_channel.client
         entries = [json.loads(one) for key in client.keys("celeriac.recovery.*") for one in client.lrange(key, 0, -1)]
         entries += [json.loads(lease)[0] for lease in client.hvals("unacked")]
-    return {kind for entry in entries for kind in json.loads(base64.b64decode(entry["body"]))}
+    bodies = [(base64.b64decode(entry["body"]), entry["headers"].get("compression")) for entry in entries]
+    return {kind for body, compression in bodies for kind in json.loads(zlib.decompress(body) if compression else body)}
 
 
 def redeliver() -> None:

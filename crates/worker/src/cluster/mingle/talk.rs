@@ -62,6 +62,7 @@ pub(super) struct Talk<'a> {
     /// When the sender of the last beat is asked.
     ask_at: Option<Instant>,
     repeats: Backoff,
+    has_greeter: bool,
     end: Instant,
 }
 
@@ -78,6 +79,7 @@ impl<'a> Talk<'a> {
             confirmed: None,
             ask_at: None,
             repeats: Backoff::new(REPEAT, LIMIT),
+            has_greeter: false,
             end: Instant::now() + LIMIT,
         }
     }
@@ -103,7 +105,8 @@ impl<'a> Talk<'a> {
         self.send(Key::Change, &Message::Probe { node: self.consumer.cluster.node }).await.map(drop)
     }
 
-    /// Waits for an answer until this silence, or longer while it is in sight. It asks each leader that appears meanwhile.
+    /// Waits for an answer until this silence, which pages and the beats of a confirming leader extend. It asks each
+    /// leader that appears meanwhile.
     pub(super) async fn answer(&mut self, silence: Duration) -> Result<Option<Answer>, Obstacle> {
         let mut deadline = Instant::now() + silence;
         loop {
@@ -114,7 +117,10 @@ impl<'a> Talk<'a> {
                     None => SILENCE,
                 },
                 (Some((Message::Beat(beat), is_direct)), _) => self.on_beat(beat, is_direct),
-                (Some((Message::Probe { .. }, _)), _) if !self.is_asked => GREETER,
+                (Some((Message::Probe { .. }, _)), _) if !self.is_asked => {
+                    self.has_greeter = true;
+                    GREETER
+                }
                 (Some(_), _) => Duration::ZERO,
                 (None, Some(Beat { node, .. })) if ask_at.is_some() && Instant::now() < self.end => {
                     let leader = *node;
@@ -130,20 +136,34 @@ impl<'a> Talk<'a> {
         }
     }
 
-    /// Whether the leader's digest shows that it has other revokes than this worker.
-    pub(super) async fn leader_differs(&mut self, silence: Duration) -> Result<bool, Obstacle> {
-        let Message::Compare(ours) = begin(self.consumer).1 else { return Ok(false) };
-        let is_equal = self.beat.as_ref().is_some_and(|beat| !Reconciliation::differs(&ours, beat));
-        if is_equal || !self.send(Key::Lead, &Message::Probe { node: ours.node }).await? {
-            return Ok(false);
-        }
+    /// Whether the leader's digest shows other revokes than this worker has. `None` if no beat arrives.
+    pub(super) async fn leader_differs(&mut self, silence: Duration) -> Result<Option<bool>, Obstacle> {
+        let Message::Compare(ours) = begin(self.consumer).1 else { return Ok(None) };
+        let differs = |beat: &Option<Beat>| beat.as_ref().map(|beat| Reconciliation::differs(&ours, beat));
         let deadline = Instant::now() + silence;
-        while let Some(received) = self.next(deadline).await? {
-            if let (Message::Beat(beat), true) = received {
-                return Ok(Reconciliation::differs(&ours, self.beat.insert(beat)));
+        if differs(&self.beat) != Some(false)
+            && self.send(self.leader(), &Message::Probe { node: ours.node }).await?
+        {
+            while let Some((message, is_direct)) = self.next(deadline).await? {
+                if let Message::Beat(beat) = message {
+                    self.beat = Some(beat);
+                    if is_direct {
+                        break;
+                    }
+                }
             }
         }
-        Ok(false)
+        Ok(differs(&self.beat))
+    }
+
+    /// A new leader has only its own key.
+    pub(super) fn leader(&self) -> Key {
+        self.beat.as_ref().map_or(Key::Lead, |beat| Key::Node(beat.node))
+    }
+
+    /// Whether another worker has announced its greeting since the last call.
+    pub(super) fn take_greeter(&mut self) -> bool {
+        std::mem::take(&mut self.has_greeter) && Instant::now() < self.end
     }
 
     /// Returns the silence that is now allowed.
@@ -172,14 +192,13 @@ impl<'a> Talk<'a> {
         self.ask_at = self.confirmed.map(|_| Instant::now() + REPEAT);
         consumer.clock().adjust(page.clock);
         let deltas = consumer.revokes.change_ids(|ids| self.reconciliation.on_page(page, ids, now()))?;
-        let leader = self.beat.as_ref().map_or(Key::Lead, |beat| Key::Node(beat.node));
         let (mut news, mut is_taken) = (Revoked::default(), true);
         for delta in &deltas {
             if let Message::Delta { ids } = delta {
                 ids.iter().for_each(|(id, _)| _ = news.add(id, now()));
             }
             // Otherwise the leader notices the difference by the digests of later comparisons.
-            is_taken = is_taken && self.send(leader, delta).await.is_ok();
+            is_taken = is_taken && self.send(self.leader(), delta).await.is_ok();
         }
         let is_doubtful = page.buckets.is_empty() && self.confirmed.is_none();
         Some(Answer { strangers: page.strangers, news, is_doubtful })

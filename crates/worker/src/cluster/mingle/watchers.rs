@@ -18,7 +18,7 @@ use celeriac_cluster::NodeId;
 use celeriac_cluster::membership::message::Key;
 use tokio::time::{Instant, sleep};
 
-use super::patience::{Occasion, Patience};
+use super::patience::{Occasion, Patience, TIMEOUT};
 use super::talk::{Answer, Obstacle, SILENCE, Talk};
 use crate::base::backoff::{Backoff, late_share};
 use crate::cluster::exchange::is_refused;
@@ -72,53 +72,60 @@ pub(super) async fn ask(consumer: &Arc<Consumer>, occasion: Occasion) -> Result<
 }
 
 async fn search(consumer: &Consumer, talk: &mut Talk<'_>, patience: Patience) -> Result<Found, Obstacle> {
-    let short = patience.for_answer();
-    let long = if patience.occasion == Occasion::Outage {
-        short
-    } else {
-        patience.stretch(SILENCE - super::TIMEOUT)
-    };
+    let (short, is_busy) = (patience.for_answer(), consumer.cluster.is_broker_busy());
+    let long =
+        if patience.occasion == Occasion::Outage { short } else { patience.stretch(SILENCE - TIMEOUT) };
     for (key, silence) in [(Key::Lead, short), (Key::Watchers, long)] {
         talk.ask(key).await?;
         if talk.is_asked()
-            && let Some(answer) = checked_answer(talk, silence, short).await?
+            && let Some(answer) = checked_answer(talk, silence, patience, key == Key::Watchers).await?
         {
             return Ok(Found::Answer(answer));
         }
     }
     let peers = peers(consumer);
-    for peer in &peers {
-        if talk.ask(Key::Node(*peer)).await? {
-            return Ok(talk.answer(short).await?.map_or(Found::NoPeer, Found::Answer));
+    if !peers.is_empty() && (is_busy || !talk.is_asked()) {
+        for peer in peers {
+            if talk.ask(Key::Node(peer)).await? {
+                return Ok(talk.answer(short).await?.map_or(Found::NoPeer, Found::Answer));
+            }
         }
-    }
-    if !peers.is_empty() {
         return Ok(Found::NoPeer);
     }
-    if consumer.cluster.is_broker_busy() && patience.occasion != Occasion::Outage {
+    let mut pauses = is_busy && patience.occasion != Occasion::Outage;
+    while pauses {
         let pause = MAX_PAUSE.min(LAGS * patience.lag).mul_f64(late_share(CROWD));
-        if let Some(answer) = checked_answer(talk, pause, short).await? {
+        if let Some(answer) = checked_answer(talk, pause, patience, false).await? {
             return Ok(Found::Answer(answer));
         }
+        // All have waited for the same greeter, which has not become the leader.
+        pauses = talk.take_greeter();
         // A worker without heartbeats never leads.
-        if consumer.settings.heartbeat && !talk.is_asked() {
+        if !pauses && consumer.settings.heartbeat && !talk.is_asked() {
             talk.announce_greeting().await?;
         }
     }
     Ok(if talk.is_asked() { Found::Silence } else { Found::Nobody })
 }
 
-/// A leader of 0.4.1 or earlier gives all but eight workers of a second an empty answer, so these have to ask again.
+/// A leader of 0.4.1 or earlier gives all but eight workers of a second an empty answer, so these have to ask again. An
+/// answer that `may_be_watchers` counts also while the leader is silent.
 async fn checked_answer(
     talk: &mut Talk<'_>,
     silence: Duration,
-    short: Duration,
+    patience: Patience,
+    may_be_watchers: bool,
 ) -> Result<Option<Answer>, Obstacle> {
+    let (short, long) = (patience.for_answer(), patience.stretch(SILENCE));
     let (mut answer, mut pauses) = (talk.answer(silence).await?, Backoff::new(short, 4 * short));
-    while answer.as_ref().is_some_and(|answer| answer.is_doubtful) && talk.leader_differs(short).await? {
-        sleep(pauses.next()).await;
-        talk.ask(Key::Lead).await?;
-        answer = talk.answer(SILENCE + short).await?;
+    while answer.as_ref().is_some_and(|answer| answer.is_doubtful) {
+        match talk.leader_differs(if may_be_watchers { short } else { long }).await? {
+            Some(true) => sleep(pauses.next()).await,
+            Some(false) => break,
+            None => return Ok(answer.filter(|_| may_be_watchers)),
+        }
+        talk.ask(talk.leader()).await?;
+        answer = talk.answer(long).await?;
     }
     Ok(answer)
 }

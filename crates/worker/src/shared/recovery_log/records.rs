@@ -11,8 +11,9 @@ use crate::request::{End, RequestInfo};
 
 /// How often a record is written again. The judge holds it unacknowledged, which RabbitMQ allows for 30 minutes.
 pub(crate) const RENEWAL: Duration = Duration::from_secs(300);
-/// A blank record has as many bytes as so many serial numbers of a heartbeat, and an empty heartbeat as the second number.
+/// The size of a blank record, counted in serial numbers of a heartbeat.
 const BLANK: usize = 100;
+/// The size of a heartbeat that lists none, in the same unit.
 const EMPTY_HEARTBEAT: usize = 64;
 /// The most closings that are told one by one.
 const MAX_BLANKS: usize = 128;
@@ -25,10 +26,10 @@ pub(crate) struct Records {
     heartbeats: u64,
     /// Grows whenever the log may have a record that is closed here.
     pub(crate) closings: u64,
-    /// The records of the last closings, as far as each was that of one record.
-    closed: VecDeque<u64>,
     /// The same for late tasks that have succeeded. Their records fail nothing, so they wait for the next pulse.
     pub(crate) has_leftovers: bool,
+    /// The records that were closed last. Each has raised `closings` by one.
+    closed: VecDeque<u64>,
 }
 
 struct Own {
