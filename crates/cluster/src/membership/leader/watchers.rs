@@ -29,18 +29,21 @@ impl Watchers {
         self.ready = settles + OBSERVATION;
     }
 
-    /// Fills up the watchers with members of medium age that were heard lately: a deploy stops the oldest first, and a
-    /// scale-down the newest. Those that watch already go on. Returns whether there are new ones.
+    /// Fills up the watchers with members that were heard lately, and are half the roster away from the leader: a deploy
+    /// stops members of one age together. Those that watch already go on. Returns whether there are new ones.
     pub(super) fn choose(&mut self, members: &Members, now: f64) -> bool {
         if now < self.ready || self.nodes.len() >= self.limit {
             return false;
         }
         let alive = members.roster.iter().filter(|member| members.detector.was_heard_lately(member, now));
-        let free = alive.filter_map(|member| member.node);
-        let free = free.filter(|node| *node != self.leader && !self.nodes.contains(node));
-        let (free, missing) = (free.collect::<Vec<_>>(), self.limit - self.nodes.len());
-        self.nodes.extend(free.iter().skip(free.len().saturating_sub(missing) / 2).take(missing));
-        !free.is_empty()
+        let mut nodes: Vec<_> = alive.filter_map(|member| member.node).collect();
+        let own = members.roster.iter().filter_map(|member| member.node).position(|node| node == self.leader);
+        let first = (own.unwrap_or(0) + nodes.len() / 2).checked_rem(nodes.len());
+        nodes.rotate_left(first.unwrap_or(0));
+        nodes.retain(|node| *node != self.leader && !self.nodes.contains(node));
+        nodes.truncate(self.limit - self.nodes.len());
+        self.nodes.extend(&nodes);
+        !nodes.is_empty()
     }
 
     /// Removes those that are no members any more. Returns whether there were any.
