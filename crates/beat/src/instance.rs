@@ -1,6 +1,7 @@
 //! One instance of a scheduler: it connects, stands by until it is the leader, and starts over after any failure.
 
 use std::convert::Infallible;
+use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -17,8 +18,10 @@ use crate::standby;
 use crate::status::{Role, Status};
 use crate::term::{Term, store};
 
-/// The pause between two attempts to connect.
-const RECONNECT: Duration = Duration::from_millis(500);
+/// The first and the longest pause between two attempts to connect. A run that is due waits for them.
+const RECONNECT: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(2));
+/// After a connection that has lasted so long, the pauses begin anew.
+const SETTLED: Duration = Duration::from_secs(30);
 /// How often the log repeats an error.
 const REPEAT: Duration = Duration::from_secs(30);
 /// How long a leader may take to end its term.
@@ -117,7 +120,7 @@ impl Instance {
 
     async fn reconnect(&self, seat: &str, class: &str, duty: &mut dyn Duty, stop: Stop) -> Result<(), Error> {
         let mut logged: Option<(Error, Instant)> = None;
-        let mut refused: Option<Instant> = None;
+        let (mut refused, mut pause) = (None::<Instant>, Duration::ZERO);
         while !stop.is_requested() {
             let began = Instant::now();
             let connected = tokio::select! {
@@ -156,8 +159,13 @@ impl Instance {
                 tracing::error!("beat: Connection error: {error}. Trying again...");
                 logged = Some((error, Instant::now()));
             }
+            pause = if began.elapsed() < SETTLED {
+                (2 * pause).clamp(RECONNECT.0, RECONNECT.1)
+            } else {
+                RECONNECT.0
+            };
             tokio::select! {
-                () = sleep(RECONNECT) => {}
+                () = sleep(jitter(pause)) => {}
                 () = stop.requested() => {}
             }
         }
@@ -252,6 +260,11 @@ impl Instance {
             pause = RELISTING.1.min(2 * pause);
         }
     }
+}
+
+/// A random part of a pause, at least half of it, so that instances do not return at the same moment.
+fn jitter(pause: Duration) -> Duration {
+    pause.mul_f64(0.5 + (RandomState::new().hash_one(0) % 1000) as f64 / 2000.0)
 }
 
 /// Whether an error means that the broker is not set up for a shared schedule.

@@ -11,8 +11,11 @@ use crate::error::Error;
 use crate::history::{Attempt, ONLY_QUEUE, State, Task, Writer};
 use crate::monitor::Monitor;
 
-/// The most workers in one question, because an answer may list thousands of tasks, and the most that are taken of each.
-const AT_ONCE: usize = 10;
+/// The workers in one question: at first, and at most. An answer may list thousands of tasks, but each question reaches all
+/// workers. So the number doubles while the answers together have few tasks.
+const AT_ONCE: (usize, usize) = (10, 100);
+const FEW_TASKS: usize = 2000;
+/// The most tasks that are taken of each answer.
 const MAX_TASKS: usize = 10_000;
 /// Within this time, the events that were on their way have arrived.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -22,35 +25,43 @@ const YOUNG: f64 = 1.0;
 pub(super) async fn follow(monitor: Arc<Monitor>) {
     loop {
         sleep(PAUSE).await;
+        let mut at_once = AT_ONCE.0;
         loop {
-            let names = unasked(&monitor);
+            let names = unasked(&monitor, at_once);
             if names.is_empty() {
                 break;
             }
+            let mut tasks = 0;
             for command in ["active", "scheduled"] {
-                if let Err(error) = adopt(&monitor, &names, command).await {
-                    tracing::warn!("Cannot ask the workers for their earlier tasks: {error}");
+                match adopt(&monitor, &names, command).await {
+                    Ok(count) => tasks += count,
+                    Err(error) => {
+                        tracing::warn!("Cannot ask the workers for their earlier tasks: {error}");
+                        tasks += FEW_TASKS;
+                    }
                 }
             }
+            at_once = if tasks < FEW_TASKS { 2 * at_once } else { at_once / 2 }.clamp(AT_ONCE.0, AT_ONCE.1);
         }
     }
 }
 
-fn unasked(monitor: &Monitor) -> Vec<String> {
+fn unasked(monitor: &Monitor, at_once: usize) -> Vec<String> {
     let mut live = monitor.live();
     let is_current = live.disconnected.is_none() && now() - live.caught_up < 3.0;
     let workers = live.cluster.workers.iter_mut();
     let due = workers.filter(|(_, worker)| {
         is_current && worker.is_online() && worker.queues.is_some() && !worker.are_tasks_known
     });
-    let names = due.take(AT_ONCE).map(|(name, worker)| {
+    let names = due.take(at_once).map(|(name, worker)| {
         worker.are_tasks_known = true;
         name.clone()
     });
     names.collect()
 }
 
-async fn adopt(monitor: &Monitor, workers: &[String], command: &str) -> Result<(), Error> {
+/// Returns how many tasks the workers have listed.
+async fn adopt(monitor: &Monitor, workers: &[String], command: &str) -> Result<usize, Error> {
     let arguments = Map::from_iter((command == "active").then(|| ("safe", true.into())));
     let mut found = Vec::new();
     for reply in monitor.ask(workers, command, arguments).await? {
@@ -58,7 +69,8 @@ async fn adopt(monitor: &Monitor, workers: &[String], command: &str) -> Result<(
         let entries = reply.value.as_list().unwrap_or_default().iter().take(MAX_TASKS);
         found.extend(entries.filter_map(|entry| read(entry, &reply.node, queues.as_deref()?)));
     }
-    if !found.is_empty() {
+    let count = found.len();
+    if count > 0 {
         sleep(PAUSE).await;
     }
     while !found.is_empty() {
@@ -69,7 +81,7 @@ async fn adopt(monitor: &Monitor, workers: &[String], command: &str) -> Result<(
         };
         monitor.history.write(store).await?;
     }
-    Ok(())
+    Ok(count)
 }
 
 /// The id of a task in an answer, the fields that its `task-received` had, and its attempt.

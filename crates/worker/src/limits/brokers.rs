@@ -8,12 +8,13 @@ use std::time::Duration;
 use celeriac_broker::Error;
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::base::backoff::Backoff;
 use crate::base::lock::lock;
 use crate::shared::Consumer;
 use crate::shared::limiter::Limiter;
 
-/// The pause after a failure of the broker, and how long that may take.
-const AGAIN: Duration = Duration::from_millis(500);
+/// The first and the longest pause after a failure of the broker, and how long that may take.
+const PAUSES: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(4));
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// A broker may lose its labels without a lost connection.
 const RELABEL: Duration = Duration::from_secs(300);
@@ -25,8 +26,9 @@ pub(super) async fn identify(consumer: &Consumer, limiter: &Limiter) -> Infallib
     loop {
         limiter.answered.notified().await;
         let is_registered = limiter.is_registered();
+        let mut pauses = Backoff::new(PAUSES.0, PAUSES.1);
         while !matches!(timeout(TIMEOUT, examine(consumer, limiter, &mut labelled)).await, Ok(Ok(()))) {
-            sleep(AGAIN).await;
+            sleep(pauses.next()).await;
         }
         let is_foreign = |name: &&String| !limiter.broker.has(Some(name)) && !limiter.broker.is_unknown(name);
         if lock(&limiter.view)

@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use super::reruns::return_to_queue;
 use super::{brokers, others, reruns};
 use crate::acks::Receipt;
-use crate::base::backoff::Backoff;
+use crate::base::backoff::{Backoff, random};
 use crate::base::lock::lock;
 use crate::request::condemn;
 use crate::shared::Consumer;
@@ -49,6 +49,7 @@ pub(crate) async fn keep_during<T>(consumer: &Arc<Consumer>, life: impl Future<O
         failed: None,
         logged: None,
         takes_at: Instant::now(),
+        has_permits: false,
         rejecting: JoinSet::new(),
     };
     let mut keeping = pin!(keeper.run(&ended));
@@ -79,6 +80,8 @@ struct Keeper<'a> {
     failed: Option<Instant>,
     logged: Option<Instant>,
     takes_at: Instant,
+    /// Whether the last exchange has reported any.
+    has_permits: bool,
     rejecting: JoinSet<()>,
 }
 
@@ -86,15 +89,17 @@ impl Keeper<'_> {
     /// Returns whether the store has learned of the worker's end.
     async fn run(mut self, ended: &Notify) -> bool {
         let (limiter, mut quick_until) = (self.limiter, Instant::now());
-        let pauses = || Backoff::new(Duration::from_millis(50), Duration::from_millis(500));
-        let mut backoff = pauses();
+        let mut backoff = Backoff::new(Duration::from_millis(50), PULSE);
         loop {
             let pause = if self.exchange(false).await {
                 if limiter.view().is_some_and(|view| !view.backlogs.is_empty()) {
                     quick_until = Instant::now() + LATELY;
                 }
-                backoff = pauses();
+                backoff.reset();
                 None
+            } else if self.has_permits {
+                // The store may have lost them, and others take tasks again after `CALM`.
+                Some(backoff.next().min(CALM.mul_f64(0.25 + 0.25 * random())))
             } else {
                 Some(backoff.next())
             };
@@ -150,6 +155,7 @@ impl Keeper<'_> {
         let is_complete =
             leaves || !limiter.is_registered() || self.completed.is_none_or(|at| now >= at + PULSE);
         let (holds, starts) = limiter.permits.report(is_complete);
+        self.has_permits = !holds.is_empty();
         let ended: Vec<_> =
             holds.iter().filter(|hold| hold.state.is_final()).map(|hold| hold.permit.clone()).collect();
         let is_pulse = is_complete || wants.is_empty() && holds.is_empty();

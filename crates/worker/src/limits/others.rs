@@ -12,6 +12,7 @@ use celeriac_protocol::outline::Part;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::offer::with_arguments;
+use crate::base::backoff::random;
 use crate::base::lock::lock;
 use crate::broker::topology::decode;
 use crate::cluster::Question;
@@ -25,6 +26,8 @@ const INTERVAL: Duration = Duration::from_secs(5);
 const REPLIES: Duration = Duration::from_secs(3);
 /// How often a member that does not answer is asked. It may be busy, or have no remote control.
 const ATTEMPTS: u8 = 3;
+/// About so many workers examine a new member. Each reads the names of all, and its question reaches all.
+const EXAMINERS: f64 = 8.0;
 
 /// The warning about a worker whose answer to `active_queues` has one of these queues.
 pub fn disobeying(worker: &str, active_queues: &Value, queues: &[String]) -> Option<String> {
@@ -56,11 +59,16 @@ pub(crate) async fn warn_of_bypass(consumer: &Consumer, limiter: &Limiter, info:
 pub(super) async fn warn(consumer: &Consumer, limiter: &Limiter) -> Infallible {
     // How often each member is still to be asked.
     let (mut attempts, mut is_first) = (BTreeMap::<String, u8>::new(), true);
+    let lot = random();
     loop {
         sleep(INTERVAL).await;
         let has_limits = || consumer.tasks.all().iter().any(|task| !matches!(task.task.limits, Ok(None)));
         if !(consumer.settings.enable_remote_control && consumer.lifecycle.state().consumes() && has_limits())
         {
+            continue;
+        }
+        let Some(workers) = lock(&limiter.view).as_ref().map(|view| view.clients) else { continue };
+        if lot * workers as f64 > EXAMINERS {
             continue;
         }
         let with_attempts = |name: String| (name.clone(), attempts.get(&name).copied().unwrap_or(ATTEMPTS));

@@ -13,6 +13,7 @@ use celeriac_protocol::Message;
 use tokio::time::{Instant, sleep, timeout};
 use uuid::Uuid;
 
+use crate::base::backoff::Backoff;
 use crate::error::SendError;
 use crate::publish::{Resend, resend};
 use crate::request::RequestInfo;
@@ -28,6 +29,8 @@ const IDLE: Duration = Duration::from_secs(3_600);
 const KEPT: Duration = Duration::from_secs(20);
 const MAX_BYTES: usize = 16 << 20;
 const TIMEOUT: Duration = Duration::from_secs(10);
+/// The longest pause after a stamp that has failed.
+const LONGEST_RETRY: Duration = Duration::from_secs(4);
 
 /// A task that a stamp has counted, and whose messages the broker may still forget.
 struct Counted {
@@ -45,13 +48,13 @@ pub(super) async fn watch(consumer: &Consumer, limiter: &Limiter) -> Infallible 
         let ended = limiter.permits.take_ended();
         let connection = history.connection();
         let first_spoiled = ended.iter().find(|info| info.progress.may_be_spoiled());
-        let mut has_failed = false;
+        let (mut has_failed, mut pauses) = (false, Backoff::new(CHECK, LONGEST_RETRY));
         let before = loop {
             match timeout(TIMEOUT, stamp(consumer, &name, count + ended.len() as u64, first_spoiled)).await {
                 Ok(Err(Error::Connect { .. } | Error::Lost(_))) | Err(_) => has_failed = true,
                 Ok(before) => break before.ok().flatten(),
             }
-            sleep(CHECK).await;
+            sleep(pauses.next()).await;
         };
         let was_lost =
             has_failed && (history.connection() != connection || !consumer.lifecycle.state().consumes());
