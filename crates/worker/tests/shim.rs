@@ -25,6 +25,7 @@ struct Faults {
     stalls: AtomicBool,
     lags: AtomicBool,
     is_busy: bool,
+    is_slow: bool,
     holds: watch::Sender<bool>,
     refuses: Mutex<Option<Refused>>,
     dead: AtomicBool,
@@ -82,6 +83,11 @@ impl Shim {
     /// Needs half a second to declare a queue, like a broker on which many workers start.
     pub fn busy(inner: MemoryTransport) -> Self {
         Shim { inner, faults: Arc::new(Faults { is_busy: true, ..Faults::default() }) }
+    }
+
+    /// Needs two seconds for a large message.
+    pub fn slow(inner: MemoryTransport) -> Self {
+        Shim { inner, faults: Arc::new(Faults { is_slow: true, ..Faults::default() }) }
     }
 
     /// Refuses all messages, like a full Redis.
@@ -212,6 +218,9 @@ impl Connection for ShimConnection {
     }
 
     async fn publish(&self, address: &Address, message: Message) -> Result<Published, Error> {
+        if self.faults.is_slow && message.body.len() > 10_000 {
+            tokio::time::sleep(Duration::from_secs(2)).await;
+        }
         if self.faults.stalls.load(Ordering::Relaxed) {
             return std::future::pending().await;
         }

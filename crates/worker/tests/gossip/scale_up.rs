@@ -66,6 +66,19 @@ async fn each_of_many_workers_gets_all_revokes() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn workers_wait_for_their_turn_at_a_leader_that_needs_seconds_for_each() {
+    let party = Party::new();
+    let old = party.join_by("old@test", Shim::slow(party.transport.clone()), |_| {}).await;
+    old.sees(1).await;
+    sleep(10 * SECOND).await;
+    revoke(&old, 32_000);
+    let (log, began) = (Log::record(), Instant::now());
+    let started = start_together(&party, 6, || Shim::sound(party.transport.clone())).await;
+    assert_eq!(started.iter().map(|(known, _)| *known).collect::<Vec<_>>(), [32_000; 6]);
+    assert!(began.elapsed() > 15 * SECOND && log.count("WARN mingle") == 0, "{log}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn on_a_busy_broker_few_workers_greet_and_all_learn_what_only_celery_knows() {
     let party = Party::new();
     let old = party.join_with("old@test", classic).await;
@@ -88,10 +101,8 @@ async fn a_worker_waits_for_its_turn_and_for_slow_pages_without_asking_again() {
     let answers = async {
         let asker = asker(&mut leader).await;
         leader.say(asker, &Word::Beat(beat())).await;
-        for _ in 0..2 {
-            sleep(5 * SECOND).await;
-            leader.say(Key::Beat, &Word::Beat(beat())).await;
-        }
+        sleep(SECOND).await;
+        leader.say(Key::Beat, &Word::Beat(beat())).await;
         // Such a page of an earlier release is no answer to this worker.
         leader.say(Key::Change, &page("for all", true)).await;
         for number in 1..=4 {
@@ -127,6 +138,7 @@ async fn the_successor_is_asked_if_the_leader_goes_before_it_answers() {
         let node = asker(&mut first).await;
         first.say(node, &Word::Beat(beat())).await;
         second.say(Key::Beat, &Word::Beat(next)).await;
+        sleep(SECOND).await;
         let asker = asker(&mut second).await;
         second.say(asker, &page("r1", true)).await;
     };

@@ -51,7 +51,7 @@ pub(super) async fn run(
         handlers: handlers.clone(),
         subscriptions,
         outbox,
-        answers: Answers::default(),
+        answers: Answers::new(consumer.clone()),
         warned: HashMap::new(),
         greeting: JoinSet::new(),
         loads: Loads::default(),
@@ -206,7 +206,7 @@ impl Driver {
         }
     }
 
-    /// A starting worker gets a beat at once. It then knows that its turn will come, and who leads.
+    /// A starting worker gets a beat at once. It then knows who leads, and asks no watcher.
     fn on_compare(&mut self, compare: Compare) {
         if compare.starts && self.consumer.cluster.standing().is_some_and(|status| status.leads) {
             self.handle(Input::Message(&Message::Probe { node: compare.node }));
@@ -272,7 +272,7 @@ impl Driver {
             }
             Action::Send { key, message, mandatory } => match (key, &*message) {
                 (Key::Node(asker), Message::Revokes(page)) => {
-                    self.answers.send(consumer, asker, message.clone(), page.last);
+                    self.answers.send(asker, message.clone(), page.last);
                 }
                 _ => self.outbox.send(Outgoing::Message { key, message, mandatory }),
             },

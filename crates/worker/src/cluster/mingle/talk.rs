@@ -5,26 +5,23 @@ use std::time::Duration;
 
 use celeriac_broker::{Error, Published};
 use celeriac_cluster::NodeId;
-use celeriac_cluster::membership::limits::MAX_WATCHERS;
+use celeriac_cluster::membership::limits::MAX_MEMBERS;
 use celeriac_cluster::membership::message::{Beat, Key, Message, Revokes};
 use celeriac_cluster::membership::revocations::Reconciliation;
 use celeriac_protocol::Revoked;
 use tokio::time::{Instant, timeout_at};
 
 use super::patience::Patience;
-use crate::base::backoff::Backoff;
 use crate::base::wall::now;
 use crate::broker::connection::Mailbox;
 use crate::broker::topology::roster_of;
 use crate::cluster::exchange::{is_refused, publish};
 use crate::shared::{ClusterMailbox, Consumer};
 
-/// The silence after which a worker that has begun to answer counts as gone, or a leader that has missed its beat.
+/// The silence after which a worker that has begun to answer counts as gone.
 pub(super) const SILENCE: Duration = Duration::from_secs(5);
 /// How long a worker that greets all others may take to become the leader.
 const GREETER: Duration = Duration::from_secs(30);
-/// The first pause before a live leader is asked again. Its answer may have been lost.
-const REPEAT: Duration = Duration::from_secs(30);
 /// How long all of this may take, whatever arrives.
 const LIMIT: Duration = Duration::from_secs(180);
 
@@ -57,11 +54,8 @@ pub(super) struct Talk<'a> {
     /// Whether any question had a receiver, and the leaders that were asked by their own keys.
     is_asked: bool,
     asked: HashSet<NodeId>,
-    /// The leader that has confirmed the question with a beat.
-    confirmed: Option<NodeId>,
-    /// When the sender of the last beat is asked.
-    ask_at: Option<Instant>,
-    repeats: Backoff,
+    /// Whether a leader has confirmed the question with a beat.
+    is_confirmed: bool,
     has_greeter: bool,
     end: Instant,
 }
@@ -76,9 +70,7 @@ impl<'a> Talk<'a> {
             beat: None,
             is_asked: false,
             asked: HashSet::new(),
-            confirmed: None,
-            ask_at: None,
-            repeats: Backoff::new(REPEAT, LIMIT),
+            is_confirmed: false,
             has_greeter: false,
             end: Instant::now() + LIMIT,
         }
@@ -105,34 +97,47 @@ impl<'a> Talk<'a> {
         self.send(Key::Change, &Message::Probe { node: self.consumer.cluster.node }).await.map(drop)
     }
 
-    /// Waits for an answer until this silence, which pages and the beats of a confirming leader extend. It asks each
-    /// leader that appears meanwhile.
+    /// Waits for an answer until this silence, or for as long as pages arrive. It also asks each leader that appears.
     pub(super) async fn answer(&mut self, silence: Duration) -> Result<Option<Answer>, Obstacle> {
         let mut deadline = Instant::now() + silence;
         loop {
-            let ask_at = self.ask_at.filter(|at| self.confirmed.is_none() || *at < deadline);
-            let sign = match (self.next(ask_at.unwrap_or(deadline)).await?, self.beat.as_ref()) {
-                (Some((Message::Revokes(page), true)), _) => match self.on_page(&page).await {
+            let allowed = match self.next(deadline).await? {
+                Some((Message::Revokes(page), true)) => match self.on_page(&page).await {
                     Some(answer) => return Ok(Some(answer)),
-                    None => SILENCE,
+                    None => Some(SILENCE),
                 },
-                (Some((Message::Beat(beat), is_direct)), _) => self.on_beat(beat, is_direct),
-                (Some((Message::Probe { .. }, _)), _) if !self.is_asked => {
+                Some((Message::Beat(beat), true)) => {
+                    self.asked.extend((self.asked.len() < MAX_MEMBERS).then_some(beat.node));
+                    (self.beat, self.is_confirmed) = (Some(beat), true);
+                    Some(SILENCE)
+                }
+                Some((Message::Beat(beat), false)) => {
+                    self.beat = Some(beat);
+                    // An earlier question may have reached it.
+                    (!self.is_asked && self.ask_new_leader().await?).then_some(SILENCE)
+                }
+                Some((Message::Probe { .. }, _)) if !self.is_asked => {
                     self.has_greeter = true;
-                    GREETER
+                    Some(GREETER)
                 }
-                (Some(_), _) => Duration::ZERO,
-                (None, Some(Beat { node, .. })) if ask_at.is_some() && Instant::now() < self.end => {
-                    let leader = *node;
-                    self.asked.insert(leader);
-                    self.ask_at = None;
-                    if self.ask(Key::Node(leader)).await? { SILENCE } else { Duration::ZERO }
-                }
-                (None, _) => return Ok(None),
+                Some(_) => None,
+                None if self.ask_new_leader().await? => Some(SILENCE),
+                None => return Ok(None),
             };
-            if !sign.is_zero() {
-                deadline = deadline.max(Instant::now() + self.patience.stretch(sign));
+            if let Some(allowed) = allowed {
+                deadline = Instant::now() + self.patience.stretch(allowed);
             }
+        }
+    }
+
+    /// Asks the sender of the last beat, once. Returns whether it has received the question.
+    async fn ask_new_leader(&mut self) -> Result<bool, Obstacle> {
+        match self.beat.as_ref().map(|beat| beat.node) {
+            Some(leader) if Instant::now() < self.end && self.asked.insert(leader) => {
+                self.is_confirmed = false;
+                self.ask(Key::Node(leader)).await
+            }
+            _ => Ok(false),
         }
     }
 
@@ -166,30 +171,9 @@ impl<'a> Talk<'a> {
         std::mem::take(&mut self.has_greeter) && Instant::now() < self.end
     }
 
-    /// Returns the silence that is now allowed.
-    fn on_beat(&mut self, beat: Beat, is_direct: bool) -> Duration {
-        let (leader, interval) = (beat.node, Duration::try_from_secs_f64(beat.interval).unwrap_or_default());
-        self.beat = Some(beat);
-        if is_direct {
-            self.asked.insert(leader);
-            (self.confirmed, self.ask_at) = (Some(leader), Some(Instant::now() + self.repeats.next()));
-        }
-        if self.confirmed == Some(leader) {
-            return interval + SILENCE;
-        }
-        if !self.asked.contains(&leader) && self.asked.len() < MAX_WATCHERS {
-            // An earlier question may have reached it.
-            let pause = if self.is_asked { self.patience.for_answer() } else { Duration::ZERO };
-            self.confirmed = None;
-            self.ask_at = self.ask_at.into_iter().chain([Instant::now() + pause]).min();
-        }
-        Duration::ZERO
-    }
-
     /// Adds the ids of a page. After the last one, it sends the leader those that it lacks.
     async fn on_page(&mut self, page: &Revokes) -> Option<Answer> {
         let consumer = self.consumer;
-        self.ask_at = self.confirmed.map(|_| Instant::now() + REPEAT);
         consumer.clock().adjust(page.clock);
         let deltas = consumer.revokes.change_ids(|ids| self.reconciliation.on_page(page, ids, now()))?;
         let (mut news, mut is_taken) = (Revoked::default(), true);
@@ -200,7 +184,7 @@ impl<'a> Talk<'a> {
             // Otherwise the leader notices the difference by the digests of later comparisons.
             is_taken = is_taken && self.send(self.leader(), delta).await.is_ok();
         }
-        let is_doubtful = page.buckets.is_empty() && self.confirmed.is_none();
+        let is_doubtful = page.buckets.is_empty() && !self.is_confirmed;
         Some(Answer { strangers: page.strangers, news, is_doubtful })
     }
 

@@ -5,7 +5,7 @@
 //! | the leader | first |
 //! | all watchers | if there is no leader, or it is silent |
 //! | a few known members | after a reconnect, if there are no watchers |
-//! | a new leader | whenever its beat arrives |
+//! | a new leader | if its beat has arrived, and nobody else answers |
 //!
 //! If nobody answers, the worker greets all. On a busy broker many are starting, so one goes first. It then leads with
 //! what it has learned, and the others ask it.
