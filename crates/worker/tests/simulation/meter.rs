@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use super::plan::Time;
 use super::system;
 
-/// What the broker of 1,000 workers needs. A joint start takes it about 25 s.
+/// What the broker of 1,000 workers needs. A joint start takes it about 30 s.
 const CONNECTION: Duration = Duration::from_millis(4);
 const DECLARATION: Duration = Duration::from_millis(1);
 const REQUEST: Duration = Duration::from_micros(100);
