@@ -25,8 +25,11 @@ impl Step for Witness {
         let consumer = consumer.clone();
         self.0 = Some(tokio::spawn(async move {
             while asked.recv().await.is_some() {
-                let members = consumer.cluster().members().len() + 1;
-                let digest = consumer.cluster().standing().map_or(0, |standing| standing.digest);
+                // A list of the members costs so much in a large fleet that asking would unsettle it.
+                let (members, digest) = match consumer.cluster().standing() {
+                    Some(standing) => (standing.size, standing.digest),
+                    None => (consumer.cluster().members().len() + 1, 0),
+                };
                 tracing::info!("knows of {members} members, digest {digest:016x}");
             }
         }));
