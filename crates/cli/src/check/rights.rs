@@ -124,6 +124,9 @@ fn report(one: &Use, missing: &[String], about: &mut About<'_>) {
 mod tests {
     use std::fs;
 
+    /// The scripts only try these, and do without them. The check must not ask a user for them.
+    const OPTIONAL: [&str; 2] = ["redis.pcall('SCARD'", "redis.pcall('SISMEMBER'"];
+
     /// `redis_rights.py` has the commands and the namespaces of the transport a second time.
     #[test]
     fn python_knows_what_the_redis_transport_uses() {
@@ -133,7 +136,9 @@ mod tests {
         let scripts = fs::read_dir(source.join("lua")).unwrap().map(|entry| entry.unwrap().path());
         let scripts = scripts.filter(|path| !path.ends_with("doctor.lua")).map(|path| (path, "call('", '\''));
         for (path, start, end) in scripts.chain([(source.join("namespace.rs"), "key_prefix: \"", '"')]) {
-            for rest in fs::read_to_string(&path).unwrap().split(start).skip(1) {
+            let text = fs::read_to_string(&path).unwrap();
+            let needed = OPTIONAL.iter().fold(text, |text, optional| text.replace(optional, ""));
+            for rest in needed.split(start).skip(1) {
                 let name = rest.split(end).next().unwrap();
                 assert!(python.contains(&format!("\"{name}\"")), "{name} of {}", path.display());
             }
