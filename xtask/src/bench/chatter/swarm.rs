@@ -160,10 +160,10 @@ impl<'a> Swarm<'a> {
         self.workers.iter().map(|one| if one.is_alive { cpu::own(one.process.id()) } else { one.cpu }).sum()
     }
 
-    /// Starts Celery's client, `benches/chatter/client.py`, with these words.
+    /// Starts Celery's client, `benches/chatter/fleet_client.py`, with these words.
     pub fn client(&self, words: &str) -> Process {
         let mut python = Python::find().command();
-        python.arg(workspace_root().join("benches/chatter/client.py")).arg(self.server.url());
+        python.arg(workspace_root().join("benches/chatter/fleet_client.py")).arg(self.server.url());
         Process::start(python.args(words.split(' ')))
     }
 

@@ -1,4 +1,4 @@
-"""Celery's client for a fleet of `cargo xtask bench chatter`: client.py URL COMMAND ARGUMENT..."""
+"""Celery's client for a fleet of `cargo xtask bench chatter`: fleet_client.py URL COMMAND ARGUMENT..."""
 
 import sys
 import uuid
