@@ -22,6 +22,7 @@
 mod attendance;
 mod duplicates;
 mod echo;
+mod goodbyes;
 mod offline_log;
 mod roll_call;
 
@@ -92,6 +93,8 @@ struct Heartbeats {
     online: Option<f64>,
     /// Seconds between them, as the last one stated.
     interval: Option<f64>,
+    /// The process whose last event was `worker-offline`.
+    left: Option<u64>,
 }
 
 /// What an event of another worker means for the roster.
@@ -257,6 +260,7 @@ impl FailureDetector {
     }
 
     fn on_heartbeat(&mut self, event: &Event, member: &Member, now: f64) {
+        self.of(&member.hostname).left = None;
         if !self.is_replay() {
             if !self.has_heard(&member.hostname) {
                 self.reconnect_grace.extend(now);
@@ -280,18 +284,6 @@ impl FailureDetector {
         let may_be_old = self.echo.is_lagging() && (event.subject() != "online" || is_before_departure);
         may_be_old && roster.has_departed(sender)
             || self.is_replay() && now.wall - event.timestamp > REPLAY_MAX_AGE * sender.freq
-    }
-
-    /// Handles `worker-offline`. Returns the member that has left; `None` when the event is about an earlier
-    /// process, or was sent before the member's newest `worker-online`.
-    pub(super) fn observe_offline(&mut self, event: &Event, roster: &Roster) -> Option<Arc<Member>> {
-        let member = roster.member(&event.hostname)?.clone();
-        let online = self.members.get(event.hostname.as_str()).and_then(|heartbeats| heartbeats.online);
-        if incarnation(event) != member.incarnation || online.is_some_and(|online| event.timestamp < online) {
-            return None;
-        }
-        self.offline.insert(&member, event.timestamp);
-        Some(member)
     }
 
     /// The first drift of a worker's clock that deserves a warning. The time that its event waited in our
@@ -356,7 +348,7 @@ impl FailureDetector {
     /// Whether a member can become a watcher.
     pub(super) fn was_heard_lately(&self, member: &Member, now: f64) -> bool {
         let last = self.members.get(&member.hostname).and_then(|heartbeats| heartbeats.last);
-        last.is_some_and(|last| now - last <= WATCHER_MAX_SILENCE * member.freq)
+        last.is_some_and(|last| now - last <= WATCHER_MAX_SILENCE * member.freq) && !self.has_left(member)
     }
 
     /// Whether this worker has listened for long enough to have heard every member that sends heartbeats at

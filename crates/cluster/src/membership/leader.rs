@@ -158,6 +158,14 @@ impl Leader {
         others.into_iter().fold(self.beat_due, f64::min)
     }
 
+    /// Removes the members that have left while this worker only watched.
+    pub(super) fn remove_left(&mut self, members: &mut Members, cx: &mut Context<'_>) {
+        let left = members.roster.iter().filter(|member| members.detector.has_left(member));
+        for member in left.cloned().collect::<Vec<_>>() {
+            self.remove(&member, Reason::Left, members, cx);
+        }
+    }
+
     /// Declares members lost whose heartbeats stopped, and fills up the watchers.
     fn remove_lost(&mut self, members: &mut Members, cx: &mut Context<'_>) {
         for member in members.detector.lost_members(&members.roster, cx) {
@@ -199,7 +207,7 @@ impl Leader {
 
     /// The roster has changed: the others hear of it soon, and at once of a watcher that is gone.
     fn on_change(&mut self, change: MemberChange, members: &Members, now: Time) {
-        self.changes.push(change);
+        self.changes.push(change, now.steady);
         if self.watchers.remove_gone(&members.roster) {
             self.choose_watchers(members, now);
             self.beat_soon(now);

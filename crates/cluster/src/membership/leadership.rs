@@ -40,7 +40,7 @@ impl Leadership {
     /// A worker that has never had a leader.
     pub(super) fn new(local: &LocalNode, now: Time) -> Self {
         Leadership {
-            role: Role::Follower(Follower::new(now.steady, local.config.beat)),
+            role: Role::Follower(Box::new(Follower::new(now.steady, local.config.beat))),
             terms: Terms::default(),
             subscriptions: Subscriptions::default(),
             is_quiet_start: false,
@@ -87,6 +87,7 @@ impl Leadership {
         }
         self.terms.report_leader(cx.local.id(), cx.local.hostname.clone(), cx);
         leader.beat(Key::Beat, members, &mut self.terms, revocations, cx);
+        leader.remove_left(members, cx);
         self.role = Role::Leader(Box::new(leader));
     }
 
@@ -174,7 +175,7 @@ impl Leadership {
 
     /// Stops leading. The subscriptions remain until the next beat.
     fn step_down(&mut self, cx: &Context<'_>) {
-        self.role = Role::Follower(Follower::new(cx.now.steady, cx.local.config.beat));
+        self.role = Role::Follower(Box::new(Follower::new(cx.now.steady, cx.local.config.beat)));
     }
 
     /// This worker has announced that it stops: another one has to lead.

@@ -294,16 +294,12 @@ impl Membership {
     fn on_offline(&mut self, event: &Event, cx: &mut Context<'_>) {
         let members = &mut self.members;
         let Some(member) = members.detector.observe_offline(event, &members.roster) else { return };
-        if !self.leadership.role().is_leader() {
-            let can_claim = members.can_watch(cx) && self.catching_up_until.is_none();
-            if !can_claim || !self.leadership.role().is_successor(&event.hostname, &cx.local) {
-                return;
-            }
+        let can_claim = members.can_watch(cx) && self.catching_up_until.is_none();
+        if let Some(leader) = self.leadership.leader_mut() {
+            leader.remove(&member, Reason::Left, members, cx);
+        } else if can_claim && self.leadership.role().is_successor(&event.hostname, &cx.local) {
             self.leadership.claim(members, &mut self.revocations, cx);
             self.on_leader(true, cx);
-        }
-        if let Some(leader) = self.leadership.leader_mut() {
-            leader.remove(&member, Reason::Left, &mut self.members, cx);
         }
     }
 

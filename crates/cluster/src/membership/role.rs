@@ -11,7 +11,7 @@ use crate::node_id::NodeId;
 /// What a worker is in the current term, with everything that it knows in this role only.
 #[derive(Debug)]
 pub(super) enum Role {
-    Follower(Follower),
+    Follower(Box<Follower>),
     Leader(Box<Leader>),
 }
 

@@ -38,7 +38,7 @@ async fn all_see(guests: &[&Guest], size: usize) {
 async fn every_worker_reports_each_change_once() {
     let log = Log::record();
     let party = Party::new();
-    // The first one leads, and the second one is the other watcher.
+    // The first one leads, and the other watcher is half the roster away.
     let mut a = party.join("a@test").await;
     a.sees(1).await;
     let mut b = party.join("b@test").await;
@@ -51,7 +51,7 @@ async fn every_worker_reports_each_change_once() {
     assert_eq!(c.told().await, ["joined a@test", "joined b@test", "joined d@test"]);
     let standing = c.standing();
     let watchers: Vec<_> = standing.watchers.iter().map(|name| &**name).collect();
-    assert_eq!(watchers, ["a@test", "b@test"]);
+    assert_eq!(watchers, ["a@test", "c@test"]);
     assert_eq!(a.consumer.cluster().members().len(), 3);
     // Only the watchers receive the heartbeats.
     let keys = async |key: &str| {
@@ -65,14 +65,14 @@ async fn every_worker_reports_each_change_once() {
     for guest in [&mut a, &mut b, &mut c] {
         assert_eq!(guest.told().await, ["left d@test"]);
     }
-    c.shim.kill().await;
-    for guest in [&mut a, &mut b] {
-        assert_eq!(guest.told().await, ["lost c@test"]);
+    b.shim.kill().await;
+    for guest in [&mut a, &mut c] {
+        assert_eq!(guest.told().await, ["lost b@test"]);
     }
-    all_see(&[&a, &b], 2).await;
-    assert_eq!(log.count("missed heartbeat from c@test"), 2, "{log}");
+    all_see(&[&a, &c], 2).await;
+    assert_eq!(log.count("missed heartbeat from b@test"), 2, "{log}");
     assert_eq!(log.count("DEBUG d@test left"), 3, "{log}");
-    b.leave().await;
+    c.leave().await;
     a.leave().await;
     // Their queues are deleted with them.
     assert_eq!(party.bindings().await, []);

@@ -12,12 +12,16 @@ const MAX_BATCH: f64 = 2.5;
 const MEMBERS_PER_SECOND: f64 = 400.0;
 /// Seconds for which changes are collected when a member was lost. That was noticed late already.
 const BATCH_WITH_LOSS: f64 = 0.5;
+/// Seconds for which a goodbye waits even after a quiet second. Workers stop together, and the leader may be among them.
+/// Its change would then cross its successor's first beat, and all workers would need the whole roster.
+const GOODBYE_DELAY: f64 = 0.1;
 
 /// The changes of the roster that the other workers do not know yet.
 #[derive(Debug)]
 pub(super) struct ChangeBatch {
     pending: Vec<MemberChange>,
     last_sent: f64,
+    not_before: f64,
     sent: RosterState,
 }
 
@@ -37,10 +41,19 @@ impl RosterState {
 
 impl ChangeBatch {
     pub(super) fn new(roster: &Roster) -> Self {
-        ChangeBatch { pending: Vec::new(), last_sent: f64::MIN, sent: RosterState::of(roster) }
+        ChangeBatch {
+            pending: Vec::new(),
+            last_sent: f64::MIN,
+            not_before: f64::MIN,
+            sent: RosterState::of(roster),
+        }
     }
 
-    pub(super) fn push(&mut self, change: MemberChange) {
+    pub(super) fn push(&mut self, change: MemberChange, now: f64) {
+        if !self.is_pending() && matches!(change, MemberChange::Gone(Departure { reason: Reason::Left, .. }))
+        {
+            self.not_before = now + GOODBYE_DELAY;
+        }
         self.pending.push(change);
     }
 
@@ -65,7 +78,7 @@ impl ChangeBatch {
             return f64::MAX;
         }
         let batch = (self.sent.size as f64 / MEMBERS_PER_SECOND).clamp(BATCH, MAX_BATCH);
-        self.last_sent + if self.has_loss() { BATCH_WITH_LOSS } else { batch }
+        self.not_before.max(self.last_sent + if self.has_loss() { BATCH_WITH_LOSS } else { batch })
     }
 
     /// Sends all changes to all workers.
