@@ -13,6 +13,10 @@ pub fn roster(site: &Site<'_>) -> Result<()> {
     let workers = [1, 2, 3].map(|number| {
         let worker = site.worker(number, &[]);
         site.lead(&[number], number);
+        // Otherwise the leader may name the third worker, which has its own version.
+        if number == 2 {
+            site.wait_until_watching(number);
+        }
         worker
     });
     ensure!(site.lead(&[1, 2, 3], 3) == name(1), "the first worker does not lead");

@@ -81,6 +81,15 @@ impl<'a> Site<'a> {
         })
     }
 
+    /// Waits until the leader has named this worker as a watcher, which makes it the successor.
+    pub fn wait_until_watching(&self, number: usize) {
+        eventually(DEADLINE, &format!("worker {number} watches"), || {
+            let standings = self.inspect("cluster", &[number]).ok()?;
+            let watchers = standings.get(&name(number))?["watchers"].as_array()?;
+            watchers.contains(&name(number).into()).then_some(())
+        });
+    }
+
     /// Has every worker stand for an election whose winner calls `tasks.add`, by Celery's own client.
     pub fn elect(&self, id: &str) -> Result<()> {
         let script = format!(
