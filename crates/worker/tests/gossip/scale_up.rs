@@ -146,6 +146,47 @@ async fn a_worker_greets_no_large_cluster_whose_leader_sends_beats() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_worker_asks_a_leader_ever_less_often_that_only_confirms() {
+    let (party, began) = (Party::new(), Instant::now());
+    let mut leader = Hand::on_cluster(&party, &[Key::Lead, Key::Node(beat().node)]).await;
+    let confirms = async {
+        let (asker, large) = (asker(&mut leader).await, Word::Beat(Beat { size: 100, ..beat() }));
+        leader.say(asker, &large).await;
+        let mut repeats = 0;
+        while began.elapsed() < 50 * SECOND {
+            let is_asked = leader.next().await.is_some();
+            repeats += usize::from(is_asked);
+            leader.say(if is_asked { asker } else { Key::Beat }, &large).await;
+        }
+        leader.say(asker, &page("r1", true)).await;
+        repeats
+    };
+    let (guest, repeats) = tokio::join!(party.join_with("new@test", mingles), confirms);
+    assert_eq!(guest.revokes_at_start, 1);
+    assert!((1..=2).contains(&repeats), "{repeats}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_reconnecting_worker_asks_a_member_if_the_leader_of_a_large_cluster_only_beats() {
+    let party = Party::new();
+    let mut guests = Vec::new();
+    for number in 0..2 {
+        guests.push(party.join_with(&format!("w{number}@test"), mingles).await);
+    }
+    let leads = guests[1].sees(2).await.leads;
+    let (lead, follower) = (&guests[usize::from(leads)], &guests[usize::from(!leads)]);
+    let (log, mute) = (Log::record(), Hand::on_cluster(&party, &[Key::Lead, Key::Node(beat().node)]).await);
+    lead.shim.kill().await;
+    follower.shim.cut().await;
+    for _ in 0..20 {
+        sleep(SECOND / 2).await;
+        mute.say(Key::Beat, &Word::Beat(Beat { size: 100, ..beat() })).await;
+    }
+    sleep(5 * SECOND).await;
+    assert_eq!(log.count("INFO mingle: no member has answered"), 1, "{log}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_worker_gives_up_a_large_cluster_whose_leader_falls_silent() {
     let (log, party, began) = (Log::record(), Party::new(), Instant::now());
     let mut leader = Hand::on_cluster(&party, &[Key::Lead]).await;

@@ -131,7 +131,9 @@ impl<'a> Talk<'a> {
                 None => return Ok(None),
             };
             if let Some(allowed) = allowed {
-                deadline = Instant::now() + self.patience.stretch(allowed);
+                let next = Instant::now() + self.patience.stretch(allowed);
+                // The caller asks an overdue leader again at the deadline, so its pause must not shrink.
+                deadline = if self.is_overdue { deadline.max(next) } else { next };
             }
         }
     }

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | the leader | first |
 //! | all watchers | if there is no leader, or it is silent |
-//! | a few known members | after a reconnect, if there are no watchers |
+//! | a few known members | after a reconnect, if there are no watchers, or they are silent in a large or busy cluster |
 //! | a new leader | if its beat has arrived, and nobody else answers |
 //!
 //! If nobody answers, the worker greets all. N workers that do so cost N² deliveries, so in a large cluster it first waits
@@ -91,8 +91,9 @@ async fn search(consumer: &Consumer, talk: &mut Talk<'_>, patience: Patience) ->
         }
     }
     let peers = peers(consumer);
-    if !peers.is_empty() && (is_busy || !talk.is_asked()) {
-        for peer in peers {
+    let is_large = talk.size().max(peers.len() + 1) >= LARGE;
+    if !peers.is_empty() && (is_busy || is_large || !talk.is_asked()) {
+        for peer in peers.into_iter().take(PEERS) {
             if talk.ask(Key::Node(peer)).await? {
                 return Ok(talk.answer(short).await?.map_or(Found::NoPeer, Found::Answer));
             }
@@ -159,11 +160,10 @@ async fn checked_answer(
     Ok(answer)
 }
 
-/// A few of the members that this worker knows from before its reconnect. Each worker has others.
+/// The members that this worker knows from before its reconnect. Each worker has others first.
 fn peers(consumer: &Consumer) -> Vec<NodeId> {
     let own = consumer.cluster.node;
     let mut peers = consumer.cluster.peers();
     peers.sort_unstable_by_key(|peer| peer.0.wrapping_sub(own.0));
-    peers.truncate(PEERS);
     peers
 }
