@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use celeriac_cluster::membership::limits::PAGE;
 use celeriac_protocol::revoked::REVOKES_MAX;
 use celeriac_worker::Shutdown;
 
@@ -24,6 +23,8 @@ const START: f64 = 30.0 + 3.0;
 const BATCHES: usize = 10;
 /// A thousand full lists would need 7 GB, so a large fleet shares this many ids.
 const ALL_LISTS: usize = 40 * REVOKES_MAX;
+/// The kilobytes of a revoked id with its age, which count once for the leader and once for the starter.
+const ID_KILOBYTES: f64 = 2.0 * 0.06;
 
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum Storm {
@@ -112,7 +113,8 @@ impl Play {
 
     /// A worker of another queue knows the revokes. The queue of the starters has revoked calls, and some valid ones.
     async fn revokes(&mut self) {
-        let (ids, calls) = (REVOKES_MAX.min(ALL_LISTS / self.size), 4 * self.size);
+        let ids = REVOKES_MAX.min(ALL_LISTS / self.size);
+        let calls = 4 * self.size.min(ids / 3);
         let is_revoked = |call: usize| !call.is_multiple_of(4);
         let revoked = (0..).filter(|call| *call >= calls || is_revoked(*call)).take(ids).map(id_of).collect();
         self.fleet.calls = vec![call(10); calls].into();
@@ -130,7 +132,8 @@ impl Play {
             count(|event| matches!(event, Event::Started { .. })) - runs,
             calls / 4,
         );
-        let lists = self.cost(Cost::Deliveries, "revokes") / ids.div_ceil(PAGE) as f64;
+        // A count of the pages would include the empty ones that a starter gets while it waits.
+        let lists = self.cost(Cost::Kilobytes, "revokes") / (ids as f64 * ID_KILOBYTES);
         self.demand(lists <= 1.2, format!("a starter gets {lists:.1} lists"));
     }
 
