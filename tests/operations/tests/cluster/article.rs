@@ -106,10 +106,11 @@ fn two_connections_and_five_channels_with_everything_on() {
 }
 
 #[test]
-fn one_connection_and_one_channel_with_everything_off() {
+fn one_connection_with_everything_off() {
     let vhost = rabbitmq().vhost();
     let off =
         ["--without-mingle", "--without-gossip", "--without-heartbeat", "worker_enable_remote_control=false"];
     let _worker = ours(&vhost, "w1", &off);
-    links(&vhost, (1, 1));
+    // One channel consumes. The other one is the spare channel for declarations.
+    links(&vhost, (1, 2));
 }

@@ -73,6 +73,10 @@ pub fn three(vhost: &Vhost, options: &[&str]) -> [Process; 3] {
     let workers = ["w1", "w2", "w3"].map(|name| {
         let worker = ours(vhost, name, options);
         assert_eq!(agree(vhost, &[name], name[1..].parse().unwrap()), "w1@test");
+        // Among three, the leader could choose either of the others.
+        if name == "w2" {
+            watched_by(vhost, &["w1", "w2"], &["w1@test", "w2@test"]);
+        }
         worker
     });
     assert_eq!(agree(vhost, &["w1", "w2", "w3"], 3), "w1@test");
@@ -133,7 +137,8 @@ fn the_second_leads_when_the_lead_dies_or_goes() {
 
     w2.signal(Signal::TERM);
     assert_eq!(w2.wait(DEADLINE).code(), Some(0), "{}", w2.log());
-    assert_eq!(agree(&vhost, &["w3", "w4"], 2), "w3@test");
+    let lead = agree(&vhost, &["w3", "w4"], 2);
+    assert!(["w3@test", "w4@test"].contains(&lead.as_str()), "{lead}");
     told_once([&w3, &w4], "w2@test left");
     for worker in [&w3, &w4] {
         assert_eq!(worker.log().matches("missed heartbeat").count(), 1, "{}", worker.log());
