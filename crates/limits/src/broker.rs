@@ -2,8 +2,11 @@
 //!
 //! A broker's name is a hash of its address. A worker leaves that name on the broker as a *label*, so a client with another
 //! address for the same broker finds it there. Where no label can be left, the name omits the host, which may change.
+//!
+//! Each machine has its own `localhost`, so the name of such a broker includes that of the machine.
 
 use std::collections::HashMap;
+use std::net::IpAddr;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -31,14 +34,25 @@ struct Found {
 impl Broker {
     /// It knows only the names that follow from the address.
     pub fn new(transport: &dyn Transport) -> Self {
-        let urls = url::split(&transport.display_url());
-        let (host, path) = match urls.first().map(|url| BrokerUrl::parse(url)) {
-            Some(Ok(url)) => (format!("{}:{}", url.host, url.port.unwrap_or(0)), url.path),
-            _ => (urls.concat(), String::new()),
+        let machine = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
+        Self::at(&transport.display_url(), transport.name(), &transport.queue_prefix(), machine.trim_end())
+    }
+
+    fn at(address: &str, kind: &str, prefix: &str, machine: &str) -> Self {
+        let urls = url::split(address);
+        let (host, is_local, path) = match urls.first().map(|url| BrokerUrl::parse(url)) {
+            Some(Ok(url)) => {
+                (format!("{}:{}", url.host, url.port.unwrap_or(0)), is_loopback(&url.host), url.path)
+            }
+            _ => (urls.concat(), false, String::new()),
         };
-        let (kind, path, prefix) = (transport.name(), path.trim_matches('/'), transport.queue_prefix());
-        let name = |host| format!("{:016x}", xxh3_64(format!("{kind}\n{host}\n{path}\n{prefix}").as_bytes()));
-        Broker { with_host: name(&*host), without_host: name(""), found: Mutex::default() }
+        let path = path.trim_matches('/');
+        let name =
+            |host: &str| format!("{:016x}", xxh3_64(format!("{kind}\n{host}\n{path}\n{prefix}").as_bytes()));
+        let with_host = if is_local { name(&format!("{host} on {machine}")) } else { name(&host) };
+        // Releases up to 0.4.1 have stored tasks under the name without the machine.
+        let found = Found { own: Vec::from_iter(is_local.then(|| name(&host))), ..Found::default() };
+        Broker { with_host, without_host: name(""), found: found.into() }
     }
 
     fn found(&self) -> MutexGuard<'_, Found> {
@@ -100,5 +114,31 @@ impl Broker {
             }
         }
         Ok(())
+    }
+}
+
+fn is_loopback(host: &str) -> bool {
+    host == "localhost"
+        || host.trim_matches(['[', ']']).parse().is_ok_and(|address: IpAddr| address.is_loopback())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn localhost_is_another_broker_on_each_machine() {
+        for (host, is_shared) in
+            [("localhost", false), ("127.0.0.1", false), ("[::1]", false), ("cache", true)]
+        {
+            let on = |machine| Broker::at(&format!("redis://{host}:6379/0"), "redis", "", machine);
+            let production = on("production");
+            production.found().has_label = true;
+            let name = production.names().remove(0);
+            assert_eq!(
+                [on("staging").has(Some(&name)), on("production").has(Some(&name))],
+                [is_shared, true]
+            );
+        }
     }
 }
