@@ -2,10 +2,12 @@
 
 use std::time::Duration;
 
-use celeriac_testkit::{Moto, Process, RabbitMq, Redis, cargo_bin, example_bin, rabbitmq, workspace_root};
+use celeriac_testkit::{
+    Moto, Process, RabbitMq, Redis, cargo_bin, eventually, example_bin, rabbitmq, workspace_root,
+};
 use serde_json::json;
 
-use crate::project::{Program, Project};
+use crate::project::{DEADLINE, Program, Project, output};
 
 const APP: &str = include_str!("apps/monitor/proj.py");
 const SCRIPTS: [(&str, &str); 6] = [
@@ -188,6 +190,30 @@ fn failed_tasks_are_listed_retried_and_deleted_within_their_limits() {
             "failed_command",
             &format!(r#"{KEEP}, "celeriac_failed_max_count": 4, "task_acks_late": true"#),
         );
+    }
+}
+
+#[test]
+fn the_failures_of_one_app_do_not_displace_those_of_another() {
+    let project = on_redis();
+    let apps = ["quiet", "noisy"].map(|name| {
+        let app = format!(
+            "from celery import Celery
+app = Celery({name:?})
+app.conf.update(celeriac_keep_failed=True, celeriac_failed_max_count=3, task_default_queue={name:?})
+@app.task(name='{name}.fail')
+def fail():
+    raise ValueError"
+        );
+        Project::at(&app, project.broker.clone(), project.backend.clone())
+    });
+    let _workers = apps.each_ref().map(|app| app.worker(Program::Celeriac, &["-c", "1", "--without-mingle"]));
+    for (app, failures, expected) in [(&apps[0], 2, [2, 0]), (&apps[1], 20, [2, 3])] {
+        app.in_app(&format!("for _ in range({failures}): fail.delay().get(propagate=False)"));
+        eventually(DEADLINE, "the kept tasks", || {
+            let kept = output(&project.command(Program::Celeriac, &["failed", "list"]));
+            (["quiet.fail", "noisy.fail"].map(|name| kept.matches(name).count()) == expected).then_some(())
+        });
     }
 }
 

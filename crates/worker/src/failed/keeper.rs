@@ -1,4 +1,6 @@
+use std::collections::VecDeque;
 use std::convert::Infallible;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use celeriac_broker::Error;
@@ -9,6 +11,7 @@ use tokio::time::{sleep, timeout};
 use super::reader::Reader;
 use super::store::FailedStore;
 use super::task::{FailedTask, QUEUE, true_exception};
+use crate::base::backoff::random;
 use crate::base::wall::now;
 use crate::request::RequestInfo;
 use crate::settings::ExtraConfig;
@@ -24,8 +27,8 @@ const AGE_CHECK: Duration = Duration::from_secs(3600);
 
 /// Further below the limit, a worker does not wait for its turn to count.
 const MARGIN: u64 = 1000;
-/// How many messages a worker fetches at a time. It usually deletes only one or two.
-const PAGE: u16 = 10;
+/// An app's tasks have to be counted one by one. All workers together do that about so often while they add the limit's number.
+const COUNTS: f64 = 10.0;
 
 /// Where and why a task has failed.
 pub(crate) struct Failed<'a> {
@@ -51,6 +54,8 @@ pub(crate) struct Keeper {
     max_size: usize,
     max_age: Duration,
     added: Notify,
+    /// How many tasks it has added since it has last looked at the queue.
+    uncounted: AtomicU64,
 }
 
 impl Keeper {
@@ -62,6 +67,7 @@ impl Keeper {
             max_size: config.celeriac_failed_max_size,
             max_age: config.celeriac_failed_max_age,
             added: Notify::new(),
+            uncounted: AtomicU64::new(0),
         }
     }
 
@@ -98,7 +104,10 @@ impl Keeper {
         };
         let added = self.store.add_within(KEEP_TIMEOUT, task).await;
         match &added {
-            Some(Ok(())) => self.added.notify_one(),
+            Some(Ok(())) => {
+                self.uncounted.fetch_add(1, Ordering::Relaxed);
+                self.added.notify_one();
+            }
             Some(Err(error)) => tracing::error!("Task {label} is not kept: {error}"),
             None => {
                 tracing::error!("Task {label} may not be kept: no answer from the broker in {KEEP_TIMEOUT:?}")
@@ -107,7 +116,7 @@ impl Keeper {
         added.is_some_and(|added| !added.is_err_and(|error| error.is_recoverable()))
     }
 
-    /// Deletes the oldest tasks whenever there are too many, and expired ones from time to time.
+    /// Deletes the app's oldest tasks whenever it has too many, and expired ones from time to time.
     pub(crate) async fn enforce_limits(&self) -> Infallible {
         let mut age_check = tokio::time::interval(self.max_age.clamp(TRIM_PAUSE, AGE_CHECK));
         age_check.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -122,7 +131,7 @@ impl Keeper {
             match timeout(TRIM_TIMEOUT, self.trim(is_age_check, &mut plateau)).await {
                 Ok(Ok(())) => {}
                 Ok(Err(error)) => tracing::warn!("Cannot delete old failed tasks: {error}"),
-                Err(_) => self.added.notify_one(),
+                Err(_) => tracing::warn!("Cannot delete old failed tasks within {TRIM_TIMEOUT:?}"),
             }
         }
     }
@@ -135,6 +144,8 @@ impl Keeper {
     }
 
     async fn trim(&self, is_age_check: bool, plateau: &mut Plateau) -> Result<(), Error> {
+        let added = self.uncounted.swap(0, Ordering::Relaxed);
+        let is_chosen = random() * self.max_count as f64 <= COUNTS * added as f64;
         // The count lacks the tasks that a reader holds, so it is trusted only far below the limit.
         let Some(count) = self.store.count().await? else { return Ok(()) };
         if !is_age_check
@@ -147,20 +158,37 @@ impl Keeper {
                  max-length, max-length-bytes or message-ttl, which drops the oldest."
             );
         }
-        let is_needless =
-            if is_age_check { count == 0 } else { count > 0 && count + MARGIN < self.max_count };
+        let is_needless = if is_age_check {
+            count == 0
+        } else {
+            !is_chosen || count > 0 && count + MARGIN < self.max_count
+        };
         if is_needless {
             return Ok(());
         }
-        let mut reader = self.store.open(PAGE).await?;
-        let trimmed = self.delete_oldest(&mut reader).await;
+        let mut reader = if is_chosen { self.store.read().await? } else { self.store.open(1).await? };
+        let deleted = self.delete_oldest(&mut reader, is_chosen).await;
         reader.close().await;
-        trimmed
+        deleted
     }
 
-    async fn delete_oldest(&self, reader: &mut Reader) -> Result<(), Error> {
-        while reader.next().await?.is_some() && reader.left() >= self.max_count {
-            reader.delete().await?;
+    /// One without an app counts for all.
+    fn is_own(&self, task: &FailedTask) -> bool {
+        task.app.is_none() || task.app == self.app
+    }
+
+    /// Reading deletes the expired tasks on its way, so it reads at least one.
+    async fn delete_oldest(&self, reader: &mut Reader, counts: bool) -> Result<(), Error> {
+        let mut own = VecDeque::new();
+        while let Some(task) = reader.next().await? {
+            own.extend(reader.last_tag().filter(|_| self.is_own(&task)));
+            if let Some(oldest) = own.front().copied().filter(|_| own.len() as u64 > self.max_count) {
+                own.pop_front();
+                reader.delete_passed(oldest).await?;
+            }
+            if !counts || own.len() as u64 + reader.left() <= self.max_count {
+                break;
+            }
         }
         Ok(())
     }

@@ -77,6 +77,21 @@ impl Reader {
         }
     }
 
+    /// Identifies the task that [`next`](Self::next) has returned last.
+    pub(super) fn last_tag(&self) -> Option<u64> {
+        self.last.as_ref().map(|(tag, _)| *tag)
+    }
+
+    /// Deletes any task that [`next`](Self::next) has returned.
+    pub(super) async fn delete_passed(&mut self, tag: u64) -> Result<(), Error> {
+        if self.last_tag() != Some(tag) {
+            // The last task takes its place among the passed ones.
+            self.last = None;
+            return self.turn.session.settle(&[Settlement::Ack(tag)]).await;
+        }
+        self.delete().await
+    }
+
     /// Gives the other tasks back, and then lets the next reader in.
     pub async fn close(self) {
         let left = self.passed + u64::from(self.last.is_some()) + self.left;
