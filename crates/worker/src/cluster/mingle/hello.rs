@@ -135,7 +135,8 @@ async fn gather(consumer: &Consumer, mailbox: &mut Mailbox, ticket: &str, silenc
             on_reply(consumer, &delivery.message, &mut synced).await;
             deadline = Instant::now() + silence;
         }
-        if mailbox.done_soon(delivery.tag).await.is_err() {
+        // A reply that waits out a short `consumer_timeout` ends the connection, and the next one asks again.
+        if mailbox.done(delivery.tag).await.is_err() {
             break;
         }
         if Instant::now() >= end {
