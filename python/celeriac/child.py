@@ -21,7 +21,7 @@ from . import answers, fast, guards, limits, process, wire
 from .fast import tracers
 from .growth import Growth
 from .live_stacks import REPORTER
-from .own_settings import delivers_as_celery
+from .own_settings import has_cure
 from .request import complete
 
 ACK, TASK, READY = billiard_pool.ACK, billiard_pool.TASK, billiard_pool.READY
@@ -240,7 +240,7 @@ class Worker(billiard_pool.Worker):
         self.prepare_tracers()
         super().after_fork()
         process.die_with(self.parent)
-        limits.guard(self.jobs.page, shields=not delivers_as_celery(self.app))
+        limits.guard(self.jobs.page, shields=has_cure(self.app, "celeriac_shield_tasks"))
         signal.signal(signal.SIGURG, self.jobs.flush)
         os.register_at_fork(after_in_child=self.jobs.disown)
 

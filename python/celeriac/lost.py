@@ -22,7 +22,7 @@ from kombu.serialization import prepare_accept_content
 
 from . import guards, versions
 from .carried import pack_each
-from .own_settings import recovers
+from .own_settings import has_cure
 from .plain import plain
 from .request import complete, headers_of
 
@@ -117,7 +117,7 @@ def settle(worker, name, id, request, body, content_type, content_encoding, kind
 
 def has_recovery(worker) -> bool:
     has_log = worker._conninfo.transport.driver_type in ("amqp", "redis", "sql")
-    return has_log and recovers(worker.app)
+    return has_log and has_cure(worker.app, "celeriac_recovery")
 
 
 @contextmanager

@@ -23,18 +23,15 @@ OWN = (
     "celeriac_recovery",
     "celeriac_lost_after",
     "celeriac_recovery_backoff",
+    "celeriac_early_return",
+    "celeriac_renew_leases",
+    "celeriac_skip_repeats",
+    "celeriac_fetch_past_countdowns",
 )
-#: Those that it is told, because `check` needs one more.
-REPORTED = (*OWN, "celeriac_hold_results")
+#: Those that it is told, because it lists the cures (`crates/worker/src/settings/cures.rs`).
+REPORTED = (*OWN, "celeriac_hold_results", "celeriac_fast_paths", "celeriac_shield_tasks", "celeriac_follow_sentinel")
 BEAT = ("celeriac_beat_catch_up", "celeriac_beat_name", "celeriac_beat_separate", "celeriac_beat_standalone")
-ALL = (*REPORTED, *BEAT, "celeriac_fast_paths", "celeriac_live_stacks")
-#: What `celeriac_delivery = "celery"` stands for.
-PRESET = {
-    "celeriac_fast_paths": False,
-    "celeriac_hold_results": False,
-    "celeriac_lost_after": 0,
-    "celeriac_recovery": False,
-}
+ALL = (*REPORTED, *BEAT, "celeriac_live_stacks")
 
 
 def with_type(argument: str) -> str:
@@ -47,15 +44,15 @@ def with_type(argument: str) -> str:
 def own_setting(app: Any, name: str) -> Any:
     """The value, or `None`. The environment takes precedence; Django and old configurations have upper-case names."""
     values = (os.environ.get(name.upper()) or None, getattr(app.conf, name, None), app.conf.get(name.upper()))
-    value = next((value for value in values if value is not None), None)
-    if value is None and name in PRESET and delivers_as_celery(app):
-        return PRESET[name]
-    return value
+    return next((value for value in values if value is not None), None)
 
 
-def delivers_as_celery(app: Any) -> bool:
-    """Whether every cure that can change the outcome of a task is off."""
-    return delivery(app) == "celery"
+def has_cure(app: Any, switch: str) -> bool:
+    """Whether the cure with this switch is on. The preset `celery` turns off those that the app leaves unset."""
+    from celery.utils.serialization import strtobool
+
+    setting = own_setting(app, switch)
+    return delivery(app) != "celery" if setting is None else bool(strtobool(setting or False))
 
 
 def is_adaptive(app: Any) -> bool:
@@ -67,11 +64,3 @@ def is_adaptive(app: Any) -> bool:
 def delivery(app: Any) -> str:
     mode = own_setting(app, "celeriac_delivery")
     return mode.strip().lower() if isinstance(mode, str) else "standard"
-
-
-def recovers(app: Any) -> bool:
-    """`celeriac_recovery`."""
-    from celery.utils.serialization import strtobool
-
-    setting = own_setting(app, "celeriac_recovery")
-    return setting is None or bool(strtobool(setting or False))

@@ -108,6 +108,8 @@ class Child:
         found = {}
         while len(found) < count:
             message = self.receive()
+            if message and message[0] == "retries":
+                continue
             assert message and message[0] == "done", message
             found.update((answer[0], answer) for answer in message[1])
         return found

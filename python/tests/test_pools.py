@@ -24,7 +24,7 @@ class Many(unittest.TestCase):
             kind, *rest = self.child.receive()
             if kind == "began":
                 began.add(rest[0])
-            else:
+            elif kind != "retries":
                 self.assertEqual(kind, "done")
                 answers.update((answer[0], answer) for answer in rest[0])
         self.assertLessEqual(set(answers), began)

@@ -63,6 +63,17 @@ impl Error {
         Error::AccessRefused { broker: broker.to_owned(), reason: format!("{LOGIN_FAILED}{reason}") }
     }
 
+    /// The end of a connection whose broker has lost its data, and with it all deliveries.
+    #[doc(hidden)]
+    pub fn data_loss() -> Self {
+        Error::Lost("Redis has lost its data".to_owned())
+    }
+
+    #[doc(hidden)]
+    pub fn is_data_loss(&self) -> bool {
+        *self == Self::data_loss()
+    }
+
     /// Whether connecting again and repeating the operation may help.
     pub fn is_recoverable(&self) -> bool {
         matches!(self, Error::Connect { .. } | Error::Lost(_) | Error::Storage(_) | Error::NotAccepted(_))

@@ -32,6 +32,7 @@ pub mod dial;
 pub mod envelope;
 mod error;
 mod io_runtime;
+mod lease_terms;
 pub mod leased;
 pub mod ledger;
 pub mod memory;
@@ -57,6 +58,8 @@ pub use delivery::{Delivery, Event, Inbox, Settlement};
 pub use envelope::Envelope;
 pub use error::Error;
 pub use io_runtime::IoRuntime;
+#[doc(hidden)]
+pub use lease_terms::{DEAD_LETTER_REASON, LeaseTerms};
 pub use memory::MemoryTransport;
 pub use old_names::*;
 pub use prefetch::{Prefetch, QueueLoad, SharedPrefetch};

@@ -16,6 +16,8 @@ pub struct Unsettled {
     pub acknowledged: Vec<u64>,
     /// The same, but they go back if the server has been replaced: it may lack what their tasks have written.
     pub provisional: Vec<u64>,
+    /// Their tasks have failed. They count as provisional if the connection has only fallen silent, and go back otherwise.
+    pub failed: Vec<u64>,
     /// Their tasks still run. They are in ascending order.
     pub held: Vec<u64>,
 }

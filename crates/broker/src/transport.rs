@@ -7,7 +7,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 
 use crate::description::{self, Description, Extra, Quirks};
-use crate::{Capabilities, Connection, Error, StandardFeature};
+use crate::{Capabilities, Connection, Error, LeaseTerms, StandardFeature};
 
 /// One broker, and how to reach it. It opens nothing before [`connect`](Transport::connect).
 ///
@@ -106,13 +106,12 @@ pub trait Transport: Send + Sync + fmt::Debug {
     /// [`Error::Connect`] or [`Error::AccessRefused`].
     async fn connect(&self) -> Result<Arc<dyn Connection>, Error>;
 
-    /// Opens the connection of a worker. Where clients decide that, others take its deliveries only after this silence, or
-    /// when its death is certain.
+    /// Opens the connection of a worker. The terms apply where clients decide when others take its deliveries.
     ///
     /// # Errors
     /// Those of [`connect`](Transport::connect).
     #[doc(hidden)]
-    async fn connect_for_tasks(&self, _lost_after: Duration) -> Result<Arc<dyn Connection>, Error> {
+    async fn connect_for_tasks(&self, _terms: LeaseTerms) -> Result<Arc<dyn Connection>, Error> {
         self.connect().await
     }
 
@@ -120,6 +119,12 @@ pub trait Transport: Send + Sync + fmt::Debug {
     #[doc(hidden)]
     fn redelivery_delay(&self) -> Duration {
         Duration::ZERO
+    }
+
+    /// The time after which other workers get a message that Celery's worker still holds.
+    #[doc(hidden)]
+    fn visibility_timeout(&self) -> Option<Duration> {
+        None
     }
 
     /// Whether its connections can [`hold`](Connection::hold) ledgers. By default, they cannot.

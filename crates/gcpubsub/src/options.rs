@@ -27,6 +27,8 @@ pub struct Options {
     pub ssl_roots_file: Option<String>,
     pub credentials_file: Option<String>,
     pub queue_name_prefix: String,
+    /// Set by the worker of a Python app, not by the URL.
+    pub holds_rejected: bool,
     pub ack_deadline: Duration,
     pub expiration: Duration,
     /// The deadline of a pull.
@@ -59,6 +61,7 @@ impl Options {
             proxy: None,
             ssl_roots_file: setting("ssl_roots_file", &["GRPC_DEFAULT_SSL_ROOTS_FILE_PATH"]),
             credentials_file: setting("credentials_file", &["GOOGLE_APPLICATION_CREDENTIALS"]),
+            holds_rejected: false,
             queue_name_prefix: "kombu-".to_owned(),
             ack_deadline: Duration::from_secs(240),
             expiration: Duration::from_secs(DAY.into()),

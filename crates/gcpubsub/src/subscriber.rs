@@ -198,6 +198,11 @@ impl LeasedQueue for Subscriber {
         Ok(())
     }
 
+    /// kombu goes on extending their deadlines.
+    fn holds_rejected(&self) -> bool {
+        self.client.options.holds_rejected
+    }
+
     async fn delete(&self, receipts: &[String]) -> Result<(), Error> {
         self.leases.acknowledge(receipts).await.map(drop)
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use celeriac_broker::description::Description;
 use celeriac_broker::url::UrlError;
-use celeriac_broker::{BrokerUrl, Connection, Error, Transport};
+use celeriac_broker::{BrokerUrl, Connection, Error, LeaseTerms, Transport};
 use tokio::net::TcpStream;
 
 use crate::connection::{IO, PubsubConnection};
@@ -55,6 +55,11 @@ impl Transport for PubsubTransport {
 
     async fn connect(&self) -> Result<Arc<dyn Connection>, Error> {
         Ok(Arc::new(IO.run(PubsubConnection::open(self.options.clone())).await?))
+    }
+
+    async fn connect_for_tasks(&self, terms: LeaseTerms) -> Result<Arc<dyn Connection>, Error> {
+        let options = Options { holds_rejected: terms.keeps_rejected, ..self.options.clone() };
+        PubsubTransport { options }.connect().await
     }
 
     async fn is_reachable(&self) -> bool {

@@ -11,6 +11,7 @@ use celeriac_testkit::{Python, TempDir, workspace_root};
 use celeriac_worker::settings::celery::{NEW_IN_5_7, OTHERS};
 use celeriac_worker::settings::{Config, ExtraConfig, HonouredBy, PythonConfig};
 
+mod defaults;
 mod secure;
 mod spellings;
 

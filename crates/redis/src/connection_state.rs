@@ -52,6 +52,8 @@ use crate::taken::TakenLeases;
 
 /// For how long after a request that Redis has answered a worker may start tasks. No version reaps an owner that soon.
 pub(crate) const CLAIM: Duration = Duration::from_secs(5);
+/// A connection that ends after this silence has been given up here. A reset comes without one.
+const SILENCE: Duration = Duration::from_secs(20);
 
 /// A connection, as its sessions and its background tasks share it.
 pub(crate) struct ConnectionState {
@@ -77,8 +79,17 @@ pub(crate) struct ConnectionState {
     pub claim: Arc<Claim>,
     /// The silence after which others may reap a worker.
     lost_after: Duration,
+    /// Whether it renews its leases.
+    pub renews: bool,
+    /// See [`LeaseTerms`](celeriac_broker::LeaseTerms).
+    pub blocks_at: Option<u64>,
+    /// The least silence for which it ends, and whether it has.
+    patience: Duration,
+    pub was_silent: AtomicBool,
     /// For a worker, the mark of its server (`client/marks.rs`).
     pub mark: Option<String>,
+    /// For a worker, the epoch of its data (`owner/vanished.rs`).
+    pub epoch: Option<String>,
     phase: watch::Sender<Phase>,
     /// Held while this connection registers as an owner.
     registration: tokio::sync::Mutex<()>,
@@ -118,7 +129,7 @@ impl ConnectionState {
     ) -> Self {
         ConnectionState {
             fresh: Mutex::default(),
-            owner: owner_name::create(client.keys.namespace.owner_prefix, endpoint.lost_after),
+            owner: owner_name::create(client.keys.namespace.owner_prefix, endpoint.terms),
             place: owner_name::place(),
             pulse: Arc::new(Pulse::new(endpoint.doze())),
             taken: Arc::default(),
@@ -130,8 +141,13 @@ impl ConnectionState {
             lost_sessions: endpoint.lost_sessions.clone(),
             carrying: tokio::sync::Mutex::default(),
             claim: Arc::default(),
-            lost_after: endpoint.lost_after.unwrap_or_default(),
+            lost_after: endpoint.terms.map(|terms| terms.lost_after).unwrap_or_default(),
+            renews: endpoint.terms.is_none_or(|terms| terms.renews),
+            blocks_at: endpoint.terms.and_then(|terms| terms.blocks_at),
+            patience: endpoint.target.sockets().timeout.map_or(SILENCE, |timeout| timeout.min(SILENCE)),
+            was_silent: AtomicBool::new(false),
             mark,
+            epoch: None,
             phase: watch::Sender::new(Phase::Open),
             registration: tokio::sync::Mutex::default(),
             owner_tasks: Mutex::default(),
@@ -197,6 +213,9 @@ impl ConnectionState {
     /// Open or Registered → Lost. All sessions learn of it.
     pub fn lose(&self, error: Error) {
         let Some(last) = self.end(Phase::Lost(error.clone())) else { return };
+        let since = Instant::now().checked_sub(self.patience);
+        let was_silent = since.is_some_and(|since| !self.client.socket().has_heard_since(since));
+        self.was_silent.store(was_silent, Ordering::Relaxed);
         if matches!(last, Phase::Registered) {
             self.note_lost();
         }
@@ -206,10 +225,11 @@ impl ConnectionState {
         }
     }
 
-    /// Registered → Lost, because other workers have reaped this owner and requeued what it held. Returns the error.
+    /// Registered → Lost, because Redis no longer knows this owner. Returns the error.
     pub fn reaped(&self) -> Error {
         let reason = "this connection missed its heartbeats for too long, so its messages were requeued, or Redis has lost its data";
-        let error = Error::Lost(reason.to_owned());
+        // Nobody reaps an owner whose claim holds.
+        let error = if self.claim.holds() { Error::data_loss() } else { Error::Lost(reason.to_owned()) };
         self.lose(error.clone());
         error
     }

@@ -3,7 +3,7 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use celeriac_broker::AskUnsettled;
+use celeriac_broker::{AskUnsettled, LeaseTerms};
 use celeriac_redis_client::Target;
 use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
@@ -22,14 +22,14 @@ pub(crate) struct Endpoint {
     /// It takes over the leases of these before that (`owner/carried.rs`).
     pub lost_sessions: Arc<Mutex<Vec<LostSession>>>,
     /// Set for the connection of a worker.
-    pub lost_after: Option<Duration>,
+    pub terms: Option<LeaseTerms>,
     pub polling_interval: Option<Duration>,
 }
 
 impl Endpoint {
     /// For how long a connection may doze (`pulse.rs`). Only a worker's does: others hold locks by being alive.
     pub fn doze(&self) -> Option<Duration> {
-        self.lost_after.and(self.polling_interval)
+        self.terms.and(self.polling_interval)
     }
 }
 
@@ -58,6 +58,9 @@ pub(crate) struct LostSession {
     pub unsettled: AskUnsettled,
     /// The server's mark when the session connected.
     pub mark: Option<String>,
+    pub epoch: Option<String>,
+    /// Whether its connection has ended only because Redis was silent. Celery's would have waited, and then have settled.
+    pub was_silent: bool,
     pub question: Arc<Mutex<Option<LeaseQuestion>>>,
     /// The owner that has its leases now.
     pub carrier: Option<String>,

@@ -12,8 +12,8 @@ mod heartbeat;
 pub(crate) mod reaper;
 mod redis_lock;
 pub(crate) mod shared_queues;
-mod sweeper;
-mod vanished;
+pub(crate) mod sweeper;
+pub(crate) mod vanished;
 mod verdict;
 
 use std::sync::Arc;

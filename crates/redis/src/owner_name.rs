@@ -9,6 +9,7 @@ use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use celeriac_broker::LeaseTerms;
 use celeriac_broker::presence::{self, Presence};
 use uuid::Uuid;
 
@@ -23,12 +24,14 @@ static PROCESS: LazyLock<(String, Option<Presence>)> = LazyLock::new(|| {
     (id, presence)
 });
 
-/// A new name. With `lost_after`, it is that of a worker.
-pub(crate) fn create(prefix: &str, lost_after: Option<Duration>) -> String {
+/// A new name. With `terms`, it is that of a worker. One without a place is never certain to be dead.
+pub(crate) fn create(prefix: &str, terms: Option<LeaseTerms>) -> String {
     static CONNECTIONS: AtomicU64 = AtomicU64::new(0);
-    let Some(lost_after) = lost_after else { return format!("{prefix}{}", Uuid::new_v4().simple()) };
+    let Some(LeaseTerms { lost_after, returns_early, .. }) = terms else {
+        return format!("{prefix}{}", Uuid::new_v4().simple());
+    };
     let (process, presence) = &*PROCESS;
-    let place = presence.as_ref().and(place()).unwrap_or_default();
+    let place = presence.as_ref().filter(|_| returns_early).and(place()).unwrap_or_default();
     let number = CONNECTIONS.fetch_add(1, Ordering::Relaxed);
     format!("{prefix}{place}-{process}-{number}-{}", lost_after.as_secs())
 }
@@ -66,10 +69,13 @@ mod tests {
     #[test]
     fn only_a_worker_that_may_be_alive_gets_its_time() {
         let minute = Duration::from_secs(60);
-        let alive = create("celeriac-", Some(minute));
+        let alive = create("celeriac-", Some(minute.into()));
         let gone = alive.replace(&PROCESS.0, "0");
         let elsewhere = gone.replace(&place().unwrap(), "0");
-        let names = [alive, elsewhere, gone, create("celeriac-", None), "----x".to_owned()];
-        assert_eq!(names.map(|name| allowed_silence(&name).as_secs()), [60, 60, 0, 0, 0]);
+        let mut terms = LeaseTerms::from(minute);
+        terms.returns_early = false;
+        let patient = create("celeriac-", Some(terms)).replace(&PROCESS.0, "0");
+        let names = [alive, elsewhere, patient, gone, create("celeriac-", None), "----x".to_owned()];
+        assert_eq!(names.map(|name| allowed_silence(&name).as_secs()), [60, 60, 60, 0, 0, 0]);
     }
 }

@@ -19,6 +19,7 @@ mod renewal;
 mod session_leases;
 mod task;
 
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 
 use async_trait::async_trait;
@@ -134,6 +135,8 @@ impl Session for RedisSession {
             prefixes,
             unsettled,
             mark: self.connection.mark.clone(),
+            epoch: self.connection.epoch.clone(),
+            was_silent: self.connection.was_silent.load(Ordering::Relaxed),
             question: Arc::new(Mutex::new(question)),
             carrier: None,
             carried: None,

@@ -35,6 +35,10 @@ impl TakenLeases {
         lock(&self.0).remove(&session);
     }
 
+    pub fn count(&self) -> u64 {
+        lock(&self.0).values().map(RoaringTreemap::len).sum()
+    }
+
     /// Their tags, oldest first; `None` when they are too many.
     pub fn tags(&self, owner: &str) -> Option<Vec<String>> {
         let sessions = lock(&self.0);

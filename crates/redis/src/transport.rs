@@ -5,7 +5,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use celeriac_broker::description::Description;
 use celeriac_broker::url::UrlError;
-use celeriac_broker::{BrokerUrl, Connection, Error, Transport};
+use celeriac_broker::{BrokerUrl, Connection, Error, LeaseTerms, Transport};
 use celeriac_redis_client::{Credentials, Dialect, Target, Urls};
 
 use crate::connection::RedisConnection;
@@ -14,6 +14,7 @@ use crate::endpoint::Endpoint;
 use crate::io::IO;
 use crate::keys::Keys;
 use crate::options::Options;
+use crate::owner::sweeper::CELERY_INTERVAL;
 use crate::pulse::polling_interval;
 
 /// How long connecting, and then the answer, may take in a check whether the server is back.
@@ -43,10 +44,9 @@ impl RedisTransport {
         target.prefix().clone_into(&mut options.global_keyprefix);
         let keys = Arc::new(Keys::new(options, target.database(), target.is_sentinel()));
         let (logged, lost_owners) = (Arc::default(), tokio::sync::watch::Sender::default());
-        let (lost_sessions, lost_after) = (Arc::default(), None);
+        let (lost_sessions, terms) = (Arc::default(), None);
         let polling_interval = polling_interval(&urls.first);
-        let endpoint =
-            Endpoint { target, keys, logged, lost_owners, lost_sessions, lost_after, polling_interval };
+        let endpoint = Endpoint { target, keys, logged, lost_owners, lost_sessions, terms, polling_interval };
         Ok(RedisTransport { endpoint })
     }
 
@@ -120,14 +120,24 @@ impl Transport for RedisTransport {
         self.endpoint.keys.options.visibility_timeout
     }
 
+    fn visibility_timeout(&self) -> Option<Duration> {
+        Some(self.redelivery_delay())
+    }
+
     async fn connect(&self) -> Result<Arc<dyn Connection>, Error> {
         Ok(Arc::new(RedisConnection::open(&self.endpoint).await?))
     }
 
-    async fn connect_for_tasks(&self, lost_after: Duration) -> Result<Arc<dyn Connection>, Error> {
-        // Celery's workers take the messages then in any case.
-        let lost_after = Some(lost_after.min(self.endpoint.keys.options.visibility_timeout));
-        Ok(Arc::new(RedisConnection::open(&Endpoint { lost_after, ..self.endpoint.clone() }).await?))
+    async fn connect_for_tasks(&self, mut terms: LeaseTerms) -> Result<Arc<dyn Connection>, Error> {
+        let timeout = self.endpoint.keys.options.visibility_timeout;
+        terms.lost_after = match terms {
+            // Celery's workers take the messages then in any case.
+            LeaseTerms { returns_early: true, lost_after, .. } => lost_after.min(timeout),
+            LeaseTerms { renews: true, .. } => timeout,
+            // Reaping the owner must not return them sooner than the sweeps do.
+            _ => timeout.saturating_add(CELERY_INTERVAL),
+        };
+        Ok(Arc::new(RedisConnection::open(&Endpoint { terms: Some(terms), ..self.endpoint.clone() }).await?))
     }
 
     async fn is_reachable(&self) -> bool {

@@ -70,7 +70,7 @@ fn mailbox(exclusive: bool) -> Topology {
 
 /// Starts like a worker. Returns once it has answered a question and run a task.
 async fn start(transport: &RedisTransport) -> (Arc<dyn Connection>, Arc<dyn Session>, Inbox) {
-    let connection = transport.connect_for_tasks(HOUR).await.unwrap();
+    let connection = transport.connect_for_tasks(HOUR.into()).await.unwrap();
     declare(&connection, "q").await;
     connection.declare(&mailbox(false)).await.unwrap();
     let replies = Topology {
@@ -102,7 +102,7 @@ async fn cost_of_a_life(each: usize) -> ([u64; 2], String) {
     eventually(DEADLINE, "heartbeats that look for dead owners", || (looks() >= 4).then_some(()));
     cut_off(&server, "worker");
     first.closed().await;
-    let second = transport.connect_for_tasks(HOUR).await.unwrap();
+    let second = transport.connect_for_tasks(HOUR.into()).await.unwrap();
     let (_session, mut inbox) = consume(&second, Prefetch::Session(1), &["q"]).await;
     assert_eq!(body(&next(&mut inbox).await), "held");
     let left = || monitor.log().matches(r#""DEL" "celeriac.owner."#).count();
@@ -143,7 +143,7 @@ async fn a_worker_costs_no_more_among_thousands_of_live_late_and_dead_owners() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn dead_neighbours_are_reaped_together_behind_hundreds_of_silent_owners() {
     let server = server();
-    let worker = transport(&server.url(0)).connect_for_tasks(HOUR).await.unwrap();
+    let worker = transport(&server.url(0)).connect_for_tasks(HOUR.into()).await.unwrap();
     let _session = worker.open_session(Prefetch::Unlimited).await.unwrap();
     let own = owners(&server, "0").remove(0);
     add_owners(&server, "elsewhere", 700, 60_000);
@@ -177,7 +177,7 @@ async fn a_worker_with_a_polling_interval_dozes_until_it_gets_a_message() {
         server.cli(&["ACL", "SETUSER", "billed", "on", ">word", "~*", "&*", "+@all", rights]);
         let url = format!("{}?polling_interval=200", server.url(0).replace("//", "//billed:word@"));
         let (worker, sender) =
-            (transport(&url).connect_for_tasks(HOUR).await.unwrap(), connect(&server.url(0)).await);
+            (transport(&url).connect_for_tasks(HOUR.into()).await.unwrap(), connect(&server.url(0)).await);
         let queues = ["high", "q", "low"];
         for queue in queues {
             declare(&worker, queue).await;
@@ -237,7 +237,7 @@ async fn a_lease_that_a_restart_has_brought_back_is_requeued() {
     server.cli(&["EVAL", "redis.call('COPY', 'a', 'unacked') redis.call('COPY', 'b', 'unacked_index')", "0"]);
     server.restart();
     connection.closed().await;
-    let connection = transport.connect_for_tasks(HOUR).await.unwrap();
+    let connection = transport.connect_for_tasks(HOUR.into()).await.unwrap();
     let (_session, mut inbox) = consume(&connection, Prefetch::Session(1), &["q"]).await;
     assert_eq!(body(&next(&mut inbox).await), "undone");
 }

@@ -1,14 +1,14 @@
 //! Finds and creates queues.
 
 use std::collections::HashMap;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::AtomicU32;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use aws_sdk_sqs::types::QueueAttributeName::{FifoQueue, VisibilityTimeout};
-use celeriac_broker::Error;
 use celeriac_broker::leased::{LeasedQueue, LeasedQueues};
+use celeriac_broker::{Error, LeaseTerms};
 
 use crate::bucket::Bucket;
 use crate::error::RequestError;
@@ -22,18 +22,37 @@ use crate::sdk::Sdk;
 pub(crate) struct Directory {
     pub options: Arc<Options>,
     sdk: Sdk,
-    /// The longest default lease, in seconds.
-    max_lease: AtomicU64,
+    /// Those of the worker, if this is one.
+    terms: OnceLock<LeaseTerms>,
+    pub longest_timeout: Arc<AtomicU32>,
 }
 
 impl Directory {
     pub async fn load(options: Arc<Options>) -> Result<Self, RequestError> {
-        Ok(Directory { sdk: Sdk::load(options.clone()).await?, options, max_lease: AtomicU64::new(u64::MAX) })
+        Ok(Directory {
+            sdk: Sdk::load(options.clone()).await?,
+            options,
+            terms: OnceLock::new(),
+            longest_timeout: Arc::default(),
+        })
     }
 
-    /// Half of a lease is always left, so it outlasts this silence. A shorter one than 120 s would not outlast a stall of SQS.
-    pub fn limit_leases(&self, lost_after: Duration) {
-        self.max_lease.store(lost_after.as_secs().saturating_mul(2).max(120), Ordering::Relaxed);
+    pub fn set_terms(&self, terms: LeaseTerms) {
+        // A worker has the same at each connection.
+        if self.terms.set(terms).is_ok() && self.options.lease.is_some() && !terms.renews {
+            tracing::warn!(
+                "The transport option lease_seconds turns renewed leases and the early return on."
+            );
+        }
+    }
+
+    /// Half of a lease is always left, so it outlasts the worker's silence. A shorter one than 120 s would not outlast a stall
+    /// of SQS.
+    fn max_lease(&self) -> Duration {
+        let early = self.terms.get().filter(|terms| terms.returns_early && terms.renews);
+        Duration::from_secs(
+            early.map_or(u64::MAX, |terms| terms.lost_after.as_secs().saturating_mul(2).max(120)),
+        )
     }
 
     /// Checks that there are credentials and that SQS responds. A refusal counts as a response, since a policy
@@ -118,7 +137,11 @@ impl Directory {
             sqs: self.sdk.sqs(access)?,
             bucket: self.options.bucket.clone().map(bucket).transpose()?,
             options: self.options.clone(),
-            lease: self.options.lease.unwrap_or(Duration::from_secs(self.max_lease.load(Ordering::Relaxed))),
+            lease: self.options.lease.unwrap_or(self.max_lease()),
+            // A lease of the app's own length is meant to be extended.
+            renews: self.options.lease.is_some() || self.terms.get().is_none_or(|terms| terms.renews),
+            longest_timeout: self.longest_timeout.clone(),
+            keeps_rejected: self.terms.get().is_some_and(|terms| terms.keeps_rejected),
         })
     }
 }

@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU32;
 use std::time::Duration;
 
 use aws_sdk_sqs::error::BuildError;
@@ -31,6 +32,11 @@ pub(crate) struct SqsQueue {
     pub options: Arc<Options>,
     /// The visibility timeout of received messages. A receiver shortens the default to the queue's own timeout.
     pub lease: Duration,
+    /// See [`LeaseTerms`](celeriac_broker::LeaseTerms).
+    pub renews: bool,
+    pub keeps_rejected: bool,
+    /// The longest visibility timeout of the consumed queues, in seconds.
+    pub longest_timeout: Arc<AtomicU32>,
 }
 
 impl SqsQueue {

@@ -168,6 +168,9 @@ impl LeasedQueue for Receiver {
     }
 
     async fn extend(&self, receipts: &[String], lease: Duration) -> Result<(), Error> {
+        if !self.queue.renews && !lease.is_zero() {
+            return Ok(());
+        }
         let receipts = Receipt::decode_all(receipts);
         let entries: Vec<_> =
             receipts.iter().map(|one| (one.handle.as_str(), lease.as_secs() as u32)).collect();

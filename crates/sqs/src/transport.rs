@@ -2,13 +2,14 @@
 
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use celeriac_broker::description::Description;
 use celeriac_broker::leased::Routes;
 use celeriac_broker::url::UrlError;
-use celeriac_broker::{BrokerUrl, Connection, Error, StandardFeature, Transport};
+use celeriac_broker::{BrokerUrl, Connection, Error, LeaseTerms, StandardFeature, Transport};
 use tokio::sync::{Mutex, OnceCell};
 
 use crate::connection::{IO, NAME, SqsConnection};
@@ -67,6 +68,12 @@ impl Transport for SqsTransport {
             && (feature != StandardFeature::LargeMessages || self.options.bucket.is_some())
     }
 
+    fn visibility_timeout(&self) -> Option<Duration> {
+        let known = self.directory.get().map(|directory| directory.longest_timeout.load(Ordering::Relaxed));
+        let seconds = known.filter(|seconds| *seconds > 0).unwrap_or(self.options.visibility_timeout);
+        (seconds > 0).then(|| Duration::from_secs(seconds.into()))
+    }
+
     async fn connect(&self) -> Result<Arc<dyn Connection>, Error> {
         let (transport, broker) = (self.clone(), self.display_url());
         match IO.run(async move { Ok(transport.reach().await) }).await? {
@@ -76,10 +83,10 @@ impl Transport for SqsTransport {
         }
     }
 
-    async fn connect_for_tasks(&self, lost_after: Duration) -> Result<Arc<dyn Connection>, Error> {
+    async fn connect_for_tasks(&self, terms: LeaseTerms) -> Result<Arc<dyn Connection>, Error> {
         let connection = self.connect().await?;
         if let Some(directory) = self.directory.get() {
-            directory.limit_leases(lost_after);
+            directory.set_terms(terms);
         }
         Ok(connection)
     }

@@ -7,7 +7,7 @@
 //!                 └── ends of tasks, remote control        └─▶ give_back: its queue
 //! ```
 //!
-//! `countdowns.rs` keeps the tasks that wait for their ETA when a connection is lost.
+//! `rescue.rs` runs waiting tasks from memory if the broker has lost their messages.
 //!
 //! # Why does a worker not get messages?
 //! `inspect reserved` says what each task waits for, and `inspect stats` has the counts as `celeriac.prefetch`.
@@ -19,13 +19,13 @@
 
 mod admission;
 mod announce;
-mod countdowns;
 mod delayed_delivery;
 mod delivery_loop;
 mod dispatcher;
 mod give_back;
 mod queue_types;
 mod receive;
+mod rescue;
 mod sessions;
 mod step;
 mod subscribe;

@@ -27,6 +27,7 @@ pub(crate) mod autoscale;
 pub mod celery;
 mod chosen;
 mod config;
+mod cures;
 mod declare;
 mod delivery;
 mod error;
@@ -35,7 +36,6 @@ mod gossip;
 mod host;
 #[cfg(test)]
 mod page;
-mod preset;
 pub(crate) mod producer;
 pub(crate) mod recovery;
 mod resolve;
@@ -46,6 +46,8 @@ mod worker;
 
 pub(crate) use chosen::Chosen;
 pub use config::{Config, PublishRetryPolicy, PythonConfig};
+#[doc(hidden)]
+pub use cures::{CURES, Cure, Scope};
 pub use declare::{Declared, HonouredBy};
 pub use delivery::DeliveryMode;
 pub use error::{ConfigError, SettingError};

@@ -64,6 +64,7 @@ impl Worker {
     ) -> Self {
         let assembly = Assembly {
             reconnects: true,
+            keeps_rejected: false,
             settings,
             transport,
             store,
@@ -183,6 +184,14 @@ impl Worker {
     #[must_use]
     pub fn reconnects(mut self, reconnects: bool) -> Self {
         self.assembly.reconnects = reconnects;
+        self
+    }
+
+    /// Leaves rejected messages with SQS and Pub/Sub, as the kombu of a Python app may.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn keeps_rejected(mut self, keeps_rejected: bool) -> Self {
+        self.assembly.keeps_rejected = keeps_rejected;
         self
     }
 

@@ -12,10 +12,9 @@ from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
 import celery
-from celery.utils.serialization import strtobool
 
 from .. import wire
-from ..own_settings import own_setting
+from ..own_settings import has_cure
 from . import heap, log_line, lookups, plugins, publishing, reprs, settings
 from .path import FastPath, Unavailable
 
@@ -92,8 +91,7 @@ def find_heap(app: Any) -> heap.Heap | None:
 
 
 def require_allowed(app: Any) -> None:
-    setting = own_setting(app, "celeriac_fast_paths")
-    if setting is not None and not strtobool(setting):
+    if not has_cure(app, "celeriac_fast_paths"):
         raise Unavailable("celeriac_fast_paths is false")
     if celery.VERSION[:2] > NEWEST:
         raise Unavailable(f"Celery {celery.__version__} is newer than this celeriac")

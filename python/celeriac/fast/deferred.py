@@ -41,8 +41,6 @@ PAUSE = 60
 MAX_WRITES, MAX_SIZE = 64, 16 << 10
 #: The seconds between two looks for replies while jobs wait.
 LOOK = 0.003
-#: The value of `MAY_DEFER` while another part of the running task's chord has yet to start.
-HAS_SIBLING = 2
 
 
 class Write(NamedTuple):
@@ -89,8 +87,7 @@ class Deferred:
         backend, task, page, now = self.backend, _task_stack.top, self.page, monotonic()
         if not (is_stored and page[limits.MAY_DEFER] and self.paused_until < now < self.heard + TRUST):
             return False
-        may_be_last = request.chord and page[limits.MAY_DEFER] != HAS_SIBLING
-        if (task.acks_late or may_be_last) and not self.defers_all:
+        if (task.acks_late or request.chord) and not self.defers_all:
             return False
         if OUTAGE.held.writes or not (0 <= monotonic_ns() - page[limits.SINCE] < SHORT and is_usual(request)):
             return False

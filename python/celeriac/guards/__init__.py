@@ -9,14 +9,14 @@ from typing import Any
 from celery.app import trace
 
 from .. import wire
-from ..own_settings import delivers_as_celery
+from ..own_settings import has_cure
 from . import chords, errbacks, memory, outage, publishing, reachability, repeats
 
 
 def install(app: Any, messenger: wire.Packets, page: Any = None) -> None:
     """Guards the backend in a process that runs tasks. With a `page`, a task's time limits pause during an outage."""
-    publishing.install()
-    repeats.is_on = not delivers_as_celery(app)
+    publishing.install(messenger)
+    repeats.is_on = has_cure(app, "celeriac_skip_repeats")
     follow_sentinel(app)
     with suppress(Exception):  # the backend cannot be created, which the first task reports
         chords.install(app.backend)
@@ -25,7 +25,7 @@ def install(app: Any, messenger: wire.Packets, page: Any = None) -> None:
 
 
 def follow_sentinel(app: Any) -> None:
-    if delivers_as_celery(app):
+    if not has_cure(app, "celeriac_follow_sentinel"):
         return
     if any("sentinel" in str(url) for url in (app.conf.broker_write_url, app.conf.result_backend, app.backend_cls)):
         with suppress(ImportError):  # the first task reports it
@@ -53,7 +53,7 @@ def finish() -> None:
 
 def trace_job(name: str, task_id: Any, request: dict[str, Any], *body: Any) -> Any:
     """Celery's `fast_trace_task`, which is looked up late because instrumentation libraries replace it."""
-    if (request.get("eta") and repeats.is_on) or "celeriac_handovers" in request:
+    if repeats.may_be_revoked(name, request):
         repeats.check_revoked(name, task_id, request)
     if repeats.may_be_repeated(request):
         body = repeats.decoded(*body)

@@ -19,13 +19,13 @@ from celery.exceptions import TimeLimitExceeded, WorkerLostError
 from kombu.utils.encoding import str_to_bytes
 
 from .. import versions
-from ..own_settings import delivers_as_celery, recovers
+from ..own_settings import has_cure
 from .patch import replace
 from .repeats import is_random
 
 
 def install(backend: Any) -> None:
-    if delivers_as_celery(backend.app) and not recovers(backend.app):
+    if not (has_cure(backend.app, "celeriac_skip_repeats") or has_cure(backend.app, "celeriac_recovery")):
         return
     redis = sys.modules.get("celery.backends.redis")
     if redis and isinstance(backend, redis.RedisBackend):

@@ -18,11 +18,10 @@ from typing import Any
 from celery import states
 from celery._state import _task_stack
 from celery.utils.log import get_logger
-from celery.utils.serialization import strtobool
 from kombu.exceptions import EncodeError
 
 from .. import limits, sends, wire
-from ..own_settings import own_setting
+from ..own_settings import has_cure, own_setting
 from . import held
 from .patch import replace
 from .reachability import can_be_asked, can_read, is_in_transaction, is_outage
@@ -162,10 +161,9 @@ def is_rejected_on_failure(task: Any) -> bool:
 
 def install(backend: Any) -> bool:
     """Returns whether the guard applies to this backend."""
-    setting = own_setting(backend.app, "celeriac_hold_results")
-    if not (setting is None or strtobool(setting or False)) or not can_be_asked(backend):
+    if not (has_cure(backend.app, "celeriac_hold_results") and can_be_asked(backend)):
         return False
-    OUTAGE.lets_tasks_wait = setting is not None
+    OUTAGE.lets_tasks_wait = own_setting(backend.app, "celeriac_hold_results") is not None
     guard(type(backend), "store_result", store_result)
     guard(type(backend), "on_chord_part_return", count_part)
     for name in ("save_group", "set_chord_size", "on_task_call"):

@@ -25,7 +25,7 @@ AGAIN = "celeriac_again"
 #: The states that only a worker stores.
 ARRIVED = states.READY_STATES | {states.STARTED, states.RETRY}
 
-#: False with `celeriac_delivery = "celery"`.
+#: `celeriac_skip_repeats`.
 is_on = True
 
 
@@ -59,6 +59,13 @@ def stored(task: Any, task_id: Any) -> dict[str, Any]:
 
 def task_of(name: str) -> Any:
     return trace._localized[0][name]
+
+
+def may_be_revoked(name: str, request: dict[str, Any]) -> bool:
+    """Whether to ask the store. With Celery, a task that ignores its result runs while the store is silent."""
+    if "celeriac_handovers" in request:
+        return True
+    return bool(is_on and request.get("eta") and not (request.get("ignore_result") or task_of(name).ignore_result))
 
 
 def check_revoked(name: str, task_id: Any, request: dict[str, Any]) -> None:

@@ -48,7 +48,8 @@ class CeleryPool(Runner):
 
             share_event_loop(worker.hub, "eventlet" if "eventlet" in str(worker.pool_cls.__mro__) else "gevent")
         self.pool = components.Pool(worker, autoscale=worker.autoscale).create(worker)
-        if worker.pool_cls.is_green or "celery.concurrency.thread." in str(worker.pool_cls.__mro__):
+        classes = str(worker.pool_cls.__mro__)
+        if worker.pool_cls.is_green or "celery.concurrency.thread." in classes or "celery.concurrency.solo." in classes:
             self.pool.apply_async = partial(self.apply_watched, self.pool.apply_async)
         self.strategies: dict[str, Callable[..., Any]] = {}
         #: The requests that have not finished, by their tokens.
@@ -126,7 +127,8 @@ class CeleryPool(Runner):
         request.on_timeout = ending(request.on_timeout, lambda soft, timeout: None if soft else "failed")
 
     def apply_watched(self, apply_async: Callable[..., Any], target: Any, *args: Any, **options: Any) -> Any:
-        """Threads and greenlets call no callback if the tracer raises, as it does for an error in `Task.on_failure`."""
+        """Pools of one process call no callback if the tracer raises, as it does for an error in `Task.on_failure`."""
+        failures = []
 
         @wraps(target)
         def watched(*call: Any, **keywords: Any) -> Any:
@@ -136,9 +138,17 @@ class CeleryPool(Runner):
                 for request in list(self.requests.values()):
                     if any(part is request.request_dict for part in call):
                         request.message.actions.tracer_failed(error)
+                failures.append(error)
                 raise
 
-        return apply_async(watched, *args, **options)
+        try:
+            return apply_async(watched, *args, **options)
+        except Exception as error:
+            if error not in failures:
+                raise
+            # Only `solo` passes it on. Celery takes some such errors for a lost connection, and goes on.
+            logger.error("Task handler raised error: %r", error, exc_info=True)
+            return None
 
     def on_terminate(self, token: int, signal: int) -> None:
         """A task that its strategy still holds is not known here."""

@@ -94,6 +94,13 @@ READERS: dict[str, Reader] = {
     "celeriac_lost_after": SECONDS,
     "celeriac_rebalance_quorum": spelled_flag,
     "celeriac_recovery": spelled_flag,
+    "celeriac_early_return": spelled_flag,
+    "celeriac_renew_leases": spelled_flag,
+    "celeriac_skip_repeats": spelled_flag,
+    "celeriac_fetch_past_countdowns": spelled_flag,
+    "celeriac_fast_paths": spelled_flag,
+    "celeriac_shield_tasks": spelled_flag,
+    "celeriac_follow_sentinel": spelled_flag,
     "celeriac_recovery_backoff": SECONDS,
 }
 

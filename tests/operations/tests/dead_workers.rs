@@ -20,6 +20,11 @@ use crate::project::{DEADLINE, Program, Project};
 
 const APP: &str = include_str!("apps/dead_workers.py");
 
+/// Only with confirms can a first run on RabbitMQ make a second one needless.
+fn confirming() -> String {
+    format!("{APP}\napp.conf.broker_transport_options = {{'confirm_publish': True}}")
+}
+
 /// The app on each broker that can recover tasks, with its results in Redis.
 fn on_each_broker(test: impl Fn(Project) + Sync) {
     let mut sqlite = Project::on_redis(APP);

@@ -11,7 +11,7 @@ use crate::project::{self, DEADLINE, Program, Project, redis_cli, stop};
 const APP: &str = include_str!("apps/noting.py");
 /// Several tasks run within this time, and a child still trusts its connection after it.
 const SLOW: Duration = Duration::from_millis(60);
-/// Only then are the results of late tasks and of last parts of chords deferred.
+/// Only then are the results of late tasks and of parts of chords deferred.
 const ASKED: &str = "CELERIAC_FAST_PATHS";
 
 fn project(late: bool) -> Project {
@@ -80,7 +80,7 @@ fn by_default_a_late_task_waits_for_its_result() {
 }
 
 #[test]
-fn by_default_only_the_last_part_of_a_chord_waits_for_its_result() {
+fn by_default_each_part_of_a_chord_waits_for_its_result() {
     let project = Arc::new(project(false).with(ASKED, ""));
     project.in_app("chord(map(quick.s, range(30)), quick.s().set(queue='bodies')).delay(); long.delay('a')");
     let most_at_once = Arc::<AtomicUsize>::default();
@@ -96,7 +96,7 @@ fn by_default_only_the_last_part_of_a_chord_waits_for_its_result() {
     project.wait_for_notes("long", 1);
     worker.signal_group(Signal::KILL);
     assert_eq!(project.in_app("print(bodies() == [[list(range(30))]])"), "True");
-    assert!(most_at_once.load(Ordering::Relaxed) > 2);
+    assert!(most_at_once.load(Ordering::Relaxed) <= 2);
 }
 
 #[test]

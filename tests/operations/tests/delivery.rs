@@ -2,6 +2,7 @@
 
 mod countdowns;
 mod pools;
+mod prefetched;
 mod quorum;
 
 use std::time::Duration;

@@ -52,6 +52,12 @@ pub trait LeasedQueue: Send + Sync {
         self.delete(receipts).await
     }
 
+    /// Whether a session keeps the leases of rejected messages until it unsubscribes, instead of calling `reject`.
+    #[doc(hidden)]
+    fn holds_rejected(&self) -> bool {
+        false
+    }
+
     /// Makes leases end at `lease` from now. Zero returns the messages to the queue.
     async fn extend(&self, receipts: &[String], lease: Duration) -> Result<(), Error>;
 

@@ -109,7 +109,11 @@ impl SlotTable {
             && let Some(source) = self.sources.get_mut(&slot.source)
             && let Some(id) = slot.message_id.take()
         {
-            source.leases.end(&id, change, now);
+            if change == Change::Reject && source.queue.holds_rejected() {
+                source.hold_rejected(id, now);
+            } else {
+                source.leases.end(&id, change, now);
+            }
         }
     }
 }

@@ -1,6 +1,6 @@
 //! The state of one consumed queue.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,6 +16,8 @@ use crate::Subscription;
 const SURPLUS_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a demand keeps its slots from other queues. After that its queue is probably empty.
 const RESERVATION: Duration = Duration::from_millis(200);
+/// The most rejected messages that are held.
+const MAX_REJECTED: usize = 100_000;
 
 /// A queue of a session. It outlives its subscription until all its leases have ended.
 pub(super) struct Source {
@@ -31,6 +33,8 @@ pub(super) struct Source {
     /// The number of slots that its deliveries take.
     pub slots: usize,
     pub leases: Leases,
+    /// The ids of the rejected messages that are held, the oldest first.
+    rejected: VecDeque<String>,
     demands: HashMap<u64, OpenDemand>,
     next_renewal: Instant,
     /// When the first of the leases ends that are being extended.
@@ -56,6 +60,7 @@ impl Source {
             turn: 0,
             slots: 0,
             leases: Leases::default(),
+            rejected: VecDeque::new(),
             demands: HashMap::new(),
             next_renewal: now,
             expiry: None,
@@ -114,6 +119,19 @@ impl Source {
         self.is_subscribed = false;
         self.withdraw_demands();
         self.leases.release_undelivered(now);
+        self.release_rejected(0, now);
+    }
+
+    /// Keeps a rejected message leased, so that it is neither lost nor delivered here again and again.
+    pub fn hold_rejected(&mut self, id: String, now: Instant) {
+        self.rejected.push_back(id);
+        self.release_rejected(if self.is_subscribed { MAX_REJECTED } else { 0 }, now);
+    }
+
+    fn release_rejected(&mut self, kept: usize, now: Instant) {
+        for id in self.rejected.drain(..self.rejected.len().saturating_sub(kept)) {
+            self.leases.end(&id, Change::Release, now);
+        }
     }
 
     /// Whether nothing is left to do for this queue.

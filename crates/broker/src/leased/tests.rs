@@ -1,5 +1,6 @@
 //! Sessions on a scripted queue, in virtual time.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -17,6 +18,7 @@ struct Scripted {
     batches: tokio::sync::Mutex<mpsc::UnboundedReceiver<Vec<Leased>>>,
     log: Mutex<Vec<String>>,
     counts_deliveries: bool,
+    holds_rejected: AtomicBool,
     /// Extensions stall while a test holds it.
     network: tokio::sync::Mutex<()>,
 }
@@ -44,6 +46,10 @@ impl LeasedQueue for Scripted {
 
     fn counts_deliveries(&self) -> bool {
         self.counts_deliveries
+    }
+
+    fn holds_rejected(&self) -> bool {
+        self.holds_rejected.load(Ordering::Relaxed)
     }
 
     fn group(&self, message: &Leased) -> Option<String> {
@@ -86,6 +92,7 @@ impl Scene {
             batches: receiver.into(),
             log: Mutex::default(),
             counts_deliveries,
+            holds_rejected: false.into(),
             network: ().into(),
         });
         let sessions =
@@ -131,6 +138,18 @@ async fn a_lease_is_extended_until_it_is_settled() {
     assert_eq!(scene.calls_within(20).await, "60s a1");
     scene.session.settle(&[Settlement::Ack(1)]).await.unwrap();
     assert_eq!(scene.calls_within(600).await, "delete a1");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rejected_message_can_stay_leased_until_the_session_ends() {
+    let mut scene = Scene::new(1).await;
+    scene.queue.holds_rejected.store(true, Ordering::Relaxed);
+    scene.supply("a1 b1").await;
+    assert_eq!(scene.delivered_after(&[Settlement::Reject(1)]).await, "a1 b1");
+    scene.session.settle(&[Settlement::Ack(2)]).await.unwrap();
+    assert_eq!(scene.calls_within(31).await, "delete b1, 60s a1");
+    scene.session.close().await;
+    assert_eq!(scene.calls_within(600).await, "0ns a1");
 }
 
 #[tokio::test(start_paused = true)]

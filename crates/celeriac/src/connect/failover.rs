@@ -91,6 +91,10 @@ impl Transport for Failover {
         self.current().supports(capability)
     }
 
+    fn visibility_timeout(&self) -> Option<Duration> {
+        self.current().visibility_timeout()
+    }
+
     fn redelivery_delay(&self) -> Duration {
         self.current().redelivery_delay()
     }
@@ -99,8 +103,11 @@ impl Transport for Failover {
         self.first(|transport| transport.connect()).await
     }
 
-    async fn connect_for_tasks(&self, lost_after: Duration) -> Result<Arc<dyn Connection>, Error> {
-        self.first(|transport| transport.connect_for_tasks(lost_after)).await
+    async fn connect_for_tasks(
+        &self,
+        terms: celeriac_broker::LeaseTerms,
+    ) -> Result<Arc<dyn Connection>, Error> {
+        self.first(|transport| transport.connect_for_tasks(terms)).await
     }
 
     async fn connect_for_ledgers(&self) -> Result<Arc<dyn Connection>, Error> {

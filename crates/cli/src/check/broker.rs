@@ -94,7 +94,8 @@ fn roles(worker: &Worker, process: &AppProcess, findings: &mut Findings) -> Vec<
         (Some(recovering), _) => read.uses.push(recovering),
         (None, Some((recovering, control))) => control.uses.push(recovering),
         (None, None)
-            if transport.capabilities().durable && report.flag("celeriac_recovery") != Some(false) =>
+            if transport.capabilities().durable
+                && report.extra_config().is_ok_and(|config| config.celeriac_recovery) =>
         {
             findings
                 .about(Area::Broker, Some(&transport.display_url()))

@@ -1,7 +1,7 @@
 //! The parts of `docs/reference/guarantees.md` that apply to an app. None is a warning, so `--strict` passes.
 
 use celeriac_broker::{QueueKind, Transport};
-use celeriac_worker::settings::{DeliveryMode, ExtraConfig};
+use celeriac_worker::settings::{Cure, DeliveryMode, ExtraConfig, Scope};
 
 use super::app::Worker;
 use super::findings::{About, Area, Findings, Status};
@@ -36,7 +36,7 @@ pub fn list(worker: &Worker, process: &AppProcess, findings: &mut Findings) {
     if config.is_adaptive() && ["solo", "gevent", "eventlet"].contains(&report.worker.pool.as_str()) {
         about.ok("price", "adaptive delivery enforces time limits that Celery ignores in this pool");
     }
-    silence(worker, &config, &*broker, &mut about);
+    cures(worker, &config, &*broker, &mut about);
     about.ok("known defects", "the manual's page on guarantees lists them");
 }
 
@@ -96,30 +96,39 @@ fn priorities(worker: &Worker, broker: &dyn Transport, can_adapt: bool, about: &
         .advise(format!("To start it sooner, set {remedy}."));
 }
 
-/// The one price of the default.
-fn silence(worker: &Worker, config: &ExtraConfig, broker: &dyn Transport, about: &mut About<'_>) {
+/// The cures that are on and apply to this app, each with its price.
+fn cures(worker: &Worker, config: &ExtraConfig, broker: &dyn Transport, about: &mut About<'_>) {
+    let report = &worker.report;
     let control =
         worker.control_url.as_deref().and_then(|url| celeriac::connect::control_transport(url).ok());
     let has_log = |transport: &dyn Transport| uses::recovering(worker, transport).is_some();
     let recovers = has_log(broker) || control.is_some_and(|control| has_log(&*control));
+    let applies = |scope| match scope {
+        Scope::All => true,
+        Scope::RecoveryLog => recovers,
+        Scope::Leases => broker.visibility_timeout().is_some(),
+        Scope::RabbitMq => broker.quirks().speaks_amqp,
+        Scope::Sentinel => [&*report.write.url, report.text("result_backend").unwrap_or_default()]
+            .iter()
+            .any(|url| url.starts_with("sentinel")),
+        Scope::OwnPools => !report.uses_celery_pool(),
+        Scope::Children => {
+            !report.uses_celery_pool() && ["prefork", "spawn"].contains(&report.worker.pool.as_str())
+        }
+    };
+    for (Cure { name, switch, scope, cures, hurts, .. }, is_on) in config.cures(|name| report.flag(name)) {
+        if is_on && applies(*scope) {
+            let advice = format!("price: {hurts} {switch} = False turns it off.");
+            about.add(Status::Ok, "gain", format!("{name}. {cures}")).advise(advice);
+        }
+    }
     if recovers && config.sets_lost_after() {
         about.ok(
             "price",
-            "since celeriac_lost_after is set, a redelivered task waits longer for a silent worker, and a dead \
-             worker's task that stores no result fails even if it has just ended",
+            "since celeriac_lost_after is set, a redelivered task waits longer for a silent worker",
         );
     }
-    let has_leases = broker.quirks().takes_from_silent_workers;
-    let harm = match (recovers, has_leases) {
-        _ if config.celeriac_lost_after.is_zero() => return,
-        (true, true) => "fail or run twice",
-        (true, false) => "fail",
-        (false, true) => "run twice",
-        (false, false) => return,
-    };
-    let seconds = config.celeriac_lost_after.as_secs_f64();
-    about.add(Status::Ok, "gain", "other workers recover the tasks of a dead worker").advise(format!(
-        "price: A live worker that is silent for {seconds} s counts as dead, so its tasks may {harm}. \
-         celeriac_lost_after = 0 switches that off."
-    ));
+    if recovers && config.fails_when_unsure() {
+        about.ok("price", "a dead worker's task that stores no result fails even if it has just ended");
+    }
 }

@@ -96,15 +96,21 @@ impl CeleryPool {
         }
     }
 
-    /// Celery frees the slot then, and holds the message of a late task until the worker ends.
+    /// Celery frees the slot then, and holds the message of a late task until the worker ends. With `solo` it reconnects
+    /// or exits instead, so the message returns.
     fn tracer_failed(&self, state: &mut State, token: Token, arguments: &Map) {
-        if state.requests.get(token).is_some_and(|held| held.request.needs_broker()) {
+        let Some(held) = state.requests.get_mut(token) else { return };
+        if held.request.needs_broker() && self.main.pool_name() != "solo" {
             state.slots.remove(&token);
-        } else {
-            // The store of limits would return an unsettled task at once, again and again.
-            self.settle(state, token, Settlement::Ack);
-            self.finished(state, token, arguments);
+            return;
         }
+        let info = held.request.info.clone();
+        let is_first = !info.origin.redelivered;
+        held.request.end(Outcome::Untraced { is_first }, &self.parts.events);
+        if is_first && info.policy.acks_late && !info.policy.is_ack_postponed {
+            state.requeued.insert(token);
+        }
+        self.finished(state, token, arguments);
     }
 
     /// A resumable task has stopped at a checkpoint.

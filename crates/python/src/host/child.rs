@@ -222,14 +222,7 @@ impl Child {
 
     /// Lets it answer twice for a job whose result is on its way to the store (`python/celeriac/fast/deferred.py`).
     pub(crate) fn allow_deferring(&self) {
-        let _ = self.page.allow_deferring(false); // otherwise it waits for the store
-    }
-
-    /// Tells it whether another task of its job's group has yet to start.
-    pub(crate) fn set_sibling(&self, has_sibling: bool) {
-        if std::mem::replace(&mut self.reported().has_sibling, has_sibling) != has_sibling {
-            let _ = self.page.allow_deferring(has_sibling); // a deferred last part completes its chord too
-        }
+        let _ = self.page.allow_deferring(); // otherwise it waits for the store
     }
 
     /// Sends a signal for one job. The handlers in `python/celeriac/limits.py` ignore it while another job runs: `USR1` is the

@@ -81,8 +81,8 @@ impl Page {
         self.write(UNACKNOWLEDGED, token)
     }
 
-    pub fn allow_deferring(&self, has_sibling: bool) -> io::Result<()> {
-        self.write(MAY_DEFER, 1 + u64::from(has_sibling))
+    pub fn allow_deferring(&self) -> io::Result<()> {
+        self.write(MAY_DEFER, 1)
     }
 
     pub fn set_measuring(&self, is_on: bool) -> io::Result<()> {

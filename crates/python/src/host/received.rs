@@ -10,7 +10,12 @@ use super::message::{Answer, AnswerState, Bye, Message, parts, unexpected, unsig
 pub(crate) enum Received {
     Up,
     Done(Vec<Reply>),
-    Began { token: u64, since: u64 },
+    Began {
+        token: u64,
+        since: u64,
+    },
+    /// The task with this id is about to send its retry.
+    Retries(String),
     Left(Vec<u64>),
     Bye(Bye),
 }
@@ -54,6 +59,7 @@ impl Received {
                 (Some(token), Some(since)) => Ok(Received::Began { token, since }),
                 _ => Err(unexpected(message)),
             },
+            Some(("retries", [Value::String(id)])) => Ok(Received::Retries(id.clone())),
             Some(("left", [Value::List(tokens)])) => {
                 let tokens = tokens.iter().map(|token| unsigned(token).ok_or_else(|| unexpected(message)));
                 tokens.collect::<Result<_, _>>().map(Received::Left)
@@ -118,6 +124,7 @@ impl From<Received> for Message {
             Received::Up => Message::Up,
             Received::Done(replies) => Message::Done(replies.into_iter().map(Reply::into_released).collect()),
             Received::Began { token, since } => Message::Began { token, since },
+            Received::Retries(_) => Message::Done(Vec::new()),
             Received::Left(tokens) => Message::Left(tokens),
             Received::Bye(reason) => Message::Bye(reason),
         }

@@ -57,6 +57,11 @@ impl ChildTracker {
                 state.processes.began(id, token, since);
                 state.started(id, token, true);
             }
+            Received::Retries(task_id) => {
+                let own = state.scheduler.assigned(id).filter_map(|token| state.requests.get(token));
+                let infos = own.map(|held| &held.request.info);
+                infos.filter(|info| info.headers.id == task_id).for_each(|info| info.note_retry());
+            }
             Received::Left(tokens) => state.scheduler.returned(id, &tokens),
         }
     }

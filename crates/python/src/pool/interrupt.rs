@@ -139,6 +139,10 @@ impl Interrupts {
         let now = Instant::now();
         let limit = match interrupt {
             Interrupt::SoftLimit => info.policy.soft_time_limit,
+            // Celery starts the hard timer when the soft one fires (`celery/concurrency/asynpool.py`), so it is never earlier.
+            Interrupt::HardLimit if state.scheduler.has_soft_limits && !self.is_green => {
+                info.policy.time_limit.max(info.policy.soft_time_limit)
+            }
             Interrupt::HardLimit => info.policy.time_limit,
             Interrupt::Terminate(_) => None,
         };

@@ -11,13 +11,11 @@ use super::job::{ChildId, Token};
 use super::main_settler::MainSettler;
 use super::settle;
 use super::state::State;
-use crate::host::{Child, HostError, Job};
+use crate::host::{HostError, Job};
 use crate::task_call::TaskCall;
 
 /// Marks a job that reports its start, as in Celery, but does not wait for its acknowledgement.
 const NO_WAIT: Token = 1 << 63;
-/// How many waiting jobs are searched for another one of a group.
-const MAX_SEARCH: usize = 16;
 
 /// Sends jobs.
 pub struct JobSender {
@@ -48,9 +46,6 @@ impl JobSender {
             } else if !state.scheduler.sends_ahead {
                 child.set_unacknowledged(Some(first | NO_WAIT));
             }
-        }
-        if let Some(job) = jobs.first().filter(|_| !state.scheduler.sends_ahead) {
-            show_siblings(state, &child, job.token);
         }
         let keeps_order = state.scheduler.keeps_order() && !jobs.is_empty();
         let sent = if keeps_order { child.send_packet(&jobs) } else { child.send(&jobs) };
@@ -115,18 +110,5 @@ impl JobSender {
         if let Some(mut held) = state.requests.remove(token) {
             settle::invalid(&self.parts, &mut held.request, error);
         }
-    }
-}
-
-/// A part cannot be the last of its chord while another one has yet to start, so its child need not wait for the count.
-fn show_siblings(state: &State, child: &Child, token: Token) {
-    let info = |token| state.requests.get(token).map(|held| &held.request.info);
-    let Some(group) = info(token).and_then(|info| info.headers.group.as_ref()) else { return };
-    let mut waiting = state.scheduler.waiting().take(MAX_SEARCH).filter_map(info);
-    // One that is redelivered may be counted already.
-    if waiting.any(|other| other.headers.group.as_ref() == Some(group) && !other.origin.redelivered) {
-        child.set_sibling(true);
-    } else {
-        state.processes.iter().for_each(|(_, child)| child.set_sibling(false));
     }
 }

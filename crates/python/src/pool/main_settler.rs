@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use celeriac_protocol::{Map, Value, repr};
-use celeriac_worker::{ExecutorContext, Outcome, RequestInfo, Revocation, TaskState};
+use celeriac_worker::{ExecutorContext, Outcome, Request, RequestInfo, Revocation, TaskState};
 
 use super::fatal_delivery::FatalDelivery;
 use super::kind::Kind;
@@ -81,12 +81,6 @@ impl MainSettler {
         if matches!(&stored, Err(HostError::Refused(exception)) if is_too_deep(exception)) {
             stored = self.store(&call.bare(), &why, is_last).await;
         }
-        if let Ok(actions) = &mut stored
-            && held.is_started
-            && request.info.policy.is_ack_postponed
-        {
-            actions.insert(0, Action::Ack);
-        }
         for action in stored.iter_mut().flatten() {
             if let Action::Event { fields, .. } = action {
                 settle::add_findings(fields, held.findings.clone());
@@ -97,19 +91,10 @@ impl MainSettler {
         {
             parts.keep_failed(&request.info, exception, traceback).await;
         }
-        // Celery takes an early task for acknowledged when it fails.
-        if let (Ok(actions), Unfinished::Unfit(_)) = (&mut stored, &why) {
-            actions.retain(|action| *action != Action::Reject { requeue: true });
-            actions.push(Action::Ack);
-        }
-        if let (Ok(actions), Unfinished::PastLimit(_)) = (&mut stored, &why) {
-            actions.retain(|action| matches!(action, Action::Event { .. }));
-            actions.push(Action::Reject { requeue: false });
-        }
         match stored {
             Ok(actions) => match fatal.filter(|fatal| fatal.is_counted(&actions)) {
                 Some(fatal) => fatal.settle(parts, request, actions).await,
-                None => settle::act(parts, request, actions),
+                None => act(parts, request, &why, held.is_started, actions),
             },
             Err(error) => {
                 tracing::error!("Cannot store the outcome of {}: {error}", request.info.label());
@@ -203,6 +188,30 @@ impl MainSettler {
     ) -> Result<Vec<Action>, HostError> {
         let why = why.as_lost();
         self.main.lost(&call.as_call(), if is_last { Lost::Last(&why) } else { why }).await
+    }
+}
+
+/// Carries out what Celery's request has decided, unless this worker has a rule of its own. Only the first settlement counts.
+fn act(
+    parts: &ExecutorContext,
+    request: &mut Request,
+    why: &Unfinished,
+    is_started: bool,
+    mut actions: Vec<Action>,
+) {
+    // Celery takes an early task for acknowledged once it has started or failed.
+    match why {
+        Unfinished::PastLimit(_) => request.end(Outcome::Unreadable, &parts.events),
+        _ if is_started && request.info.policy.is_ack_postponed => {
+            request.end(Outcome::Failed, &parts.events)
+        }
+        // It would come again, and be as unfit.
+        Unfinished::Unfit(_) => actions.retain(|action| *action != Action::Reject { requeue: true }),
+        _ => {}
+    }
+    settle::act(parts, request, actions);
+    if let Unfinished::Unfit(_) = why {
+        request.end(Outcome::Unfit, &parts.events);
     }
 }
 

@@ -100,11 +100,6 @@ impl Scheduler {
         self.jobs.discard_waiting()
     }
 
-    /// The jobs that wait for a child, in their order.
-    pub fn waiting(&self) -> impl Iterator<Item = Token> {
-        self.jobs.waiting()
-    }
-
     /// The jobs that a child has and has not answered.
     pub fn assigned(&self, id: ChildId) -> impl Iterator<Item = Token> {
         self.children.get(id).into_iter().flat_map(|child| child.jobs.iter().copied())

@@ -3,6 +3,7 @@
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
+use celeriac_broker::Transport;
 use celeriac_protocol::{Map, Value};
 use celeriac_worker::{Registry, TaskOptions, TaskQueue};
 
@@ -167,7 +168,30 @@ impl Report {
 
     /// Whether the app's Celery is 5.7 or newer.
     pub fn is_celery_5_7(&self) -> bool {
-        let version = self.versions.get("celery").map(String::as_str).unwrap_or_default();
+        self.is_5_7("celery")
+    }
+
+    /// Whether a send by a task returns only when this broker has the message, and the worker learns so (`sends.py`).
+    #[doc(hidden)]
+    pub fn confirms_sends(&self, broker: &dyn Transport) -> bool {
+        let options = self.conf.get("broker_transport_options").and_then(Value::as_map);
+        match broker.quirks() {
+            quirks if self.uses_celery_pool() => quirks.celery_confirms_sends,
+            quirks if quirks.speaks_amqp => {
+                options.and_then(|options| options.get("confirm_publish")).is_some_and(Value::is_true)
+            }
+            _ => broker.name() != "gcpubsub",
+        }
+    }
+
+    /// Whether the app's kombu leaves a rejected message with this broker, which then delivers it again.
+    #[doc(hidden)]
+    pub fn keeps_rejected(&self, broker: &dyn Transport) -> bool {
+        broker.name() == "gcpubsub" || broker.name() == "sqs" && !self.is_5_7("kombu")
+    }
+
+    fn is_5_7(&self, package: &str) -> bool {
+        let version = self.versions.get(package).map(String::as_str).unwrap_or_default();
         let mut numbers = version.split('.').map_while(|number| number.parse::<u32>().ok());
         (numbers.next(), numbers.next()) >= (Some(5), Some(7))
     }

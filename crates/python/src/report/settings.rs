@@ -137,7 +137,7 @@ impl Report {
         let mode = chosen.transpose().map_err(|reason| conf.wrong(name, reason))?;
         let mut config = ExtraConfig::from_app(&Conf(&self.conf))?;
         config.celeriac_delivery = Some(mode.unwrap_or(DeliveryMode::Standard));
-        Ok(config)
+        Ok(config.with_preset())
     }
 
     fn events(&self, conf: &Fields<'_>) -> Result<EventSettings, ReportError> {
@@ -157,8 +157,7 @@ impl Report {
     /// The settings for `inspect conf`, which hides passwords.
     fn shown(&self, changed: bool) -> Map {
         // Celery has no defaults for the settings that only celeriac has.
-        let mut extra = ExtraConfig::default();
-        extra.celeriac_delivery = Some(DeliveryMode::Standard);
+        let extra = self.extra_config().unwrap_or_default();
         let own: Map = Config::default().table().into_iter().chain(extra.table()).collect();
         let shown = |name: &str, value: &Value| match (value, own.get(name)) {
             (Value::Null, Some(default)) if name.starts_with("celeriac_") => default.clone(),

@@ -18,8 +18,12 @@ pub(crate) async fn open(
         let runtime = IO.handle()?;
         let (client, pushes) = RedisClient::open(&endpoint).await?;
         let closed = client.socket().closed();
-        let mark = if endpoint.lost_after.is_some() { client.mark().await.ok() } else { None };
-        let state = Arc::new(ConnectionState::new(&endpoint, client, mark, runtime));
+        let mark = if endpoint.terms.is_some() { client.mark().await.ok() } else { None };
+        let mut state = ConnectionState::new(&endpoint, client, mark, runtime);
+        if endpoint.terms.is_some() {
+            state.epoch = crate::owner::vanished::epoch(&state.client).await;
+        }
+        let state = Arc::new(state);
         let fanout = Arc::new(FanoutSubscriptions::new(state.clone()));
         runtime.spawn(pushes::run(pushes, closed, Arc::downgrade(&state), Arc::downgrade(&fanout)));
         Ok((state, fanout))

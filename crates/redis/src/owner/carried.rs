@@ -43,8 +43,10 @@ async fn settle_all(connection: &ConnectionState, is_closing: bool) -> Result<()
     let _only_one = connection.carrying.lock().await;
     for session in adopt(connection) {
         vanished::report(connection, &session).await?;
-        let Unsettled { mut acknowledged, provisional, mut held, .. } = (session.unsettled)();
-        if is_closing {
+        let Unsettled { mut acknowledged, mut provisional, failed, mut held, .. } = (session.unsettled)();
+        provisional.extend(failed.into_iter().filter(|_| session.was_silent));
+        // Celery requeues the messages of its running tasks when it reconnects.
+        if is_closing || !connection.renews {
             held.clear();
         }
         let pause = RENEWAL.min(connection.client.keys.options.visibility_timeout / 4);

@@ -197,7 +197,9 @@ async fn mark_dead(connection: &ConnectionState, owner: &str, last_seen: &str) -
 async fn remove(connection: &ConnectionState, owner: &str, leases: Vec<String>) -> Result<i64, Error> {
     let client = &connection.client;
     shared_queues::empty_handovers(connection, owner).await?;
-    if !leases.is_empty() && is_worker(owner) {
+    // Another worker may have lost its leases to the visibility timeout already.
+    let is_own = connection.lost_owners.borrow().iter().any(|lost| lost.name == owner);
+    if is_worker(owner) && !(is_own && leases.is_empty()) {
         vanished::note_reaping(client, owner).await;
     }
     let count = requeue(connection, leases, None).await?;

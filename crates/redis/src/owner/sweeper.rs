@@ -26,21 +26,31 @@ const RENEWED_WITHIN: Duration = Duration::from_secs(11);
 const REFRESH_INTERVAL: Duration = Duration::from_secs(600);
 /// How many overdue messages one sweep requeues, unless `unacked_restore_limit` is set.
 const OVERDUE_LIMIT: usize = 1000;
+/// A worker that renews nothing requeues the overdue leases of living owners too. It looks as seldom as Celery's does: at
+/// its start, and then at each tenth turn of a timer of 10 s. More looks would repeat more tasks.
+pub(crate) const CELERY_INTERVAL: Duration = Duration::from_secs(100);
 
 pub(super) struct Sweeper {
     foreign: Option<LeaseSnapshot>,
     refreshed: Instant,
     due: Instant,
+    due_as_celery: Instant,
 }
 
 impl Sweeper {
     pub fn new() -> Self {
-        Sweeper { foreign: None, refreshed: Instant::now(), due: Instant::now() + DELAY }
+        let now = Instant::now();
+        Sweeper { foreign: None, refreshed: now, due: now + DELAY, due_as_celery: now }
     }
 
     pub async fn sweep_if_due(&mut self, connection: &ConnectionState, report: &Report) -> Result<(), Error> {
         // What has delayed this owner may have kept foreign ones from renewing their leases.
         self.foreign.take_if(|_| !report.watch.has_begun());
+        let is_blocked = connection.blocks_at.is_some_and(|most| connection.taken.count() >= most);
+        if !connection.renews && !is_blocked && !report.dozes && Instant::now() >= self.due_as_celery {
+            self.due_as_celery = Instant::now() + CELERY_INTERVAL;
+            requeue_overdue(connection, true).await?;
+        }
         // No lease exists while an owner dozes.
         if Instant::now() < self.due || report.dozes && self.refreshed.elapsed() < REFRESH_INTERVAL {
             return Ok(());
@@ -95,25 +105,31 @@ impl Sweeper {
             None if turn.is_some() => LeaseSnapshot::take(client).await?,
             None => None,
         };
-        if turn.is_none() || oldest < options.visibility_timeout {
+        if turn.is_none() || !connection.renews || oldest < options.visibility_timeout {
             return Ok(());
         }
-        // kombu's own lock, which keeps Python workers from doing the same.
-        let mutex = client.keys.prefixed(&options.unacked_mutex_key);
-        let Some(lock) = RedisLock::acquire(client, mutex, options.unacked_mutex_expire).await? else {
-            return Ok(());
-        };
-        let outcome = requeue_overdue(connection).await;
-        lock.release().await.and(outcome)
+        requeue_overdue(connection, false).await
     }
 }
 
-async fn requeue_overdue(connection: &ConnectionState) -> Result<(), Error> {
+async fn requeue_overdue(connection: &ConnectionState, of_living: bool) -> Result<(), Error> {
+    let (client, options) = (&connection.client, &connection.client.keys.options);
+    // kombu's own lock, which keeps Python workers from doing the same.
+    let mutex = client.keys.prefixed(&options.unacked_mutex_key);
+    let Some(lock) = RedisLock::acquire(client, mutex, options.unacked_mutex_expire).await? else {
+        return Ok(());
+    };
+    let outcome = requeue_found(connection, of_living).await;
+    lock.release().await.and(outcome)
+}
+
+async fn requeue_found(connection: &ConnectionState, of_living: bool) -> Result<(), Error> {
     let client = &connection.client;
     let options = &client.keys.options;
     let call = client.call(&client.scripts.overdue_leases, |call| {
         call.arg(options.visibility_timeout.as_secs_f64())
             .arg(options.unacked_restore_limit.unwrap_or(OVERDUE_LIMIT))
+            .arg(u8::from(of_living))
     });
     let mut leases: Vec<String> = redis::from_redis_value(call.await?).unwrap_or_default();
     if leases.len() > 1 {

@@ -1,20 +1,35 @@
-//! Tells a worker which of its leases Redis has lost, so that it runs those countdowns from memory.
+//! Tells a worker which of its leases Redis has lost, so that it runs those tasks from memory.
 //!
-//! A lease is also gone when another owner has requeued its message, so that one leaves a note.
+//! A lease is also gone when somebody has requeued its message, or when Redis is back at a time before the fetch. So the
+//! *epoch*, a random value that the first worker leaves, must be gone too. That key can also expire or be evicted, so the
+//! owner's registration must be gone as well, and whoever reaps an owner leaves a note.
 
 use celeriac_broker::Error;
 use futures_util::future::try_join_all;
 use redis::{Value, cmd};
+use uuid::Uuid;
 
 use crate::client::RedisClient;
 use crate::connection_state::ConnectionState;
 use crate::endpoint::LostSession;
 use crate::lock::lock;
+use crate::reply::text;
 
 /// How many leases are looked up at once.
 const BATCH: usize = 100;
 /// For how many seconds a note waits for its worker.
 const NOTE_KEPT: u64 = 86_400;
+/// For how many seconds an epoch lasts.
+const EPOCH_KEPT: u64 = 30 * 86_400;
+
+/// The current epoch, which begins now if there is none.
+pub(crate) async fn epoch(client: &RedisClient) -> Option<String> {
+    let (key, mut set, mut get) = (client.keys.own("epoch"), cmd("SET"), cmd("GET"));
+    set.arg(&key).arg(Uuid::new_v4().simple().to_string()).arg("NX").arg("EX").arg(EPOCH_KEPT);
+    // A full Redis refuses the write.
+    let _ = client.query(&set).await;
+    text(client.query(get.arg(&key)).await.ok()?)
+}
 
 /// Call it before the leases of an owner are requeued.
 pub(super) async fn note_reaping(client: &RedisClient, owner: &str) {
@@ -35,8 +50,13 @@ pub(super) async fn report(connection: &ConnectionState, session: &LostSession) 
         vanished
             .extend(batch.iter().zip(are_leased).filter(|(_, is_leased)| !is_leased).map(|(tag, _)| *tag));
     }
-    let note = note(client, prefix.split('.').next().unwrap_or_default());
-    if client.query(cmd("GET").arg(note)).await? != Value::Nil {
+    // In this order, because the note is written before the registration is removed.
+    let owner = prefix.split('.').next().unwrap_or_default();
+    if session.epoch.is_none()
+        || session.epoch == text(client.query(cmd("GET").arg(client.keys.own("epoch"))).await?)
+        || client.query(cmd("ZSCORE").arg(client.keys.own("owners")).arg(owner)).await? != Value::Nil
+        || client.query(cmd("GET").arg(note(client, owner))).await? != Value::Nil
+    {
         vanished.clear();
     }
     if let Some(question) = lock(&session.question).take() {

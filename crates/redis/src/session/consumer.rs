@@ -79,8 +79,8 @@ impl Consumer {
         }
     }
 
-    pub fn has_leases(&self) -> bool {
-        self.held.has_leases()
+    pub fn renews_leases(&self) -> bool {
+        self.connection.renews && self.held.has_leases()
     }
 
     /// Whether the lists may have messages, and there is room for some.

@@ -39,13 +39,13 @@ pub(super) async fn run(mut consumer: Consumer, mut commands: mpsc::UnboundedRec
 
 /// Waits for something to do, and does all that there is.
 async fn step(consumer: &mut Consumer, commands: &mut mpsc::UnboundedReceiver<Command>) -> Result<(), End> {
-    let (has_leases, can_fetch, is_in_line) =
-        (consumer.has_leases(), consumer.can_fetch(), consumer.is_in_line());
+    let (renews, can_fetch, is_in_line) =
+        (consumer.renews_leases(), consumer.can_fetch(), consumer.is_in_line());
     let polls = consumer.queues.has_lists || consumer.line.has_ended();
     tokio::select! {
         biased;
         // Comes first: however busy the session is, no lease may expire.
-        () = consumer.renewal.due(), if has_leases => consumer.renew_leases().await.map_err(End::Lost)?,
+        () = consumer.renewal.due(), if renews => consumer.renew_leases().await.map_err(End::Lost)?,
         // A claim keeps its message from all other workers.
         Some(ended) = consumer.line.next() => consumer.polling.is_due |= consumer.line.finish(ended),
         () = consumer.signals.notified() => {}

@@ -4,8 +4,8 @@ use std::time::SystemTime;
 
 use aws_sdk_sqs::types::Message;
 use aws_sdk_sqs::types::MessageSystemAttributeName::{ApproximateReceiveCount, MessageGroupId};
-use celeriac_broker::Envelope;
 use celeriac_broker::leased::Leased;
+use celeriac_broker::{DEAD_LETTER_REASON, Envelope};
 
 use super::details;
 use super::receipt::{Backoff, Receipt};
@@ -74,8 +74,11 @@ impl Received {
             details::add(&mut envelope, message, &queue.url);
         }
         let backoff = backoff(queue, &envelope, count).unwrap_or(Backoff::None);
-        let receipt = Receipt { handle: handle.clone(), received: *time, object, backoff };
-        Some(Leased { id: id.clone(), receipt: receipt.encode(), envelope })
+        let is_kept = queue.keeps_rejected && envelope.message.headers.get(DEAD_LETTER_REASON).is_none();
+        let receipt = Receipt { handle: handle.clone(), received: *time, object, backoff, is_kept };
+        // Without renewals, a message that comes again is meant to run beside its first delivery.
+        let id = if queue.renews { id.clone() } else { format!("{id} {count}") };
+        Some(Leased { id, receipt: receipt.encode(), envelope })
     }
 }
 

@@ -13,6 +13,8 @@ pub(super) struct Receipt {
     /// The key of the message in the bucket.
     pub object: Option<String>,
     pub backoff: Backoff,
+    /// Whether it stays in its queue after any rejection.
+    pub is_kept: bool,
 }
 
 /// What the queue's backoff policy does if the task is rejected.

@@ -1,5 +1,6 @@
 //! Deletes received messages and changes their visibility, also through a short outage.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use celeriac_broker::Error;
@@ -33,6 +34,7 @@ impl Settler {
             Err(missing @ RequestError::Missing(_)) => return Err(queue.error(missing)),
             Err(_) => queue.options.visibility_timeout,
         };
+        queue.longest_timeout.fetch_max(queue_timeout, Ordering::Relaxed);
         if queue.options.lease.is_none() {
             // The messages of Celery's worker return after that timeout.
             queue.lease = Duration::from_secs(queue.lease.as_secs().min(u64::from(queue_timeout)).max(2));
@@ -70,6 +72,7 @@ impl Settler {
     }
 
     /// As in kombu 5.7, a message stays if a backoff policy retries it, or if SQS may move it to a dead-letter queue.
+    /// With an older kombu, all stay.
     pub async fn reject(&self, receipts: Vec<Receipt>) -> Result<(), Error> {
         let (all_stay, queue_timeout) = match self.policy.read(&self.queue).await {
             Ok(found) => (found.has_redrive_policy, found.visibility_timeout),
@@ -82,7 +85,7 @@ impl Settler {
             }
         };
         let (staying, unwanted): (Vec<_>, _) =
-            receipts.into_iter().partition(|one| all_stay || one.backoff != Backoff::None);
+            receipts.into_iter().partition(|one| all_stay || one.is_kept || one.backoff != Backoff::None);
         let entries: Vec<_> =
             staying.iter().map(|one| (one.handle.as_str(), one.delay(queue_timeout))).collect();
         self.hide(&entries).await?;

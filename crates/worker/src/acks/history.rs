@@ -10,8 +10,6 @@ use std::fs::File;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex};
 
-use celeriac_broker::Error;
-
 use super::change_log::{Change, ChangeLog, Known};
 use super::journal::{Journal, Line};
 use super::message_key::MessageKey;
@@ -25,8 +23,6 @@ pub(crate) struct AckHistory {
     journal: Option<Arc<Journal>>,
     /// The number of connections so far.
     connection: AtomicU32,
-    /// The number of connections that RabbitMQ's `consumer_timeout` has ended.
-    timeouts: AtomicU32,
 }
 
 impl AckHistory {
@@ -69,17 +65,6 @@ impl AckHistory {
     pub(crate) fn reconnected(&self) {
         self.connection.fetch_add(1, Ordering::Relaxed);
         lock(&self.log).reconnected();
-    }
-
-    /// Notes why the connection has ended.
-    pub(crate) fn disconnected(&self, error: &Error) {
-        if super::timeout::is_consumer_timeout(error) {
-            self.timeouts.fetch_add(1, Ordering::Relaxed);
-        }
-    }
-
-    pub(crate) fn timeouts(&self) -> u32 {
-        self.timeouts.load(Ordering::Relaxed)
     }
 
     /// Identifies the current connection.

@@ -8,8 +8,10 @@
 pub(crate) enum RerunReason {
     /// It has not ended yet.
     Running,
-    /// It has failed, or a message or its result is not confirmed.
+    /// It has no outcome, or a message or its result is not confirmed.
     Outcome,
+    /// It has failed, perhaps for the same fault.
+    Failure,
     /// The server may come back without its last seconds, and so without the task's messages or its result.
     Rollback,
 }

@@ -104,6 +104,7 @@ impl DeliveryTags {
             match rerun_reason {
                 None => unsettled.acknowledged.push(tag),
                 Some(RerunReason::Rollback) => unsettled.provisional.push(tag),
+                Some(RerunReason::Failure) => unsettled.failed.push(tag),
                 Some(RerunReason::Running) => unsettled.held.push(tag),
                 Some(RerunReason::Outcome) => {}
             }

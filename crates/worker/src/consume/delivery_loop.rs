@@ -23,7 +23,7 @@ use super::sessions::{self, Sessions};
 use super::subscribe::Subscriber;
 use super::suspects::Suspects;
 use super::watchdog::{self, Watchdog};
-use crate::acks::{SessionAcks, is_consumer_timeout};
+use crate::acks::SessionAcks;
 use crate::base::shutdown::Shutdown;
 use crate::base::spool::OUTPUT;
 use crate::broker::connection::DisconnectReporter;
@@ -136,12 +136,10 @@ impl DeliveryLoop {
             }
             self.dispatcher.receiver.reap();
         };
+        // The executor would drop a task of a void session, whose message may be lost.
+        let recalled = self.consumer.pool.executor.take_waiting();
         self.sessions.void();
-        // A long countdown would leave a copy at each timeout.
-        if !is_consumer_timeout(&error) {
-            self.keep_countdowns();
-        }
-        self.give_back();
+        self.give_back_with(recalled, true);
         self.reporter.report(error);
         self.dispatcher.end()
     }
@@ -154,13 +152,13 @@ impl DeliveryLoop {
         {
             next = self.step().await?;
         }
-        let Dispatcher { machine, countdowns, .. } = &mut self.dispatcher;
+        let Dispatcher { machine, rescue, .. } = &mut self.dispatcher;
         let prefetching = machine.prefetching();
         self.consumer.queues.set_prefetching(prefetching);
-        if prefetching.scheduled > 0 && self.session.can_renew() && countdowns.accepts_proof {
-            countdowns.marker.renew(&self.subscriber.connection, machine.facts.now);
+        if prefetching.scheduled > 0 && self.session.can_renew() {
+            rescue.marker.renew(&self.subscriber.connection, machine.facts.now);
         }
-        Ok(next.into_iter().chain(countdowns.next_due(machine.facts.wall)).min())
+        Ok(next.into_iter().chain(rescue.next_due(machine.facts.wall)).min())
     }
 
     /// Stops consuming, and returns tasks that have not started to their queues.
@@ -176,7 +174,8 @@ impl DeliveryLoop {
         }
         events.extend(std::iter::from_fn(|| inbox.try_recv().ok()));
         for event in events {
-            if let Event::Lost(_) = event {
+            if let Event::Lost(error) = event {
+                self.consumer.requests.disconnected(&error);
                 self.sessions.void();
             } else if let Event::Delivery(delivery) = event {
                 drop(self.acks.deliver(delivery.tag));
@@ -187,46 +186,37 @@ impl DeliveryLoop {
                 }
             }
         }
-        sessions::void_when_lost(inbox, self.sessions.clone());
+        sessions::void_when_lost(inbox, self.sessions.clone(), self.consumer.requests.clone());
         let is_ending = self.consumer.shutdown.current() >= Shutdown::Warm;
-        if !is_ending {
-            self.keep_countdowns();
-        }
         let admission = self.admission.take();
-        self.give_back_with(recalled);
+        self.give_back_with(recalled, !is_ending);
         if let Some(mut admission) = admission {
             admission.end(&mut self.dispatcher).await;
         }
         if is_ending {
-            self.dispatcher.countdowns.give_up();
-            self.dispatcher.countdowns.marker.delete(&*self.subscriber.connection).await;
+            self.dispatcher.rescue.give_up();
+            self.dispatcher.rescue.marker.delete(&*self.subscriber.connection).await;
         }
         self.dispatcher.receiver.finish().await;
         self.dispatcher.end()
     }
 
-    fn keep_countdowns(&mut self) {
-        let Dispatcher { machine, countdowns, .. } = &mut self.dispatcher;
-        self.acks
-            .gather(|| countdowns.keep_all(machine.take_scheduled(|_| true), &*self.session, &self.consumer));
-    }
-
     /// Returns all tasks that have not started to their queues.
     fn give_back(&mut self) {
-        self.give_back_with(Vec::new());
+        self.give_back_with(Vec::new(), false);
     }
 
-    /// The same after some have been taken from the executor.
-    fn give_back_with(&mut self, recalled: impl IntoIterator<Item = Box<request::Request>>) {
-        let Dispatcher { machine, countdowns, .. } = &mut self.dispatcher;
+    /// The same after some have been taken from the executor. With `may_be_lost`, the broker may no longer have them.
+    fn give_back_with(&mut self, recalled: impl IntoIterator<Item = Box<Request>>, may_be_lost: bool) {
+        let Dispatcher { machine, rescue, .. } = &mut self.dispatcher;
         self.acks.gather(|| {
             let waiting = recalled
                 .into_iter()
                 .chain(self.consumer.pool.executor.take_waiting())
                 .chain(machine.take_waiting());
-            for request in waiting.filter(|request| request.ack.is_detached()) {
-                countdowns.keep(request);
-            }
+            let (rescued, others): (Vec<_>, Vec<_>) = waiting.partition(|request| request.ack.is_detached());
+            rescued.into_iter().for_each(|request| rescue.keep_again(request));
+            rescue.question(others.into_iter().filter(|_| may_be_lost), &*self.session, &self.consumer);
             self.admission.iter_mut().for_each(|admission| admission.give_back(machine));
         });
     }

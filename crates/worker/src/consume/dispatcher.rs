@@ -8,9 +8,9 @@ use chrono::{DateTime, Utc};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::countdowns::Countdowns;
 use super::queue_types::drops_messages;
 use super::receive::{Received, Receiver};
+use super::rescue::Rescue;
 use crate::acks::{AckHandle, Reports};
 use crate::base::backoff::random;
 use crate::dispatch::{Broker, Facts, Input, Machine, NO_QUEUE, QueueId, Rules, State, Task, Ticket};
@@ -26,14 +26,14 @@ const MAX_LIGHT_BODY: usize = 64 << 10;
 const CLOUD_ROUND_TRIP: Duration = Duration::from_millis(50);
 
 /// What outlives a connection.
-pub(super) type Dispatch = (Machine<Box<Request>>, Arc<Reports>, Countdowns);
+pub(super) type Dispatch = (Machine<Box<Request>>, Arc<Reports>, Rescue);
 
 /// The machine, and what feeds it.
 pub(super) struct Dispatcher {
     consumer: Arc<Consumer>,
     pub machine: Machine<Box<Request>>,
     pub reports: Arc<Reports>,
-    pub countdowns: Countdowns,
+    pub rescue: Rescue,
     pub receiver: Receiver,
     pub boost: watch::Receiver<usize>,
 }
@@ -85,6 +85,7 @@ pub(super) fn rules(consumer: &Consumer, connection: &dyn Connection, session: &
             Blocking::WhenFull => Some(1),
             Blocking::WhileRunning => Some(0),
         },
+        fetches_past_countdowns: extra.is_on(extra.celeriac_fetch_past_countdowns),
         eta_task_limit: settings.eta_task_limit,
         acks_late: settings.task_acks_late,
         obeys_rates: !settings.disable_rate_limits,
@@ -98,13 +99,12 @@ impl Dispatcher {
         if !consumer.broker.transport.supports(StandardFeature::Order) {
             facts.round_trip = CLOUD_ROUND_TRIP;
         }
-        let (machine, reports, countdowns) = earlier.unwrap_or_else(|| {
-            (Machine::new(facts, random().to_bits()), Arc::default(), Countdowns::default())
-        });
+        let (machine, reports, rescue) = earlier
+            .unwrap_or_else(|| (Machine::new(facts, random().to_bits()), Arc::default(), Rescue::default()));
         let (receiver, boost) =
             (Receiver::new(consumer, rules.is_standard()), consumer.pool.executor.prefetch_boost());
         let mut dispatcher =
-            Dispatcher { consumer: consumer.clone(), machine, reports, countdowns, receiver, boost };
+            Dispatcher { consumer: consumer.clone(), machine, reports, rescue, receiver, boost };
         dispatcher.measure();
         dispatcher.machine.connect(rules);
         dispatcher
@@ -112,7 +112,7 @@ impl Dispatcher {
 
     pub(super) fn end(mut self) -> Dispatch {
         self.machine.actions.clear();
-        (self.machine, self.reports, self.countdowns)
+        (self.machine, self.reports, self.rescue)
     }
 
     pub(super) fn handle(&mut self, input: Input<Box<Request>>) {
@@ -134,14 +134,15 @@ impl Dispatcher {
             ended: consumer.requests.ended.count(),
             mean: consumer.requests.ended.mean(),
             is_observed: consumer.observer.as_ref().is_some_and(|observer| observer.minds_received()),
+            visibility_timeout: consumer.broker.transport.visibility_timeout(),
             ..self.machine.facts
         };
         self.reports.take().into_iter().for_each(|report| self.machine.handle(Input::Left(report)));
     }
 
-    /// Gives the machine the countdowns that are to run from memory now.
-    pub(super) fn release_countdowns(&mut self) {
-        while let Some(mut request) = self.countdowns.take_due(self.machine.facts.wall) {
+    /// Gives the machine the tasks that are to run from memory now.
+    pub(super) fn release_rescued(&mut self) {
+        while let Some(mut request) = self.rescue.take_due(self.machine.facts.wall) {
             let mut ticket = self.machine.deliver(Some((NO_QUEUE, false)));
             ticket.acks_late = request.info.policy.acks_late;
             request.ack.track(ticket, &self.reports);
@@ -169,7 +170,7 @@ impl Dispatcher {
         (ticket.is_large, ticket.rank) = (info.size() > MAX_LIGHT_BODY, rank(consumer, &info));
         let deliveries = || info.headers.other.get("x-delivery-count").and_then(|count| count.as_i64());
         ticket.is_worn = ticket.is_redelivered && deliveries() > Some(1);
-        ticket.can_expire = info.headers.expires.is_some();
+        ticket.can_expire = info.can_expire();
         ticket.was_passed_on = eta.is_none() && info.mark().is_some();
         if consumer.recovery.as_ref().is_some_and(|log| log.examines(&info))
             && ticket.acks_late
@@ -178,8 +179,8 @@ impl Dispatcher {
             (ticket.is_suspect, ticket.runs_alone) = (true, info.runs_alone());
             ticket.is_last_attempt = info.is_last_attempt(consumer.settings.max_deliveries);
         }
-        if from.is_some() {
-            self.countdowns.note_delivery(&request);
+        if from.is_some() && info.origin.redelivered && info.headers.eta.is_some() {
+            self.rescue.note_redelivery(&info);
         }
         self.machine.handle(Input::Received(request, eta));
         Some(info)

@@ -102,7 +102,12 @@ impl Receiver {
         drop((body, kept));
         if let Some(reason) = dead_letter_reason(&message.headers) {
             tracing::error!("Task {} is rejected permanently: {reason}", label(&message.headers));
-            ack.refuse(false);
+            // It would be held, and only a subscription's own count moves it to a dead-letter topic.
+            if self.consumer.keeps_rejected && self.consumer.broker.transport.name() == "gcpubsub" {
+                ack.ack();
+            } else {
+                ack.refuse(false);
+            }
             return None;
         }
         let announced = Announced::take_from(&mut message.headers);
@@ -272,9 +277,11 @@ impl Receiver {
         ack: AckHandle,
     ) -> Result<AckHandle, Option<Received>> {
         let Some(key) = key else { return Ok(ack) };
+        let Consumer { producer, recovery, .. } = &*self.consumer;
+        let confirms_sends = producer.recovery.as_ref().is_none_or(|settings| settings.confirms_sends);
         let may_wait = |info: &RequestInfo| {
-            self.consumer.producer.is_adaptive()
-                || self.consumer.recovery.as_ref().map_or(!info.can_expire(), |log| log.may_wait(info))
+            recovery.as_ref().is_some_and(|log| log.always_waits())
+                || info.may_replace_repeat(confirms_sends) && (producer.is_adaptive() || !info.can_expire())
         };
         match self.consumer.requests.recognize(&headers.id, key, is_redelivered, may_wait, ack) {
             Recognized::New(ack) => Ok(ack),

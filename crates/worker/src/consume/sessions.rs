@@ -14,6 +14,7 @@ use tokio::task::JoinHandle;
 use crate::acks::SessionAcks;
 use crate::base::lock::lock;
 use crate::broker::connection::DisconnectReporter;
+use crate::request::HeldRequests;
 
 /// How long the broker may take to accept the last acknowledgements.
 const END_TIMEOUT: Duration = Duration::from_secs(5);
@@ -110,10 +111,11 @@ pub(super) fn watch(
 }
 
 /// Notices the loss of a session while the worker drains: the tasks that still run have lost their messages.
-pub(super) fn void_when_lost(mut inbox: Inbox, sessions: Arc<Sessions>) {
+pub(super) fn void_when_lost(mut inbox: Inbox, sessions: Arc<Sessions>, requests: Arc<HeldRequests>) {
     tokio::spawn(async move {
         while let Some(event) = inbox.recv().await {
-            if let Event::Lost(_) = event {
+            if let Event::Lost(error) = event {
+                requests.disconnected(&error);
                 return sessions.void();
             }
         }

@@ -20,6 +20,9 @@ const LINGER: Duration = Duration::from_secs(10);
 const EXPIRY_MARGIN: Duration = Duration::from_secs(2);
 /// The time for an answer about a task whose expiry has come. It may have finished elsewhere.
 const MIN_TIMEOUT: Duration = Duration::from_millis(500);
+/// The time in which a worker records that `consumer_timeout` has taken its task. Without confirms, only that makes a wait
+/// useful. It is shorter than the time for which other tasks leave the slot free.
+const TIMEOUT_NEWS: Duration = Duration::from_millis(400);
 
 struct Question {
     info: Arc<RequestInfo>,
@@ -102,12 +105,17 @@ impl Suspects {
 }
 
 async fn answer(log: Arc<RecoveryLog>, recovery: Recovery, mut asked: mpsc::UnboundedReceiver<Question>) {
-    let mut asker = Asker::new(log.clone());
+    let (mut asker, mut is_rested) = (Asker::new(log.clone()), true);
     while let Some(question) = timeout(LINGER, asked.recv()).await.transpose() {
         let Ok(Question { info, is_first, left, reply }) = question else {
             asker.rest();
+            is_rested = true;
             continue;
         };
+        // The tasks of one timeout arrive together.
+        if std::mem::take(&mut is_rested) && !log.settings.confirms_sends && !log.always_waits() {
+            sleep(TIMEOUT_NEWS).await;
+        }
         let is_last_attempt = info.is_last_attempt(recovery.max_deliveries);
         let asked = Instant::now();
         let may_wait = || log.may_wait(&info) && left > asked.elapsed() + EXPIRY_MARGIN;

@@ -62,6 +62,8 @@ pub(crate) struct Rules {
     pub is_disabled: bool,
     /// The most tasks that wait for a slot, where a full pool keeps Celery from polling.
     pub beyond_slots: Option<usize>,
+    /// `celeriac_fetch_past_countdowns`.
+    pub fetches_past_countdowns: bool,
     pub eta_task_limit: usize,
     /// `task_acks_late`.
     pub acks_late: bool,
@@ -100,6 +102,8 @@ impl QueueRules {
 /// What the worker measures before each step.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Facts {
+    /// For how long a task may wait for a slot before other workers get it. SQS tells it only at a subscription.
+    pub visibility_timeout: Option<Duration>,
     pub now: Instant,
     pub wall: DateTime<Utc>,
     /// How many tasks can run at once; with `--autoscale`, the maximum.
@@ -129,6 +133,7 @@ impl Facts {
     /// The facts before anything is measured.
     pub(crate) fn new(now: Instant) -> Self {
         Facts {
+            visibility_timeout: None,
             now,
             wall: DateTime::UNIX_EPOCH,
             slots: 0,

@@ -2,6 +2,7 @@
 
 mod fetch;
 mod invariants;
+mod overdue;
 mod refill;
 mod share;
 mod start;
@@ -50,6 +51,8 @@ pub(crate) struct Machine<T: Task> {
     progress: Instant,
     /// When it has got each of those that are ahead of its slots.
     ahead: VecDeque<Instant>,
+    /// The same for all that have no slot yet, where their wait is limited.
+    queued: VecDeque<Instant>,
     /// Until when the running task has the worker to itself.
     alone_until: Option<Instant>,
     /// When the recent questions to the judge are paid off.
@@ -95,6 +98,7 @@ struct Link {
     /// How many of its tasks the executor has settled.
     settled: usize,
     is_boosted: bool,
+    is_blocked: bool,
     is_asking: bool,
     is_polling: bool,
     /// The last tasks that the worker has left to others while it stood back.
@@ -153,6 +157,7 @@ impl<T: Task> Machine<T> {
             random: seed,
             progress: facts.now,
             ahead,
+            queued: VecDeque::new(),
             alone_until: None,
             asked_until: facts.now,
         }
@@ -231,6 +236,7 @@ impl<T: Task> Machine<T> {
         self.pace.update(&self.facts);
         self.release_due();
         self.recall();
+        self.return_overdue();
         self.start();
         self.pass_backlog();
         self.fetch();

@@ -21,9 +21,10 @@ const AGAIN: &str = "celeriac_again";
 /// How long a task waits for the store. Without an answer, it runs.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Whether a task with an ETA, or one that was handed over, is stored as revoked. An id that is not random may be that of an earlier call.
+/// Whether a task with an ETA, or one that was handed over, is stored as revoked. An id that is not random may be that of an
+/// earlier call. A task that ignores its result must not wait for the store.
 pub(super) async fn is_revoked(tracer: &Tracer, info: &RequestInfo) -> bool {
-    (info.headers.eta.is_some() || info.handovers() > 0)
+    (info.headers.eta.is_some() && !info.policy.ignore_result || info.handovers() > 0)
         && (info.key.is_some() || info.origin.redelivered && tracer.producer.extra_config().skips_repeats())
         && stored(tracer, &info.headers.id).await.is_some_and(|meta| {
             meta.state == State::Revoked && meta.exception().is_none_or(|reason| reason.text() != "expired")

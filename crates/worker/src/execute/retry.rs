@@ -46,6 +46,7 @@ impl Running {
         // The expiration is relative: it is the remaining time from now on.
         let left = message.headers.expires.map(|expires| (expires - now).to_std().unwrap_or_default());
         message.properties.expiration = left.and_then(expiration);
+        self.info.note_retry();
         let sent = resend(&tracer.producer, Resend::Retry(&self.info.origin, &message)).await;
         if let Err(error) = sent {
             // As in Celery, a task whose retry cannot be sent is rejected (`celery/app/task.py`, `retry`).

@@ -143,7 +143,8 @@ impl Producer {
     }
 
     /// The further settings of its app.
-    pub(crate) fn extra_config(&self) -> &ExtraConfig {
+    #[doc(hidden)]
+    pub fn extra_config(&self) -> &ExtraConfig {
         &self.extra_config
     }
 

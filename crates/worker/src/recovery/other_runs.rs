@@ -1,7 +1,7 @@
 //! Looks for another call with the id of a lost task. Its caller would take the failure for its own.
 //!
 //! Remote control finds those that Celery's workers hold too. Nobody can look into a queue, so an id that the app has
-//! chosen counts as unused only while its queue is empty.
+//! chosen counts as unused only while its queue is empty. So does that of a task which may have sent its retry unnoticed.
 //!
 //! Every worker answers every question, so all tasks that are lost at the time share one.
 
@@ -70,10 +70,10 @@ impl Searches {
         let mut unused = HashMap::<String, usize>::new();
         for (id, task) in lost.take(MAX_TASKS).filter_map(|task| Some((id_of(task)?, task))) {
             *unused.entry(id.clone()).or_default() += 1;
-            search.add(id, &task.queue);
+            search.add(id, task);
         }
         unused.entry(id.clone()).and_modify(|count| *count -= 1);
-        search.add(id, &task.queue);
+        search.add(id, task);
         self.0.insert((Arc::new(search), unused)).0.clone()
     }
 }
@@ -96,8 +96,8 @@ struct Findings {
 }
 
 impl Search {
-    fn add(&mut self, id: String, queue: &str) {
-        self.queues.extend(is_chosen(&id).then(|| queue.to_owned()));
+    fn add(&mut self, id: String, task: &Early) {
+        self.queues.extend((is_chosen(&id) || task.hides_retries).then(|| task.queue.clone()));
         self.ids.insert(id);
     }
 
@@ -107,12 +107,13 @@ impl Search {
     }
 
     /// After an error, a later search may succeed.
-    pub(super) async fn find(&self, consumer: &Consumer, id: &str, queue: &str) -> Result<OtherRun, Error> {
+    pub(super) async fn find(&self, consumer: &Consumer, id: &str, task: &Early) -> Result<OtherRun, Error> {
+        let queue = &task.queue;
         let searching = || async { (in_time(self.run(consumer)).await, Instant::now()) };
         let Findings { held, busy } =
             self.findings.get_or_init(searching).await.0.as_ref().map_err(Error::clone)?;
         // A message may leave the queue for a worker that has answered already, or arrive meanwhile.
-        let may_wait = is_chosen(id)
+        let may_wait = (is_chosen(id) || task.hides_retries)
             && self.minds_queues
             && (busy.contains(queue) || in_time(may_have_messages(consumer, queue)).await?);
         Ok(match held {

@@ -172,7 +172,8 @@ impl Reporter<'_> {
         }
         let limit = wall::now() - MIN_AGE;
         for info in self.consumer.requests.at(Stage::Active) {
-            if !info.progress.is_recorded() && info.progress.started().is_some_and(|at| at <= limit) {
+            let is_long = info.progress.started().is_some_and(|at| at <= limit);
+            if is_long && !info.progress.is_recorded() && !info.progress.is_spared() {
                 self.log.records().open(info, false);
             }
         }

@@ -95,7 +95,7 @@ pub(super) async fn carry_out(
     } else if !may_fail(consumer, log, headers) {
         "the task stores no result that would show its end"
     } else {
-        match search.find(consumer, &headers.id, &task.queue).await {
+        match search.find(consumer, &headers.id, task).await {
             Ok(OtherRun::None) => {
                 let reason = &format!("Worker exited prematurely: {hostname} is gone.");
                 let loss = Loss { origin: &origin, worker: hostname, reason };
@@ -129,8 +129,7 @@ fn may_fail(consumer: &Consumer, log: &RecoveryLog, headers: &TaskHeaders) -> bo
         Some(task) => Policy::new(headers, &task, &consumer.settings).ignore_result,
         None => headers.ignore_result,
     };
-    let chosen = log.settings.chosen;
-    log.settings.shares_results && !ignores_result || chosen.recovery || chosen.lost_after
+    log.settings.shares_results && !ignores_result || log.settings.fails_when_unsure
 }
 
 /// Stores and reports the failure, unless the task has a final state. A message that `is_whole` is kept for a retry.

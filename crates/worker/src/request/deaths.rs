@@ -12,7 +12,7 @@ use super::progress::{End, Stage};
 /// The header with the number of deliveries that ended with a death.
 const COUNT: &str = "celeriac_deliveries";
 /// The header with the reason to dead-letter a message.
-const REASON: &str = "celeriac_dead_letter_reason";
+const REASON: &str = celeriac_broker::DEAD_LETTER_REASON;
 /// The header of a task that runs alone. It has the number of retries, because a retry inherits all headers.
 const ALONE: &str = "celeriac_alone";
 /// The headers that RabbitMQ adds to a dead-lettered message. If it is sent to its queue again, the count

@@ -10,7 +10,6 @@
 //!    [`redelivery`] says when this worker skips that run.
 //! 3. **Its message was sent twice**, because the sender got no confirmation. `resend.rs` says when a worker risks that.
 //! 4. **The store of limits returns a late task** whose permit has expired, or `limits/reruns.rs` sends it again.
-//! 5. **A countdown runs from memory** after a lost connection, although the broker has kept it (`consume/countdowns.rs`).
 //!
 //! Messages that never become a task here, such as invalid ones or those that move to the store, are settled in `consume/`.
 //!
@@ -62,7 +61,14 @@ pub enum Outcome {
     HandedOver,
     /// It has stopped at a checkpoint, and its own message has to continue it.
     HandedOverWithoutCopy,
-    /// Rust cannot read its body, or the keys of its limits.
+    /// Its arguments do not fit the keys of its limits, and its failure is stored.
+    Unfit,
+    /// Celery's tracer has raised an error, so its request reports no end. Celery runs a late task again after a restart.
+    Untraced {
+        /// Whether this was its first delivery. The store of limits returns a task at once, so it does that only once.
+        is_first: bool,
+    },
+    /// Rust cannot read its body or the keys of its limits, or its message is past a limit of Python's decoders.
     Unreadable,
     /// Python cannot be given its message, or Celery raises an error when it stores the outcome.
     Invalid,
@@ -123,7 +129,9 @@ pub(crate) fn ending(outcome: Outcome, mode: AckMode) -> Ending {
         // Celery ignores `Reject` from an early task, even while the acknowledgement waits to be sent.
         (Outcome::Rejected { .. }, AckMode::Postponed) => silent(Ack),
         (Outcome::Rejected { requeue }, _) => refused(Settlement::refusal(requeue), None),
-        (Outcome::Ignored | Outcome::Revoked | Outcome::Superseded, _) => silent(Ack),
+        (Outcome::Ignored | Outcome::Revoked | Outcome::Superseded | Outcome::Unfit, _) => silent(Ack),
+        (Outcome::Untraced { is_first: true }, AckMode::Late | AckMode::LateUnlessFailed) => silent(Requeue),
+        (Outcome::Untraced { .. }, _) => silent(Ack),
         // Until the acknowledgement arrives, the broker has two messages of this task.
         (Outcome::HandedOver, _) => silent(AckNow),
         (Outcome::HandedOverWithoutCopy, _) => silent(Requeue),
@@ -136,11 +144,12 @@ pub(crate) fn ending(outcome: Outcome, mode: AckMode) -> Ending {
 /// What is known about the run of an acknowledged task.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct FirstRun {
-    /// It has failed or has no outcome, or its result or one of its messages is not confirmed.
+    /// It has no outcome, or its result or one of its messages is not confirmed.
     pub may_be_spoiled: bool,
+    pub has_failed: bool,
     /// It may have sent a message, such as the next step of its chain.
     pub may_have_sent: bool,
-    /// Its message can be told from other calls: it has a random id, and `celeriac_delivery` is not `"celery"`.
+    /// Its message can be told from other calls: it has a random id, and `celeriac_skip_repeats` is on.
     pub is_recognizable: bool,
     /// It has come from the store of limits, and not from the broker.
     pub is_from_store: bool,
@@ -185,6 +194,8 @@ pub(crate) fn redelivery(run: FirstRun, mode: AckMode, connection: ConnectionSta
         None
     } else if run.may_be_spoiled {
         Some(RerunReason::Outcome)
+    } else if run.has_failed {
+        Some(RerunReason::Failure)
     } else if connection.may_roll_back && may_have_written_before_fault {
         Some(RerunReason::Rollback)
     } else {

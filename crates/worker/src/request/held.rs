@@ -5,6 +5,7 @@ use std::collections::{HashMap, HashSet};
 use std::hash::{Hash, Hasher};
 use std::sync::{Arc, Mutex, OnceLock};
 
+use celeriac_broker::Error;
 use tokio::sync::mpsc;
 
 use super::ending::{ConnectionState, FirstRun, Redelivery, redelivery};
@@ -12,7 +13,7 @@ use super::ends::Ends;
 use super::info::RequestInfo;
 use super::progress::{End, Stage};
 use super::returned::ReturnedTasks;
-use crate::acks::{AckHandle, AckHistory, Acknowledgement, MessageKey};
+use crate::acks::{AckHandle, AckHistory, Acknowledgement, MessageKey, is_consumer_timeout};
 use crate::base::lock::lock;
 
 /// What a delivered message is to this worker.
@@ -57,13 +58,13 @@ impl HeldRequests {
         if let Some(ById(earlier)) = held.replace(ById(info.clone())) {
             lock(&self.replaced).insert(Arc::as_ptr(&earlier).addr(), earlier);
         }
-        let timeouts = self.acknowledged.timeouts();
-        Listing {
-            requests: self.clone(),
-            info: info.clone(),
-            is_moved: false,
-            acknowledgement: None,
-            timeouts,
+        Listing { requests: self.clone(), info: info.clone(), is_moved: false, acknowledgement: None }
+    }
+
+    /// Notes why the connection has ended.
+    pub(crate) fn disconnected(&self, error: &Error) {
+        if is_consumer_timeout(error) {
+            self.at(Stage::Active).iter().for_each(|info| info.progress.time_out());
         }
     }
 
@@ -147,8 +148,6 @@ pub(crate) struct Listing {
     /// Whether a copy waits elsewhere. Its end says nothing about the durations of tasks.
     pub(super) is_moved: bool,
     pub(super) acknowledgement: Option<Acknowledgement>,
-    /// [`AckHistory::timeouts`] at its delivery.
-    timeouts: u32,
 }
 
 impl Listing {
@@ -185,7 +184,8 @@ impl Listing {
     fn redelivery(&self, acknowledgement: &Acknowledgement) -> Redelivery {
         let progress = &self.info.progress;
         let run = FirstRun {
-            may_be_spoiled: progress.may_be_spoiled() || progress.is_cut_short(),
+            may_be_spoiled: progress.is_doubted() || progress.is_cut_short(),
+            has_failed: progress.has_failed(),
             may_have_sent: progress.may_have_sent(),
             is_recognizable: self.info.key.is_some(),
             is_from_store: progress.is_from_store(),
@@ -193,7 +193,7 @@ impl Listing {
         let connection = ConnectionState {
             is_lost: acknowledgement.may_be_lost(),
             was_lost_before_ack: acknowledgement.was_void,
-            has_timed_out: self.timeouts != self.requests.acknowledged.timeouts(),
+            has_timed_out: progress.has_timed_out(),
             may_roll_back: acknowledgement.may_roll_back(),
         };
         redelivery(run, self.info.policy.ack_mode(), connection)

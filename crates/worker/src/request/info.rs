@@ -111,6 +111,19 @@ impl RequestInfo {
         self.headers.expires.is_some() || self.properties.expiration.is_some()
     }
 
+    /// Says that its retry may be with the broker, although this run goes on. An early task then needs no verdict.
+    #[doc(hidden)]
+    pub fn note_retry(&self) {
+        if !self.policy.acks_late {
+            self.progress.spare();
+        }
+    }
+
+    /// Whether a second delivery that waits for this run can be skipped then, if the run succeeds.
+    pub(crate) fn may_replace_repeat(&self, confirms_sends: bool) -> bool {
+        self.key.is_some() && (confirms_sends || self.progress.has_timed_out())
+    }
+
     /// Its name and id for log lines: `tasks.add[d9c7…]`.
     pub fn label(&self) -> String {
         label(&self.headers)

@@ -37,22 +37,25 @@ pub struct Progress {
     /// The seconds that its process has measured, as the bits of a float; zero if it has not.
     runtime: AtomicU32,
     pub(crate) acknowledged: AtomicBool,
-    /// [`ABANDONED`], [`RETRIED`], [`SUCCEEDED`], [`HANDED_OVER`], [`OTHER`], or 0 before its end.
+    /// [`ABANDONED`], [`RETRIED`], [`SUCCEEDED`], [`HANDED_OVER`], [`FAILED`], [`OTHER`], or 0 before its end.
     outcome: AtomicU8,
     /// Whether it was acknowledged late, and after its connection was lost.
     has_lost_ack: AtomicBool,
-    may_be_spoiled: AtomicBool,
+    is_doubted: AtomicBool,
     has_sent_nothing: AtomicBool,
     is_dropped: AtomicBool,
     is_recorded: AtomicBool,
     has_advanced: AtomicBool,
+    is_spared: AtomicBool,
+    has_timed_out: AtomicBool,
 }
 
 const ABANDONED: u8 = 1;
 const RETRIED: u8 = 2;
 const SUCCEEDED: u8 = 3;
 const HANDED_OVER: u8 = 4;
-const OTHER: u8 = 5;
+const FAILED: u8 = 5;
+const OTHER: u8 = 6;
 
 /// How a worker's part in a request has ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -156,22 +159,47 @@ impl Progress {
         let outcome = match state {
             TaskState::Retried => RETRIED,
             TaskState::Succeeded => SUCCEEDED,
+            TaskState::Failed => FAILED,
             _ => OTHER,
         };
         self.outcome.store(outcome, Ordering::Relaxed);
-        if matches!(state, TaskState::Failed) {
-            self.doubt();
-        }
+    }
+
+    pub(crate) fn has_failed(&self) -> bool {
+        self.outcome.load(Ordering::Relaxed) == FAILED
+    }
+
+    /// Says that no other worker may fail it, whatever becomes of this one.
+    pub(super) fn spare(&self) {
+        self.is_spared.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_spared(&self) -> bool {
+        self.is_spared.load(Ordering::Relaxed)
+    }
+
+    /// Says that RabbitMQ's `consumer_timeout` has ended the connection that delivered it, or a later one.
+    pub(super) fn time_out(&self) {
+        self.has_timed_out.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn has_timed_out(&self) -> bool {
+        self.has_timed_out.load(Ordering::Relaxed)
     }
 
     /// Says that a fault of the broker may have spoiled this run (`acks/rerun.rs`).
     #[doc(hidden)]
     pub fn doubt(&self) {
-        self.may_be_spoiled.store(true, Ordering::Relaxed);
+        self.is_doubted.store(true, Ordering::Relaxed);
     }
 
+    pub(super) fn is_doubted(&self) -> bool {
+        self.is_doubted.load(Ordering::Relaxed)
+    }
+
+    /// The same fault may also be the cause of a failure.
     pub(crate) fn may_be_spoiled(&self) -> bool {
-        self.may_be_spoiled.load(Ordering::Relaxed)
+        self.is_doubted() || self.has_failed()
     }
 
     /// Whether it has started and has no outcome.
@@ -210,7 +238,7 @@ impl Progress {
     /// Its checkpoints are stored, so a second delivery would repair nothing.
     pub(crate) fn hand_over(&self) {
         self.outcome.store(HANDED_OVER, Ordering::Relaxed);
-        self.may_be_spoiled.store(false, Ordering::Relaxed);
+        self.is_doubted.store(false, Ordering::Relaxed);
     }
 
     pub(crate) fn is_handed_over(&self) -> bool {
@@ -228,7 +256,7 @@ impl Progress {
     /// `None` while the worker holds it.
     pub(crate) fn end(&self) -> Option<End> {
         self.is_dropped.load(Ordering::Acquire).then(|| match self.outcome.load(Ordering::Relaxed) {
-            ABANDONED => End::Abandoned,
+            ABANDONED if !self.is_spared() => End::Abandoned,
             _ if self.has_lost_ack.load(Ordering::Relaxed) => End::Unacknowledged,
             _ => End::Orderly,
         })

@@ -108,7 +108,8 @@ settings! {
 
         /// How many tasks run at once; none means the number of CPUs.
         worker_concurrency: Option<usize> = None, Options;
-        /// How many deliveries a worker holds for each task that can run at once; 0 means no limit. If it is not set, adaptive delivery varies the count.
+        /// How many deliveries a worker holds for each task that can run at once; 0 means no limit.
+        /// Unless it is set, it is 4, and adaptive delivery varies the count.
         worker_prefetch_multiplier: u16 = 4 => prefetch_multiplier, Options "see [prefetching](prefetching.md)";
         /// Fetch a message only when a slot is free to run it.
         worker_disable_prefetch: bool = false => disable_prefetch, Celeriac;

@@ -35,7 +35,7 @@ settings! {
         celeriac_beat_standalone: bool = false, Clients "see [periodic tasks](../guides/periodic-tasks.md#standalone)";
         /// Whether workers keep the message of a task that has failed permanently, so that it can be sent again.
         celeriac_keep_failed: bool = false, Celeriac "see [failed tasks](../guides/failed-tasks.md)";
-        /// The maximum number of failed tasks that the broker keeps. The oldest are deleted.
+        /// How many failed tasks of the app the broker keeps. The oldest are deleted when there are a tenth more.
         celeriac_failed_max_count: u32 = 10_000, Celeriac;
         /// The largest body of a failed task that is kept, in bytes.
         celeriac_failed_max_size: usize = 65_536, Celeriac;
@@ -48,12 +48,21 @@ settings! {
         /// Whether busy workers leave the tasks of quorum queues to idle ones. The crash of a cluster's node can then strand tasks.
         celeriac_rebalance_quorum: bool = false, Celeriac "see [RabbitMQ](../brokers/rabbitmq.md#quorum-queues-have-a-fixed-count)";
         /// Whether workers record their long tasks with the broker, so that others end or recover them after a death.
+        /// Unless it is set, they do, but act only where they are sure.
         celeriac_recovery: bool = true, Celeriac "see [dead workers](../guides/dead-workers.md)";
         /// The silence after which others fail or take the tasks of a worker; with 0, they do only if its death is certain.
         celeriac_lost_after: Duration = Duration::from_secs(300), Celeriac "see [dead workers](../guides/dead-workers.md)";
         /// How long a late-acknowledged task waits after a second worker has died with it. It doubles with each further one.
-        /// The default applies only on Redis and SQLite, or with `celeriac_max_deliveries`.
+        /// Unless it is set, it is 60, and applies only on Redis and SQLite, or with `celeriac_max_deliveries`.
         celeriac_recovery_backoff: Duration = Duration::from_secs(60), Celeriac "see [dead workers](../guides/dead-workers.md#poison-tasks)";
+        /// Whether the messages of a dead worker return before the visibility timeout; none follows `celeriac_delivery`.
+        celeriac_early_return: Option<bool> = None, Celeriac "see [guarantees](guarantees.md#the-cures)";
+        /// Whether a worker keeps its messages beyond the visibility timeout; none follows `celeriac_delivery`.
+        celeriac_renew_leases: Option<bool> = None, Celeriac "see [guarantees](guarantees.md#the-cures)";
+        /// Whether a redelivered task is skipped if its first run has succeeded; none follows `celeriac_delivery`.
+        celeriac_skip_repeats: Option<bool> = None, Celeriac "see [guarantees](guarantees.md#the-cures)";
+        /// Whether a worker fetches further tasks while countdowns fill a consumer of RabbitMQ; none follows `celeriac_delivery`.
+        celeriac_fetch_past_countdowns: Option<bool> = None, Celeriac "see [guarantees](guarantees.md#the-cures)";
     }
 }
 
@@ -62,13 +71,24 @@ impl ExtraConfig {
     pub(crate) fn chosen(&self) -> Chosen {
         let (mut chosen, changed) = (self.chosen, self.compared(false));
         chosen.note(|name| changed.get(name).is_some());
+        // The manual shows this default, so writing it out must change nothing.
+        chosen.lost_after &=
+            self.celeriac_lost_after != Self::default().celeriac_lost_after || self.has_preset();
         chosen
     }
 
-    /// Whether the app has set `celeriac_lost_after`, even to its default.
+    /// Whether the app has changed `celeriac_lost_after`.
     #[doc(hidden)]
     pub fn sets_lost_after(&self) -> bool {
         self.chosen().lost_after
+    }
+
+    /// Whether a dead worker's task fails although no stored result would show its end. An app that only allows a longer
+    /// silence, or any, has not asked for that.
+    #[doc(hidden)]
+    pub fn fails_when_unsure(&self) -> bool {
+        let silence = self.celeriac_lost_after;
+        self.chosen().recovery || !silence.is_zero() && silence < Self::default().celeriac_lost_after
     }
 
     /// Adds these settings to those that `inspect conf` shows.

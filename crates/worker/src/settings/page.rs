@@ -1,9 +1,10 @@
-//! `docs/reference/settings.md`, made from the declarations.
+//! `docs/reference/settings.md`, made from the declarations, and the table of the cures in `guarantees.md`.
 
 use celeriac_protocol::Value;
 
 use super::celery::{NEW_IN_5_7, OTHERS, Row};
 use super::config::{Config, PythonConfig};
+use super::cures::{CURES, Cure, Scope};
 use super::declare::{Declared, HonouredBy};
 use super::extra::ExtraConfig;
 
@@ -41,12 +42,23 @@ In a Rust program, celeriac honours every setting of the first two tables. In a 
 ";
 
 /// Only the Python processes read these settings, so no struct declares them.
-const OF_PYTHON: &str = "| `celeriac_fast_paths` | true | true or false | Replace slow functions of Celery in the processes \
-                          that run tasks. | celeriac: see [fast paths](fast-paths.md) |\n\
-                          | `celeriac_hold_results` | true | true or false | Hold results in memory while the result store \
-                          is unreachable. | celeriac: see [results](results.md#when-the-store-is-unavailable) |\n\
+const OF_PYTHON: &str = "| `celeriac_fast_paths` | none | true or false | Replace slow functions of Celery in the processes \
+                          that run tasks; none follows `celeriac_delivery`, and true defers more results. \
+                          | celeriac: see [fast paths](fast-paths.md) |\n\
+                          | `celeriac_hold_results` | none | true or false | Hold results in memory while the result store \
+                          is unreachable; none follows `celeriac_delivery`, and true also lets tasks wait for the store. \
+                          | celeriac: see [results](results.md#when-the-store-is-unavailable) |\n\
+                          | `celeriac_shield_tasks` | none | true or false | Keep a SIGTERM that goes to all processes from \
+                          the tasks; none follows `celeriac_delivery`. | celeriac: see [pools](pools.md#child-processes) |\n\
+                          | `celeriac_follow_sentinel` | none | true or false | Close the app's connections to a silent master \
+                          that Sentinel has replaced; none follows `celeriac_delivery`. \
+                          | celeriac: see [Redis](../brokers/redis.md#sentinel) |\n\
                           | `celeriac_live_stacks` | true | true or false | Start a thread in each process that runs tasks, \
                           which reports their stacks. | celeriac: see [stuck tasks](../guides/troubleshooting.md#a-task-is-stuck) |\n";
+
+/// Setting one of these means more than its default, whatever the value.
+const SHOWN_AS_UNSET: [&str; 3] =
+    ["celeriac_recovery", "celeriac_recovery_backoff", "worker_prefetch_multiplier"];
 
 /// The whole page.
 fn page() -> String {
@@ -74,7 +86,8 @@ fn rows<'a>(declared: impl IntoIterator<Item = &'a Declared>, defaults: &[(&str,
     let row = |setting: &Declared| {
         let Declared { name, values, by, note, .. } = setting;
         let (_, default) = defaults.iter().find(|(other, _)| other == name).unwrap();
-        let (default, meaning, by) = (shown(default), setting.text(), honoured(*by, note));
+        let default = if SHOWN_AS_UNSET.contains(name) { "unset".to_owned() } else { shown(default) };
+        let (meaning, by) = (setting.text(), honoured(*by, note));
         format!("| `{name}` | {default} | {values} | {meaning} | {by} |\n")
     };
     declared.into_iter().map(row).collect()
@@ -114,12 +127,32 @@ fn shown(default: &Value) -> String {
     }
 }
 
-/// `UPDATE_DOCS=1` writes the page anew.
+/// The guarantees with the current table of the cures.
+fn with_cures(page: &str) -> String {
+    const HEAD: &str = "| cure and its switch | what it cures | whom it can hurt |\n|---|---|---|\n";
+    let (before, rest) = page.split_once(HEAD).unwrap();
+    let row = |Cure { name, switch, scope, cures, hurts }: &Cure| {
+        let place = match scope {
+            Scope::Leases => ", on Redis and SQS",
+            Scope::RabbitMq => ", on RabbitMQ",
+            _ => "",
+        };
+        let hurts = hurts.replace("celeriac_lost_after", "`celeriac_lost_after`");
+        format!("| {name}{place}<br>`{switch}` | {cures} | {hurts} |\n")
+    };
+    let (rows, (_, after)) = (String::from_iter(CURES.iter().map(row)), rest.split_once("\n\n").unwrap());
+    format!("{before}{HEAD}{rows}\n{after}")
+}
+
+/// `UPDATE_DOCS=1` writes the pages anew.
 #[test]
-fn page_is_up_to_date() {
-    let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/settings.md");
-    if std::env::var_os("UPDATE_DOCS").is_some() {
-        std::fs::write(file, page()).unwrap();
+fn pages_are_up_to_date() {
+    let file = |name| format!("{}/../../docs/reference/{name}.md", env!("CARGO_MANIFEST_DIR"));
+    let read = |name| std::fs::read_to_string(file(name)).unwrap();
+    for (name, text) in [("settings", page()), ("guarantees", with_cures(&read("guarantees")))] {
+        if std::env::var_os("UPDATE_DOCS").is_some() {
+            std::fs::write(file(name), &text).unwrap();
+        }
+        assert_eq!(read(name), text, "run this test with UPDATE_DOCS=1");
     }
-    assert_eq!(std::fs::read_to_string(file).unwrap(), page(), "run this test with UPDATE_DOCS=1");
 }

@@ -28,7 +28,15 @@ pub struct RecoverySettings {
     pub(crate) store: String,
     /// Whether a worker can read the results that another has stored.
     pub(crate) shares_results: bool,
+    /// Whether results are messages to their callers.
+    pub(crate) replies: bool,
+    /// Whether a send by a task returns only when the broker has the message.
+    pub(crate) confirms_sends: bool,
+    /// Whether tasks send their retries without telling the worker.
+    pub(crate) hides_retries: bool,
     pub(crate) chosen: Chosen,
+    pub(crate) fails_when_unsure: bool,
+    pub(crate) skips_repeats: bool,
     /// `celeriac_recovery`.
     is_on: bool,
 }
@@ -45,7 +53,12 @@ impl RecoverySettings {
             store: Self::hash_store(store.unwrap_or_default()),
             shares_results: store
                 .is_some_and(|url| !UNSHARED.contains(&url.split(':').next().unwrap_or(url))),
+            replies: store.is_some_and(|url| url.split(':').next() == Some("rpc")),
+            confirms_sends: true,
+            hides_retries: false,
             chosen: config.chosen(),
+            fails_when_unsure: config.fails_when_unsure(),
+            skips_repeats: config.skips_repeats(),
             is_on: config.celeriac_recovery,
         }
     }
@@ -59,6 +72,18 @@ impl RecoverySettings {
     #[must_use]
     pub fn with_store(self, hash: String) -> Self {
         RecoverySettings { store: hash, ..self }
+    }
+
+    /// For a Python app. Without confirms, a run that sends a message cannot replace a second one.
+    #[must_use]
+    pub fn confirming_sends(self, confirms_sends: bool) -> Self {
+        RecoverySettings { confirms_sends, ..self }
+    }
+
+    /// For a Python app that runs in Celery's own pools.
+    #[must_use]
+    pub fn hiding_retries(self, hides_retries: bool) -> Self {
+        RecoverySettings { hides_retries, ..self }
     }
 
     /// Whether the log is on, and a broker can have it: it has exclusive consumers, and outlasts a worker.

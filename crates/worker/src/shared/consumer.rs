@@ -46,6 +46,7 @@ pub struct Consumer {
     pub(crate) revoked_results: RevokedResults,
     /// `broker_connection_retry`.
     pub(crate) reconnects: bool,
+    pub(crate) keeps_rejected: bool,
     pub(crate) producer: Arc<Producer>,
     pub(crate) store: Arc<dyn ResultStore>,
     pub(crate) cluster: Cluster,

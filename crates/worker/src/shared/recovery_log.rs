@@ -129,8 +129,13 @@ impl RecoveryLog {
 
     /// Whether a redelivered task may wait for its first run. One that returns to its queue meanwhile can expire there.
     pub(crate) fn may_wait(&self, info: &RequestInfo) -> bool {
-        let chosen = &self.settings.chosen;
-        !info.can_expire() || chosen.recovery || chosen.lost_after || self.guards_against_poison()
+        self.always_waits() || self.settings.skips_repeats && info.key.is_some() && !info.can_expire()
+    }
+
+    /// Whether the app has asked that two runs of a task do not overlap. Otherwise a redelivery waits only if it can be
+    /// skipped afterwards: it would miss the lock that the first run holds, and do the work again.
+    pub(crate) fn always_waits(&self) -> bool {
+        self.settings.chosen.recovery || self.settings.chosen.lost_after || self.guards_against_poison()
     }
 
     /// Whether the app has asked for protection from tasks that kill workers.
@@ -181,22 +186,25 @@ impl RecoveryLog {
                 let body =
                     info.plain_body().and_then(|body| Outline::new(&body, &self.worker_settings.accept));
                 let embed = body.as_ref().ok().and_then(Outline::task).map(|[_, _, embed]| embed);
-                Task::Early(early(info, embed, needs(info, embed, &self.settings.store, &self.tasks))?)
+                let mut task = early(info, embed, needs(info, embed, &self.settings.store, &self.tasks))?;
+                task.hides_retries = self.settings.hides_retries;
+                Task::Early(task)
             }
         };
-        Some(self.entry(serial, state, task))
+        let is_awaited = self.always_waits() || info.may_replace_repeat(self.settings.confirms_sends);
+        Some(self.entry(serial, state, task, is_awaited))
     }
 
     /// The record of calls that have gone back to their queues.
     pub(crate) fn returned(&self, calls: Vec<String>) -> Entry {
         let serial = self.records().serial();
-        self.entry(serial, State::Finished, Task::Returned(calls))
+        self.entry(serial, State::Finished, Task::Returned(calls), true)
     }
 
     /// Replaces the record of a task that has ended by one that fails nothing and matches no call. The judges of all
     /// releases accept that, and the next heartbeat closes it.
     pub(crate) fn blank(&self, serial: u64) -> Entry {
-        self.entry(serial, State::Open, Task::Late(Late::default()))
+        self.entry(serial, State::Open, Task::Late(Late::default()), true)
     }
 
     /// Whether others wait for a late task until this worker counts as dead. Only then can they count a further death in time.
@@ -204,11 +212,12 @@ impl RecoveryLog {
         self.settings.chosen.lost_after || deaths > 0 && self.guards_against_poison()
     }
 
-    fn entry(&self, serial: u64, state: State, task: Task) -> Entry {
+    fn entry(&self, serial: u64, state: State, task: Task, is_awaited: bool) -> Entry {
         let presence = self.presence.get_or_init(|| Presence::claim(&self.worker));
         let millis = |silence: Duration| u64::try_from(silence.as_millis()).ok();
         let limit = self.settings.lost_after.and_then(millis);
         let (lost_after, dead_after) = match &task {
+            Task::Late(_) if !is_awaited => (Some(0), limit),
             Task::Late(late) if !self.is_awaited_in_silence(late.deaths) => (millis(MISSED), limit),
             _ => (limit, None),
         };

@@ -33,6 +33,7 @@ use crate::task::{NativeTask, Registry};
 /// What a program provides for its worker.
 pub(super) struct Assembly {
     pub reconnects: bool,
+    pub keeps_rejected: bool,
     pub(super) settings: Settings,
     pub(super) transport: Arc<dyn Transport>,
     pub(super) store: Arc<dyn ResultStore>,
@@ -134,6 +135,7 @@ impl Assembly {
             revokes,
             handovers,
             reconnects: self.reconnects,
+            keeps_rejected: self.keeps_rejected,
             revoked_results: RevokedResults::default(),
             producer: self.producer,
             store: self.store,

@@ -4,11 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use celeriac_broker::{Connection, Error};
+use celeriac_broker::{Connection, Error, LeaseTerms};
 use tokio::task::JoinHandle;
 
 use crate::broker::connection::BrokerConnection;
-use crate::settings::ExtraConfig;
+use crate::execute::Blocking;
 use crate::shared::{Consumer, Step};
 
 /// Opens a connection, by default to the broker of the tasks, and reports its loss.
@@ -43,7 +43,7 @@ impl Step for Connect {
         let broker = if self.is_for_control { consumer.control_broker() } else { &consumer.broker };
         let connection = match self.is_for_control {
             true => broker.transport.connect().await?,
-            false => broker.transport.connect_for_tasks(lost_after(consumer)).await?,
+            false => broker.transport.connect_for_tasks(lease_terms(consumer)).await?,
         };
         tracing::info!("Connected to {}", broker.transport.display_url());
         if !self.is_for_control {
@@ -65,9 +65,20 @@ impl Step for Connect {
     }
 }
 
-fn lost_after(consumer: &Consumer) -> Duration {
-    match &consumer.producer.recovery {
+fn lease_terms(consumer: &Consumer) -> LeaseTerms {
+    let config = consumer.producer.extra_config();
+    let lost_after = match &consumer.producer.recovery {
         Some(recovery) => recovery.lost_after.unwrap_or(Duration::MAX),
-        None => ExtraConfig::default().celeriac_lost_after,
-    }
+        None => config.celeriac_lost_after,
+    };
+    let mut terms = LeaseTerms::from(lost_after);
+    terms.returns_early = config.is_on(config.celeriac_early_return);
+    terms.renews = config.is_on(config.celeriac_renew_leases);
+    terms.keeps_rejected = consumer.keeps_rejected;
+    terms.blocks_at = match consumer.pool.executor.blocking() {
+        Blocking::Never => None,
+        Blocking::WhenFull => Some(consumer.pool.max_concurrency() as u64 + 1),
+        Blocking::WhileRunning => Some(1),
+    };
+    terms
 }

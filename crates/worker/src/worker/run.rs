@@ -89,9 +89,11 @@ async fn consume(consumer: &Arc<Consumer>, blueprint: &mut Blueprint) -> Result<
             error = consumer.broker.lost() => error,
             () = shutdown.reached(Shutdown::Warm) => return Ok(State::Consuming),
         };
-        consumer.requests.acknowledged.disconnected(&error);
+        consumer.requests.disconnected(&error);
         consumer.lifecycle.enter(State::Connecting);
-        if consumer.reconnects {
+        // Celery does not notice that Redis is flushed.
+        let reconnects = consumer.reconnects || error.is_data_loss();
+        if reconnects {
             tracing::warn!(
                 "consumer: Connection to broker lost. Trying to re-establish the connection... ({error})"
             );
@@ -102,8 +104,11 @@ async fn consume(consumer: &Arc<Consumer>, blueprint: &mut Blueprint) -> Result<
             );
         }
         blueprint.stop().await;
-        discard_undelivered(consumer);
-        if !error.is_recoverable() || !consumer.reconnects {
+        // Nothing would deliver a cancelled task again.
+        if !error.is_data_loss() {
+            discard_undelivered(consumer);
+        }
+        if !error.is_recoverable() || !reconnects {
             return Err(error.into());
         }
     }

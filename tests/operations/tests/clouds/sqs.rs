@@ -136,6 +136,24 @@ fn check_counts_messages_and_neither_receives_nor_creates() {
 }
 
 #[test]
+fn an_unknown_task_stays_in_its_queue_if_it_does_with_celery() {
+    let outcomes = [Program::Celery, Program::Celeriac].map(|program| {
+        let site = OnSqs::new("options['visibility_timeout'] = 600");
+        let worker = site.worker(program, "old@h");
+        site.project.in_app("app.send_task('tasks.new'); add.delay(1, 2)");
+        worker.wait_for_line("unregistered task", DEADLINE);
+        site.runs(1);
+        crate::project::stop(&worker);
+        site.moto.boto(
+            "url = sqs.get_queue_url(QueueName='shop-celery')['QueueUrl']
+found = sqs.get_queue_attributes(QueueUrl=url, AttributeNames=['All'])['Attributes']
+print(sum(int(found['ApproximateNumberOfMessages' + kind]) for kind in ('', 'NotVisible')))",
+        )
+    });
+    assert_eq!(outcomes[0], outcomes[1]);
+}
+
+#[test]
 fn a_task_stays_hidden_while_it_runs_and_returns_when_its_worker_dies() {
     let site = OnSqs::new("options['visibility_timeout'] = 15");
     let names = ["first@h", "second@h"];

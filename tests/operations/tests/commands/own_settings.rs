@@ -30,10 +30,13 @@ fn settings(control_url: &str) -> Map<String, Value> {
         "celeriac_beat_standalone": true,
         "celeriac_control_url": control_url,
         "celeriac_delivery": "adaptive",
+        "celeriac_early_return": false,
         "celeriac_failed_max_age": 60.5,
         "celeriac_failed_max_count": 11,
         "celeriac_failed_max_size": 1200,
         "celeriac_fast_paths": false,
+        "celeriac_fetch_past_countdowns": false,
+        "celeriac_follow_sentinel": false,
         "celeriac_gossip": "classic",
         "celeriac_gossip_beat": 1.5,
         "celeriac_gossip_watchers": 3,
@@ -47,6 +50,9 @@ fn settings(control_url: &str) -> Map<String, Value> {
         "celeriac_rebalance_quorum": true,
         "celeriac_recovery": false,
         "celeriac_recovery_backoff": 2.5,
+        "celeriac_renew_leases": false,
+        "celeriac_shield_tasks": false,
+        "celeriac_skip_repeats": false,
     });
     serde_json::from_value(settings).unwrap()
 }

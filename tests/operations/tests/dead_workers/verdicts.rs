@@ -147,3 +147,20 @@ mod ci {
         });
     }
 }
+
+#[test]
+fn no_verdict_fails_a_task_whose_retry_waits_in_a_queue() {
+    let project = Project::on_redis(APP);
+    let first = project.twin("1");
+    let id = project.in_app("print(resuming.apply_async(['task'], link_error=errback.s('task')).id)");
+    wait_for_records(&first, 1);
+    first.signal(Signal::QUIT);
+    first.wait(DEADLINE);
+    assert_eq!(crate::project::redis_cli(&project.broker, &["LLEN", "celery"]), "1");
+    let judge = project.worker(Program::Celeriac, &["-c", "1", "-Q", "other", "--without-mingle"]);
+    watch_for(25);
+    project.release("task");
+    project.in_app("app.control.add_consumer('celery', reply=True, limit=1, timeout=100)");
+    judge.wait_for_line(&format!("resuming[{id}] succeeded"), DEADLINE);
+    assert_eq!(project.notes("task"), ["began", "began", "ended"]);
+}

@@ -1,8 +1,10 @@
-//! A countdown outlasts a lost connection. It runs from memory unless the broker has kept it.
+//! A countdown outlasts a lost connection. It runs from memory only if the broker has certainly lost it.
+
+use std::time::Duration;
 
 use celeriac_testkit::{Process, Proxy, Redis, Signal, eventually, rabbitmq, redis};
 
-use super::{APP, distant_worker, on_both_brokers, wait_until_received, worker};
+use super::{APP, distant_worker, places, wait_until_received, worker};
 use crate::project::{DEADLINE, Program, Project, stop};
 
 /// Makes a change while a worker is frozen and has lost its connections.
@@ -62,14 +64,12 @@ fn it_outlasts_the_data_of_rabbitmq_although_another_worker_declares_its_queue_f
         ["celery", &marker].iter().for_each(|queue| delete(&project, queue));
         worker(&project, Program::Celeriac, "other", "-c 1")
     });
-    holder.wait_for_line("may have lost 1 tasks", DEADLINE);
+    holder.wait_for_line("has lost 1 tasks", DEADLINE);
     network.cut();
-    eventually(DEADLINE, "a reconnect", || {
-        (holder.log().matches("may have lost 1").count() == 2).then_some(())
-    });
+    eventually(DEADLINE, "a reconnect", || (holder.log().matches(" ready.").count() == 3).then_some(()));
     wait_until_scheduled(&project, "distant", 1);
     stop(&holder);
-    assert!(holder.log().contains("it is lost unless the broker has it"));
+    assert!(holder.log().contains("has waited in memory: it is lost"));
 }
 
 #[test]
@@ -86,36 +86,28 @@ fn it_outlasts_a_queue_that_is_deleted_under_its_consumer() {
 }
 
 #[test]
-fn it_outlasts_the_delivery_limit_of_a_queue_that_has_another_consumer() {
-    let queue = "Queue('celery', queue_arguments={'x-queue-type': 'quorum', 'x-delivery-limit': 3})";
-    let project =
-        Project::on_rabbitmq(&format!("{APP}\nfrom kombu import Queue\napp.conf.task_queues = [{queue}]"));
+fn it_outlasts_the_data_of_redis() {
+    let server = Redis::start();
+    let project = Project::at(APP, server.url(0), redis().fresh_url());
     let (holder, network) = distant_worker(&project, "-c 1");
-    project.send("quick.apply_async([0], countdown=3000)");
-    for deliveries in 1..=3 {
-        wait_until_received(&holder, deliveries);
-        network.cut();
-    }
-    wait_until_received(&holder, 4);
-    let _other = worker(&project, Program::Celeriac, "other", "-c 1");
-    network.cut();
-    holder.wait_for_line("may have lost 1 tasks", DEADLINE);
-    wait_until_scheduled(&project, "distant", 1);
+    project.send("quick.apply_async([0], countdown=10)");
+    wait_until_received(&holder, 1);
+    meanwhile(&holder, &network, || server.cli(&["FLUSHALL"]));
+    project.wait_for_notes("quick", 1);
+    stop(&holder);
+    assert_eq!((project.notes("quick").len(), server.cli(&["LLEN", "celery"]).trim()), (1, "0"));
 }
 
 #[test]
-fn it_outlasts_the_data_of_redis() {
-    for loss in [&["FLUSHALL"][..], &["DEL", "unacked"]] {
-        let server = Redis::start();
-        let project = Project::at(APP, server.url(0), redis().fresh_url());
-        let (holder, network) = distant_worker(&project, "-c 1");
-        project.send("quick.apply_async([0], countdown=10)");
-        wait_until_received(&holder, 1);
-        meanwhile(&holder, &network, || server.cli(loss));
-        project.wait_for_notes("quick", 1);
-        stop(&holder);
-        assert_eq!((project.notes("quick").len(), server.cli(&["LLEN", "celery"]).trim()), (1, "0"));
-    }
+fn one_that_ignores_its_result_does_not_wait_for_the_store() {
+    let mut project = Project::on_redis(APP).with("SETTINGS", r#"{"task_ignore_result": true}"#);
+    let (backend, store) = project.distant_backend(Duration::ZERO);
+    project.backend = backend;
+    let holder = worker(&project, Program::Celeriac, "holder", "-c 1");
+    store.stall(true);
+    project.send("for number in range(3): quick.apply_async([number], countdown=1)");
+    project.wait_for_notes("quick", 3);
+    assert!(store.connections().is_empty(), "{}", holder.log());
 }
 
 #[test]
@@ -131,12 +123,30 @@ fn it_is_forgotten_if_the_broker_has_given_it_to_another_worker() {
 }
 
 #[test]
-fn the_preset_celery_keeps_it_beside_its_redelivery() {
-    on_both_brokers(|project| {
-        let (holder, network) = distant_worker(project, "-c 1 -- celeriac_delivery=celery");
-        project.send("quick.apply_async([0], countdown=10)");
+fn it_is_forgotten_if_its_queue_may_have_kept_it() {
+    let queue = "Queue('celery', queue_arguments={'x-message-ttl': 3_600_000})";
+    for mode in ["standard", "celery"] {
+        let app = format!("{APP}\nfrom kombu import Queue\napp.conf.task_queues = [{queue}]");
+        let project = Project::on_rabbitmq(&app).with("CELERIAC_DELIVERY", mode);
+        let (holder, network) = distant_worker(&project, "-c 1");
+        project.send("quick.apply_async([0], countdown=3000)");
         wait_until_received(&holder, 1);
-        network.cut();
-        project.wait_for_notes("quick", 2);
-    });
+        let other = worker(&project, Program::Celeriac, "other", "-c 1");
+        meanwhile(&holder, &network, || wait_until_received(&other, 1));
+        wait_until_scheduled(&project, "distant", 0);
+    }
+}
+
+#[test]
+fn the_preset_celery_takes_no_more_of_them_from_a_quorum_queue_than_celery() {
+    let queue = "Queue('celery', queue_arguments={'x-queue-type': 'quorum'})";
+    let app = format!("{APP}\nfrom kombu import Queue\napp.conf.task_queues = [{queue}]");
+    for (mode, count, expected) in [("celery", 4, "0 4 16"), ("standard", 20, "0 20 0")] {
+        let project = Project::on_rabbitmq(&app).with("CELERIAC_DELIVERY", mode);
+        project.send("for number in range(20): quick.apply_async([number], countdown=3000)");
+        let holder = worker(&project, Program::Celeriac, "holder", "-c 1");
+        wait_until_received(&holder, count);
+        project.in_app("time.sleep(5)");
+        assert_eq!(places(&project, "celery"), expected);
+    }
 }

@@ -87,3 +87,34 @@ def raising(number):
     assert_eq!(redis_cli(&project.broker, &["EXISTS", "celery", "unacked"]).trim(), "0", "{}", solo.log());
     assert_eq!(project.in_app("print(app.AsyncResult('cancelled').state)"), "FAILURE");
 }
+
+#[test]
+fn a_soft_time_limit_above_the_hard_one_fires_as_with_celery() {
+    let app = format!(
+        "{APP}
+@app.task(soft_time_limit=3)
+def patient():
+    try:
+        time.sleep(100)
+    except Exception as error:
+        note('patient', type(error).__name__)"
+    );
+    let project = Project::on_redis(&app).with("SETTINGS", r#"{"task_time_limit": 1}"#);
+    let _worker = worker(&project, Program::Celeriac, "one", "-c 1");
+    project.send("app.send_task('proj.patient')");
+    assert_eq!(project.wait_for_notes("patient", 1), ["SoftTimeLimitExceeded"]);
+}
+
+#[test]
+fn an_error_in_a_hook_does_not_end_a_worker_of_the_pool_solo() {
+    let failing = "
+@app.task(acks_late=True, on_failure=lambda *_: {}['key'])
+def failing():
+    raise ValueError";
+    let project = Project::on_redis(&format!("{APP}{OWN_REQUEST}{failing}"));
+    let solo = worker(&project, Program::Celeriac, "solo", "-P solo -c 1 --prefetch-multiplier 1");
+    project.send("failing.delay(); quick.delay(0)");
+    project.wait_for_notes("quick", 1);
+    stop(&solo);
+    assert!(solo.log().contains("KeyError"), "{}", solo.log());
+}

@@ -28,6 +28,15 @@ fn a_call_runs_whose_holder_has_just_been_killed() {
 }
 
 #[test]
+fn a_call_that_follows_the_reply_of_rpc_is_no_duplicate() {
+    let app = format!("{APP}\nonce.after_return = lambda *_: __import__('time').sleep(0.2)");
+    let mut project = Project::on_rabbitmq(&app).with(URL, "sqlite:limits.db");
+    "rpc://".clone_into(&mut project.backend);
+    let _worker = project.limited_worker("only", "2");
+    assert_eq!(project.in_app("print(*[outcome(once.delay(label)) for label in 'abc'])"), "'a' 'b' 'c'");
+}
+
+#[test]
 fn a_call_runs_whose_holder_was_purged() {
     on_each(|project| {
         let old = project.limited_worker("old", "1");

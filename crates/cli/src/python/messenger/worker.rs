@@ -63,6 +63,9 @@ pub async fn run(
     }
     let soft_timeout = report.seconds("worker_soft_shutdown_timeout").ok().flatten().unwrap_or_default();
     let producer = Arc::new(producer(&report, &credentials(&main))?);
+    let exceptions = producer.extra_config().exceptions_to_preset(|name| report.flag(name));
+    exceptions.iter().for_each(|line| tracing::warn!("{line}"));
+    let keeps_rejected = report.keeps_rejected(&*transport);
     // Python stores the results.
     let worker = Worker::new(
         transport,
@@ -73,6 +76,7 @@ pub async fn run(
     );
     let worker = with_pool(worker.limits(limits), &report, main.clone(), events)?
         .reconnects(report.flag("broker_connection_retry") != Some(false))
+        .keeps_rejected(keeps_rejected)
         .revoked(report.worker.revoked.clone());
     let facts = &report.worker;
     let worker = AppCodec::attach(worker, &setup.settings, &report, &main).await;

@@ -20,7 +20,6 @@ pub struct Reported {
     pub event_loop: EventLoop,
     /// Whether it was told to measure, and the bytes by which jobs have changed its size (`python/celeriac/growth.py`).
     pub is_measuring: bool,
-    pub has_sibling: bool,
     grown: VecDeque<(u64, i64)>,
 }
 

@@ -53,10 +53,6 @@ impl Jobs {
         self.by_token.get(&token)?.child
     }
 
-    pub fn waiting(&self) -> impl Iterator<Item = Token> {
-        self.waiting.iter().copied()
-    }
-
     /// The job that is next to get a child.
     pub fn first_waiting(&mut self) -> Option<(Token, &mut Assignment)> {
         let token = *self.waiting.front()?;

@@ -8,13 +8,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::oneshot::{self, error::TryRecvError};
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::offers::Pending;
 use crate::shared::Consumer;
 
 /// Without an answer of the result store in this time, a call waits for the holder's end, and runs.
 const ANSWER: Duration = Duration::from_secs(20);
+/// Nobody can ask `rpc://` for a result. A holder whose caller has it frees its key within this time.
+const AFTER_REPLY: Duration = Duration::from_secs(1);
 /// A call is offered again after half the time that it has waited, within these bounds.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(5));
 
@@ -91,6 +93,9 @@ impl Holders {
 fn has_ended(consumer: Arc<Consumer>, task: String, id: String) -> oneshot::Receiver<Option<bool>> {
     let (reply, answer) = oneshot::channel();
     tokio::spawn(async move {
+        if consumer.producer.recovery.as_ref().is_some_and(|settings| settings.replies) {
+            sleep(AFTER_REPLY).await;
+        }
         let _ = reply.send(timeout(ANSWER, consumer.pool.backend.has_ended(&task, &id)).await.ok().flatten());
         consumer.limiter.iter().for_each(|limiter| limiter.permits.news.notify_one());
     });

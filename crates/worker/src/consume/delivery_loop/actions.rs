@@ -18,11 +18,17 @@ impl DeliveryLoop {
             let mut exempt = Vec::new();
             self.act(&mut exempt).await;
             self.dispatcher.measure();
-            self.dispatcher.release_countdowns();
+            self.dispatcher.release_rescued();
             let machine = &mut self.dispatcher.machine;
             (machine.facts.has_claim, machine.facts.counts_deliveries) =
                 (self.acks.has_claim(), self.session.counts_deliveries());
-            let (had_parked, next) = (machine.parked() > 0, machine.step());
+            let (had_parked, was_blocked, next) =
+                (machine.parked() > 0, machine.is_blocked(), machine.step());
+            if !was_blocked && machine.is_blocked() {
+                tracing::warn!(
+                    "Tasks have waited for a slot beyond the visibility timeout: they return to their queues"
+                );
+            }
             if !had_parked && machine.parked() > 0 {
                 let limit = self.consumer.settings.eta_task_limit;
                 tracing::info!(

@@ -10,6 +10,7 @@ use super::DeliveryLoop;
 use crate::acks::{SessionAcks, consumer_timeout};
 use crate::broker::topology::TaskQueue;
 use crate::consume::dispatcher::Dispatcher;
+use crate::consume::rescue::is_deleted;
 use crate::consume::{delayed_delivery, sessions};
 use crate::dispatch::Input;
 use crate::request::{RequestInfo, Stage};
@@ -19,7 +20,7 @@ impl DeliveryLoop {
     /// Subscribes to all queues.
     pub(in crate::consume) async fn subscribe(&mut self, measures: bool) -> Result<(), Error> {
         let (connection, queues) = (&*self.subscriber.connection, self.consumer.queues.all());
-        self.dispatcher.countdowns.examine(connection, &self.consumer).await?;
+        self.dispatcher.rescue.examine(connection).await?;
         for queue in &queues {
             self.types.examine(connection, queue).await?;
         }
@@ -37,7 +38,6 @@ impl DeliveryLoop {
             let samples = if measures { 2 } else { 1 };
             self.dispatcher.machine.facts.round_trip = self.subscriber.round_trip(samples).await;
         }
-        self.dispatcher.countdowns.await_proofs();
         self.consumer.queues.set_prefetching(self.dispatcher.machine.prefetching());
         self.sessions.add(self.session.clone(), self.acks.clone(), self.reporter.clone());
         Ok(())
@@ -160,19 +160,21 @@ impl DeliveryLoop {
         let Some(queue) = queue else { return Ok(()) };
         // RabbitMQ 4.3 takes back messages that a consumer of a quorum queue has not settled in time, and
         // delivers them again. The messages of a deleted queue are gone.
-        let exists = self.subscriber.connection.queue_len(name).await.is_ok();
+        let length = self.subscriber.connection.queue_len(name).await;
         // Another worker may have declared a deleted queue again.
-        if !exists || self.types.is_classic(&queue) {
-            let Dispatcher { machine, countdowns, .. } = &mut self.dispatcher;
+        let was_deleted = length.as_ref().map_or_else(is_deleted, |_| self.types.is_classic(&queue));
+        // A lease of Redis outlasts its queue.
+        if was_deleted && !self.session.may_roll_back() {
+            let Dispatcher { machine, rescue, .. } = &mut self.dispatcher;
             for request in machine.take_scheduled(|request| *request.info.origin.queue == *name) {
-                countdowns.keep(request);
+                rescue.keep(request);
             }
-            countdowns.await_proofs();
         }
-        if exists {
+        // A queue whose node is down delivers its messages again later.
+        if length.is_ok() || !was_deleted {
             // Only after a lost connection is a delivery recognized as that of a task which still runs.
             let is_taken = |info: &Arc<RequestInfo>| *info.origin.queue == *name && !info.is_settled();
-            if self.consumer.requests.at(Stage::Active).iter().any(is_taken) {
+            if length.is_ok() && self.consumer.requests.at(Stage::Active).iter().any(is_taken) {
                 return Err(consumer_timeout(name));
             }
             self.give_back();

@@ -166,8 +166,11 @@ impl<T: Task> Machine<T> {
         self.limit().min(self.pool_limit()).saturating_add(exempt)
     }
 
-    /// The most deliveries that count, in a pool that stops polling when it is full.
+    /// The most deliveries that count, in a worker that is blocked, or whose pool stops polling when it is full.
     fn pool_limit(&self) -> usize {
+        if self.link.is_blocked {
+            return 0;
+        }
         let Some(beyond) = self.rules.beyond_slots else { return UNLIMITED };
         let held_back = self.session[State::Throttled] + self.session[State::Offered];
         let taken =

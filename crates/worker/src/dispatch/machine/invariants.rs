@@ -36,11 +36,11 @@ impl<T: Task> Machine<T> {
         assert!(of_channel <= of_session, "the channel has {of_channel} of {of_session} tasks");
     }
 
-    /// Standard delivery replaces no consumer, and returns a message only for the limits that the app has set.
+    /// Standard delivery replaces no consumer, and returns a message only for limits or the visibility timeout.
     fn assert_messages_stay_in_place(&self) {
         let departs = |action: &Action<T>| match action {
             Action::Renew { .. } | Action::Poll(_) | Action::Start { is_ahead: true, .. } => true,
-            Action::Return(_) => !self.rules.has_store,
+            Action::Return(_) => !(self.rules.has_store || self.link.is_blocked),
             _ => false,
         };
         assert!(!self.actions.iter().any(departs), "standard delivery departs from Celery's");

@@ -35,7 +35,9 @@ impl<T: Task> Machine<T> {
         for (id, queue) in &mut self.queues {
             let may_fetch = (self.rules.is_standard() || queue.rules.may_strand) && !queue.rules.is_ordered;
             let mut missing = count.saturating_sub(queue.all.counted());
-            if self.rules.is_standard() {
+            if !self.rules.fetches_past_countdowns {
+                missing = missing.saturating_sub(queue.all[State::Scheduled]);
+            } else if self.rules.is_standard() {
                 // Celery leaves the places of countdowns empty. A task that waited in one of them could expire there.
                 let for_slots = free.min(missing.saturating_sub(queue.expiring));
                 missing = missing.saturating_sub(queue.all[State::Scheduled]).max(for_slots);

@@ -202,6 +202,9 @@ impl<T: Task> Machine<T> {
         } else {
             self.progress = self.facts.now;
         }
+        if self.max_wait().is_some() && self.busy() >= self.facts.slots {
+            self.queued.push_back(self.facts.now);
+        }
         self.shift(&mut task, state);
         self.facts.load += 1;
         self.actions.push_back(Action::Start { task, is_ahead });

@@ -194,6 +194,7 @@ impl World {
             grows: is_adaptive && settings.multiplier.is_none(),
             shrinks: is_adaptive && settings.multiplier.is_none(),
             is_disabled: settings.is_disabled,
+            fetches_past_countdowns: true,
             eta_task_limit: 50_000,
             acks_late: settings.acks_late,
             obeys_rates: true,

@@ -80,6 +80,7 @@ fn early(worker: &str, serial: u64) -> Record {
         envelope: "{}".into(),
         is_whole: true,
         needs: Some(Needs::default()),
+        hides_retries: false,
     });
     let (worker, hostname) = (worker.into(), "same@name".into());
     Record {

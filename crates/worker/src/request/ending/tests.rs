@@ -18,6 +18,7 @@ fn what_an_outcome_does_to_the_message() {
         (Succeeded,                   at_end,              Some(Ack),     "task-succeeded"),
         (Retried,                     &[Early],            None,          "task-retried"),
         (Retried,                     at_end,              Some(Ack),     "task-retried"),
+        (Untraced { is_first: true }, &[Early, Postponed], Some(Ack),     ""),
         (Failed,                      &[Early],            None,          "task-failed"),
         (Failed,                      &[Postponed, Late],  Some(Ack),     "task-failed"),
         (Failed,                      &[LateUnlessFailed], Some(Reject),  "task-rejected task-failed"),
@@ -29,6 +30,8 @@ fn what_an_outcome_does_to_the_message() {
         (Rejected { requeue: true },  &[Postponed],        Some(Ack),     ""),
         (Ignored,                     any,                 Some(Ack),     ""),
         (Revoked,                     any,                 Some(Ack),     ""),
+        (Unfit,                       any,                 Some(Ack),     ""),
+        (Untraced { is_first: false }, any,                Some(Ack),     ""),
         (Superseded,                  any,                 Some(Ack),     ""),
         (HandedOver,                  any,                 Some(AckNow),  ""),
         (Unreadable,                  any,                 Some(Reject),  ""),
@@ -40,6 +43,7 @@ fn what_an_outcome_does_to_the_message() {
         (TimedOut,                    &[LateUnlessFailed], Some(Requeue), "task-rejected"),
         (Unstored,                    at_end,              Some(Requeue), "task-rejected"),
         (Rejected { requeue: true },  late,                Some(Requeue), "task-rejected"),
+        (Untraced { is_first: true }, late,                Some(Requeue), ""),
         (HandedOverWithoutCopy,       at_end,              Some(Requeue), ""),
         (DecidedByCelery(Requeue),    at_end,              Some(Requeue), ""),
     ];
@@ -55,10 +59,16 @@ fn what_an_outcome_does_to_the_message() {
 
 #[test]
 fn what_a_lost_acknowledgement_does() {
-    let succeeded =
-        FirstRun { may_be_spoiled: false, may_have_sent: true, is_recognizable: true, is_from_store: false };
+    let succeeded = FirstRun {
+        may_be_spoiled: false,
+        has_failed: false,
+        may_have_sent: true,
+        is_recognizable: true,
+        is_from_store: false,
+    };
     let sent_nothing = FirstRun { may_have_sent: false, ..succeeded };
-    let failed = FirstRun { may_be_spoiled: true, ..succeeded };
+    let failed = FirstRun { has_failed: true, ..succeeded };
+    let unconfirmed = FirstRun { may_be_spoiled: true, ..failed };
     let has_chosen_id = FirstRun { is_recognizable: false, ..succeeded };
     let has_limits = FirstRun { is_from_store: true, ..failed };
 
@@ -76,7 +86,8 @@ fn what_a_lost_acknowledgement_does() {
 
     let not_remembered =
         Redelivery { rerun_reason: None, enters_history: false, is_recorded_as_finished: false };
-    let runs_again = Redelivery { rerun_reason: Some(RerunReason::Outcome), ..not_remembered };
+    let runs_again = Redelivery { rerun_reason: Some(RerunReason::Failure), ..not_remembered };
+    let always_runs_again = Redelivery { rerun_reason: Some(RerunReason::Outcome), ..not_remembered };
     let runs_after_rollback = Redelivery { rerun_reason: Some(RerunReason::Rollback), ..not_remembered };
     let skipped_here = Redelivery { enters_history: true, ..not_remembered };
     let skipped_everywhere = Redelivery { is_recorded_as_finished: true, ..skipped_here };
@@ -98,6 +109,7 @@ fn what_a_lost_acknowledgement_does() {
         (redis_during_run,  Late,  sent_nothing,  skipped_everywhere),
         (redis_during_run,  Late,  succeeded,     runs_after_rollback),
         (redis_during_run,  Late,  failed,        runs_again),
+        (redis_during_run,  Late,  unconfirmed,   always_runs_again),
         (redis_after_end,   Early, sent_nothing,  runs_after_rollback),
     ];
     for (connection, mode, run, expected) in table {

@@ -61,7 +61,13 @@ pub(super) fn early(info: &RequestInfo, embed: Option<Part<'_>>, needs: Needs) -
     let (exchange, routing_key) = (info.origin.exchange.clone(), info.origin.routing_key.clone());
     let envelope = Envelope { message: task.into_message(), exchange, routing_key, ..Envelope::default() };
     let envelope = String::from_utf8(envelope.encode().ok()?).ok()?;
-    Some(Early { queue: info.origin.queue.to_string(), envelope, is_whole, needs: Some(needs) })
+    Some(Early {
+        queue: info.origin.queue.to_string(),
+        envelope,
+        is_whole,
+        needs: Some(needs),
+        hides_retries: false,
+    })
 }
 
 /// Celery calls an errback in the process that stores the failure if that has its code, and else sends it only the id.

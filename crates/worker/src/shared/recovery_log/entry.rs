@@ -82,6 +82,9 @@ pub(crate) struct Early {
     /// Workers before 0.4.0 do not say it, and their judges keep no heartbeats.
     #[serde(default)]
     pub needs: Option<Needs>,
+    /// Whether it may have sent a retry without its worker's knowledge.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub hides_retries: bool,
 }
 
 /// What a worker must have to fail a task.

@@ -36,8 +36,8 @@ struct Own {
     info: Arc<RequestInfo>,
     /// What the log has, and when that needs its renewal.
     written: Option<(State, Instant)>,
-    /// Whether its task is known to have stored a checkpoint.
-    has_advanced: bool,
+    /// Whether its task is known to have stored a checkpoint, and to have met RabbitMQ's `consumer_timeout`.
+    facts: [bool; 2],
 }
 
 /// Whether this is a late task that has succeeded and is acknowledged.
@@ -51,7 +51,7 @@ impl Records {
         info.progress.set_recorded(true);
         self.newest += 1;
         let written = is_written.then(|| (State::Open, Instant::now() + RENEWAL));
-        self.by_serial.insert(self.newest, Own { info, written, has_advanced: false });
+        self.by_serial.insert(self.newest, Own { info, written, facts: [false; 2] });
         self.newest
     }
 
@@ -96,13 +96,14 @@ impl Records {
     /// Closes the records of which the log needs no more, and returns those that have to be written.
     pub(crate) fn update(&mut self) -> Vec<(u64, State, Arc<RequestInfo>)> {
         let (mut due, mut closed, now) = (Vec::new(), Vec::new(), Instant::now());
-        self.by_serial.retain(|serial, Own { info, written, has_advanced }| {
-            if info.progress.has_advanced() && !std::mem::replace(has_advanced, true) {
+        self.by_serial.retain(|serial, Own { info, written, facts }| {
+            let current = [info.progress.has_advanced(), info.progress.has_timed_out()];
+            if std::mem::replace(facts, current) != current {
                 *written = None;
             }
             let state = match info.progress.end() {
-                None => State::Open,
-                Some(End::Orderly) => {
+                None if !info.progress.is_spared() => State::Open,
+                None | Some(End::Orderly) => {
                     self.has_leftovers |= is_leftover(info);
                     closed.extend((!is_leftover(info)).then_some(*serial));
                     return false;

@@ -44,14 +44,16 @@ fn no_other_broker_is_named() {
 fn only_the_prices_that_apply_are_listed() {
     let url = redis().fresh_url();
     for (settings, text, prices) in [
-        ("", "delivery: standard;", 1),
-        ("celeriac_lost_after=90", "silent for 90 s", 2),
-        ("celeriac_lost_after=0", "since celeriac_lost_after is set", 1),
-        ("celeriac_recovery=False", "its tasks may run twice", 1),
+        ("", "delivery: standard;", 7),
+        ("celeriac_lost_after=300", "celeriac_early_return = False turns it off", 7),
+        ("celeriac_lost_after=90", "fails even if it has just ended", 9),
+        ("celeriac_lost_after=0", "since celeriac_lost_after is set", 8),
+        ("celeriac_recovery=False, celeriac_shield_tasks=False", "renewed leases", 5),
         ("celeriac_delivery='celery'", "delivery: celery;", 0),
-        (ADAPTIVE, "delivery: adaptive;", 4),
-        ("celeriac_delivery='adaptive', worker_prefetch_multiplier=2", "fixed prefetch count", 2),
-        ("celeriac_delivery='adaptive', worker_pool='solo'", "enforces time limits", 5),
+        ("celeriac_delivery='celery', celeriac_hold_results=True", "held results", 1),
+        (ADAPTIVE, "delivery: adaptive;", 10),
+        ("celeriac_delivery='adaptive', worker_prefetch_multiplier=2", "fixed prefetch count", 8),
+        ("celeriac_delivery='adaptive', worker_pool='solo'", "enforces time limits", 10),
     ] {
         let out = printed(&url, settings);
         assert!(out.contains(text) && out.contains("known defects: "), "{settings}: {out}");

@@ -1,0 +1,30 @@
+//! When other workers get the messages that a worker holds.
+
+use std::time::Duration;
+
+/// The header of a message that has used up its deliveries. Its rejection is final, whatever the terms.
+#[doc(hidden)]
+pub const DEAD_LETTER_REASON: &str = "celeriac_dead_letter_reason";
+
+/// The terms of a worker's leases. Without both cures, a lease ends with the visibility timeout, as Celery's does.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy)]
+#[non_exhaustive]
+pub struct LeaseTerms {
+    /// The silence after which the worker counts as dead.
+    pub lost_after: Duration,
+    /// Whether its messages return then, or as soon as its death is certain.
+    pub returns_early: bool,
+    /// Whether it keeps them for as long as it lives.
+    pub renews: bool,
+    /// Whether a message that it rejects stays with the broker.
+    pub keeps_rejected: bool,
+    /// With so many leases, its pool would block Celery's loop, which then looks for no overdue ones.
+    pub blocks_at: Option<u64>,
+}
+
+impl From<Duration> for LeaseTerms {
+    fn from(lost_after: Duration) -> Self {
+        LeaseTerms { lost_after, returns_early: true, renews: true, keeps_rejected: false, blocks_at: None }
+    }
+}

@@ -1,0 +1,174 @@
+//! Runs tasks from memory whose messages the broker has certainly lost. In any doubt it forgets them, or they could run twice.
+//!
+//! | broker | tasks | proof |
+//! |---|---|---|
+//! | Redis | all that wait | Their leases have vanished together with all its data. |
+//! | RabbitMQ | countdowns | Their queue is gone, or the broker has lost its data (`survival.rs`). |
+//! | any | countdowns | Their queue has ended with the connection. |
+
+mod survival;
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use celeriac_broker::{Connection, Error, ExchangeKind, Session};
+use chrono::{DateTime, Utc};
+use tokio::sync::oneshot::{self, error::TryRecvError};
+use tokio::time::Instant;
+
+pub(super) use self::survival::is_deleted;
+use self::survival::{Marker, is_gone};
+use crate::acks::AckHandle;
+use crate::dispatch::{State, Task};
+use crate::request::{Request, RequestInfo};
+use crate::shared::Consumer;
+
+/// The time between two looks for the answer of Redis.
+const LOOK: Duration = Duration::from_millis(100);
+/// With how many tasks of the same ETA a redelivery is compared. They come again in their order.
+const MAX_COMPARED: usize = 1000;
+
+/// The tasks that the broker has lost, and those that it may have lost.
+#[derive(Default)]
+pub(super) struct Rescue {
+    /// By their ETA, and then in the order in which they have waited.
+    lost: BTreeMap<(Option<DateTime<Utc>>, u64), Box<Request>>,
+    serial: u64,
+    /// How many of them the log has yet to mention.
+    untold: usize,
+    /// Those whose queues the next connection examines.
+    #[expect(clippy::vec_box, reason = "the machine's tasks are boxes")]
+    by_queue: HashMap<Arc<str>, Vec<Box<Request>>>,
+    leases: Vec<Leases>,
+    pub marker: Marker,
+}
+
+/// The tasks of one session by their tags, and which of these Redis has lost.
+struct Leases {
+    requests: Vec<(u64, Box<Request>)>,
+    vanished: oneshot::Receiver<Vec<u64>>,
+}
+
+impl Rescue {
+    /// Keeps a task whose message is lost, until it is due.
+    pub(super) fn keep(&mut self, request: Box<Request>) {
+        self.untold += 1;
+        self.keep_again(request);
+    }
+
+    /// The same for one that was to run from memory already.
+    pub(super) fn keep_again(&mut self, request: Box<Request>) {
+        self.serial += 1;
+        self.lost.insert((request.info.headers.eta, self.serial), detached(request));
+    }
+
+    /// Takes the waiting tasks of a session that may be lost. Their messages return to their queues, if the broker has them.
+    pub(super) fn question(
+        &mut self,
+        requests: impl IntoIterator<Item = Box<Request>>,
+        session: &dyn Session,
+        consumer: &Consumer,
+    ) {
+        let (queues, is_redis, is_rabbitmq) =
+            (consumer.queues.all(), session.may_roll_back(), session.can_renew());
+        let mut leased = Vec::new();
+        for request in requests {
+            let Some(tag) = request.ack.tag() else { continue };
+            let queue = queues.iter().find(|queue| *queue.name() == **request.queue());
+            let (is_countdown, may_go) = (
+                request.info.headers.eta.is_some(),
+                queue.is_some_and(|queue| queue.queue.auto_delete || queue.queue.exclusive),
+            );
+            // On Redis, the messages of a broadcast exist only in the connection.
+            let ends_with_connection = queue.is_some_and(|queue| {
+                queue.queue.exclusive && (is_rabbitmq || is_redis)
+                    || is_redis && may_go && queue.exchange.kind == ExchangeKind::Fanout
+            });
+            if is_countdown && ends_with_connection {
+                self.keep(request);
+            } else if is_countdown && (is_rabbitmq || may_go && !is_redis) {
+                self.by_queue.entry(request.queue().clone()).or_default().push(detached(request));
+            } else if !is_rabbitmq {
+                leased.push((tag, detached(request)));
+            }
+        }
+        if !leased.is_empty()
+            && let Some(vanished) = session.find_vanished(leased.iter().map(|(tag, _)| *tag).collect())
+        {
+            self.leases.push(Leases { requests: leased, vanished });
+        }
+    }
+
+    /// Forgets those whose queues may have survived. Call it before the queues are declared again.
+    pub(super) async fn examine(&mut self, connection: &dyn Connection) -> Result<(), Error> {
+        if self.marker.has_vanished(connection).await? {
+            std::mem::take(&mut self.by_queue).into_values().flatten().for_each(|request| self.keep(request));
+        }
+        while let Some(queue) = self.by_queue.keys().next().cloned() {
+            let is_lost = is_gone(connection, &queue).await?;
+            let requests = self.by_queue.remove(&queue).into_iter().flatten();
+            requests.filter(|_| is_lost).for_each(|request| self.keep(request));
+        }
+        Ok(())
+    }
+
+    /// Forgets a countdown that the broker delivers again after all, as when a policy has deleted only the marker.
+    pub(super) fn note_redelivery(&mut self, info: &RequestInfo) {
+        let eta = info.headers.eta;
+        let is_same = |kept: &RequestInfo| {
+            (&kept.headers.id, &kept.origin.queue, &kept.body.data)
+                == (&info.headers.id, &info.origin.queue, &info.body.data)
+        };
+        let mut similar = self.lost.range((eta, 0)..=(eta, u64::MAX)).take(MAX_COMPARED);
+        if let Some(key) = similar.find(|(_, kept)| is_same(&kept.info)).map(|(key, _)| *key) {
+            self.lost.remove(&key);
+        }
+    }
+
+    fn take_answers(&mut self) {
+        for mut leases in std::mem::take(&mut self.leases) {
+            let vanished: HashSet<u64> = match leases.vanished.try_recv() {
+                Err(TryRecvError::Empty) => {
+                    self.leases.push(leases);
+                    continue;
+                }
+                answer => answer.into_iter().flatten().collect(),
+            };
+            let lost = leases.requests.into_iter().filter(|(tag, _)| vanished.contains(tag));
+            lost.for_each(|(_, request)| self.keep(request));
+        }
+    }
+
+    /// The next one that is to run from memory now.
+    pub(super) fn take_due(&mut self, wall: DateTime<Utc>) -> Option<Box<Request>> {
+        self.take_answers();
+        if let count @ 1.. = std::mem::take(&mut self.untold) {
+            tracing::warn!("The broker has lost {count} tasks that wait here: they run from memory");
+        }
+        self.lost.first_entry().filter(|first| first.key().0 <= Some(wall)).map(|first| first.remove())
+    }
+
+    /// When [`take_due`](Self::take_due) may have another one.
+    pub(super) fn next_due(&self, wall: DateTime<Utc>) -> Option<Instant> {
+        let first =
+            self.lost.keys().next().map(|(eta, _)| (eta.unwrap_or(wall) - wall).to_std().unwrap_or_default());
+        Instant::now().checked_add(first.into_iter().chain(self.leases.first().map(|_| LOOK)).min()?)
+    }
+
+    /// They end with the worker, as in Celery.
+    pub(super) fn give_up(&mut self) {
+        self.take_answers();
+        for mut request in std::mem::take(&mut self.lost).into_values() {
+            tracing::warn!("Task {} has waited in memory: it is lost", request.info.label());
+            request.forget();
+        }
+    }
+}
+
+/// Gives up its delivery, which returns to the queue.
+fn detached(mut request: Box<Request>) -> Box<Request> {
+    request.ack = AckHandle::detached();
+    request.show(if request.info.headers.eta.is_some() { State::Scheduled } else { State::Ready });
+    request
+}

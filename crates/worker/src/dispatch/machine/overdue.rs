@@ -1,0 +1,47 @@
+//! Returns the tasks that have waited for a slot beyond the visibility timeout.
+//!
+//! Other workers take such a task from Celery's. This one renews its lease, so behind hung tasks it would wait forever. The
+//! worker is *blocked* then: it fetches nothing until a slot is free, or it would get the same tasks again.
+
+use std::time::Duration;
+
+use super::Machine;
+use crate::dispatch::{Action, Broker, NO_QUEUE, State, Task};
+
+impl<T: Task> Machine<T> {
+    pub(crate) fn is_blocked(&self) -> bool {
+        self.link.is_blocked
+    }
+
+    pub(super) fn max_wait(&self) -> Option<Duration> {
+        self.facts.visibility_timeout.filter(|_| self.rules.broker == Broker::Exact)
+    }
+
+    pub(super) fn return_overdue(&mut self) {
+        let Some(max_wait) = self.max_wait() else { return };
+        let without_slot = self.busy().saturating_sub(self.facts.slots);
+        self.queued.drain(..self.queued.len().saturating_sub(without_slot));
+        if self.free() > 0 {
+            self.link.is_blocked = false;
+        } else if self.link.is_blocked {
+            self.return_line();
+        } else {
+            let mut oldest =
+                self.queued.front().into_iter().chain(self.waiting.line.front().map(|(since, _)| since));
+            if oldest.any(|since| self.facts.now.saturating_duration_since(*since) >= max_wait) {
+                self.link.is_blocked = true;
+                self.actions.push_back(Action::Recall);
+            }
+        }
+    }
+
+    fn return_line(&mut self) {
+        let (staying, leaving) = std::mem::take(&mut self.waiting.line)
+            .into_iter()
+            .partition(|(_, task)| task.ticket().queue == NO_QUEUE);
+        self.waiting.line = staying;
+        let mut tasks: Vec<_> = leaving.into_iter().map(|(_, task)| task).collect();
+        tasks.iter_mut().for_each(|task| self.shift(task, State::Settling));
+        self.actions.extend((!tasks.is_empty()).then_some(Action::Return(tasks)));
+    }
+}
